@@ -42,7 +42,7 @@ fn no_fixed_seed_has_violations() {
 }
 
 /// Seeds that once had violations, with the cause.
-const FAILED_BEFORE: [(u64, &str); 16] = [
+const FAILED_BEFORE: [(u64, &str); 17] = [
     (90, "the owner of kept messages had lost some"),
     (
         208,
@@ -72,6 +72,10 @@ const FAILED_BEFORE: [(u64, &str); 16] = [
     (
         80_000_948,
         "a former owner told the next one too late what it knew",
+    ),
+    (
+        83_008_146,
+        "a member had left its group while its node was cut off",
     ),
     (
         90_000_406,

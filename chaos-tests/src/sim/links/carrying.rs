@@ -69,8 +69,10 @@ impl Carrying {
             while self.stream.has_room()
                 && let Some(message) = core.take_message(peer, &mut turn)
             {
-                if let Carried::Core(message) = &*message {
-                    outside.watch.leaves(peer, message);
+                match &*message {
+                    Carried::Core(message) => outside.watch.leaves(peer, message),
+                    Carried::Queue(message) => outside.watch.note_returned(message),
+                    Carried::Request(_) | Carried::Kept(_) => {}
                 }
                 wire::encode_carried(&message, |bytes| self.stream.queue(bytes));
                 any = true;

@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use zmesh_node::forward::{ClientId, Instance};
-use zmesh_node::queues::{Queues, TaskId};
+use zmesh_node::queues::message::Back;
+use zmesh_node::queues::{Message, Queues, TaskId};
 
 use super::groups::is_shared;
 use super::{Kind, Planted, Watch};
@@ -55,6 +56,8 @@ pub(super) struct Task {
     /// Whether the resent message matched another prefix of the group, whose queue does not know
     /// this task.
     pub(super) is_elsewhere: bool,
+    /// Whether a node sent it back undelivered, so that it may arrive after later tasks.
+    was_returned: bool,
 }
 
 /// What the checks know about tasks.
@@ -106,6 +109,7 @@ impl Watch {
             is_forgotten: false,
             again: false,
             is_elsewhere: false,
+            was_returned: false,
         });
         self.counts.tasks += 1;
         tag
@@ -201,12 +205,30 @@ impl Watch {
         let stream = (task.pusher, task.queue, task.topic.map_or(Ok(worker), Err));
         let last = self.tasks.last.entry(stream);
         let last = last.or_insert(tag);
-        let settled = task.at > self.tasks.stirred + RESETTLED && !task.again;
-        if *last > tag && settled {
+        let settled = task.at > self.tasks.stirred + RESETTLED;
+        if *last > tag && settled && !task.again && !task.was_returned {
             let text = format!("{worker:?} got task {tag} after {last}: {task:?}");
             return self.report(Kind::TaskOrder, text);
         }
         *last = tag.max(*last);
+    }
+
+    /// Notes the tasks that a node sends back because their worker no longer takes any. If a link
+    /// was cut, this can be long after the worker has left.
+    pub fn note_returned(&mut self, message: &Message) {
+        let Message::Failed {
+            tasks,
+            why: Back::Unseen,
+            ..
+        } = message
+        else {
+            return;
+        };
+        for id in tasks {
+            if let Some(tag) = self.tag_of(*id) {
+                self.tasks.tasks[tag as usize].was_returned = true;
+            }
+        }
     }
 
     /// Notes that a worker has done a task.
