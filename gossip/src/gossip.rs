@@ -210,7 +210,7 @@ impl Gossip {
     }
 
     /// A member's record has arrived over another connection than gossip's.
-    pub fn handle_card(&mut self, member: Member, now: Duration) {
+    pub fn handle_record(&mut self, member: Member, now: Duration) {
         self.enter(now);
         if member.check().is_ok() {
             self.learn(member);

@@ -183,7 +183,7 @@ proptest! {
     }
 
     #[test]
-    fn a_card_comes_back_as_it_was(member in member()) {
+    fn a_record_comes_back_as_it_was(member in member()) {
         prop_assert_eq!(Member::decode(&member.encode()), Ok(member));
     }
 

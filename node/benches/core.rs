@@ -49,10 +49,10 @@ fn topology(node: usize) -> Topology {
     });
     let instances: HashMap<_, _> = [0, 1].map(|node| (id(node), instance(node))).into();
     Topology {
-        card: Bytes::new(),
+        record: Bytes::new(),
         peers: vec![Peer {
             instance: instance(1 - node),
-            card: Bytes::new(),
+            record: Bytes::new(),
             protocol: zmesh_node::link::wire::PROTOCOL,
         }],
         dead: HashSet::new(),

@@ -201,10 +201,10 @@ impl Core {
     }
 
     /// Whether this node has finished everything for clients and other nodes.
-    pub fn owes_nothing(&self) -> bool {
-        let requests = self.services.owes_nothing();
-        let kept = self.kept.owes_nothing();
-        self.router.queries().owes_nothing() && self.queues.owes_nothing() && kept && requests
+    pub fn is_drained(&self) -> bool {
+        let requests = self.services.is_drained();
+        let kept = self.kept.is_drained();
+        self.router.queries().is_drained() && self.queues.is_drained() && kept && requests
     }
 
     fn take_timeout(&mut self) {

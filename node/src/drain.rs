@@ -98,7 +98,7 @@ fn facts(hub: &Hub, view: &View, me: NodeId) -> Facts {
     Facts {
         is_in_view: view.counts_on(me),
         has_publishers: clients.values().any(|it| it.kind.only_sends()),
-        owes_nothing: hub.look(Core::owes_nothing),
+        is_drained: hub.look(Core::is_drained),
         others_have_handed_on: view.others_have_handed_on(me),
         is_interest_known: hub.look(|core| core.router().is_interest_known()),
         sent_away: clients.values().all(|it| sent_away(&it.handle)),

@@ -94,7 +94,7 @@ pub use router::Router;
 pub use slow::Slow;
 pub(crate) use standby::is_name;
 pub use standby::{Claim, ClientState};
-pub use stats::{ClientStats, DropPlace, DropReason, LaneStats, PeerStats, Stats};
+pub use stats::{ClientStats, DropReason, DropStage, LaneStats, PeerStats, Stats};
 pub use subscriptions::SubscribeError;
 pub use times::Times;
 pub use topics::TopicStats;

@@ -446,7 +446,7 @@ impl Kept {
     }
 
     /// Whether replicas have everything that this node owns.
-    pub fn owes_nothing(&self) -> bool {
+    pub fn is_drained(&self) -> bool {
         let is_replicated = self.replication.is_complete() && !self.context.has_messages();
         is_replicated && self.claims.held.is_empty() || self.context.live.is_empty()
     }

@@ -70,7 +70,7 @@ impl Metrics {
             self.add(&LINKS_REFUSED, &[reason.name()], 0);
         }
         for (name, reason) in DropReason::ALL {
-            let labels = [name, reason.place().name()];
+            let labels = [name, reason.stage().name()];
             self.add(&DROPPED, &labels, 0);
             self.add(&DROPPED_BYTES, &labels, 0);
         }

@@ -49,7 +49,7 @@ pub enum Output {
     },
     /// This queue was refused, because the node has too many. Its tasks wait at their pushers'
     /// nodes.
-    NoPlace(Bytes),
+    TooManyQueues(Bytes),
     /// A client has no permission for this name.
     Denied(ClientId, Right, Bytes),
     /// A client's message was dropped for this reason, and its socket type cannot receive an error.

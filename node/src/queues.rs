@@ -338,10 +338,10 @@ impl Queues {
     }
 
     /// Whether the node may stop, because everything is handed over or there is no other node.
-    pub fn owes_nothing(&self) -> bool {
+    pub fn is_drained(&self) -> bool {
         let context = &self.context;
         let is_idle = self.pushes.is_idle() && self.workers.are_idle();
-        let is_idle = is_idle && self.owner.owes_nothing(context) && !context.has_messages();
+        let is_idle = is_idle && self.owner.is_drained(context) && !context.has_messages();
         is_idle || context.live.is_empty()
     }
 

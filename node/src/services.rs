@@ -444,7 +444,7 @@ impl Services {
 
     /// Whether this node has finished everything for other nodes. Its own clients may continue to
     /// send requests: [`Services::is_idle`] returns whether one is waiting.
-    pub fn owes_nothing(&self) -> bool {
+    pub fn is_drained(&self) -> bool {
         let is_idle = self.workers.in_flight() == 0 && self.pools.waiting() == 0;
         is_idle && self.context.links.are_empty()
     }

@@ -101,7 +101,7 @@ impl View {
         let (live, gone): (Vec<&Member>, Vec<&Member>) = others.partition(|m| m.is_live());
         let peer = |member: &&Member| Peer {
             instance: Instance(member.nonce),
-            card: Bytes::from(member.encode()),
+            record: Bytes::from(member.encode()),
             protocol: member.versions.1,
         };
         let (dead, left): (Vec<&Member>, Vec<&Member>) = gone
@@ -112,7 +112,7 @@ impl View {
             nonces.collect()
         };
         Topology {
-            card: self
+            record: self
                 .member(me.0)
                 .map(Member::encode)
                 .unwrap_or_default()

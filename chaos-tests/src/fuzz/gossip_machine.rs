@@ -161,7 +161,7 @@ impl Run {
             215..=219 => self
                 .machine
                 .handle_reset(&address(script.below(NAMES.len())), now),
-            220..=234 => self.card(member(script)),
+            220..=234 => self.record(member(script)),
             235..=239 => {
                 let address = |last| SocketAddr::from(([10, 0, 0, last], 5556));
                 let addresses: Vec<_> = script.bytes(2).iter().copied().map(address).collect();
@@ -180,10 +180,10 @@ impl Run {
 
     /// Passes a record that arrives over a link. If it concerns this node, the node must refute it
     /// immediately.
-    fn card(&mut self, card: Member) {
-        let about_me = card.id == id(0) && card.nonce == NONCE && card.check().is_ok();
-        let said = claim(&card);
-        self.machine.handle_card(card, self.now);
+    fn record(&mut self, record: Member) {
+        let about_me = record.id == id(0) && record.nonce == NONCE && record.check().is_ok();
+        let said = claim(&record);
+        self.machine.handle_record(record, self.now);
         if about_me && said.0 < BEYOND_ANSWER {
             assert!(claim(self.machine.me()) >= said, "{said:?} stands");
         }
@@ -343,10 +343,10 @@ pub fn examples() -> Vec<Vec<u8>> {
         0, 2, 16, 9, 2, 0, 0, 5, 0, 8, 1, 2, 3, 4, 9, 2, 16, 9, 2, 0, 0, 9, 1, 2,
     ];
     let leave: &[u8] = &[252, 170, 9];
-    let card = |place: u8| [220, place, 0, 9, place, 0, 0];
-    let full = [1, 2, 3, 4, 5].map(card).concat();
+    let record = |place: u8| [220, place, 0, 9, place, 0, 0];
+    let full = [1, 2, 3, 4, 5].map(record).concat();
     vec![
-        [alone, &full, leave, &card(6), &card(7)].concat(),
+        [alone, &full, leave, &record(6), &record(7)].concat(),
         [alone, gossip, probes].concat(),
         [alone, gossip, probes, ack, refused, probes].concat(),
         [alone, gossip, suspect_me, probes, leave].concat(),

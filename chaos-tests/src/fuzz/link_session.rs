@@ -223,7 +223,7 @@ impl Run {
     fn dialer_says(&mut self, peer: Instance, script: &mut Script) -> Message {
         match script.below(8) {
             0 => Message::Greeting {
-                card: b"card".to_vec(),
+                record: b"card".to_vec(),
                 version: script.number(),
                 knows: script.flag(),
                 prefixes: Rc::new(changes(script).into_iter().map(|it| it.1).collect()),
@@ -241,7 +241,7 @@ impl Run {
                 let named = script.bytes(count);
                 let members = named.iter().map(|byte| Named {
                     instance: Instance(u64::from(byte & 7)),
-                    card: b"card".to_vec(),
+                    record: b"card".to_vec(),
                     silent_ms: u32::from(*byte) * 100,
                 });
                 Message::Answer {
@@ -375,12 +375,12 @@ impl Run {
         };
         let peers = among(here).map(|instance| Peer {
             instance,
-            card: Bytes::from_static(b"card"),
+            record: Bytes::from_static(b"card"),
             protocol: wire::PROTOCOL,
         });
         let topology = Topology {
             peers: peers.collect(),
-            card: Bytes::from_static(b"card"),
+            record: Bytes::from_static(b"card"),
             dead: among(gone & !here & 5).collect(),
             left: among(gone & !here & !5).collect(),
             ring: ring(owning.into()),

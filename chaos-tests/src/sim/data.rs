@@ -241,7 +241,7 @@ impl Data {
             return Some("tasks are not done, or not committed".into());
         }
         let requests = self.core.services();
-        if requests.unfinished() > 0 || !requests.owes_nothing() {
+        if requests.unfinished() > 0 || !requests.is_drained() {
             return Some("requests have no outcome".into());
         }
         if !self.links.is_idle() {
@@ -325,7 +325,7 @@ impl Data {
         let facts = Facts {
             is_in_view: self.view.counts_on(self.id),
             has_publishers: !self.publishers.is_empty(),
-            owes_nothing: !stuck && self.core.owes_nothing(),
+            is_drained: !stuck && self.core.is_drained(),
             others_have_handed_on: self.view.others_have_handed_on(self.id),
             is_interest_known: self.core.router().is_interest_known(),
             sent_away: self.core.router().stats().queued_bytes == 0 && self.programs.is_empty(),
@@ -436,9 +436,9 @@ impl Data {
             Output::CloseClient(client) | Output::Replaced(client) => {
                 self.dirty.closing.push(client);
             }
-            Output::Learned(card) => {
-                if let Ok(member) = Member::decode(&card) {
-                    gossiper.machine.handle_card(member, now);
+            Output::Learned(record) => {
+                if let Ok(member) = Member::decode(&record) {
+                    gossiper.machine.handle_record(member, now);
                 }
             }
             Output::Grouped(messages) => outside.watch.grouped(self.process, &messages),
@@ -449,7 +449,7 @@ impl Data {
             | Output::Slow(..)
             | Output::Hop(..)
             | Output::Failed { .. }
-            | Output::NoPlace(_)
+            | Output::TooManyQueues(_)
             | Output::Inner(_) => {}
             Output::PassedOver(peer) => outside.watch.passed_over(self.process, peer),
             Output::JoinedWithout(peer) => outside.watch.joined_without(self.process, peer),

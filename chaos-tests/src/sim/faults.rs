@@ -391,7 +391,7 @@ impl World {
         record.age = Time::ZERO;
         record.accusers.clear();
         let now = process.clock(self.now);
-        process.gossiper.machine.handle_card(record, now);
+        process.gossiper.machine.handle_record(record, now);
         self.agenda.add(self.now, Event::Wake(id));
     }
 }

@@ -85,7 +85,7 @@ fn a_suspect_that_answers_is_alive_again_and_never_left_the_view() {
     let mut claim = victim.clone();
     claim.state = State::Suspect;
     claim.accusers = [zmesh_gossip::NodeId([7; 16])].into();
-    net.with(0, |machine, now| machine.handle_card(claim, now));
+    net.with(0, |machine, now| machine.handle_record(claim, now));
     assert_eq!(net.node(0).state_of("n4"), Some(State::Suspect));
     assert_eq!(net.node(0).view.len(), 5);
     net.run_until(secs(1), |net| {
@@ -104,7 +104,7 @@ fn a_live_node_that_is_declared_dead_refutes_it() {
     let mut net = Network::started(4, 5);
     let mut claim = net.node(0).record_of("n4").unwrap();
     claim.state = State::Dead;
-    net.with(0, |machine, now| machine.handle_card(claim, now));
+    net.with(0, |machine, now| machine.handle_record(claim, now));
     assert_eq!(net.node(0).state_of("n4"), Some(State::Dead));
     net.run_until(secs(2), |net| {
         let alive = |node: &Node| node.state_of("n4") == Some(State::Alive);

@@ -162,14 +162,14 @@ fn a_joining_node_is_in_no_view_until_it_is_ready() {
     let mut late =
         zmesh_gossip::Gossip::new(net.config.clone(), me, vec![host(0)], 1, net.now).unwrap();
     late.handle_timeout(net.now);
-    let card = late.me().clone();
-    net.with(0, |machine, now| machine.handle_card(card.clone(), now));
+    let record = late.me().clone();
+    net.with(0, |machine, now| machine.handle_record(record.clone(), now));
     net.run(ms(900));
     assert!(net.node(0).record_of("late").unwrap().is_live());
     assert_eq!(net.node(0).view.len(), 2);
     late.set_ready(net.now);
-    let card = late.me().clone();
-    net.with(0, |machine, now| machine.handle_card(card, now));
+    let record = late.me().clone();
+    net.with(0, |machine, now| machine.handle_record(record, now));
     net.run(ms(250));
     assert_eq!(net.node(0).view.len(), 3);
 }

@@ -10,7 +10,9 @@ fn dead_members_are_forgotten_after_a_day() {
     let old_news = net.node(0).record_of("n2").unwrap();
     net.vanish(2);
     net.run_until(secs(5), |net| net.agree(2));
-    net.with(0, |machine, now| machine.handle_card(old_news.clone(), now));
+    net.with(0, |machine, now| {
+        machine.handle_record(old_news.clone(), now)
+    });
     net.run(secs(60));
     assert!((0..2).all(|i| net.node(i).state_of("n2") == Some(State::Dead)));
     assert!(net.agree(2));
@@ -55,7 +57,7 @@ fn digests_repair_an_update_that_all_nodes_missed() {
     stranger.name = "ghost".into();
     stranger.id = zmesh_gossip::NodeId::new("test", "ghost");
     stranger.state = State::Left;
-    net.with(0, |machine, now| machine.handle_card(stranger, now));
+    net.with(0, |machine, now| machine.handle_record(stranger, now));
     net.run(ms(950));
     net.heal();
     net.run_until(secs(5), |net| {
@@ -80,7 +82,7 @@ fn a_sync_updates_both_tables() {
     stranger.name = "ghost".into();
     stranger.id = zmesh_gossip::NodeId::new("test", "ghost");
     stranger.state = State::Left;
-    net.with(0, |machine, now| machine.handle_card(stranger, now));
+    net.with(0, |machine, now| machine.handle_record(stranger, now));
     net.run(ms(950));
     net.cut(|from, _, body| from == host(1) && matches!(body, Body::SyncReq { .. }));
     net.run_until(secs(5), |net| {
@@ -100,7 +102,7 @@ fn a_flood_of_records_cannot_exceed_the_size_of_the_table() {
         record.name = format!("ghost{i}");
         record.id = zmesh_gossip::NodeId::new("test", &record.name);
         record.state = if i % 2 == 0 { State::Left } else { State::Dead };
-        net.with(0, |machine, now| machine.handle_card(record, now));
+        net.with(0, |machine, now| machine.handle_record(record, now));
     }
     net.run(secs(5));
     let said = net.node(0).machine.stats().sent_of(Kind::Gossip);
@@ -116,7 +118,7 @@ fn a_flood_of_records_cannot_exceed_the_size_of_the_table() {
     let mut forged = template.clone();
     forged.name = "somebody else".into();
     let rejected = net.node(0).machine.stats().records_rejected;
-    net.with(0, |machine, now| machine.handle_card(forged, now));
+    net.with(0, |machine, now| machine.handle_record(forged, now));
     assert_eq!(net.node(0).machine.stats().records_rejected, rejected + 1);
 }
 
@@ -127,7 +129,7 @@ fn a_claim_with_the_highest_incarnation_is_refuted_too() {
     claim.incarnation = 1 << 48;
     claim.state = State::Dead;
     assert_eq!(claim.check(), Ok(()));
-    net.with(0, |machine, now| machine.handle_card(claim, now));
+    net.with(0, |machine, now| machine.handle_record(claim, now));
     net.run_until(secs(5), |net| {
         let alive = |node: &Node| node.state_of("n2") == Some(State::Alive);
         net.nodes.values().all(alive) && net.agree(3)
@@ -174,7 +176,7 @@ fn a_refutation_is_always_valid() {
         claim.epoch = 1 << 56;
         claim.incarnation = 1 << 48;
         assert_eq!(claim.check(), Ok(()));
-        net.with(0, |machine, now| machine.handle_card(claim, now));
+        net.with(0, |machine, now| machine.handle_record(claim, now));
         assert_eq!(net.node(0).machine.me().check(), Ok(()));
         net.run(secs(10));
         assert!(net.agree(3), "{}", net.describe());
@@ -193,7 +195,7 @@ fn a_node_that_leaves_keeps_its_record_when_its_table_is_full() {
     stranger.name = "n3".into();
     stranger.id = zmesh_gossip::NodeId::new("test", "n3");
     net.with(0, |machine, now| machine.leave(now));
-    net.with(0, |machine, now| machine.handle_card(stranger, now));
+    net.with(0, |machine, now| machine.handle_record(stranger, now));
     assert_eq!(net.node(0).machine.me().state, State::Left);
     assert_eq!(net.node(0).state_of("n3"), None, "there is no room");
 }

@@ -78,7 +78,7 @@ fn a_reported_death_is_believed_later_if_the_link_delivers_data() {
     let mut claim = net.node(0).record_of("n4").unwrap();
     claim.state = State::Dead;
     run_hearing(&mut net, &[1, 2, 3], ms(250));
-    net.with(0, |machine, now| machine.handle_card(claim, now));
+    net.with(0, |machine, now| machine.handle_record(claim, now));
     run_hearing(&mut net, &[1, 2, 3], secs(3));
     assert!(net.agree(5), "{}", net.describe());
     let died = |e: &Event| matches!(e, Event::Died { .. });

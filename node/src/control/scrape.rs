@@ -210,7 +210,7 @@ fn copy_messages(metrics: &Metrics, stats: &Stats) {
     raise(&catalogue::DELIVERED_BYTES, stats.delivered_bytes);
     raise(&catalogue::DUPLICATE_RECORDS, stats.duplicate_records);
     for (name, reason) in DropReason::ALL {
-        let labels = [name, reason.place().name()];
+        let labels = [name, reason.stage().name()];
         let count = stats.dropped[reason as usize] as f64;
         metrics.raise(&catalogue::DROPPED, &labels, count);
         let bytes = stats.dropped_bytes[reason as usize] as f64;

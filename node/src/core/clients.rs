@@ -56,7 +56,7 @@ pub enum Segment {
     /// Messages that match its subscriptions.
     Published(forward::Segment),
     /// Requests, replies, acks and errors.
-    Words(Bytes),
+    Replies(Bytes),
     /// Tasks. Some count as done once they are written: see [`super::Input::TasksWritten`].
     Tasks(Bytes),
 }
@@ -66,7 +66,7 @@ impl Segment {
     pub fn bytes(&self) -> &Bytes {
         match self {
             Self::Published(segment) => &segment.bytes,
-            Self::Words(bytes) | Self::Tasks(bytes) => bytes,
+            Self::Replies(bytes) | Self::Tasks(bytes) => bytes,
         }
     }
 }
@@ -105,9 +105,9 @@ impl Core {
             }
             _ => {}
         }
-        if let Some(words) = self.services.take_segment(client) {
+        if let Some(replies) = self.services.take_segment(client) {
             self.services.handle_read(client, now);
-            return Some(Segment::Words(words));
+            return Some(Segment::Replies(replies));
         }
         self.queues.take_segment(client).map(Segment::Tasks)
     }

@@ -16,7 +16,7 @@ pub struct Facts {
     /// Clients that can publish or push are still connected.
     pub has_publishers: bool,
     /// Nothing is undone or unacked.
-    pub owes_nothing: bool,
+    pub is_drained: bool,
     /// Every other stopping node has handed its messages over.
     pub others_have_handed_on: bool,
     /// Every linked node knows this node's current subscriptions.
@@ -71,7 +71,7 @@ impl Steps {
             let (is_through, next, act) = match self.step {
                 Step::View => (!facts.is_in_view, Step::HandOn, None),
                 Step::HandOn => (
-                    !facts.has_publishers && facts.owes_nothing,
+                    !facts.has_publishers && facts.is_drained,
                     Step::Others,
                     Some(Act::SayHandedOn),
                 ),
@@ -86,7 +86,7 @@ impl Steps {
                     None,
                 ),
                 Step::Flush => (
-                    facts.sent_away && facts.owes_nothing,
+                    facts.sent_away && facts.is_drained,
                     Step::Over,
                     Some(Act::Leave),
                 ),
@@ -122,7 +122,7 @@ mod tests {
     const NOTHING_YET: Facts = Facts {
         is_in_view: true,
         has_publishers: true,
-        owes_nothing: false,
+        is_drained: false,
         others_have_handed_on: false,
         is_interest_known: false,
         sent_away: false,
@@ -134,7 +134,7 @@ mod tests {
         let mut steps = Steps::begin(Time::ZERO);
         assert_eq!(steps.advance(&facts, Time::ZERO), None);
         facts.is_in_view = false;
-        facts.owes_nothing = true;
+        facts.is_drained = true;
         assert_eq!(steps.advance(&facts, Time::ZERO), None);
         facts.has_publishers = false;
         assert_eq!(steps.advance(&facts, Time::ZERO), Some(Act::SayHandedOn));

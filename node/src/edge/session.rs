@@ -306,7 +306,7 @@ impl Session<'_> {
                         left.add(segment.messages.into(), bytes);
                         self.handle.unwritten.set(left);
                     }
-                    Segment::Words(_) => {}
+                    Segment::Replies(_) => {}
                     Segment::Tasks(_) => self.tasks.push_back((end, bytes)),
                 }
                 any = true;

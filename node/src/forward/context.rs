@@ -163,7 +163,7 @@ impl Context {
     }
 
     /// Schedules an ack for a peer's session.
-    pub(super) fn owe_ack(&mut self, slot: Slot) {
+    pub(super) fn schedule_ack(&mut self, slot: Slot) {
         let peer = self.peers.get_mut(slot);
         if peer.accepted && !std::mem::replace(&mut peer.ack_due, true) {
             self.outputs.push_back(Output::Accepted(peer.instance));

@@ -73,7 +73,7 @@ impl Queries<'_> {
     /// Whether everything from this node's clients is done and other nodes have acked everything.
     /// Acked messages do not count until clients are disconnected: their publishers continue until
     /// then, so there might never be a moment without one.
-    pub fn owes_nothing(self) -> bool {
+    pub fn is_drained(self) -> bool {
         let go_on = !self.0.context.clients.is_withdrawn();
         let in_flight = &self.0.origin.in_flight;
         let mut undone = in_flight.outbox.undone();

@@ -209,7 +209,7 @@ impl Router {
             return Ok(None);
         };
         self.members.revive(context, in_flight, slot);
-        context.owe_ack(slot);
+        context.schedule_ack(slot);
         if context.peers.get_mut(slot).hear(now) {
             self.standby.touch();
         }

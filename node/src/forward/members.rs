@@ -71,7 +71,7 @@ impl Members {
         for peer in &topology.peers {
             let slot = self.meet(context, in_flight, peer.instance);
             let known = context.peers.get_mut(slot);
-            known.card = peer.card.clone();
+            known.record = peer.record.clone();
             known.standing = Standing::Alive;
         }
         context.ring = Arc::clone(&topology.ring);
@@ -244,7 +244,7 @@ impl Members {
     ) -> (Message, Cargo) {
         let version = interest.version();
         let message = Message::Greeting {
-            card: self.topology.card.to_vec(),
+            record: self.topology.record.to_vec(),
             version,
             knows: context.peers.get_mut(slot).interest.is_some(),
             prefixes: interest.snapshot(),
@@ -262,11 +262,11 @@ impl Members {
     ) -> Result<(), BadMessage> {
         match message {
             Message::Greeting {
-                card,
+                record,
                 version,
                 knows,
                 prefixes,
-            } => take_greeting(context, slot, (card, version, knows), prefixes),
+            } => take_greeting(context, slot, (record, version, knows), prefixes),
             Message::Interest { version, changes } => take_changes(context, slot, version, changes),
             Message::Answer {
                 version,
@@ -300,12 +300,12 @@ impl Members {
             }
             let slot = self.meet(context, in_flight, instance);
             let peer = context.peers.get_mut(slot);
-            peer.card = Bytes::from(named.card);
+            peer.record = Bytes::from(named.record);
             peer.standing = standing;
             let silent = Time::from_millis(named.silent_ms.into());
             peer.progress_at = now.saturating_sub(silent);
-            let card = peer.card.clone();
-            context.outputs.push_back(Output::Learned(card));
+            let record = peer.record.clone();
+            context.outputs.push_back(Output::Learned(record));
         }
         self.joining.check_answers(context);
     }
@@ -319,10 +319,10 @@ fn answer_for(context: &mut Context, slot: Slot, version: u64) -> Message {
         .peers
         .members()
         .filter(|it| it.instance != requester);
-    let known = others.filter(|it| !it.card.is_empty());
+    let known = others.filter(|it| !it.record.is_empty());
     let named = known.map(|it| Named {
         instance: it.instance,
-        card: it.card.to_vec(),
+        record: it.record.to_vec(),
         silent_ms: now.saturating_sub(it.progress_at).as_millis() as u32,
     });
     Message::Answer {
@@ -336,7 +336,7 @@ fn answer_for(context: &mut Context, slot: Slot, version: u64) -> Message {
 fn take_greeting(
     context: &mut Context,
     slot: Slot,
-    (card, version, knows): (Vec<u8>, u64, bool),
+    (record, version, knows): (Vec<u8>, u64, bool),
     prefixes: Rc<Vec<Vec<u8>>>,
 ) {
     let (peers, nodes) = (&mut context.peers, &mut context.nodes);
@@ -345,10 +345,10 @@ fn take_greeting(
     peers.replace_interest(slot, prefixes.filter(fits).collect(), nodes);
     peers.index_interest(slot, nodes);
     let peer = peers.get_mut(slot);
-    if matches!(peer.standing, Standing::Unknown(_)) && !card.is_empty() {
-        peer.card = card.into();
-        let card = peer.card.clone();
-        context.outputs.push_back(Output::Learned(card));
+    if matches!(peer.standing, Standing::Unknown(_)) && !record.is_empty() {
+        peer.record = record.into();
+        let record = peer.record.clone();
+        context.outputs.push_back(Output::Learned(record));
     }
     peer.interest = Some(version);
     peer.unknown_at_join = false;

@@ -32,7 +32,7 @@ pub enum Message {
     /// All subscriptions of the sender, which expects an answer.
     Greeting {
         /// The sender's membership record.
-        card: Vec<u8>,
+        record: Vec<u8>,
         /// The version of the subscriptions.
         version: u64,
         /// Whether the sender knows the receiver's subscriptions.
@@ -87,7 +87,7 @@ pub struct Named {
     /// Which process.
     pub instance: Instance,
     /// Its membership record.
-    pub card: Vec<u8>,
+    pub record: Vec<u8>,
     /// For how many milliseconds it has accepted nothing. Without this, nodes that join one after
     /// the other would keep naming a dead member to each other.
     pub silent_ms: u32,

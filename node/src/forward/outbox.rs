@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_moves_only_when_the_old_owner_owes_nothing() {
+    fn a_stream_moves_only_when_the_old_owner_has_finished() {
         let mut outbox = Outbox::default();
         add(&mut outbox, A);
         assert!(revise(&mut outbox, B, 2, false).is_none());

@@ -59,7 +59,7 @@ pub(crate) struct Peers {
 #[derive(Debug)]
 pub(crate) struct PeerState {
     pub(crate) instance: Instance,
-    pub(crate) card: Bytes,
+    pub(crate) record: Bytes,
     pub(crate) standing: Standing,
     /// Its address refused the last connection.
     pub(crate) refused: bool,
@@ -302,7 +302,7 @@ impl PeerState {
     fn new(instance: Instance, now: Time) -> Self {
         Self {
             instance,
-            card: Bytes::new(),
+            record: Bytes::new(),
             standing: Standing::Unknown(now),
             refused: false,
             ended: true,

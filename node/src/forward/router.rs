@@ -43,7 +43,7 @@ impl Router {
     pub fn new(me: Instance, limits: Limits, now: Time) -> Self {
         let ring = Arc::new(Ring::new(Table::empty(), HashMap::new()));
         let topology = Topology {
-            card: Bytes::new(),
+            record: Bytes::new(),
             peers: Vec::new(),
             dead: HashSet::new(),
             left: HashSet::new(),

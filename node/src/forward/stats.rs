@@ -27,7 +27,7 @@ pub enum DropReason {
 
 /// The node on a message's way that dropped it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DropPlace {
+pub enum DropStage {
     /// The publisher's node.
     Origin,
     /// The node that matched it.
@@ -36,7 +36,7 @@ pub enum DropPlace {
     Subscriber,
 }
 
-impl DropPlace {
+impl DropStage {
     /// Its name in metrics.
     pub fn name(self) -> &'static str {
         match self {
@@ -66,11 +66,11 @@ impl DropReason {
     }
 
     /// The node that drops messages for this reason.
-    pub fn place(self) -> DropPlace {
+    pub fn stage(self) -> DropStage {
         match self {
-            Self::Reserved | Self::OverLimit => DropPlace::Origin,
-            Self::Unreachable | Self::PassedOver | Self::InterestUnknown => DropPlace::Owner,
-            Self::QueueFull | Self::QueueOldest | Self::SubscriberGone => DropPlace::Subscriber,
+            Self::Reserved | Self::OverLimit => DropStage::Origin,
+            Self::Unreachable | Self::PassedOver | Self::InterestUnknown => DropStage::Owner,
+            Self::QueueFull | Self::QueueOldest | Self::SubscriberGone => DropStage::Subscriber,
         }
     }
 
@@ -163,32 +163,32 @@ impl Stats {
     ///
     /// Messages dropped as [`DropReason::InterestUnknown`] were not routed.
     pub fn unaccounted(&self) -> [i64; 3] {
-        let dropped = |place: DropPlace| -> u64 {
+        let dropped = |place: DropStage| -> u64 {
             let reasons = DropReason::ALL.into_iter().map(|(_, reason)| reason);
-            let there = reasons.filter(|reason| reason.place() == place);
+            let there = reasons.filter(|reason| reason.stage() == place);
             let routed = there.filter(|reason| *reason != DropReason::InterestUnknown);
             routed.map(|reason| self.dropped[reason as usize]).sum()
         };
-        let place = |came: u64, went: u64, place: DropPlace, here: u64| {
+        let place = |came: u64, went: u64, place: DropStage, here: u64| {
             came as i64 - went as i64 - dropped(place) as i64 - here as i64
         };
         [
             place(
                 self.taken_messages,
                 self.done_messages,
-                DropPlace::Origin,
+                DropStage::Origin,
                 self.undone_messages,
             ),
             place(
                 self.routed_messages,
                 self.acked_messages,
-                DropPlace::Owner,
+                DropStage::Owner,
                 self.unacked_messages,
             ),
             place(
                 self.matched_messages,
                 self.delivered_messages,
-                DropPlace::Subscriber,
+                DropStage::Subscriber,
                 self.queued_messages,
             ),
         ]

@@ -17,7 +17,7 @@ pub struct Peer {
     pub instance: Instance,
     /// Its membership record. The core does not read it, but sends it to nodes that do not know
     /// this node.
-    pub card: Bytes,
+    pub record: Bytes,
     /// The newest version of the link protocol that it supports.
     pub protocol: u16,
 }
@@ -64,7 +64,7 @@ impl Ring {
 #[derive(Clone, Debug)]
 pub struct Topology {
     /// The membership record of this node.
-    pub card: Bytes,
+    pub record: Bytes,
     /// All nodes that are alive or suspect, except this one.
     pub peers: Vec<Peer>,
     /// Processes that do not answer.

@@ -18,7 +18,7 @@ const COMMANDS: usize = 1024;
 pub(super) enum Command {
     Refused(String),
     Reset(String),
-    Card(Box<Member>),
+    Record(Box<Member>),
     Resolved(String, Vec<SocketAddr>),
     Checked {
         address: String,
@@ -120,8 +120,8 @@ impl GossipCommands {
     }
 
     /// A link has delivered a member's record.
-    pub(crate) fn card(&self, member: Member) {
-        self.send(Command::Card(Box::new(member)));
+    pub(crate) fn record(&self, member: Member) {
+        self.send(Command::Record(Box::new(member)));
     }
 
     /// Reports the lag of the data thread. This costs one store, so it may be called often.

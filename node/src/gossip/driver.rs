@@ -209,7 +209,7 @@ impl Driver {
         match command {
             Command::Refused(address) => self.machine.handle_refused(&address, now),
             Command::Reset(address) => self.machine.handle_reset(&address, now),
-            Command::Card(member) => self.machine.handle_card(*member, now),
+            Command::Record(member) => self.machine.handle_record(*member, now),
             Command::Resolved(name, addresses) => {
                 self.peers.resolved(&name, &addresses, now);
                 self.machine.handle_resolved(&name, &addresses, now);

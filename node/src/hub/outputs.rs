@@ -23,8 +23,8 @@ impl Hub {
             Output::Replaced(id) => self.replace_client(id),
             Output::Link(peer) => self.wake_link(peer, Side::Dialed),
             Output::Accepted(peer) => self.wake_link(peer, Side::Accepted),
-            Output::Learned(card) => match Member::decode(&card) {
-                Ok(member) => self.gossip.card(member),
+            Output::Learned(record) => match Member::decode(&record) {
+                Ok(member) => self.gossip.record(member),
                 Err(error) => tracing::warn!(%error, "a link carried a malformed member record"),
             },
             Output::SubscriptionReady(waited) => {
@@ -40,7 +40,7 @@ impl Hub {
                 code,
                 text,
             } => self.log_failed(id, &service, code, &text),
-            Output::NoPlace(queue) => self.log_no_place(&queue),
+            Output::TooManyQueues(queue) => self.log_too_many_queues(&queue),
             Output::Dropped(client, text) => self.log_dropped(client, &text),
             Output::Denied(client, right, name) => self.note_denied(client, right, &name),
             Output::PassedOver(peer) => log_peer(
@@ -137,7 +137,7 @@ impl Hub {
     }
 
     /// Logs every refused queue at `debug`, and the first one for a while at `warn`.
-    fn log_no_place(&self, queue: &[u8]) {
+    fn log_too_many_queues(&self, queue: &[u8]) {
         let queue = text::of(queue);
         let text = "this node has too many work queues: tasks of another queue wait at their \
                     pushers' nodes until one has had no workers and nothing but dead letters for \

@@ -57,7 +57,7 @@ impl Replication {
         self.sending.insert(to, sending);
         context.send(to, Message::Begin { stream });
         if self.receiving.contains_key(&to) {
-            self.owe_ack(context, to);
+            self.schedule_ack(context, to);
         }
     }
 
@@ -131,10 +131,10 @@ impl Replication {
     /// Changes from an owner are stored, or refused.
     pub(super) fn note_stored(&mut self, context: &mut Context, from: Instance, count: usize) {
         self.receiving.entry(from).or_default().count += count as u64;
-        self.owe_ack(context, from);
+        self.schedule_ack(context, from);
     }
 
-    fn owe_ack(&mut self, context: &mut Context, to: Instance) {
+    fn schedule_ack(&mut self, context: &mut Context, to: Instance) {
         if self.unacked.insert(to) {
             context.outputs.push_back(super::Output::Link(to));
         }

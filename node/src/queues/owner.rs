@@ -276,7 +276,7 @@ impl QueueOwner {
     }
 
     /// Whether everything is handed over, so that no other node needs this one as an owner.
-    pub(super) fn owes_nothing(&self, context: &Context) -> bool {
+    pub(super) fn is_drained(&self, context: &Context) -> bool {
         let mut queues = self.queues.values();
         let is_left = |owned: &OwnedQueue| {
             // Workers' nodes may still report tasks of queues that were handed off.

@@ -82,7 +82,9 @@ impl QueueOwner {
         if refused.len() < MAX_REFUSED || refused.contains_key(queue) {
             let nodes = refused.entry(queue.clone()).or_default();
             if nodes.is_empty() {
-                context.outputs.push_back(Output::NoPlace(queue.clone()));
+                context
+                    .outputs
+                    .push_back(Output::TooManyQueues(queue.clone()));
             }
             nodes.insert(from);
         }

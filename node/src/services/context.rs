@@ -178,7 +178,7 @@ impl Context {
     fn send_to_full(&mut self, to: Instance, message: Message) {
         match message {
             Message::Ask { id, .. } => self.fail_busy(id),
-            Message::Registration(_) => self.links.owe_registrations(to),
+            Message::Registration(_) => self.links.schedule_registrations(to),
             // At most one of each waits.
             Message::Registrations(_) | Message::TellRegistrations => self.enqueue(to, message),
             // These are small and may use the same amount again, so that requesters learn about

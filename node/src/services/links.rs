@@ -19,7 +19,7 @@ struct Link {
     bytes: usize,
     /// A registration was dropped, because the link was full. All of them are sent when nothing
     /// else waits.
-    owes_registrations: bool,
+    registrations_due: bool,
 }
 
 /// A queue for each node.
@@ -88,15 +88,15 @@ impl Links {
         }
     }
 
-    pub(super) fn owe_registrations(&mut self, peer: Instance) {
+    pub(super) fn schedule_registrations(&mut self, peer: Instance) {
         if let Some(link) = self.links.get_mut(&peer) {
-            link.owes_registrations = true;
+            link.registrations_due = true;
         }
     }
 
     /// Whether the registrations must be sent to a node again. The caller does so now.
-    pub(super) fn take_owed_registrations(&mut self, peer: Instance) -> bool {
+    pub(super) fn take_due_registrations(&mut self, peer: Instance) -> bool {
         let link = self.links.get_mut(&peer);
-        link.is_some_and(|link| std::mem::take(&mut link.owes_registrations))
+        link.is_some_and(|link| std::mem::take(&mut link.registrations_due))
     }
 }

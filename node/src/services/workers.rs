@@ -390,7 +390,7 @@ impl Workers {
 
     /// Sends an owner the registrations of all workers here, which replace the previous ones.
     pub(super) fn send_registrations(&mut self, context: &mut Context, owner: Instance) {
-        context.links.take_owed_registrations(owner);
+        context.links.take_due_registrations(owner);
         context.links.remove(owner, |message| {
             matches!(
                 message,
@@ -416,7 +416,7 @@ impl Workers {
 
     /// The next message for an owner, if nothing else waits for the link.
     pub(super) fn take_message(&mut self, links: &mut Links, owner: Instance) -> Option<Message> {
-        match links.take_owed_registrations(owner) {
+        match links.take_due_registrations(owner) {
             true => Some(self.registrations(owner)),
             false => self.free.take(owner),
         }

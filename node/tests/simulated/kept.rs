@@ -233,7 +233,7 @@ fn a_dead_node_does_not_delay_a_drain() {
     };
     kept.handle_message(Instance(other), claim, NOW);
     mesh.settle();
-    assert!(mesh.nodes[&owner].owes_nothing());
+    assert!(mesh.nodes[&owner].is_drained());
 }
 
 #[test]
@@ -399,7 +399,7 @@ fn new_core(me: u64) -> Core {
 fn core_beside(owner: Peer) -> Core {
     let instance = owner.instance;
     let topology = Topology {
-        card: Bytes::new(),
+        record: Bytes::new(),
         peers: vec![owner],
         dead: HashSet::new(),
         left: HashSet::new(),
@@ -427,7 +427,7 @@ fn partition_for(protocol: u16) -> u16 {
     let (owner, client) = (Instance(2), ClientId(1));
     let mut core = core_beside(Peer {
         instance: owner,
-        card: Bytes::new(),
+        record: Bytes::new(),
         protocol,
     });
     let chunk = words::message(&[b"a"]);

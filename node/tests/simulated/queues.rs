@@ -372,7 +372,7 @@ fn after_a_withdrawal_queues_keep_their_messages_and_get_no_new_ones() {
     let waiting = node.router.queries().client_waiting(READER);
     assert_eq!(waiting.messages, 2);
     assert_eq!(node.read(usize::MAX), [Got::Message(0), Got::Message(1)]);
-    assert!(node.router.queries().owes_nothing());
+    assert!(node.router.queries().is_drained());
     assert_eq!(node.router.queries().subscriptions().count(), 0);
 }
 

@@ -28,7 +28,7 @@ impl Node {
     fn new() -> Self {
         let mut core = Core::new(Instance(1), wide_limits(), Time::ZERO);
         let topology = Topology {
-            card: Bytes::new(),
+            record: Bytes::new(),
             peers: Vec::new(),
             dead: HashSet::new(),
             left: HashSet::new(),

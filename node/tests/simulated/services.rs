@@ -373,7 +373,7 @@ fn run(seed: u64, faults: bool) -> BTreeMap<String, u64> {
     }
     for services in world.mesh.nodes.values() {
         assert!(
-            services.owes_nothing() && services.unfinished() == 0,
+            services.is_drained() && services.unfinished() == 0,
             "seed {seed}: {:?}",
             services.stats()
         );

@@ -106,7 +106,7 @@ pub(crate) fn messages() -> Vec<Message> {
             number: 8,
         },
         Message::Greeting {
-            card: b"card".to_vec(),
+            record: b"card".to_vec(),
             version: 3,
             knows: true,
             prefixes: vec![b"STOCK.".to_vec()].into(),
@@ -116,7 +116,7 @@ pub(crate) fn messages() -> Vec<Message> {
             joined: true,
             members: vec![Named {
                 instance: PEERS[2],
-                card: b"card".to_vec(),
+                record: b"card".to_vec(),
                 silent_ms: 0,
             }],
         },

@@ -180,7 +180,7 @@ pub fn spread(mesh: &mut Mesh, updates: usize) -> Vec<Time> {
             let mut claim = machine.me().clone();
             claim.state = State::Suspect;
             claim.accusers = [NodeId([0xff; 16])].into();
-            machine.handle_card(claim, now);
+            machine.handle_record(claim, now);
             (machine.id(), machine.me().incarnation)
         });
         let (id, incarnation) = changed.expect("the member is running");

@@ -101,7 +101,7 @@ fn name(world: &mut World, instance: Instance, silent_ms: u32) {
     let node = world.process(A);
     let members = vec![Named {
         instance,
-        card: vec![1],
+        record: vec![1],
         silent_ms,
     }];
     let answer = Message::Answer {

@@ -15,10 +15,10 @@ const ME: Instance = Instance(1);
 /// Both nodes are alive, and each owns half of the topics.
 pub(crate) fn topology() -> Topology {
     Topology {
-        card: Bytes::new(),
+        record: Bytes::new(),
         peers: vec![Peer {
             instance: PEER,
-            card: Bytes::new(),
+            record: Bytes::new(),
             protocol: zmesh_node::link::wire::PROTOCOL,
         }],
         dead: HashSet::new(),

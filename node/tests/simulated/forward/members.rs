@@ -16,7 +16,7 @@ use crate::words::{message, spans};
 /// Passes the greeting of the peer, with a subscription to all topics.
 fn greet(router: &mut Router, now: Time) {
     let greeting = Message::Greeting {
-        card: Vec::new(),
+        record: Vec::new(),
         version: 1,
         knows: true,
         prefixes: Rc::new(vec![Vec::new()]),
@@ -127,7 +127,7 @@ fn messages_of_a_pause_follow_those_that_a_dead_owner_had() {
 fn a_forgotten_member_can_continue_its_session() {
     let mut router = linked();
     let none = Message::Greeting {
-        card: Vec::new(),
+        record: Vec::new(),
         version: 1,
         knows: true,
         prefixes: Rc::default(),

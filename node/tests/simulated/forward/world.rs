@@ -159,14 +159,14 @@ impl World {
         let all = NODES.into_iter();
         let (here, dead): (Vec<_>, Vec<_>) =
             all.partition(|it| self.processes.contains_key(it) && !misreported.contains(it));
-        let card = |instance: Instance| Bytes::copy_from_slice(&instance.0.to_le_bytes());
+        let record = |instance: Instance| Bytes::copy_from_slice(&instance.0.to_le_bytes());
         let peers = here.iter().filter(|it| **it != me).map(|it| Peer {
             instance: *it,
-            card: card(*it),
+            record: record(*it),
             protocol: zmesh_node::link::wire::PROTOCOL,
         });
         let topology = Topology {
-            card: card(me),
+            record: record(me),
             peers: peers.collect(),
             dead: dead.into_iter().collect(),
             left: HashSet::new(),

@@ -94,13 +94,13 @@ impl Mesh {
         let others = live.iter().filter(|it| **it != node);
         let peers = others.map(|it| Peer {
             instance: Instance(*it),
-            card: Bytes::new(),
+            record: Bytes::new(),
             protocol: PROTOCOL,
         });
         let dead = [READER, DYING, NEXT].into_iter();
         let dead = dead.filter(|it| !live.contains(it)).map(Instance);
         let topology = Topology {
-            card: Bytes::new(),
+            record: Bytes::new(),
             peers: peers.collect(),
             dead: dead.collect(),
             left: HashSet::new(),

@@ -350,7 +350,7 @@ fn a_draining_node_refuses_new_requests_and_delivers_earlier_replies() {
     assert!(!node.services.is_idle(CLIENT));
     node.say(&[&request[0], b"done"]);
     assert_eq!(node.heard().remove(0)[2], b"done");
-    assert!(node.services.is_idle(CLIENT) && node.services.owes_nothing());
+    assert!(node.services.is_idle(CLIENT) && node.services.is_drained());
 }
 
 #[test]

@@ -307,7 +307,7 @@ fn a_draining_node_waits_for_replies_and_disconnects_its_workers() {
         let mut node = with_worker(head);
         node.services.handle_leaving(node.now);
         assert_eq!(node.received(WORKER), [out]);
-        assert!(node.services.owes_nothing());
+        assert!(node.services.is_drained());
     }
 }
 

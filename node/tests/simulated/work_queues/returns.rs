@@ -419,7 +419,7 @@ fn unacked_messages_delay_a_drain_only_until_clients_are_disconnected() {
     // The notice that it is committed does not arrive.
     net.carry(leaves, owner);
     assert_eq!(net.nodes[&leaves].uncommitted().len(), 1);
-    assert!(net.nodes[&leaves].owes_nothing());
+    assert!(net.nodes[&leaves].is_drained());
     net.at(leaves, |it, _| it.handle_withdrawal());
-    assert!(!net.nodes[&leaves].owes_nothing());
+    assert!(!net.nodes[&leaves].is_drained());
 }

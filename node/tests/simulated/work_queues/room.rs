@@ -106,7 +106,7 @@ fn a_new_queue_waits_until_the_number_of_queues_permits_it() {
     net.push(1, 1, "first", b"a");
     net.push(1, 1, "second", b"b");
     net.say(1, 8, &["$zmesh.work", "third", "1"]);
-    let refused = |queue| Output::NoPlace(Bytes::from_static(queue));
+    let refused = |queue| Output::TooManyQueues(Bytes::from_static(queue));
     assert!(net.was_told(1, &refused(b"second")));
     assert!(net.was_told(1, &refused(b"third")));
     assert_eq!(work_off(&mut net, 7, "first"), 1);

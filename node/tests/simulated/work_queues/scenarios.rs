@@ -241,7 +241,7 @@ fn a_full_queue_is_handed_over_although_its_pushers_are_throttled() {
         net.carry_all();
     }
     net.pass(Duration::from_secs(1));
-    assert!(net.nodes[&owner].owes_nothing());
+    assert!(net.nodes[&owner].is_drained());
     let stats = net.nodes[&next].stats();
     assert!(stats.ready >= 20, "{stats:?}");
 }
@@ -363,10 +363,10 @@ fn a_leaving_owner_waits_for_acks_of_workers_at_other_nodes() {
         net.carry(owner, other);
     }
     assert_eq!(net.nodes[&next].stats().queues, 1);
-    assert!(!net.nodes[&owner].owes_nothing());
+    assert!(!net.nodes[&owner].is_drained());
     net.view_of(other, &all, &stay);
     net.pass(Duration::from_secs(1));
-    assert!(net.nodes[&owner].owes_nothing());
+    assert!(net.nodes[&owner].is_drained());
     net.kill(owner);
     net.pass(Duration::from_secs(60));
     assert!(net.hear(other, 7).is_empty(), "they were done");

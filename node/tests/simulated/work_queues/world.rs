@@ -216,7 +216,7 @@ impl World {
     /// Lets a draining node leave as soon as it has handed over everything.
     fn see_off(&mut self) {
         for node in self.mesh.leaving.clone() {
-            if self.mesh.nodes[&node].owes_nothing() {
+            if self.mesh.nodes[&node].is_drained() {
                 assert!(self.mesh.end(node).uncommitted().is_empty());
                 self.pushed.remove(&node);
                 self.end_connections(node);
