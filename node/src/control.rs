@@ -37,11 +37,11 @@ use crate::hub::{HttpConnection, Phase};
 use crate::metrics::Metrics;
 use crate::view::{Membership, View};
 
-use self::moved::tell_view;
+use self::moved::report_view_change;
 
 pub(crate) use http::serve;
 pub(crate) use link_totals::LinkTotals;
-pub(crate) use mesh::MeshLook;
+pub(crate) use mesh::MeshCache;
 
 /// State that the handlers of the HTTP API share.
 pub(crate) struct Shared {
@@ -60,7 +60,7 @@ pub(crate) struct Shared {
     pub(crate) events: Events,
     /// See [`crate::config::Config::digest`].
     pub(crate) config_hash: AtomicU64,
-    pub(crate) mesh: MeshLook,
+    pub(crate) mesh: MeshCache,
     /// Locked while an answer to `/metrics` is built.
     pub(crate) link_totals: Mutex<LinkTotals>,
     /// See [`Config::http_hosts`](crate::config::Config::http_hosts).
@@ -94,7 +94,7 @@ pub(crate) async fn follow_membership(
         let made = tokio::task::spawn_blocking(move || before.next(membership)).await;
         let Ok(view) = made else { return };
         if changed {
-            tell_view(&events, &old, &view, me);
+            report_view_change(&events, &old, &view, me);
         }
         let on_ring = view.membership.view.contains(&me);
         views.send_replace(Arc::new(view));
@@ -104,7 +104,7 @@ pub(crate) async fn follow_membership(
                 if joined {
                     *phase = Phase::Ready;
                     let (me, text) = (events.node(), "takes messages");
-                    events.tell(Kind::NodeReady, me, &format!("{me} {text}"), &[]);
+                    events.emit(Kind::NodeReady, me, &format!("{me} {text}"), &[]);
                 }
                 joined
             });

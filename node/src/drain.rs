@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 use zmesh_gossip::NodeId;
 
-use self::account::{Standing, complaint, name_the_slow, tell};
+use self::account::{Remaining, failure_text, log_result, log_waiting};
 pub use self::steps::{Act, Facts, Steps};
 use crate::core::Core;
 use crate::data::DataHandle;
@@ -28,12 +28,12 @@ use crate::view::View;
 const POLL: Duration = Duration::from_millis(10);
 
 /// How often the log reports what a drain waits for.
-const TELL: Duration = Duration::from_secs(5);
+const LOG_EVERY: Duration = Duration::from_secs(5);
 
 /// How long to wait for a client to close after it was sent everything. Its host must have all data
 /// before this process ends: if the client sends anything later, the operating system drops what it
 /// has not delivered.
-const CLOSE_PATIENCE: Time = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Time = Duration::from_secs(2);
 
 /// A program that follows a drain asks again within this time.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
@@ -73,7 +73,7 @@ struct Progress {
     /// How many followers got an interim report and have not asked again, and when the last one got
     /// it.
     following: usize,
-    told_at: Option<Instant>,
+    reported_at: Option<Instant>,
 }
 
 /// Drains the node, and answers programs that follow the drain.
@@ -93,7 +93,7 @@ fn facts(hub: &Hub, view: &View, me: NodeId) -> Facts {
     let clients = hub.clients.borrow();
     let sent_away = |handle: &Handle| {
         let parted = handle.parted.get();
-        handle.arrived.get() && parted.is_some_and(|at| now - at >= CLOSE_PATIENCE)
+        handle.arrived.get() && parted.is_some_and(|at| now - at >= CLOSE_TIMEOUT)
     };
     Facts {
         is_in_view: view.counts_on(me),
@@ -145,8 +145,8 @@ impl Drain {
     /// The node is about to exit. Waits until programs that follow the drain have asked once more,
     /// so that they get the final report.
     pub(crate) async fn end(&self) {
-        let told_at = self.progress.borrow().told_at;
-        let patience = told_at.map(|at| ASK_AGAIN.saturating_sub(at.elapsed()));
+        let reported_at = self.progress.borrow().reported_at;
+        let patience = reported_at.map(|at| ASK_AGAIN.saturating_sub(at.elapsed()));
         let all = self.until(|progress| progress.following + progress.held == 0);
         // A follower that has not asked again by then will not do so.
         let _ = tokio::time::timeout(patience.unwrap_or_default(), all).await;
@@ -183,9 +183,9 @@ impl Drain {
         }
         self.progress.send_modify(|progress| {
             progress.following += 1;
-            progress.told_at = Some(Instant::now());
+            progress.reported_at = Some(Instant::now());
         });
-        self.look(phase()).await
+        self.report(phase()).await
     }
 
     /// How long the drain has taken so far, and how long it may take.
@@ -212,7 +212,7 @@ impl Drain {
         );
         gossip.set_leaving();
         let in_time = tokio::time::timeout(self.timeout(), self.take_steps(gossip)).await;
-        let Some(mut report) = self.look("leaving").await else {
+        let Some(mut report) = self.report("leaving").await else {
             return Ok(());
         };
         let left = [report.undone, report.unacked, report.queued];
@@ -224,11 +224,11 @@ impl Drain {
         let drained = (in_time.is_ok() || nothing_left) && report.tasks == 0;
         report.state = if drained { "drained" } else { "cut_short" }.into();
         report.waits_for.clear();
-        tell(&report);
+        log_result(&report);
         let result = if drained {
             Ok(())
         } else {
-            Err(complaint(&report))
+            Err(failure_text(&report))
         };
         let outcome = Some(Arc::new(report));
         self.progress
@@ -238,7 +238,7 @@ impl Drain {
 
     /// Takes all steps in order, until the node can stop.
     async fn take_steps(&self, gossip: &GossipCommands) {
-        let mut told = Instant::now();
+        let mut logged_at = Instant::now();
         let mut steps: Option<Steps> = None;
         loop {
             // The view must be read first: a node that has just left it may have received messages
@@ -257,9 +257,9 @@ impl Drain {
                 Some(Act::Withdraw) => drop(self.data.ask(Hub::withdraw).await),
                 Some(Act::Leave) => return,
                 None => {
-                    if told.elapsed() >= TELL {
-                        told = Instant::now();
-                        self.tell_progress().await;
+                    if logged_at.elapsed() >= LOG_EVERY {
+                        logged_at = Instant::now();
+                        self.log_progress().await;
                     }
                     tokio::time::sleep(POLL).await;
                 }
@@ -267,8 +267,8 @@ impl Drain {
         }
     }
 
-    async fn tell_progress(&self) {
-        let Some(report) = self.look("leaving").await else {
+    async fn log_progress(&self) {
+        let Some(report) = self.report("leaving").await else {
             return;
         };
         tracing::info!(
@@ -278,11 +278,11 @@ impl Drain {
             queued_messages = report.queued.messages,
             "still draining"
         );
-        name_the_slow(&report, false);
+        log_waiting(&report, false);
     }
 
-    async fn look(&self, phase: &str) -> Option<report::Drain> {
-        let standing = self.data.ask(Standing::of).await?;
+    async fn report(&self, phase: &str) -> Option<report::Drain> {
+        let remaining = self.data.ask(Remaining::of).await?;
         let progress = self.progress.borrow().clone();
         let (since, before) = progress.begun.unzip();
         let view = Arc::clone(&self.view.borrow());
@@ -292,7 +292,7 @@ impl Drain {
             waits_for: progress.steps.map_or("", |it| it.waits_for()).into(),
             seconds: since.map_or(0.0, |since| since.elapsed().as_secs_f64()),
             timeout_seconds: self.timeout().as_secs_f64(),
-            ..standing.report(before, &view)
+            ..remaining.report(before, &view)
         })
     }
 }

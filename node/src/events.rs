@@ -100,7 +100,7 @@ impl Events {
 
     /// Reports an event. `subject` is what it is about, and `text` is a sentence for people,
     /// without a full stop.
-    pub(crate) fn tell(&self, kind: Kind, subject: &str, text: &str, fields: &[(&str, String)]) {
+    pub(crate) fn emit(&self, kind: Kind, subject: &str, text: &str, fields: &[(&str, String)]) {
         let details: BTreeMap<String, String> = fields
             .iter()
             .map(|(name, value)| ((*name).into(), value.clone()))

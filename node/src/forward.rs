@@ -51,7 +51,7 @@ mod owner;
 mod partitions;
 mod parts;
 mod peers;
-mod places;
+mod positions;
 mod prefixes;
 mod queries;
 mod queue;
@@ -100,7 +100,7 @@ pub use times::Times;
 pub use topics::TopicStats;
 pub use topology::{Peer, Ring, Topology};
 pub use trace::Hop;
-pub use track::Place;
+pub use track::Position;
 
 pub use crate::output::Output;
 

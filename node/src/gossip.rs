@@ -222,7 +222,7 @@ impl Gossip {
         let Some(thread) = self.thread.take() else {
             return;
         };
-        self.commands.send_surely(Command::Stop);
+        self.commands.send_blocking(Command::Stop);
         if thread.join().is_err() {
             tracing::error!("the gossip thread panicked");
         }

@@ -35,11 +35,11 @@ use crate::{queues, services};
 const HOPS: usize = 1024;
 
 /// How often the log repeats the same reason for closed connections.
-const TELL_AGAIN: Time = Time::from_secs(10);
+const LOG_AGAIN: Time = Time::from_secs(10);
 
 /// How many HTTP connections are accepted beyond `max-connections`. Without them, the health checks
 /// of a full node would fail, and Kubernetes would restart it.
-const HTTP_PLACES: usize = 64;
+const HTTP_PERMITS: usize = 64;
 
 /// One of the two connections between two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -164,9 +164,9 @@ pub(crate) struct Hub {
     pub(crate) ahead: Cell<usize>,
     pub(crate) clients: RefCell<BTreeMap<ClientId, ClientInfo>>,
     /// Permits for connections on the client address, whatever their protocol.
-    pub(crate) places: Arc<Semaphore>,
-    /// Permits for HTTP connections when there are no `places`.
-    pub(crate) http_places: Arc<Semaphore>,
+    pub(crate) permits: Arc<Semaphore>,
+    /// Permits for HTTP connections when there are no `permits`.
+    pub(crate) http_permits: Arc<Semaphore>,
     /// Connections on the client address without a finished handshake.
     pub(crate) pending: Pending,
     pub(crate) going: Cell<Going>,
@@ -175,7 +175,7 @@ pub(crate) struct Hub {
     alarm: Cell<Time>,
     pub(crate) due: Notify,
     /// When each reason for a closed connection was last logged.
-    told: RefCell<HashMap<&'static str, Time>>,
+    logged_at: RefCell<HashMap<&'static str, Time>>,
     /// When a refused client at this address was last logged for this reason.
     refused: RefCell<HashMap<(IpAddr, CloseReason), Time>>,
     /// The last stages of trace messages at this node, and when they were reached.
@@ -233,12 +233,12 @@ impl Hub {
             arena: RefCell::default(),
             ahead: Cell::default(),
             clients: RefCell::default(),
-            places: Arc::new(Semaphore::new(config.limits.max_connections)),
-            http_places: Arc::new(Semaphore::new(HTTP_PLACES)),
+            permits: Arc::new(Semaphore::new(config.limits.max_connections)),
+            http_permits: Arc::new(Semaphore::new(HTTP_PERMITS)),
             pending: Pending::new(config.limits.max_connections / 2),
             going: Cell::new(Going::Not),
             links: RefCell::default(),
-            told: RefCell::default(),
+            logged_at: RefCell::default(),
             refused: RefCell::default(),
             start: uptime(),
             last_client: Cell::new(ClientId(0)),
@@ -321,15 +321,15 @@ impl Hub {
 
     /// Whether a reason was not logged for a while. A refused client returns ten times a second;
     /// the counters include each time.
-    pub(crate) fn is_news(&self, reason: &'static str) -> bool {
+    pub(crate) fn should_log(&self, reason: &'static str) -> bool {
         let now = self.now();
-        let mut told = self.told.borrow_mut();
-        let last = told.get(reason).copied();
-        let news = last.is_none_or(|last| now.saturating_sub(last) >= TELL_AGAIN);
-        if news {
-            told.insert(reason, now);
+        let mut logged_at = self.logged_at.borrow_mut();
+        let last = logged_at.get(reason).copied();
+        let is_due = last.is_none_or(|last| now.saturating_sub(last) >= LOG_AGAIN);
+        if is_due {
+            logged_at.insert(reason, now);
         }
-        news
+        is_due
     }
 
     fn note_hop(&self, id: u64, hop: Hop) {

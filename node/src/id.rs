@@ -31,8 +31,8 @@ pub(crate) fn parse(text: &[u8]) -> Option<Parts> {
     let node = parts.next().filter(|it| it.len() == 16)?;
     let node = u64::from_str_radix(node, 16).ok()?;
     let number = parts.next()?.parse().ok()?;
-    let said = u16::from_str_radix(parts.next()?, 16).ok()?;
-    let intact = said == check(node, number) && parts.next().is_none();
+    let checksum = u16::from_str_radix(parts.next()?, 16).ok()?;
+    let intact = checksum == check(node, number) && parts.next().is_none();
     intact.then_some((node, number, attempt))
 }
 

@@ -399,7 +399,7 @@ impl Kept {
 
     fn check(&mut self) {
         let now = self.context.now;
-        self.tell_finished();
+        self.report_finished();
         for peer in self.replication.stalled(&self.context) {
             self.replicate_all(peer);
         }
@@ -424,7 +424,7 @@ impl Kept {
     }
 
     /// Tells replicas which records are finished, so that they do not publish them again.
-    fn tell_finished(&mut self) {
+    fn report_finished(&mut self) {
         let mut finished: HashMap<Instance, Vec<(u16, u64)>> = HashMap::new();
         let Self {
             busy, logs, owned, ..

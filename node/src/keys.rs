@@ -148,7 +148,7 @@ fn encode(bytes: &[u8; 32]) -> String {
             .iter()
             .fold(0, |word, byte| word << 8 | u32::from(*byte));
         let digits = [85u32.pow(4), 85u32.pow(3), 85u32.pow(2), 85, 1];
-        text.extend(digits.map(|place| char::from(DIGITS[(word / place % 85) as usize])));
+        text.extend(digits.map(|power| char::from(DIGITS[(word / power % 85) as usize])));
     }
     text
 }

@@ -14,9 +14,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use zmesh_partition::PARTITIONS;
 
-use self::ports::{bind, bind_workers, tell_open_to};
+use self::ports::{bind, bind_workers, log_access};
 use crate::config::{Config, ConfigError};
-use crate::control::{self, MeshLook, Shared};
+use crate::control::{self, MeshCache, Shared};
 use crate::data::{self, DataThread};
 use crate::drain::{Drain, StopHandle};
 use crate::edge::Port;
@@ -33,7 +33,7 @@ use crate::view::View;
 
 /// How long a stopping node waits until its last HTTP answers are sent, so that programs that
 /// follow the drain get its result.
-const HTTP_PATIENCE: Duration = Duration::from_secs(1);
+const HTTP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
@@ -113,7 +113,7 @@ pub fn start(config: Config, dropped_log_lines: fn() -> u64) -> Result<Node, Sta
         guards,
         events: events.clone(),
     })?;
-    tell_open_to(&config);
+    log_access(&config);
     let address = gossip.address().to_string();
     let status = Arc::new(Latch::default());
     let (stop, stopped) = StopHandle::new();
@@ -276,13 +276,13 @@ fn spawn_control(
         phase: phases,
         metrics: events.metrics().clone(),
         events,
-        mesh: MeshLook::default(),
+        mesh: MeshCache::default(),
         link_totals: Mutex::default(),
         http_hosts: Mutex::new(config.http_hosts),
         guard: started.guard,
         dropped_log_lines: started.dropped_log_lines,
     };
-    let told = Told {
+    let channels = Channels {
         phase: Arc::new(phase),
         views,
         http,
@@ -291,7 +291,7 @@ fn spawn_control(
     };
     Ok(thread::Builder::new()
         .name("control".into())
-        .spawn(move || run_control(runtime, gossip, data, shared, told, &status))?)
+        .spawn(move || run_control(runtime, gossip, data, shared, channels, &status))?)
 }
 
 /// Runs the control thread until the node has stopped.
@@ -300,18 +300,18 @@ fn run_control(
     mut gossip: Gossip,
     data: DataThread,
     shared: Shared,
-    told: Told,
+    channels: Channels,
     status: &Arc<Latch>,
 ) {
-    let ended = runtime.block_on(control(&gossip, shared, told, status));
+    let ended = runtime.block_on(control(&gossip, shared, channels, status));
     gossip.stop();
     data.stop();
-    runtime.shutdown_timeout(HTTP_PATIENCE);
+    runtime.shutdown_timeout(HTTP_TIMEOUT);
     status.set(|status| status.ended = Some(ended));
 }
 
 /// The channels of the control thread.
-struct Told {
+struct Channels {
     phase: Arc<watch::Sender<Phase>>,
     views: watch::Sender<Arc<View>>,
     http: mpsc::Receiver<HttpConnection>,
@@ -323,20 +323,20 @@ struct Told {
 async fn control(
     gossip: &Gossip,
     shared: Shared,
-    told: Told,
+    channels: Channels,
     status: &Arc<Latch>,
 ) -> Result<(), Fatal> {
     let shared = Arc::new(shared);
-    let (watch, phase) = (gossip.watch(), Arc::clone(&told.phase));
+    let (watch, phase) = (gossip.watch(), Arc::clone(&channels.phase));
     let (me, events) = (shared.id, shared.events.clone());
-    let follow = control::follow_membership(watch, told.views, phase, me, events);
+    let follow = control::follow_membership(watch, channels.views, phase, me, events);
     let follow = tokio::spawn(follow);
-    tokio::spawn(tell_phase(Arc::clone(&shared), Arc::clone(status)));
-    tokio::spawn(reload::follow(Arc::clone(&shared), told.reloads));
-    let http = tokio::spawn(control::serve(Arc::clone(&shared), told.http));
-    let ended = live(gossip, &shared, follow, told.stopped, &told.phase).await;
+    tokio::spawn(publish_phase(Arc::clone(&shared), Arc::clone(status)));
+    tokio::spawn(reload::follow(Arc::clone(&shared), channels.reloads));
+    let http = tokio::spawn(control::serve(Arc::clone(&shared), channels.http));
+    let ended = live(gossip, &shared, follow, channels.stopped, &channels.phase).await;
     // Answers that take too long are not sent.
-    let _ = tokio::time::timeout(HTTP_PATIENCE, http).await;
+    let _ = tokio::time::timeout(HTTP_TIMEOUT, http).await;
     ended
 }
 
@@ -379,7 +379,7 @@ async fn live(
         let text = format!("{} leaves: it hands its messages over", shared.name);
         shared
             .events
-            .tell(Kind::NodeLeaving, &shared.name, &text, &[]);
+            .emit(Kind::NodeLeaving, &shared.name, &text, &[]);
         shared.drain.run(&gossip.commands()).await.map_err(Fatal)
     };
     let bug = |thread| Fatal(format!("the {thread} thread has ended: this is a bug"));
@@ -395,7 +395,7 @@ async fn live(
     ended
 }
 
-async fn tell_phase(shared: Arc<Shared>, status: Arc<Latch>) {
+async fn publish_phase(shared: Arc<Shared>, status: Arc<Latch>) {
     let mut phase = shared.phase.clone();
     let joined = phase.wait_for(|phase| *phase != Phase::Joining).await;
     if joined.is_ok_and(|phase| *phase == Phase::Ready) {
@@ -429,10 +429,10 @@ impl Latch {
         self.changed.notify_all();
     }
 
-    fn wait<T>(&self, look: impl Fn(&Status) -> Option<T>) -> T {
+    fn wait<T>(&self, check: impl Fn(&Status) -> Option<T>) -> T {
         let mut status = self.status.lock().unwrap_or_else(PoisonError::into_inner);
         loop {
-            if let Some(found) = look(&status) {
+            if let Some(found) = check(&status) {
                 return found;
             }
             status = self

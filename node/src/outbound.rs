@@ -32,7 +32,7 @@ pub(crate) struct Outbound {
 
 /// Counts of the messages that a client was given, and of those that wait.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Told {
+pub(crate) struct OutboundStats {
     /// Messages that it was given.
     pub messages: u64,
     /// Messages that wait for it.
@@ -84,9 +84,9 @@ impl Outbound {
     }
 
     /// Counts of the messages that were taken out, and of those that wait.
-    pub(crate) fn told(&self) -> Told {
+    pub(crate) fn stats(&self) -> OutboundStats {
         let slices = self.out.iter().map(|(_, messages)| messages);
-        Told {
+        OutboundStats {
             messages: self.popped,
             waiting: Amount {
                 messages: slices.sum::<u64>() + self.tail_messages,
@@ -114,12 +114,12 @@ mod tests {
         out.push(&[b"1"], &short);
         out.push(&[b"2"], &long.into());
         out.push::<&[u8]>(&[], &short);
-        let told = out.told();
-        assert_eq!((told.messages, told.waiting.messages), (0, 3));
-        assert_eq!(told.waiting.bytes, out.bytes() as u64);
-        let counts = std::iter::from_fn(|| out.pop().map(|_| out.told().messages));
+        let stats = out.stats();
+        assert_eq!((stats.messages, stats.waiting.messages), (0, 3));
+        assert_eq!(stats.waiting.bytes, out.bytes() as u64);
+        let counts = std::iter::from_fn(|| out.pop().map(|_| out.stats().messages));
         // The head of the second is in the first slice.
         assert_eq!(counts.collect::<Vec<_>>(), [1, 2, 3]);
-        assert_eq!(out.told().waiting, Amount::default());
+        assert_eq!(out.stats().waiting, Amount::default());
     }
 }

@@ -19,7 +19,7 @@ pub(crate) struct Pending {
 }
 
 /// Removes the connection when its handshake has ended.
-struct Place<'a> {
+struct Slot<'a> {
     pending: &'a Pending,
     own: Rc<Notify>,
 }
@@ -37,14 +37,14 @@ impl Pending {
         &self,
         part: impl Future<Output = Result<T, CloseReason>>,
     ) -> Result<T, CloseReason> {
-        let place = self.enter();
+        let slot = self.enter();
         tokio::select! {
             done = part => done,
-            () = place.own.notified() => Err(CloseReason::TooManyConnections),
+            () = slot.own.notified() => Err(CloseReason::TooManyConnections),
         }
     }
 
-    fn enter(&self) -> Place<'_> {
+    fn enter(&self) -> Slot<'_> {
         let own = Rc::new(Notify::new());
         let mut waiting = self.waiting.borrow_mut();
         waiting.push_back(Rc::clone(&own));
@@ -53,11 +53,11 @@ impl Pending {
         {
             oldest.notify_one();
         }
-        Place { pending: self, own }
+        Slot { pending: self, own }
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for Slot<'_> {
     fn drop(&mut self) {
         let mut waiting = self.pending.waiting.borrow_mut();
         // Most entries are found near the end.
@@ -84,7 +84,7 @@ mod tests {
                 ended = endless() => (3, ended),
             };
             assert_eq!(ended, (1, Err(CloseReason::TooManyConnections)));
-            assert!(pending.waiting.borrow().is_empty(), "all places are free");
+            assert!(pending.waiting.borrow().is_empty(), "all slots are free");
             assert_eq!(pending.within(async { Ok(7) }).await, Ok(7));
         });
     }

@@ -119,7 +119,7 @@ impl Queues {
                 context.start_ticking();
             }
         }
-        self.settle();
+        self.dispatch_local();
     }
 
     /// The other nodes or the ring have changed.
@@ -142,7 +142,7 @@ impl Queues {
             self.workers.handle_ring(context);
         }
         self.owner.rebalance(context);
-        self.settle();
+        self.dispatch_local();
     }
 
     /// The link to a node is up.
@@ -172,7 +172,7 @@ impl Queues {
         self.replicas.handle_link_up(context, peer);
         self.owner.handle_link_up(context, peer);
         self.workers.relay.handle_link_up(context, peer);
-        self.settle();
+        self.dispatch_local();
     }
 
     /// The next message for the link to a node.
@@ -187,7 +187,7 @@ impl Queues {
         self.context.now = now;
         self.owner.replication.note_message(from, now);
         self.dispatch(from, message);
-        self.settle();
+        self.dispatch_local();
     }
 
     /// A PUSH socket has connected.
@@ -210,7 +210,7 @@ impl Queues {
     ) -> Option<String> {
         let context = self.context.at(now);
         let wrong = self.pushes.handle_tasks(context, client, chunk, spans);
-        self.settle();
+        self.dispatch_local();
         wrong
     }
 
@@ -232,7 +232,7 @@ impl Queues {
     /// Adds published messages to the queues of groups.
     pub fn handle_grouped(&mut self, messages: &[Grouped], now: Time) {
         self.pushes.handle_grouped(self.context.at(now), messages);
-        self.settle();
+        self.dispatch_local();
     }
 
     /// A client joins a group. With a credit, it reports which messages it has done. Without one, a
@@ -247,20 +247,20 @@ impl Queues {
     ) {
         let context = self.context.at(now);
         self.workers.join(context, client, queue, credit, sticky);
-        self.settle();
+        self.dispatch_local();
     }
 
     /// A client leaves a group.
     pub fn handle_member_left(&mut self, client: ClientId, queue: Bytes, now: Time) {
         self.workers.unwork(self.context.at(now), client, queue);
-        self.settle();
+        self.dispatch_local();
     }
 
     /// A PULL socket has connected. It is a worker for this queue.
     pub fn handle_puller_opened(&mut self, client: ClientId, queue: Bytes, now: Time) {
         let context = self.context.at(now);
         self.workers.work_silently(context, client, queue);
-        self.settle();
+        self.dispatch_local();
     }
 
     /// A DEALER socket sends a command about queues.
@@ -276,13 +276,13 @@ impl Queues {
             // Other commands are not about queues.
             _ => {}
         }
-        self.settle();
+        self.dispatch_local();
     }
 
     /// A worker has disconnected.
     pub fn handle_client_closed(&mut self, client: ClientId, now: Time) {
         self.workers.remove(self.context.at(now), client);
-        self.settle();
+        self.dispatch_local();
     }
 
     /// The next bytes to write to a client: whole messages.
@@ -294,7 +294,7 @@ impl Queues {
     pub fn handle_written(&mut self, client: ClientId, bytes: usize, now: Time) {
         let context = self.context.at(now);
         self.workers.handle_written(context, client, bytes);
-        self.settle();
+        self.dispatch_local();
     }
 
     /// Whether a client has no task.
@@ -322,14 +322,14 @@ impl Queues {
         let context = self.context.at(now);
         self.owner.note_pause(context);
         let count = self.owner.retry(context, queue);
-        self.settle();
+        self.dispatch_local();
         count
     }
 
     /// The node is about to stop, so its workers get no more tasks.
     pub fn handle_leaving(&mut self, now: Time) {
         self.workers.handle_leaving(self.context.at(now));
-        self.settle();
+        self.dispatch_local();
     }
 
     /// The node's clients are being disconnected.
@@ -352,7 +352,7 @@ impl Queues {
     }
 
     /// Handles the messages between the roles of this node.
-    fn settle(&mut self) {
+    fn dispatch_local(&mut self) {
         let me = self.context.me;
         while let Some(message) = self.take_message(me) {
             self.dispatch(me, message);

@@ -103,5 +103,5 @@ async fn take_over(shared: &Shared, config: Config, changes: String) {
     let fields = [("changes", changes)];
     shared
         .events
-        .tell(Kind::NodeReloaded, &shared.name, &text, &fields);
+        .emit(Kind::NodeReloaded, &shared.name, &text, &fields);
 }

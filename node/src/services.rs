@@ -135,7 +135,7 @@ impl Services {
             .handle_timeout(&mut self.context, &mut self.workers);
         self.pools.handle_timeout(&mut self.context);
         self.gets.handle_timeout(&mut self.context);
-        self.settle();
+        self.dispatch_local();
     }
 
     /// The members or the ring have changed.
@@ -154,7 +154,7 @@ impl Services {
         self.workers.handle_topology(&mut self.context);
         self.pools.handle_topology(&mut self.context);
         self.gets.handle_topology(&mut self.context);
-        self.settle();
+        self.dispatch_local();
     }
 
     /// Sends a request again that was not sent to a node before it went away.
@@ -191,18 +191,18 @@ impl Services {
         links.remove(peer, |message| *message == Message::TellRegistrations);
         context.send(peer, Message::TellRegistrations);
         self.workers.release_again(context, peer);
-        self.settle();
+        self.dispatch_local();
     }
 
     /// A message has arrived over the link from a node.
     pub fn handle_message(&mut self, from: Instance, message: Message, now: Time) {
         self.context.now = now;
         self.dispatch(from, message);
-        self.settle();
+        self.dispatch_local();
     }
 
     /// Handles the messages between the roles of this node.
-    fn settle(&mut self) {
+    fn dispatch_local(&mut self) {
         while let Some(message) = self.context.inbox.pop_front() {
             self.dispatch(self.context.me, message);
         }
@@ -264,7 +264,7 @@ impl Services {
         let state = Client::new(Sender::Rep);
         self.context.clients.insert(client, state);
         self.workers.serve(&mut self.context, client, service, 1);
-        self.settle();
+        self.dispatch_local();
     }
 
     /// Replaces the permissions of a client. Without a rule, everything is allowed.
@@ -283,7 +283,7 @@ impl Services {
         self.asks.forget(client);
         self.gets.forget(client);
         self.workers.lose(&mut self.context, client);
-        self.settle();
+        self.dispatch_local();
     }
 
     /// A client has sent a message.
@@ -308,7 +308,7 @@ impl Services {
                 Err(wrong) => context.refuse(client, &wrong),
             }
         }
-        self.settle();
+        self.dispatch_local();
     }
 
     /// Executes a client's command, as far as the client has the permission.
@@ -340,7 +340,7 @@ impl Services {
         }
     }
 
-    /// A client's message was over the limits, and only its first words are known. The sender gets
+    /// A client's message was over the limits, and only its first frames are known. The sender gets
     /// the error `text`. If the message was a reply, the requester gets an error, too.
     pub fn handle_excess(&mut self, client: ClientId, excess: &Excess, text: String, now: Time) {
         self.context.now = now;
@@ -349,14 +349,14 @@ impl Services {
         let lost = format!("the worker's answer was dropped: {text}");
         if sender == Sender::Rep {
             workers.finish_rep(context, client, Err(lost));
-            return self.settle();
+            return self.dispatch_local();
         }
-        let reply = match verbs::parse(&excess.words, &excess.span, sender) {
+        let reply = match verbs::parse(&excess.head, &excess.span, sender) {
             Ok(Verb::Majordomo(format, command)) => {
                 let command = command.lost(lost);
                 self.majordomo
                     .handle(context, workers, client, format, command);
-                return self.settle();
+                return self.dispatch_local();
             }
             Ok(Verb::Answer { id, .. }) => {
                 if let Some(id) = RequestId::parse(&id) {
@@ -369,7 +369,7 @@ impl Services {
             Ok(Verb::Serve { .. } | Verb::Unserve { .. }) => Reply::PLAIN,
         };
         context.refuse(client, &Wrong { reply, text });
-        self.settle();
+        self.dispatch_local();
     }
 
     fn sender(&self, client: ClientId) -> Sender {
@@ -383,18 +383,18 @@ impl Services {
 
     /// Sends these frames to a client with a REQ or DEALER socket, or to the socket behind it with
     /// this address.
-    pub fn tell(&mut self, client: ClientId, address: &Address, frames: &[&[u8]]) {
+    pub fn send_to_client(&mut self, client: ClientId, address: &Address, frames: &[&[u8]]) {
         let context = &mut self.context;
-        let (Some((last, others)), Some(told)) =
+        let (Some((last, others)), Some(state)) =
             (frames.split_last(), context.clients.get_mut(&client))
         else {
             return;
         };
         let others: Vec<&[u8]> = address.frames().chain(others.iter().copied()).collect();
-        if told.out.push(&others, &last_frame(last)) {
+        if state.out.push(&others, &last_frame(last)) {
             context.outputs.push_back(Output::Client(client));
         }
-        if told.out.bytes() >= context.limits.bytes {
+        if state.out.bytes() >= context.limits.bytes {
             context.outputs.push_back(Output::CloseClient(client));
         }
     }
@@ -409,7 +409,7 @@ impl Services {
         self.context.now = now;
         self.workers.handle_read(&mut self.context, client);
         self.gets.handle_read(&mut self.context, client);
-        self.settle();
+        self.dispatch_local();
     }
 
     /// Whether a client may be read now. If not, [`Output::Client`] follows when it may. A worker
@@ -461,7 +461,7 @@ impl Services {
         self.workers.handle_leaving(&mut self.context);
         self.majordomo
             .handle_leaving(&mut self.context, &mut self.workers);
-        self.settle();
+        self.dispatch_local();
     }
 
     /// The node is about to disconnect its clients. It still delivers replies to their earlier

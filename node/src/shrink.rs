@@ -7,38 +7,39 @@ use std::collections::{HashMap, HashSet, VecDeque};
 /// empty would allocate memory each time.
 const KEPT: usize = 64;
 
-/// A collection that can have many unused places.
+/// A collection that can have much unused capacity.
 pub(crate) trait Shrink {
-    /// Frees memory if most places are unused. This is cheap enough to call after each removal.
+    /// Frees memory if most of the capacity is unused. This is cheap enough to call after each
+    /// removal.
     fn shrink(&mut self);
 }
 
-/// The places that a collection should keep, if it has far more.
-fn fewer(items: usize, places: usize) -> Option<usize> {
+/// The capacity that a collection should keep, if it has far more.
+fn fewer(items: usize, capacity: usize) -> Option<usize> {
     // Many items are added or removed between two changes, so each of them pays for little.
-    (places > 8 * KEPT.max(items)).then_some(KEPT.max(2 * items))
+    (capacity > 8 * KEPT.max(items)).then_some(KEPT.max(2 * items))
 }
 
 impl<T> Shrink for VecDeque<T> {
     fn shrink(&mut self) {
-        if let Some(places) = fewer(self.len(), self.capacity()) {
-            self.shrink_to(places);
+        if let Some(capacity) = fewer(self.len(), self.capacity()) {
+            self.shrink_to(capacity);
         }
     }
 }
 
 impl<K: Eq + std::hash::Hash, V, S: std::hash::BuildHasher> Shrink for HashMap<K, V, S> {
     fn shrink(&mut self) {
-        if let Some(places) = fewer(self.len(), self.capacity()) {
-            self.shrink_to(places);
+        if let Some(capacity) = fewer(self.len(), self.capacity()) {
+            self.shrink_to(capacity);
         }
     }
 }
 
 impl<T: Eq + std::hash::Hash, S: std::hash::BuildHasher> Shrink for HashSet<T, S> {
     fn shrink(&mut self) {
-        if let Some(places) = fewer(self.len(), self.capacity()) {
-            self.shrink_to(places);
+        if let Some(capacity) = fewer(self.len(), self.capacity()) {
+            self.shrink_to(capacity);
         }
     }
 }

@@ -15,7 +15,7 @@ pub(crate) type WorkerId = (Instance, ClientId);
 /// The known other connections of one client's socket.
 #[derive(Debug, Default)]
 pub(crate) struct Siblings {
-    places: BTreeMap<Instance, ClientId>,
+    connections: BTreeMap<Instance, ClientId>,
     /// The node of the connection that was noted last.
     last: Option<Instance>,
 }
@@ -23,7 +23,7 @@ pub(crate) struct Siblings {
 impl Siblings {
     /// Notes a connection.
     pub(crate) fn note(&mut self, (node, client): WorkerId) {
-        self.places.insert(node, client);
+        self.connections.insert(node, client);
         self.last = Some(node);
     }
 
@@ -31,12 +31,12 @@ impl Siblings {
     /// belongs there, too.
     pub(crate) fn last(&self) -> Option<WorkerId> {
         let node = self.last?;
-        Some((node, *self.places.get(&node)?))
+        Some((node, *self.connections.get(&node)?))
     }
 
     /// All known connections.
     pub(crate) fn all(&self) -> Vec<WorkerId> {
-        let places = self.places.iter();
-        places.map(|(node, client)| (*node, *client)).collect()
+        let connections = self.connections.iter();
+        connections.map(|(node, client)| (*node, *client)).collect()
     }
 }

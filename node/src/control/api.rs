@@ -26,7 +26,7 @@ use super::requests::{request, request_here};
 use super::runbook;
 use super::scrape::metrics;
 use super::services::{services, services_here};
-use super::token::refuse_strangers;
+use super::token::require_password;
 use super::trace::{hops, trace};
 use super::values::{values, values_here};
 use crate::forward::{DropReason, Stats};
@@ -89,7 +89,7 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
             let text = "not here; try /, /metrics, /readyz or /api/v1/node\n";
             (StatusCode::NOT_FOUND, text)
         })
-        .layer(from_fn_with_state(Arc::clone(&shared), refuse_strangers))
+        .layer(from_fn_with_state(Arc::clone(&shared), require_password))
         .layer(from_fn_with_state(Arc::clone(&shared), refuse_foreign))
         .with_state(shared)
 }

@@ -10,7 +10,7 @@ use super::api::{Answer, Asked, Stopping};
 use crate::core::ClientKind;
 use crate::forward::{ClientId, ClientStats, LaneStats, Time};
 use crate::hub::{ClientInfo, Hub};
-use crate::outbound::Told;
+use crate::outbound::OutboundStats;
 use crate::report;
 use crate::text;
 
@@ -54,13 +54,13 @@ fn list_connections(hub: &Hub) -> Vec<report::Connection> {
 
 /// Counts of the replies, requests and tasks that a client was given, and of those that wait for
 /// it.
-fn told(hub: &Hub, id: ClientId) -> Told {
-    let mut told = hub.look(|core| core.services().told(id));
-    let tasks = hub.look(|core| core.queues().told(id));
-    told.messages += tasks.messages;
-    told.waiting.messages += tasks.waiting.messages;
-    told.waiting.bytes += tasks.waiting.bytes;
-    told
+fn outbound_stats(hub: &Hub, id: ClientId) -> OutboundStats {
+    let mut outbound = hub.look(|core| core.services().outbound_stats(id));
+    let tasks = hub.look(|core| core.queues().outbound_stats(id));
+    outbound.messages += tasks.messages;
+    outbound.waiting.messages += tasks.waiting.messages;
+    outbound.waiting.bytes += tasks.waiting.bytes;
+    outbound
 }
 
 fn describe(hub: &Hub, id: ClientId, info: &ClientInfo, stats: &ClientStats) -> report::Connection {
@@ -74,7 +74,7 @@ fn describe(hub: &Hub, id: ClientId, info: &ClientInfo, stats: &ClientStats) -> 
     let unwritten = info.handle.unwritten.get();
     // Requesters, workers and pushers send and receive other messages than publishers and
     // subscribers.
-    let told = told(hub, id);
+    let outbound = outbound_stats(hub, id);
     let taken = match info.kind {
         ClientKind::Publisher | ClientKind::Subscriber => stats.taken_messages,
         _ => info.handle.said.get(),
@@ -102,13 +102,13 @@ fn describe(hub: &Hub, id: ClientId, info: &ClientInfo, stats: &ClientStats) -> 
         delivers: stats.name.as_ref().is_some_and(|(_, delivers)| *delivers),
         subscriptions: stats.subscriptions as u32,
         taken_messages: taken,
-        delivered_messages: stats.delivered_messages + told.messages,
+        delivered_messages: stats.delivered_messages + outbound.messages,
         dropped_messages: stats.dropped_messages,
         dropped_bytes: lanes.iter().map(|lane| lane.dropped_bytes).sum(),
         dropped_by_reason: by_reason,
         seconds_since_drop: ago(lanes.iter().filter_map(|lane| lane.dropped_at).max()),
-        queue_messages: stats.queue_messages + told.waiting.messages,
-        queue_bytes: stats.queue_bytes as u64 + told.waiting.bytes,
+        queue_messages: stats.queue_messages + outbound.waiting.messages,
+        queue_bytes: stats.queue_bytes as u64 + outbound.waiting.bytes,
         queue_policy: lanes.first().map_or("", |lane| lane.policy.name()).into(),
         full_for_seconds: ago(stats.full_since),
         queue: lanes.iter().map(|lane| part(lane, now)).collect(),

@@ -22,16 +22,16 @@ pub(super) struct DrainQuery {
 
 /// Reports the progress of the drain.
 pub(super) async fn drain(State(shared): Asked, Query(query): Query<DrainQuery>) -> Answer {
-    standing(&shared, Duration::from_secs(query.wait).min(LONGEST_WAIT)).await
+    drain_report(&shared, Duration::from_secs(query.wait).min(LONGEST_WAIT)).await
 }
 
 /// Starts the drain. A second request has no effect.
 pub(super) async fn begin_drain(State(shared): Asked) -> Answer {
     shared.drain.begin();
-    standing(&shared, Duration::ZERO).await
+    drain_report(&shared, Duration::ZERO).await
 }
 
-async fn standing(shared: &Shared, wait: Duration) -> Answer {
+async fn drain_report(shared: &Shared, wait: Duration) -> Answer {
     let phase = || shared.phase.borrow().name();
     let report = shared.drain.follow(phase, wait).await;
     Ok(Json(report.ok_or(Stopping)?).into_response())

@@ -21,7 +21,7 @@ use crate::zmtp::handshake::{self, HandshakeError, Keys};
 use crate::zmtp::tunnel;
 
 /// How long another node may take to answer.
-pub(super) const PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The maximum size of another node's answer.
 const ANSWER_BYTES: usize = 64 << 20;
@@ -79,18 +79,18 @@ pub(super) async fn ask_all<T: DeserializeOwned + Send + 'static>(
     method: Method,
     path: String,
 ) -> Vec<(String, Result<T, String>)> {
-    let places = Arc::new(Semaphore::new(AT_A_TIME));
+    let permits = Arc::new(Semaphore::new(AT_A_TIME));
     let mut asked = JoinSet::new();
-    for (place, other) in others.into_iter().enumerate() {
-        let (places, method, path) = (Arc::clone(&places), method.clone(), path.clone());
+    for (index, other) in others.into_iter().enumerate() {
+        let (permits, method, path) = (Arc::clone(&permits), method.clone(), path.clone());
         asked.spawn(async move {
-            let _place = places.acquire_owned().await;
+            let _permit = permits.acquire_owned().await;
             let answer = ask_for(&other, method, &path).await;
-            (place, other.name, answer)
+            (index, other.name, answer)
         });
     }
     let mut answers = asked.join_all().await;
-    answers.sort_by_key(|(place, _, _)| *place);
+    answers.sort_by_key(|(index, _, _)| *index);
     let answers = answers.into_iter();
     answers.map(|(_, name, answer)| (name, answer)).collect()
 }
@@ -116,12 +116,12 @@ pub(super) async fn ask(
     method: Method,
     path: &str,
 ) -> Result<(StatusCode, Vec<u8>), String> {
-    match tokio::time::timeout(PATIENCE, exchange(address, secret, method, path)).await {
+    match tokio::time::timeout(TIMEOUT, exchange(address, secret, method, path)).await {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(error)) => Err(format!("{address}: {error}")),
         Err(_) => Err(format!(
             "{address} does not answer within {} s",
-            PATIENCE.as_secs()
+            TIMEOUT.as_secs()
         )),
     }
 }

@@ -97,7 +97,7 @@ async fn here(shared: &Shared, topic: String) -> Option<report::ExplainNode> {
         name: shared.name.clone(),
         error: None,
         owner: owner.map(|id| name_of(&view, id)).unwrap_or_default(),
-        prefixes: prefixes.map(|prefix| in_words(prefix)).collect(),
+        prefixes: prefixes.map(|prefix| describe_prefix(prefix)).collect(),
         subscribers: known.subscribers as u32,
         clients,
         queue_policy: known.policy.name().into(),
@@ -113,7 +113,7 @@ async fn here(shared: &Shared, topic: String) -> Option<report::ExplainNode> {
 }
 
 /// A prefix as text, with its group if it belongs to one.
-fn in_words(prefix: &[u8]) -> String {
+fn describe_prefix(prefix: &[u8]) -> String {
     match groups::parts(prefix) {
         Some((group, prefix)) => format!("{} (group {})", text::of(prefix), text::of(group)),
         None => text::of(prefix),

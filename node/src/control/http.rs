@@ -40,18 +40,18 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(300);
 pub(crate) async fn serve(shared: Arc<Shared>, mut connections: mpsc::Receiver<HttpConnection>) {
     let metrics = shared.metrics.clone();
     let router = api::router(Arc::clone(&shared));
-    let places = Arc::new(Semaphore::new(CONNECTIONS));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS));
     let mut served = VecDeque::new();
     loop {
         let next = async {
             let connection = connections.recv().await?;
-            Some((connection, free_place(&places, &mut served).await?))
+            Some((connection, acquire_permit(&permits, &mut served).await?))
         };
         let next = tokio::select! {
             next = next => next,
             () = shared.drain.ended() => None,
         };
-        let Some(((stream, connected), place)) = next else {
+        let Some(((stream, connected), permit)) = next else {
             break;
         };
         let (router, metrics, shared) = (router.clone(), metrics.clone(), Arc::clone(&shared));
@@ -62,29 +62,29 @@ pub(crate) async fn serve(shared: Arc<Shared>, mut connections: mpsc::Receiver<H
                 metrics.connection_closed(CloseReason::BadHttp);
                 tracing::info!(error, "HTTP connection closed");
             }
-            drop((place, connected));
+            drop((permit, connected));
         });
         served.push_back((Instant::now(), task.abort_handle()));
     }
     drop(connections);
     // The semaphore is never closed. This waits until all connections have ended.
-    let _ = places.acquire_many(CONNECTIONS as u32).await;
+    let _ = permits.acquire_many(CONNECTIONS as u32).await;
 }
 
-/// Waits for a place for another connection.
-async fn free_place(
-    places: &Arc<Semaphore>,
+/// Waits for a permit for another connection.
+async fn acquire_permit(
+    permits: &Arc<Semaphore>,
     served: &mut VecDeque<(Instant, AbortHandle)>,
 ) -> Option<OwnedSemaphorePermit> {
     served.retain(|(_, task)| !task.is_finished());
-    let free = Arc::clone(places).acquire_owned();
+    let free = Arc::clone(permits).acquire_owned();
     let Some((since, oldest)) = served.front() else {
         return free.await.ok();
     };
     let mut free = pin!(free);
     tokio::select! {
         biased;
-        place = free.as_mut() => return place.ok(),
+        permit = free.as_mut() => return permit.ok(),
         () = tokio::time::sleep_until(*since + LEAST_TIME) => oldest.abort(),
     }
     free.await.ok()

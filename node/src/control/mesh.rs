@@ -17,7 +17,7 @@ use super::Shared;
 use super::api::{Answer, Asked, Stopping, describe_node, list_members};
 use super::connections::slow_connections;
 use super::elsewhere::ask_all;
-use super::work::{OfAll, WorkLook, latency};
+use super::work::{MeshWork, WorkSnapshot, latency};
 use crate::events::wall_clock_ms;
 use crate::forward::{PeerStats, Queries, Stats, TopicStats};
 use crate::hub::Hub;
@@ -38,12 +38,12 @@ const MESH_EVENTS: usize = 200;
 const NODE_EVENTS: usize = 50;
 
 /// The last answer about the whole mesh, and the permits for streams.
-pub(crate) struct MeshLook {
+pub(crate) struct MeshCache {
     last: Mutex<Option<(Instant, Bytes)>>,
     streams: Arc<Semaphore>,
 }
 
-impl Default for MeshLook {
+impl Default for MeshCache {
     fn default() -> Self {
         Self {
             last: Mutex::default(),
@@ -53,17 +53,17 @@ impl Default for MeshLook {
 }
 
 /// The state of the data thread at one moment.
-struct Look {
+struct Snapshot {
     stats: Stats,
     connections: usize,
     peers: Vec<PeerStats>,
     slow: Vec<report::Connection>,
     topics: Vec<TopicStats>,
-    work: WorkLook,
+    work: WorkSnapshot,
     kept: kept::Stats,
 }
 
-impl Look {
+impl Snapshot {
     fn at(hub: &Hub) -> Self {
         let of_router = |it: Queries<'_>| (it.peer_stats().collect(), it.topics());
         let (peers, topics) = hub.look(|core| of_router(core.router()));
@@ -73,14 +73,14 @@ impl Look {
             peers,
             slow: slow_connections(hub),
             topics,
-            work: WorkLook::at(hub),
+            work: WorkSnapshot::at(hub),
             kept: hub.look(|core| core.kept().stats()),
         }
     }
 }
 
 pub(super) async fn overview(State(shared): Asked) -> Answer {
-    Ok(Json(look(&shared).await.ok_or(Stopping)?).into_response())
+    Ok(Json(own_overview(&shared).await.ok_or(Stopping)?).into_response())
 }
 
 pub(super) async fn topics(State(shared): Asked) -> Answer {
@@ -96,31 +96,31 @@ pub(super) async fn events(State(shared): Asked) -> Json<report::Events> {
     })
 }
 
-async fn look(shared: &Shared) -> Option<report::Overview> {
-    let look = shared.data.ask(Look::at).await?;
+async fn own_overview(shared: &Shared) -> Option<report::Overview> {
+    let snapshot = shared.data.ask(Snapshot::at).await?;
     let view = Arc::clone(&shared.view.borrow());
     let names = view.names();
-    let down = look.peers.iter().filter(|peer| !peer.up);
+    let down = snapshot.peers.iter().filter(|peer| !peer.up);
     let mut links_down: Vec<String> = down
         .filter_map(|peer| names.get(&peer.instance.0).map(|name| (*name).into()))
         .collect();
     links_down.sort_unstable();
-    let pending = look.peers.iter().map(|peer| peer.pending_bytes as u64);
+    let pending = snapshot.peers.iter().map(|peer| peer.pending_bytes as u64);
     let mut overview = report::Overview {
-        node: describe_node(shared, &view, &look.stats, look.connections),
-        links_up: look.peers.iter().filter(|peer| peer.up).count() as u32,
+        node: describe_node(shared, &view, &snapshot.stats, snapshot.connections),
+        links_up: snapshot.peers.iter().filter(|peer| peer.up).count() as u32,
         links_down,
         link_pending_bytes: pending.sum(),
-        queued_bytes: look.stats.queued_bytes as u64,
-        publishers_throttled: look.stats.throttled as u32,
-        slow: look.slow,
-        topics: look.topics.iter().map(describe_topic).collect(),
-        done: latency(&look.stats.done_times),
-        kept: describe_kept(&look.kept),
+        queued_bytes: snapshot.stats.queued_bytes as u64,
+        publishers_throttled: snapshot.stats.throttled as u32,
+        slow: snapshot.slow,
+        topics: snapshot.topics.iter().map(describe_topic).collect(),
+        done: latency(&snapshot.stats.done_times),
+        kept: describe_kept(&snapshot.kept),
         events: shared.events.latest(NODE_EVENTS),
         ..report::Overview::default()
     };
-    look.work.put_into(&mut overview, &shared.name, &view);
+    snapshot.work.put_into(&mut overview, &shared.name, &view);
     Some(overview)
 }
 
@@ -164,11 +164,11 @@ async fn mesh_json(shared: &Shared) -> Option<Bytes> {
 
 async fn gather(shared: &Shared) -> Option<report::Mesh> {
     let others = ask_all(shared.others(), Method::GET, "/api/v1/overview".into());
-    let (own, others) = tokio::join!(look(shared), others);
+    let (own, others) = tokio::join!(own_overview(shared), others);
     let mut answers = vec![(shared.name.clone(), Ok(own?))];
     answers.extend(others);
     answers.sort_by(|(a, _), (b, _)| a.cmp(b));
-    let (mut events, mut work) = (Vec::new(), OfAll::default());
+    let (mut events, mut work) = (Vec::new(), MeshWork::default());
     let nodes = answers.into_iter().map(|(name, answer)| {
         let (overview, error) = match answer {
             Ok(overview) => (Some(overview), None),
@@ -205,14 +205,14 @@ async fn gather(shared: &Shared) -> Option<report::Mesh> {
 
 /// A stream of answers about the whole mesh, as server-sent events (WHATWG HTML, section 9.2).
 pub(super) async fn stream(State(shared): Asked) -> Response {
-    let Ok(place) = Arc::clone(&shared.mesh.streams).try_acquire_owned() else {
+    let Ok(permit) = Arc::clone(&shared.mesh.streams).try_acquire_owned() else {
         let text = format!("there are already {STREAMS} streams: close one of them\n");
         return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
     };
-    let start = Watching {
+    let start = MeshStream {
         shared,
         due: Instant::now(),
-        _place: place,
+        _permit: permit,
     };
     let answers = stream::unfold(start, |mut watching| async move {
         let message = watching.next().await?;
@@ -221,13 +221,13 @@ pub(super) async fn stream(State(shared): Asked) -> Response {
     Sse::new(answers).into_response()
 }
 
-struct Watching {
+struct MeshStream {
     shared: Arc<Shared>,
     due: Instant,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
-impl Watching {
+impl MeshStream {
     /// The next message; `None` when the node stops.
     async fn next(&mut self) -> Option<Event> {
         tokio::select! {

@@ -37,7 +37,7 @@ struct Moved {
 }
 
 /// Counts the moved partitions, and reports the new view as an event.
-pub(super) fn tell_view(events: &Events, old: &View, new: &View, me: NodeId) {
+pub(super) fn report_view_change(events: &Events, old: &View, new: &View, me: NodeId) {
     let moved = moved(old, new, me);
     let metrics = events.metrics();
     metrics.add(&VIEW_CHANGES, &[], 1);
@@ -67,7 +67,7 @@ pub(super) fn tell_view(events: &Events, old: &View, new: &View, me: NodeId) {
         ("owned", owned.to_string()),
         ("cause", causes.join(",")),
     ];
-    events.tell(Kind::OwnerMoved, node, &text, &fields);
+    events.emit(Kind::OwnerMoved, node, &text, &fields);
 }
 
 fn moved(old: &View, new: &View, me: NodeId) -> Moved {

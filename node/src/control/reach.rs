@@ -17,7 +17,7 @@ use crate::report::{Reach, ReachAttempt};
 use crate::zmtp::handshake::{self, Keys};
 
 /// How long all attempts together may take. Other nodes wait for two seconds for this answer.
-const PATIENCE: Duration = Duration::from_millis(1500);
+const TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// How many attempts run at the same time.
 const AT_A_TIME: usize = 256;
@@ -26,7 +26,7 @@ const AT_A_TIME: usize = 256;
 pub(super) async fn reach(State(shared): Asked) -> Response {
     let view = Arc::clone(&shared.view.borrow());
     let members = view.membership.members.iter().map(|known| &known.member);
-    let places = Arc::new(Semaphore::new(AT_A_TIME));
+    let permits = Arc::new(Semaphore::new(AT_A_TIME));
     let keys = shared.guard.borrow().to_nodes();
     let mut attempts = JoinSet::new();
     for member in members.filter(|member| member.is_live() && member.id != shared.id) {
@@ -37,8 +37,8 @@ pub(super) async fn reach(State(shared): Asked) -> Response {
         ];
         for (port, address) in ports {
             let (peer, address) = (member.name.clone(), address.clone());
-            let places = Arc::clone(&places);
-            attempts.spawn(attempt(peer, port, address, keys.clone(), places));
+            let permits = Arc::clone(&permits);
+            attempts.spawn(attempt(peer, port, address, keys.clone(), permits));
         }
     }
     let mut attempts = attempts.join_all().await;
@@ -52,19 +52,19 @@ async fn attempt(
     port: &str,
     address: String,
     keys: Option<Keys>,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 ) -> ReachAttempt {
     let begun = Instant::now();
-    let mut has_place = false;
-    let tried = tokio::time::timeout(PATIENCE, async {
-        let _place = places.acquire_owned().await;
-        has_place = true;
+    let mut has_permit = false;
+    let tried = tokio::time::timeout(TIMEOUT, async {
+        let _permit = permits.acquire_owned().await;
+        has_permit = true;
         greet(port, &address, keys).await
     });
     let error = match tried.await {
         Ok(Ok(())) => None,
         Ok(Err(error)) => Some(error),
-        Err(_) if has_place => Some(format!("no answer within {} ms", PATIENCE.as_millis())),
+        Err(_) if has_permit => Some(format!("no answer within {} ms", TIMEOUT.as_millis())),
         Err(_) => Some(format!(
             "not tried: {AT_A_TIME} other addresses were silent"
         )),

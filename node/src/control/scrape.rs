@@ -14,7 +14,7 @@ use zmesh_partition::PARTITIONS;
 
 use super::Shared;
 use super::api::{Answer, Asked, Stopping, state_name};
-use super::token::Stranger;
+use super::token::Unauthenticated;
 use crate::config::QueuePolicy;
 use crate::forward::{DropReason, Instance, PeerStats, Stats, Time, Times, TopicStats};
 use crate::hub::{Hub, Phase};
@@ -29,7 +29,7 @@ const NAMED: usize = 20;
 const OTHERS: &str = "_other";
 
 /// The state of the data thread at one moment.
-struct Look {
+struct Snapshot {
     stats: Stats,
     services: services::Stats,
     queues: queues::Stats,
@@ -43,7 +43,7 @@ struct Look {
     rtts: BTreeMap<Instance, Time>,
 }
 
-impl Look {
+impl Snapshot {
     fn at(hub: &Hub) -> Self {
         hub.note_key_uses();
         let mut connections: BTreeMap<String, usize> = BTreeMap::new();
@@ -68,21 +68,24 @@ impl Look {
 /// Labels with names that clients have chosen. Only callers with the password see them.
 const CHOSEN: [&str; 3] = ["topic=\"", "service=\"", "queue=\""];
 
-pub(super) async fn metrics(State(shared): Asked, stranger: Option<Extension<Stranger>>) -> Answer {
-    let look = shared.data.ask(Look::at).await.ok_or(Stopping)?;
+pub(super) async fn metrics(
+    State(shared): Asked,
+    stranger: Option<Extension<Unauthenticated>>,
+) -> Answer {
+    let snapshot = shared.data.ask(Snapshot::at).await.ok_or(Stopping)?;
     let view = Arc::clone(&shared.view.borrow());
     let metrics = &shared.metrics;
     copy_node(&shared, metrics);
     copy_view(metrics, &view, &shared);
     copy_gossip(metrics, &view.membership.stats);
-    copy_messages(metrics, &look.stats);
-    copy_requests(metrics, &look.services);
-    copy_queues(metrics, &look.queues);
-    copy_kept(metrics, &look.kept);
-    copy_clients(metrics, &look);
-    copy_links(&shared, &look, &view);
-    copy_topics(metrics, &look);
-    copy_named(metrics, &look);
+    copy_messages(metrics, &snapshot.stats);
+    copy_requests(metrics, &snapshot.services);
+    copy_queues(metrics, &snapshot.queues);
+    copy_kept(metrics, &snapshot.kept);
+    copy_clients(metrics, &snapshot);
+    copy_links(&shared, &snapshot, &view);
+    copy_topics(metrics, &snapshot);
+    copy_named(metrics, &snapshot);
     Ok(match metrics.text() {
         Ok(mut text) => {
             if stranger.is_some() {
@@ -232,8 +235,8 @@ fn copy_messages(metrics: &Metrics, stats: &Stats) {
     times(&catalogue::PARTITION_MOVE_WAIT, &stats.move_times);
 }
 
-fn copy_clients(metrics: &Metrics, look: &Look) {
-    let stats = &look.stats;
+fn copy_clients(metrics: &Metrics, snapshot: &Snapshot) {
+    let stats = &snapshot.stats;
     let set = |metric, value: f64| metrics.set(metric, &[], value);
     set(&catalogue::SUBSCRIPTIONS, stats.prefixes as f64);
     set(&catalogue::QUEUED_BYTES, stats.queued_bytes as f64);
@@ -250,7 +253,7 @@ fn copy_clients(metrics: &Metrics, look: &Look) {
         metrics.raise(&catalogue::SLOW_CONSUMERS, &[&action], count);
     }
     for socket_type in SOCKET_TYPES {
-        let count = look.connections.get(socket_type).copied().unwrap_or(0);
+        let count = snapshot.connections.get(socket_type).copied().unwrap_or(0);
         metrics.set(&catalogue::CONNECTIONS, &[socket_type], count as f64);
     }
 }
@@ -259,7 +262,7 @@ fn copy_queues(metrics: &Metrics, stats: &queues::Stats) {
     let set = |metric, labels: &[&str], value: usize| metrics.set(metric, labels, value as f64);
     let raise = |metric, labels: &[&str], count: u64| metrics.raise(metric, labels, count as f64);
     raise(&catalogue::TASKS_TAKEN, &[], stats.taken);
-    set(&catalogue::TASKS_UNTAKEN, &[], stats.uncommitted);
+    set(&catalogue::TASKS_UNCOMMITTED, &[], stats.uncommitted);
     let counts = stats.counts;
     raise(
         &catalogue::TASKS_GIVEN,
@@ -318,11 +321,11 @@ fn copy_requests(metrics: &Metrics, stats: &services::Stats) {
     }
 }
 
-fn copy_links(shared: &Shared, look: &Look, view: &View) {
+fn copy_links(shared: &Shared, snapshot: &Snapshot, view: &View) {
     let metrics = &shared.metrics;
-    let up = look.peers.iter().filter(|peer| peer.up).count();
+    let up = snapshot.peers.iter().filter(|peer| peer.up).count();
     metrics.set(&catalogue::LINKS, &["up"], up as f64);
-    let down = look.peers.len() - up;
+    let down = snapshot.peers.len() - up;
     metrics.set(&catalogue::LINKS, &["down"], down as f64);
     for gauge in [
         &catalogue::LINK_UP,
@@ -337,13 +340,13 @@ fn copy_links(shared: &Shared, look: &Look, view: &View) {
     let names = view.names();
     let totals = shared.link_totals.lock();
     let mut totals = totals.unwrap_or_else(PoisonError::into_inner);
-    totals.update(&look.peers, &names);
+    totals.update(&snapshot.peers, &names);
     for (name, total) in totals.iter() {
         metrics.add(&catalogue::LINK_MESSAGES, &[name], total.messages);
         metrics.add(&catalogue::LINK_BYTES, &[name], total.bytes);
         metrics.add(&catalogue::LINK_SESSIONS, &[name], total.sessions);
     }
-    for peer in &look.peers {
+    for peer in &snapshot.peers {
         let Some(name) = names.get(&peer.instance.0) else {
             continue;
         };
@@ -352,28 +355,28 @@ fn copy_links(shared: &Shared, look: &Look, view: &View) {
         metrics.set(&catalogue::LINK_UP, &labels, flag(peer.up));
         let pending = peer.pending_bytes as f64;
         metrics.set(&catalogue::LINK_PENDING, &labels, pending);
-        if let Some(rtt) = look.rtts.get(&peer.instance) {
+        if let Some(rtt) = snapshot.rtts.get(&peer.instance) {
             metrics.set(&catalogue::LINK_RTT, &labels, rtt.as_secs_f64());
         }
     }
 }
 
-fn copy_topics(metrics: &Metrics, look: &Look) {
+fn copy_topics(metrics: &Metrics, snapshot: &Snapshot) {
     metrics.clear(&catalogue::TOPIC_MESSAGES);
-    for topic in &look.topics {
+    for topic in &snapshot.topics {
         let name = match text::of(&topic.key) {
             name if name == OTHERS => name.replace('_', "\\x5f"),
             name => name,
         };
         metrics.add(&catalogue::TOPIC_MESSAGES, &[&name], topic.messages);
     }
-    let others = look.stats.other_topics;
+    let others = snapshot.stats.other_topics;
     metrics.add(&catalogue::TOPIC_MESSAGES, &[OTHERS], others);
 }
 
-fn copy_named(metrics: &Metrics, look: &Look) {
+fn copy_named(metrics: &Metrics, snapshot: &Snapshot) {
     metrics.clear(&catalogue::SERVICE_REQUESTS);
-    for service in &look.asked {
+    for service in &snapshot.asked {
         let name = text::of(&service.name);
         let failed = service.failed.iter().sum();
         for (outcome, count) in [("answered", service.answered), ("failed", failed)] {
@@ -381,7 +384,7 @@ fn copy_named(metrics: &Metrics, look: &Look) {
         }
     }
     metrics.clear(&catalogue::QUEUE_TASKS);
-    for queue in &look.tasks {
+    for queue in &snapshot.tasks {
         let name = text::of(&queue.name);
         let states = [
             ("ready", queue.ready),

@@ -197,7 +197,7 @@ mod tests {
             asked("risk", 7, 1),
         ];
         let all = join(vec![served], counts);
-        let told: Vec<(&str, u64, u64, u64)> = all
+        let totals: Vec<(&str, u64, u64, u64)> = all
             .iter()
             .map(|it| {
                 (
@@ -208,7 +208,7 @@ mod tests {
                 )
             })
             .collect();
-        assert_eq!(told, [("risk", 3, 12, 2), ("typo", 0, 0, 2)]);
+        assert_eq!(totals, [("risk", 3, 12, 2), ("typo", 0, 0, 2)]);
     }
 
     #[test]

@@ -15,11 +15,11 @@ const OPEN: [&str; 3] = ["/livez", "/readyz", "/metrics"];
 
 /// Marks requests without the password, on paths that need none.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Stranger;
+pub(super) struct Unauthenticated;
 
 /// Refuses requests without the password. It can be a bearer token, or that of a browser's login
 /// dialog, with any user name.
-pub(super) async fn refuse_strangers(
+pub(super) async fn require_password(
     State(shared): Asked,
     mut request: Request,
     next: Next,
@@ -31,7 +31,7 @@ pub(super) async fn refuse_strangers(
         return next.run(request).await;
     }
     if OPEN.contains(&request.uri().path()) {
-        request.extensions_mut().insert(Stranger);
+        request.extensions_mut().insert(Unauthenticated);
         return next.run(request).await;
     }
     let text = "this mesh has a key: `zmesh` needs --key FILE or --http-token FILE. `zmesh key \

@@ -22,13 +22,13 @@ use crate::text;
 use crate::view::View;
 
 /// How long the message may take.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum length of a topic, because answers repeat it.
 const TOPIC_BYTES: usize = 4096;
 
 /// How often to check whether it is done.
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+const POLL_EVERY: Duration = Duration::from_millis(2);
 
 #[derive(Deserialize)]
 pub(super) struct MarkQuery {
@@ -97,14 +97,14 @@ async fn send(shared: &Shared, id: u64, topic: Vec<u8>) -> Option<Vec<report::Ho
         hub.tell(Input::Trace { id, topic: &topic });
     };
     shared.data.ask(give).await?;
-    let until = tokio::time::Instant::now() + PATIENCE;
+    let until = tokio::time::Instant::now() + TIMEOUT;
     loop {
         let hops = hops_here(shared, id).await?;
         let done = hops.iter().any(|hop| hop.what == "done");
         if done || tokio::time::Instant::now() >= until {
             return Some(hops);
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_EVERY).await;
     }
 }
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Shared;
 use super::api::{Answer, Asked, Stopping};
-use super::elsewhere::{PATIENCE, ask_all, with_query};
+use super::elsewhere::{TIMEOUT, ask_all, with_query};
 use crate::hub::Hub;
 use crate::kept::{NOT_KEPT, PartitionSet, READ_TICK};
 use crate::report;
@@ -79,7 +79,7 @@ pub(super) async fn values(State(shared): Asked, Query(query): Query<ValueQuery>
         if moving.is_empty() || !silent.is_empty() {
             return Ok(Json(merge(answers, silent, query.limit())).into_response());
         }
-        if start.elapsed() >= PATIENCE {
+        if start.elapsed() >= TIMEOUT {
             let text = "some topics are moving to another node: try again\n";
             return Ok((StatusCode::SERVICE_UNAVAILABLE, text).into_response());
         }

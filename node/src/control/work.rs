@@ -18,7 +18,7 @@ const OF_A_NODE: usize = 50;
 const OF_THE_MESH: usize = 100;
 
 /// Requests and tasks at one moment.
-pub(super) struct WorkLook {
+pub(super) struct WorkSnapshot {
     requests: services::Stats,
     services: Vec<ServiceStats>,
     asked: Vec<AskedStats>,
@@ -27,7 +27,7 @@ pub(super) struct WorkLook {
     now: Time,
 }
 
-impl WorkLook {
+impl WorkSnapshot {
     pub(super) fn at(hub: &Hub) -> Self {
         let now = hub.now();
         hub.look(|core| {
@@ -105,13 +105,13 @@ fn tasks(stats: &queues::Stats) -> report::Tasks {
 
 /// The services and queues of all nodes, taken from their overviews.
 #[derive(Default)]
-pub(super) struct OfAll {
+pub(super) struct MeshWork {
     services: Vec<report::Service>,
     asked: Vec<report::Asked>,
     queues: Vec<report::Queue>,
 }
 
-impl OfAll {
+impl MeshWork {
     pub(super) fn take_from(&mut self, overview: &mut report::Overview) {
         self.services.append(&mut overview.services);
         self.asked.append(&mut overview.asked);

@@ -79,7 +79,7 @@ impl Core {
             Some(ClientKind::Dealer | ClientKind::Req | ClientKind::Rep(_)) => {
                 // A client with a task is always read, because it may report the task as done.
                 let has_tasks = self.queues.in_flight_of(client) > 0;
-                (has_tasks || self.services.may_read(client)) && self.router.may_hear(client)
+                (has_tasks || self.services.may_read(client)) && self.router.may_read_dealer(client)
             }
             Some(ClientKind::Pusher) => self.queues.may_read(client),
             _ => true,
@@ -162,7 +162,7 @@ impl Core {
             }
             Some(ClientKind::Dealer | ClientKind::Req | ClientKind::Rep(_)) => {
                 for span in spans {
-                    self.take_words(client, messages, span);
+                    self.take_dealer_message(client, messages, span);
                 }
             }
             Some(ClientKind::Subscriber | ClientKind::Puller(_) | ClientKind::Absent) | None => {}
@@ -171,17 +171,22 @@ impl Core {
 
     /// Handles a message of a REQ, DEALER or REP socket, or of one behind it if it belongs to a
     /// proxy.
-    fn take_words(&mut self, client: ClientId, messages: &ClientMessages<'_>, span: &Span) {
+    fn take_dealer_message(
+        &mut self,
+        client: ClientId,
+        messages: &ClientMessages<'_>,
+        span: &Span,
+    ) {
         let (chunk, now) = (messages.chunk, self.now);
-        let (address, words) = Address::take(chunk, span);
-        if command::is_about_requests(words.topic(chunk)) {
+        let (address, content) = Address::take(chunk, span);
+        if command::is_about_requests(content.topic(chunk)) {
             let services = &mut self.services;
             return services.handle_client_message(client, chunk, span, now);
         }
-        if !address.is_empty() && words.topic(chunk) != command::PUBLISH {
+        if !address.is_empty() && content.topic(chunk) != command::PUBLISH {
             return self.refuse(client, &address, NO_PROXY, b"");
         }
-        let command = Command::parse(&Parts::of(chunk, &words));
+        let command = Command::parse(&Parts::of(chunk, &content));
         if let Ok(command) = &command
             && !self.permits(client, &address, command)
         {
@@ -215,15 +220,15 @@ impl Core {
     /// A message over the limits was dropped. REQ and DEALER sockets get an error in the format of
     /// the reply that they wait for.
     pub(super) fn take_excess(&mut self, client: ClientId, excess: &Excess, text: String) {
-        let words = &excess.words;
+        let head = &excess.head;
         match self.clients.get(&client) {
             Some(ClientKind::Dealer | ClientKind::Req | ClientKind::Rep(_)) => {
-                let (address, said) = Address::take(words, &excess.span);
-                if command::is_about_requests(said.topic(words)) {
+                let (address, content) = Address::take(head, &excess.span);
+                if command::is_about_requests(content.topic(head)) {
                     let services = &mut self.services;
                     return services.handle_excess(client, excess, text, self.now);
                 }
-                let id = match Command::parse(&Parts::of(words, &said)) {
+                let id = match Command::parse(&Parts::of(head, &content)) {
                     Ok(Command::Publish { id, .. }) => id,
                     Ok(_) => Bytes::new(),
                     Err(wrong) => wrong.id,
@@ -240,6 +245,6 @@ impl Core {
     /// Sends an error to a client, or to the socket behind it with this address.
     fn refuse(&mut self, client: ClientId, address: &Address, text: &str, id: &[u8]) {
         let frames = [b"$zmesh.error", &b"bad_request"[..], text.as_bytes(), id];
-        self.services.tell(client, address, &frames);
+        self.services.send_to_client(client, address, &frames);
     }
 }

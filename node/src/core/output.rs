@@ -34,9 +34,9 @@ impl Core {
                 client,
                 id,
                 receivers,
-            } => self.tell_published(client, &id, receivers),
-            Inner::Unpublished { client, id, why } => self.tell_unpublished(client, &id, why),
-            Inner::Joined(client, name) => self.tell_joined(client, &name),
+            } => self.notify_published(client, &id, receivers),
+            Inner::Unpublished { client, id, why } => self.notify_unpublished(client, &id, why),
+            Inner::Joined(client, name) => self.notify_joined(client, &name),
             Inner::Left(client, group) => router.handle_unsubscribe(client, &group),
             Inner::GroupHas(receipt, is_full) => router.handle_group_has(receipt, is_full),
             Inner::Keep(record) => self.kept.handle_record(record, now),
@@ -46,7 +46,7 @@ impl Core {
                 body,
             } => router.handle_replicated(origin, header, &body, now),
             Inner::Kept(origin, record) => self.kept.handle_finished(origin, record),
-            Inner::Done(origin, record) => router.tell_done(origin, record, now),
+            Inner::Done(origin, record) => router.report_done(origin, record, now),
             Inner::Elsewhere(partition) => router.handle_elsewhere(partition, now),
             Inner::Fetch(node, fetch) => self.kept.fetch(node, fetch, now),
             Inner::Page(to, page) => router.handle_page(to, *page, now),
@@ -57,24 +57,25 @@ impl Core {
     }
 
     /// Tells a client that every member knows that it has joined a group.
-    fn tell_joined(&mut self, client: ClientId, name: &[u8]) {
+    fn notify_joined(&mut self, client: ClientId, name: &[u8]) {
         if let Some((group, prefix)) = groups::parts(name) {
             let frames = [b"$zmesh.subscribed", prefix, group];
-            self.services.tell(client, &Address::NONE, &frames);
+            self.services
+                .send_to_client(client, &Address::NONE, &frames);
         }
     }
 
     /// Tells a client that its acked message is done. For a socket behind a proxy, `id` begins with
     /// its address.
-    fn tell_published(&mut self, client: ClientId, id: &[u8], receivers: u32) {
+    fn notify_published(&mut self, client: ClientId, id: &[u8], receivers: u32) {
         let ((address, id), receivers) = (Address::split(id), receivers.to_string());
         let frames = [b"$zmesh.published", id, receivers.as_bytes()];
-        self.services.tell(client, &address, &frames);
+        self.services.send_to_client(client, &address, &frames);
     }
 
     /// Tells a client that its acked message was refused, or may not have reached all interested
     /// nodes.
-    fn tell_unpublished(&mut self, client: ClientId, id: &[u8], why: PublishError) {
+    fn notify_unpublished(&mut self, client: ClientId, id: &[u8], why: PublishError) {
         let (code, text) = match why {
             PublishError::Late => (
                 "timeout",
@@ -98,6 +99,6 @@ impl Core {
         };
         let (address, id) = Address::split(id);
         let frames = [b"$zmesh.error", code.as_bytes(), text.as_bytes(), id];
-        self.services.tell(client, &address, &frames);
+        self.services.send_to_client(client, &address, &frames);
     }
 }

@@ -52,7 +52,7 @@ impl Core {
     /// everything is allowed.
     pub(super) fn restrict(&mut self, client: ClientId, rule: Option<Arc<ClientRule>>) {
         let held = self.router.queries().subscriptions_of(client);
-        let (asked, untold, old) = match self.restricted.remove(&client) {
+        let (asked, unreported, old) = match self.restricted.remove(&client) {
             Some(before) => (before.asked, before.refused, Some(before.rule)),
             None => (held.clone(), Vec::new(), None),
         };
@@ -76,7 +76,7 @@ impl Core {
                 self.note_denied(client, Right::Subscribe, prefix);
             }
             let missing = asked.difference(&wanted);
-            let refused = missing.filter(|it| shrunk.contains(it) || untold.contains(it));
+            let refused = missing.filter(|it| shrunk.contains(it) || unreported.contains(it));
             let restricted = Restricted {
                 refused: refused.take(MOST_REFUSED).cloned().collect(),
                 rule,
@@ -92,7 +92,7 @@ impl Core {
             // If there is no room for a subscription now, it was not active before either.
             let _ = self.router.handle_subscribe(client, prefix, self.now);
         }
-        self.tell_refused(client);
+        self.notify_refused(client);
     }
 
     /// Whether a client has a permission. If not, the driver is told.
@@ -142,13 +142,13 @@ impl Core {
         if !is_whole {
             self.note_denied(client, Right::Subscribe, prefix);
         }
-        self.tell_refused(client);
+        self.notify_refused(client);
         Ok(())
     }
 
     /// Tells a client which subscriptions are not or only partly permitted, if it subscribes to
     /// `$zmesh.denied`.
-    fn tell_refused(&mut self, client: ClientId) {
+    fn notify_refused(&mut self, client: ClientId) {
         let restricted = self.restricted.get_mut(&client);
         let restricted = restricted.filter(|it| !it.refused.is_empty() && it.wants_refused());
         let Some(restricted) = restricted else {
@@ -156,7 +156,8 @@ impl Core {
         };
         for prefix in std::mem::take(&mut restricted.refused) {
             let allowed = restricted.rule.narrowed(&prefix);
-            self.router.tell_denied(client, &prefix, &allowed, self.now);
+            self.router
+                .notify_denied(client, &prefix, &allowed, self.now);
         }
     }
 
@@ -193,11 +194,16 @@ impl Core {
     }
 
     /// Whether a client has the permission for a command. If not, it gets an error.
-    pub(super) fn permits(&mut self, client: ClientId, address: &Address, said: &Command) -> bool {
+    pub(super) fn permits(
+        &mut self,
+        client: ClientId,
+        address: &Address,
+        command: &Command,
+    ) -> bool {
         if !self.restricted.contains_key(&client) {
             return true;
         }
-        let (right, name, id) = match said {
+        let (right, name, id) = match command {
             Command::Publish { id, topic, .. } => (Right::Publish, topic.clone(), id.clone()),
             Command::Work { queue, .. } => (Right::Work, queue.clone(), Bytes::new()),
             Command::Join { name, .. } => {
@@ -220,7 +226,7 @@ impl Core {
         if !may {
             let text = right.denial(&name);
             let frames = [&b"$zmesh.error"[..], b"denied", text.as_bytes(), &id];
-            self.services.tell(client, address, &frames);
+            self.services.send_to_client(client, address, &frames);
         }
         may
     }

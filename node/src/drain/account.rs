@@ -17,7 +17,7 @@ const NAMED: usize = 10;
 type Dropped = [u64; DropReason::ALL.len()];
 
 /// What is left at a node, according to its data thread.
-pub(super) struct Standing {
+pub(super) struct Remaining {
     dropped: Dropped,
     left: Left,
     queued: Amount,
@@ -27,7 +27,7 @@ pub(super) struct Standing {
     clients: Vec<report::DrainClient>,
 }
 
-impl Standing {
+impl Remaining {
     pub(super) fn of(hub: &Hub) -> Self {
         let (queued, clients) = waiting_clients(hub);
         Self {
@@ -109,11 +109,11 @@ fn waiting_nodes(left: &Left, view: &View) -> Vec<report::DrainNode> {
 }
 
 /// Logs the result: one line after success, otherwise also what was left.
-pub(super) fn tell(report: &report::Drain) {
+pub(super) fn log_result(report: &report::Drain) {
     let dropped: u64 = report.dropped_messages.values().sum();
     let seconds = report.seconds;
     if report.state == "cut_short" {
-        name_the_slow(report, true);
+        log_waiting(report, true);
     } else if dropped == 0 {
         tracing::info!(dropped_messages = 0, seconds, "drained");
     } else {
@@ -130,12 +130,12 @@ fn by_reason(report: &report::Drain) -> String {
     reasons.join(", ")
 }
 
-/// Logs the clients and nodes that a drain waits for, or has waited for `in_vain`.
-pub(super) fn name_the_slow(report: &report::Drain, in_vain: bool) {
+/// Logs the clients and nodes that a drain waits for, or has stopped waiting for if `gave_up`.
+pub(super) fn log_waiting(report: &report::Drain, gave_up: bool) {
     for client in report.clients.iter().take(NAMED) {
         let Amount { messages, bytes } = client.queued;
         let (peer, socket_type) = (&client.peer, &client.socket_type);
-        if in_vain {
+        if gave_up {
             tracing::warn!(
                 peer,
                 socket_type,
@@ -156,7 +156,7 @@ pub(super) fn name_the_slow(report: &report::Drain, in_vain: bool) {
     for node in report.nodes.iter().take(NAMED) {
         let (undone, unacked) = (node.undone.messages, node.unacked.messages);
         let node = &node.name;
-        if in_vain {
+        if gave_up {
             tracing::warn!(node, undone, unacked, "a node has not acked all messages");
         } else {
             tracing::info!(node, undone, unacked, "waiting for a node to ack messages");
@@ -165,7 +165,7 @@ pub(super) fn name_the_slow(report: &report::Drain, in_vain: bool) {
 }
 
 /// Why the drain failed, and how to avoid this.
-pub(super) fn complaint(report: &report::Drain) -> String {
+pub(super) fn failure_text(report: &report::Drain) -> String {
     if report.seconds < report.timeout_seconds {
         // It did not wait, because there was no other node.
         return format!(
@@ -271,7 +271,7 @@ mod tests {
             ..report::Drain::default()
         };
         assert_eq!(
-            complaint(&left),
+            failure_text(&left),
             "the drain was cut short after 30 s; left: 4 messages (40 bytes) for 1 client, \
              2 messages (20 bytes) not done by b, 3 messages (30 bytes) not acknowledged by c; \
              dropped before: unreachable 7; stop clients that do not read before their node, or \
@@ -285,7 +285,7 @@ mod tests {
             ..report::Drain::default()
         };
         assert_eq!(
-            complaint(&sent),
+            failure_text(&sent),
             "the drain was cut short after 30 s; left: sent data that 1 client did not read; \
              stop clients that do not read before their node, or give it longer with \
              --drain-timeout"
@@ -295,6 +295,6 @@ mod tests {
             tasks: 1,
             ..report::Drain::default()
         };
-        assert!(complaint(&alone).contains("remaining tasks: 1 task of work queues lost;"));
+        assert!(failure_text(&alone).contains("remaining tasks: 1 task of work queues lost;"));
     }
 }

@@ -6,7 +6,7 @@ use crate::forward::Time;
 
 /// How long to wait for other nodes to ack that this one's subscriptions are removed. After that,
 /// such a node would only count unwanted messages as dropped.
-const WITHDRAWAL_PATIENCE: Time = Duration::from_secs(2);
+const WITHDRAWAL_TIMEOUT: Time = Duration::from_secs(2);
 
 /// The conditions that the steps depend on.
 #[derive(Clone, Copy, Debug)]
@@ -81,7 +81,7 @@ impl Steps {
                     Some(Act::Withdraw),
                 ),
                 Step::Withdrawal => (
-                    facts.is_interest_known || waited >= WITHDRAWAL_PATIENCE,
+                    facts.is_interest_known || waited >= WITHDRAWAL_TIMEOUT,
                     Step::Flush,
                     None,
                 ),
@@ -144,7 +144,7 @@ mod tests {
         assert_eq!(steps.advance(&facts, Time::ZERO), None);
         facts.sent_away = true;
         assert_eq!(steps.advance(&facts, Time::ZERO), None);
-        let later = WITHDRAWAL_PATIENCE;
+        let later = WITHDRAWAL_TIMEOUT;
         assert_eq!(steps.advance(&facts, later), Some(Act::Leave));
         assert_eq!(steps.advance(&facts, later), None);
         assert_eq!(steps.waits_for(), "");

@@ -238,8 +238,8 @@ fn group_name(group: &[u8], prefix: &[u8]) -> Result<Bytes, String> {
 }
 
 fn task(message: &Parts<'_>) -> Result<Command, Wrong> {
-    let words = (message.get(1), message.get(2), message.count());
-    match (message.first(), words) {
+    let arguments = (message.get(1), message.get(2), message.count());
+    match (message.first(), arguments) {
         (b"$zmesh.work", (Some(queue), Some(credit), 3)) => {
             if let Some(wrong) = queues::wrong_name(&queue) {
                 return Err(wrong.into());
@@ -323,8 +323,8 @@ fn serve(message: &Parts<'_>) -> Result<Command, Wrong> {
 }
 
 /// Parses a decimal number from 1 to `most`.
-fn number(word: &[u8], most: u32) -> Option<u32> {
-    let number = std::str::from_utf8(word).ok()?.parse().ok()?;
+fn number(frame: &[u8], most: u32) -> Option<u32> {
+    let number = std::str::from_utf8(frame).ok()?.parse().ok()?;
     (1..=most).contains(&number).then_some(number)
 }
 
@@ -364,8 +364,8 @@ mod tests {
             (&[PUBLISH, b"7"], b"7"),
             (&[PUBLISH, b"7", b"$zmesh.x"], b"7"),
         ];
-        for (words, id) in wrong {
-            assert_eq!(parse(words).expect_err("wrong").id, id);
+        for (frames, id) in wrong {
+            assert_eq!(parse(frames).expect_err("wrong").id, id);
         }
     }
 
@@ -379,17 +379,17 @@ mod tests {
                 sticky,
             })
         };
-        let words: [&[u8]; 5] = [b"$zmesh.subscribe", b"news.", b"desk", b"10", b"sticky"];
-        assert_eq!(parse(&words[..3]), join(None, false));
-        assert_eq!(parse(&words[..4]), join(Some(10), false));
-        assert_eq!(parse(&words), join(Some(10), true));
+        let frames: [&[u8]; 5] = [b"$zmesh.subscribe", b"news.", b"desk", b"10", b"sticky"];
+        assert_eq!(parse(&frames[..3]), join(None, false));
+        assert_eq!(parse(&frames[..4]), join(Some(10), false));
+        assert_eq!(parse(&frames), join(Some(10), true));
         for wrong in [
-            &[words[0], words[1]][..],
-            &[words[0], words[1], words[2], b"0"],
-            &[words[0], words[1], words[2], b"10", b"other"],
-            &[words[0], words[1], words[2], b"10", b"sticky", b""],
-            &[words[0], words[1], b"two words"],
-            &[words[0], b"$zmesh.event", words[2]],
+            &[frames[0], frames[1]][..],
+            &[frames[0], frames[1], frames[2], b"0"],
+            &[frames[0], frames[1], frames[2], b"10", b"other"],
+            &[frames[0], frames[1], frames[2], b"10", b"sticky", b""],
+            &[frames[0], frames[1], b"two words"],
+            &[frames[0], b"$zmesh.event", frames[2]],
         ] {
             assert!(parse(wrong).is_err(), "{wrong:?}");
         }
@@ -405,9 +405,9 @@ mod tests {
             &[b"$zmesh.serve", b"time", b"1"],
             &[b"$zmesh.unserve", b"time"],
         ];
-        for words in right {
-            assert!(parse(words).is_ok(), "{words:?}");
-            let more = [words, &[b"more"]].concat();
+        for frames in right {
+            assert!(parse(frames).is_ok(), "{frames:?}");
+            let more = [frames, &[b"more"]].concat();
             assert!(parse(&more).is_err(), "{more:?}");
         }
     }

@@ -61,17 +61,17 @@ pub(crate) async fn listen_for_workers(hub: Rc<Hub>, listener: TcpListener, port
 }
 
 async fn accept(hub: Rc<Hub>, listener: TcpListener, port: Port) {
-    let who = match port {
+    let listener_name = match port {
         Port::Clients => "clients",
         Port::Service(_) | Port::Queue(_) => "workers",
     };
     loop {
-        let (stream, peer) = listen::accept(&listener, who, &hub.metrics).await;
-        let place = Arc::clone(&hub.places).try_acquire_owned();
+        let (stream, peer) = listen::accept(&listener, listener_name, &hub.metrics).await;
+        let permit = Arc::clone(&hub.permits).try_acquire_owned();
         // `open` closes the connection if it is not HTTP.
-        match place.or_else(|_| Arc::clone(&hub.http_places).try_acquire_owned()) {
-            Ok(place) => {
-                let served = serve(Rc::clone(&hub), stream, peer, place, port.clone());
+        match permit.or_else(|_| Arc::clone(&hub.http_permits).try_acquire_owned()) {
+            Ok(permit) => {
+                let served = serve(Rc::clone(&hub), stream, peer, permit, port.clone());
                 drop(spawn_local(served));
             }
             Err(_) => closed(&hub, peer, CloseReason::TooManyConnections),
@@ -83,10 +83,10 @@ async fn serve(
     hub: Rc<Hub>,
     stream: TcpStream,
     peer: SocketAddr,
-    place: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
     port: Port,
 ) {
-    let http_only = Arc::ptr_eq(place.semaphore(), &hub.http_places);
+    let http_only = Arc::ptr_eq(permit.semaphore(), &hub.http_permits);
     match open(&hub, stream, peer, &port, http_only).await {
         Ok(Opened::Zmtp(stream, shaken)) => {
             let (remote, cipher) = *shaken;
@@ -103,7 +103,7 @@ async fn serve(
             let reason = session::run(&hub, (stream, cipher), peer, remote, port).await;
             closed(&hub, peer, reason);
         }
-        Ok(Opened::Http(stream)) => match hub.http.try_send((stream, place)) {
+        Ok(Opened::Http(stream)) => match hub.http.try_send((stream, permit)) {
             Ok(()) => {}
             Err(TrySendError::Full(_)) => closed(&hub, peer, CloseReason::TooManyConnections),
             Err(TrySendError::Closed(_)) => closed(&hub, peer, CloseReason::Leaving),
@@ -115,7 +115,7 @@ async fn serve(
 fn closed(hub: &Hub, peer: SocketAddr, reason: CloseReason) {
     hub.metrics.connection_closed(reason);
     let (name, remedy) = (reason.name(), reason.remedy());
-    if reason.is_ordinary() || !hub.is_news(name) {
+    if reason.is_ordinary() || !hub.should_log(name) {
         tracing::debug!(%peer, reason = name, remedy, "connection closed");
     } else {
         tracing::info!(%peer, reason = name, remedy, "connection closed");
@@ -197,7 +197,7 @@ async fn shake_hands(
         Ok(Err(error)) => error,
         Err(_) => return Err(CloseReason::HandshakeTimeout),
     };
-    tell_refused(hub, peer, &error);
+    log_refused(hub, peer, &error);
     if error.is_about_keys() {
         // libzmq reconnects at once and without end, so the client gets in as soon as its key has
         // been added.
@@ -210,10 +210,10 @@ async fn shake_hands(
 fn denied(guard: &Guard, pending: &Pending) -> Option<(Right, Vec<u8>)> {
     let rule = guard.rule(pending.key())?;
     let sends = [(Right::Publish, TOPIC), (Right::Push, QUEUE)];
-    let mut said = sends
+    let mut named_rights = sends
         .map(|(right, kind)| (right, pending.property(kind)))
         .into_iter();
-    said.find_map(|(right, name)| {
+    named_rights.find_map(|(right, name)| {
         name.filter(|it| !rule.allows(right, it))
             .map(|it| (right, it))
     })
@@ -221,10 +221,10 @@ fn denied(guard: &Guard, pending: &Pending) -> Option<(Right, Vec<u8>)> {
 
 /// Logs why a client was refused: once for a while for each refused socket type, and for each
 /// address if it is about keys or permissions.
-fn tell_refused(hub: &Hub, peer: SocketAddr, error: &HandshakeError) {
+fn log_refused(hub: &Hub, peer: SocketAddr, error: &HandshakeError) {
     if error.is_about_keys() || matches!(error, HandshakeError::Denied(_)) {
         let reason = CloseReason::from(error);
-        if hub.is_refusal_news(peer.ip(), reason) {
+        if hub.should_log_refusal(peer.ip(), reason) {
             let (name, remedy) = (reason.name(), reason.remedy());
             tracing::warn!(%peer, reason = name, %error, remedy, "client refused");
         }
@@ -240,7 +240,7 @@ fn tell_refused(hub: &Hub, peer: SocketAddr, error: &HandshakeError) {
         },
         _ => "",
     };
-    if !socket_type.is_empty() && hub.is_news(socket_type) {
+    if !socket_type.is_empty() && hub.should_log(socket_type) {
         tracing::warn!(%error, "client refused");
     } else {
         tracing::debug!(%error, "client refused");
@@ -282,7 +282,7 @@ fn denied_work<'a>(hub: &Hub, remote: &Remote, port: &'a Port) -> Option<(Right,
 async fn refuse_worker(hub: &Hub, peer: SocketAddr, right: Right, name: &Bytes) {
     let reason = CloseReason::Denied;
     hub.metrics.add(&DENIED, &[right.name()], 1);
-    if hub.is_refusal_news(peer.ip(), reason) {
+    if hub.should_log_refusal(peer.ip(), reason) {
         let (why, reason, remedy) = (right.denial(name), reason.name(), reason.remedy());
         tracing::warn!(%peer, reason, why, remedy, "a worker may not do this");
     }

@@ -15,7 +15,7 @@ use super::{ClientId, Time};
 use crate::output::{Inner, Output};
 
 /// An acked message that is not done by then is reported as [`PublishError::Late`].
-const PATIENCE: Time = Time::from_secs(30);
+const TIMEOUT: Time = Time::from_secs(30);
 
 /// Stands in place of a number of receivers if an interested node did not get the message.
 pub(crate) const MISSED: u32 = u32::MAX;
@@ -144,9 +144,9 @@ impl AckedPublishing {
         }
     }
 
-    /// Reports messages as late whose publishers have waited for [`PATIENCE`].
+    /// Reports messages as late whose publishers have waited for [`TIMEOUT`].
     pub(super) fn give_up_late(&mut self, context: &mut Context) {
-        let Some(before) = context.now.checked_sub(PATIENCE) else {
+        let Some(before) = context.now.checked_sub(TIMEOUT) else {
             return;
         };
         self.awaited.retain(|_, it| {

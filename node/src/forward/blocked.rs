@@ -36,9 +36,9 @@ impl Blocked {
             }
         }
         if is_new {
-            self.tell_pause(context, publisher.0);
+            self.send_pause(context, publisher.0);
         }
-        self.weigh(context);
+        self.check_budget(context);
     }
 
     /// Some parts of queues have room again, or no longer exist.
@@ -64,9 +64,9 @@ impl Blocked {
             }
         }
         for origin in origins {
-            self.tell_pause(context, origin);
+            self.send_pause(context, origin);
         }
-        self.weigh(context);
+        self.check_budget(context);
     }
 
     /// The queue rules have changed: parts whose rule no longer blocks publishers are free.
@@ -102,7 +102,7 @@ impl Blocked {
     }
 
     /// Tells a node which of its publishers have to wait.
-    fn tell_pause(&self, context: &mut Context, origin: Instance) {
+    fn send_pause(&self, context: &mut Context, origin: Instance) {
         if origin == context.me {
             context.hold_publishers(SELF, self.publishers_at(origin), self.is_full);
         } else if let Some(peer) = context.peers.by_instance(origin)
@@ -115,14 +115,14 @@ impl Blocked {
 
     /// Compares the excess of all blocking queues with the node's budget, and tells all nodes if
     /// `is_full` has changed.
-    fn weigh(&mut self, context: &mut Context) {
+    fn check_budget(&mut self, context: &mut Context) {
         let parts = self.parts.keys();
         let excess: usize = parts.map(|part| context.clients.excess_of(part)).sum();
         let is_full = excess / MOST_LEFT_BEHIND >= context.limits.node_budget;
         if std::mem::replace(&mut self.is_full, is_full) != is_full {
             let members = context.peers.members().map(|peer| peer.instance);
             let all: Vec<Instance> = members.chain([context.me]).collect();
-            all.into_iter().for_each(|it| self.tell_pause(context, it));
+            all.into_iter().for_each(|it| self.send_pause(context, it));
         }
     }
 

@@ -187,7 +187,7 @@ impl Clients {
 
     /// Whether a client that also sends requests, replies or tasks may be read now. Others wait for
     /// these messages, so only its own published messages can pause it.
-    pub(crate) fn may_hear(&mut self, id: ClientId) -> bool {
+    pub(crate) fn may_read_dealer(&mut self, id: ClientId) -> bool {
         let free = self.clients.get(&id).is_some_and(|it| it.undone == 0);
         // If subscribers' queues are far over their limits, its messages are refused instead.
         free && !self.is_held(id) || self.may_read(id)

@@ -353,7 +353,7 @@ pub(super) fn handle_page(
         context.clients.note_read(client, &prefix);
         let wants_ready = context.clients.get_mut(client);
         if wants_ready.is_some_and(|client| client.wants_ready()) {
-            context.tell_client(client, own::ready(&prefix));
+            context.notify_client(client, own::ready(&prefix));
         }
     } else {
         ask(context, client, Some(&prefix));

@@ -11,7 +11,7 @@ use super::lane::{Lane, LaneId, Pushed, Waiting};
 use super::own::{self, DROPPED_TOPIC, EVENT_TOPIC, OWN, READY_TOPIC};
 use super::peers::Slot;
 use super::prefixes::{PrefixIndex, SetId};
-use super::queue::{Circumstances, Popped, Queue, Segment};
+use super::queue::{Popped, PushOptions, Queue, Segment};
 use super::receiver::Part;
 use super::rules::Rules;
 use super::slow::Episode;
@@ -66,7 +66,7 @@ pub(crate) struct Client {
     pub(super) read_at: Time,
     /// Number of dropped messages that `$zmesh.dropped` has reported or need not report, because
     /// they were dropped before the client subscribed to it.
-    told: u64,
+    reported_drops: u64,
     /// Bytes of its published messages that are in flight.
     pub(super) undone: usize,
     /// It is not read until it is within its budget again.
@@ -163,7 +163,7 @@ impl Clients {
             slow: None,
             track: None,
             read_at: Time::ZERO,
-            told: 0,
+            reported_drops: 0,
             undone: 0,
             paused: false,
             closing: false,
@@ -257,13 +257,13 @@ impl Clients {
             return Asked::Nothing;
         }
         let config = self.rules.config(lane);
-        let circumstances = Circumstances {
-            told: client.wants_dropped(),
+        let options = PushOptions {
+            reports_drops: client.wants_dropped(),
             now,
         };
         let queue = &mut client.queue;
         let was_empty = queue.is_empty();
-        let pushed = queue.push(held, lane, config, circumstances);
+        let pushed = queue.push(held, lane, config, options);
         if let Some(track) = &mut client.track {
             track.queued(queue.last(), queue.first());
             track.compact(queue.len(), |at| queue.holds(at));
@@ -317,7 +317,7 @@ impl Clients {
                 Some(Popped {
                     what: Waiting::Gap(messages),
                     ..
-                }) if !client.wants_dropped() => client.told += messages,
+                }) if !client.wants_dropped() => client.reported_drops += messages,
                 popped => break popped,
             }
         };
@@ -331,9 +331,14 @@ impl Clients {
             Waiting::Messages(held) => held.take(),
             Waiting::Gap(messages) => {
                 stats.matched_messages += 1;
-                client.told += messages;
+                client.reported_drops += messages;
                 let reason = DropReason::of_policy(self.rules.config(lane).policy);
-                own::dropped(messages, reason, client.told, self.rules.prefix(lane))
+                own::dropped(
+                    messages,
+                    reason,
+                    client.reported_drops,
+                    self.rules.prefix(lane),
+                )
             }
         };
         let messages = u64::from(segment.messages);
@@ -478,7 +483,7 @@ impl Client {
         if own::asks_for(DROPPED_TOPIC, prefix) {
             self.dropped_prefixes += 1;
             // Messages dropped before this subscription appear only in the total.
-            self.told = self.queue.dropped() - self.queue.untold();
+            self.reported_drops = self.queue.dropped() - self.queue.unreported();
         }
         true
     }

@@ -193,7 +193,7 @@ impl Context {
     }
 
     /// Puts a message on a system topic into a client's queue.
-    pub(super) fn tell_client(&mut self, client: ClientId, segment: Segment) {
+    pub(super) fn notify_client(&mut self, client: ClientId, segment: Segment) {
         if !self.clients.takes_own(client) {
             return;
         }

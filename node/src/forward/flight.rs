@@ -51,7 +51,7 @@ pub(crate) enum Source {
 
 /// What has to be counted when a node acks a batch.
 #[derive(Debug, Default)]
-pub(crate) struct Parcel {
+pub(crate) struct Tally {
     pub(crate) flights: Vec<Rc<Flight>>,
     /// Messages in the batch, and their bytes.
     pub(crate) messages: u64,
@@ -139,7 +139,7 @@ impl Flight {
     }
 
     /// Whether this is an acked message.
-    pub(super) fn wants_word(&self) -> bool {
+    pub(super) fn is_acked_publish(&self) -> bool {
         matches!(
             self.source,
             Source::Client {
@@ -150,7 +150,7 @@ impl Flight {
     }
 }
 
-impl Parcel {
+impl Tally {
     /// Adds messages of a flight to the batch.
     pub(crate) fn add(&mut self, flight: &Rc<Flight>, messages: u32, bytes: u32) {
         self.messages += u64::from(messages);

@@ -11,7 +11,7 @@ use super::queue::Segment;
 
 /// Memory that a segment takes in addition to its bytes, and memory for each queue that it is in.
 const SEGMENT_BYTES: usize = 128;
-const PLACE_BYTES: usize = 32;
+const REFERENCE_BYTES: usize = 32;
 
 /// The memory of all waiting messages.
 #[derive(Clone, Debug, Default)]
@@ -100,7 +100,7 @@ impl Held {
         if self.0.is_counted.replace(is_counted) == is_counted {
             return;
         }
-        let bytes = length + SEGMENT_BYTES + Rc::strong_count(&self.0) * PLACE_BYTES;
+        let bytes = length + SEGMENT_BYTES + Rc::strong_count(&self.0) * REFERENCE_BYTES;
         if is_counted {
             memory.add(bytes);
         } else {
@@ -112,7 +112,7 @@ impl Held {
 impl Clone for Held {
     fn clone(&self) -> Self {
         if self.0.is_counted.get() {
-            self.0.memory.add(PLACE_BYTES);
+            self.0.memory.add(REFERENCE_BYTES);
         }
         Self(Rc::clone(&self.0))
     }
@@ -123,7 +123,7 @@ impl Drop for Held {
         if Rc::strong_count(&self.0) == 1 {
             self.count(false);
         } else if self.0.is_counted.get() {
-            self.0.memory.subtract(PLACE_BYTES);
+            self.0.memory.subtract(REFERENCE_BYTES);
         }
     }
 }
@@ -145,12 +145,12 @@ mod tests {
         let held = Held::new(segment.clone(), &memory, true);
         let alone = memory.bytes();
         let others = [held.clone(), held.clone()];
-        assert_eq!(memory.bytes(), alone + 2 * PLACE_BYTES);
+        assert_eq!(memory.bytes(), alone + 2 * REFERENCE_BYTES);
         others[0].count(false);
         assert_eq!(memory.bytes(), 0);
         drop(held);
         others[1].count(true);
-        assert_eq!(memory.bytes(), alone + PLACE_BYTES);
+        assert_eq!(memory.bytes(), alone + REFERENCE_BYTES);
         others[1].compact();
         let copies = others.each_ref().map(Held::segment);
         assert_eq!(copies, [segment.clone(), segment.clone()]);

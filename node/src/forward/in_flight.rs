@@ -8,8 +8,8 @@ use std::rc::Rc;
 
 use super::acked::AckedPublishing;
 use super::context::{Context, PARKED};
-use super::flight::{Flight, Parcel, Source};
-use super::outbox::{New, Outbox, Placed, Undone};
+use super::flight::{Flight, Source, Tally};
+use super::outbox::{Assigned, New, Outbox, Undone};
 use super::trace::{Hop, trace_of};
 use super::{ClientId, DIRECT, Instance, Time};
 use crate::kept::is_kept;
@@ -39,7 +39,7 @@ pub(super) struct Direct {
 
 impl InFlight {
     /// Numbers messages on a topic with one order, and chooses their owner.
-    pub(super) fn place(&mut self, context: &mut Context, new: New) -> Placed {
+    pub(super) fn assign(&mut self, context: &mut Context, new: New) -> Assigned {
         context.stats.taken_messages += u64::from(new.count);
         context.stats.taken_bytes += new.body.len() as u64;
         let clients = &mut context.clients;
@@ -130,13 +130,13 @@ impl InFlight {
     }
 
     /// All batches for a flight are queued: it stays in flight until the last one is acked.
-    pub(super) fn depart(&mut self, context: &mut Context, flight: Rc<Flight>) {
+    pub(super) fn begin_flight(&mut self, context: &mut Context, flight: Rc<Flight>) {
         self.answer_if_due(context, &flight);
         if Rc::strong_count(&flight) > 1 {
             if let Source::Client { client, .. } = flight.source {
                 self.direct.messages += flight.messages;
                 self.direct.bytes += flight.bytes;
-                self.direct.unasked += u64::from(!flight.wants_word());
+                self.direct.unasked += u64::from(!flight.is_acked_publish());
                 context.clients.count_taken(client, flight.messages);
                 if flight.awaited.get() > 0 {
                     context.clients.charge(client, flight.bytes);
@@ -155,18 +155,18 @@ impl InFlight {
         }
     }
 
-    /// A node has acked the messages of a parcel, or never will.
-    pub(super) fn unload(&mut self, context: &mut Context, parcel: Parcel) {
+    /// A node has acked the messages of a batch, or never will.
+    pub(super) fn release_batch(&mut self, context: &mut Context, tally: Tally) {
         let mut resumed = Vec::new();
-        for flight in parcel.flights {
-            if !parcel.parked {
+        for flight in tally.flights {
+            if !tally.parked {
                 flight.await_less(&mut context.clients, &mut resumed);
             }
-            flight.close(parcel.excused);
+            flight.close(tally.excused);
             self.answer_if_due(context, &flight);
             if let Some(flight) = Rc::into_inner(flight) {
                 let is_clients = matches!(flight.source, Source::Client { .. });
-                self.direct.unasked -= u64::from(!flight.wants_word());
+                self.direct.unasked -= u64::from(!flight.is_acked_publish());
                 if is_clients {
                     self.direct.messages -= flight.messages;
                     self.direct.bytes -= flight.bytes;
@@ -207,13 +207,13 @@ impl InFlight {
                         .outputs
                         .push_back(Output::Inner(Inner::Kept(origin, record)));
                 }
-                self.tell_done(context, origin, record);
+                self.report_done(context, origin, record);
             }
         }
     }
 
     /// Tells the origin that messages which this node matched as their owner are done.
-    pub(super) fn tell_done(
+    pub(super) fn report_done(
         &mut self,
         context: &mut Context,
         origin: Instance,

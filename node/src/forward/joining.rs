@@ -12,7 +12,7 @@ const TOGETHER: Time = Time::from_secs(2);
 
 /// After a pause, publishers are not read until all members have answered, but for no longer than
 /// this.
-const GREETING_PATIENCE: Time = Time::from_secs(10);
+const GREETING_TIMEOUT: Time = Time::from_secs(10);
 
 /// Tracks which members have answered this node's greeting.
 #[derive(Debug, Default)]
@@ -87,7 +87,7 @@ impl Joining {
 
     /// Reads publishers again if all members have answered, or one has not done so for long.
     pub(super) fn resume_if_due(&mut self, now: Time) {
-        let has_waited = |since: Time| now.saturating_sub(since) >= GREETING_PATIENCE;
+        let has_waited = |since: Time| now.saturating_sub(since) >= GREETING_TIMEOUT;
         let is_over = self.answered_since.is_some() || self.paused_since.is_some_and(has_waited);
         if is_over && self.paused_since.take().is_some() {
             self.is_resumed = true;

@@ -34,10 +34,10 @@ impl Router {
 
     /// Tells an origin that its record is done: the partition, its last number there, and how many
     /// nodes have it.
-    pub fn tell_done(&mut self, origin: Instance, record: (u16, u64, u32), now: Time) {
+    pub fn report_done(&mut self, origin: Instance, record: (u16, u64, u32), now: Time) {
         let context = self.context.at(now);
-        self.origin.in_flight.tell_done(context, origin, record);
-        self.settle();
+        self.origin.in_flight.report_done(context, origin, record);
+        self.propagate();
     }
 
     /// A node has refused messages, because another one owns their partition. They are sent again.

@@ -44,7 +44,7 @@ pub(crate) struct Push {
     /// Whether to copy it out of its buffer.
     pub(crate) copy: bool,
     /// Whether the subscriber is notified about dropped messages.
-    pub(crate) told: bool,
+    pub(crate) reports_drops: bool,
     pub(crate) now: Time,
 }
 
@@ -108,7 +108,7 @@ impl Lane {
                 }
                 QueuePolicy::Disconnect => return Pushed::Disconnect,
                 QueuePolicy::DropOldest => {
-                    dropped = self.drop_oldest(self.config.bytes - 1, push.told, push.now);
+                    dropped = self.drop_oldest(self.config.bytes - 1, push.reports_drops, push.now);
                 }
                 QueuePolicy::Block => (blocked, self.is_blocking) = (true, true),
             }
@@ -216,7 +216,7 @@ impl Lane {
     }
 
     /// Dropped messages that the subscriber has not been notified about.
-    pub(crate) fn untold(&self) -> u64 {
+    pub(crate) fn unreported(&self) -> u64 {
         let gaps = self.entries.iter().map(|entry| match entry.what {
             Waiting::Gap(messages) => messages,
             Waiting::Messages(_) => 0,
@@ -249,7 +249,7 @@ impl Lane {
     fn refuse(&mut self, held: &Held, push: Push) {
         let (messages, bytes) = held.size();
         self.count(messages, bytes, push.now);
-        if !push.told {
+        if !push.reports_drops {
             return;
         }
         match self.entries.back_mut().map(|entry| &mut entry.what) {
@@ -259,7 +259,7 @@ impl Lane {
     }
 
     /// Drops the oldest messages, at least one, until at most `most` bytes are left.
-    pub(crate) fn drop_oldest(&mut self, most: usize, told: bool, now: Time) -> Dropped {
+    pub(crate) fn drop_oldest(&mut self, most: usize, reports_drops: bool, now: Time) -> Dropped {
         let mut dropped = Dropped::default();
         let mut gap = None;
         while (self.bytes > most || dropped.messages == 0)
@@ -277,7 +277,7 @@ impl Lane {
             };
             gap = Some((at, before + lost));
         }
-        if let Some((at, messages)) = gap.filter(|_| told) {
+        if let Some((at, messages)) = gap.filter(|_| reports_drops) {
             self.add(at, Waiting::Gap(messages), true);
         }
         self.count(dropped.messages, dropped.bytes, now);

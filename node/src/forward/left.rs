@@ -59,8 +59,8 @@ impl Queries<'_> {
             amount.add(in_flight.direct.messages, in_flight.direct.bytes);
         }
         for peer in self.0.context.peers.iter() {
-            let parcels = peer.parcels();
-            let amounts = parcels.map(|it| (it.messages, it.bytes));
+            let tallies = peer.tallies();
+            let amounts = tallies.map(|it| (it.messages, it.bytes));
             let (messages, bytes) = amounts.fold((0, 0), |a, b| (a.0 + b.0, a.1 + b.1));
             if messages > 0 {
                 let amount = left.unacked.entry(peer.instance).or_default();

@@ -7,7 +7,7 @@ use super::message::Message;
 use super::origin::Waiting;
 use super::parts::Joined;
 use super::router::Router;
-use super::session::Cargo;
+use super::session::OnAck;
 use super::{Amount, ClientId, Instance, Time};
 use crate::link::wire::Carried;
 use crate::output::Output;
@@ -38,7 +38,7 @@ impl Router {
         self.members.revive(context, in_flight, slot);
         context.outputs.push_back(Output::Link(peer));
         in_flight.revise_all(context);
-        self.settle();
+        self.propagate();
     }
 
     /// The link that this node dialed is down.
@@ -57,7 +57,7 @@ impl Router {
             context.peers.get_mut(slot).refused = true;
             self.standby.touch();
             self.members.review(context, in_flight, slot);
-            self.settle();
+            self.propagate();
         }
     }
 
@@ -69,7 +69,7 @@ impl Router {
         let state = context.peers.get_mut(slot);
         (state.accepted, state.ack_due) = (true, false);
         self.receiver.received.link_up(peer);
-        self.settle();
+        self.propagate();
     }
 
     /// A peer's link to this node is down.
@@ -95,7 +95,7 @@ impl Router {
         if let Some(slot) = context.peers.find(peer) {
             context.peers.get_mut(slot).progress_at = now;
             self.members.revive(context, in_flight, slot);
-            self.settle();
+            self.propagate();
         }
     }
 
@@ -115,7 +115,7 @@ impl Router {
     /// Adds a message of the request or queue core to the session to a peer, to be sent now.
     pub fn number(&mut self, peer: Instance, message: Carried) -> Option<Rc<Carried>> {
         let peer = self.context.peers.by_instance(peer)?;
-        (peer.up && !peer.ended).then(|| peer.session.push(message, Cargo::Other))
+        (peer.up && !peer.ended).then(|| peer.session.push(message, OnAck::Other))
     }
 
     /// Removes unacked requests and tasks from the session to a peer, because other nodes get them.
@@ -136,10 +136,10 @@ impl Router {
         let context = &mut self.context;
         let next = self.members.next_due(context, interest, blocked, slot);
         let mut clients = || self.standby.next_due(context, peer);
-        let next = next.or_else(|| Some((clients()?, Cargo::Other)));
+        let next = next.or_else(|| Some((clients()?, OnAck::Other)));
         let state = self.context.peers.get_mut(slot);
-        let (message, cargo) = next.or_else(|| state.take_batch())?;
-        Some(state.session.push(Carried::Core(message), cargo))
+        let (message, on_ack) = next.or_else(|| state.take_batch())?;
+        Some(state.session.push(Carried::Core(message), on_ack))
     }
 
     /// The ack for a peer's session, if one is due. It is sent over the link that the peer dialed.
@@ -168,32 +168,32 @@ impl Router {
         };
         (peer.progress_at, peer.taken_at) = (now, now);
         peer.stalled = false;
-        if peer.hear(now) {
+        if peer.note_received(now) {
             self.standby.touch();
         }
-        for cargo in peer.session.take_acked(epoch, number) {
-            match cargo {
-                Cargo::Other => {}
-                Cargo::Interest(version) => {
+        for on_ack in peer.session.take_acked(epoch, number) {
+            match on_ack {
+                OnAck::Other => {}
+                OnAck::Interest(version) => {
                     if let Some(peer) = context.peers.by_instance(from) {
                         peer.acked_interest = peer.acked_interest.max(Some(version));
                     }
                     self.subscriptions.check_ready(context);
                 }
-                Cargo::Published(parcel) => {
-                    context.stats.acked_messages += parcel.messages;
-                    context.stats.unacked_messages -= parcel.messages;
-                    context.stats.unacked_bytes -= parcel.bytes;
-                    if parcel.parked
+                OnAck::Published(tally) => {
+                    context.stats.acked_messages += tally.messages;
+                    context.stats.unacked_messages -= tally.messages;
+                    context.stats.unacked_bytes -= tally.bytes;
+                    if tally.parked
                         && let Some(peer) = context.peers.by_instance(from)
                     {
-                        peer.parked_bytes -= parcel.bytes;
+                        peer.parked_bytes -= tally.bytes;
                     }
-                    self.origin.in_flight.unload(context, parcel);
+                    self.origin.in_flight.release_batch(context, tally);
                 }
             }
         }
-        self.settle();
+        self.propagate();
         Ok(())
     }
 
@@ -210,7 +210,7 @@ impl Router {
         };
         self.members.revive(context, in_flight, slot);
         context.schedule_ack(slot);
-        if context.peers.get_mut(slot).hear(now) {
+        if context.peers.get_mut(slot).note_received(now) {
             self.standby.touch();
         }
         let received = &mut self.receiver.received;
@@ -222,7 +222,7 @@ impl Router {
                 peer.due.pause = true;
                 context.outputs.push_back(Output::Link(from));
                 in_flight.give_again(from);
-                self.settle();
+                self.propagate();
             }
             return Ok(None);
         }
@@ -265,7 +265,7 @@ impl Router {
                 self.members.handle_message(context, in_flight, slot, other)
             }
         };
-        self.settle();
+        self.propagate();
         handled.map(|()| None)
     }
 

@@ -2,7 +2,7 @@
 
 use super::Time;
 use super::peers::{PeerState, Standing};
-use super::standby::DOUBT;
+use super::standby::RECHECK_AFTER;
 
 impl PeerState {
     /// This node did not run for this long, as a stopped process or a suspended machine. This time
@@ -10,7 +10,7 @@ impl PeerState {
     pub(crate) fn excuse(&mut self, late: Time, now: Time) {
         for since in [
             &mut self.progress_at,
-            &mut self.heard_at,
+            &mut self.received_at,
             &mut self.taken_at,
             &mut self.down_since,
         ] {
@@ -19,12 +19,12 @@ impl PeerState {
     }
 
     /// It has sent something. Returns whether it was silent before.
-    pub(crate) fn hear(&mut self, now: Time) -> bool {
-        let is_back = now.saturating_sub(self.heard_at) >= DOUBT;
+    pub(crate) fn note_received(&mut self, now: Time) -> bool {
+        let is_back = now.saturating_sub(self.received_at) >= RECHECK_AFTER;
         if is_back {
             self.returned_at = now;
         }
-        self.heard_at = now;
+        self.received_at = now;
         is_back
     }
 

@@ -19,7 +19,7 @@ use super::joining::Joining;
 use super::links::BadMessage;
 use super::message::{Message, Named};
 use super::peers::{Slot, Standing};
-use super::session::Cargo;
+use super::session::OnAck;
 use super::topology::Topology;
 use super::{DropReason, Instance, Time};
 use crate::output::{Inner, Output};
@@ -35,7 +35,7 @@ const STALL: Time = Time::from_millis(500);
 /// If another member names a node that gossip does not know, gossip is told at once and publishes a
 /// view every second. If no view contains the node by then, a newer process has replaced it. Until
 /// then it counts as a member, and no subscription becomes ready.
-const OPINION_PATIENCE: Time = Time::from_secs(6);
+const OPINION_TIMEOUT: Time = Time::from_secs(6);
 
 /// How many finished records one message reports at most.
 const MOST_DONE: usize = 4096;
@@ -142,18 +142,18 @@ impl Members {
             // Its clients may be alive and miss messages, so this is reported.
             context.outputs.push_back(Output::PassedOver(instance));
         }
-        for (body, parcel) in lost {
-            context.stats.unacked_messages -= parcel.messages;
-            context.stats.unacked_bytes -= parcel.bytes;
-            context.stats.drop(reason, parcel.messages, parcel.bytes);
+        for (body, tally) in lost {
+            context.stats.unacked_messages -= tally.messages;
+            context.stats.unacked_bytes -= tally.bytes;
+            context.stats.drop(reason, tally.messages, tally.bytes);
             body.iter().for_each(|it| context.note_drop(it, reason));
-            for flight in &parcel.flights {
+            for flight in &tally.flights {
                 match reason {
                     DropReason::PassedOver => flight.miss(),
                     _ => flight.lose(),
                 }
             }
-            in_flight.unload(context, parcel);
+            in_flight.release_batch(context, tally);
         }
         context.hold_publishers(slot, BTreeSet::new(), false);
         in_flight.revise_all(context);
@@ -182,7 +182,7 @@ impl Members {
         let now = context.now;
         let peer = context.peers.get_mut(slot);
         if let Standing::Unknown(since) = peer.standing
-            && now.saturating_sub(since) >= OPINION_PATIENCE
+            && now.saturating_sub(since) >= OPINION_TIMEOUT
         {
             peer.standing = Standing::Gone;
         }
@@ -200,7 +200,7 @@ impl Members {
         if is_silent || is_dead && !is_parked {
             self.end_session(context, in_flight, slot);
         } else if is_dead {
-            let flights = context.peers.get_mut(slot).excuse_parcels();
+            let flights = context.peers.get_mut(slot).excuse_batches();
             in_flight.excuse(context, flights);
         }
     }
@@ -213,7 +213,7 @@ impl Members {
         interest: &mut Interest,
         blocked: &Blocked,
         slot: Slot,
-    ) -> Option<(Message, Cargo)> {
+    ) -> Option<(Message, OnAck)> {
         let peer = context.peers.get_mut(slot);
         let (instance, due) = (peer.instance, &mut peer.due);
         if due.take_greeting() {
@@ -221,18 +221,18 @@ impl Members {
         }
         if let Some((version, changes)) = due.take_changes(interest.version()) {
             let message = Message::Interest { version, changes };
-            return Some((message, Cargo::Interest(version)));
+            return Some((message, OnAck::Interest(version)));
         }
         if let Some(version) = due.answer.take() {
-            return Some((answer_for(context, slot, version), Cargo::Other));
+            return Some((answer_for(context, slot, version), OnAck::Other));
         }
         if !due.done.is_empty() {
             let count = due.done.len().min(MOST_DONE);
             let records = due.done.drain(..count).collect();
-            return Some((Message::Done { records }, Cargo::Other));
+            return Some((Message::Done { records }, OnAck::Other));
         }
         let is_due = std::mem::take(&mut due.pause);
-        is_due.then(|| (blocked.pause_for(instance), Cargo::Other))
+        is_due.then(|| (blocked.pause_for(instance), OnAck::Other))
     }
 
     /// A greeting with all subscriptions of this node, which the peer has to answer.
@@ -241,7 +241,7 @@ impl Members {
         context: &mut Context,
         interest: &mut Interest,
         slot: Slot,
-    ) -> (Message, Cargo) {
+    ) -> (Message, OnAck) {
         let version = interest.version();
         let message = Message::Greeting {
             record: self.topology.record.to_vec(),
@@ -249,7 +249,7 @@ impl Members {
             knows: context.peers.get_mut(slot).interest.is_some(),
             prefixes: interest.snapshot(),
         };
-        (message, Cargo::Interest(version))
+        (message, OnAck::Interest(version))
     }
 
     /// A message about a peer itself, its subscriptions or the members that it knows.
@@ -380,15 +380,15 @@ fn park(context: &mut Context, slot: Slot) -> bool {
     let (peer, clients) = (context.peers.get_mut(slot), &mut context.clients);
     let mut parked = 0;
     let mut is_full = false;
-    for parcel in peer.parcels_mut().filter(|parcel| !parcel.parked) {
-        if parcel.bytes > room {
+    for tally in peer.tallies_mut().filter(|tally| !tally.parked) {
+        if tally.bytes > room {
             is_full = true;
             break;
         }
-        parcel.parked = true;
-        room -= parcel.bytes;
-        parked += parcel.bytes;
-        let flights = parcel.flights.iter();
+        tally.parked = true;
+        room -= tally.bytes;
+        parked += tally.bytes;
+        let flights = tally.flights.iter();
         flights.for_each(|flight| flight.await_less(clients, &mut resumed));
     }
     peer.parked_bytes += parked;

@@ -146,9 +146,9 @@ impl Origin {
             taken_at: context.now,
             acked_on: None,
         };
-        let placed = self.in_flight.place(context, new);
-        if let Some(target) = placed.to {
-            let record = (target, placed.header);
+        let assigned = self.in_flight.assign(context, new);
+        if let Some(target) = assigned.to {
+            let record = (target, assigned.header);
             self.give(context, owner, receiver, record, (chunk, run.range));
         }
     }
@@ -178,8 +178,8 @@ impl Origin {
             None
         };
         if let Some(why) = refused {
-            let told = Output::Inner(Inner::Unpublished { client, id, why });
-            return context.outputs.push_back(told);
+            let refusal = Output::Inner(Inner::Unpublished { client, id, why });
+            return context.outputs.push_back(refusal);
         }
         context.nodes.trim();
         context.clients.index.trim();
@@ -233,11 +233,11 @@ impl Origin {
             taken_at: context.now,
             acked_on: Some(of_topic),
         };
-        let placed = self.in_flight.place(context, new);
-        let receipt = (partition, placed.header.last());
+        let assigned = self.in_flight.assign(context, new);
+        let receipt = (partition, assigned.header.last());
         self.in_flight.acked.wait_for(receipt, awaited);
-        if let Some(target) = placed.to {
-            let record = (target, placed.header);
+        if let Some(target) = assigned.to {
+            let record = (target, assigned.header);
             self.give(context, owner, receiver, record, (bytes, range));
         }
         receipt
@@ -273,11 +273,11 @@ impl Origin {
                 taken_at: context.now,
                 acked_on: None,
             };
-            let placed = self.in_flight.place(context, new);
-            let taken = Hop::Taken(placed.to);
+            let assigned = self.in_flight.assign(context, new);
+            let taken = Hop::Taken(assigned.to);
             context.outputs.push_back(Output::Hop(id, taken));
-            if let Some(target) = placed.to {
-                let record = (target, placed.header);
+            if let Some(target) = assigned.to {
+                let record = (target, assigned.header);
                 self.give(context, owner, receiver, record, (&bytes, range));
             }
         }

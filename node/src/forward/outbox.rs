@@ -17,7 +17,7 @@ use crate::kept::is_kept;
 use crate::shrink::Shrink;
 
 /// See [`Outbox::late`].
-const PATIENCE: Time = Time::from_secs(5);
+const TIMEOUT: Time = Time::from_secs(5);
 
 /// A record that is not done.
 #[derive(Clone, Debug)]
@@ -73,7 +73,7 @@ pub(crate) struct New {
 
 /// The header and the owner of a new record.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Placed {
+pub(crate) struct Assigned {
     pub(crate) header: Header,
     /// `None` if the record waits until the stream has moved.
     pub(crate) to: Option<Instance>,
@@ -87,7 +87,7 @@ impl Outbox {
         new: New,
         version: u64,
         desired: impl FnOnce() -> Instance,
-    ) -> Placed {
+    ) -> Assigned {
         let taken_at = new.taken_at;
         let stream = self.streams.entry(new.partition).or_insert_with(|| Stream {
             next: 1,
@@ -129,10 +129,10 @@ impl Outbox {
             parked: false,
         });
         if stream.moving.is_some() {
-            return Placed { header, to: None };
+            return Assigned { header, to: None };
         }
         stream.assigned += 1;
-        Placed {
+        Assigned {
             header,
             to: Some(stream.target),
         }
@@ -233,7 +233,7 @@ impl Outbox {
         let streams = self.streams.iter_mut();
         for (_, stream) in streams.filter(|(partition, _)| is_kept(**partition)) {
             let since = stream.undone.front().map_or(now, |record| record.taken_at);
-            if now.saturating_sub(since.max(stream.sent_again)) >= PATIENCE {
+            if now.saturating_sub(since.max(stream.sent_again)) >= TIMEOUT {
                 stream.sent_again = now;
                 let assigned = stream.undone.iter().take(stream.assigned);
                 late.extend(assigned.map(|record| (stream.target, record.clone())));
@@ -317,7 +317,7 @@ mod tests {
     const A: Instance = Instance(1);
     const B: Instance = Instance(2);
 
-    fn add(outbox: &mut Outbox, owner: Instance) -> Placed {
+    fn add(outbox: &mut Outbox, owner: Instance) -> Assigned {
         let new = New {
             partition: 9,
             client: ClientId(1),
@@ -350,9 +350,9 @@ mod tests {
     fn records_are_numbered_without_gaps() {
         let mut outbox = Outbox::default();
         assert_eq!(add(&mut outbox, A).header.first, 1);
-        let placed = add(&mut outbox, A);
+        let assigned = add(&mut outbox, A);
         assert_eq!(
-            (placed.header.first, placed.header.last(), placed.to),
+            (assigned.header.first, assigned.header.last(), assigned.to),
             (3, 4, Some(A))
         );
     }

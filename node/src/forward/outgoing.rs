@@ -9,10 +9,10 @@ use bytes::Bytes;
 use super::Instance;
 use super::batch::{Batch, Header};
 use super::catching_up::Page;
-use super::flight::{Flight, Parcel};
+use super::flight::{Flight, Tally};
 use super::message::Message;
 use super::parts::{self, PART_BYTES, Part};
-use super::session::Cargo;
+use super::session::OnAck;
 
 /// Batches in the order in which they will be sent.
 #[derive(Debug, Default)]
@@ -22,7 +22,7 @@ pub(crate) struct Outgoing(VecDeque<Waiting>);
 struct Waiting {
     batch: Batch,
     kind: Kind,
-    parcel: Parcel,
+    tally: Tally,
     /// The unsent parts of a large batch.
     parts: VecDeque<Part>,
 }
@@ -62,7 +62,7 @@ impl Outgoing {
     pub(crate) fn add(
         &mut self,
         flight: Option<&Rc<Flight>>,
-        parcel: Parcel,
+        tally: Tally,
         (origin, header): (Instance, Header),
         (chunk, ranges): (&Bytes, &[Range<usize>]),
     ) {
@@ -71,7 +71,7 @@ impl Outgoing {
             Some(_) => Kind::Deliver,
         };
         let joins = self.0.back().is_some_and(|it| {
-            let is_alike = (it.parcel.parked, it.parcel.excused) == (parcel.parked, parcel.excused);
+            let is_alike = (it.tally.parked, it.tally.excused) == (tally.parked, tally.excused);
             is_alike && it.kind == kind && it.batch.origin == origin && it.batch.has_room()
         });
         if !joins {
@@ -79,7 +79,7 @@ impl Outgoing {
             self.0.push_back(Waiting {
                 batch: Batch::new(origin),
                 kind,
-                parcel,
+                tally,
                 parts: VecDeque::new(),
             });
         }
@@ -88,7 +88,7 @@ impl Outgoing {
         };
         last.batch.add(header, chunk, ranges);
         if let Some(flight) = flight {
-            last.parcel.add(flight, header.messages, header.length);
+            last.tally.add(flight, header.messages, header.length);
         }
     }
 
@@ -97,7 +97,7 @@ impl Outgoing {
         self.0.push_back(Waiting {
             batch: Batch::new(page.batch.origin),
             kind: Kind::Page(page),
-            parcel: Parcel::default(),
+            tally: Tally::default(),
             parts: VecDeque::new(),
         });
     }
@@ -110,14 +110,14 @@ impl Outgoing {
     }
 
     /// The next batch for the link, or a part of it.
-    pub(crate) fn take(&mut self) -> Option<(Message, Cargo)> {
+    pub(crate) fn take(&mut self) -> Option<(Message, OnAck)> {
         if let Some(part) = self.take_part() {
-            return Some((Message::Part(part), Cargo::Other));
+            return Some((Message::Part(part), OnAck::Other));
         }
         let first = self.0.pop_front()?;
-        let cargo = match first.kind {
-            Kind::Deliver => Cargo::Published(first.parcel),
-            Kind::Publish | Kind::Page(_) => Cargo::Other,
+        let on_ack = match first.kind {
+            Kind::Deliver => OnAck::Published(first.tally),
+            Kind::Publish | Kind::Page(_) => OnAck::Other,
         };
         let message = match (first.parts.into_iter().next(), first.kind) {
             (Some(last), _) => Message::Part(last),
@@ -125,7 +125,7 @@ impl Outgoing {
             (None, Kind::Deliver) => Message::Deliver(first.batch),
             (None, Kind::Page(page)) => Message::Page(page),
         };
-        Some((message, cargo))
+        Some((message, on_ack))
     }
 
     /// The next part of the first batch, except the last one.
@@ -138,19 +138,19 @@ impl Outgoing {
     }
 
     /// Drops all batches. Returns the messages for the peer's clients.
-    pub(crate) fn end(&mut self) -> impl Iterator<Item = (Vec<Bytes>, Parcel)> {
+    pub(crate) fn end(&mut self) -> impl Iterator<Item = (Vec<Bytes>, Tally)> {
         let published = self.0.drain(..).filter(|it| it.kind == Kind::Deliver);
-        published.map(|it| (it.batch.body, it.parcel))
+        published.map(|it| (it.batch.body, it.tally))
     }
 
-    pub(crate) fn parcels(&self) -> impl Iterator<Item = &Parcel> {
-        self.0.iter().map(|it| &it.parcel)
+    pub(crate) fn tallies(&self) -> impl Iterator<Item = &Tally> {
+        self.0.iter().map(|it| &it.tally)
     }
 
-    /// The parcels of batches for the peer's clients.
-    pub(crate) fn parcels_mut(&mut self) -> impl Iterator<Item = &mut Parcel> {
+    /// The tallies of batches for the peer's clients.
+    pub(crate) fn tallies_mut(&mut self) -> impl Iterator<Item = &mut Tally> {
         let published = self.0.iter_mut().filter(|it| it.kind == Kind::Deliver);
-        published.map(|it| &mut it.parcel)
+        published.map(|it| &mut it.tally)
     }
 
     pub(crate) fn is_empty(&self) -> bool {

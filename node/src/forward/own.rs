@@ -15,7 +15,7 @@ pub(crate) const OWN: &[u8] = b"$zmesh.";
 /// Tells a client that every member knows its subscription.
 pub(crate) const READY_TOPIC: &[u8] = b"$zmesh.ready";
 
-/// Tells a client, at the right place in its queue, how many messages were dropped there.
+/// Tells a client, at the position of the gap in its queue, how many messages were dropped there.
 pub(crate) const DROPPED_TOPIC: &[u8] = b"$zmesh.dropped";
 
 /// Tells a client that a subscription is not allowed.

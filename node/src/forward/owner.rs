@@ -110,7 +110,7 @@ impl Owner {
         self.count_topic(context.limits.frames, &header, chunk, &range);
         let receivers = match (&self.runs[..], mark) {
             ([run], Some(Mark::Trace(id))) => {
-                tell_served(context, id, run.set);
+                trace_served(context, id, run.set);
                 0
             }
             ([run], Some(Mark::Once(_))) => count_receivers(context, run.set),
@@ -125,7 +125,7 @@ impl Owner {
             }
             _ => self.route_parts(context, receiver, &flight, record, chunk),
         }
-        in_flight.depart(context, flight);
+        in_flight.begin_flight(context, flight);
         Ok(())
     }
 
@@ -302,7 +302,7 @@ fn count_receivers(context: &Context, set: SetId) -> u32 {
 }
 
 /// Reports that a trace message was matched.
-fn tell_served(context: &mut Context, id: u64, set: SetId) {
+fn trace_served(context: &mut Context, id: u64, set: SetId) {
     let instance = |slot: &u32| match *slot {
         SELF => Some(context.me),
         slot => context.peers.get(slot).map(|peer| peer.instance),

@@ -12,18 +12,18 @@ use bytes::Bytes;
 use foldhash::fast::{FixedState, RandomState};
 
 use super::batch::Header;
-use super::flight::{Flight, Parcel};
+use super::flight::{Flight, Tally};
 use super::interest::Change;
 use super::message::Message;
 use super::outgoing::Outgoing;
 use super::parts::Joined;
 use super::prefixes::PrefixIndex;
-use super::session::{Cargo, Session};
+use super::session::{OnAck, Session};
 use super::{Amount, DropReason, Instance, PeerStats, Time};
 use crate::link::wire::Carried;
 
 /// If the link to a living owner is down for longer, its successor takes over.
-pub(crate) const LINK_PATIENCE: Time = Time::from_secs(2);
+pub(crate) const LINK_TIMEOUT: Time = Time::from_secs(2);
 
 /// How many changes of subscriptions one message contains at most, so that the peer can process
 /// them without a pause.
@@ -87,7 +87,7 @@ pub(crate) struct PeerState {
     /// When it last accepted anything.
     pub(crate) progress_at: Time,
     /// When it last sent anything, and when it did so after a silence.
-    pub(crate) heard_at: Time,
+    pub(crate) received_at: Time,
     pub(crate) returned_at: Time,
     /// When it last acked a message, or had no unacked ones.
     pub(crate) taken_at: Time,
@@ -213,7 +213,7 @@ impl Peers {
     pub(crate) fn is_usable(&self, instance: Instance, now: Time) -> bool {
         let peer = self.find(instance).and_then(|slot| self.get(slot));
         peer.is_some_and(|peer| {
-            let is_down = !peer.up && now.saturating_sub(peer.down_since) >= LINK_PATIENCE;
+            let is_down = !peer.up && now.saturating_sub(peer.down_since) >= LINK_TIMEOUT;
             !peer.ended && peer.standing != Standing::Dead && !is_down
         })
     }
@@ -319,7 +319,7 @@ impl PeerState {
             due: Due::default(),
             outgoing: Outgoing::default(),
             progress_at: now,
-            heard_at: now,
+            received_at: now,
             returned_at: now,
             taken_at: now,
             stalled: false,
@@ -347,7 +347,7 @@ impl PeerState {
     }
 
     /// Ends the session. Returns the published messages that the peer's clients do not get.
-    pub(crate) fn end(&mut self) -> Vec<(Vec<Bytes>, Parcel)> {
+    pub(crate) fn end(&mut self) -> Vec<(Vec<Bytes>, Tally)> {
         self.ended = true;
         self.due = Due::default();
         (self.answered, self.acked_interest) = (None, None);
@@ -355,12 +355,12 @@ impl PeerState {
         self.parked_bytes = 0;
         let mut lost = Vec::new();
         for unacked in self.session.end() {
-            if let Cargo::Published(parcel) = unacked.cargo {
+            if let OnAck::Published(tally) = unacked.on_ack {
                 let body = match &*unacked.message {
                     Carried::Core(Message::Deliver(batch)) => batch.body.clone(),
                     _ => Vec::new(),
                 };
-                lost.push((body, parcel));
+                lost.push((body, tally));
             }
         }
         lost.extend(self.outgoing.end());
@@ -388,7 +388,7 @@ impl PeerState {
     /// Schedules a changed subscription for the peer. If more changes wait than there are
     /// subscriptions, the peer gets all subscriptions instead. Returns whether this is the first
     /// waiting change.
-    pub(crate) fn tell_change(&mut self, change: Change, subscriptions: usize) -> bool {
+    pub(crate) fn queue_change(&mut self, change: Change, subscriptions: usize) -> bool {
         if self.due.greeting {
             return false;
         }
@@ -432,14 +432,14 @@ impl PeerState {
         self.messages += u64::from(header.messages);
         self.bytes += u64::from(header.length);
         let parked = may_park && flight.is_some();
-        let parcel = Parcel {
+        let tally = Tally {
             parked,
             excused: parked && self.standing == Standing::Dead,
-            ..Parcel::default()
+            ..Tally::default()
         };
         self.parked_bytes += if parked { header.length as usize } else { 0 };
         self.outgoing
-            .add(flight, parcel, (origin, header), (chunk, ranges));
+            .add(flight, tally, (origin, header), (chunk, ranges));
     }
 
     /// Ends the open range of the last batch.
@@ -448,28 +448,28 @@ impl PeerState {
     }
 
     /// The next batch for the link, or a part of it.
-    pub(crate) fn take_batch(&mut self) -> Option<(Message, Cargo)> {
+    pub(crate) fn take_batch(&mut self) -> Option<(Message, OnAck)> {
         self.outgoing.take()
     }
 
     /// Published messages that it has not acked.
-    pub(crate) fn parcels(&self) -> impl Iterator<Item = &Parcel> {
-        self.session.parcels().chain(self.outgoing.parcels())
+    pub(crate) fn tallies(&self) -> impl Iterator<Item = &Tally> {
+        self.session.tallies().chain(self.outgoing.tallies())
     }
 
     /// Mutable access to the unacked published messages, oldest first.
-    pub(crate) fn parcels_mut(&mut self) -> impl Iterator<Item = &mut Parcel> {
-        let outgoing = self.outgoing.parcels_mut();
-        self.session.parcels_mut().chain(outgoing)
+    pub(crate) fn tallies_mut(&mut self) -> impl Iterator<Item = &mut Tally> {
+        let outgoing = self.outgoing.tallies_mut();
+        self.session.tallies_mut().chain(outgoing)
     }
 
     /// The peer is considered dead: answers to publishers no longer wait for it. Returns the
     /// flights for which this is new.
-    pub(crate) fn excuse_parcels(&mut self) -> Vec<Rc<Flight>> {
-        let open = self.parcels_mut().filter(|parcel| !parcel.excused);
-        let flights = open.flat_map(|parcel| {
-            parcel.excused = true;
-            parcel.flights.clone()
+    pub(crate) fn excuse_batches(&mut self) -> Vec<Rc<Flight>> {
+        let open = self.tallies_mut().filter(|tally| !tally.excused);
+        let flights = open.flat_map(|tally| {
+            tally.excused = true;
+            tally.flights.clone()
         });
         flights.collect()
     }

@@ -54,10 +54,10 @@ impl PrefixIndex {
     /// Adds a pair; `false` if it was there.
     pub(crate) fn insert(&mut self, prefix: &[u8], id: u32) -> bool {
         let ids = &mut self.root.make(prefix).ids;
-        let Err(place) = ids.binary_search(&id) else {
+        let Err(at) = ids.binary_search(&id) else {
             return false;
         };
-        ids.insert(place, id);
+        ids.insert(at, id);
         *self.lengths.entry(prefix.len()).or_insert(0) += 1;
         self.note_change();
         true
@@ -216,10 +216,10 @@ impl Node {
 
     fn remove(&mut self, prefix: &[u8], id: u32) -> bool {
         let Some(&byte) = prefix.first() else {
-            let Ok(place) = self.ids.binary_search(&id) else {
+            let Ok(at) = self.ids.binary_search(&id) else {
                 return false;
             };
-            self.ids.remove(place);
+            self.ids.remove(at);
             return true;
         };
         let Ok(index) = self.child(byte) else {

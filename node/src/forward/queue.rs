@@ -41,9 +41,9 @@ pub(crate) struct Queue {
 
 /// What a push needs to know besides the segment.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Circumstances {
+pub(crate) struct PushOptions {
     /// Whether the subscriber is notified about dropped messages.
-    pub(crate) told: bool,
+    pub(crate) reports_drops: bool,
     pub(crate) now: Time,
 }
 
@@ -89,13 +89,13 @@ impl Queue {
         held: &Held,
         lane: LaneId,
         config: QueueConfig,
-        circumstances: Circumstances,
+        options: PushOptions,
     ) -> Pushed {
         let push = Push {
             at: self.next,
             copy: self.len >= COPY_AFTER,
-            told: circumstances.told,
-            now: circumstances.now,
+            reports_drops: options.reports_drops,
+            now: options.now,
         };
         self.next += 1;
         let lane = self.lane(lane, config);
@@ -107,12 +107,12 @@ impl Queue {
     }
 
     /// Drops the older half of a lane, because all queues together take too much memory.
-    pub(crate) fn halve(&mut self, lane: LaneId, told: bool, now: Time) -> Dropped {
+    pub(crate) fn halve(&mut self, lane: LaneId, reports_drops: bool, now: Time) -> Dropped {
         let Some(lane) = self.lanes.iter_mut().find(|it| it.id() == lane) else {
             return Dropped::default();
         };
         let before = lane.len();
-        let dropped = lane.drop_oldest(lane.bytes() / 2, told, now);
+        let dropped = lane.drop_oldest(lane.bytes() / 2, reports_drops, now);
         self.len = self.len - before + lane.len();
         dropped
     }
@@ -199,8 +199,8 @@ impl Queue {
     }
 
     /// Of those, the ones that the subscriber has not been notified about.
-    pub(crate) fn untold(&self) -> u64 {
-        self.lanes.iter().map(Lane::untold).sum()
+    pub(crate) fn unreported(&self) -> u64 {
+        self.lanes.iter().map(Lane::unreported).sum()
     }
 
     pub(crate) fn lanes(&self) -> &[Lane] {
@@ -226,8 +226,8 @@ mod tests {
     use crate::forward::held::Memory;
     use crate::forward::lane::Dropped;
 
-    const CALM: Circumstances = Circumstances {
-        told: true,
+    const CALM: PushOptions = PushOptions {
+        reports_drops: true,
         now: Time::ZERO,
     };
 
@@ -293,7 +293,7 @@ mod tests {
         let (mut queue, pushed) = filled(DropNewest);
         assert_eq!(pushed[2], Pushed::Refused);
         assert_eq!(
-            (queue.messages(), queue.dropped(), queue.untold()),
+            (queue.messages(), queue.dropped(), queue.unreported()),
             (4, 2, 2)
         );
         assert_eq!(drained(&mut queue), [0, 1, -2]);
@@ -332,21 +332,21 @@ mod tests {
         assert_eq!(drained(&mut queue), [1, -4, 4, -2]);
         let (mut queue, _) = filled(DropOldest);
         push_all(&mut queue, &[3, 4, 5].map(|number| (number, A, DropOldest)));
-        assert_eq!(queue.untold(), queue.dropped());
+        assert_eq!(queue.unreported(), queue.dropped());
         assert_eq!(drained(&mut queue).iter().filter(|n| **n < 0).count(), 1);
     }
 
     #[test]
     fn who_is_not_to_be_told_has_no_gaps() {
         let mut queue = Queue::new(room(DropNewest));
-        let untold = Circumstances {
-            told: false,
+        let quiet = PushOptions {
+            reports_drops: false,
             ..CALM
         };
         for number in 0..4 {
-            queue.push(&held(number), A, room(DropNewest), untold);
+            queue.push(&held(number), A, room(DropNewest), quiet);
         }
-        assert_eq!((queue.dropped(), queue.untold()), (4, 0));
+        assert_eq!((queue.dropped(), queue.unreported()), (4, 0));
         assert_eq!(drained(&mut queue), [0, 1]);
     }
 

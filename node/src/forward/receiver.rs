@@ -109,8 +109,8 @@ impl Receiver {
         let clients = &context.clients;
         if run.is_some_and(|run| clients.may_block(run.set) || clients.has_followed(run.set)) {
             // The run must end with the record, because the next record can have another publisher
-            // and another place. Otherwise it would be unknown which publisher has to wait, and up
-            // to which place a client has received the messages.
+            // and another position. Otherwise it would be unknown which publisher has to wait, and
+            // up to which position a client has received the messages.
             full.extend(self.end_run(context, chunk));
         }
         if !full.is_empty() {
@@ -147,7 +147,7 @@ impl Receiver {
             }
             full.extend(self.end_run(context, chunk));
             match mark {
-                Some(Mark::Trace(id)) => tell_delivered(context, id, set),
+                Some(Mark::Trace(id)) => trace_delivered(context, id, set),
                 Some(Mark::Once(key)) => {
                     if let Some(segment) = self.unmark(context, key, &chunk[span]) {
                         full.extend(put(context, set, kept, segment));
@@ -299,7 +299,7 @@ pub(super) fn push(
 }
 
 /// Reports that a trace message has reached a subscriber's node.
-fn tell_delivered(context: &mut Context, id: u64, set: SetId) {
+fn trace_delivered(context: &mut Context, id: u64, set: SetId) {
     let (clients, _) = context.clients.wanted_by(set);
     let hop = Hop::Delivered(clients.len() as u32);
     context.outputs.push_back(Output::Hop(id, hop));

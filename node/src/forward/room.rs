@@ -47,8 +47,8 @@ fn halve(context: &mut Context, (id, lane): Part) -> bool {
         context.outputs.push_back(Output::CloseClient(id));
         return false;
     }
-    let told = client.wants_dropped();
-    let dropped = client.queue.halve(lane, told, now);
+    let reports_drops = client.wants_dropped();
+    let dropped = client.queue.halve(lane, reports_drops, now);
     let reason = DropReason::of_policy(policy);
     context.stats.drop(reason, dropped.messages, dropped.bytes);
     let pushed = Pushed::Queued { dropped };

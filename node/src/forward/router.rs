@@ -18,7 +18,7 @@ use super::queries::Queries;
 use super::queue::Segment;
 use super::receiver::Receiver;
 use super::room::make_room;
-use super::standby::{self, DOUBT, Standby};
+use super::standby::{self, RECHECK_AFTER, Standby};
 use super::subscriptions::Subscriptions;
 use super::topology::{Ring, Topology};
 use super::{ClientId, DropReason, Instance, Receipt, SubscribeError, Time};
@@ -71,7 +71,7 @@ impl Router {
         context.clients.set_rules(queue, rules);
         self.receiver.blocked.handle_rules(context);
         make_room(context);
-        self.settle();
+        self.propagate();
     }
 
     /// Replaces the memory budget of all subscribers' queues. Queues with the policy `block` do not
@@ -118,9 +118,9 @@ impl Router {
         context.stats.throttled_time += (TICK + late) * context.clients.throttled() as u32;
         context.resume_publishers();
         owner.topics.tick(now);
-        let slow = context.clients.slow_news(now).into_iter();
-        let told = slow.map(|(client, word)| Output::Slow(client, word));
-        context.outputs.extend(told);
+        let slow = context.clients.slow_changes(now).into_iter();
+        let changes = slow.map(|(client, change)| Output::Slow(client, change));
+        context.outputs.extend(changes);
         in_flight.acked.give_up_late(context);
         members.check_sessions(context, in_flight);
         if late >= PAUSE {
@@ -141,11 +141,11 @@ impl Router {
         }
         receiver.expire(context);
         standby.handle_tick(context.me, late, now);
-        self.settle();
+        self.propagate();
     }
 
     /// Handles the consequences of an input, such as ended sessions.
-    pub(super) fn settle(&mut self) {
+    pub(super) fn propagate(&mut self) {
         let Self {
             context,
             members,
@@ -163,7 +163,7 @@ impl Router {
             standby.touch();
             subscriptions.check_ready(context);
         }
-        standby.settle(context, subscriptions);
+        standby.review_changed(context, subscriptions);
         for client in standby.take_released() {
             receiver.release(context, client);
         }
@@ -183,7 +183,7 @@ impl Router {
         if !is_same_ring {
             catching_up::handle_ring(context);
         }
-        self.settle();
+        self.propagate();
     }
 
     /// The node has joined. Some members may not have answered.
@@ -191,7 +191,7 @@ impl Router {
         let context = self.context.at(now);
         self.members.joining.handle_joined(context);
         self.subscriptions.check_ready(context);
-        self.settle();
+        self.propagate();
     }
 
     /// A client has connected.
@@ -210,7 +210,7 @@ impl Router {
         self.origin.in_flight.acked.forget(client);
         let blocked = &mut self.receiver.blocked;
         blocked.unblock(context, |(full, _)| *full == client);
-        self.settle();
+        self.propagate();
     }
 
     /// A client subscribes to a prefix.
@@ -257,11 +257,11 @@ impl Router {
     pub fn handle_withdrawal(&mut self) {
         self.subscriptions.withdraw(&mut self.context);
         self.standby.withdraw();
-        self.settle();
+        self.propagate();
     }
 
     /// Tells a client that a subscription is not allowed, or only these parts of it.
-    pub(crate) fn tell_denied(
+    pub(crate) fn notify_denied(
         &mut self,
         client: ClientId,
         prefix: &[u8],
@@ -269,7 +269,7 @@ impl Router {
         now: Time,
     ) {
         let context = self.context.at(now);
-        context.tell_client(client, own::denied(prefix, allowed));
+        context.notify_client(client, own::denied(prefix, allowed));
     }
 
     /// Sends an event, such as `member.dead`, to the clients that subscribe to its topic.
@@ -278,7 +278,7 @@ impl Router {
         let topic = [EVENT_TOPIC, event.as_bytes()].concat();
         let segment = own::event(&topic, json);
         for client in context.clients.watchers_of(&topic) {
-            context.tell_client(client, segment.clone());
+            context.notify_client(client, segment.clone());
         }
     }
 
@@ -356,8 +356,8 @@ impl Router {
 
     /// Whether a client with a REQ, DEALER or REP socket may be read now. Only its own published
     /// messages can pause it.
-    pub fn may_hear(&mut self, client: ClientId) -> bool {
-        !self.members.joining.is_paused() && self.context.clients.may_hear(client)
+    pub fn may_read_dealer(&mut self, client: ClientId) -> bool {
+        !self.members.joining.is_paused() && self.context.clients.may_read_dealer(client)
             || self.may_read(client)
     }
 
@@ -367,7 +367,7 @@ impl Router {
         let is_catching_up = context.catching_up.contains(client);
         let was_full = is_catching_up && !catching_up::has_room(context, client);
         if context.clients.followed.contains(&client) {
-            if context.late() >= DOUBT {
+            if context.late() >= RECHECK_AFTER {
                 // This node has just stood still: another one may have taken over.
                 return None;
             }
@@ -389,13 +389,13 @@ impl Router {
     pub fn handle_client_acked(&mut self, client: ClientId, number: u64, now: Time) {
         let context = self.context.at(now);
         self.standby.handle_acked(context, client, number);
-        self.settle();
+        self.propagate();
     }
 
     /// A client's host has not acked anything for a while, and does not answer.
     pub fn handle_client_silent(&mut self, client: ClientId, now: Time) {
         self.standby.handle_silent(self.context.at(now), client);
-        self.settle();
+        self.propagate();
     }
 
     /// Messages from [`Router::take_segment`] could not be written, because the client has gone.

@@ -12,7 +12,7 @@ use crate::config::{QueueConfig, QueueRule};
 /// until it is deleted and its lanes are empty.
 #[derive(Debug)]
 pub(crate) struct Rules {
-    places: Vec<Rule>,
+    slots: Vec<Rule>,
 }
 
 /// A prefix, and how queues treat its topics.
@@ -41,24 +41,24 @@ impl Rules {
             state: State::InForce,
         };
         Self {
-            places: vec![without],
+            slots: vec![without],
         }
     }
 
     /// The settings of a lane.
     pub(crate) fn config(&self, lane: LaneId) -> QueueConfig {
-        self.places[lane.0 as usize].config
+        self.slots[lane.0 as usize].config
     }
 
     /// The settings of a lane, unless its rule was deleted.
     pub(crate) fn config_in_force(&self, lane: LaneId) -> Option<QueueConfig> {
-        let rule = &self.places[lane.0 as usize];
+        let rule = &self.slots[lane.0 as usize];
         (rule.state == State::InForce).then_some(rule.config)
     }
 
     /// The prefix of a lane's rule.
     pub(crate) fn prefix(&self, lane: LaneId) -> &[u8] {
-        &self.places[lane.0 as usize].prefix
+        &self.slots[lane.0 as usize].prefix
     }
 
     /// The rule with the longest prefix, of all rules that match a topic.
@@ -75,8 +75,8 @@ impl Rules {
         rules: &[QueueRule],
         index: &mut PrefixIndex,
     ) {
-        self.places[0].config = queue;
-        for (place, rule) in self.places.iter_mut().enumerate().skip(1) {
+        self.slots[0].config = queue;
+        for (slot, rule) in self.slots.iter_mut().enumerate().skip(1) {
             let kept = rules
                 .iter()
                 .find(|it| it.prefix.as_bytes() == &*rule.prefix);
@@ -85,12 +85,12 @@ impl Rules {
                     rule.config = kept.config(queue);
                     if rule.state == State::Gone {
                         rule.state = State::InForce;
-                        index.insert(&rule.prefix, number(place));
+                        index.insert(&rule.prefix, number(slot));
                     }
                 }
                 None if rule.state == State::InForce => {
                     rule.state = State::Gone;
-                    index.remove(&rule.prefix, number(place));
+                    index.remove(&rule.prefix, number(slot));
                 }
                 _ => {}
             }
@@ -102,7 +102,7 @@ impl Rules {
 
     /// Adds a rule at the first free index, unless it exists.
     fn add(&mut self, rule: &QueueRule, queue: QueueConfig, index: &mut PrefixIndex) {
-        let mut taken = self.places.iter().skip(1);
+        let mut taken = self.slots.iter().skip(1);
         if taken.any(|it| it.state == State::InForce && &*it.prefix == rule.prefix.as_bytes()) {
             return;
         }
@@ -111,20 +111,20 @@ impl Rules {
             config: rule.config(queue),
             state: State::InForce,
         };
-        let free = self.places.iter().position(|it| it.state == State::Free);
-        let place = free.unwrap_or(self.places.len());
-        index.insert(&rule.prefix, number(place));
-        if place == self.places.len() {
-            self.places.push(rule);
+        let free = self.slots.iter().position(|it| it.state == State::Free);
+        let slot = free.unwrap_or(self.slots.len());
+        index.insert(&rule.prefix, number(slot));
+        if slot == self.slots.len() {
+            self.slots.push(rule);
         } else {
-            self.places[place] = rule;
+            self.slots[slot] = rule;
         }
     }
 
     /// Frees the indexes of deleted rules whose lanes are empty.
     pub(crate) fn free_unused(&mut self, used: &HashSet<LaneId>) {
-        for (place, rule) in self.places.iter_mut().enumerate() {
-            if rule.state == State::Gone && !used.contains(&LaneId(place as u32)) {
+        for (slot, rule) in self.slots.iter_mut().enumerate() {
+            if rule.state == State::Gone && !used.contains(&LaneId(slot as u32)) {
                 rule.state = State::Free;
             }
         }
@@ -132,6 +132,6 @@ impl Rules {
 }
 
 /// The number of a rule in the prefix index: above those of clients.
-fn number(place: usize) -> u32 {
-    LAST_CLIENT + place as u32
+fn number(slot: usize) -> u32 {
+    LAST_CLIENT + slot as u32
 }

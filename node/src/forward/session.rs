@@ -7,26 +7,26 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use super::flight::Parcel;
+use super::flight::Tally;
 use super::message::Message;
 use crate::link::wire::Carried;
 
 /// What to update when a message is acked or lost.
 #[derive(Debug)]
-pub(crate) enum Cargo {
+pub(crate) enum OnAck {
     /// Nothing.
     Other,
     /// The peer then knows this version of this node's subscriptions.
     Interest(u64),
     /// The published messages of a batch.
-    Published(Parcel),
+    Published(Tally),
 }
 
 /// A message that the peer has not acked.
 #[derive(Debug)]
 pub(crate) struct Unacked {
     pub(crate) message: Rc<Carried>,
-    pub(crate) cargo: Cargo,
+    pub(crate) on_ack: OnAck,
     /// Whether it was copied out of its buffer.
     compacted: bool,
 }
@@ -76,11 +76,11 @@ impl Session {
     }
 
     /// Adds a message that is sent now.
-    pub(crate) fn push(&mut self, message: Carried, cargo: Cargo) -> Rc<Carried> {
+    pub(crate) fn push(&mut self, message: Carried, on_ack: OnAck) -> Rc<Carried> {
         let message = Rc::new(message);
         self.unacked.push_back(Unacked {
             message: Rc::clone(&message),
-            cargo,
+            on_ack,
             compacted: false,
         });
         self.sent = Some(self.unacked.len());
@@ -88,7 +88,7 @@ impl Session {
     }
 
     /// The peer has acked everything up to this sequence number. Returns what to update.
-    pub(crate) fn take_acked(&mut self, epoch: u64, number: u64) -> Vec<Cargo> {
+    pub(crate) fn take_acked(&mut self, epoch: u64, number: u64) -> Vec<OnAck> {
         if epoch != self.epoch {
             return Vec::new();
         }
@@ -99,7 +99,7 @@ impl Session {
         // link announces its next sequence number again.
         self.sent = self.sent.and_then(|sent| sent.checked_sub(count));
         let acked = self.unacked.drain(..count);
-        acked.map(|it| it.cargo).collect()
+        acked.map(|it| it.on_ack).collect()
     }
 
     /// Replaces unacked requests and tasks by empty messages, so that the peer does not get them.
@@ -119,20 +119,20 @@ impl Session {
         self.unacked.is_empty()
     }
 
-    /// The parcels of unacked published messages.
-    pub(crate) fn parcels(&self) -> impl Iterator<Item = &Parcel> {
-        self.unacked.iter().filter_map(|it| match &it.cargo {
-            Cargo::Published(parcel) => Some(parcel),
+    /// The tallies of unacked published messages.
+    pub(crate) fn tallies(&self) -> impl Iterator<Item = &Tally> {
+        self.unacked.iter().filter_map(|it| match &it.on_ack {
+            OnAck::Published(tally) => Some(tally),
             _ => None,
         })
     }
 
-    /// Mutable access to the parcels of unacked published messages.
-    pub(crate) fn parcels_mut(&mut self) -> impl Iterator<Item = &mut Parcel> {
+    /// Mutable access to the tallies of unacked published messages.
+    pub(crate) fn tallies_mut(&mut self) -> impl Iterator<Item = &mut Tally> {
         self.unacked
             .iter_mut()
-            .filter_map(|it| match &mut it.cargo {
-                Cargo::Published(parcel) => Some(parcel),
+            .filter_map(|it| match &mut it.on_ack {
+                OnAck::Published(tally) => Some(tally),
                 _ => None,
             })
     }
@@ -165,7 +165,7 @@ mod tests {
     fn push(session: &mut Session, version: u64) {
         let changes = Vec::new();
         let message = Carried::Core(Message::Interest { version, changes });
-        session.push(message, Cargo::Interest(version));
+        session.push(message, OnAck::Interest(version));
     }
 
     /// Numbers of what goes over the link now.

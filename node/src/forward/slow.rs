@@ -42,7 +42,7 @@ pub(crate) struct Episode {
     queue_bytes: usize,
     since: Time,
     dropped_before: u64,
-    told: bool,
+    is_reported: bool,
 }
 
 impl Episode {
@@ -80,7 +80,7 @@ impl Clients {
             queue_bytes: client.queue.bytes(),
             since: now,
             dropped_before: client.queue.dropped().saturating_sub(lost),
-            told: false,
+            is_reported: false,
         });
         self.slow.insert(id);
         stats.became_slow[policy as usize] += 1;
@@ -92,25 +92,25 @@ impl Clients {
     }
 
     /// Episodes that began or ended since the last call.
-    pub(super) fn slow_news(&mut self, now: Time) -> Vec<(ClientId, Slow)> {
+    pub(super) fn slow_changes(&mut self, now: Time) -> Vec<(ClientId, Slow)> {
         let mut news = Vec::new();
         for id in self.slow.clone() {
-            let word = self.news_of(id, now);
+            let change = self.change_of(id, now);
             let is_slow = self.get_mut(id).is_some_and(|client| client.slow.is_some());
             if !is_slow {
                 self.slow.remove(&id);
             }
-            news.extend(word.map(|word| (id, word)));
+            news.extend(change.map(|change| (id, change)));
         }
         news
     }
 
-    fn news_of(&mut self, id: ClientId, now: Time) -> Option<Slow> {
+    fn change_of(&mut self, id: ClientId, now: Time) -> Option<Slow> {
         let lane = self.get_mut(id)?.slow.as_ref()?.lane;
         let (policy, prefix) = (self.policy(lane), self.prefix(lane));
         let client = self.get_mut(id)?;
         let episode = client.slow.as_mut()?;
-        if !std::mem::replace(&mut episode.told, true) {
+        if !std::mem::replace(&mut episode.is_reported, true) {
             return Some(Slow::Full {
                 policy,
                 prefix,

@@ -16,7 +16,7 @@ use super::catching_up;
 use super::context::Context;
 use super::message::Message;
 use super::subscriptions::Subscriptions;
-use super::track::{Place, Stream};
+use super::track::{Position, Stream};
 use super::{ClientId, Instance, Time};
 use crate::output::Output;
 
@@ -28,10 +28,10 @@ pub(super) const CLIENT: &[u8] = b"$client.";
 
 /// After this silence, a node may have been replaced, or may have missed that another one was. So
 /// a node that delivers asks the others before it continues.
-pub(super) const DOUBT: Time = Time::from_secs(1);
+pub(super) const RECHECK_AFTER: Time = Time::from_secs(1);
 
-/// How many places in streams one message reports at most.
-const MOST_PLACES: usize = 4096;
+/// How many stream positions one message reports at most.
+const MAX_POSITIONS: usize = 4096;
 
 /// The right to deliver the messages of a client. The highest claim counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
@@ -62,8 +62,8 @@ pub struct ClientState {
     pub asks: bool,
     /// Whether this is an answer.
     pub answers: bool,
-    /// Up to which place the client has received each stream, as far as this has changed.
-    pub received: Vec<(Stream, Place)>,
+    /// Up to which position the client has received each stream, as far as this has changed.
+    pub received: Vec<(Stream, Position)>,
 }
 
 /// The named clients of this node.
@@ -116,7 +116,7 @@ impl Standby {
         subscriptions.hold(context, client, &name);
         self.clients.insert(name.clone(), named);
         self.changed.insert(name);
-        self.settle(context, subscriptions);
+        self.review_changed(context, subscriptions);
     }
 
     /// A client has gone.
@@ -198,18 +198,22 @@ impl Standby {
     /// have been replaced.
     pub(super) fn handle_tick(&mut self, me: Instance, late: Time, now: Time) {
         for named in self.clients.values_mut() {
-            if late >= DOUBT {
-                named.doubt(now);
+            if late >= RECHECK_AFTER {
+                named.recheck(now);
             }
             if named.claim().node == Some(me) {
-                named.tell_all();
+                named.report_to_all();
             }
         }
         self.is_changed = true;
     }
 
     /// Decides who delivers, if something has changed.
-    pub(super) fn settle(&mut self, context: &mut Context, subscriptions: &mut Subscriptions) {
+    pub(super) fn review_changed(
+        &mut self,
+        context: &mut Context,
+        subscriptions: &mut Subscriptions,
+    ) {
         let mut changed = std::mem::take(&mut self.changed);
         changed.append(&mut subscriptions.known_clients);
         if std::mem::take(&mut self.is_changed) {
@@ -235,7 +239,7 @@ impl Standby {
         let is_known = subscriptions.interest.is_ready(name);
         named.find_others(context, name);
         if named.review(context, is_known) {
-            subscriptions.tell_what_is_ready(context, client);
+            subscriptions.notify_ready(context, client);
         }
         let is_ready = |prefix: &[u8]| subscriptions.interest.is_ready(prefix);
         catching_up::review(context, client, is_ready);
@@ -313,7 +317,7 @@ impl Standby {
     /// The next message for another node.
     pub(super) fn next_due(&mut self, context: &Context, node: Instance) -> Option<Message> {
         let names = self.due.remove(&node)?;
-        let mut room = MOST_PLACES;
+        let mut room = MAX_POSITIONS;
         let mut states = Vec::new();
         for name in names {
             let Some(named) = self.clients.get_mut(&name) else {

@@ -163,29 +163,29 @@ impl Stats {
     ///
     /// Messages dropped as [`DropReason::InterestUnknown`] were not routed.
     pub fn unaccounted(&self) -> [i64; 3] {
-        let dropped = |place: DropStage| -> u64 {
+        let dropped = |stage: DropStage| -> u64 {
             let reasons = DropReason::ALL.into_iter().map(|(_, reason)| reason);
-            let there = reasons.filter(|reason| reason.stage() == place);
+            let there = reasons.filter(|reason| reason.stage() == stage);
             let routed = there.filter(|reason| *reason != DropReason::InterestUnknown);
             routed.map(|reason| self.dropped[reason as usize]).sum()
         };
-        let place = |came: u64, went: u64, place: DropStage, here: u64| {
-            came as i64 - went as i64 - dropped(place) as i64 - here as i64
+        let balance = |came: u64, went: u64, stage: DropStage, here: u64| {
+            came as i64 - went as i64 - dropped(stage) as i64 - here as i64
         };
         [
-            place(
+            balance(
                 self.taken_messages,
                 self.done_messages,
                 DropStage::Origin,
                 self.undone_messages,
             ),
-            place(
+            balance(
                 self.routed_messages,
                 self.acked_messages,
                 DropStage::Owner,
                 self.unacked_messages,
             ),
-            place(
+            balance(
                 self.matched_messages,
                 self.delivered_messages,
                 DropStage::Subscriber,

@@ -47,7 +47,8 @@ pub(super) struct Subscriptions {
     /// Subscriptions of group members whose connections have ended, each with the time until which
     /// they may return.
     absent: VecDeque<(Time, Vec<u8>)>,
-    /// Named clients that every member has learned of since [`super::standby::Standby::settle`].
+    /// Named clients that every member has learned of since
+    /// [`super::standby::Standby::review_changed`].
     pub(super) known_clients: BTreeSet<Vec<u8>>,
 }
 
@@ -80,7 +81,7 @@ impl Subscriptions {
         }
         if prefix.starts_with(OWN) {
             if !wanted_ready {
-                self.tell_what_is_ready(context, client);
+                self.notify_ready(context, client);
             }
             return Ok(());
         }
@@ -133,7 +134,7 @@ impl Subscriptions {
     pub(super) fn hold(&mut self, context: &mut Context, client: ClientId, prefix: &[u8]) {
         if self.interest.hold(prefix, client, context.now) {
             context.nodes.insert(prefix, SELF);
-            self.tell_peers(context, (true, prefix.to_vec()));
+            self.notify_peers(context, (true, prefix.to_vec()));
         }
         self.check_ready(context);
     }
@@ -195,13 +196,13 @@ impl Subscriptions {
     pub(super) fn release(&mut self, context: &mut Context, prefix: &[u8]) {
         if self.interest.release(prefix) {
             context.nodes.remove(prefix, SELF);
-            self.tell_peers(context, (false, prefix.to_vec()));
+            self.notify_peers(context, (false, prefix.to_vec()));
         }
     }
 
-    fn tell_peers(&self, context: &mut Context, change: Change) {
+    fn notify_peers(&self, context: &mut Context, change: Change) {
         for peer in context.peers.iter_mut().filter(|peer| !peer.ended) {
-            if peer.tell_change(change.clone(), self.interest.len()) {
+            if peer.queue_change(change.clone(), self.interest.len()) {
                 context.outputs.push_back(Output::Link(peer.instance));
             }
         }
@@ -234,12 +235,12 @@ impl Subscriptions {
             } else if context.catching_up.is_reading(ready.client, &ready.prefix) {
                 catching_up::start(context, ready.client, &ready.prefix);
             } else if client.is_some_and(|client| client.wants_ready()) {
-                context.tell_client(ready.client, own::ready(&ready.prefix));
+                context.notify_client(ready.client, own::ready(&ready.prefix));
             }
         }
     }
 
-    pub(super) fn tell_what_is_ready(&self, context: &mut Context, client: ClientId) {
+    pub(super) fn notify_ready(&self, context: &mut Context, client: ClientId) {
         let Some(state) = context.clients.get_mut(client) else {
             return;
         };
@@ -253,7 +254,7 @@ impl Subscriptions {
         });
         ready.sort_unstable();
         for prefix in ready {
-            context.tell_client(client, own::ready(&prefix));
+            context.notify_client(client, own::ready(&prefix));
         }
     }
 }

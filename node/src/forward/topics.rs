@@ -24,7 +24,7 @@ pub(crate) const NAMED: usize = 20;
 const KEY_BYTES: usize = 64;
 
 /// How often the list is updated.
-const LOOK_EVERY: Time = Time::from_secs(2);
+const UPDATE_EVERY: Time = Time::from_secs(2);
 
 /// A topic with fewer messages a second is not listed, and forgotten if there are too many.
 const FORGOTTEN_BELOW: f64 = 0.05;
@@ -56,7 +56,7 @@ pub(crate) struct Topics {
     exact_left: u32,
     skip: u32,
     random: u64,
-    looked_at: Time,
+    updated_at: Time,
 }
 
 #[derive(Debug, Default)]
@@ -82,7 +82,7 @@ impl Topics {
             exact_left: EXACT_A_TICK,
             skip: 0,
             random: 0x9e37_79b9_7f4a_7c15,
-            looked_at: now,
+            updated_at: now,
         }
     }
 
@@ -135,15 +135,15 @@ impl Topics {
     /// Must be called at each tick.
     pub(crate) fn tick(&mut self, now: Time) {
         self.exact_left = EXACT_A_TICK;
-        let since = now.saturating_sub(self.looked_at);
-        if since >= LOOK_EVERY {
-            self.looked_at = now;
-            self.look(since.as_secs_f64());
+        let since = now.saturating_sub(self.updated_at);
+        if since >= UPDATE_EVERY {
+            self.updated_at = now;
+            self.update_rates(since.as_secs_f64());
         }
     }
 
     /// Updates the rates and chooses the topics to list.
-    fn look(&mut self, seconds: f64) {
+    fn update_rates(&mut self, seconds: f64) {
         // The rates are moving averages with a half-life of about three seconds.
         let new = 1.0 - (-seconds / 4.0).exp();
         for traffic in self.topics.values_mut() {
@@ -175,8 +175,8 @@ impl Topics {
         all.sort_unstable_by(|(a, left), (b, right)| {
             right.rank().total_cmp(&left.rank()).then(a.cmp(b))
         });
-        for (place, (_, traffic)) in all.into_iter().enumerate() {
-            let named = place < NAMED && traffic.messages_per_second >= FORGOTTEN_BELOW;
+        for (index, (_, traffic)) in all.into_iter().enumerate() {
+            let named = index < NAMED && traffic.messages_per_second >= FORGOTTEN_BELOW;
             if !named {
                 traffic.named_messages = 0;
             }

@@ -1,12 +1,12 @@
 //! Follows which messages a client has received, if it is connected to several nodes. Every node
-//! describes a message by its place in the stream of its origin, so that they can compare.
+//! describes a message by its position in the stream of its origin, so that they can compare.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bincode::{Decode, Encode};
 
 use super::owner::message_at;
-use super::places::Places;
+use super::positions::Positions;
 use super::queue::Segment;
 use super::standby::CLIENT;
 use super::{Instance, Time};
@@ -19,10 +19,10 @@ const WINDOW_BYTES: usize = 128 << 10;
 /// The messages that an origin numbers together: those of a partition, or [`super::DIRECT`].
 pub(crate) type Stream = (Instance, u16);
 
-/// Marks places that are no places in streams, see [`read_mark`].
+/// Marks positions that belong to no real stream, see [`read_mark`].
 pub(crate) const READ: u16 = super::DIRECT - 1;
 
-/// The place with which a node reports that a client has received all kept messages of a
+/// The pseudo-stream in which a node reports that a client has received all kept messages of a
 /// subscription.
 fn read_mark(prefix: &[u8]) -> Stream {
     let hash = blake3::hash(prefix);
@@ -30,9 +30,9 @@ fn read_mark(prefix: &[u8]) -> Stream {
     (Instance(number.map_or(0, u64::from_le_bytes)), READ)
 }
 
-/// A place in a stream, as one client sees it.
+/// A position in a stream, as one client sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
-pub struct Place {
+pub struct Position {
     /// The last sequence number of a record.
     pub last: u64,
     /// How many messages of the record the client has received.
@@ -53,16 +53,16 @@ pub(crate) struct Track {
     pub(crate) is_elsewhere: bool,
     /// Another node has taken over for good, because this one is about to stop.
     pub(crate) is_over: bool,
-    /// The place of the latest message.
-    latest: Option<(Stream, Place)>,
-    /// Places of the queued messages, by their position in the queue.
-    waiting: VecDeque<(u64, Stream, Place)>,
+    /// The stream position of the latest message.
+    latest: Option<(Stream, Position)>,
+    /// Stream positions of the queued messages, by their queue position.
+    waiting: VecDeque<(u64, Stream, Position)>,
     /// Written messages that the client's host has not acked.
     sent: VecDeque<Sent>,
     sent_bytes: usize,
     /// When the host last acked something, or had nothing to ack.
     acked_at: Time,
-    pub(crate) received: Places,
+    pub(crate) received: Positions,
     /// Subscriptions whose kept messages are all queued, but not all received, and the position of
     /// the queue after these messages.
     read: Vec<(Vec<u8>, u64)>,
@@ -80,7 +80,7 @@ struct Sent {
     /// The number of the segment on its connection.
     number: u64,
     bytes: usize,
-    place: Option<(Stream, Place)>,
+    position: Option<(Stream, Position)>,
 }
 
 impl Track {
@@ -128,25 +128,26 @@ impl Track {
             return true;
         };
         let before = match self.latest {
-            Some((of, place)) if of == stream && place.last == last => place.messages,
+            Some((of, position)) if of == stream && position.last == last => position.messages,
             _ => 0,
         };
         let messages = before + messages as u32;
-        let place = Place { last, messages };
-        self.latest = Some((stream, place));
-        !self.is_over && self.received.get(stream) < place
+        let position = Position { last, messages };
+        self.latest = Some((stream, position));
+        !self.is_over && self.received.get(stream) < position
     }
 
     /// The latest messages are in the queue, at this position. `first` is that of its first entry.
     pub(crate) fn queued(&mut self, at: u64, first: Option<u64>) {
         // The queue may have dropped messages.
         self.forget_before(first.unwrap_or(at));
-        let latest = self.latest.map(|(stream, place)| (at, stream, place));
+        let latest = self.latest.map(|(stream, position)| (at, stream, position));
         self.waiting.extend(latest);
     }
 
-    /// Forgets the places of messages that the queue refused or dropped, if there are many. `len`
-    /// is the number of entries in the queue, and `holds` tells whether one is at a position.
+    /// Forgets the stream positions of messages that the queue refused or dropped, if there are
+    /// many. `len` is the number of entries in the queue, and `holds` returns whether one is at a
+    /// queue position.
     pub(crate) fn compact(&mut self, len: usize, holds: impl Fn(u64) -> bool) {
         if self.waiting.len() > 2 * len {
             self.waiting.retain(|(at, ..)| holds(*at));
@@ -161,40 +162,40 @@ impl Track {
     /// The kept messages of a subscription include everything up to these numbers of streams.
     pub(crate) fn cover(&mut self, streams: &[(Stream, u64)]) {
         let messages = u32::MAX;
-        let place = |(stream, last): &(Stream, u64)| {
+        let position = |(stream, last): &(Stream, u64)| {
             let last = *last;
-            (*stream, Place { last, messages })
+            (*stream, Position { last, messages })
         };
-        self.include(streams.iter().map(place).collect());
+        self.include(streams.iter().map(position).collect());
     }
 
-    /// The client needs no messages up to these places, except those that are queued. They count as
-    /// received together with the last queued ones before them.
-    fn include(&mut self, mut places: BTreeMap<Stream, Place>) {
+    /// The client needs no messages up to these stream positions, except those that are queued.
+    /// They count as received together with the last queued ones before them.
+    fn include(&mut self, mut positions: BTreeMap<Stream, Position>) {
         let waiting = self.waiting.iter_mut().rev();
-        let waiting = waiting.map(|(_, of, place)| (*of, place));
-        let sent = self.sent.iter_mut().rev().flat_map(|it| &mut it.place);
-        for (stream, before) in waiting.chain(sent.map(|(of, place)| (*of, place))) {
-            if places.is_empty() {
+        let waiting = waiting.map(|(_, of, position)| (*of, position));
+        let sent = self.sent.iter_mut().rev().flat_map(|it| &mut it.position);
+        for (stream, before) in waiting.chain(sent.map(|(of, position)| (*of, position))) {
+            if positions.is_empty() {
                 return;
             }
-            if let Some(place) = places.remove(&stream) {
-                *before = place.max(*before);
+            if let Some(position) = positions.remove(&stream) {
+                *before = position.max(*before);
             }
         }
-        for (stream, place) in places {
-            self.received.confirm(stream, place);
+        for (stream, position) in positions {
+            self.received.confirm(stream, position);
         }
     }
 
-    /// Whether the queue's first entry, at this position, was received. Entries without a place are
-    /// messages of this node itself and reports of dropped messages: they are as old as the next
-    /// entry.
+    /// Whether the queue's first entry, at this queue position, was received. Entries without a
+    /// stream position are messages of this node itself and reports of dropped messages: they are
+    /// as old as the next entry.
     pub(crate) fn is_received(&mut self, first: u64) -> bool {
         self.forget_before(first);
         let next = self.waiting.front();
-        let is_reported = next.is_some_and(|(at, stream, place)| {
-            (*at == first || !self.is_active) && self.received.get(*stream) >= *place
+        let is_reported = next.is_some_and(|(at, stream, position)| {
+            (*at == first || !self.is_active) && self.received.get(*stream) >= *position
         });
         is_reported && !self.is_only_here(Some(first))
     }
@@ -203,15 +204,15 @@ impl Track {
     /// that the client has received.
     pub(crate) fn send(&mut self, at: u64, number: u64, segment: Segment, now: Time) -> Segment {
         self.forget_before(at);
-        let place = match self.waiting.front() {
-            Some((next, stream, place)) if *next == at => Some((*stream, *place)),
+        let position = match self.waiting.front() {
+            Some((next, stream, position)) if *next == at => Some((*stream, *position)),
             _ => None,
         };
-        if place.is_some() {
+        if position.is_some() {
             self.waiting.pop_front();
         }
-        let segment = match place {
-            Some((stream, place)) => self.without_received(segment, stream, place),
+        let segment = match position {
+            Some((stream, position)) => self.without_received(segment, stream, position),
             None => segment,
         };
         if self.sent.is_empty() {
@@ -223,7 +224,7 @@ impl Track {
             at,
             number,
             bytes,
-            place,
+            position,
         });
         segment
     }
@@ -244,9 +245,9 @@ impl Track {
         }
         let passed = self.passed;
         let missed = self.waiting.iter_mut().take_while(|(at, ..)| *at < passed);
-        missed.for_each(|(.., place)| *place = Place::default());
+        missed.for_each(|(.., position)| *position = Position::default());
         let mut latest = self.waiting.iter().rev();
-        let received = latest.find(|(_, of, place)| self.received.get(*of) >= *place);
+        let received = latest.find(|(_, of, position)| self.received.get(*of) >= *position);
         self.passed = received.map_or(0, |(at, ..)| *at);
     }
 
@@ -262,11 +263,11 @@ impl Track {
         let open = first.into_iter().chain(unacked).min();
         let is_done = |end: &u64| open.is_none_or(|open| *end <= open);
         for (prefix, _) in self.read.extract_if(.., |(_, end)| is_done(end)) {
-            let place = Place {
+            let position = Position {
                 last: 1,
                 messages: 1,
             };
-            self.received.confirm(read_mark(&prefix), place);
+            self.received.confirm(read_mark(&prefix), position);
         }
     }
 
@@ -278,7 +279,7 @@ impl Track {
 
     /// Whether the client has received all kept messages of a subscription.
     pub(crate) fn has_read(&self, prefix: &[u8]) -> bool {
-        self.received.get(read_mark(prefix)) != Place::default()
+        self.received.get(read_mark(prefix)) != Position::default()
     }
 
     /// The client has unsubscribed.
@@ -294,10 +295,10 @@ impl Track {
         }
     }
 
-    fn without_received(&self, segment: Segment, stream: Stream, place: Place) -> Segment {
+    fn without_received(&self, segment: Segment, stream: Stream, position: Position) -> Segment {
         let known = self.received.get(stream);
-        let start = place.messages.saturating_sub(segment.messages);
-        if known.last != place.last || known.messages <= start {
+        let start = position.messages.saturating_sub(segment.messages);
+        if known.last != position.last || known.messages <= start {
             return segment;
         }
         let received = (known.messages - start).min(segment.messages);
@@ -321,8 +322,8 @@ impl Track {
         {
             self.acked_at = now;
             self.sent_bytes -= sent.bytes;
-            if let Some((stream, place)) = sent.place {
-                self.received.confirm(stream, place);
+            if let Some((stream, position)) = sent.position {
+                self.received.confirm(stream, position);
             }
         }
     }
@@ -362,17 +363,17 @@ mod tests {
     fn the_rest_of_a_record_is_sent_if_another_node_has_sent_its_beginning() {
         let mut track = Track::new(b"$client.a");
         assert!(push(&mut track, 0, 9, 2) && push(&mut track, 1, 9, 3));
-        let place = |messages| Place { last: 9, messages };
-        track.received.learn(STREAM, place(1));
+        let position = |messages| Position { last: 9, messages };
+        track.received.learn(STREAM, position(1));
         assert!(!track.is_received(0));
         assert_eq!(track.send(0, 1, segment(2), NOW), segment(1));
-        track.received.learn(STREAM, place(4));
+        track.received.learn(STREAM, position(4));
         assert!(!track.is_received(1));
         assert_eq!(track.send(1, 2, segment(3), NOW), segment(1));
         track.handle_acked(1, NOW);
-        assert_eq!(track.received.after(0, 9).0, [(STREAM, place(4))]);
+        assert_eq!(track.received.after(0, 9).0, [(STREAM, position(4))]);
         track.handle_acked(2, NOW);
-        assert_eq!(track.received.after(0, 9).0, [(STREAM, place(5))]);
+        assert_eq!(track.received.after(0, 9).0, [(STREAM, position(5))]);
         assert!(!push(&mut track, 2, 9, 0) && push(&mut track, 2, 10, 1));
     }
 
@@ -383,7 +384,7 @@ mod tests {
         track.send(0, 1, segment(1), NOW);
         track.admit(Some((STREAM, 2)), 1);
         track.skip();
-        assert_eq!(track.received.get(STREAM), Place::default());
+        assert_eq!(track.received.get(STREAM), Position::default());
         track.handle_acked(1, NOW);
         assert_eq!(track.received.get(STREAM).last, 2);
         track.admit(Some((STREAM, 3)), 1);
@@ -440,7 +441,7 @@ mod tests {
         track.cover(&[(STREAM, 9), (other, 5)]);
         // A former owner sends an older page.
         track.cover(&[(STREAM, 3)]);
-        assert_eq!(track.received.get(STREAM), Place::default());
+        assert_eq!(track.received.get(STREAM), Position::default());
         assert_eq!(track.received.get(other).last, 5);
         track.send(0, 1, segment(1), NOW);
         track.handle_acked(1, NOW);

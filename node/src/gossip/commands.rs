@@ -56,7 +56,7 @@ struct Marks {
     handed_on: AtomicBool,
 }
 
-/// Commands since the last look.
+/// Commands since the last call.
 pub(super) struct Asked {
     pub(super) ready: bool,
     pub(super) leaving: bool,
@@ -139,7 +139,7 @@ impl GossipCommands {
         drop(before);
     }
 
-    /// The signs of life since the last look.
+    /// The signs of life since the last call.
     pub(super) fn latest_signs(&self) -> Option<BTreeMap<u64, Duration>> {
         let (at, mut ago) = self.signs().take()?;
         let since = at.elapsed();
@@ -164,7 +164,7 @@ impl GossipCommands {
     }
 
     /// Waits for room in the queue: the thread drains it whenever it is awake.
-    pub(super) fn send_surely(&self, command: Command) {
+    pub(super) fn send_blocking(&self, command: Command) {
         self.waker.wake();
         if self.queue.send(command).is_err() {
             tracing::debug!("the gossip thread has ended already");
@@ -178,7 +178,7 @@ impl GossipCommands {
     }
 
     /// The thread is awake and about to read everything. Later commands must wake it again.
-    pub(super) fn heard(&self) {
+    pub(super) fn rearm_waker(&self) {
         // This is a swap, not a store, so that the thread's next reads cannot happen before it.
         self.waker.awake.swap(false, Ordering::AcqRel);
     }

@@ -13,7 +13,7 @@ use zmq::{Context, Socket};
 use super::StartError;
 use super::commands::{Command, GossipCommands};
 use super::inbox::Inbox;
-use super::log::{log_refused, log_refused_other, tell_event};
+use super::log::{emit_event, log_refused, log_refused_other};
 use super::lookup::Lookup;
 use super::peers::Peers;
 use crate::clock::uptime;
@@ -184,7 +184,7 @@ impl Driver {
 
     fn take_commands(&mut self) {
         while self.inputs.wake.recv_msg(zmq::DONTWAIT).is_ok() {}
-        self.commands.heard();
+        self.commands.rearm_waker();
         self.machine.set_lag(self.commands.latest_lag());
         let now = self.now();
         if let Some(ago) = self.commands.latest_signs() {
@@ -307,7 +307,7 @@ impl Driver {
                 }
                 Output::NameConflict { gossip, client } => self.name_conflict(&gossip, &client),
                 Output::Departed => self.departed = true,
-                Output::Event(event) => tell_event(&self.events, &event),
+                Output::Event(event) => emit_event(&self.events, &event),
             }
         }
     }

@@ -106,7 +106,7 @@ impl Inbox {
                     first_packet,
                     unproven: Pending::new(MAX_UNPROVEN),
                     arena: RefCell::default(),
-                    told: Cell::default(),
+                    logged_at: Cell::default(),
                 };
                 LocalSet::new().block_on(&runtime, async {
                     spawn_local(accept(Rc::new(shared), listener));
@@ -150,7 +150,7 @@ struct Shared {
     unproven: Pending,
     arena: RefCell<Arena>,
     /// When a refused packet was last logged.
-    told: Cell<Option<Instant>>,
+    logged_at: Cell<Option<Instant>>,
 }
 
 /// A received packet.
@@ -172,9 +172,12 @@ impl Shared {
         };
         self.metrics.add(&GOSSIP_REJECTED, &[reason], 1);
         let now = Instant::now();
-        let told = self.told.get().is_some_and(|at| now < at + REFUSED_AGAIN);
-        if !told {
-            self.told.set(Some(now));
+        let is_logged = self
+            .logged_at
+            .get()
+            .is_some_and(|at| now < at + REFUSED_AGAIN);
+        if !is_logged {
+            self.logged_at.set(Some(now));
             tracing::warn!(%peer, reason, remedy, "gossip of a node without the right key refused");
         }
     }

@@ -45,26 +45,26 @@ fn difference(reason: &Refusal) -> (String, String, &'static str) {
     }
 }
 
-pub(super) fn tell_event(events: &Events, event: &Event) {
-    let tell = |kind, name: &str, words: &str| {
-        events.tell(kind, name, &format!("member {name} {words}"), &[]);
+pub(super) fn emit_event(events: &Events, event: &Event) {
+    let emit = |kind, name: &str, what: &str| {
+        events.emit(kind, name, &format!("member {name} {what}"), &[]);
     };
-    let tell_at = |kind, name: &str, address: &str, words: &str| {
+    let emit_at = |kind, name: &str, address: &str, what: &str| {
         let fields = [("address", address.to_string())];
-        let text = format!("member {name} {words} at {address}");
-        events.tell(kind, name, &text, &fields);
+        let text = format!("member {name} {what} at {address}");
+        events.emit(kind, name, &text, &fields);
     };
     match event {
         Event::Discovered { name, address } => {
-            tell_at(Kind::MemberDiscovered, name, address, "is new");
+            emit_at(Kind::MemberDiscovered, name, address, "is new");
         }
         Event::Restarted { name, address } => {
-            tell_at(Kind::MemberRestarted, name, address, "has restarted");
+            emit_at(Kind::MemberRestarted, name, address, "has restarted");
         }
-        Event::Suspected { name } => tell(Kind::MemberSuspected, name, "does not answer"),
-        Event::Recovered { name } => tell(Kind::MemberAlive, name, "is alive again"),
-        Event::Died { name } => tell(Kind::MemberDead, name, "is dead"),
-        Event::Left { name } => tell(Kind::MemberLeft, name, "has left"),
+        Event::Suspected { name } => emit(Kind::MemberSuspected, name, "does not answer"),
+        Event::Recovered { name } => emit(Kind::MemberAlive, name, "is alive again"),
+        Event::Died { name } => emit(Kind::MemberDead, name, "is dead"),
+        Event::Left { name } => emit(Kind::MemberLeft, name, "has left"),
         Event::Refuted { incarnation } => tracing::info!(incarnation, "refuted a suspicion"),
         Event::NameContested { address } => {
             tracing::warn!(address, "another process has this node's name");

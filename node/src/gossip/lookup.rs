@@ -78,7 +78,7 @@ fn resolve_all(asked: &Receiver<String>, answers: &GossipCommands) {
             }
         };
         // Without an answer, the name would never be looked up again.
-        answers.send_surely(Command::Resolved(name, found));
+        answers.send_blocking(Command::Resolved(name, found));
     }
 }
 

@@ -148,7 +148,7 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(20);
+    const TIMEOUT: Duration = Duration::from_secs(20);
 
     /// A port where connections are neither taken nor refused, as at a host that is cut off, and
     /// what keeps it so.
@@ -173,7 +173,7 @@ mod tests {
         let start = Instant::now();
         for dealer in &tried {
             while dealer.noticed() != Some(Noticed::Trying) {
-                assert!(start.elapsed() < PATIENCE, "nothing is tried any more");
+                assert!(start.elapsed() < TIMEOUT, "nothing is tried any more");
                 zmq::poll(&mut [dealer.monitor().as_poll_item(zmq::POLLIN)], 1000).unwrap();
             }
         }
@@ -200,7 +200,7 @@ mod tests {
         let other = Dealer::open(&context, works, 500).unwrap();
         let start = Instant::now();
         while !other.send(b"packet").unwrap() {
-            assert!(start.elapsed() < PATIENCE, "nothing is sent any more");
+            assert!(start.elapsed() < TIMEOUT, "nothing is sent any more");
             zmq::poll(&mut [other.socket().as_poll_item(zmq::POLLOUT)], 100).unwrap();
         }
     }

@@ -11,7 +11,7 @@ use crate::events::Events;
 use crate::metrics::Metrics;
 
 /// Longer than any of this takes; only a failure waits so long.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn settings(name: &str, seeds: &[&str]) -> Settings {
     Settings {
@@ -46,7 +46,7 @@ fn wait(gossip: &Gossip, what: &str, wanted: impl FnMut(&Arc<Membership>) -> boo
         .build()
         .unwrap();
     let done = runtime.block_on(async {
-        tokio::time::timeout(PATIENCE, watch.wait_for(wanted))
+        tokio::time::timeout(TIMEOUT, watch.wait_for(wanted))
             .await
             .is_ok_and(|r| r.is_ok())
     });
@@ -136,7 +136,7 @@ fn the_younger_of_two_processes_with_one_name_is_told_to_stop() {
         .enable_time()
         .build()
         .unwrap();
-    let text = runtime.block_on(async { tokio::time::timeout(PATIENCE, twin.fatal()).await });
+    let text = runtime.block_on(async { tokio::time::timeout(TIMEOUT, twin.fatal()).await });
     let text = text.expect("the conflict is noticed");
     assert!(
         text.contains("--name") && text.contains(a.address()),
@@ -152,7 +152,7 @@ fn a_thread_that_ends_without_goodbye_is_found_dead_by_its_refused_connection() 
     let mut c = start_ready(settings("c", &[a.address()]));
     wait(&a, "a view of three", |m| m.view.len() == 3);
     wait(&b, "a view of three", |m| m.view.len() == 3);
-    c.commands.send_surely(Command::Abort);
+    c.commands.send_blocking(Command::Abort);
     c.thread.take().unwrap().join().unwrap();
     wait(&a, "the death", |m| state_of(m, "c") == Some(State::Dead));
     let stats = a.watch().borrow().stats;
@@ -176,7 +176,7 @@ fn closed(metrics: &Metrics, reason: &str) -> u64 {
 
 /// Waits until so many are counted: the peer sees the end a moment before.
 fn until_closed(metrics: &Metrics, reason: &str, count: u64) {
-    let patience = Instant::now() + PATIENCE;
+    let patience = Instant::now() + TIMEOUT;
     while closed(metrics, reason) < count {
         assert!(Instant::now() < patience, "{reason} is not counted");
         std::thread::yield_now();
@@ -198,7 +198,7 @@ fn opened(socket_type: &str, then: &[u8]) -> Vec<u8> {
 /// Says this and waits until the other side closes; gives what it said before.
 fn say(address: &str, bytes: &[u8]) -> Vec<u8> {
     let mut raw = TcpStream::connect(address).unwrap();
-    raw.set_read_timeout(Some(PATIENCE)).unwrap();
+    raw.set_read_timeout(Some(TIMEOUT)).unwrap();
     // The other side may close while this is written.
     let _ = raw.write_all(bytes);
     let mut answer = Vec::new();
@@ -358,7 +358,7 @@ fn who_never_sends_a_packet_is_sent_away_and_who_has_sent_one_may_be_silent() {
     use crate::zmtp::{frames, heartbeat};
     let context = zmq::Context::new();
     let (wake, woken) = socket::wake_pair(&context).unwrap();
-    woken.set_rcvtimeo(PATIENCE.as_millis() as i32).unwrap();
+    woken.set_rcvtimeo(TIMEOUT.as_millis() as i32).unwrap();
     let (commands, _received) = GossipCommands::new(wake);
     let metrics = metrics();
     let listener = listen(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).unwrap();
@@ -373,7 +373,7 @@ fn who_never_sends_a_packet_is_sent_away_and_who_has_sent_one_may_be_silent() {
     frames::put_header(&mut framed, false, said.len());
     framed.extend_from_slice(&said);
     let mut member = TcpStream::connect(&address).unwrap();
-    member.set_read_timeout(Some(PATIENCE)).unwrap();
+    member.set_read_timeout(Some(TIMEOUT)).unwrap();
     member.write_all(&opened("DEALER", &framed)).unwrap();
     woken.recv_msg(0).unwrap();
     assert_eq!(inbox.receive().unwrap().bytes, said);

@@ -85,13 +85,13 @@ impl Hub {
     }
 
     /// Whether no refused client at this address was logged lately for this reason.
-    pub(crate) fn is_refusal_news(&self, address: IpAddr, reason: CloseReason) -> bool {
+    pub(crate) fn should_log_refusal(&self, address: IpAddr, reason: CloseReason) -> bool {
         let (mut refused, now) = (self.refused.borrow_mut(), self.now());
         refused.retain(|_, at| now < *at + REFUSED_AGAIN);
-        let is_news = refused.len() < MOST_REFUSED && !refused.contains_key(&(address, reason));
-        if is_news {
+        let should_log = refused.len() < MOST_REFUSED && !refused.contains_key(&(address, reason));
+        if should_log {
             refused.insert((address, reason), now);
         }
-        is_news
+        should_log
     }
 }

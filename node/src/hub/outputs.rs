@@ -30,7 +30,7 @@ impl Hub {
             Output::SubscriptionReady(waited) => {
                 self.metrics.observe(&SUBSCRIPTION_READY, waited);
             }
-            Output::Slow(client, word) => self.tell_slow(client, &word),
+            Output::Slow(client, change) => self.report_slow(client, &change),
             Output::Hop(id, hop) => self.note_hop(id, hop),
             // The core has handled these.
             Output::Grouped(_) | Output::Inner(_) => {}
@@ -95,7 +95,7 @@ impl Hub {
     fn log_dropped(&self, client: ClientId, text: &str) {
         let clients = self.clients.borrow();
         if let Some(client) = clients.get(&client)
-            && self.is_news("dropped")
+            && self.should_log("dropped")
         {
             let (peer, socket_type) = (client.peer, &client.socket_type);
             tracing::warn!(%peer, "a message of a {socket_type} socket was dropped: {text}");
@@ -103,12 +103,12 @@ impl Hub {
     }
 
     /// Reports a subscriber that does not keep up, or does so again.
-    fn tell_slow(&self, id: ClientId, word: &Slow) {
+    fn report_slow(&self, id: ClientId, change: &Slow) {
         let clients = self.clients.borrow();
         let Some(peer) = clients.get(&id).map(|client| client.peer.to_string()) else {
             return;
         };
-        match word {
+        match change {
             Slow::Full {
                 policy,
                 prefix,
@@ -123,7 +123,7 @@ impl Hub {
                     ("prefix", prefix),
                     ("queue_bytes", queue_bytes.to_string()),
                 ];
-                self.events.tell(Kind::SlowFull, &peer, &text, &fields);
+                self.events.emit(Kind::SlowFull, &peer, &text, &fields);
             }
             Slow::Relieved { dropped, after } => {
                 let seconds = format!("{:.1}", after.as_secs_f64());
@@ -131,7 +131,7 @@ impl Hub {
                     "subscriber {peer} keeps up again after {seconds} s: {dropped} messages dropped"
                 );
                 let fields = [("dropped", dropped.to_string()), ("seconds", seconds)];
-                self.events.tell(Kind::SlowRelieved, &peer, &text, &fields);
+                self.events.emit(Kind::SlowRelieved, &peer, &text, &fields);
             }
         }
     }
@@ -142,7 +142,7 @@ impl Hub {
         let text = "this node has too many work queues: tasks of another queue wait at their \
                     pushers' nodes until one has had no workers and nothing but dead letters for \
                     a minute; push to fewer queues, or start more nodes";
-        if self.is_news("no_place") {
+        if self.should_log("too_many_queues") {
             tracing::warn!(?queue, "{text}");
         } else {
             tracing::debug!(?queue, "{text}");
@@ -153,7 +153,7 @@ impl Hub {
     fn log_failed(&self, id: RequestId, service: &[u8], code: Code, text: &str) {
         let service = text::of(service);
         let matters = matches!(code, Code::Timeout | Code::WorkerLost);
-        if matters && self.is_news(code.name()) {
+        if matters && self.should_log(code.name()) {
             tracing::warn!(request = %id, ?service, code = code.name(), "request failed: {text}");
         } else {
             tracing::debug!(request = %id, ?service, code = code.name(), "request failed: {text}");

@@ -9,7 +9,7 @@ use super::message::{Fetch, Message, Record};
 use crate::forward::{Instance, Time};
 
 /// A question without an answer is repeated after this time, because sessions can end.
-const PATIENCE: Time = Time::from_secs(1);
+const TIMEOUT: Time = Time::from_secs(1);
 
 /// Nodes that are silent for this long are cut off from this one, although they are alive. The
 /// partitions cannot wait for them.
@@ -29,7 +29,7 @@ pub(super) struct Claims {
     waiting: BTreeSet<Instance>,
     asked_at: Time,
     /// When the last part of an answer arrived.
-    pub(super) heard_at: Time,
+    pub(super) received_at: Time,
     refused: PartitionSet,
     /// Records for partitions that this node does not own yet, by origin, partition and number. An
     /// origin can send them several times.
@@ -46,7 +46,7 @@ impl Claims {
         self.partitions = partitions;
         self.refused = PartitionSet::default();
         self.waiting = context.live.iter().copied().collect();
-        self.heard_at = context.now;
+        self.received_at = context.now;
         self.ask(context);
     }
 
@@ -68,8 +68,8 @@ impl Claims {
 
     /// Repeats questions that were not answered.
     pub(super) fn ask_again(&mut self, context: &mut Context) {
-        let last = self.asked_at.max(self.heard_at);
-        if context.now.saturating_sub(last) >= PATIENCE {
+        let last = self.asked_at.max(self.received_at);
+        if context.now.saturating_sub(last) >= TIMEOUT {
             self.ask(context);
         }
     }
@@ -85,7 +85,7 @@ impl Claims {
         if term != self.current || !self.waiting.remove(&from) {
             return;
         }
-        self.heard_at = now;
+        self.received_at = now;
         for partition in refused.iter() {
             self.refused.insert(partition);
         }
@@ -93,7 +93,7 @@ impl Claims {
 
     /// The partitions that no node has refused, once all living nodes have answered.
     pub(super) fn take_granted(&mut self, context: &Context) -> Option<PartitionSet> {
-        let is_silent = context.now.saturating_sub(self.heard_at) >= CUT_OFF;
+        let is_silent = context.now.saturating_sub(self.received_at) >= CUT_OFF;
         self.waiting
             .retain(|node| context.live.contains(node) && !is_silent);
         if self.partitions.is_empty() || !self.waiting.is_empty() {

@@ -5,7 +5,7 @@ use std::collections::{HashMap, VecDeque};
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
-use super::message::{Heard, Logged, Record};
+use super::message::{LastRecord, Logged, Record};
 use crate::forward::{Instance, Time, compact};
 
 /// The records of a partition, and who sent them.
@@ -21,7 +21,7 @@ pub(super) struct Log {
     /// there, even if a slow subscriber has not received the first one.
     after_finished: usize,
     /// The last record of each origin, to recognise those that it sends again.
-    heard: HashMap<Instance, Heard, FixedState>,
+    last_records: HashMap<Instance, LastRecord, FixedState>,
     /// The node that has the replica, if this node is the owner.
     pub(super) replica: Option<Instance>,
     /// The owner that this node accepts records from, if it has the replica.
@@ -93,14 +93,14 @@ impl Log {
     /// Adds a record from an origin, unless it is already here.
     pub(super) fn add(&mut self, record: Record) -> Added {
         let (origin, number) = (record.origin, record.header.last());
-        if let Some(heard) = self.heard.get(&origin)
-            && number <= heard.number
+        if let Some(latest) = self.last_records.get(&origin)
+            && number <= latest.number
         {
             let mut waiting = self.unfinished.iter().map(|entry| &entry.logged.record);
             let waits = waiting.any(|it| it.origin == origin && it.header.last() == number);
             return match waits {
                 true => Added::Unfinished,
-                false => Added::Finished(heard.receivers),
+                false => Added::Finished(latest.receivers),
             };
         }
         let first = self.last + 1;
@@ -108,16 +108,16 @@ impl Log {
         Added::New
     }
 
-    /// Adds a record at its place. Returns `false` if records before it are missing.
+    /// Adds a record at its position. Returns `false` if records before it are missing.
     pub(super) fn append(&mut self, logged: Logged) -> bool {
         let Record { origin, header, .. } = logged.record;
         if logged.first != self.last + 1 {
             return false;
         }
-        self.hear(Heard {
+        self.note_last(LastRecord {
             origin,
             number: header.last(),
-            receivers: self.heard.get(&origin).map_or(0, |it| it.receivers),
+            receivers: self.last_records.get(&origin).map_or(0, |it| it.receivers),
         });
         self.last += u64::from(header.count);
         self.unfinished.push_back(Entry::new(logged));
@@ -131,14 +131,14 @@ impl Log {
     }
 
     /// Builds a log from the state that another node has sent.
-    pub(super) fn of_state(records: Vec<Logged>, last: u64, heard: Vec<Heard>) -> Self {
+    pub(super) fn of_state(records: Vec<Logged>, last: u64, last_records: Vec<LastRecord>) -> Self {
         let mut log = Self {
             last,
             unfinished: records.into_iter().map(Entry::new).collect(),
             ..Self::default()
         };
         log.published = log.unfinished.len();
-        heard.into_iter().for_each(|it| log.hear(it));
+        last_records.into_iter().for_each(|it| log.note_last(it));
         log
     }
 
@@ -159,20 +159,22 @@ impl Log {
         next.map_or(self.last, |entry| entry.logged.first - 1)
     }
 
-    fn hear(&mut self, heard: Heard) {
-        self.heard.insert(heard.origin, heard);
+    fn note_last(&mut self, record: LastRecord) {
+        self.last_records.insert(record.origin, record);
     }
 
     /// The next number of an origin, if it is known.
     pub(super) fn next_of(&self, origin: Instance) -> Option<u64> {
-        self.heard.get(&origin).map(|heard| heard.number + 1)
+        self.last_records
+            .get(&origin)
+            .map(|latest| latest.number + 1)
     }
 
     /// The last record of each origin.
-    pub(super) fn heard(&self) -> Vec<Heard> {
-        let mut heard: Vec<Heard> = self.heard.values().copied().collect();
-        heard.sort_unstable_by_key(|it| it.origin);
-        heard
+    pub(super) fn last_records(&self) -> Vec<LastRecord> {
+        let mut last_records: Vec<LastRecord> = self.last_records.values().copied().collect();
+        last_records.sort_unstable_by_key(|it| it.origin);
+        last_records
     }
 
     /// The last published record of each origin.
@@ -183,16 +185,16 @@ impl Log {
             let record = &entry.logged.record;
             first.entry(record.origin).or_insert(record.header.first);
         }
-        self.heard.values().map(move |heard| {
-            let unpublished = first.get(&heard.origin);
-            let last = unpublished.map_or(heard.number, |first| first - 1);
-            (heard.origin, last)
+        self.last_records.values().map(move |latest| {
+            let unpublished = first.get(&latest.origin);
+            let last = unpublished.map_or(latest.number, |first| first - 1);
+            (latest.origin, last)
         })
     }
 
     /// Forgets the numbers of origins that have gone.
     pub(super) fn forget_origins(&mut self, mut has_gone: impl FnMut(Instance) -> bool) {
-        self.heard.retain(|origin, _| !has_gone(*origin));
+        self.last_records.retain(|origin, _| !has_gone(*origin));
     }
 
     /// The next records to publish, up to this number.
@@ -217,8 +219,8 @@ impl Log {
         let Some(at) = found else { return };
         self.unfinished[at].is_finished = true;
         self.after_finished = at + 1;
-        if let Some(heard) = self.heard.get_mut(&origin) {
-            heard.receivers = receivers;
+        if let Some(latest) = self.last_records.get_mut(&origin) {
+            latest.receivers = receivers;
         }
         self.drop_while(|it| it.is_finished);
     }

@@ -18,7 +18,7 @@ pub struct Record {
     pub body: Body,
 }
 
-/// A record with its place in the log of its partition.
+/// A record with its position in the log of its partition.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Logged {
@@ -40,7 +40,7 @@ pub struct Values {
 
 /// The last record that an owner has received from an origin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct Heard {
+pub struct LastRecord {
     /// The origin.
     pub origin: Instance,
     /// The sequence number of its last message.
@@ -79,7 +79,7 @@ pub struct End {
     /// The kept messages include those of all records up to this number.
     pub stored: u64,
     /// The last record of each origin.
-    pub heard: Vec<Heard>,
+    pub last_records: Vec<LastRecord>,
 }
 
 /// A message from one node to another. The wire format numbers the variants in this order.

@@ -125,14 +125,14 @@ impl Kept {
             if is_concerned && self.context.owner_of(partition) != Some(from) {
                 refused.insert(partition);
             } else {
-                self.surrender(partition, from, term);
+                self.hand_off(partition, from, term);
             }
         }
         self.context.reply(from, Message::Claimed { term, refused });
     }
 
     /// Sends everything about a partition to its new owner.
-    fn surrender(&mut self, partition: u16, to: Instance, term: u64) {
+    fn hand_off(&mut self, partition: u16, to: Instance, term: u64) {
         let was_owned = self.owned.remove(partition);
         let Some(log) = self.logs.get_mut(&partition) else {
             return;
@@ -222,7 +222,7 @@ impl Kept {
     pub(super) fn handle_state(&mut self, from: Instance, state: State) {
         let (partition, is_replica) = (state.partition, state.is_replica);
         if !is_replica {
-            self.claims.heard_at = self.context.now;
+            self.claims.received_at = self.context.now;
         }
         let Some(whole) = self.incoming.add(from, state) else {
             return;
@@ -265,11 +265,11 @@ impl Kept {
             term,
             last,
             stored,
-            heard,
+            last_records,
         } = whole.end;
         let new = whole.records.iter().filter(|logged| logged.first > stored);
         new.for_each(|logged| values.store(partition, &logged.record.body, now));
-        let mut log = Log::of_state(whole.records, last, heard);
+        let mut log = Log::of_state(whole.records, last, last_records);
         (log.owner, log.term) = (Some(from), term);
         (log.written, log.is_of_owner) = (term, was_owner);
         self.logs.insert(partition, log);
@@ -357,7 +357,7 @@ impl Kept {
         let Some(log) = self.logs.get(&partition) else {
             return;
         };
-        let (heard, unfinished) = (log.heard(), &log.unfinished);
+        let (last_records, unfinished) = (log.last_records(), &log.unfinished);
         let end = End {
             term: match purpose {
                 Purpose::Replica => self.terms.get(&partition).copied().unwrap_or_default(),
@@ -366,7 +366,7 @@ impl Kept {
             was_owner: purpose == Purpose::Claim { was_owned: true },
             last: log.last,
             stored: log.last_published(),
-            heard,
+            last_records,
         };
         let part = |begins| State {
             partition,

@@ -9,7 +9,7 @@ use crate::forward::{Instance, Page, Time};
 pub(crate) const TICK: Time = Time::from_millis(250);
 
 /// If no page has arrived for this time, all nodes are asked again.
-const PATIENCE: Time = Time::from_secs(2);
+const TIMEOUT: Time = Time::from_secs(2);
 
 /// The lowest id of a request for a client's `$zmesh.get`. Those for subscribers have lower ones.
 pub(crate) const FIRST_GET: u64 = 1 << 63;
@@ -40,7 +40,7 @@ impl Reader {
             pending,
             asked: BTreeMap::new(),
             active_at: None,
-            patience: PATIENCE,
+            patience: TIMEOUT,
             ignored: BTreeMap::new(),
             more: BTreeSet::new(),
         }
@@ -117,7 +117,7 @@ impl Reader {
         for partition in read.and(stale).iter() {
             // If this does not end, the messages were lost with another owner.
             let since = *self.ignored.entry(partition).or_insert(now);
-            if now.saturating_sub(since) < PATIENCE {
+            if now.saturating_sub(since) < TIMEOUT {
                 read.remove(partition);
             }
         }

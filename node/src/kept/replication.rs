@@ -9,7 +9,7 @@ use super::message::Message;
 use crate::forward::{Instance, Time};
 
 /// If a replica acks nothing for this long, its stream begins again.
-const PATIENCE: Time = Time::from_secs(5);
+const TIMEOUT: Time = Time::from_secs(5);
 
 /// A replica that does not even take messages for this long is cut off from this node. Publishers
 /// cannot wait for it.
@@ -74,7 +74,7 @@ impl Replication {
     /// a message was lost with a session.
     pub(super) fn stalled(&self, context: &Context) -> Vec<Instance> {
         let is_stalled = |(node, it): &(&Instance, &Sending)| {
-            let is_late = context.now.saturating_sub(it.progress_at) >= PATIENCE;
+            let is_late = context.now.saturating_sub(it.progress_at) >= TIMEOUT;
             is_late && !it.unacked.is_empty() && !context.is_sending(**node)
         };
         let stalled = self.sending.iter().filter(is_stalled);

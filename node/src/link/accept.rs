@@ -112,11 +112,11 @@ fn refuse(hub: &Hub, peer: SocketAddr, error: &LinkError, reason: Option<CloseRe
 
 /// Passes the connection to the HTTP server, like one on the client address.
 async fn serve_http(hub: &Hub, stream: TcpStream, cipher: Cipher) -> io::Result<()> {
-    let place = Arc::clone(&hub.places).try_acquire_owned();
-    let place = place.or_else(|_| Arc::clone(&hub.http_places).try_acquire_owned());
-    let place = place.map_err(|_| io::Error::other("too many connections"))?;
+    let permit = Arc::clone(&hub.permits).try_acquire_owned();
+    let permit = permit.or_else(|_| Arc::clone(&hub.http_permits).try_acquire_owned());
+    let permit = permit.map_err(|_| io::Error::other("too many connections"))?;
     let (own, other) = tunnel::pair()?;
-    let handed = hub.http.try_send((other, place));
+    let handed = hub.http.try_send((other, permit));
     handed.map_err(|_| io::Error::other("too many wait for an answer"))?;
     tunnel::carry_bytes(own, stream, cipher).await
 }

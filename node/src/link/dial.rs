@@ -27,7 +27,7 @@ pub(crate) struct Target {
 /// Dials, and dials again whenever the link ends.
 pub(crate) async fn dial(hub: Rc<Hub>, target: Target) {
     let mut pause = FIRST_PAUSE;
-    let mut told = false;
+    let mut is_logged = false;
     let mut plain = false;
     loop {
         let keys = hub.guards.borrow().next_keys(&mut plain);
@@ -35,18 +35,18 @@ pub(crate) async fn dial(hub: Rc<Hub>, target: Target) {
         let opened = open(&hub, &target, keys);
         let error = match tokio::time::timeout(OPEN_TIMEOUT, opened).await {
             Ok(Ok(link)) => {
-                (pause, told, plain) = (FIRST_PAUSE, false, false);
+                (pause, is_logged, plain) = (FIRST_PAUSE, false, false);
                 carry(&hub, &target, link, key).await
             }
             Ok(Err(error)) => error,
             Err(_) => LinkError::Io(std::io::ErrorKind::TimedOut.into()),
         };
-        tell_membership(&hub, &target, &error);
+        report_to_gossip(&hub, &target, &error);
         if let LinkError::Io(error) = &error
             && shortage::is_shortage(error)
         {
             shortage::report(&hub.metrics, "dial", error);
-        } else if !std::mem::replace(&mut told, true) {
+        } else if !std::mem::replace(&mut is_logged, true) {
             tracing::info!(
                 peer = target.name, address = target.address, %error, "link down, trying again"
             );
@@ -57,7 +57,7 @@ pub(crate) async fn dial(hub: Rc<Hub>, target: Target) {
 }
 
 /// If the process at the other end has probably ended, gossip probes it at once.
-fn tell_membership(hub: &Hub, target: &Target, error: &LinkError) {
+fn report_to_gossip(hub: &Hub, target: &Target, error: &LinkError) {
     use std::io::ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset};
     let kind = match error {
         LinkError::Closed => ConnectionReset,
@@ -110,7 +110,7 @@ async fn carry(
     let handle = hub.add_link(target.instance, Side::Dialed, key);
     hub.tell(Input::LinkUp(target.instance));
     let text = format!("link to {} at {} is up", target.name, target.address);
-    hub.events.tell(Kind::LinkUp, &target.name, &text, &[]);
+    hub.events.emit(Kind::LinkUp, &target.name, &text, &[]);
     let mut down = Down {
         hub,
         target,
@@ -137,6 +137,6 @@ impl Drop for Down<'_> {
         let text = format!("link to {name} at {address} is down: {}", self.why);
         let fields = [("why", self.why.clone())];
         let events = &self.hub.events;
-        events.tell(Kind::LinkDown, name, &text, &fields);
+        events.emit(Kind::LinkDown, name, &text, &fields);
     }
 }

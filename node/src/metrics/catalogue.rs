@@ -92,7 +92,7 @@ pub const METRICS: &[Metric] = &[
     BREAKERS_OPEN,
     WORKERS,
     TASKS_TAKEN,
-    TASKS_UNTAKEN,
+    TASKS_UNCOMMITTED,
     TASKS_GIVEN,
     TASKS_ENDED,
     TASKS,

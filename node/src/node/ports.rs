@@ -9,7 +9,7 @@ use crate::edge::Port;
 use crate::listen::listen;
 
 /// Logs who can connect to the node.
-pub(super) fn tell_open_to(config: &Config) {
+pub(super) fn log_access(config: &Config) {
     let (bind, security) = (config.bind, &config.security);
     let has_key = !security.keys.is_empty();
     let needs_no_key = security.plain_clients == Some(PlainClients::Allow) || security.plain_nodes;

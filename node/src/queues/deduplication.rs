@@ -333,7 +333,7 @@ mod tests {
             ..Feed::new(replica, 0)
         });
         queues.handle_grouped(&vec![with_id(&queue, 7); 2], Time::ZERO);
-        let told = std::iter::from_fn(|| queues.take_message(replica)).filter_map(|it| match it {
+        let sent = std::iter::from_fn(|| queues.take_message(replica)).filter_map(|it| match it {
             Message::Ids { tasks, .. } => Some(tasks[0].1.number),
             Message::Replicate {
                 change: Change::Gone(tasks),
@@ -341,6 +341,6 @@ mod tests {
             } => Some(tasks[0].number),
             _ => None,
         });
-        assert_eq!(told.collect::<Vec<_>>(), [1, 2]);
+        assert_eq!(sent.collect::<Vec<_>>(), [1, 2]);
     }
 }

@@ -36,17 +36,17 @@ impl QueueOwner {
             .iter()
             .filter_map(|id| Some((*id, owned.store.remove(*id)?)));
         let removed: Vec<Carried> = removed.map(|(id, task)| task.carried(id)).collect();
-        for (heir, tasks) in self.heirs(queue, removed) {
-            let Some(heir) = heir else {
+        for (fallback, tasks) in self.by_fallback(queue, removed) {
+            let Some(fallback) = fallback else {
                 self.past.unclaimed += tasks.len() as u64;
                 continue;
             };
-            if let Some(owned) = self.queues.get_mut(&heir) {
+            if let Some(owned) = self.queues.get_mut(&fallback) {
                 for tasks in batches(tasks) {
                     owned.add(context, tasks, Some((context.me, 0)));
                 }
             }
-            self.advance(context, &heir);
+            self.advance(context, &fallback);
         }
         // This comes last, so that there is always a replica of each message.
         if let Some(owned) = self.queues.get_mut(queue) {
@@ -56,7 +56,11 @@ impl QueueOwner {
 
     /// Splits messages by the queue of the same group for the longest other prefix that matches
     /// them and has members.
-    fn heirs(&self, queue: &Bytes, tasks: Vec<Carried>) -> BTreeMap<Option<Bytes>, Vec<Carried>> {
+    fn by_fallback(
+        &self,
+        queue: &Bytes,
+        tasks: Vec<Carried>,
+    ) -> BTreeMap<Option<Bytes>, Vec<Carried>> {
         let all = name(parts(queue).unwrap_or_default().0, b"");
         let others = self.queues.range(all.clone()..);
         let others = others.take_while(|(name, _)| name.starts_with(&all));
@@ -67,16 +71,16 @@ impl QueueOwner {
         for (number, name) in (0..).zip(&others) {
             index.insert(&name[all.len()..], number);
         }
-        let mut heirs: BTreeMap<_, Vec<Carried>> = BTreeMap::new();
+        let mut by_fallback: BTreeMap<_, Vec<Carried>> = BTreeMap::new();
         for task in tasks {
             let found = index.find(topic_of(&task.body));
             // The last one is the longest, because they are sorted.
             let last = index.ids(found).last();
-            let heir = last.and_then(|number| others.get(*number as usize));
-            let heir = heir.copied().cloned();
-            heirs.entry(heir).or_default().push(task);
+            let fallback = last.and_then(|number| others.get(*number as usize));
+            let fallback = fallback.copied().cloned();
+            by_fallback.entry(fallback).or_default().push(task);
         }
-        heirs
+        by_fallback
     }
 }
 

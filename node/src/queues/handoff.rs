@@ -10,7 +10,7 @@ use super::message::{AGAIN, Carried, Change, Standing, TaskId, batches, merge};
 use super::owned::OwnedQueue;
 use super::replicas::Replica;
 use super::store::{State, Store};
-use super::uncommitted::What;
+use super::uncommitted::Subject;
 use super::{Context, Message, QueueOwner};
 use crate::forward::Instance;
 
@@ -100,14 +100,14 @@ impl OwnedQueue {
         let mut dropped = Vec::new();
         for mut uncommitted in std::mem::take(&mut self.uncommitted) {
             match &mut uncommitted.what {
-                What::Pushed(id) => {
+                Subject::Pushed(id) => {
                     self.store.remove(*id);
                     dropped.push(*id);
                     continue;
                 }
-                What::Known(_) => continue,
-                What::Moved(_, _, is_pushed) => *is_pushed = false,
-                What::Part(..) => {}
+                Subject::Known(_) => continue,
+                Subject::Moved(_, _, is_pushed) => *is_pushed = false,
+                Subject::Part(..) => {}
             }
             self.uncommitted.push_back(uncommitted);
         }
@@ -175,7 +175,7 @@ impl OwnedQueue {
         // committed when this node's replica includes them.
         let seq = self.last_change();
         for (origin, number) in origins {
-            self.wait_for(What::Known(TaskId { origin, number }), seq);
+            self.wait_for(Subject::Known(TaskId { origin, number }), seq);
         }
         ids
     }
@@ -359,9 +359,9 @@ mod tests {
         }
         // The second node no longer has the replica. If it removed its task now, and the first node
         // died, the task would be lost.
-        let mut told = std::iter::from_fn(|| nodes[0].take_message(IDS[1])).collect::<Vec<_>>();
-        assert!(!told.iter().any(|it| matches!(it, Message::Moved { .. })));
-        for message in told.drain(..) {
+        let mut sent = std::iter::from_fn(|| nodes[0].take_message(IDS[1])).collect::<Vec<_>>();
+        assert!(!sent.iter().any(|it| matches!(it, Message::Moved { .. })));
+        for message in sent.drain(..) {
             nodes[1].handle_message(IDS[0], message, now);
         }
         exchange(&mut nodes, now);

@@ -12,7 +12,7 @@ use super::message::{Carried, Change, Standing, TaskId, WorkerId, batches};
 use super::registrations::Leaving;
 use super::room::Room;
 use super::store::{State, Store};
-use super::uncommitted::{Uncommitted, What};
+use super::uncommitted::{Subject, Uncommitted};
 use super::worker_pool::WorkerPool;
 use super::{Counts, Message};
 use crate::forward::groups::GROUP;
@@ -195,14 +195,14 @@ impl OwnedQueue {
             let (attempt, body) = (task.attempt, task.body.0);
             self.store.add(id, class, attempt, State::Uncommitted, body);
             match part {
-                None if is_known => self.wait_for(What::Known(id), seq),
-                None => self.wait_for(What::Pushed(id), seq),
+                None if is_known => self.wait_for(Subject::Known(id), seq),
+                None => self.wait_for(Subject::Pushed(id), seq),
                 Some(_) if is_known => {}
-                Some(_) => self.wait_for(What::Moved(id, task.standing, false), seq),
+                Some(_) => self.wait_for(Subject::Moved(id, task.standing, false), seq),
             }
         }
         if let Some((former, part)) = part {
-            self.wait_for(What::Part(former, part), seq);
+            self.wait_for(Subject::Part(former, part), seq);
         }
     }
 
@@ -216,15 +216,15 @@ impl OwnedQueue {
         let (mut parts, mut tasks) = (Vec::new(), Vec::new());
         while let Some(what) = self.next_committed(room) {
             match what {
-                What::Part(former, seq) => parts.push((former, seq)),
-                What::Known(id) => note(id),
-                What::Pushed(id) => {
+                Subject::Part(former, seq) => parts.push((former, seq)),
+                Subject::Known(id) => note(id),
+                Subject::Pushed(id) => {
                     note(id);
                     room.take(self.store.cost(id));
                     self.store.set(id, State::Ready);
                     tasks.push(id);
                 }
-                What::Moved(id, standing, is_pushed) => {
+                Subject::Moved(id, standing, is_pushed) => {
                     if is_pushed {
                         note(id);
                     }

@@ -12,14 +12,14 @@ use super::message::{AGAIN, Carried, Pushed, Standing, TaskId};
 use super::owned::OwnedQueue;
 use super::replicas::Replica;
 use super::replication::Replication;
-use super::uncommitted::What;
+use super::uncommitted::Subject;
 use super::{Context, Counts, Limits, Message};
 use crate::forward::{Instance, Time};
 
 /// When an empty queue is forgotten. No node sends tasks again after so long.
 const FORGET_AFTER: Time = Time::from_secs(600);
 /// When an empty queue is forgotten if the node has many queues.
-const FORGET_AFTER_IF_CROWDED: Time = Time::from_secs(60);
+const FORGET_AFTER_IF_MANY: Time = Time::from_secs(60);
 /// If the check of the queues is so late, this node has not run for a while. Other nodes declare it
 /// dead only after a longer time.
 const PAUSE: Time = Time::from_secs(1);
@@ -127,7 +127,7 @@ impl QueueOwner {
         owned.add(context, fresh, None);
         let seq = owned.last_change();
         for id in done {
-            owned.wait_for(What::Known(id), seq);
+            owned.wait_for(Subject::Known(id), seq);
         }
         self.advance(context, &queue);
     }
@@ -293,7 +293,7 @@ impl QueueOwner {
         let all = context.has_ring_changed_lately();
         let queues = self.queues.values().enumerate();
         let due =
-            queues.filter(|(place, it)| all || !it.is_idle() || place % IDLE_SHARE == self.turn);
+            queues.filter(|(index, it)| all || !it.is_idle() || index % IDLE_SHARE == self.turn);
         due.map(|(_, it)| it.name.clone()).collect()
     }
 
@@ -302,12 +302,12 @@ impl QueueOwner {
     }
 
     fn is_used(&self, context: &Context, queue: &Bytes) -> bool {
-        let is_crowded = self.queues.len() > context.limits.queues / 2;
-        let forget_after = match is_crowded {
-            true => FORGET_AFTER_IF_CROWDED,
+        let has_many_queues = self.queues.len() > context.limits.queues / 2;
+        let forget_after = match has_many_queues {
+            true => FORGET_AFTER_IF_MANY,
             false => FORGET_AFTER,
         };
-        // Dead letters do not keep a queue while others wait for its place.
+        // Dead letters do not keep a queue while others wait for its slot.
         let is_full = self.queues.len() + self.refused.len() > context.limits.queues;
         self.queues.get(queue).is_some_and(|owned| {
             let store = &owned.store;

@@ -127,14 +127,14 @@ impl Workers {
             return Registration::end(queue, client, Vec::new(), 0);
         };
         let credit = worker.credits.get(&queue).copied();
-        let takes_none = self.is_leaving || worker.is_crowded;
+        let takes_none = self.is_leaving || worker.is_backlogged;
         Registration {
             credit: credit.filter(|_| !takes_none).unwrap_or(0),
             sticky: worker.sticky.contains(&queue),
             silent: worker.silent.is_of(&queue),
             leaves: takes_none && credit.is_some(),
             holding: worker.holding(&queue),
-            heard: worker.heard(&queue, owner),
+            heard: worker.last_seq(&queue, owner),
             queue,
             worker: client,
         }

@@ -28,7 +28,7 @@ pub(super) struct Replication {
     /// Nodes without a link, and since when.
     unlinked: BTreeMap<Instance, Time>,
     /// When the last message from each node came.
-    heard: BTreeMap<Instance, Time>,
+    received_at: BTreeMap<Instance, Time>,
     /// Nodes that do not ack changes or send anything else, although there is a link to them. Their
     /// own links may be down.
     silent: HashSet<Instance>,
@@ -57,7 +57,7 @@ impl Replication {
 
     /// Any message shows that a node's link is up.
     pub(super) fn note_message(&mut self, from: Instance, now: Time) {
-        self.heard.insert(from, now);
+        self.received_at.insert(from, now);
         // If this node itself was cut off, several nodes are heard again.
         if self.silent.remove(&from) && now >= self.mistaken_at + TIMEOUT {
             self.mistakes = self.recent_mistakes(now) + 1;
@@ -74,7 +74,7 @@ impl Replication {
 
     pub(super) fn handle_nodes(&mut self, context: &Context) {
         let live = &context.live;
-        self.heard.retain(|peer, _| live.contains(peer));
+        self.received_at.retain(|peer, _| live.contains(peer));
         self.silent.retain(|peer| live.contains(peer));
         self.unlinked.retain(|peer, _| live.contains(peer));
         self.unreachable.retain(|peer| live.contains(peer));
@@ -227,8 +227,8 @@ impl QueueOwner {
             owned.replica_progress = match (waits, owned.replica_progress) {
                 (Some(feed), Some((acked, since))) if acked == feed.acked => {
                     // An ack may have to wait until the node has received larger replicas.
-                    let heard = replication.heard.get(&feed.to).copied();
-                    if now >= since.max(heard.unwrap_or_default()) + patience {
+                    let received_at = replication.received_at.get(&feed.to).copied();
+                    if now >= since.max(received_at.unwrap_or_default()) + patience {
                         replication.silent.insert(feed.to);
                     }
                     Some((acked, since))
@@ -257,13 +257,13 @@ mod tests {
     #[test]
     fn a_short_cut_of_the_network_counts_as_one_slow_link_for_ten_minutes() {
         let mut replication = Replication::default();
-        let heard_again = Time::from_secs(20);
+        let back_at = Time::from_secs(20);
         for node in [1, 2, 3].map(Instance) {
             replication.silent.insert(node);
-            replication.note_message(node, heard_again);
+            replication.note_message(node, back_at);
         }
-        assert_eq!(replication.recent_mistakes(heard_again), 1);
-        let later = heard_again + MISTAKES_COUNT_FOR;
+        assert_eq!(replication.recent_mistakes(back_at), 1);
+        let later = back_at + MISTAKES_COUNT_FOR;
         assert_eq!(replication.recent_mistakes(later), 0);
     }
 }

@@ -27,8 +27,8 @@ pub(super) struct Room {
 impl Room {
     pub(super) fn is_full(&self, store: &Store) -> bool {
         let (tasks, bytes) = store.open();
-        let is_crowded = self.free == 0 && bytes >= self.share;
-        tasks >= self.tasks || bytes >= self.bytes || is_crowded
+        let is_over_share = self.free == 0 && bytes >= self.share;
+        tasks >= self.tasks || bytes >= self.bytes || is_over_share
     }
 
     pub(super) fn take(&mut self, bytes: usize) {

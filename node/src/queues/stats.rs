@@ -10,7 +10,7 @@ use super::store::Task;
 use super::{Queues, TaskId};
 use crate::forward::groups::GROUP;
 use crate::forward::{ClientId, Instance, Time};
-use crate::outbound::Told;
+use crate::outbound::OutboundStats;
 
 /// The outcomes of tasks, counted since the node's start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -123,9 +123,9 @@ impl Queues {
     }
 
     /// Counts of the messages that a client was given, and of those that wait for it.
-    pub(crate) fn told(&self, client: ClientId) -> Told {
+    pub(crate) fn outbound_stats(&self, client: ClientId) -> OutboundStats {
         let worker = self.workers.clients.get(&client);
-        worker.map(|it| it.out.told()).unwrap_or_default()
+        worker.map(|it| it.out.stats()).unwrap_or_default()
     }
 
     /// The dead letters of a queue, oldest first, `max` at most.

@@ -10,7 +10,7 @@ use crate::forward::Instance;
 
 #[derive(Debug)]
 pub(super) struct Uncommitted {
-    pub(super) what: What,
+    pub(super) what: Subject,
     /// It is committed when the replica includes this change.
     pub(super) seq: u64,
 }
@@ -18,14 +18,14 @@ pub(super) struct Uncommitted {
 impl Uncommitted {
     pub(super) fn task(&self) -> Option<TaskId> {
         match self.what {
-            What::Pushed(id) | What::Moved(id, ..) => Some(id),
-            What::Known(_) | What::Part(..) => None,
+            Subject::Pushed(id) | Subject::Moved(id, ..) => Some(id),
+            Subject::Known(_) | Subject::Part(..) => None,
         }
     }
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum What {
+pub(super) enum Subject {
     /// A task from its pusher's node, which gets an ack.
     Pushed(TaskId),
     /// A task that is already here from elsewhere. The pusher's node gets an ack for all tasks up
@@ -39,24 +39,24 @@ pub(super) enum What {
 
 impl OwnedQueue {
     /// Registers what to do when the replica includes a change.
-    pub(super) fn wait_for(&mut self, what: What, seq: u64) {
+    pub(super) fn wait_for(&mut self, what: Subject, seq: u64) {
         let waiting = match what {
-            What::Pushed(_) | What::Known(_) => &mut self.uncommitted,
-            What::Moved(..) | What::Part(..) => &mut self.moved,
+            Subject::Pushed(_) | Subject::Known(_) => &mut self.uncommitted,
+            Subject::Moved(..) | Subject::Part(..) => &mut self.moved,
         };
         waiting.push_back(Uncommitted { what, seq });
     }
 
     /// The next entry that can be committed. Tasks from a former owner need no room, because that
     /// owner must be able to stop.
-    pub(super) fn next_committed(&mut self, room: &Room) -> Option<What> {
+    pub(super) fn next_committed(&mut self, room: &Room) -> Option<Subject> {
         // There is no feed if there is no other node.
         let acked = self.feed.map_or(u64::MAX, |feed| feed.acked);
         if self.moved.front().is_some_and(|first| first.seq <= acked) {
             return self.moved.pop_front().map(|first| first.what);
         }
         let first = self.uncommitted.front()?;
-        let waits = matches!(first.what, What::Pushed(_)) && room.is_full(&self.store);
+        let waits = matches!(first.what, Subject::Pushed(_)) && room.is_full(&self.store);
         if first.seq > acked || waits {
             return None;
         }
@@ -66,11 +66,11 @@ impl OwnedQueue {
     /// These tasks are already committed. Only the acks for their pushers' nodes remain.
     pub(super) fn now_committed(&mut self, tasks: &HashSet<TaskId>) {
         let stays = |uncommitted: &mut Uncommitted| match uncommitted.what {
-            What::Pushed(id) | What::Moved(id, _, true) if tasks.contains(&id) => {
-                uncommitted.what = What::Known(id);
+            Subject::Pushed(id) | Subject::Moved(id, _, true) if tasks.contains(&id) => {
+                uncommitted.what = Subject::Known(id);
                 true
             }
-            What::Moved(id, ..) => !tasks.contains(&id),
+            Subject::Moved(id, ..) => !tasks.contains(&id),
             _ => true,
         };
         self.uncommitted.retain_mut(stays);
@@ -82,7 +82,7 @@ impl OwnedQueue {
         let all = self.moved.iter_mut().chain(&mut self.uncommitted);
         let mut all = all.map(|it| &mut it.what);
         all.find_map(|what| match what {
-            What::Moved(moved, standing @ Standing::Given, _) if *moved == id => Some(standing),
+            Subject::Moved(moved, standing @ Standing::Given, _) if *moved == id => Some(standing),
             _ => None,
         })
     }
@@ -107,10 +107,10 @@ impl OwnedQueue {
                 self.store
                     .set_attempt(task.id, merge(attempt, task.attempt));
                 let is_pushed = match uncommitted.what {
-                    What::Moved(_, _, is_pushed) => is_pushed,
+                    Subject::Moved(_, _, is_pushed) => is_pushed,
                     _ => true,
                 };
-                uncommitted.what = What::Moved(task.id, task.standing, is_pushed);
+                uncommitted.what = Subject::Moved(task.id, task.standing, is_pushed);
             }
         }
     }

@@ -29,10 +29,10 @@ pub(super) struct Worker {
     given: u64,
     /// For each queue, the last owners that gave it tasks, and the last sequence number from each.
     /// An owner that was declared dead by mistake returns, and must learn what has arrived.
-    heard: BTreeMap<Bytes, Vec<(Instance, u64)>>,
+    last_seqs: BTreeMap<Bytes, Vec<(Instance, u64)>>,
     pub(super) out: Outbound,
     /// Too many bytes wait for it, so it gets no tasks until it has read most of them.
-    pub(super) is_crowded: bool,
+    pub(super) is_backlogged: bool,
     pub(super) silent: Silent,
     /// Other connections of its socket.
     pub(super) siblings: Siblings,
@@ -60,19 +60,19 @@ impl Worker {
     }
 
     /// Notes the sequence number of the last tasks from an owner.
-    pub(super) fn hear(&mut self, queue: &Bytes, owner: Instance, seq: u64) {
-        let heard = self.heard.entry(queue.clone()).or_default();
-        heard.retain(|(of, _)| *of != owner);
-        if heard.len() >= MAX_OWNERS {
-            heard.remove(0);
+    pub(super) fn note_seq(&mut self, queue: &Bytes, owner: Instance, seq: u64) {
+        let last_seqs = self.last_seqs.entry(queue.clone()).or_default();
+        last_seqs.retain(|(of, _)| *of != owner);
+        if last_seqs.len() >= MAX_OWNERS {
+            last_seqs.remove(0);
         }
-        heard.push((owner, seq));
+        last_seqs.push((owner, seq));
     }
 
     /// The last sequence number from an owner, or 0 if it gave no tasks.
-    pub(super) fn heard(&self, queue: &Bytes, owner: Instance) -> u64 {
-        let mut heard = self.heard.get(queue).into_iter().flatten();
-        let last = heard.find(|(of, _)| *of == owner);
+    pub(super) fn last_seq(&self, queue: &Bytes, owner: Instance) -> u64 {
+        let mut last_seqs = self.last_seqs.get(queue).into_iter().flatten();
+        let last = last_seqs.find(|(of, _)| *of == owner);
         last.map_or(0, |(_, seq)| *seq)
     }
 
@@ -80,10 +80,10 @@ impl Worker {
     pub(super) fn leave(&mut self, queue: &Bytes) -> bool {
         self.sticky.remove(queue);
         self.silent.end(queue);
-        if self.heard.len() > 2 * MAX_QUEUES {
+        if self.last_seqs.len() > 2 * MAX_QUEUES {
             let busy: HashSet<&Bytes> = self.in_flight.values().map(|it| &it.queue).collect();
             let credits = &self.credits;
-            self.heard
+            self.last_seqs
                 .retain(|queue, _| credits.contains_key(queue) || busy.contains(queue));
         }
         self.credits.remove(queue).is_some()

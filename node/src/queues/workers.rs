@@ -102,11 +102,11 @@ impl Workers {
         if let Some(worker) = &mut worker {
             // This is noted even if the worker takes no tasks: its registration may be lost, and it
             // may take tasks again later.
-            worker.hear(&queue, from, seq);
+            worker.note_seq(&queue, from, seq);
             // A single task may have any size.
-            worker.is_crowded |= worker.out.bytes() >= context.limits.client_bytes;
+            worker.is_backlogged |= worker.out.bytes() >= context.limits.client_bytes;
         }
-        let Some(worker) = worker.filter(|it| !it.is_crowded && it.works_for(&queue)) else {
+        let Some(worker) = worker.filter(|it| !it.is_backlogged && it.works_for(&queue)) else {
             let tasks = tasks.into_iter().map(|task| task.id).collect();
             let unseen = (Back::Unseen, Bytes::new());
             send_failed(context, (from, queue, client), tasks, unseen);
@@ -130,8 +130,8 @@ impl Workers {
         let worker = self.clients.get_mut(&client)?;
         let segment = worker.out.pop()?;
         worker.silent.take(segment.len());
-        if worker.is_crowded && worker.out.bytes() <= context.limits.client_bytes / 2 {
-            worker.is_crowded = false;
+        if worker.is_backlogged && worker.out.bytes() <= context.limits.client_bytes / 2 {
+            worker.is_backlogged = false;
             self.update_all(context, client);
         }
         Some(segment)
@@ -222,7 +222,7 @@ impl Workers {
             let key = (owner, queue.clone(), client);
             self.changed.remove(&key);
             self.send_done(context, key.clone());
-            let heard = worker.heard(&queue, owner);
+            let heard = worker.last_seq(&queue, owner);
             let registration = Registration::end(queue, client, tasks.clone(), heard);
             context.send(owner, Message::Registration(registration));
             let is_first = |id: &TaskId| Some(*id) == first;
@@ -279,7 +279,7 @@ mod tests {
         workers.work(context, client, queue.clone(), 1);
         workers.changed.clear();
         let worker = workers.clients.get_mut(&client).unwrap();
-        worker.is_crowded = true;
+        worker.is_backlogged = true;
         worker.out.push::<&[u8]>(&[], &Bytes::new());
         workers.take_bytes(context, client);
         workers.handle_nodes(context);

@@ -76,9 +76,9 @@ impl Client {
     /// Whether this is the empty message that a socket with `ZMQ_PROBE_ROUTER` sends when it
     /// connects. It needs no reply. A proxy forwards those of the sockets behind it.
     pub(super) fn is_probe(&mut self, chunk: &Bytes, span: &Span) -> bool {
-        let (address, said) = Address::take(chunk, span);
+        let (address, content) = Address::take(chunk, span);
         let is_first = !std::mem::replace(&mut self.has_spoken, true);
-        let is_empty = said.frames == 1 && said.topic(chunk).is_empty();
+        let is_empty = content.frames == 1 && content.topic(chunk).is_empty();
         is_empty && (is_first || !address.is_empty())
     }
 }

@@ -244,7 +244,7 @@ impl Context {
 
     /// Sends a message to the nodes where a client's socket has other connections. Returns whether
     /// there are any.
-    pub(super) fn tell_siblings(
+    pub(super) fn notify_siblings(
         &mut self,
         client: ClientId,
         message: impl Fn(ClientId) -> Relayed,

@@ -14,7 +14,7 @@ use crate::output::Inner;
 use crate::zmtp::frames::{WIDEST, frames, last_frame, message};
 
 /// A get fails if it makes no progress for this long.
-const PATIENCE: Time = Time::from_secs(5);
+const TIMEOUT: Time = Time::from_secs(5);
 
 /// How many gets of all clients can be open: each can have a page of every node on its way.
 const MOST_OPEN: usize = 1000;
@@ -143,7 +143,7 @@ impl Gets {
             client,
             reply: get.reply,
             reader: Reader::new(get.prefix.to_vec(), get.partitions),
-            until: context.now + PATIENCE,
+            until: context.now + TIMEOUT,
             count: 0,
             page: Vec::new(),
             page_bytes: 0,
@@ -173,7 +173,7 @@ impl Gets {
         let open = &mut self.open[at];
         let client = context.clients.get(&open.client);
         if client.is_some_and(|it| it.out.bytes() >= ROOM_BYTES) {
-            open.until = context.now + PATIENCE;
+            open.until = context.now + TIMEOUT;
             return;
         }
         if open.is_full() {
@@ -204,7 +204,7 @@ impl Gets {
         let open = &mut self.open[at];
         let read = open.reader.take(from, page, stale, context.now);
         if !read.is_empty() {
-            open.until = context.now + PATIENCE;
+            open.until = context.now + TIMEOUT;
         }
         open.take(context, page, &read);
         let is_full = open.is_full() && !open.reader.is_waiting();

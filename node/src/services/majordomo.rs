@@ -93,8 +93,8 @@ impl WorkerCommand {
 pub(super) struct ReadyWorker {
     format: WorkerFormat,
     /// When the worker last sent a message, and when the node last sent it one.
-    heard: Time,
-    told: Time,
+    received_at: Time,
+    sent_at: Time,
     /// When its entry in `timers` is due.
     due: Time,
 }
@@ -104,7 +104,7 @@ impl ReadyWorker {
     pub(super) fn request<'a>(&mut self, id: &'a str, now: Time) -> Vec<Cow<'a, [u8]>> {
         // The reference implementation of MDP/0.2 only accepts heartbeats as signs of life.
         if !self.format.is_packed {
-            self.told = now;
+            self.sent_at = now;
         }
         let mut frames = self.format.begin(REQUEST);
         frames.extend([id.as_bytes(), b""].map(Cow::Borrowed));
@@ -171,8 +171,8 @@ impl Majordomo {
                 if let Some(it) = context.clients.get_mut(&client) {
                     it.majordomo = Some(ReadyWorker {
                         format,
-                        heard: context.now,
-                        told: context.now,
+                        received_at: context.now,
+                        sent_at: context.now,
                         due,
                     });
                 }
@@ -181,7 +181,7 @@ impl Majordomo {
             }
             // Its heartbeats also count for its connections to other nodes.
             WorkerCommand::Heartbeat
-                if context.tell_siblings(client, |worker| Relayed::Heartbeat { worker })
+                if context.notify_siblings(client, |worker| Relayed::Heartbeat { worker })
                     || is_ready => {}
             WorkerCommand::Disconnect => self.retire(context, workers, client),
             _ => self.dismiss(context, workers, client, format),
@@ -239,7 +239,7 @@ impl Majordomo {
                 // The worker API of the ZeroMQ guide sends no heartbeats while it works. This also
                 // counts for its connections to other nodes.
                 note_heartbeat(context, client);
-                context.tell_siblings(client, |worker| Relayed::Heartbeat { worker });
+                context.notify_siblings(client, |worker| Relayed::Heartbeat { worker });
             }
             let Some(worker) = ready_worker(context, client) else {
                 continue;
@@ -248,15 +248,15 @@ impl Majordomo {
             let interval = format.interval();
             if now >= due + interval {
                 // This node did not run for a while, and has not read the worker's messages yet.
-                worker.heard = now;
+                worker.received_at = now;
             }
-            if now >= worker.heard + TIMEOUT {
+            if now >= worker.received_at + TIMEOUT {
                 self.dismiss(context, workers, client, format);
                 continue;
             }
-            let is_due = now >= worker.told + interval;
-            let told = if is_due { now } else { worker.told };
-            worker.due = (told + interval).min(worker.heard + TIMEOUT);
+            let is_due = now >= worker.sent_at + interval;
+            let sent_at = if is_due { now } else { worker.sent_at };
+            worker.due = (sent_at + interval).min(worker.received_at + TIMEOUT);
             self.timers.insert((worker.due, client));
             if is_due {
                 send_heartbeat(context, client, format);
@@ -273,14 +273,14 @@ fn ready_worker(context: &mut Context, client: ClientId) -> Option<&mut ReadyWor
 pub(super) fn note_heartbeat(context: &mut Context, client: ClientId) {
     let now = context.now;
     if let Some(worker) = ready_worker(context, client) {
-        worker.heard = now;
+        worker.received_at = now;
     }
 }
 
 fn send_heartbeat(context: &mut Context, client: ClientId, format: WorkerFormat) {
     let now = context.now;
     if let Some(worker) = ready_worker(context, client) {
-        worker.told = now;
+        worker.sent_at = now;
     }
     send_command(context, client, format, format.version.heartbeat());
 }

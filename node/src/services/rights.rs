@@ -34,7 +34,7 @@ impl Context {
             Verb::Majordomo(format, WorkerCommand::Ready { service })
                 if !rule.allows(Right::Serve, &service) =>
             {
-                self.tell_denied(client, Right::Serve, &service);
+                self.notify_denied(client, Right::Serve, &service);
                 // The protocol of such a worker has no errors, so it is disconnected, as for any
                 // invalid command.
                 Some(Verb::Majordomo(format, WorkerCommand::Unknown))
@@ -74,10 +74,10 @@ impl Context {
 
     fn deny(&mut self, client: ClientId, reply: &Reply, right: Right, service: &Bytes) {
         self.write_error(client, reply, (Code::Denied, &right.denial(service)), "");
-        self.tell_denied(client, right, service);
+        self.notify_denied(client, right, service);
     }
 
-    fn tell_denied(&mut self, client: ClientId, right: Right, service: &Bytes) {
+    fn notify_denied(&mut self, client: ClientId, right: Right, service: &Bytes) {
         let denied = Output::Denied(client, right, service.clone());
         self.outputs.push_back(denied);
     }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{AskedStats, Code, RequestId, Services};
 use crate::forward::{ClientId, Instance, Time, Times};
-use crate::outbound::Told;
+use crate::outbound::OutboundStats;
 
 /// The outcomes of requests at this node since its start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -99,9 +99,9 @@ impl Services {
     }
 
     /// Counts of the messages that were written to a client, and of those that wait for it.
-    pub(crate) fn told(&self, client: ClientId) -> Told {
+    pub(crate) fn outbound_stats(&self, client: ClientId) -> OutboundStats {
         let client = self.context.clients.get(&client);
-        client.map(|it| it.out.told()).unwrap_or_default()
+        client.map(|it| it.out.stats()).unwrap_or_default()
     }
 
     /// The steps of a request that this node remembers, of all attempts, oldest first.

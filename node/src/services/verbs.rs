@@ -109,21 +109,28 @@ pub(super) enum Sender {
 
 /// Reads a message of a client.
 pub(super) fn parse(chunk: &Bytes, span: &Span, sender: Sender) -> Result<Verb, Wrong> {
-    let (address, said) = Address::take(chunk, span);
-    let mut all = frames(chunk, said.range()).map(|(_, body)| &chunk[body]);
+    let (address, content) = Address::take(chunk, span);
+    let mut all = frames(chunk, content.range()).map(|(_, body)| &chunk[body]);
     let (first, second) = (all.next().unwrap_or_default(), all.next());
     let may_be_numbered = !first.is_empty() && second == Some(b"");
     if address.is_empty() {
         let is_numbered = sender == Sender::Req && may_be_numbered;
-        return read(chunk, &said, (address, is_numbered), sender);
+        return read(chunk, &content, (address, is_numbered), sender);
     }
     // The type of a socket behind a proxy is unknown. REQ sockets that number their requests use
-    // four bytes, which count up from any value and may look like a word. But `["time", "", "x"]`
+    // four bytes, which count up from any value and may look like a name. But `["time", "", "x"]`
     // can also be a DEALER socket's request to the service `time`.
     let is_numbered = may_be_numbered && first.len() == 4;
-    let is_word = first.iter().all(u8::is_ascii_graphic);
-    let read = |is_numbered| read(chunk, &said, (address.clone(), is_numbered), Sender::Proxy);
-    if !is_numbered || !is_word {
+    let is_text = first.iter().all(u8::is_ascii_graphic);
+    let read = |is_numbered| {
+        read(
+            chunk,
+            &content,
+            (address.clone(), is_numbered),
+            Sender::Proxy,
+        )
+    };
+    if !is_numbered || !is_text {
         return read(is_numbered);
     }
     match (read(false), read(true)) {

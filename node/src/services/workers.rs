@@ -173,7 +173,7 @@ impl Workers {
     /// A client no longer offers a service, over any of its connections. It may still answer the
     /// requests that it has.
     pub(super) fn unserve(&mut self, context: &mut Context, client: ClientId, service: &Bytes) {
-        let is_known = context.tell_siblings(client, |worker| Relayed::Unserve {
+        let is_known = context.notify_siblings(client, |worker| Relayed::Unserve {
             worker,
             service: Bytes::copy_from_slice(service),
         });

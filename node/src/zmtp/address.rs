@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::frames::{Span, frames};
 
 /// The address that a proxy has given its client. ZeroMQ generates a zero and four more bytes. An
-/// address that a program has chosen itself (`ZMQ_ROUTING_ID`) cannot be distinguished from a word.
+/// address that a program has chosen itself (`ZMQ_ROUTING_ID`) cannot be distinguished from a name.
 type Hop = [u8; 5];
 
 /// The addresses before a message, first that of the nearest proxy.
@@ -97,7 +97,7 @@ mod tests {
             (&[far, b"", b"time"], 1),
             (&[near, far, b"time", far], 2),
             (&[near, b""], 1),
-            // What has nothing behind it is a word.
+            // The last frame is never an address.
             (&[far], 0),
             (&[near, far], 1),
             (&[b"\x01\x01\x02\x03\x04", b"", b"time"], 0),

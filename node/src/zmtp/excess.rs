@@ -1,4 +1,4 @@
-//! Skips messages over the limits as they arrive. Only their first words are kept.
+//! Skips messages over the limits as they arrive. Only their first frames are kept.
 
 use bytes::Bytes;
 
@@ -9,10 +9,10 @@ use super::frames::{
 
 /// How many frames of such a message are kept at most: enough for a command and the addresses of
 /// some proxies before it.
-const WORDS: usize = 16;
+const HEAD_FRAMES: usize = 16;
 
 /// Longer frames are not kept.
-const WORD_BYTES: usize = 1 << 10;
+const HEAD_FRAME_BYTES: usize = 1 << 10;
 
 /// The kept part of a message over the limits.
 #[derive(Debug)]
@@ -21,42 +21,43 @@ pub struct Excess {
     pub limit: FrameError,
     /// A message with the first frames, as far as they are short and within the limits, and an
     /// empty frame in place of the others.
-    pub words: Bytes,
+    pub head: Bytes,
     /// The position of that message.
     pub span: Span,
 }
 
 impl Excess {
-    /// Keeps the first words of the message at `at`.
+    /// Keeps the first frames of the message at `at`.
     pub(super) fn of(buffer: &[u8], at: usize, limit: FrameError, limits: FrameLimits) -> Self {
-        let (mut words, mut count) = (Vec::new(), 1);
+        let (mut head, mut count) = (Vec::new(), 1);
         let mut position = at;
-        for _ in 0..WORDS.min(limits.frames) {
+        for _ in 0..HEAD_FRAMES.min(limits.frames) {
             let Some(frame) = frame_at(buffer, position) else {
                 break;
             };
             let end = (position + frame.header).checked_add(frame.length as usize);
             let whole = end.and_then(|end| buffer.get(position..end));
-            let Some(whole) = whole.filter(|it| frame.has_more() && it.len() <= WORD_BYTES) else {
+            let Some(whole) = whole.filter(|it| frame.has_more() && it.len() <= HEAD_FRAME_BYTES)
+            else {
                 break;
             };
-            words.extend_from_slice(whole);
+            head.extend_from_slice(whole);
             position += whole.len();
             count += 1;
         }
-        put_header(&mut words, false, 0);
-        let first = frames(&words, 0..words.len()).next();
+        put_header(&mut head, false, 0);
+        let first = frames(&head, 0..head.len()).next();
         let topic = first.map_or(0..0, |(_, body)| body);
         let span = Span {
             start: 0,
-            end: words.len() as u32,
+            end: head.len() as u32,
             topic_start: topic.start as u32,
             topic_end: topic.end as u32,
             frames: count,
         };
         Self {
             limit,
-            words: words.into(),
+            head: head.into(),
             span,
         }
     }
@@ -134,14 +135,14 @@ mod tests {
         frames: 9,
     };
 
-    /// The words of a message of these frames, and how many frames it is said to have.
-    fn words(bodies: &[&[u8]]) -> (Vec<Vec<u8>>, u32) {
+    /// The kept frames of a message of these frames, and the number of frames in its span.
+    fn head(bodies: &[&[u8]]) -> (Vec<Vec<u8>>, u32) {
         let message = message(bodies);
-        let Excess { words, span, .. } = Excess::of(&message, 0, FrameError::TooLarge, LIMITS);
-        assert_eq!(span.range(), 0..words.len());
-        let bodies = frames(&words, span.range()).map(|(_, body)| words[body].to_vec());
+        let Excess { head, span, .. } = Excess::of(&message, 0, FrameError::TooLarge, LIMITS);
+        assert_eq!(span.range(), 0..head.len());
+        let bodies = frames(&head, span.range()).map(|(_, body)| head[body].to_vec());
         let bodies: Vec<Vec<u8>> = bodies.collect();
-        assert_eq!(span.topic(&words), bodies[0]);
+        assert_eq!(span.topic(&head), bodies[0]);
         (bodies, span.frames)
     }
 
@@ -149,12 +150,12 @@ mod tests {
     fn the_first_short_frames_are_kept_and_an_empty_one_stands_for_the_others() {
         let large = [b'x'; 6000];
         let none: Vec<Vec<u8>> = vec![vec![]];
-        assert_eq!(words(&[&large]), (none, 1));
+        assert_eq!(head(&[&large]), (none, 1));
         let two = vec![b"".to_vec(), b"service".to_vec(), vec![]];
-        assert_eq!(words(&[b"", b"service", &large, b"y"]), (two, 3));
+        assert_eq!(head(&[b"", b"service", &large, b"y"]), (two, 3));
         let many: [&[u8]; 20] = [b"z"; 20];
-        let (kept, count) = words(&many);
-        let most = WORDS.min(LIMITS.frames) + 1;
+        let (kept, count) = head(&many);
+        let most = HEAD_FRAMES.min(LIMITS.frames) + 1;
         assert_eq!((kept.len(), count as usize), (most, most));
     }
 }

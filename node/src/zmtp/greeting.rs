@@ -222,9 +222,9 @@ mod tests {
         let of = |name| socket_type(&ready(name, None)[2..]);
         assert_eq!(of("XPUB").as_deref(), Some("XPUB"));
         assert_eq!(of("DEALER").as_deref(), Some("DEALER"));
-        let said = limits(&ready("XSUB", Some(WIDEST))[2..]).expect("both of them");
-        assert_eq!(said.message_bytes, WIDEST.message_bytes);
-        assert_eq!(said.frames, WIDEST.frames);
+        let announced = limits(&ready("XSUB", Some(WIDEST))[2..]).expect("both of them");
+        assert_eq!(announced.message_bytes, WIDEST.message_bytes);
+        assert_eq!(announced.frames, WIDEST.frames);
         assert_eq!(error_reason(&error("no")[2..]).as_deref(), Some("no"));
     }
 

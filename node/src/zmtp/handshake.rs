@@ -17,7 +17,7 @@ use crate::text;
 
 /// libzmq sends the rest of its greeting after the first bytes of the server's greeting. Other
 /// clients wait for the whole greeting: after this time, they get one with the mechanism NULL.
-const GREETING_PATIENCE: Duration = Duration::from_millis(500);
+const GREETING_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Why a handshake failed.
 #[derive(Debug, thiserror::Error)]
@@ -336,7 +336,7 @@ async fn greet_back(
     let mut filled = 0;
     while filled < rest.len() {
         let read = stream.read(&mut rest[filled..]);
-        match tokio::time::timeout(GREETING_PATIENCE, read).await {
+        match tokio::time::timeout(GREETING_TIMEOUT, read).await {
             Ok(Ok(0)) => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
             Ok(read) => filled += read?,
             Err(_) if has_answered || !policy.plain => {}

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use super::frames::{Span, frames};
 
 /// How many frames can be accessed. The longest command needs this many: the number of a request,
-/// the empty frame after it, a word, at most four more frames, and the start of the rest.
+/// the empty frame after it, the name of the command, at most four more frames, and the start of
+/// the rest.
 const MOST: usize = 8;
 
 /// A message, and the positions of its first frames.
@@ -15,7 +16,7 @@ const MOST: usize = 8;
 pub struct Parts<'a> {
     chunk: &'a Bytes,
     /// The start of each of the first frames, and the position of its body.
-    places: Vec<(usize, Range<usize>)>,
+    offsets: Vec<(usize, Range<usize>)>,
     end: usize,
     count: u32,
 }
@@ -27,7 +28,7 @@ impl<'a> Parts<'a> {
         Self {
             chunk,
             end: range.end,
-            places: frames(chunk, range).take(MOST).collect(),
+            offsets: frames(chunk, range).take(MOST).collect(),
             count: span.frames,
         }
     }
@@ -38,38 +39,41 @@ impl<'a> Parts<'a> {
     }
 
     pub(crate) fn get(&self, index: usize) -> Option<Bytes> {
-        let (_, body) = self.places.get(index)?;
+        let (_, body) = self.offsets.get(index)?;
         Some(self.chunk.slice(body.clone()))
     }
 
     /// The first frame.
     pub(crate) fn first(&self) -> &'a [u8] {
-        let first = self.places.first();
+        let first = self.offsets.first();
         first.map_or(&[], |(_, body)| &self.chunk[body.clone()])
     }
 
     /// All frames from this one on, with their headers.
     pub(crate) fn from(&self, index: usize) -> Bytes {
-        let start = self.places.get(index).map_or(self.end, |(start, _)| *start);
+        let start = self
+            .offsets
+            .get(index)
+            .map_or(self.end, |(start, _)| *start);
         self.chunk.slice(start..self.end)
     }
 
     /// Removes the first frame.
     pub(crate) fn skip(&mut self) {
-        if !self.places.is_empty() {
-            self.places.remove(0);
+        if !self.offsets.is_empty() {
+            self.offsets.remove(0);
             self.count -= 1;
         }
     }
 
     /// Inserts these parts of the first frame as frames after it.
     pub(crate) fn unpack(&mut self, parts: &[Range<usize>]) {
-        let Some((start, first)) = self.places.first().cloned() else {
+        let Some((start, first)) = self.offsets.first().cloned() else {
             return;
         };
         self.count += parts.len() as u32;
         let parts = parts.iter();
         let parts = parts.map(|it| (start, first.start + it.start..first.start + it.end));
-        self.places.splice(1..1, parts);
+        self.offsets.splice(1..1, parts);
     }
 }

@@ -61,7 +61,7 @@ impl<M: Machine> Mesh<M> {
             next_node: count + 1,
             start: Box::new(start),
         };
-        mesh.tell_view();
+        mesh.update_views();
         for node in all.clone() {
             all.clone()
                 .filter(|it| *it != node)

@@ -16,7 +16,7 @@ use crate::hub::Hub;
 use crate::zmtp::intake::{Read, Scanned};
 
 /// When a paused client is first checked, counted from its connection.
-const FIRST_LOOK: Duration = Duration::from_millis(1600);
+const FIRST_CHECK: Duration = Duration::from_millis(1600);
 
 /// How much later each check is than the one before, in tenths. By default, libzmq waits for an
 /// answer as long as its PINGs are apart. So one check falls between the first PING and the end of
@@ -24,7 +24,7 @@ const FIRST_LOOK: Duration = Duration::from_millis(1600);
 const LATER: u32 = 18;
 
 /// A check reads the data that has arrived and this much more, which the client's kernel may hold.
-const LOOK_BYTES: usize = 3 << 20;
+const CHECK_BYTES: usize = 3 << 20;
 
 /// How much may be read ahead from all clients of a node together. This is enough for fifty that
 /// send as fast as they can from the start and have heartbeats of 5 s.
@@ -35,7 +35,7 @@ pub(super) struct Ahead<'a> {
     hub: &'a Hub,
     waiting: VecDeque<(Scanned, usize)>,
     since: Instant,
-    next_look: Duration,
+    next_check: Duration,
     /// Bytes that the current check may still read.
     left: usize,
     /// No more checks are necessary.
@@ -49,7 +49,7 @@ impl<'a> Ahead<'a> {
             hub,
             waiting: VecDeque::new(),
             since: Instant::now(),
-            next_look: FIRST_LOOK,
+            next_check: FIRST_CHECK,
             left: 0,
             over: !worthwhile,
         }
@@ -62,10 +62,10 @@ impl<'a> Ahead<'a> {
 
     /// Starts a check when it is time.
     pub(super) fn tick(&mut self, arrived: usize) {
-        if self.since.elapsed() >= self.next_look {
-            self.next_look = self.next_look * LATER / 10;
+        if self.since.elapsed() >= self.next_check {
+            self.next_check = self.next_check * LATER / 10;
             let room = NODE_BYTES.saturating_sub(self.hub.ahead.get());
-            self.left = room.min(arrived + LOOK_BYTES);
+            self.left = room.min(arrived + CHECK_BYTES);
         }
     }
 

@@ -25,7 +25,7 @@ pub(super) const HELD_PONG_EVERY: Duration = Duration::from_millis(100);
 
 /// How long the host of a subscriber that blocks publishers may be silent before the subscriber is
 /// disconnected. Most network failures are shorter; TCP would wait for a quarter of an hour.
-const HOST_PATIENCE: Duration = Duration::from_secs(30);
+const HOST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// With up to this many requests and tasks, a worker's queue certainly has room for a PING.
 const MOST_UNREAD: usize = 500;
@@ -107,7 +107,7 @@ impl Session<'_> {
         self.kind == ClientKind::Subscriber
             && self.pipe.unwritten() > 0
             && self.hub.look(|core| core.router().holds_back(self.id))
-            && self.pipe.silence().is_some_and(|it| it >= HOST_PATIENCE)
+            && self.pipe.silence().is_some_and(|it| it >= HOST_TIMEOUT)
     }
 
     /// Whether others depend on the client, because it is a worker or the node is about to stop.
@@ -144,7 +144,7 @@ impl Session<'_> {
         let info = self.hub.clients.borrow_mut().remove(&self.id);
         self.id = self.hub.next_client();
         if let Some(info) = info {
-            if self.hub.is_news("worker stopped") {
+            if self.hub.should_log("worker stopped") {
                 tracing::warn!(peer = %info.peer, "a worker does not answer PINGs: its work goes \
                  to others");
             }

@@ -30,7 +30,7 @@ pub(super) fn tell_disconnected(hub: &Hub, peer: SocketAddr, reason: CloseReason
     if reason == CloseReason::SlowSubscriber {
         let peer = peer.to_string();
         let text = format!("subscriber {peer} was disconnected: its queue was full");
-        hub.events.tell(Kind::SlowDisconnected, &peer, &text, &[]);
+        hub.events.emit(Kind::SlowDisconnected, &peer, &text, &[]);
     }
 }
 

@@ -15,7 +15,7 @@ pub(super) const CHECK_EVERY: Duration = Duration::from_millis(10);
 pub(super) const ARRIVAL_EVERY: Duration = Duration::from_millis(100);
 
 /// If a host that should ack something does not answer for this long, another node tries.
-const HOST_PATIENCE: Duration = Duration::from_millis(1500);
+const HOST_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The segments that were written to a client.
 #[derive(Debug, Default)]
@@ -83,7 +83,7 @@ impl Session<'_> {
         let acked = self.receipts.take_acked(self.pipe.acks(), self.pipe.sent());
         if let Some(number) = acked {
             self.hub.tell(Input::ClientAcked(self.id, number));
-        } else if self.pipe.silence().is_some_and(|it| it >= HOST_PATIENCE) {
+        } else if self.pipe.silence().is_some_and(|it| it >= HOST_TIMEOUT) {
             self.hub.tell(Input::ClientSilent(self.id));
         }
     }

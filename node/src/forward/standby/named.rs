@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Claim, ClientState, DOUBT};
+use super::{Claim, ClientState, RECHECK_AFTER};
 use crate::forward::context::Context;
 use crate::forward::peers::PeerState;
 use crate::forward::track::READ;
@@ -16,8 +16,8 @@ const SILENCE: Time = Time::from_secs(2);
 /// How long a node waits for the one that should take over.
 const PRECEDENCE: Time = Time::from_millis(500);
 
-/// A node that has doubts waits this long for the answers of others that are silent.
-const ANSWER_PATIENCE: Time = Time::from_secs(3);
+/// A node that may have been replaced waits this long for the answers of others that are silent.
+const ANSWER_TIMEOUT: Time = Time::from_secs(3);
 
 /// Nodes that a client connected to within this time count as equal: one of them is chosen by its
 /// instance.
@@ -45,7 +45,7 @@ pub(super) struct Named {
     /// Since when nobody delivers, as far as this node knows.
     vacant_since: Option<Time>,
     /// Since when this node may have missed that another one took over.
-    doubt_since: Option<Time>,
+    recheck_since: Option<Time>,
     /// The client's host did not answer this node.
     is_silent: bool,
     is_leaving: bool,
@@ -59,8 +59,8 @@ pub(super) struct Named {
 struct Other {
     /// The session in which everything was told.
     epoch: u64,
-    /// The version of the received places that it was told.
-    told: u64,
+    /// The version of the received positions that were reported to it.
+    reported: u64,
     /// Since when the client is connected to it.
     since: Time,
     is_due: bool,
@@ -78,7 +78,7 @@ impl Named {
             since: now,
             claim: Claim::default(),
             vacant_since: None,
-            doubt_since: None,
+            recheck_since: None,
             is_silent: false,
             is_leaving: false,
             has_replaced: false,
@@ -123,7 +123,7 @@ impl Named {
         let is_done = version.is_some_and(|version| {
             others
                 .iter()
-                .all(|other| other.told == version && !other.is_due)
+                .all(|other| other.reported == version && !other.is_due)
         });
         // The queue can be empty between two pages of kept messages.
         let is_done = is_done && !context.catching_up.has_begun(self.client);
@@ -147,13 +147,13 @@ impl Named {
         due.map(|(node, _)| *node)
     }
 
-    pub(super) fn tell_all(&mut self) {
+    pub(super) fn report_to_all(&mut self) {
         self.others.values_mut().for_each(|it| it.is_due = true);
     }
 
     /// This node may have missed that another one took over: it asks before it delivers again.
-    pub(super) fn doubt(&mut self, now: Time) {
-        self.doubt_since = Some(now);
+    pub(super) fn recheck(&mut self, now: Time) {
+        self.recheck_since = Some(now);
         for other in self.others.values_mut() {
             (other.has_answered, other.asks, other.is_due) = (false, true, true);
         }
@@ -170,7 +170,7 @@ impl Named {
             let known = known.filter(|it| it.epoch == epoch);
             let other = known.unwrap_or(Other {
                 epoch,
-                told: 0,
+                reported: 0,
                 since: context.now,
                 is_due: true,
                 asks: true,
@@ -205,9 +205,9 @@ impl Named {
         let takes_over = is_vacant && self.may_claim(context, is_known);
         if takes_over {
             self.claim = self.claim.next(Some(me));
-            self.doubt_since = None;
+            self.recheck_since = None;
             for other in self.others.values_mut() {
-                (other.told, other.is_due) = (0, true);
+                (other.reported, other.is_due) = (0, true);
             }
         }
         if takes_over || !is_vacant {
@@ -215,9 +215,9 @@ impl Named {
         }
         let is_mine = self.claim.node == Some(me);
         if is_mine {
-            self.check_doubt(context);
+            self.update_recheck(context);
         }
-        let is_active = is_mine && self.doubt_since.is_none();
+        let is_active = is_mine && self.recheck_since.is_none();
         let is_elsewhere = self.claim.node.is_some_and(|it| it != me);
         if let Some(track) = context.clients.track_mut(self.client) {
             track.is_elsewhere = is_elsewhere;
@@ -247,31 +247,31 @@ impl Named {
             };
             other.has_answered && (is_before || waited >= PRECEDENCE)
         });
-        let may = is_known && is_first && !self.is_silent || waited >= ANSWER_PATIENCE;
-        may && !self.is_leaving && context.late() < DOUBT
+        let may = is_known && is_first && !self.is_silent || waited >= ANSWER_TIMEOUT;
+        may && !self.is_leaving && context.late() < RECHECK_AFTER
     }
 
     /// Checks whether another node may have taken over without this one knowing.
-    fn check_doubt(&mut self, context: &Context) {
+    fn update_recheck(&mut self, context: &Context) {
         let now = context.now;
-        let is_stuck = context.clients.stuck_for(self.client, now) >= DOUBT / 2;
-        let mut is_doubtful = false;
+        let is_stuck = context.clients.stuck_for(self.client, now) >= RECHECK_AFTER / 2;
+        let mut must_recheck = false;
         for (node, other) in &mut self.others {
             if let Some(peer) = peer(context, *node) {
-                let is_cut_off = is_stuck && now.saturating_sub(peer.heard_at) >= DOUBT;
-                is_doubtful |= is_cut_off || peer.returned_at > other.returned_at;
+                let is_cut_off = is_stuck && now.saturating_sub(peer.received_at) >= RECHECK_AFTER;
+                must_recheck |= is_cut_off || peer.returned_at > other.returned_at;
                 other.returned_at = peer.returned_at;
             }
         }
-        if is_doubtful {
-            return self.doubt(now);
+        if must_recheck {
+            return self.recheck(now);
         }
         let has_gone = |node| peer(context, node).is_none_or(PeerState::has_gone);
         let mut others = self.others.iter();
         let is_clear = others.all(|(node, other)| other.has_answered || has_gone(*node));
-        let has_waited = |since: Time| now.saturating_sub(since) >= ANSWER_PATIENCE;
-        if is_clear || self.doubt_since.is_some_and(has_waited) {
-            self.doubt_since = None;
+        let has_waited = |since: Time| now.saturating_sub(since) >= ANSWER_TIMEOUT;
+        if is_clear || self.recheck_since.is_some_and(has_waited) {
+            self.recheck_since = None;
         }
     }
 
@@ -281,7 +281,7 @@ impl Named {
         if self.claim.node == Some(me) && !self.is_silent && !self.others.is_empty() {
             self.is_silent = true;
             self.give_up(self.claim, me);
-            self.tell_all();
+            self.report_to_all();
         }
     }
 
@@ -298,9 +298,9 @@ impl Named {
         // have the connection of the former process.
         let is_former = self.has_replaced && since + EQUAL < self.since;
         if let Some(track) = context.clients.track_mut(self.client) {
-            for (stream, place) in &state.received {
+            for (stream, position) in &state.received {
                 if !is_former || stream.1 != READ {
-                    track.received.learn(*stream, *place);
+                    track.received.learn(*stream, *position);
                 }
             }
         }
@@ -311,7 +311,7 @@ impl Named {
         }
         let is_behind = state.claim < self.claim;
         if let Some(other) = self.others.get_mut(&from) {
-            if since + ANSWER_PATIENCE < other.since {
+            if since + ANSWER_TIMEOUT < other.since {
                 // The client was connected to it before. Only the nodes had lost each other.
                 context.clients.handle_other_node(self.client, true);
             }
@@ -320,12 +320,12 @@ impl Named {
             other.answers |= state.asks;
             other.is_due |= state.asks || is_behind;
             if state.asks {
-                other.told = 0;
+                other.reported = 0;
             }
         }
     }
 
-    /// What to tell another node, with at most this many places.
+    /// The state to report to another node, with at most this many positions.
     pub(super) fn state_for(
         &mut self,
         context: &Context,
@@ -335,10 +335,10 @@ impl Named {
     ) -> Option<ClientState> {
         let other = self.others.get_mut(&node)?;
         let track = context.clients.track(self.client);
-        let (received, told) = track.map_or((Vec::new(), other.told), |it| {
-            it.received.after(other.told, most)
+        let (received, reported) = track.map_or((Vec::new(), other.reported), |it| {
+            it.received.after(other.reported, most)
         });
-        other.told = told;
+        other.reported = reported;
         let is_due = std::mem::take(&mut other.is_due);
         if !is_due && received.is_empty() {
             return None;
@@ -363,6 +363,7 @@ fn peer(context: &Context, node: Instance) -> Option<&PeerState> {
 
 /// Whether a node can take part in a decision.
 fn is_reachable(context: &Context, node: Instance) -> bool {
-    peer(context, node)
-        .is_some_and(|peer| !peer.has_gone() && context.now.saturating_sub(peer.heard_at) < SILENCE)
+    peer(context, node).is_some_and(|peer| {
+        !peer.has_gone() && context.now.saturating_sub(peer.received_at) < SILENCE
+    })
 }

@@ -8,7 +8,7 @@ pub(crate) const TASKS_TAKEN: Metric = counter(
     "Committed tasks of this node's pushers, and committed messages of its publishers for groups: \
      the owner of the queue and its replica have them.",
 );
-pub(crate) const TASKS_UNTAKEN: Metric = gauge(
+pub(crate) const TASKS_UNCOMMITTED: Metric = gauge(
     "zmesh_tasks_untaken",
     &[],
     "Tasks of this node's pushers that are not committed yet. A pusher with too many has to wait.",

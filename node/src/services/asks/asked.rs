@@ -66,11 +66,11 @@ struct Rate {
 
 impl Rate {
     fn count(&mut self, now: Time) {
-        self.look(now);
+        self.slide(now);
         self.count += 1;
     }
 
-    fn look(&mut self, now: Time) {
+    fn slide(&mut self, now: Time) {
         let passed = now.saturating_sub(self.since);
         if passed < WINDOW {
             return;
@@ -82,7 +82,7 @@ impl Rate {
     }
 
     fn per_second(mut self, now: Time) -> f64 {
-        self.look(now);
+        self.slide(now);
         let window = WINDOW.as_secs_f64();
         let passed = now.saturating_sub(self.since).as_secs_f64();
         let before = f64::from(self.before) * (1.0 - passed / window);
@@ -125,7 +125,7 @@ impl Asked {
     pub(in crate::services) fn list(&self, most: usize, now: Time) -> Vec<AskedStats> {
         let all = self.services.iter();
         let lately = all.filter(|(_, counts)| now.saturating_sub(counts.last) < LISTED_FOR);
-        let mut told: Vec<AskedStats> = lately
+        let mut stats: Vec<AskedStats> = lately
             .map(|(name, counts)| AskedStats {
                 name: name.clone(),
                 answered: counts.answered,
@@ -135,9 +135,9 @@ impl Asked {
             })
             .collect();
         let asked = |it: &AskedStats| it.answered + it.failed.iter().sum::<u64>();
-        told.sort_unstable_by(|a, b| asked(b).cmp(&asked(a)).then_with(|| a.name.cmp(&b.name)));
-        told.truncate(most);
-        told
+        stats.sort_unstable_by(|a, b| asked(b).cmp(&asked(a)).then_with(|| a.name.cmp(&b.name)));
+        stats.truncate(most);
+        stats
     }
 }
 
@@ -157,16 +157,19 @@ mod tests {
         }
         assert_eq!(asked.services.len(), REMEMBERED);
         let now = second * 3 * REMEMBERED as u32;
-        let told = asked.list(2, now);
-        assert_eq!((&told[0].name[..], told[0].answered), (&b"risk"[..], 3000));
-        assert_eq!(told[1].failed[Code::NoWorker as usize], 1);
-        assert_eq!(told[0].requests_per_second, 1.0);
-        assert_eq!(told[0].failed_per_second, 0.0);
+        let stats = asked.list(2, now);
+        assert_eq!(
+            (&stats[0].name[..], stats[0].answered),
+            (&b"risk"[..], 3000)
+        );
+        assert_eq!(stats[1].failed[Code::NoWorker as usize], 1);
+        assert_eq!(stats[0].requests_per_second, 1.0);
+        assert_eq!(stats[0].failed_per_second, 0.0);
         let all = asked.list(REMEMBERED, now);
         let last = all.iter().find(|it| it.name == "typo2999");
         assert!(last.is_some_and(|it| it.failed_per_second > 0.0));
-        let told = asked.list(1, now + 2 * WINDOW);
-        assert_eq!(told[0].requests_per_second, 0.0, "it is over");
+        let stats = asked.list(1, now + 2 * WINDOW);
+        assert_eq!(stats[0].requests_per_second, 0.0, "it is over");
         assert_eq!(asked.list(9, now + 2 * LISTED_FOR), []);
     }
 }

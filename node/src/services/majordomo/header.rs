@@ -101,8 +101,8 @@ fn unpack(packed: &[u8]) -> Option<(&[u8], Vec<Range<usize>>)> {
         }
         _ => return None,
     };
-    let words = std::iter::once(at..at + 1).chain(service).collect();
-    (number == number_of(side, *command)).then_some((name, words))
+    let fields = std::iter::once(at..at + 1).chain(service).collect();
+    (number == number_of(side, *command)).then_some((name, fields))
 }
 
 /// The number that zproto gives a message: those of workers follow those of clients.
@@ -196,8 +196,8 @@ mod tests {
         let ready = b"\xAA\xA4\x04\x06MDPW02\x01\x04echo";
         let header = Header::read(ready).expect("a header");
         assert_eq!((header.version, header.side), (Version::V2, Side::Worker));
-        let words = header.packed.into_iter().map(|it| &ready[it]);
-        assert_eq!(words.collect::<Vec<_>>(), [&b"\x01"[..], b"echo"]);
+        let fields = header.packed.into_iter().map(|it| &ready[it]);
+        assert_eq!(fields.collect::<Vec<_>>(), [&b"\x01"[..], b"echo"]);
     }
 
     #[test]

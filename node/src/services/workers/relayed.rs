@@ -112,7 +112,7 @@ impl Workers {
         let sibling = client.and_then(|it| it.siblings.last());
         match sibling.filter(|(node, _)| context.live.contains(node)) {
             Some((node, worker)) => context.send(node, answered(at, Some(worker), vec![id])),
-            None => tell_all_answered(context, at, &[id]),
+            None => report_all_answered(context, at, &[id]),
         }
     }
 
@@ -142,7 +142,7 @@ impl Workers {
         if worker.is_some() && !requests.is_empty() {
             // The worker has a third connection.
             requests.iter().for_each(|id| self.answered.note(at, *id));
-            tell_all_answered(context, at, &requests);
+            report_all_answered(context, at, &requests);
         }
     }
 
@@ -186,7 +186,7 @@ fn note_sibling(context: &mut Context, client: ClientId, sibling: WorkerId) {
     }
 }
 
-fn tell_all_answered(context: &mut Context, at: WorkerId, requests: &[RequestId]) {
+fn report_all_answered(context: &mut Context, at: WorkerId, requests: &[RequestId]) {
     let others = context.live.iter().filter(|node| **node != at.0);
     for node in others.copied().collect::<BTreeSet<Instance>>() {
         context.send(node, answered(at, None, requests.to_vec()));

@@ -90,7 +90,7 @@ impl World {
     /// Checks that all messages were answered, when the mesh is idle.
     pub(crate) fn check_heard(&mut self) {
         let unheard = self.acked.unheard.iter().filter(|(_, times)| **times > 0);
-        let text = unheard.map(|(place, _)| format!("{place:?} got no answer"));
+        let text = unheard.map(|(message, _)| format!("{message:?} got no answer"));
         self.violations.extend(text);
     }
 }

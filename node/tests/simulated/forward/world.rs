@@ -23,7 +23,7 @@ pub(crate) const NODES: [Instance; 3] = [A, B, C];
 const STEP: Time = Duration::from_millis(20);
 
 /// Maximum time until the mesh is idle.
-const PATIENCE: Time = Duration::from_secs(60);
+const TIMEOUT: Time = Duration::from_secs(60);
 
 /// A running process.
 pub(crate) struct Process {
@@ -230,7 +230,7 @@ impl World {
 
     /// Simulates until the mesh is idle. Returns `false` if this takes too long.
     pub(crate) fn come_to_rest(&mut self) -> bool {
-        let until = self.now + PATIENCE;
+        let until = self.now + TIMEOUT;
         while self.unrest().is_some() {
             if self.now > until {
                 return false;

@@ -9,7 +9,7 @@ use super::{Machine, Mesh};
 
 impl<M: Machine> Mesh<M> {
     /// Tells all nodes the current members, with random events in between.
-    pub(crate) fn tell_view(&mut self) {
+    pub(crate) fn update_views(&mut self) {
         for node in self.ids() {
             self.tell_truth(node);
             self.deliver_some(4);
@@ -36,7 +36,7 @@ impl<M: Machine> Mesh<M> {
         let node = self.next_node;
         self.next_node += 1;
         self.nodes.insert(node, (self.start)(Instance(node)));
-        self.tell_view();
+        self.update_views();
         for other in self.ids().into_iter().filter(|it| *it != node) {
             self.link(node, other);
             self.link(other, node);
@@ -50,7 +50,7 @@ impl<M: Machine> Mesh<M> {
         self.links
             .retain(|(from, to), _| *from != node && *to != node);
         self.outputs.retain(|(at, _)| *at != node);
-        self.tell_view();
+        self.update_views();
         machine
     }
 
@@ -88,7 +88,7 @@ impl<M: Machine> Mesh<M> {
             self.mistaken.insert((node, other));
             // The node closes its link.
             self.links.remove(&(node, other));
-            self.tell_view();
+            self.update_views();
         }
     }
 
@@ -100,7 +100,7 @@ impl<M: Machine> Mesh<M> {
     /// Corrects all mistaken reports.
     pub(crate) fn correct(&mut self) {
         for (node, other) in std::mem::take(&mut self.mistaken) {
-            self.tell_view();
+            self.update_views();
             if self.nodes.contains_key(&node) && self.nodes.contains_key(&other) {
                 self.link(node, other);
             }

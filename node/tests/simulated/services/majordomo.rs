@@ -161,12 +161,16 @@ fn a_too_large_partial_reply_is_an_error_and_the_worker_continues() {
     node.says(CLIENT, &[b"", b"echo", b"a"]);
     let id = node.received(WORKER)[0][2].clone();
     // The body was dropped, and an empty frame replaces it.
-    let words = message(&[b"MDPW02", &[3], &id, b"", b""]);
-    let Ok(Item::Message(span)) = item_at(&words, 0, FRAMES) else {
+    let head_frames = message(&[b"MDPW02", &[3], &id, b"", b""]);
+    let Ok(Item::Message(span)) = item_at(&head_frames, 0, FRAMES) else {
         panic!("it was just written")
     };
     let limit = FrameError::TooLarge;
-    let excess = Excess { limit, words, span };
+    let excess = Excess {
+        limit,
+        head: head_frames,
+        span,
+    };
     let text = "too large".to_string();
     node.services.handle_excess(WORKER, &excess, text, node.now);
     assert_eq!(node.received(CLIENT)[0][2], b"worker_lost");
@@ -375,16 +379,16 @@ fn every_client_can_query_whether_a_service_exists() {
 #[test]
 fn an_invalid_client_message_gets_an_error_with_the_remedy() {
     let mut node = Alone::single();
-    let said: [&[&[u8]]; 4] = [
+    let invalid: [&[&[u8]]; 4] = [
         &[b"", b"MDPC01"],
         &[b"MDPC02"],
         &[b"MDPC02", &[2], b"echo", b"a"],
         &[b"", b"MDPC01", b"$zmesh.serve", b"a"],
     ];
-    for words in said {
-        node.says(CLIENT, words);
+    for parts in invalid {
+        node.says(CLIENT, parts);
         let [answer] = &node.received(CLIENT)[..] else {
-            panic!("one answer to {words:?}")
+            panic!("one answer to {parts:?}")
         };
         let [.., error, code, text, _] = &answer[..] else {
             panic!("{answer:?}")

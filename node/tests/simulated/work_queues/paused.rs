@@ -10,7 +10,7 @@ use zmesh_node::queues::Limits;
 use super::net::{Net, nodes, owners};
 
 /// The owner of the queue `jobs` in a mesh of three, the node of its replica, and the third node.
-fn places() -> [u64; 3] {
+fn roles() -> [u64; 3] {
     let owners = owners("jobs", &nodes(3));
     [owners[0], owners[1], owners[2]]
 }
@@ -53,7 +53,7 @@ fn work_off(net: &mut Net, node: u64, client: u32) -> Vec<[String; 2]> {
 #[test]
 fn a_worker_gets_more_tasks_after_the_owner_was_paused() {
     let mut net = Net::new(3, Limits::default());
-    let [owner, next, other] = places();
+    let [owner, next, other] = roles();
     net.say(other, 7, &["$zmesh.work", "jobs", "1"]);
     net.push(owner, 1, "jobs", b"a");
     net.carry_all();
@@ -73,7 +73,7 @@ fn a_worker_gets_more_tasks_after_the_owner_was_paused() {
 #[test]
 fn a_paused_owner_marks_tasks_that_others_may_have_delivered() {
     let mut net = Net::new(3, Limits::default());
-    let [owner, _, other] = places();
+    let [owner, _, other] = roles();
     (0..10).for_each(|_| net.push(owner, 1, "jobs", b"a"));
     net.carry_all();
     net.say(other, 7, &["$zmesh.work", "jobs", "5"]);

@@ -12,7 +12,7 @@ use zmesh_node::queues::{Limits, Message, Output};
 use super::net::{Net, nodes, owners};
 
 /// The owner of the queue `jobs` in a mesh of three, the node of its replica, and the third node.
-fn places() -> [u64; 3] {
+fn roles() -> [u64; 3] {
     let owners = owners("jobs", &nodes(3));
     [owners[0], owners[1], owners[2]]
 }
@@ -24,7 +24,7 @@ fn a_new_link_to_the_owner_of_a_full_queue_resends_each_task_once() {
         ..Limits::default()
     };
     let mut net = Net::new(3, limits);
-    let [owner, _, pusher] = places();
+    let [owner, _, pusher] = roles();
     for _ in 0..2000 {
         net.push(pusher, 1, "jobs", b"a");
     }
@@ -42,7 +42,7 @@ fn a_new_link_to_the_owner_of_a_full_queue_resends_each_task_once() {
 fn an_acked_task_stays_done_although_its_worker_disconnects_immediately() {
     for closes in [false, true] {
         let mut net = Net::new(3, Limits::default());
-        let [owner, _, other] = places();
+        let [owner, _, other] = roles();
         net.say(other, 7, &["$zmesh.work", "jobs", "1"]);
         net.carry_all();
         net.push(other, 1, "jobs", b"a");
@@ -65,7 +65,7 @@ fn an_acked_task_stays_done_although_its_worker_disconnects_immediately() {
 #[test]
 fn a_queue_continues_after_the_node_of_its_replica_reported_the_owner_dead() {
     let mut net = Net::new(3, Limits::default());
-    let [owner, replica, third] = places();
+    let [owner, replica, third] = roles();
     net.push(third, 1, "jobs", b"a");
     net.carry_all();
     let all = nodes(3);
@@ -177,7 +177,7 @@ fn a_pusher_is_not_throttled_because_of_others() {
         ..Limits::default()
     };
     let mut net = Net::new(3, limits);
-    let [owner, _, node] = places();
+    let [owner, _, node] = roles();
     let open = |net: &mut Net, client| net.at(node, |it, _| it.handle_pusher_opened(client));
     open(&mut net, ClientId(1));
     for _ in 0..80 {
@@ -226,7 +226,7 @@ fn a_full_queue_is_handed_over_although_its_pushers_are_throttled() {
         ..Limits::default()
     };
     let mut net = Net::new(3, limits);
-    let [owner, next, pusher] = places();
+    let [owner, next, pusher] = roles();
     for _ in 0..30 {
         net.push(pusher, 1, "jobs", b"a");
     }
@@ -249,7 +249,7 @@ fn a_full_queue_is_handed_over_although_its_pushers_are_throttled() {
 #[test]
 fn a_waiting_task_does_not_keep_its_whole_read_buffer() {
     let mut net = Net::new(3, Limits::default());
-    let [owner, _, pusher] = places();
+    let [owner, _, pusher] = roles();
     let buffer = Bytes::from(vec![0; 256 << 10]);
     let task = Pushed {
         number: 1,
@@ -293,7 +293,7 @@ fn a_task_of_any_size_reaches_its_worker() {
 #[test]
 fn tasks_in_flight_in_many_messages_are_not_lost() {
     let mut net = Net::new(3, Limits::default());
-    let [owner, _, other] = places();
+    let [owner, _, other] = roles();
     for _ in 0..2000 {
         net.push(owner, 1, "jobs", b"a");
     }
@@ -314,7 +314,7 @@ fn tasks_in_flight_in_many_messages_are_not_lost() {
 #[test]
 fn a_new_credit_causes_no_duplicate_of_a_task_in_flight() {
     let mut net = Net::new(3, Limits::default());
-    let [owner, replica, other] = places();
+    let [owner, replica, other] = roles();
     let work = |net: &mut Net, credit| net.say(other, 7, &["$zmesh.work", "jobs", credit]);
     work(&mut net, "1");
     net.carry_all();
@@ -342,7 +342,7 @@ fn a_new_credit_causes_no_duplicate_of_a_task_in_flight() {
 #[test]
 fn a_leaving_owner_waits_for_acks_of_workers_at_other_nodes() {
     let mut net = Net::new(3, Limits::default());
-    let [owner, next, other] = places();
+    let [owner, next, other] = roles();
     net.say(other, 7, &["$zmesh.work", "jobs", "9"]);
     (0..5).for_each(|_| net.push(other, 1, "jobs", b"a"));
     net.carry_all();
@@ -375,7 +375,7 @@ fn a_leaving_owner_waits_for_acks_of_workers_at_other_nodes() {
 #[test]
 fn a_node_without_a_link_gets_no_replica_if_another_node_is_available() {
     let mut net = Net::new(3, Limits::default());
-    let [owner, next, other] = places();
+    let [owner, next, other] = roles();
     net.at(owner, |it, now| it.handle_link_down(Instance(next), now));
     net.push(owner, 1, "jobs", b"a");
     let replica = |net: &Net| net.nodes[&owner].queue(b"jobs").and_then(|it| it.replica);
@@ -420,7 +420,7 @@ fn tasks_keep_their_order_although_another_node_joins_after_the_new_owner() {
 #[test]
 fn a_replica_stays_where_it_is_while_its_node_receives_another_large_one() {
     let mut net = Net::new(3, Limits::default());
-    let [owner, next, _] = places();
+    let [owner, next, _] = roles();
     let mut names = (0..).map(|it| format!("q{it}"));
     let small = names.find(|it| owners(it, &nodes(3))[..2] == [owner, next]);
     let small = small.expect("there are many names");
@@ -442,7 +442,7 @@ fn a_replica_stays_where_it_is_while_its_node_receives_another_large_one() {
 #[test]
 fn a_replica_is_completed_although_each_message_takes_longer_than_a_node_may_be_silent() {
     let mut net = Net::new(3, Limits::default());
-    let [owner, next, _] = places();
+    let [owner, next, _] = roles();
     net.push(owner, 1, "jobs", b"a");
     for _ in 0..20 {
         let message = net.at(owner, |it, _| it.take_message(Instance(next)));

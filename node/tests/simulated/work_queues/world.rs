@@ -229,7 +229,7 @@ impl World {
             let node = self.mesh.some_node();
             self.mesh.leaving.insert(node);
             self.mesh.at(node, |it, now| it.handle_leaving(now));
-            self.mesh.tell_view();
+            self.mesh.update_views();
         }
     }
 
