@@ -96,21 +96,21 @@ impl Pair {
             now,
         };
         for node in [0, 1] {
-            pair.tell(node, Input::Topology(topology(node)));
+            pair.input(node, Input::Topology(topology(node)));
         }
         for node in [0, 1] {
-            pair.tell(node, Input::LinkAccepted(instance(1 - node)));
-            pair.tell(node, Input::LinkUp(instance(1 - node)));
+            pair.input(node, Input::LinkAccepted(instance(1 - node)));
+            pair.input(node, Input::LinkUp(instance(1 - node)));
         }
         pair.exchange();
         for node in [0, 1] {
-            pair.tell(node, Input::Joined);
+            pair.input(node, Input::Joined);
         }
         pair.exchange();
         pair
     }
 
-    fn tell(&mut self, node: usize, input: Input<'_>) {
+    fn input(&mut self, node: usize, input: Input<'_>) {
         self.nodes[node].handle(input, self.now);
     }
 
@@ -152,7 +152,7 @@ impl Pair {
             chunk: &scanned.chunk,
             spans: &scanned.spans,
         };
-        self.tell(node, Input::ClientSent(client, messages));
+        self.input(node, Input::ClientSent(client, messages));
     }
 
     /// Reads all messages for a client. Returns their size in bytes.
@@ -168,7 +168,7 @@ impl Pair {
         self.now += time;
         for node in [0, 1] {
             if self.nodes[node].next_deadline() <= self.now {
-                self.tell(node, Input::Timeout);
+                self.input(node, Input::Timeout);
             }
         }
     }
@@ -201,10 +201,10 @@ fn publishing(criterion: &mut Criterion) {
     ];
     for (name, topics, subscriptions) in loads {
         let mut pair = Pair::new();
-        pair.tell(0, Input::ClientOpened(SENDER, ClientKind::Publisher));
+        pair.input(0, Input::ClientOpened(SENDER, ClientKind::Publisher));
         for (client, prefix) in &subscriptions {
             let client = ClientId(*client + 1);
-            pair.tell(1, Input::ClientOpened(client, ClientKind::Subscriber));
+            pair.input(1, Input::ClientOpened(client, ClientKind::Subscriber));
             let taken = pair.nodes[1].subscribe(client, prefix.as_bytes(), pair.now);
             taken.expect("there is room for subscriptions");
         }
@@ -232,8 +232,8 @@ fn publishing(criterion: &mut Criterion) {
 fn requests(criterion: &mut Criterion) {
     const WORKER: ClientId = ClientId(2);
     let mut pair = Pair::new();
-    pair.tell(0, Input::ClientOpened(SENDER, ClientKind::Dealer));
-    pair.tell(1, Input::ClientOpened(WORKER, ClientKind::Dealer));
+    pair.input(0, Input::ClientOpened(SENDER, ClientKind::Dealer));
+    pair.input(1, Input::ClientOpened(WORKER, ClientKind::Dealer));
     let serve = message(&["$zmesh.serve", "upper", "10000"]);
     pair.send(1, WORKER, &serve);
     pair.exchange();

@@ -478,7 +478,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_of_one_host_is_no_difference_between_nodes() {
+    fn a_host_specific_port_does_not_change_the_digest() {
         let with = |change: fn(&mut ServiceRule)| {
             let mut rule = ServiceRule::named("upper");
             change(&mut rule);

@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_packet_is_read_by_nodes_that_have_its_key_in_any_place() {
+    fn a_packet_is_read_by_nodes_that_have_its_key_at_any_position() {
         let [old, new] = [KeyPair::generate(), KeyPair::generate()];
         let packet = b"\x02packet".to_vec();
         let sealed = guard(&[&new, &old], false).seal(packet.clone());
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn an_open_packet_is_taken_only_where_that_is_allowed() {
+    fn an_unencrypted_packet_is_accepted_only_where_that_is_allowed() {
         let (key, packet) = (KeyPair::generate(), b"\x02packet");
         let taken = Ok((Bytes::from_static(packet), false));
         assert_eq!(guard(&[], false).open(packet), taken);

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_and_nothing_like_it() {
+    fn a_formatted_id_is_parsed_and_an_altered_one_is_not() {
         for parts in [(1, 1, 0), (u64::MAX, u64::MAX, 255), (0x5be1_c07a, 17, 2)] {
             let text = show(parts);
             assert_eq!(parse(text.as_bytes()), Some(parts), "{text}");

@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_no_secret_key_says_what_is_missing() {
+    fn the_error_for_a_file_without_a_secret_key_names_what_is_missing() {
         let pair = KeyPair::of_secret([7; 32]);
         let missing = KeyPair::parse(&pair.public_file());
         assert_eq!(missing, Err(KeyError::Missing("secret-key")));

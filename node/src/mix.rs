@@ -13,7 +13,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_what_splitmix64_draws() {
+    fn the_result_matches_splitmix64() {
         let step = 0x9e37_79b9_7f4a_7c15_u64;
         let drawn = [1, 2, 3].map(|count| mix(step.wrapping_mul(count)));
         // The first three of seed 0.

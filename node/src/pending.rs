@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_too_many_handshakes_the_oldest_ends() {
+    fn the_oldest_handshake_ends_when_there_are_too_many() {
         let runtime = tokio::runtime::Builder::new_current_thread().build();
         runtime.unwrap().block_on(async {
             let pending = Pending::new(2);

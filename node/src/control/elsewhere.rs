@@ -234,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_taken_out_of_the_query_and_the_rest_is_left() {
+    fn the_node_name_is_removed_from_the_query_and_the_rest_stays() {
         let parts = |text: &str| node_of(&text.parse().unwrap());
         assert_eq!(
             parts("/api/v1/explain?topic=a%20b&node=n%2F1+x"),
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_put_into_a_query_is_read_again() {
+    fn a_query_parameter_survives_encoding() {
         let text = "a b+c%/&=?#\u{e4}\u{1f980}$zmesh.";
         let path = with_query("/a", &[("node", text), ("topic", text)]);
         let (name, rest) = node_of(&path.parse().unwrap());

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_of_other_sites_may_not_ask() {
+    fn requests_from_pages_of_other_sites_are_refused() {
         let host = "127.0.0.1:5555";
         assert_eq!(checked(host, Some("http://127.0.0.1:5555"), None), Ok(()));
         for origin in ["http://example.org", "null", "http://127.0.0.1:8080"] {
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_is_the_nodes_own_only_under_a_name_that_nobody_else_can_have() {
+    fn a_page_is_trusted_only_under_a_host_name_that_others_cannot_control() {
         for own in [
             "127.0.0.1:5555",
             "[::1]:5555",

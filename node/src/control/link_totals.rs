@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_is_started_anew_goes_on_where_it_was() {
+    fn the_totals_of_a_restarted_peer_continue() {
         let mut links = LinkTotals::default();
         links.update(&[peer(1, 5, 1)], &HashMap::from([(1, "b")]));
         links.update(&[peer(1, 7, 2)], &HashMap::from([(1, "b")]));
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_was_held_dead_is_not_counted_twice() {
+    fn a_peer_that_was_reported_dead_is_not_counted_twice() {
         let mut links = LinkTotals::default();
         let names = HashMap::from([(1, "b")]);
         links.update(&[peer(1, 5, 1)], &names);
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_no_member_any_more_is_forgotten() {
+    fn a_former_member_is_forgotten() {
         let mut links = LinkTotals::default();
         let names = HashMap::from([(1, "b"), (2, "c")]);
         links.update(&[peer(1, 5, 1), peer(2, 6, 1)], &names);

@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_of_all_nodes_are_added_up_also_where_nobody_serves() {
+    fn requests_of_all_nodes_are_added_up_even_for_services_without_workers() {
         let served = report::Service {
             name: "risk".into(),
             owner: "n1".into(),

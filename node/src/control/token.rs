@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_and_browsers_give_the_password_in_their_ways() {
+    fn the_password_is_read_from_bearer_and_basic_authorization() {
         assert_eq!(given_by("Bearer secret").as_deref(), Some("secret"));
         // `any:se:cret`
         assert_eq!(

@@ -248,7 +248,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_left_is_told_with_whom_it_was_for_and_what_to_do() {
+    fn a_failed_drain_reports_what_was_left_its_receivers_and_the_remedy() {
         let messages = |messages| Amount {
             messages,
             bytes: 10 * messages,

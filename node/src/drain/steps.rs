@@ -129,7 +129,7 @@ mod tests {
     };
 
     #[test]
-    fn each_step_waits_for_what_it_is_about_and_then_acts_once() {
+    fn each_step_waits_for_its_condition_and_then_acts_once() {
         let mut facts = NOTHING_YET;
         let mut steps = Steps::begin(Time::ZERO);
         assert_eq!(steps.advance(&facts, Time::ZERO), None);

@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_publish_is_told_with_its_id() {
+    fn the_error_for_an_invalid_publish_has_its_id() {
         let long = [b'x'; 256];
         let wrong: [(&[&[u8]], &[u8]); 5] = [
             (&[PUBLISH], b""),
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_may_say_its_credit_and_that_topics_stay_together() {
+    fn a_group_member_may_set_its_credit_and_sticky_topics() {
         let join = |credit, sticky| {
             let name = groups::name(b"desk", b"news.");
             Ok(Command::Join {
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_with_a_frame_too_many_is_none() {
+    fn a_command_with_an_extra_frame_is_invalid() {
         let right: [&[&[u8]]; 6] = [
             &[b"$zmesh.work", b"jobs", b"1"],
             &[b"$zmesh.unwork", b"jobs"],

@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn every_socket_that_may_connect_somewhere_is_counted_by_its_type() {
+    fn every_accepted_socket_type_has_a_metric_label() {
         // ZeroMQ's own, and those of its drafts.
         let all = [
             "PAIR", "PUB", "SUB", "REQ", "REP", "DEALER", "ROUTER", "PULL", "PUSH", "XPUB", "XSUB",

@@ -211,7 +211,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_of_one_publisher_and_one_id() {
+    fn a_key_depends_on_the_publisher_and_the_id() {
         assert_eq!(message_key(b"a", b"bc"), message_key(b"a", b"bc"));
         assert_ne!(message_key(b"a", b"bc"), message_key(b"ab", b"c"));
     }

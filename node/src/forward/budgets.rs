@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn however_much_the_others_have_on_their_way_each_publisher_may_send_something() {
+    fn each_publisher_may_send_something_however_much_others_have_in_flight() {
         let mut clients = clients(0..10);
         let taken: Vec<usize> = (0..10).map(|id| flood(&mut clients, id)).collect();
         assert_eq!(taken, [4, 4, 4, 4, 1, 1, 1, 1, 1, 1]);
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn publishers_that_come_and_go_can_leave_only_so_much_behind() {
+    fn bytes_in_flight_of_disconnected_publishers_are_bounded() {
         let mut clients = clients(0..2);
         let known = ClientId(0);
         clients.count_taken(known, 1);

@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn of_more_than_a_million_the_newest_are_remembered() {
+    fn only_the_newest_million_messages_are_remembered() {
         let mut delivered = Delivered::default();
         let all = 0..=MOST_REMEMBERED as u128;
         all.clone()

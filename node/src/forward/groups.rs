@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_says_its_group_and_its_prefix() {
+    fn a_name_contains_its_group_and_its_prefix() {
         for (group, prefix) in [("risk", "STOCK. a"), ("risk", ""), ("a.b", "$")] {
             let name = name(group.as_bytes(), prefix.as_bytes());
             assert_eq!(parts(&name), Some((group.as_bytes(), prefix.as_bytes())));

@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_segment_counts_once_and_each_of_its_places_a_little() {
+    fn a_segment_counts_once_plus_an_overhead_for_each_queue() {
         let buffer = Bytes::from(vec![7; 1000]);
         let segment = Segment {
             bytes: buffer.slice(100..200),

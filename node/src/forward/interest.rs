@@ -161,7 +161,7 @@ mod tests {
     const CLIENT: ClientId = ClientId(1);
 
     #[test]
-    fn the_others_hear_of_the_first_holder_and_of_the_last() {
+    fn only_the_first_subscriber_and_the_last_one_change_the_interest() {
         let mut interest = Interest::default();
         assert!(interest.hold(b"a", CLIENT, Time::ZERO));
         assert!(!interest.hold(b"a", ClientId(2), Time::ZERO));
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_that_was_given_up_and_taken_again_is_ready_when_the_second_time_is_acked() {
+    fn a_prefix_that_is_subscribed_again_is_ready_when_its_new_version_is_acked() {
         let mut interest = Interest::default();
         interest.hold(b"a", CLIENT, Time::ZERO);
         interest.forget_prefix(CLIENT, b"a");

@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_that_moves_tells_how_long_it_waited() {
+    fn a_stream_that_moves_reports_how_long_it_waited() {
         let (mut outbox, mut waited) = (Outbox::default(), Times::default());
         let at = Time::from_secs;
         add(&mut outbox, A);
@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn held_records_go_first_when_the_move_is_called_off() {
+    fn held_records_go_first_when_the_move_is_cancelled() {
         let mut outbox = Outbox::default();
         add(&mut outbox, A);
         revise(&mut outbox, B, 2, false);
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_is_not_done_goes_to_the_successor_of_a_dead_owner_in_order() {
+    fn unfinished_records_go_to_the_successor_of_a_dead_owner_in_order() {
         let mut outbox = Outbox::default();
         add(&mut outbox, A);
         add(&mut outbox, A);

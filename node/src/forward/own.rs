@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_marked_message_says_its_mark_and_its_topic() {
+    fn a_marked_message_contains_its_mark_and_its_topic() {
         for topic in [&b"STOCK.AAPL"[..], b"", b"$zmesh.trace "] {
             let Segment { bytes, .. } = trace(0xfe, topic);
             assert_eq!(traced(&bytes[2..]), Some((0xfe, topic)));
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_looks_like_a_mark_is_a_topic() {
+    fn a_frame_that_only_resembles_a_mark_is_a_topic() {
         for topic in [
             &b"$zmesh.trace 00"[..],
             b"$zmesh.trace zzzzzzzzzzzzzzzz A",

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_message_is_refused() {
+    fn parts_that_form_no_valid_message_are_refused() {
         let part = |last, byte| Part {
             last,
             body: vec![Bytes::from(vec![byte; 9])],

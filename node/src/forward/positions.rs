@@ -81,7 +81,7 @@ mod tests {
     const STREAM: Stream = (Instance(1), 7);
 
     #[test]
-    fn places_that_are_forgotten_need_not_be_told() {
+    fn forgotten_positions_are_not_reported() {
         let mut positions = Positions::default();
         let position = Position {
             last: 1,

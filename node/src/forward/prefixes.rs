@@ -323,7 +323,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_finds_what_a_list_of_pairs_would(
+        fn the_index_finds_the_same_as_a_linear_search(
             changes in prop::collection::vec((any::<bool>(), short(), 0u32..4), 0..60),
             topics in prop::collection::vec(short(), 1..20),
         ) {

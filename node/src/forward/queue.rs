@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_to_be_told_has_no_gaps() {
+    fn a_queue_without_drop_reports_has_no_gap_entries() {
         let mut queue = Queue::new(room(DropNewest));
         let quiet = PushOptions {
             reports_drops: false,
@@ -351,12 +351,12 @@ mod tests {
     }
 
     #[test]
-    fn disconnect_says_so() {
+    fn a_full_queue_with_the_policy_disconnect_asks_for_a_disconnect() {
         assert_eq!(filled(Disconnect).1[2], Pushed::Disconnect);
     }
 
     #[test]
-    fn block_keeps_everything_and_says_when_there_is_room() {
+    fn block_keeps_everything_and_reports_when_there_is_room() {
         let (mut queue, pushed) = filled(Block);
         assert_eq!(pushed[2], Pushed::Blocked);
         assert!(queue.lanes()[0].full_since().is_some());

@@ -125,7 +125,7 @@ mod tests {
     const PEER: Instance = Instance(1);
 
     #[test]
-    fn what_comes_again_over_a_new_link_is_not_new() {
+    fn a_message_resent_over_a_new_link_is_a_duplicate() {
         let mut received = Received::default();
         assert_eq!(received.is_new(PEER), Err(BadMessage::Unnumbered));
         received.begin(PEER, 1, 1).unwrap();

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_link_carries_all_that_was_not_taken() {
+    fn a_new_link_resends_all_unacked_messages() {
         let mut session = Session::new(1);
         assert_eq!(again(&mut session), [101]);
         (1..=4).for_each(|version| push(&mut session, version));
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_taken_over_the_last_link_does_not_go_again() {
+    fn messages_acked_over_the_last_link_are_not_resent() {
         let mut session = Session::new(1);
         again(&mut session);
         (1..=4).for_each(|version| push(&mut session, version));
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn acks_of_an_earlier_session_say_nothing() {
+    fn acks_of_an_earlier_session_are_ignored() {
         let mut session = Session::new(2);
         again(&mut session);
         push(&mut session, 1);

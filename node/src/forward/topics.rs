@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn under_load_the_sample_is_true_for_topics_that_take_turns() {
+    fn under_load_the_sample_is_accurate_for_alternating_topics() {
         let mut topics = Topics::new(Time::ZERO);
         seconds(&mut topics, 0, 60, |topics| {
             for record in 0..100_000_u64 {
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_remembered_has_a_bound_and_a_new_busy_topic_finds_room() {
+    fn remembered_topics_are_bounded_and_a_new_busy_topic_finds_room() {
         let mut topics = Topics::new(Time::ZERO);
         seconds(&mut topics, 0, 10, |topics| {
             for number in 0..10_000 {

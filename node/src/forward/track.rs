@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn what_kept_messages_include_is_received_after_the_queued_messages_before_it() {
+    fn messages_covered_by_kept_ones_count_as_received_after_earlier_queued_ones() {
         let mut track = Track::new(b"$client.a");
         let other = (Instance(1), 8);
         push(&mut track, 0, 4, 1);
@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn the_places_of_messages_that_a_full_queue_refused_are_forgotten() {
+    fn the_positions_of_messages_that_a_full_queue_refused_are_forgotten() {
         let (id, lane) = (ClientId(1), LaneId::default());
         let budgets = Budgets {
             connection: 1,

@@ -379,7 +379,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_turn_is_late_by_what_passed_since_it_was_due_and_no_more() {
+    fn the_lag_of_a_turn_is_the_time_since_it_was_due() {
         let [past, due, now] = [1, 5, 7].map(Duration::from_secs);
         assert_eq!(Turn::planned(due, past).late(now), now - due);
         assert_eq!(Turn::planned(past, due).late(now), now - due);

@@ -61,7 +61,7 @@ fn state_of(membership: &Membership, name: &str) -> Option<State> {
 }
 
 #[test]
-fn three_drivers_come_to_one_view_and_a_goodbye_is_heard() {
+fn three_drivers_converge_on_one_view_and_notice_a_leave() {
     let a = start_ready(settings("a", &[]));
     let b = start_ready(settings("b", &[a.address()]));
     let mut c = start_ready(settings("c", &[b.address()]));
@@ -128,7 +128,7 @@ fn another_cluster_is_refused_on_both_sides() {
 }
 
 #[test]
-fn the_younger_of_two_processes_with_one_name_is_told_to_stop() {
+fn the_younger_of_two_processes_with_one_name_has_to_stop() {
     let a = start_ready(settings("a", &[]));
     wait(&a, "a view of one", |m| m.view.len() == 1);
     let twin = start(settings("a", &[a.address()])).unwrap();
@@ -184,7 +184,7 @@ fn until_closed(metrics: &Metrics, reason: &str, count: u64) {
     assert_eq!(closed(metrics, reason), count, "{reason}");
 }
 
-/// The opening of a ZMTP peer of this socket type, and what it says then.
+/// The opening of a ZMTP peer of this socket type, and what it sends next.
 fn opened(socket_type: &str, then: &[u8]) -> Vec<u8> {
     use crate::zmtp::greeting::{Mechanism, greeting, ready};
     [
@@ -195,8 +195,8 @@ fn opened(socket_type: &str, then: &[u8]) -> Vec<u8> {
     .concat()
 }
 
-/// Says this and waits until the other side closes; gives what it said before.
-fn say(address: &str, bytes: &[u8]) -> Vec<u8> {
+/// Sends these bytes and waits until the other side closes. Returns the bytes that it sent.
+fn exchange(address: &str, bytes: &[u8]) -> Vec<u8> {
     let mut raw = TcpStream::connect(address).unwrap();
     raw.set_read_timeout(Some(TIMEOUT)).unwrap();
     // The other side may close while this is written.
@@ -210,7 +210,7 @@ fn say(address: &str, bytes: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn garbage_on_the_gossip_port_is_closed_with_its_reason_and_harms_nobody() {
+fn a_connection_that_sends_garbage_is_closed_with_its_reason_and_does_no_harm() {
     let settings_a = settings("a", &[]);
     let metrics = settings_a.events.metrics().clone();
     let a = start_ready(settings_a);
@@ -249,7 +249,7 @@ fn garbage_on_the_gossip_port_is_closed_with_its_reason_and_harms_nobody() {
     ];
     for (reason, bytes) in garbage {
         let before = closed(&metrics, reason);
-        let answer = say(a.address(), bytes);
+        let answer = exchange(a.address(), bytes);
         assert!(answer.len() < 1024);
         until_closed(&metrics, reason, before + 1);
     }
@@ -286,23 +286,23 @@ fn packets_that_cannot_be_read_are_counted_and_their_connection_stays() {
 }
 
 #[test]
-fn a_crowd_that_says_nothing_is_sent_away_and_a_member_comes_in() {
+fn many_silent_connections_are_closed_and_a_member_can_still_join() {
     let settings_a = settings("a", &[]);
     let metrics = settings_a.events.metrics().clone();
     let a = start_ready(settings_a);
-    let crowd: Vec<_> = (0..200)
+    let silent: Vec<_> = (0..200)
         .map(|_| TcpStream::connect(a.address()).unwrap())
         .collect();
     let b = start_ready(settings("b", &[a.address()]));
     wait(&b, "a view of two", |m| m.view.len() == 2);
-    wait(&a, "the crowd to be sent away", |_| {
+    wait(&a, "the silent connections to be closed", |_| {
         closed(&metrics, "handshake_timeout") == 200
     });
-    drop(crowd);
+    drop(silent);
 }
 
 #[test]
-fn a_taken_port_is_an_error_that_says_what_to_do() {
+fn a_port_in_use_is_an_error_that_names_the_remedy() {
     let a = start(settings("a", &[])).unwrap();
     let port = a.address().rsplit_once(':').unwrap().1.parse().unwrap();
     let error = start(Settings {
@@ -327,7 +327,7 @@ fn a_wrong_seed_is_an_error_and_not_a_panic() {
     assert!(error.contains("seeds"), "{error}");
 }
 
-/// What a member says first.
+/// The first packet of a member.
 fn packet() -> Vec<u8> {
     let me = Me {
         cluster: "drivers".into(),
@@ -354,7 +354,7 @@ fn packet() -> Vec<u8> {
 }
 
 #[test]
-fn who_never_sends_a_packet_is_sent_away_and_who_has_sent_one_may_be_silent() {
+fn a_silent_connection_is_closed_only_if_it_never_sent_a_packet() {
     use crate::zmtp::{frames, heartbeat};
     let context = zmq::Context::new();
     let (wake, woken) = socket::wake_pair(&context).unwrap();
@@ -368,26 +368,26 @@ fn who_never_sends_a_packet_is_sent_away_and_who_has_sent_one_may_be_silent() {
     let inbox = Inbox::start(listener, commands, metrics.clone(), guards, first_packet);
     let mut inbox = inbox.unwrap();
 
-    let said = packet();
+    let sent = packet();
     let mut framed = Vec::new();
-    frames::put_header(&mut framed, false, said.len());
-    framed.extend_from_slice(&said);
+    frames::put_header(&mut framed, false, sent.len());
+    framed.extend_from_slice(&sent);
     let mut member = TcpStream::connect(&address).unwrap();
     member.set_read_timeout(Some(TIMEOUT)).unwrap();
     member.write_all(&opened("DEALER", &framed)).unwrap();
     woken.recv_msg(0).unwrap();
-    assert_eq!(inbox.receive().unwrap().bytes, said);
+    assert_eq!(inbox.receive().unwrap().bytes, sent);
 
-    // These were later, so the member's time is over too when they are sent away.
-    say(&address, &opened("DEALER", &[]));
-    say(&address, &opened("DEALER", &[0, 3, 1, 2, 3]));
+    // These were later, so the member's time is over too when they are closed.
+    exchange(&address, &opened("DEALER", &[]));
+    exchange(&address, &opened("DEALER", &[0, 3, 1, 2, 3]));
     until_closed(&metrics, "no_packet", 2);
     let ping = heartbeat::ping(Duration::ZERO);
     member.write_all(&ping).unwrap();
     let answers = opened("ROUTER", &heartbeat::pong(&[0, 0]));
-    let mut heard = vec![0; answers.len()];
-    member.read_exact(&mut heard).unwrap();
-    assert_eq!(heard, answers);
+    let mut received = vec![0; answers.len()];
+    member.read_exact(&mut received).unwrap();
+    assert_eq!(received, answers);
     drop(inbox);
-    assert_eq!(member.read(&mut heard).unwrap_or(0), 0);
+    assert_eq!(member.read(&mut received).unwrap_or(0), 0);
 }

@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_speak_no_common_version_can_tell() {
+    fn nodes_detect_that_they_have_no_common_version() {
         let hello = Hello::new("c".into(), "n".into(), [1; 16], Instance(7));
         let body = bincode::encode_to_vec(Head::Hello(hello.clone()), config::<1000>()).unwrap();
         // Before version 8 a hello ended with the instance, and had one version.

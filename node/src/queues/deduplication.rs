@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn of_too_many_the_newest_are_remembered() {
+    fn only_the_newest_ids_are_remembered_when_there_are_too_many() {
         let mut ids = Deduplication::default();
         let queue = Bytes::from_static(b"$group.a ");
         for key in 0..=MAX_IDS as u64 {
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_tasks_with_an_id_one_stays_whatever_former_owners_say() {
+    fn one_of_two_tasks_with_the_same_id_stays_whatever_former_owners_report() {
         let mut queues = Queues::new(Instance(1), Limits::default());
         let (queue, now) = (Bytes::from_static(b"$group.g A"), Time::ZERO);
         queues.handle_grouped(&[with_id(&queue, 7)], now);

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_takes_under_one_prefix_is_for_members_with_a_shorter_one() {
+    fn messages_of_an_abandoned_prefix_go_to_members_with_a_shorter_one() {
         let mut queues = Queues::new(Instance(1), Limits::default());
         let queue = grouped(None).queue;
         let shorter = name(b"g", b"");
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_group_has_no_room_for_is_dropped_and_told() {
+    fn messages_for_a_full_group_are_dropped_and_reported() {
         let limits = Limits {
             queue_tasks: 10,
             ..Limits::default()

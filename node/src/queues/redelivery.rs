@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_that_was_late_and_whose_worker_goes_then_has_failed_once() {
+    fn a_late_task_whose_worker_then_disconnects_counts_as_one_failure() {
         let mut queues = Queues::new(Instance(1), Limits::default());
         let (queue, client) = (Bytes::from_static(b"q"), ClientId(7));
         let second = Time::from_secs;
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_worker_that_is_back_does_not_keep_what_it_never_got() {
+    fn a_silent_worker_that_returns_does_not_keep_tasks_that_it_never_got() {
         let mut queues = Queues::new(Instance(1), Limits::default());
         let (queue, node, client) = (Bytes::from_static(b"$group.g A"), Instance(2), ClientId(7));
         queues.context.live.insert(node);

@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worker_with_the_least_to_do_that_has_waited_longest_is_next() {
+    fn the_least_busy_worker_that_has_waited_longest_is_next() {
         let mut pool = WorkerPool::default();
         pool.insert(worker(1), Worker::new(2, false, false));
         pool.insert(worker(2), Worker::new(3, false, false));
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_that_came_back_is_for_whoever_has_not_had_it() {
+    fn a_redelivered_task_goes_to_a_worker_that_has_not_had_it() {
         let mut pool = WorkerPool::default();
         for client in [1, 2, 3] {
             pool.insert(worker(client), Worker::new(1, false, false));

@@ -259,7 +259,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_came_when_a_worker_did_not_want_it_is_not_on_its_way_when_it_is_back() {
+    fn tasks_that_a_worker_refused_are_not_in_flight_when_it_registers_again() {
         let context = &mut Context::new(Instance(1), Limits::default());
         let mut workers = Workers::default();
         let (client, queue, owner) = (ClientId(1), Bytes::from_static(b"q"), Instance(2));

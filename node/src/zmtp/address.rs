@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_and_a_name_are_told_apart_again() {
+    fn a_joined_address_and_name_can_be_split_again() {
         for hops in [vec![], vec![[0; 5]], vec![[0, 1, 2, 3, 4], [0; 5]]] {
             for name in [&b""[..], b"7", b"\0\0\0\0\0\0", b"\x01"] {
                 let address = Address(hops.clone());

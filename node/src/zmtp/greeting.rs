@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn old_and_foreign_greetings_are_told_apart() {
+    fn old_and_foreign_greetings_are_distinguished() {
         let mut bytes = [0; SIGNATURE_BYTES];
         bytes.copy_from_slice(&greeting(Mechanism::Null)[..SIGNATURE_BYTES]);
         assert_eq!(check_signature(&bytes), Ok(()));

@@ -16,7 +16,7 @@ use zmesh_node::link::wire::{Carried, OLDEST, PROTOCOL};
 use zmesh_node::output::Inner;
 use zmesh_partition::Partition;
 
-use crate::words;
+use crate::support;
 
 const NOW: Time = Time::from_secs(10);
 
@@ -36,7 +36,7 @@ struct Mesh {
 }
 
 fn ring(members: &[u64]) -> Arc<Ring> {
-    words::ring(&members.iter().copied().collect())
+    support::ring(&members.iter().copied().collect())
 }
 
 impl Mesh {
@@ -69,7 +69,7 @@ impl Mesh {
         let all: Vec<u64> = (1..=count).collect();
         all.iter().for_each(|node| mesh.view(*node, &all));
         mesh.nodes.values_mut().for_each(|it| it.handle_joined(NOW));
-        mesh.settle();
+        mesh.run_until_idle();
         mesh
     }
 
@@ -98,12 +98,12 @@ impl Mesh {
             let now = self.now;
             let nodes = self.nodes.values_mut();
             nodes.for_each(|it| it.handle_timeout(now));
-            self.settle();
+            self.run_until_idle();
         }
     }
 
     /// Exchanges messages until there are none.
-    fn settle(&mut self) {
+    fn run_until_idle(&mut self) {
         let all: Vec<u64> = self.nodes.keys().copied().collect();
         let mut is_busy = true;
         while std::mem::take(&mut is_busy) {
@@ -156,7 +156,7 @@ impl Mesh {
         };
         let kept = self.nodes.get_mut(&node).expect("it lives");
         kept.handle_record(record, self.now);
-        self.settle();
+        self.run_until_idle();
     }
 
     /// What was published since the last call: the node and the value.
@@ -188,7 +188,7 @@ fn owners(members: &[u64]) -> [u64; 2] {
     [(); 2].map(|()| owners.next().expect("there are two").0)
 }
 
-fn said(node: u64, values: &[&str]) -> Vec<(u64, String)> {
+fn published_by(node: u64, values: &[&str]) -> Vec<(u64, String)> {
     values.iter().map(|it| (node, (*it).into())).collect()
 }
 
@@ -200,8 +200,8 @@ fn a_message_is_published_when_its_replica_exists() {
     mesh.publish(owner, ORIGIN, 1, "1");
     assert_eq!((mesh.published(), mesh.value(owner)), (Vec::new(), None));
     mesh.separated.clear();
-    mesh.settle();
-    assert_eq!(mesh.published(), said(owner, &["1"]));
+    mesh.run_until_idle();
+    assert_eq!(mesh.published(), published_by(owner, &["1"]));
     assert_eq!(mesh.value(owner).as_deref(), Some("1"));
     assert_eq!(mesh.value(replica), None, "only the owner answers");
 }
@@ -210,10 +210,10 @@ fn a_message_is_published_when_its_replica_exists() {
 fn a_running_mesh_can_begin_to_keep_messages() {
     let mut mesh = Mesh::of(3, |_| {});
     mesh.nodes.values_mut().for_each(Mesh::keep);
-    mesh.settle();
+    mesh.run_until_idle();
     let [owner, _] = owners(&[1, 2, 3]);
     mesh.publish(owner, ORIGIN, 1, "1");
-    assert_eq!(mesh.published(), said(owner, &["1"]));
+    assert_eq!(mesh.published(), published_by(owner, &["1"]));
 }
 
 #[test]
@@ -223,7 +223,7 @@ fn a_dead_node_does_not_delay_a_drain() {
     // The other node is considered dead, and its last message arrives late.
     let rest: Vec<u64> = (1..=3).filter(|it| *it != other).collect();
     mesh.view(owner, &rest);
-    mesh.settle();
+    mesh.run_until_idle();
     mesh.separated.insert((owner, other));
     let kept = mesh.nodes.get_mut(&owner).expect("it lives");
     let partitions = [0].into_iter().collect();
@@ -232,7 +232,7 @@ fn a_dead_node_does_not_delay_a_drain() {
         partitions,
     };
     kept.handle_message(Instance(other), claim, NOW);
-    mesh.settle();
+    mesh.run_until_idle();
     assert!(mesh.nodes[&owner].is_drained());
 }
 
@@ -242,13 +242,13 @@ fn a_new_owner_repeats_unfinished_messages_in_the_same_order() {
     let [owner, replica] = owners(&[1, 2, 3]);
     mesh.publish(owner, Instance(100), 1, "1");
     mesh.publish(owner, Instance(101), 1, "2");
-    assert_eq!(mesh.published(), said(owner, &["1", "2"]));
+    assert_eq!(mesh.published(), published_by(owner, &["1", "2"]));
     mesh.nodes.remove(&owner);
     let rest: Vec<u64> = mesh.nodes.keys().copied().collect();
     rest.iter().for_each(|node| mesh.view(*node, &rest));
-    mesh.settle();
+    mesh.run_until_idle();
     assert_eq!(owners(&rest)[0], replica);
-    assert_eq!(mesh.published(), said(replica, &["1", "2"]));
+    assert_eq!(mesh.published(), published_by(replica, &["1", "2"]));
     // The origins send them again in another order, and the last value stays.
     mesh.publish(replica, Instance(101), 1, "2");
     mesh.publish(replica, Instance(100), 1, "1");
@@ -280,12 +280,12 @@ fn an_owner_that_others_consider_dead_publishes_nothing() {
     mesh.published();
     let rest: Vec<u64> = (1..=3).filter(|it| *it != owner).collect();
     rest.iter().for_each(|node| mesh.view(*node, &rest));
-    mesh.settle();
-    assert_eq!(mesh.published(), said(replica, &["1"]));
+    mesh.run_until_idle();
+    assert_eq!(mesh.published(), published_by(replica, &["1"]));
     mesh.publish(owner, ORIGIN, 2, "2");
     assert_eq!(mesh.published(), [], "the replica's node is the owner now");
     mesh.publish(replica, ORIGIN, 2, "2");
-    assert_eq!(mesh.published(), said(replica, &["2"]));
+    assert_eq!(mesh.published(), published_by(replica, &["2"]));
 }
 
 #[test]
@@ -295,7 +295,7 @@ fn a_joining_owner_gets_the_values_of_the_former_one() {
     let before: Vec<u64> = (1..=3).filter(|it| *it != owner).collect();
     let former = owners(&before)[0];
     (1..=3).for_each(|node| mesh.view(node, &before));
-    mesh.settle();
+    mesh.run_until_idle();
     mesh.publish(former, ORIGIN, 1, "1");
     assert_eq!(mesh.value(former).as_deref(), Some("1"));
     (1..=3).for_each(|node| mesh.view(node, &[1, 2, 3]));
@@ -318,7 +318,7 @@ fn a_restarted_owner_that_was_alone_first_asks_the_others() {
     mesh.view(owner, &[owner]);
     let kept = mesh.nodes.get_mut(&owner).expect("it lives");
     kept.handle_joined(NOW);
-    mesh.settle();
+    mesh.run_until_idle();
     (1..=3).for_each(|node| mesh.view(node, &[1, 2, 3]));
     let kept = mesh.nodes.get_mut(&owner).expect("it lives");
     let partition = Partition::of_topic(b"a").get();
@@ -331,7 +331,7 @@ fn a_restarted_owner_that_was_alone_first_asks_the_others() {
     let mut outputs = std::iter::from_fn(|| kept.poll_output());
     let is_read = |page: &Page| page.partitions != PartitionSet::default();
     assert!(!outputs.any(|it| matches!(it, Output::Inner(Inner::Page(_, page)) if is_read(&page))));
-    mesh.settle();
+    mesh.run_until_idle();
     assert_eq!(mesh.value(owner).as_deref(), Some("1"));
 }
 
@@ -346,7 +346,7 @@ fn a_page_of_large_values_ends_early() {
     kept.handle_topology(HashSet::new(), ring(&[1]), NOW);
     kept.handle_joined(NOW);
     for topic in [b"a", b"b", b"c", b"d", b"e"] {
-        let body = words::message(&[topic, &[0; 3 << 20]]);
+        let body = support::message(&[topic, &[0; 3 << 20]]);
         let header = Header {
             partition: Partition::of_topic(topic).get() | KEPT,
             publisher: 1,
@@ -375,7 +375,7 @@ fn a_page_of_large_values_ends_early() {
 
 /// A node that keeps one message of each topic.
 fn new_core(me: u64) -> Core {
-    let limits = words::wide_limits();
+    let limits = support::wide_limits();
     let rule = TopicRule {
         keep: 1,
         order: TopicOrder::Topic,
@@ -391,7 +391,7 @@ fn new_core(me: u64) -> Core {
         queues: &[],
     };
     let mut core = Core::new(Instance(me), limits, NOW);
-    take_in(&mut core, Input::Rules(rules));
+    feed(&mut core, Input::Rules(rules));
     core
 }
 
@@ -411,12 +411,12 @@ fn core_beside(owner: Peer) -> Core {
         Input::LinkUp(instance),
         Input::Joined,
     ] {
-        take_in(&mut core, input);
+        feed(&mut core, input);
     }
     core
 }
 
-fn take_in(core: &mut Core, input: Input<'_>) {
+fn feed(core: &mut Core, input: Input<'_>) {
     core.handle(input, NOW);
     while core.poll_output().is_some() {}
 }
@@ -430,15 +430,15 @@ fn partition_for(protocol: u16) -> u16 {
         record: Bytes::new(),
         protocol,
     });
-    let chunk = words::message(&[b"a"]);
+    let chunk = support::message(&[b"a"]);
     let messages = ClientMessages {
         identity: b"",
         chunk: &chunk,
-        spans: &[words::span(&chunk)],
+        spans: &[support::span(&chunk)],
     };
     let opened = Input::ClientOpened(client, ClientKind::Publisher);
-    take_in(&mut core, opened);
-    take_in(&mut core, Input::ClientSent(client, messages));
+    feed(&mut core, opened);
+    feed(&mut core, Input::ClientSent(client, messages));
     let sent = std::iter::from_fn(|| core.take_message(owner, &mut Turn::default()));
     let mut records = sent.filter_map(|message| match &*message {
         Carried::Core(forward::Message::Publish(batch)) => Some(batch.headers[0].partition),

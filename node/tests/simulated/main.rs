@@ -9,7 +9,7 @@ mod queues;
 mod recorded;
 mod rights;
 mod services;
-mod words;
+mod support;
 mod work_queues;
 
 use std::ops::Range;

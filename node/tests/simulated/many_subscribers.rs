@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use zmesh_node::config::{QueueConfig, QueuePolicy};
 use zmesh_node::forward::{ClientId, Instance, Limits, Output, Router, Time};
 
-use crate::words::{self, FRAMES, span};
+use crate::support::{self, FRAMES, span};
 
 const PUBLISHER: ClientId = ClientId(1000);
 
@@ -71,7 +71,7 @@ impl Node {
 }
 
 fn message(topic: &str, bytes: usize) -> Bytes {
-    words::message(&[topic.as_bytes(), &vec![b'.'; bytes]])
+    support::message(&[topic.as_bytes(), &vec![b'.'; bytes]])
 }
 
 #[test]
@@ -157,7 +157,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn who_keeps_reading_gets_everything_whatever_the_others_do(
+    fn a_subscriber_that_keeps_reading_gets_everything_whatever_the_others_do(
         (reads, turns) in course(),
         policy in prop::sample::select(vec![QueuePolicy::DropNewest, QueuePolicy::DropOldest]),
     ) {

@@ -18,7 +18,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 use zmesh_node::forward::{ClientId, Instance, Time};
 
-use crate::words::{message, messages, ring, span};
+use crate::support::{message, messages, ring, span};
 pub(crate) use machine::Machine;
 
 /// The link from one node to another.
@@ -84,10 +84,12 @@ impl<M: Machine> Mesh<M> {
     }
 
     /// Sends a message from a DEALER socket to its node.
-    pub(crate) fn tell(&mut self, node: u64, client: ClientId, parts: &[&[u8]]) {
+    pub(crate) fn send_frames(&mut self, node: u64, client: ClientId, parts: &[&[u8]]) {
         let chunk = message(parts);
         let span = span(&chunk);
-        self.at(node, |it, now| it.handle_words(client, &chunk, &span, now));
+        self.at(node, |it, now| {
+            it.handle_client_frames(client, &chunk, &span, now)
+        });
     }
 
     /// Reads all messages for a client.
@@ -121,7 +123,7 @@ impl<M: Machine> Mesh<M> {
         let (from, to) = *busy().nth(index).expect("there are as many").0;
         if self.links[&(from, to)].is_woken && self.rng.random_bool(0.5) {
             self.load(from, to);
-        } else if let Some(message) = self.on_its_way(from, to) {
+        } else if let Some(message) = self.next_in_flight(from, to) {
             self.hand_over(from, to, message);
         }
         true
@@ -140,7 +142,7 @@ impl<M: Machine> Mesh<M> {
         }
     }
 
-    fn on_its_way(&mut self, from: u64, to: u64) -> Option<M::Message> {
+    fn next_in_flight(&mut self, from: u64, to: u64) -> Option<M::Message> {
         self.links.get_mut(&(from, to))?.messages.pop_front()
     }
 
@@ -154,7 +156,7 @@ impl<M: Machine> Mesh<M> {
     pub(crate) fn carry(&mut self, from: u64, to: u64) -> usize {
         let mut count = 0;
         loop {
-            let next = self.on_its_way(from, to);
+            let next = self.next_in_flight(from, to);
             let next = next.or_else(|| self.at(from, |it, _| it.take_message(Instance(to))));
             let Some(message) = next else { return count };
             count += 1;

@@ -9,7 +9,7 @@ use zmesh_node::config::{QueueConfig, QueuePolicy, QueueRule};
 use zmesh_node::forward::{ClientId, DropReason, Instance, Limits, Output, Router, Time};
 use zmesh_node::zmtp::frames::{Span, message};
 
-use crate::words::{FRAMES, spans, texts};
+use crate::support::{FRAMES, spans, texts};
 
 const PUBLISHER: ClientId = ClientId(1);
 const READER: ClientId = ClientId(2);
@@ -180,19 +180,23 @@ impl Node {
     fn check_rule(&self, prefix: &str, got: &[Got]) {
         let numbers = 0..self.published.len();
         let mut expected = numbers.filter(|number| self.published[*number] == prefix);
-        let mut told = 0;
+        let mut reported = 0;
         for got in got {
             match got {
                 Got::Message(number) if self.published[*number] == prefix => {
                     let missing = expected.by_ref().take_while(|it| it != number).count();
-                    assert_eq!(missing as u64, told, "before {number} of {prefix:?}");
-                    told = 0;
+                    assert_eq!(missing as u64, reported, "before {number} of {prefix:?}");
+                    reported = 0;
                 }
-                Got::Dropped(count, _, _, of) if of == prefix => told += count,
+                Got::Dropped(count, _, _, of) if of == prefix => reported += count,
                 _ => {}
             }
         }
-        assert_eq!(expected.count() as u64, told, "at the end of {prefix:?}");
+        assert_eq!(
+            expected.count() as u64,
+            reported,
+            "at the end of {prefix:?}"
+        );
     }
 }
 
@@ -251,7 +255,7 @@ proptest! {
     }
 
     #[test]
-    fn a_reader_knows_it_also_when_the_rules_change_meanwhile(
+    fn a_reader_knows_what_is_missing_even_when_the_rules_change(
         changes in prop::collection::vec((policy(), rules(), sizes(), turns()), 1..5),
     ) {
         let mut node = Node::new([QueuePolicy::DropNewest; 3], 500);
@@ -269,7 +273,7 @@ proptest! {
     }
 
     #[test]
-    fn who_does_not_ask_is_not_told_and_what_waits_is_bounded(
+    fn drop_reports_need_a_subscription_and_the_queue_is_bounded(
         policies in prop::array::uniform3(policy()),
         turns in turns(),
     ) {
@@ -282,8 +286,8 @@ proptest! {
                 // The queue may exceed its limit by the messages of one buffer.
                 prop_assert!(lane.bytes < LIMIT + 8 * 90, "{lane:?}");
             }
-            let told = node.read(reads).into_iter().find(|it| matches!(it, Got::Dropped(..)));
-            prop_assert_eq!(told, None);
+            let reported = node.read(reads).into_iter().find(|it| matches!(it, Got::Dropped(..)));
+            prop_assert_eq!(reported, None);
         }
     }
 }
@@ -326,25 +330,28 @@ fn a_late_or_repeated_subscription_to_notices_gets_the_total_since_the_last_one(
     let before = node.dropped();
     node.subscribe("$zmesh.d");
     flood(&mut node);
-    let told = |got: Vec<Got>| {
-        let mut told = got.into_iter().filter(|it| matches!(it, Got::Dropped(..)));
-        let first = told.next();
-        assert_eq!(told.next(), None);
+    let reported = |got: Vec<Got>| {
+        let mut reported = got.into_iter().filter(|it| matches!(it, Got::Dropped(..)));
+        let first = reported.next();
+        assert_eq!(reported.next(), None);
         first
     };
     let gap = |count, total| {
         let reason = DropReason::QueueFull.name().into();
         Some(Got::Dropped(count, reason, total, String::new()))
     };
-    assert_eq!(told(node.read(usize::MAX)), gap(10, before + 10));
+    assert_eq!(reported(node.read(usize::MAX)), gap(10, before + 10));
     flood(&mut node);
-    let untold = node.dropped();
+    let unreported = node.dropped();
     node.router.handle_unsubscribe(READER, b"$zmesh.d");
-    assert_eq!(told(node.read(usize::MAX)), None);
+    assert_eq!(reported(node.read(usize::MAX)), None);
     node.subscribe("$zmesh.dropped");
     flood(&mut node);
-    let count = node.dropped() - untold;
-    assert_eq!(told(node.read(usize::MAX)), gap(count, untold + count));
+    let count = node.dropped() - unreported;
+    assert_eq!(
+        reported(node.read(usize::MAX)),
+        gap(count, unreported + count)
+    );
 }
 
 #[test]

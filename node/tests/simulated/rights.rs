@@ -8,7 +8,7 @@ use zmesh_node::config::ClientRule;
 use zmesh_node::core::{ClientKind, ClientMessages, Core, Input, Output, Right, Segment};
 use zmesh_node::forward::{ClientId, Instance, Time, Topology};
 
-use crate::words::{message, messages, ring, span, wide_limits};
+use crate::support::{message, messages, ring, span, wide_limits};
 
 /// The ring changed long before this time, so no queue waits for its former owner.
 const NOW: Time = Time::from_secs(60);
@@ -59,10 +59,10 @@ impl Node {
         const PUSHER: ClientId = ClientId(3);
         let opened = Input::ClientOpened(PUSHER, ClientKind::Pusher);
         self.0.handle(opened, NOW);
-        self.say(PUSHER, &[queue, task]);
+        self.send(PUSHER, &[queue, task]);
     }
 
-    fn say(&mut self, client: ClientId, parts: &[&[u8]]) {
+    fn send(&mut self, client: ClientId, parts: &[&[u8]]) {
         let chunk = message(parts);
         let messages = ClientMessages {
             identity: b"client",
@@ -83,17 +83,17 @@ impl Node {
     }
 
     /// The messages for a client.
-    fn heard(&mut self, client: ClientId) -> Vec<Parts> {
+    fn received(&mut self, client: ClientId) -> Vec<Parts> {
         while self.0.poll_output().is_some() {}
-        let mut heard = Vec::new();
+        let mut received = Vec::new();
         while let Some(segment) = self.0.take_segment(client, NOW) {
-            heard.extend(messages(segment.bytes()));
+            received.extend(messages(segment.bytes()));
             if let Segment::Tasks(bytes) = segment {
                 let written = Input::TasksWritten(client, bytes.len());
                 self.0.handle(written, NOW);
             }
         }
-        heard
+        received
     }
 }
 
@@ -106,17 +106,17 @@ fn an_ambiguous_request_needs_the_permission_for_both_meanings() {
     };
     node.open_limited(ClientKind::Dealer, rule);
     node.open(ClientKind::Dealer);
-    node.say(OTHER, &[b"$zmesh.serve", b"secret", b"9"]);
-    node.say(OTHER, &[b"$zmesh.serve", b"risk", b"9"]);
+    node.send(OTHER, &[b"$zmesh.serve", b"secret", b"9"]);
+    node.send(OTHER, &[b"$zmesh.serve", b"risk", b"9"]);
     // Behind a proxy, four bytes can be a service or the number of a request.
     let hop = b"\0\x01\x02\x03\x04";
-    node.say(LIMITED, &[hop, b"rizz", b"", b"secret", b"x"]);
-    assert_eq!(node.heard(OTHER), Vec::<Parts>::new());
-    node.say(LIMITED, &[hop, b"abcd", b"", b"risk", b"x"]);
-    assert_eq!(node.heard(OTHER).len(), 1);
-    node.say(LIMITED, &[hop, b"abcd", b"", b"secret", b"x"]);
+    node.send(LIMITED, &[hop, b"rizz", b"", b"secret", b"x"]);
+    assert_eq!(node.received(OTHER), Vec::<Parts>::new());
+    node.send(LIMITED, &[hop, b"abcd", b"", b"risk", b"x"]);
+    assert_eq!(node.received(OTHER).len(), 1);
+    node.send(LIMITED, &[hop, b"abcd", b"", b"secret", b"x"]);
     assert_eq!(node.denied(), [Right::Request]);
-    assert_eq!(node.heard(OTHER), Vec::<Parts>::new());
+    assert_eq!(node.received(OTHER), Vec::<Parts>::new());
 }
 
 #[test]
@@ -129,17 +129,17 @@ fn a_rep_socket_with_only_the_permission_to_serve_can_reply() {
     };
     node.open_limited(ClientKind::Rep("upper".into()), rule);
     node.open(ClientKind::Dealer);
-    node.say(OTHER, &[b"upper", b"a"]);
-    let requests = node.heard(LIMITED);
+    node.send(OTHER, &[b"upper", b"a"]);
+    let requests = node.received(LIMITED);
     let [request] = &requests[..] else {
         panic!("one request, not {requests:?}")
     };
     let envelope = request.len() - 1;
     let mut answer: Vec<&[u8]> = request[..envelope].iter().map(Vec::as_slice).collect();
     answer.push(b"A");
-    node.say(LIMITED, &answer);
+    node.send(LIMITED, &answer);
     assert_eq!(node.denied(), []);
-    let answers = node.heard(OTHER);
+    let answers = node.received(OTHER);
     assert_eq!(answers[0].last().map(Vec::as_slice), Some(&b"A"[..]));
 }
 
@@ -151,27 +151,27 @@ fn a_majordomo_worker_without_the_permission_is_disconnected_according_to_its_pr
         ..ClientRule::default()
     };
     node.open_limited(ClientKind::Dealer, rule);
-    node.say(LIMITED, &[b"", b"MDPW01", b"\x01", b"upper"]);
+    node.send(LIMITED, &[b"", b"MDPW01", b"\x01", b"upper"]);
     assert_eq!(node.denied(), [Right::Serve]);
     let disconnect = [&b""[..], b"MDPW01", b"\x05"].map(<[u8]>::to_vec);
-    assert_eq!(node.heard(LIMITED), [disconnect.to_vec()]);
+    assert_eq!(node.received(LIMITED), [disconnect.to_vec()]);
 }
 
 #[test]
 fn a_member_of_a_group_stays_when_it_loses_a_permission_to_publish() {
     let mut node = Node::new();
     node.open_limited(ClientKind::Dealer, ClientRule::default());
-    node.say(LIMITED, &[b"$zmesh.subscribe", b"ORDER.", b"billing", b"9"]);
-    node.heard(LIMITED);
+    node.send(LIMITED, &[b"$zmesh.subscribe", b"ORDER.", b"billing", b"9"]);
+    node.received(LIMITED);
     let rule = ClientRule {
         publish: list(&[]),
         ..ClientRule::default()
     };
     node.allow(rule);
     node.open(ClientKind::Publisher);
-    node.say(OTHER, &[b"ORDER.1", b"new"]);
-    let heard = node.heard(LIMITED);
-    assert_eq!(heard.len(), 1, "{heard:?}");
+    node.send(OTHER, &[b"ORDER.1", b"new"]);
+    let received = node.received(LIMITED);
+    assert_eq!(received.len(), 1, "{received:?}");
 }
 
 #[test]
@@ -190,12 +190,12 @@ fn a_subscription_changes_with_the_rule_and_its_client_is_notified() {
         let frames = ["$zmesh.denied"].iter().chain(frames);
         frames.map(|it| it.as_bytes().to_vec()).collect::<Parts>()
     };
-    assert_eq!(node.heard(LIMITED), [denied(&["", "A"])]);
+    assert_eq!(node.received(LIMITED), [denied(&["", "A"])]);
     let topics = |node: &mut Node| {
         for topic in [b"A", b"B"] {
-            node.say(OTHER, &[topic]);
+            node.send(OTHER, &[topic]);
         }
-        node.heard(LIMITED).concat()
+        node.received(LIMITED).concat()
     };
     assert_eq!(topics(&mut node), [b"A"]);
     node.allow(rule(&["A", "B"]));
@@ -203,7 +203,7 @@ fn a_subscription_changes_with_the_rule_and_its_client_is_notified() {
     node.0.subscribe(LIMITED, b"B", NOW).expect("room");
     node.allow(rule(&["A"]));
     assert_eq!(node.denied(), [Right::Subscribe; 2]);
-    assert_eq!(node.heard(LIMITED), [denied(&["", "A"]), denied(&["B"])]);
+    assert_eq!(node.received(LIMITED), [denied(&["", "A"]), denied(&["B"])]);
     assert_eq!(topics(&mut node), [b"A"]);
     // "B" is still part of the subscription to "", while "A" is not part of any other.
     node.allow(rule(&["A", "B"]));
@@ -224,20 +224,20 @@ fn a_client_without_permission_to_work_cannot_answer_or_finish_anything() {
     };
     node.open_limited(ClientKind::Dealer, rule);
     node.open(ClientKind::Dealer);
-    node.say(OTHER, &[b"$zmesh.work", b"thumbs", b"1"]);
+    node.send(OTHER, &[b"$zmesh.work", b"thumbs", b"1"]);
     node.open_pusher(b"thumbs", b"1");
-    let tasks = node.heard(OTHER);
+    let tasks = node.received(OTHER);
     let id = &tasks[0][0];
-    node.say(LIMITED, &[b"$zmesh.done", id]);
-    node.say(LIMITED, &[b"$zmesh.failed", id, b"no"]);
+    node.send(LIMITED, &[b"$zmesh.done", id]);
+    node.send(LIMITED, &[b"$zmesh.failed", id, b"no"]);
     assert_eq!(node.denied(), [Right::Work; 2]);
-    node.say(OTHER, &[b"$zmesh.serve", b"upper", b"1"]);
-    node.say(OTHER, &[b"upper", b"a"]);
-    let requests = node.heard(OTHER);
+    node.send(OTHER, &[b"$zmesh.serve", b"upper", b"1"]);
+    node.send(OTHER, &[b"upper", b"a"]);
+    let requests = node.received(OTHER);
     let id = &requests[0][0];
-    node.say(LIMITED, &[id, b"false"]);
+    node.send(LIMITED, &[id, b"false"]);
     assert_eq!(node.denied(), [Right::Serve]);
-    assert_eq!(node.heard(OTHER), Vec::<Parts>::new());
+    assert_eq!(node.received(OTHER), Vec::<Parts>::new());
 }
 
 #[test]
@@ -248,11 +248,11 @@ fn a_push_socket_cannot_push_to_other_queues() {
         ..ClientRule::default()
     };
     node.open_limited(ClientKind::Pusher, rule);
-    node.say(LIMITED, &[b"bills", b"1"]);
-    node.say(LIMITED, &[b"thumbs", b"2"]);
+    node.send(LIMITED, &[b"bills", b"1"]);
+    node.send(LIMITED, &[b"thumbs", b"2"]);
     assert_eq!(node.denied(), [Right::Push]);
     node.open(ClientKind::Puller("thumbs".into()));
-    assert_eq!(node.heard(OTHER).len(), 1);
+    assert_eq!(node.received(OTHER).len(), 1);
     node.open(ClientKind::Puller("bills".into()));
-    assert_eq!(node.heard(OTHER), Vec::<Parts>::new());
+    assert_eq!(node.received(OTHER), Vec::<Parts>::new());
 }

@@ -101,12 +101,12 @@ impl World {
     }
 
     /// Lets all clients read.
-    fn listen(&mut self) {
+    fn read_all(&mut self) {
         while let Some((node, output)) = self.mesh.outputs.pop() {
             match output {
                 Output::Client(client) => {
                     for message in self.mesh.read(node, client) {
-                        self.hear(client.0, &message);
+                        self.receive(client.0, &message);
                     }
                 }
                 Output::CloseClient(client) => panic!("{client:?} reads everything"),
@@ -115,10 +115,10 @@ impl World {
         }
     }
 
-    fn say(&mut self, client: u32, parts: &[&[u8]]) {
+    fn send(&mut self, client: u32, parts: &[&[u8]]) {
         let node = self.clients[&client].node;
-        self.mesh.tell(node, ClientId(client), parts);
-        self.listen();
+        self.mesh.send_frames(node, ClientId(client), parts);
+        self.read_all();
     }
 
     fn connect(&mut self) -> u32 {
@@ -140,7 +140,7 @@ impl World {
     }
 
     /// Handles a message for a client.
-    fn hear(&mut self, id_of: u32, parts: &[Vec<u8>]) {
+    fn receive(&mut self, id_of: u32, parts: &[Vec<u8>]) {
         let now = self.mesh.now;
         let Some(client) = self.clients.get_mut(&id_of) else {
             return;
@@ -158,7 +158,7 @@ impl World {
                     && *request == [2]
                 {
                     let parts = [std::slice::from_ref(id), body].concat();
-                    self.hear(id_of, &parts);
+                    self.receive(id_of, &parts);
                 } else if parts[1] == [6] {
                     // The worker was removed long ago, and registers again.
                     self.out.push(id_of);
@@ -211,7 +211,7 @@ impl World {
         let tag = tag.to_string();
         let tag = tag.as_bytes();
         let body = [service.as_bytes(), tag];
-        self.say(
+        self.send(
             client,
             &[b"$zmesh.request", tag, service.as_bytes(), body[0], body[1]],
         );
@@ -223,7 +223,7 @@ impl World {
         let serves = &mut self.clients.get_mut(&client).expect("it is there").serves;
         let credit = *serves.entry(service.into()).or_insert(credit);
         let text = credit.to_string();
-        self.say(
+        self.send(
             client,
             &[b"$zmesh.serve", service.as_bytes(), text.as_bytes()],
         );
@@ -235,7 +235,7 @@ impl World {
             return;
         }
         if let Some((id, tag)) = state.left_over.pop() {
-            return self.say(client, &[&id, b"done", &tag]);
+            return self.send(client, &[&id, b"done", &tag]);
         }
         if state.in_flight.is_empty() {
             return;
@@ -246,8 +246,8 @@ impl World {
         // ZeroMQ may use either connection.
         let twin = state.twin.filter(|_| self.mesh.rng.random_bool(0.5));
         match state.majordomo {
-            None => self.say(twin.unwrap_or(client), &[&id, b"done", &tag]),
-            Some(_) => self.say(client, &[b"MDPW02", &[4], &id, b"", b"done", &tag]),
+            None => self.send(twin.unwrap_or(client), &[&id, b"done", &tag]),
+            Some(_) => self.send(client, &[b"MDPW02", &[4], &id, b"", b"done", &tag]),
         }
     }
 
@@ -269,19 +269,19 @@ impl World {
         self.calm = false;
         self.mesh.end(node);
         self.end_connections(node);
-        self.listen();
+        self.read_all();
     }
 
     fn pass(&mut self, time: Time) {
         self.beat();
         self.mesh.wait(time);
-        self.listen();
+        self.read_all();
     }
 
     /// Delivers messages until none is in flight.
-    fn quieten(&mut self) {
+    fn deliver_all(&mut self) {
         while self.mesh.deliver() {
-            self.listen();
+            self.read_all();
         }
     }
 
@@ -344,7 +344,7 @@ impl World {
             }
             _ => {}
         }
-        self.listen();
+        self.read_all();
     }
 }
 
@@ -354,10 +354,10 @@ fn run(seed: u64, faults: bool) -> BTreeMap<String, u64> {
         world.step(faults);
     }
     // Every request must have an outcome.
-    world.quieten();
+    world.deliver_all();
     while world.clients.values().any(|it| !it.open.is_empty()) {
         world.pass(STEP);
-        world.quieten();
+        world.deliver_all();
     }
     world.end_all();
     // Afterwards, the mesh must work normally.
@@ -365,11 +365,11 @@ fn run(seed: u64, faults: bool) -> BTreeMap<String, u64> {
     for client in workers {
         world.disconnect(client);
     }
-    world.quieten();
+    world.deliver_all();
     // Services wait for a short time for workers that may register again.
     for _ in 0..150 {
         world.pass(STEP);
-        world.quieten();
+        world.deliver_all();
     }
     for services in world.mesh.nodes.values() {
         assert!(

@@ -18,17 +18,17 @@ use zmesh_node::queues::{Limits, Queues};
 use zmesh_partition::Partition;
 
 use crate::each_seed;
-use crate::words::{self, messages, span};
-use world::{QUEUES, What, World};
+use crate::support::{self, messages, span};
+use world::{QUEUES, Scenario, World};
 
 /// Runs a seed. Returns the number of tasks, of tasks done twice, and of killed nodes.
-fn run(seed: u64, what: What, limits: Limits) -> [u64; 3] {
+fn run(seed: u64, scenario: Scenario, limits: Limits) -> [u64; 3] {
     let mut world = World::new(seed, 2 + seed % 4, limits);
     for _ in 0..1500 {
-        world.step(what);
+        world.step(scenario);
     }
-    world.work_off(seed);
-    if what == What::Work {
+    world.finish_tasks(seed);
+    if scenario == Scenario::Work {
         world.check_idle();
     }
     let dead: BTreeSet<u64> = world
@@ -42,11 +42,13 @@ fn run(seed: u64, what: What, limits: Limits) -> [u64; 3] {
             String::from_utf8_lossy(&parts[0]).parse().expect("a tag")
         })
         .collect();
-    for (tag, told) in &world.tasks {
-        let ended = told.done > 0 || told.excused || dead.contains(tag);
+    for (tag, record) in &world.tasks {
+        let ended = record.done > 0 || record.excused || dead.contains(tag);
         assert!(ended, "seed {seed}: task {tag} is lost");
         assert!(
-            matches!(what, What::Faults | What::Mistakes) || !dead.contains(tag) || told.given >= 5,
+            matches!(scenario, Scenario::Faults | Scenario::Mistakes)
+                || !dead.contains(tag)
+                || record.given >= 5,
             "seed {seed}: {tag} became a dead letter too early"
         );
     }
@@ -55,19 +57,22 @@ fn run(seed: u64, what: What, limits: Limits) -> [u64; 3] {
 }
 
 /// Runs many seeds. Returns the number of tasks, and of redelivered ones.
-fn many(what: What, limits: Limits) -> [u64; 2] {
-    let runs = each_seed(|seed| run(seed, what, limits));
+fn many(scenario: Scenario, limits: Limits) -> [u64; 2] {
+    let runs = each_seed(|seed| run(seed, scenario, limits));
     let seeds = runs.len() as u64;
     let sum = |index: usize| runs.iter().map(|run| run[index]).sum::<u64>();
     let [tasks, twice, deaths] = [0, 1, 2].map(sum);
     assert!(tasks > 150 * seeds, "{tasks} tasks in {seeds} runs");
-    assert!(what != What::Faults || deaths > seeds, "{deaths} deaths");
+    assert!(
+        scenario != Scenario::Faults || deaths > seeds,
+        "{deaths} deaths"
+    );
     [tasks, twice]
 }
 
 #[test]
 fn no_committed_task_is_lost_despite_faults() {
-    let [tasks, twice] = many(What::Faults, Limits::default());
+    let [tasks, twice] = many(Scenario::Faults, Limits::default());
     assert!(
         twice > 0 && twice * 10 < tasks,
         "{twice} of {tasks} were done twice"
@@ -78,7 +83,7 @@ fn no_committed_task_is_lost_despite_faults() {
 #[should_panic(expected = "is lost")]
 fn a_lost_task_is_found() {
     for seed in 0..100 {
-        run(seed, What::Losses, Limits::default());
+        run(seed, Scenario::Losses, Limits::default());
     }
 }
 
@@ -87,7 +92,7 @@ fn a_lost_task_is_found() {
 fn a_redelivery_without_a_mark_is_found() {
     let mut world = World::new(0, 3, Limits::default());
     world.hides_marks = true;
-    (0..10_000).for_each(|_| world.step(What::Faults));
+    (0..10_000).for_each(|_| world.step(Scenario::Faults));
 }
 
 #[test]
@@ -96,16 +101,16 @@ fn a_queue_continues_after_its_owner_was_reported_dead_for_a_moment() {
     // replica.
     for (node, other) in [(1, 2), (2, 1), (1, 3), (3, 1), (2, 3), (3, 2)] {
         let mut world = World::new(1, 3, Limits::default());
-        (0..300).for_each(|_| world.step(What::Work));
+        (0..300).for_each(|_| world.step(Scenario::Work));
         world.mesh.misreport(node, other);
-        (0..300).for_each(|_| world.step(What::Work));
-        world.work_off(1);
+        (0..300).for_each(|_| world.step(Scenario::Work));
+        world.finish_tasks(1);
     }
 }
 
 #[test]
 fn no_task_is_lost_when_live_nodes_are_reported_dead() {
-    let [tasks, twice] = many(What::Mistakes, Limits::default());
+    let [tasks, twice] = many(Scenario::Mistakes, Limits::default());
     assert!(twice * 10 < tasks, "{twice} of {tasks}");
 }
 
@@ -113,9 +118,9 @@ fn no_task_is_lost_when_live_nodes_are_reported_dead() {
 fn a_queue_continues_if_only_its_owner_briefly_had_another_view() {
     for (seed, node) in (0..10).flat_map(|seed| (1..=3).map(move |node| (seed, node))) {
         let mut world = World::new(seed, 3, Limits::default());
-        (0..300).for_each(|_| world.step(What::Work));
+        (0..300).for_each(|_| world.step(Scenario::Work));
         world.mesh.glimpse(node);
-        world.work_off(seed);
+        world.finish_tasks(seed);
     }
 }
 
@@ -126,24 +131,24 @@ fn small_queues_throttle_their_pushers_and_lose_nothing() {
         pusher_tasks: 3,
         ..Limits::default()
     };
-    many(What::Faults, limits);
+    many(Scenario::Faults, limits);
 }
 
 #[test]
 fn joins_and_leaves_cause_few_redeliveries() {
-    let [tasks, twice] = many(What::Moves, Limits::default());
+    let [tasks, twice] = many(Scenario::Moves, Limits::default());
     assert!(twice * 20 < tasks, "{twice} of {tasks}");
 }
 
 #[test]
 fn a_stable_mesh_redelivers_no_task() {
-    let [tasks, twice] = many(What::Work, Limits::default());
+    let [tasks, twice] = many(Scenario::Work, Limits::default());
     assert!(twice == 0, "{twice} of {tasks}");
 }
 
 #[test]
 fn an_owner_reports_queues_without_a_replica_and_without_workers() {
-    let ring = words::ring(&BTreeSet::from([1, 2]));
+    let ring = support::ring(&BTreeSet::from([1, 2]));
     let mut names = (0..).map(|number| format!("q{number}"));
     let owner = |name: &str| ring.owners(Partition::of_topic(name.as_bytes())).next();
     let name = names.find(|name| owner(name) == Some(Instance(1)));
@@ -157,13 +162,13 @@ fn an_owner_reports_queues_without_a_replica_and_without_workers() {
     });
     let [first, other] = &mut nodes;
     first.handle_pusher_opened(ClientId(1));
-    let task = words::message(&[name.as_bytes(), b"a task"]);
+    let task = support::message(&[name.as_bytes(), b"a task"]);
     let wrong = first.handle_pushes(ClientId(1), &task, &[span(&task)], second(9));
     assert_eq!(wrong, None);
     first.handle_timeout(second(10));
     first.handle_timeout(second(80));
-    let told = |queues: &Queues| queues.busiest(9).remove(0);
-    assert_eq!(told(first).unreplicated_since, Some(second(10)));
+    let busiest = |queues: &Queues| queues.busiest(9).remove(0);
+    assert_eq!(busiest(first).unreplicated_since, Some(second(10)));
     assert_eq!(
         first.stats().unattended,
         0,
@@ -176,6 +181,6 @@ fn an_owner_reports_queues_without_a_replica_and_without_workers() {
         first.handle_message(Instance(2), message, second(81));
     }
     first.handle_timeout(second(82));
-    assert_eq!(told(first).unreplicated_since, None);
+    assert_eq!(busiest(first).unreplicated_since, None);
     assert_eq!((first.stats().ready, first.stats().unattended), (1, 1));
 }

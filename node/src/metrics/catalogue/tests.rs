@@ -6,7 +6,7 @@ use super::super::metric::Kind;
 use super::*;
 
 #[test]
-fn names_say_their_type_and_unit_and_each_is_there_once() {
+fn names_are_unique_and_show_their_type_and_unit() {
     let names: BTreeSet<&str> = METRICS.iter().map(|metric| metric.name).collect();
     assert_eq!(names.len(), METRICS.len());
     for metric in METRICS {

@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_that_nobody_serves_do_not_push_out_what_is_asked_again_and_again() {
+    fn names_without_workers_do_not_evict_frequently_requested_services() {
         let mut asked = Asked::default();
         let second = Time::from_secs(1);
         for number in 0..3 * REMEMBERED as u32 {

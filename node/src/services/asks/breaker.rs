@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn it_opens_after_failures_in_a_row_and_probes_its_way_back() {
+    fn the_breaker_opens_after_failures_in_a_row_and_closes_after_a_probe() {
         let mut breakers = Breakers::default();
         for number in 0..3 {
             assert_eq!(
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_between_failures_begins_the_count_anew() {
+    fn an_answer_between_failures_resets_the_count() {
         let mut breakers = Breakers::default();
         for number in 0..10 {
             breakers.failed(&RISK, number, at(0.0), 2, at(0.0));

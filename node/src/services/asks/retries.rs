@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_double_and_half_of_each_is_by_chance() {
+    fn waits_double_and_half_of_each_is_jitter() {
         for attempts in 1..=11 {
             let step = FIRST_WAIT * (1 << (attempts - 1));
             let waits = (0..1000).map(|number| wait(attempts, mix(number)));

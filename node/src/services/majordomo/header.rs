@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_header_is_a_word() {
+    fn a_malformed_header_is_not_read_as_a_header() {
         for wrong in [
             &b"\xAA\xA4\x03\x06MDPW02\x01\x04echo"[..],
             b"\xAA\xA4\x04\x06MDPW02\x01\x05echo",

@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_least_busy_is_next_the_requesters_own_node_first_and_then_who_has_waited_longest() {
+    fn workers_are_picked_by_load_then_by_locality_then_by_waiting_time() {
         let [here, there, far] = [1, 2, 3].map(Instance);
         let mut pool = WorkerPool::default();
         for (node, client, credit) in [(here, 1, 2), (there, 2, 2), (there, 3, 1), (far, 4, 9)] {

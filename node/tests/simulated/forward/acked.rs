@@ -9,7 +9,7 @@ use zmesh_node::link::wire::Carried;
 use super::message::{Stamp, TOPICS};
 use super::plan::Plan;
 use super::world::{A, C, World};
-use crate::words::span;
+use crate::support::span;
 
 /// A message of an acked publisher.
 struct Sent {
@@ -22,12 +22,12 @@ struct Sent {
 pub(crate) struct Acked {
     sent: BTreeMap<u128, Sent>,
     /// Unanswered messages, with the number of times that each was sent.
-    unheard: BTreeMap<(Instance, u128), u32>,
+    unanswered: BTreeMap<(Instance, u128), u32>,
     /// Messages to be resent.
     again: Vec<u128>,
     /// Resent messages. They may arrive late.
     pub(crate) repeated: BTreeSet<Stamp>,
-    pub(crate) heard: u64,
+    pub(crate) answered: u64,
     /// Number of messages whose publisher was told that their delivery is unknown.
     pub(crate) unconfirmed: u64,
 }
@@ -47,11 +47,11 @@ impl World {
         let (client, node) = (publisher.client, publisher.node);
         let sent = Sent { stamp, topic, rest };
         self.acked.sent.insert(key, sent);
-        self.hand_in(client, node, key);
+        self.submit(client, node, key);
     }
 
-    fn hand_in(&mut self, client: ClientId, node: Instance, key: u128) {
-        *self.acked.unheard.entry((node, key)).or_default() += 1;
+    fn submit(&mut self, client: ClientId, node: Instance, key: u128) {
+        *self.acked.unanswered.entry((node, key)).or_default() += 1;
         let Sent { topic, rest, .. } = &self.acked.sent[&key];
         let (topic, rest) = (topic.clone(), rest.clone());
         let id = Bytes::from(key.to_string());
@@ -61,16 +61,16 @@ impl World {
     }
 
     /// Handles the answer to a published message. If it was `refused`, the publisher resends it.
-    pub(crate) fn hear(&mut self, node: Instance, id: &[u8], refused: bool) {
+    pub(crate) fn note_answer(&mut self, node: Instance, id: &[u8], refused: bool) {
         let key: u128 = String::from_utf8_lossy(id).parse().expect("its own id");
-        match self.acked.unheard.get_mut(&(node, key)) {
+        match self.acked.unanswered.get_mut(&(node, key)) {
             Some(times) if *times > 0 => *times -= 1,
             _ => {
                 let text = format!("{node:?} got too many answers for {key}");
                 return self.violations.push(text);
             }
         }
-        self.acked.heard += 1;
+        self.acked.answered += 1;
         let was_repeated = self.acked.repeated.contains(&self.acked.sent[&key].stamp);
         if refused || key.is_multiple_of(3) && !was_repeated {
             self.acked.again.push(key);
@@ -83,14 +83,18 @@ impl World {
             let stamp = self.acked.sent[&key].stamp;
             self.acked.repeated.insert(stamp);
             let publisher = &self.publishers[key as usize % self.publishers.len()];
-            self.hand_in(publisher.client, publisher.node, key);
+            self.submit(publisher.client, publisher.node, key);
         }
     }
 
     /// Checks that all messages were answered, when the mesh is idle.
-    pub(crate) fn check_heard(&mut self) {
-        let unheard = self.acked.unheard.iter().filter(|(_, times)| **times > 0);
-        let text = unheard.map(|(message, _)| format!("{message:?} got no answer"));
+    pub(crate) fn check_answered(&mut self) {
+        let unanswered = self
+            .acked
+            .unanswered
+            .iter()
+            .filter(|(_, times)| **times > 0);
+        let text = unanswered.map(|(message, _)| format!("{message:?} got no answer"));
         self.violations.extend(text);
     }
 }

@@ -45,7 +45,7 @@ fn publishers_throttled_by_a_full_queue_do_not_affect_others() {
     );
     world.subscribers[index].asleep = false;
     world.subscribers[index].awake = true;
-    assert!(world.come_to_rest(), "{:?}", world.unrest());
+    assert!(world.run_until_idle(), "{:?}", world.pending_work());
     assert_eq!(world.missing(B), 0);
     assert_eq!(world.violations, [""; 0]);
 }
@@ -97,7 +97,7 @@ fn short_lived_publishers_are_throttled_when_a_subscriber_has_too_many_messages(
         assert_eq!(world.acked.unconfirmed, 1, "there is no room");
         world.subscribers[index].asleep = false;
         world.subscribers[index].awake = true;
-        assert!(world.come_to_rest(), "{:?}", world.unrest());
+        assert!(world.run_until_idle(), "{:?}", world.pending_work());
         assert_eq!(world.missing(B), 0);
     }
 }

@@ -8,7 +8,7 @@ use zmesh_node::forward::{ClientId, Instance};
 
 use super::message::{Got, READY, Stamp, TOPICS, read};
 use super::world::World;
-use crate::words::spans;
+use crate::support::spans;
 
 pub(crate) struct Publisher {
     pub(crate) client: ClientId,
@@ -62,8 +62,8 @@ impl World {
         let client = self.new_client();
         self.input(node, |router, now| {
             router.handle_client_opened(client);
-            let told = router.handle_subscribe(client, READY.as_bytes(), now);
-            told.expect("one subscription is not too many");
+            let subscribed = router.handle_subscribe(client, READY.as_bytes(), now);
+            subscribed.expect("one subscription is not too many");
         });
         self.subscribers.push(Subscriber {
             client,
@@ -187,7 +187,7 @@ impl World {
         }
     }
 
-    pub(crate) fn unrest_of_clients(&self) -> Option<String> {
+    pub(crate) fn pending_work_of_clients(&self) -> Option<String> {
         if let Some(publisher) = self.publishers.iter().find(|it| it.waiting) {
             return Some(format!("{:?} is throttled", publisher.client));
         }

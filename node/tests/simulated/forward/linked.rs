@@ -6,7 +6,7 @@ use bytes::Bytes;
 use zmesh_node::forward::{ClientId, Instance, Limits, Peer, Router, Time, Topology};
 
 use super::plan::Plan;
-use crate::words::ring;
+use crate::support::ring;
 
 pub(crate) const CLIENT: ClientId = ClientId(1);
 pub(crate) const PEER: Instance = Instance(2);

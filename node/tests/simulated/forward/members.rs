@@ -11,7 +11,7 @@ use zmesh_node::forward::{
 use zmesh_node::link::wire::{self, Carried};
 
 use super::linked::{CLIENT, PEER, linked, topology};
-use crate::words::{message, spans};
+use crate::support::{message, spans};
 
 /// Passes the greeting of the peer, with a subscription to all topics.
 fn greet(router: &mut Router, now: Time) {
@@ -171,7 +171,7 @@ fn a_forgotten_member_can_continue_its_session() {
 
 /// The peer has ended its session to this node, and resumed its publishers.
 #[test]
-fn a_peer_whose_new_session_begins_is_told_again_which_publishers_have_to_wait() {
+fn a_new_session_announces_the_paused_publishers_again() {
     let mut router = linked();
     let block = QueueConfig {
         bytes: 1,

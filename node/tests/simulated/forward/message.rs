@@ -4,7 +4,7 @@ use bytes::Bytes;
 use zmesh_node::forward::ClientId;
 use zmesh_node::zmtp::frames::{Span, message};
 
-use crate::words::{spans, texts};
+use crate::support::{spans, texts};
 
 /// Some topics share a partition, because the partition key ends at the space.
 pub(crate) const TOPICS: [&str; 8] = ["a", "a 1", "a 2", "ab", "b", "b.x", "c y", "d"];

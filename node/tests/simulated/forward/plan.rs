@@ -3,7 +3,7 @@
 use zmesh_node::config::{QueueConfig, QueuePolicy, QueueRule, TopicOrder, TopicRule};
 use zmesh_node::forward::Limits;
 
-use crate::words::FRAMES;
+use crate::support::FRAMES;
 
 /// The settings of all nodes.
 #[derive(Clone, Debug)]

@@ -27,7 +27,7 @@ impl World {
     pub(crate) fn subscriber_to_all(&mut self, node: Instance) -> usize {
         let index = self.open_subscriber(node);
         self.subscribe(index, "");
-        assert!(self.come_to_rest());
+        assert!(self.run_until_idle());
         index
     }
 }
@@ -89,7 +89,7 @@ fn a_full_queue_throttles_publishers_until_the_subscriber_reads() {
         assert!((throttled - 10.0).abs() < 1.0, "{throttled}");
         world.subscribers[index].asleep = false;
         world.subscribers[index].awake = true;
-        assert!(world.come_to_rest(), "{:?}", world.unrest());
+        assert!(world.run_until_idle(), "{:?}", world.pending_work());
         assert_eq!(world.missing(B), 0);
         assert_eq!(world.violations, [""; 0]);
         let stats = world.process(A).router.queries().stats();
@@ -100,23 +100,23 @@ fn a_full_queue_throttles_publishers_until_the_subscriber_reads() {
 }
 
 #[test]
-fn a_publisher_hears_after_30_seconds_that_nobody_knows_whether_a_message_has_arrived() {
+fn a_publisher_is_notified_after_30_seconds_that_a_delivery_is_unconfirmed() {
     let mut world = World::new(&Plan::direct());
     world.subscriber_to_all(B);
     world.loses_acks = true;
     let publisher = publisher_at(&world, A);
     world.publish_with_id(publisher);
     world.seconds_later(29);
-    assert_eq!(world.acked.heard, 0);
+    assert_eq!(world.acked.answered, 0);
     world.seconds_later(2);
-    assert_eq!((world.acked.heard, world.acked.unconfirmed), (1, 1));
+    assert_eq!((world.acked.answered, world.acked.unconfirmed), (1, 1));
     world.loses_acks = false;
     // The other node repeats its ack with the next message.
     world.publish_everything();
-    assert!(world.come_to_rest(), "{:?}", world.unrest());
+    assert!(world.run_until_idle(), "{:?}", world.pending_work());
     assert_eq!(world.missing(B), 0, "it arrived nevertheless");
     // There must not be too many answers, either.
-    world.check_heard();
+    world.check_answered();
     assert_eq!(world.violations, [""; 0]);
 }
 
@@ -152,15 +152,15 @@ fn a_message_is_acked_when_all_live_nodes_have_it() {
     let publisher = publisher_at(&world, A);
     world.publish_with_id(publisher);
     world.seconds_later(2);
-    assert_eq!((world.acked.heard, world.acked.unconfirmed), (1, 0));
+    assert_eq!((world.acked.answered, world.acked.unconfirmed), (1, 0));
     // The other node is alive, and gets the message when it is reachable.
     assert!(world.missing(B) > 0);
-    assert!(world.come_to_rest(), "{:?}", world.unrest());
+    assert!(world.run_until_idle(), "{:?}", world.pending_work());
     assert_eq!(world.missing(B), 0);
 }
 
 #[test]
-fn a_node_that_takes_nothing_for_20_seconds_is_passed_over_and_taken_up_again() {
+fn a_node_that_acks_nothing_for_20_seconds_is_skipped_until_it_recovers() {
     let mut world = World::new(&Plan::ordered());
     let index = world.subscriber_to_all(B);
     let until = world.now + Duration::from_secs(3600);
@@ -183,9 +183,9 @@ fn a_node_that_takes_nothing_for_20_seconds_is_passed_over_and_taken_up_again() 
     assert!(missing > 0 && missing <= counted, "{missing} of {counted}");
     world.subscribers[index].missing.clear();
     world.cuts.clear();
-    assert!(world.come_to_rest());
+    assert!(world.run_until_idle());
     world.publish_everything();
-    assert!(world.come_to_rest());
+    assert!(world.run_until_idle());
     assert_eq!(world.subscribers[index].missing.len(), 0);
 }
 
@@ -199,7 +199,7 @@ fn a_paused_node_does_not_end_its_sessions_with_others() {
     world.now += Duration::from_secs(30);
     world.pass_time(Duration::ZERO);
     assert_eq!(world.passed_over, 0);
-    assert!(world.come_to_rest());
+    assert!(world.run_until_idle());
     assert_eq!(world.missing(B), 0);
 }
 
@@ -213,10 +213,10 @@ fn a_paused_node_first_exchanges_pings_before_it_reads_from_publishers() {
     world.publish_everything();
     assert_eq!(world.process(A).router.queries().stats().taken_messages, 0);
     assert!(!world.publish_on(publisher, 0));
-    assert!(world.come_to_rest(), "{:?}", world.unrest());
+    assert!(world.run_until_idle(), "{:?}", world.pending_work());
     assert!(world.process(A).router.queries().stats().taken_messages > 0);
     assert!(world.publish_on(publisher, 0));
-    assert!(world.come_to_rest());
+    assert!(world.run_until_idle());
     assert_eq!(world.missing(B), 0);
 }
 
@@ -231,7 +231,7 @@ fn a_repeated_subscription_is_ready_only_when_all_nodes_know_it_again() {
             world.step();
         }
         world.publish_everything();
-        assert!(world.come_to_rest());
+        assert!(world.run_until_idle());
         assert_eq!(world.missing(B), 0);
     }
 }
@@ -254,7 +254,7 @@ fn a_live_node_reported_as_dead_misses_nothing() {
         }
         assert_eq!(world.missing(B) > 0, is_cut_off);
         world.seconds_later(15);
-        assert!(world.come_to_rest());
+        assert!(world.run_until_idle());
         assert_eq!(world.missing(B), 0);
         assert_eq!(world.violations, [""; 0]);
     }
@@ -285,7 +285,7 @@ fn a_hung_node_does_not_delay_messages_to_others() {
             assert_eq!(world.missing(C), 0);
         }
         assert!(world.missing(B) >= 100);
-        assert!(world.come_to_rest(), "{:?}", world.unrest());
+        assert!(world.run_until_idle(), "{:?}", world.pending_work());
         assert_eq!(world.missing(B), 0);
     }
 }
@@ -342,7 +342,7 @@ fn a_subscription_is_not_ready_until_all_possibly_live_members_know_it() {
     world.seconds_later(4);
     assert!(world.subscribers[index].prefixes[""]);
     world.publish_everything();
-    assert!(world.come_to_rest());
+    assert!(world.run_until_idle());
     assert_eq!(world.missing(B), 0);
 }
 

@@ -25,7 +25,7 @@ fn carried(router: &mut Router) -> Vec<(usize, u64)> {
 fn each_subscription_is_announced_once() {
     let mut router = linked();
     assert_eq!(carried(&mut router), [(0, 0)]);
-    let mut told = 0;
+    let mut announced = 0;
     for round in 1..=5 {
         for number in 0..11_000 {
             let prefix = format!("{round}.{number}");
@@ -33,10 +33,10 @@ fn each_subscription_is_announced_once() {
             taken.expect("there is room");
         }
         for (prefixes, version) in carried(&mut router) {
-            told += prefixes;
-            assert_eq!(version, told as u64, "each prefix is a version");
+            announced += prefixes;
+            assert_eq!(version, announced as u64, "each prefix is a version");
         }
-        assert_eq!(told, round * 11_000);
+        assert_eq!(announced, round * 11_000);
     }
 }
 

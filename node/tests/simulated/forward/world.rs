@@ -12,7 +12,7 @@ use super::acked::Acked;
 use super::clients::{Publisher, Subscriber};
 use super::links::Link;
 use super::plan::Plan;
-use crate::words::ring;
+use crate::support::ring;
 
 pub(crate) const A: Instance = Instance(1);
 pub(crate) const B: Instance = Instance(2);
@@ -89,7 +89,7 @@ impl World {
         NODES.into_iter().for_each(|node| world.refresh(node));
         // The other nodes need one that has already joined.
         world.join(A);
-        assert!(world.come_to_rest(), "{:?}", world.unrest());
+        assert!(world.run_until_idle(), "{:?}", world.pending_work());
         world
     }
 
@@ -122,10 +122,10 @@ impl World {
         while let Some(output) = self.process(at).router.poll_output() {
             match output {
                 Output::Client(client) => self.wake(client),
-                Output::Inner(Inner::Published { id, .. }) => self.hear(at, &id, false),
+                Output::Inner(Inner::Published { id, .. }) => self.note_answer(at, &id, false),
                 Output::Inner(Inner::Unpublished { id, why, .. }) => {
                     self.acked.unconfirmed += 1;
-                    self.hear(at, &id, why == PublishError::Full);
+                    self.note_answer(at, &id, why == PublishError::Full);
                 }
                 Output::PassedOver(peer) => {
                     self.passed_over += 1;
@@ -229,9 +229,9 @@ impl World {
     }
 
     /// Simulates until the mesh is idle. Returns `false` if this takes too long.
-    pub(crate) fn come_to_rest(&mut self) -> bool {
+    pub(crate) fn run_until_idle(&mut self) -> bool {
         let until = self.now + TIMEOUT;
-        while self.unrest().is_some() {
+        while self.pending_work().is_some() {
             if self.now > until {
                 return false;
             }
@@ -241,7 +241,7 @@ impl World {
     }
 
     /// Returns what is not done yet, or `None` if the mesh is idle.
-    pub(crate) fn unrest(&self) -> Option<String> {
+    pub(crate) fn pending_work(&self) -> Option<String> {
         for (node, process) in &self.processes {
             let stats = process.router.queries().stats();
             let owing = (stats.undone_bytes, stats.unacked_bytes);
@@ -255,6 +255,6 @@ impl World {
                 }
             }
         }
-        self.unrest_of_clients()
+        self.pending_work_of_clients()
     }
 }

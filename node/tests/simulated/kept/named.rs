@@ -6,7 +6,7 @@ use zmesh_node::core::{ClientKind, Input};
 use zmesh_node::forward::{ClientId, Time};
 
 use super::reading::{DYING, Mesh, NEXT, READER, TICK, TOPICS};
-use crate::words::messages;
+use crate::support::messages;
 
 /// How a program names itself.
 const NAME: &[u8] = b"$zmesh.client.desk";
@@ -27,9 +27,9 @@ impl Program {
             mesh.subscribe(node, client, prefix);
         }
         if let Some((former, _)) = self.connections.insert(node, (client, 0)) {
-            mesh.tell(node, Input::ClientClosed(former));
+            mesh.input(node, Input::ClientClosed(former));
         }
-        mesh.settle();
+        mesh.run_until_idle();
     }
 
     /// Reads and acks everything, and returns the last frames of the messages.
@@ -41,8 +41,8 @@ impl Program {
             {
                 *segments += 1;
                 received.extend(messages(segment.bytes()));
-                mesh.tell(*node, Input::ClientAcked(*client, *segments));
-                mesh.settle();
+                mesh.input(*node, Input::ClientAcked(*client, *segments));
+                mesh.run_until_idle();
             }
         }
         let last = |it: Vec<Vec<u8>>| String::from_utf8_lossy(&it[it.len() - 1]).into_owned();
@@ -76,7 +76,7 @@ fn crash(mesh: &mut Mesh) {
     let rest = [READER, NEXT];
     mesh.kill();
     rest.iter().for_each(|it| mesh.view(*it, &rest, &rest));
-    mesh.settle();
+    mesh.run_until_idle();
 }
 
 #[test]
@@ -110,11 +110,11 @@ fn a_program_that_restarts_reads_the_values_again() {
     let (former, _) = program.connections.remove(&DYING).expect("it is connected");
     program.connect(&mut mesh, READER, 12);
     mesh.publish(NEXT, "new", "");
-    mesh.settle();
+    mesh.run_until_idle();
     let core = mesh.nodes.get_mut(&DYING).expect("it lives");
     assert!(core.take_segment(former, mesh.now).is_some());
     assert_eq!(program.run(&mut mesh, 2), [""; 0]);
-    mesh.tell(DYING, Input::ClientSilent(former));
+    mesh.input(DYING, Input::ClientSilent(former));
     let mut received = program.run(&mut mesh, 2);
     received.retain(|it| it == "value");
     assert_eq!(received.len(), TOPICS);
@@ -129,8 +129,8 @@ fn a_client_that_gives_up_its_name_reads_the_values() {
     program.connect(&mut mesh, READER, 11);
     program.connections.remove(&DYING);
     assert_eq!(program.run(&mut mesh, 2), [""; 0]);
-    mesh.tell(READER, Input::Unsubscribe(ClientId(11), NAME));
-    mesh.settle();
+    mesh.input(READER, Input::Unsubscribe(ClientId(11), NAME));
+    mesh.run_until_idle();
     assert_eq!(program.read(&mut mesh), vec!["value"; TOPICS]);
 }
 
@@ -141,19 +141,19 @@ fn a_node_that_stops_while_a_client_reads_values_hands_over_without_a_loss() {
     // The node does not read all of this ahead.
     for topic in 0..TOPICS {
         mesh.publish(READER, &topic.to_string(), &"x".repeat(19 << 10));
-        mesh.settle();
+        mesh.run_until_idle();
     }
     program.connect(&mut mesh, DYING, 10);
     mesh.pass(Time::from_secs(2));
     program.connect(&mut mesh, READER, 11);
     mesh.pass(Time::from_secs(2));
-    mesh.tell(DYING, Input::Withdrawal);
+    mesh.input(DYING, Input::Withdrawal);
     for value in ["first", "last"] {
         for topic in 0..TOPICS {
             mesh.publish(NEXT, &topic.to_string(), value);
         }
     }
-    mesh.settle();
+    mesh.run_until_idle();
     let received = program.run(&mut mesh, 5);
     let count = |value: &str| received.iter().filter(|it| *it == value).count();
     assert_eq!(count("first"), TOPICS);

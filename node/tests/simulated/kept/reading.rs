@@ -10,7 +10,7 @@ use zmesh_node::link::wire::{self, Carried, PROTOCOL};
 use zmesh_partition::Partition;
 
 use super::{NOW, new_core, ring};
-use crate::words::{message, messages, span};
+use crate::support::{message, messages, span};
 
 /// The node of the reader, and the owner that dies while it is asked.
 pub(super) const READER: u64 = 1;
@@ -65,24 +65,24 @@ impl Mesh {
         all.iter().for_each(|node| mesh.view(*node, &all, &all));
         for node in all {
             for peer in all.into_iter().filter(|it| *it != node) {
-                mesh.tell(node, Input::LinkUp(Instance(peer)));
-                mesh.tell(node, Input::LinkAccepted(Instance(peer)));
+                mesh.input(node, Input::LinkUp(Instance(peer)));
+                mesh.input(node, Input::LinkAccepted(Instance(peer)));
             }
         }
-        mesh.settle();
-        all.iter().for_each(|node| mesh.tell(*node, Input::Joined));
-        mesh.settle();
+        mesh.run_until_idle();
+        all.iter().for_each(|node| mesh.input(*node, Input::Joined));
+        mesh.run_until_idle();
         for node in all {
             mesh.open(node, PUBLISHER, ClientKind::Publisher);
         }
         for topic in 0..TOPICS {
             mesh.publish(READER, &topic.to_string(), "value");
         }
-        mesh.settle();
+        mesh.run_until_idle();
         mesh
     }
 
-    pub(super) fn tell(&mut self, node: u64, input: Input<'_>) {
+    pub(super) fn input(&mut self, node: u64, input: Input<'_>) {
         let now = self.now;
         let core = self.nodes.get_mut(&node).expect("it lives");
         core.handle(input, now);
@@ -106,11 +106,11 @@ impl Mesh {
             left: HashSet::new(),
             ring: ring(members),
         };
-        self.tell(node, Input::Topology(topology));
+        self.input(node, Input::Topology(topology));
     }
 
     /// Delivers all messages between nodes, without any time passing.
-    pub(super) fn settle(&mut self) {
+    pub(super) fn run_until_idle(&mut self) {
         let all: Vec<u64> = self.nodes.keys().copied().collect();
         let pairs = || {
             all.iter()
@@ -147,7 +147,7 @@ impl Mesh {
     }
 
     pub(super) fn open(&mut self, node: u64, client: ClientId, kind: ClientKind) {
-        self.tell(node, Input::ClientOpened(client, kind));
+        self.input(node, Input::ClientOpened(client, kind));
     }
 
     /// A client sends a message to its node.
@@ -158,7 +158,7 @@ impl Mesh {
             chunk: &chunk,
             spans: &[span(&chunk)],
         };
-        self.tell(node, Input::ClientSent(client, messages));
+        self.input(node, Input::ClientSent(client, messages));
     }
 
     pub(super) fn publish(&mut self, node: u64, topic: &str, value: &str) {
@@ -180,11 +180,11 @@ impl Mesh {
             let nodes: Vec<u64> = self.nodes.keys().copied().collect();
             for node in &nodes {
                 for peer in nodes.iter().filter(|it| *it != node) {
-                    self.tell(*node, Input::LinkAlive(Instance(*peer)));
+                    self.input(*node, Input::LinkAlive(Instance(*peer)));
                 }
-                self.tell(*node, Input::Timeout);
+                self.input(*node, Input::Timeout);
             }
-            self.settle();
+            self.run_until_idle();
         }
     }
 
@@ -204,8 +204,8 @@ impl Mesh {
     pub(super) fn kill(&mut self) {
         self.nodes.remove(&DYING);
         for node in [READER, NEXT] {
-            self.tell(node, Input::LinkDown(Instance(DYING)));
-            self.tell(node, Input::LinkClosed(Instance(DYING)));
+            self.input(node, Input::LinkDown(Instance(DYING)));
+            self.input(node, Input::LinkClosed(Instance(DYING)));
         }
     }
 }
@@ -217,7 +217,7 @@ fn check(kind: ClientKind, read: impl Fn(&mut Mesh)) {
         let mut mesh = Mesh::new();
         mesh.open(READER, CLIENT, kind.clone());
         read(&mut mesh);
-        mesh.settle();
+        mesh.run_until_idle();
         let before = mesh.received();
         assert!((1..TOPICS).contains(&before), "{before}");
         mesh.kill();
@@ -225,15 +225,15 @@ fn check(kind: ClientKind, read: impl Fn(&mut Mesh)) {
             // The next owner knows the death, but not the new ring.
             mesh.view(NEXT, &rest, &[READER, DYING, NEXT]);
             mesh.view(READER, &rest, &rest);
-            mesh.settle();
+            mesh.run_until_idle();
             mesh.view(NEXT, &rest, &rest);
-            mesh.settle();
+            mesh.run_until_idle();
             mesh.now += CLAIM_PAUSE;
-            rest.iter().for_each(|it| mesh.tell(*it, Input::Timeout));
+            rest.iter().for_each(|it| mesh.input(*it, Input::Timeout));
         } else {
             rest.iter().for_each(|it| mesh.view(*it, &rest, &rest));
         }
-        mesh.settle();
+        mesh.run_until_idle();
         assert_eq!(before + mesh.received(), TOPICS, "late: {is_next_late}");
     }
 }
@@ -259,16 +259,16 @@ fn a_late_page_of_a_former_owner_hides_no_new_topic() {
     mesh.drops_requests = false;
     mesh.open(READER, CLIENT, ClientKind::Subscriber);
     mesh.subscribe(READER, CLIENT, topic.as_bytes());
-    mesh.settle();
+    mesh.run_until_idle();
     // The reader's node does not know the new ring yet.
     [DYING, NEXT]
         .iter()
         .for_each(|it| mesh.view(*it, &all, &rest));
-    mesh.settle();
+    mesh.run_until_idle();
     mesh.publish(NEXT, &topic, "value");
-    mesh.settle();
+    mesh.run_until_idle();
     mesh.is_delayed = false;
-    mesh.settle();
+    mesh.run_until_idle();
     mesh.pass(Time::from_secs(1));
     assert_eq!(mesh.received(), 1);
 }
@@ -278,14 +278,14 @@ fn a_client_that_reads_again_gets_the_values_of_its_other_subscriptions() {
     let mut mesh = Mesh::new();
     mesh.answers = true;
     mesh.publish(READER, "large", &"x".repeat(300_000));
-    mesh.settle();
+    mesh.run_until_idle();
     mesh.open(READER, CLIENT, ClientKind::Subscriber);
     for prefix in ["large", "48", "49"] {
         mesh.subscribe(READER, CLIENT, prefix.as_bytes());
-        mesh.settle();
+        mesh.run_until_idle();
     }
     assert_eq!(mesh.received(), 0, "the large value takes all room");
-    mesh.settle();
+    mesh.run_until_idle();
     assert_eq!(mesh.received(), 2);
 }
 
@@ -304,6 +304,6 @@ fn a_node_that_becomes_the_owner_while_it_answers_has_more() {
     mesh.send(READER, CLIENT, &[b"$zmesh.get", b""]);
     mesh.kill();
     rest.iter().for_each(|it| mesh.view(*it, &rest, &rest));
-    mesh.settle();
+    mesh.run_until_idle();
     assert_eq!(mesh.received(), TOPICS);
 }

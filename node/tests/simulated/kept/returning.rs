@@ -5,7 +5,7 @@ use zmesh_node::kept::message::State;
 use zmesh_node::kept::{Fetch, Kept, Message, PartitionSet};
 use zmesh_partition::Partition;
 
-use super::{Mesh, ORIGIN, owners, said};
+use super::{Mesh, ORIGIN, owners, published_by};
 
 const ALL: [u64; 3] = [1, 2, 3];
 
@@ -84,7 +84,7 @@ fn a_refused_message_is_published_before_the_next_ones_however_late_they_are() {
     assert_eq!(mesh.published(), []);
     mesh.publish(next, origin, 1, "1");
     mesh.publish(next, origin, 2, "2");
-    assert_eq!(mesh.published(), said(next, &["1", "2"]));
+    assert_eq!(mesh.published(), published_by(next, &["1", "2"]));
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn an_origin_continues_after_some_of_its_messages_were_lost_with_an_owner() {
     mesh.publish(owner, ORIGIN, 5, "5");
     assert_eq!(mesh.published(), []);
     mesh.publish(owner, ORIGIN, 5, "5");
-    assert_eq!(mesh.published(), said(owner, &["5"]));
+    assert_eq!(mesh.published(), published_by(owner, &["5"]));
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn a_topic_does_not_wait_for_ever_for_a_node_that_is_cut_off_from_its_owner() {
     assert_eq!(mesh.value(next).as_deref(), Some("1"));
     // The connection is back, so the other node gets the replica.
     mesh.separated.clear();
-    mesh.settle();
+    mesh.run_until_idle();
     mesh.publish(next, ORIGIN, 2, "2");
     mesh.nodes.remove(&next);
     mesh.view(cut, &[cut]);
@@ -184,7 +184,7 @@ fn acks_of_a_replica_do_not_wait_behind_values() {
     let mut sent = std::iter::from_fn(|| kept.take_message(Instance(owner)));
     assert!(matches!(sent.next(), Some(Message::Replicated { .. })));
     assert!(matches!(sent.next(), Some(Message::State(_))));
-    assert_eq!(mesh.published(), said(owner, &["1"]));
+    assert_eq!(mesh.published(), published_by(owner, &["1"]));
 }
 
 #[test]
@@ -208,7 +208,7 @@ fn a_paused_owner_answers_readers_when_it_knows_the_newest_value() {
     let now = mesh.now;
     let kept = mesh.nodes.get_mut(&owner).expect("it lives");
     kept.handle_message(ORIGIN, Message::Fetch(fetch), now);
-    mesh.settle();
+    mesh.run_until_idle();
     assert_eq!(mesh.pages, []);
     ALL.iter().for_each(|it| mesh.view(*it, &ALL));
     (0..3).for_each(|_| mesh.wait());

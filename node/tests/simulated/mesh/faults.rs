@@ -11,13 +11,13 @@ impl<M: Machine> Mesh<M> {
     /// Tells all nodes the current members, with random events in between.
     pub(crate) fn update_views(&mut self) {
         for node in self.ids() {
-            self.tell_truth(node);
+            self.update_view(node);
             self.deliver_some(4);
         }
     }
 
     /// Tells a node the current members. It keeps its mistakes about live ones.
-    fn tell_truth(&mut self, node: u64) {
+    fn update_view(&mut self, node: u64) {
         let mut here = self.ids();
         here.retain(|it| !self.mistaken.contains(&(node, *it)));
         let members = here.difference(&self.leaving).copied().collect();
@@ -110,11 +110,11 @@ impl<M: Machine> Mesh<M> {
     /// Makes a node report another one as dead for a moment. The other one may not notice this.
     pub(crate) fn misreport(&mut self, node: u64, other: u64) {
         self.mistaken.insert((node, other));
-        self.tell_truth(node);
+        self.update_view(node);
         self.links.remove(&(node, other));
         self.deliver_some(20);
         self.mistaken.remove(&(node, other));
-        self.tell_truth(node);
+        self.update_view(node);
         self.link(node, other);
     }
 
@@ -135,6 +135,6 @@ impl<M: Machine> Mesh<M> {
         self.view_of(node, &here, &members);
         self.deliver_some(20);
         self.links.remove(&(node, guest));
-        self.tell_truth(node);
+        self.update_view(node);
     }
 }

@@ -9,7 +9,7 @@ use zmesh_node::forward::{ClientId, Instance, Time};
 use zmesh_node::services::{Limits, Message, Output, Patience, Registration, RequestId, Services};
 use zmesh_node::zmtp::frames::{Item, item_at};
 
-use crate::words::{FRAMES, message, messages, ring};
+use crate::support::{FRAMES, message, messages, ring};
 
 /// A single node with a client, and the messages of the client.
 pub(crate) struct Alone {
@@ -48,11 +48,11 @@ impl Alone {
         Self { services, now }
     }
 
-    fn say(&mut self, parts: &[&[u8]]) {
-        self.says(CLIENT, parts);
+    fn send(&mut self, parts: &[&[u8]]) {
+        self.send_from(CLIENT, parts);
     }
 
-    pub(crate) fn says(&mut self, client: ClientId, parts: &[&[u8]]) {
+    pub(crate) fn send_from(&mut self, client: ClientId, parts: &[&[u8]]) {
         let chunk = message(parts);
         let Ok(Item::Message(span)) = item_at(&chunk, 0, FRAMES) else {
             panic!("it was just written")
@@ -61,7 +61,7 @@ impl Alone {
         services.handle_client_message(client, &chunk, &span, self.now);
     }
 
-    fn heard(&mut self) -> Vec<Vec<Vec<u8>>> {
+    fn replies(&mut self) -> Vec<Vec<Vec<u8>>> {
         self.received(CLIENT)
     }
 
@@ -106,9 +106,9 @@ fn messages_for_a_blocked_link_have_a_limit_even_without_a_body() {
     };
     let mut node = Alone::beside(&[1, 3], limits);
     for _ in 0..100 {
-        node.say(&[b"risk"]);
+        node.send(&[b"risk"]);
     }
-    let refused = node.heard();
+    let refused = node.replies();
     let busy = |it: &&Vec<Vec<u8>>| it[1] == b"busy";
     assert_eq!(refused.iter().filter(busy).count(), refused.len());
     let waits = node.sent(Instance(1)).len();
@@ -118,19 +118,19 @@ fn messages_for_a_blocked_link_have_a_limit_even_without_a_body() {
         "{waits} messages of at least 256 bytes"
     );
     // When there is space again, it continues.
-    node.say(&[b"risk"]);
-    assert_eq!((node.heard().len(), node.sent(Instance(1)).len()), (0, 1));
+    node.send(&[b"risk"]);
+    assert_eq!((node.replies().len(), node.sent(Instance(1)).len()), (0, 1));
 }
 
 #[test]
 fn a_request_that_timed_out_during_a_blocked_link_is_not_sent() {
     let mut node = Alone::beside(&[1], Limits::default());
-    node.say(&[b"risk", b"late"]);
+    node.send(&[b"risk", b"late"]);
     node.pass(Duration::from_secs(3));
-    node.say(&[b"risk", b"new"]);
+    node.send(&[b"risk", b"new"]);
     node.pass(Duration::from_secs(4));
     // One has a reply: the error.
-    assert_eq!(node.heard().len(), 1);
+    assert_eq!(node.replies().len(), 1);
     node.services.handle_link_up(Instance(1), node.now);
     let sent = node.sent(Instance(1)).into_iter();
     let asked = sent.filter_map(|message| match message {
@@ -145,10 +145,10 @@ fn a_request_that_timed_out_is_not_executed_when_its_owner_is_declared_dead() {
     let mut node = Alone::beside(&[1], Limits::default());
     let worker = ClientId(8);
     node.services.handle_client_opened(worker);
-    node.says(worker, &[b"$zmesh.serve", b"risk", b"2"]);
-    node.say(&[b"risk", b"late"]);
+    node.send_from(worker, &[b"$zmesh.serve", b"risk", b"2"]);
+    node.send(&[b"risk", b"late"]);
     node.pass(Duration::from_secs(3));
-    node.say(&[b"risk", b"new"]);
+    node.send(&[b"risk", b"new"]);
     node.pass(Duration::from_secs(4));
     let own = ring(&BTreeSet::from([ME.0]));
     node.services.handle_topology(HashSet::new(), own, node.now);
@@ -164,7 +164,7 @@ fn an_idempotent_request_is_retried_if_its_owner_gives_it_to_a_node_that_has_gon
         idempotent: true,
         ..ServiceRule::named("risk")
     }]);
-    node.say(&[b"risk", b"a"]);
+    node.send(&[b"risk", b"a"]);
     let asked = |node: &mut Alone| match &node.sent(owner)[..] {
         [Message::Ask { id, .. }] => *id,
         other => panic!("{other:?}"),
@@ -204,18 +204,18 @@ fn requests_of_the_previous_owner_wait_until_this_node_knows_that_it_is_the_owne
     let here = HashSet::from([previous, requester]);
     let own = ring(&BTreeSet::from([ME.0]));
     node.services.handle_topology(here, own, node.now);
-    node.say(&[b"$zmesh.serve", b"risk", b"1"]);
-    assert_eq!(node.heard().len(), 1);
+    node.send(&[b"$zmesh.serve", b"risk", b"1"]);
+    assert_eq!(node.replies().len(), 1);
     node.pass(Duration::from_secs(1));
-    let told = node.sent(requester);
-    let [Message::Placed { .. }, Message::Answer { body, .. }] = &told[..] else {
-        panic!("{told:?}")
+    let messages_out = node.sent(requester);
+    let [Message::Placed { .. }, Message::Answer { body, .. }] = &messages_out[..] else {
+        panic!("{messages_out:?}")
     };
     assert_eq!(body[..], message(&[b"200"])[..]);
 }
 
 #[test]
-fn a_request_at_a_node_that_stays_another_than_the_owner_goes_to_the_owner() {
+fn a_request_at_a_node_that_does_not_become_the_owner_goes_to_the_owner() {
     let owner = Instance(1);
     let mut node = Alone::beside(&[owner.0, 3], Limits::default());
     node.pass(Duration::from_secs(3));
@@ -236,7 +236,7 @@ fn a_request_at_a_node_that_stays_another_than_the_owner_goes_to_the_owner() {
 #[test]
 fn a_worker_gets_no_request_whose_deadline_has_passed() {
     let mut node = Alone::beside(&[1], Limits::default());
-    node.say(&[b"$zmesh.serve", b"risk", b"1"]);
+    node.send(&[b"$zmesh.serve", b"risk", b"1"]);
     node.sent(Instance(1));
     let work = |number, seconds| Message::Work {
         id: request(number),
@@ -247,11 +247,11 @@ fn a_worker_gets_no_request_whose_deadline_has_passed() {
     };
     let now = node.now;
     node.services.handle_message(Instance(1), work(1, 0), now);
-    assert_eq!(node.heard().len(), 0);
+    assert_eq!(node.replies().len(), 0);
     let sent = node.sent(Instance(1));
     assert!(matches!(sent[..], [Message::Room { .. }]), "{sent:?}");
     node.services.handle_message(Instance(1), work(2, 5), now);
-    assert_eq!(node.heard().len(), 1);
+    assert_eq!(node.replies().len(), 1);
 }
 
 #[test]
@@ -262,14 +262,14 @@ fn registrations_during_a_blocked_link_are_announced_later() {
     };
     let mut node = Alone::beside(&[1], limits);
     for _ in 0..50 {
-        node.say(&[b"$zmesh.serve", b"risk", b"2"]);
-        node.say(&[b"$zmesh.unserve", b"risk"]);
+        node.send(&[b"$zmesh.serve", b"risk", b"2"]);
+        node.send(&[b"$zmesh.unserve", b"risk"]);
     }
-    node.say(&[b"$zmesh.serve", b"risk", b"3"]);
-    let told = node.sent(Instance(1));
-    assert!(told.len() < 20, "{}", told.len());
-    let Some(Message::Registrations(registrations)) = told.last() else {
-        panic!("{told:?}")
+    node.send(&[b"$zmesh.serve", b"risk", b"3"]);
+    let messages_out = node.sent(Instance(1));
+    assert!(messages_out.len() < 20, "{}", messages_out.len());
+    let Some(Message::Registrations(registrations)) = messages_out.last() else {
+        panic!("{messages_out:?}")
     };
     assert_eq!(
         registrations.iter().map(|it| it.credit).collect::<Vec<_>>(),
@@ -319,37 +319,41 @@ fn a_worker_behind_a_blocked_link_gets_no_requests() {
 fn replies_during_a_link_failure_are_sent_once() {
     let owner = Instance(1);
     let mut node = Alone::beside(&[1], Limits::default());
-    node.say(&[b"$zmesh.serve", b"risk", b"2"]);
+    node.send(&[b"$zmesh.serve", b"risk", b"2"]);
     for number in 1..3 {
         node.work(number);
         let id = request(number);
-        node.say(&[id.to_string().as_bytes(), b"done"]);
+        node.send(&[id.to_string().as_bytes(), b"done"]);
     }
     // No message was sent before.
     node.services.handle_link_up(owner, node.now);
-    let told = node.sent(owner);
+    let messages_out = node.sent(owner);
     let room = |it: &Message| match it {
         Message::Registrations(registrations) => registrations[0].room,
         Message::Room { count, .. } => *count,
         _ => 0,
     };
-    assert_eq!(told.iter().map(room).sum::<u32>(), 2, "{told:?}");
+    assert_eq!(
+        messages_out.iter().map(room).sum::<u32>(),
+        2,
+        "{messages_out:?}"
+    );
 }
 
 #[test]
 fn a_draining_node_refuses_new_requests_and_delivers_earlier_replies() {
     let mut node = Alone::single();
-    node.say(&[b"$zmesh.serve", b"orders", b"5"]);
-    node.say(&[b"$zmesh.request", b"first", b"orders", b"body"]);
-    let request = node.heard().remove(0);
+    node.send(&[b"$zmesh.serve", b"orders", b"5"]);
+    node.send(&[b"$zmesh.request", b"first", b"orders", b"body"]);
+    let request = node.replies().remove(0);
     node.services.handle_withdrawal();
-    node.say(&[b"$zmesh.request", b"second", b"orders", b"body"]);
-    let refused = node.heard().remove(0);
+    node.send(&[b"$zmesh.request", b"second", b"orders", b"body"]);
+    let refused = node.replies().remove(0);
     assert_eq!(refused[1], b"busy");
     assert_eq!(refused[3], b"second");
     assert!(!node.services.is_idle(CLIENT));
-    node.say(&[&request[0], b"done"]);
-    assert_eq!(node.heard().remove(0)[2], b"done");
+    node.send(&[&request[0], b"done"]);
+    assert_eq!(node.replies().remove(0)[2], b"done");
     assert!(node.services.is_idle(CLIENT) && node.services.is_drained());
 }
 
@@ -362,19 +366,19 @@ fn a_slow_worker_gets_fewer_requests_and_is_not_disconnected() {
     let mut node = Alone::beside(&[ME.0], limits);
     let worker = ClientId(8);
     node.services.handle_client_opened(worker);
-    node.says(worker, &[b"$zmesh.serve", b"risk", b"100"]);
+    node.send_from(worker, &[b"$zmesh.serve", b"risk", b"100"]);
     let body = [0; 3000];
     for _ in 0..10 {
-        node.say(&[b"risk", &body]);
+        node.send(&[b"risk", &body]);
     }
-    let refused = node.heard();
+    let refused = node.replies();
     assert!(refused.iter().all(|it| it[1] == b"busy"), "{refused:?}");
     let outputs: Vec<Output> = std::iter::from_fn(|| node.services.poll_output()).collect();
     assert!(!outputs.contains(&Output::CloseClient(worker)));
     let given = node.received(worker);
     assert_eq!((given.len(), refused.len()), (4, 6));
     // When there is space again, it continues.
-    node.say(&[b"risk", &body]);
+    node.send(&[b"risk", &body]);
     assert_eq!(node.received(worker).len(), 1);
 }
 
@@ -387,14 +391,14 @@ fn the_requests_of_one_lost_worker_are_one_failure() {
     }]);
     for (worker, is_open) in [(ClientId(8), false), (ClientId(9), true)] {
         node.services.handle_client_opened(worker);
-        node.says(worker, &[b"$zmesh.serve", b"risk", b"9"]);
-        (0..3).for_each(|_| node.say(&[b"risk"]));
+        node.send_from(worker, &[b"$zmesh.serve", b"risk", b"9"]);
+        (0..3).for_each(|_| node.send(&[b"risk"]));
         node.pass(Duration::from_millis(10));
         node.services.handle_client_closed(worker, node.now);
-        let lost = node.heard();
+        let lost = node.replies();
         assert!(lost.len() >= 3 && lost.iter().all(|it| it[1] == b"worker_lost"));
-        node.say(&[b"risk"]);
-        let refused = node.heard();
+        node.send(&[b"risk"]);
+        let refused = node.replies();
         assert_eq!(refused.iter().any(|it| it[1] == b"busy"), is_open);
     }
 }
@@ -403,37 +407,37 @@ fn the_requests_of_one_lost_worker_are_one_failure() {
 fn a_worker_that_reduces_its_credit_first_completes_its_requests() {
     let owner = Instance(1);
     let mut node = Alone::beside(&[owner.0], Limits::default());
-    node.say(&[b"$zmesh.serve", b"risk", b"10"]);
+    node.send(&[b"$zmesh.serve", b"risk", b"10"]);
     for number in 1..6 {
         node.work(number);
     }
-    node.say(&[b"$zmesh.serve", b"risk", b"1"]);
+    node.send(&[b"$zmesh.serve", b"risk", b"1"]);
     node.sent(owner);
     let is_room = |it: &Message| matches!(it, Message::Room { .. });
     for number in 1..6 {
         let id = request(number);
-        node.say(&[id.to_string().as_bytes(), b"done"]);
-        let told = node.sent(owner);
-        assert_eq!(told.iter().any(is_room), number == 5, "{number}");
+        node.send(&[id.to_string().as_bytes(), b"done"]);
+        let messages_out = node.sent(owner);
+        assert_eq!(messages_out.iter().any(is_room), number == 5, "{number}");
     }
 }
 
 #[test]
-fn a_requester_is_told_if_the_link_had_no_space_for_the_reply() {
+fn a_requester_gets_an_error_if_the_link_had_no_space_for_the_reply() {
     let limits = Limits {
         bytes: 10_000,
         ..Limits::default()
     };
     let requester = Instance(1);
     let mut node = Alone::beside(&[requester.0], limits);
-    node.say(&[b"$zmesh.serve", b"risk", b"10"]);
+    node.send(&[b"$zmesh.serve", b"risk", b"10"]);
     for number in 1..9 {
         node.work(number);
         let id = request(number);
-        node.say(&[id.to_string().as_bytes(), &[0; 3000]]);
+        node.send(&[id.to_string().as_bytes(), &[0; 3000]]);
     }
-    let told = node.sent(requester);
-    let count = |is: fn(&Message) -> bool| told.iter().filter(|it| is(it)).count();
+    let messages_out = node.sent(requester);
+    let count = |is: fn(&Message) -> bool| messages_out.iter().filter(|it| is(it)).count();
     let answered = count(|it| matches!(it, Message::Answer { .. }));
     let lost = count(|it| matches!(it, Message::Fail { .. }));
     assert_eq!((answered, lost), (3, 5));
@@ -442,8 +446,8 @@ fn a_requester_is_told_if_the_link_had_no_space_for_the_reply() {
 #[test]
 fn an_invalid_error_message_gets_no_answer_but_the_requester_gets_an_error() {
     let mut node = Alone::single();
-    node.say(&[b"$zmesh.error", b"busy", b"text", b""]);
-    assert!(node.heard().is_empty());
-    node.say(&[b"", b"$zmesh.error", b"body"]);
-    assert_eq!(node.heard()[0][2], b"bad_request");
+    node.send(&[b"$zmesh.error", b"busy", b"text", b""]);
+    assert!(node.replies().is_empty());
+    node.send(&[b"", b"$zmesh.error", b"body"]);
+    assert_eq!(node.replies()[0][2], b"bad_request");
 }

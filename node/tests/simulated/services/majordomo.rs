@@ -12,7 +12,7 @@ use zmesh_node::zmtp::frames::{FrameError, Item, item_at};
 
 use super::alone::{Alone, CLIENT, ME};
 use super::{Client, SERVICES, World};
-use crate::words::{FRAMES, message, new_ring};
+use crate::support::{FRAMES, message, new_ring};
 
 const WORKER: ClientId = ClientId(8);
 
@@ -43,7 +43,7 @@ impl World {
         let state = self.clients.get_mut(&client).expect("it is there");
         state.serves.insert(service.into(), 1);
         state.majordomo = Some(now);
-        self.say(client, &[b"MDPW02", &[1], service.as_bytes()]);
+        self.send(client, &[b"MDPW02", &[1], service.as_bytes()]);
     }
 
     /// Sends the heartbeats of all active workers, and disconnects those that were told to.
@@ -55,7 +55,7 @@ impl World {
         for client in due.map(|(id, _)| *id).collect::<Vec<_>>() {
             let state = self.clients.get_mut(&client).expect("it is there");
             state.majordomo = Some(now);
-            self.say(client, &[b"MDPW02", &[5]]);
+            self.send(client, &[b"MDPW02", &[5]]);
         }
         for client in std::mem::take(&mut self.out) {
             self.disconnect(client);
@@ -64,17 +64,17 @@ impl World {
 }
 
 impl Alone {
-    fn worker_says(&mut self, head: &[&[u8]], rest: &[&[u8]]) {
+    fn worker_sends(&mut self, head: &[&[u8]], rest: &[&[u8]]) {
         let message = frames(head, rest);
         let message: Vec<&[u8]> = message.iter().map(|frame| &frame[..]).collect();
-        self.says(WORKER, &message);
+        self.send_from(WORKER, &message);
     }
 }
 
 fn with_worker(head: &[&[u8]]) -> Alone {
     let mut node = Alone::single();
     node.services.handle_client_opened(WORKER);
-    node.worker_says(head, &[&[1], b"echo"]);
+    node.worker_sends(head, &[&[1], b"echo"]);
     assert_eq!(
         node.received(WORKER),
         Vec::<Frames>::new(),
@@ -98,7 +98,7 @@ fn clients_and_workers_of_all_protocols_work_together() {
         let mut node = with_worker(head);
         for [asked, replied] in clients {
             let asked = frames(asked, &[b"a", b""]);
-            node.says(CLIENT, &asked.iter().map(|it| &it[..]).collect::<Vec<_>>());
+            node.send_from(CLIENT, &asked.iter().map(|it| &it[..]).collect::<Vec<_>>());
             let [request] = &node.received(WORKER)[..] else {
                 panic!("one request")
             };
@@ -111,7 +111,7 @@ fn clients_and_workers_of_all_protocols_work_together() {
                 (&empty[..], body),
                 (&b""[..], &frames(&[b"a", b""], &[])[..])
             );
-            node.worker_says(head, &[&[answer], id, b"", b"b", b""]);
+            node.worker_sends(head, &[&[answer], id, b"", b"b", b""]);
             assert_eq!(node.received(CLIENT), [frames(replied, &[b"b", b""])]);
         }
     }
@@ -122,19 +122,22 @@ fn partial_replies_reach_only_clients_that_support_them() {
     let head: &[&[u8]] = &[b"MDPW02"];
     let mut node = with_worker(head);
     let clients: [&[&[u8]]; 2] = [&[b"MDPC02", &[1], b"echo", b"a"], &[b"", b"echo", b"a"]];
-    let mut heard = Vec::new();
+    let mut replies = Vec::new();
     for asked in clients {
-        node.says(CLIENT, asked);
+        node.send_from(CLIENT, asked);
         let id = node.received(WORKER)[0][2].clone();
         for part in [b"1", b"2"] {
-            node.worker_says(head, &[&[3], &id, b"", part]);
+            node.worker_sends(head, &[&[3], &id, b"", part]);
         }
-        node.worker_says(head, &[&[4], &id, b"", b"3"]);
-        heard.extend(node.received(CLIENT));
+        node.worker_sends(head, &[&[4], &id, b"", b"3"]);
+        replies.extend(node.received(CLIENT));
     }
     let part = |kind, body: &[u8]| frames(&[b"MDPC02", &[kind], b"echo"], &[body]);
     let plain = frames(&[b""], &[b"3"]);
-    assert_eq!(heard, [part(2, b"1"), part(2, b"2"), part(3, b"3"), plain]);
+    assert_eq!(
+        replies,
+        [part(2, b"1"), part(2, b"2"), part(3, b"3"), plain]
+    );
 }
 
 #[test]
@@ -145,20 +148,20 @@ fn an_idempotent_request_is_not_retried_after_a_part_of_its_reply() {
         idempotent: true,
         ..ServiceRule::named("echo")
     }]);
-    node.says(CLIENT, &[b"MDPC02", &[1], b"echo", b"a"]);
+    node.send_from(CLIENT, &[b"MDPC02", &[1], b"echo", b"a"]);
     let id = node.received(WORKER)[0][2].clone();
-    node.worker_says(head, &[&[3], &id, b"", b"1"]);
+    node.worker_sends(head, &[&[3], &id, b"", b"1"]);
     node.services.handle_client_closed(WORKER, node.now);
-    let told = node.received(CLIENT);
-    assert_eq!(told[0][3], b"1");
-    assert_eq!(told[1][4], b"worker_lost");
+    let got = node.received(CLIENT);
+    assert_eq!(got[0][3], b"1");
+    assert_eq!(got[1][4], b"worker_lost");
 }
 
 #[test]
 fn a_too_large_partial_reply_is_an_error_and_the_worker_continues() {
     let head: &[&[u8]] = &[b"MDPW02"];
     let mut node = with_worker(head);
-    node.says(CLIENT, &[b"", b"echo", b"a"]);
+    node.send_from(CLIENT, &[b"", b"echo", b"a"]);
     let id = node.received(WORKER)[0][2].clone();
     // The body was dropped, and an empty frame replaces it.
     let head_frames = message(&[b"MDPW02", &[3], &id, b"", b""]);
@@ -174,11 +177,11 @@ fn a_too_large_partial_reply_is_an_error_and_the_worker_continues() {
     let text = "too large".to_string();
     node.services.handle_excess(WORKER, &excess, text, node.now);
     assert_eq!(node.received(CLIENT)[0][2], b"worker_lost");
-    node.says(CLIENT, &[b"", b"echo", b"b"]);
+    node.send_from(CLIENT, &[b"", b"echo", b"b"]);
     assert!(node.received(WORKER).is_empty(), "it has one");
-    node.worker_says(head, &[&[4], &id, b"", b"rest"]);
+    node.worker_sends(head, &[&[4], &id, b"", b"rest"]);
     let id = node.received(WORKER)[0][2].clone();
-    node.worker_says(head, &[&[4], &id, b"", b"c"]);
+    node.worker_sends(head, &[&[4], &id, b"", b"c"]);
     assert_eq!(node.received(CLIENT), [frames(&[b""], &[b"c"])]);
 }
 
@@ -189,14 +192,14 @@ fn a_worker_gets_heartbeats_and_is_removed_if_it_sends_none() {
         let beats = |count| vec![frames(head, &[&[heartbeat]]); count];
         for _ in 0..20 {
             node.pass(SECOND);
-            node.worker_says(head, &[&[heartbeat]]);
+            node.worker_sends(head, &[&[heartbeat]]);
         }
         assert_eq!(node.received(WORKER), beats(8), "one in 2.5 s");
         node.pass(SECOND * 8);
-        let told = node.received(WORKER);
-        assert_eq!(told.last(), Some(&frames(head, &[&[disconnect]])));
+        let got = node.received(WORKER);
+        assert_eq!(got.last(), Some(&frames(head, &[&[disconnect]])));
         // For a while, the worker may still return.
-        node.says(CLIENT, &[b"", b"echo"]);
+        node.send_from(CLIENT, &[b"", b"echo"]);
         assert!(node.received(CLIENT).is_empty());
         node.pass(SECOND * 3);
         assert_eq!(node.received(CLIENT)[0][2], b"no_worker");
@@ -211,15 +214,15 @@ fn a_worker_without_heartbeats_can_work_for_a_long_time() {
             deadline: SECOND * 60,
             ..ServiceRule::named("echo")
         }]);
-        node.says(CLIENT, &[b"", b"echo", b"a"]);
+        node.send_from(CLIENT, &[b"", b"echo", b"a"]);
         let request = node.received(WORKER).remove(0);
         node.pass(SECOND * 10);
         let beat = frames(head, &[&[heartbeat]]);
         assert!(node.received(WORKER).iter().all(|it| *it == beat));
         let id = &request[head.len() + 1];
-        node.worker_says(head, &[&[answer], id, b"", b"b"]);
+        node.worker_sends(head, &[&[answer], id, b"", b"b"]);
         assert_eq!(node.received(CLIENT), [frames(&[b""], &[b"b"])]);
-        node.says(CLIENT, &[b"", b"echo", b"a"]);
+        node.send_from(CLIENT, &[b"", b"echo", b"a"]);
         assert_eq!(node.received(WORKER).len(), 1, "it gets the next request");
     }
 }
@@ -228,12 +231,12 @@ fn a_worker_without_heartbeats_can_work_for_a_long_time() {
 fn requests_of_a_disconnected_worker_fail() {
     for (head, [.., disconnect]) in VERSIONS {
         let mut node = with_worker(head);
-        node.says(CLIENT, &[b"", b"MDPC01", b"echo", b"a"]);
+        node.send_from(CLIENT, &[b"", b"MDPC01", b"echo", b"a"]);
         assert_eq!(node.received(WORKER).len(), 1);
-        node.worker_says(head, &[&[disconnect]]);
-        let heard = node.received(CLIENT);
+        node.worker_sends(head, &[&[disconnect]]);
+        let replies = node.received(CLIENT);
         assert_eq!(
-            heard[0][..5],
+            replies[0][..5],
             frames(
                 &[b"", b"MDPC01", b"echo"],
                 &[b"$zmesh.error", b"worker_lost"]
@@ -261,34 +264,34 @@ fn an_unexpected_command_disconnects_a_worker() {
             &[&[99]],
             &[],
         ];
-        for said in unexpected {
+        for input in unexpected {
             let mut node = with_worker(head);
-            node.worker_says(head, said);
+            node.worker_sends(head, input);
             let out = frames(head, &[&[disconnect]]);
-            assert_eq!(node.received(WORKER), [out], "{said:?}");
-            node.worker_says(head, &[&[ready], b"echo"]);
+            assert_eq!(node.received(WORKER), [out], "{input:?}");
+            node.worker_sends(head, &[&[ready], b"echo"]);
             node.pass(SECOND * 20);
             assert_eq!(
                 node.received(WORKER),
                 Vec::<Frames>::new(),
                 "nothing after it"
             );
-            node.says(CLIENT, &[b"", b"echo"]);
+            node.send_from(CLIENT, &[b"", b"echo"]);
             assert_eq!(node.received(CLIENT)[0][2], b"no_worker");
         }
         // Messages before READY, and a READY with an invalid name.
-        for said in [
+        for input in [
             &[&[heartbeat][..]][..],
             &[&[ready], b"mmi.echo"],
             &[&[ready], b""],
         ] {
             let mut node = Alone::single();
             node.services.handle_client_opened(WORKER);
-            node.worker_says(head, said);
+            node.worker_sends(head, input);
             assert_eq!(
                 node.received(WORKER),
                 [frames(head, &[&[disconnect]])],
-                "{said:?}"
+                "{input:?}"
             );
         }
     }
@@ -298,12 +301,12 @@ fn an_unexpected_command_disconnects_a_worker() {
 fn a_draining_node_waits_for_replies_and_disconnects_its_workers() {
     for (head, [_, answer, _, disconnect]) in VERSIONS {
         let mut node = with_worker(head);
-        node.says(CLIENT, &[b"", b"echo", b"a"]);
+        node.send_from(CLIENT, &[b"", b"echo", b"a"]);
         let request = node.received(WORKER).remove(0);
         node.services.handle_leaving(node.now);
         assert_eq!(node.received(WORKER), Vec::<Frames>::new());
         let id = &request[head.len() + 1];
-        node.worker_says(head, &[&[answer], id, b"", b"b"]);
+        node.worker_sends(head, &[&[answer], id, b"", b"b"]);
         assert_eq!(node.received(CLIENT), [frames(&[b""], &[b"b"])]);
         let out = frames(head, &[&[disconnect]]);
         assert_eq!(node.received(WORKER), std::slice::from_ref(&out));
@@ -328,7 +331,7 @@ fn new_owner() -> Alone {
 #[test]
 fn a_query_for_a_service_is_answered_although_its_owner_changes() {
     let mut node = new_owner();
-    node.says(CLIENT, &[b"", b"mmi.service", b"echo"]);
+    node.send_from(CLIENT, &[b"", b"mmi.service", b"echo"]);
     let next = Instance(1);
     let ring = new_ring(&BTreeSet::from([next.0]));
     node.services
@@ -354,7 +357,7 @@ fn a_query_for_a_service_is_answered_although_its_owner_changes() {
 fn every_client_can_query_whether_a_service_exists() {
     let mut node = with_worker(VERSIONS[0].0);
     let mut ask = |service: &[u8], body: &[u8]| {
-        node.says(CLIENT, &[b"", b"MDPC01", service, body]);
+        node.send_from(CLIENT, &[b"", b"MDPC01", service, body]);
         let answer = node.received(CLIENT).remove(0);
         assert_eq!(answer[..3], frames(&[b"", b"MDPC01"], &[service]));
         String::from_utf8(answer[3].clone()).unwrap()
@@ -364,12 +367,12 @@ fn every_client_can_query_whether_a_service_exists() {
     assert_eq!(ask(b"mmi.service", b""), "404");
     assert_eq!(ask(b"mmi.other", b"echo"), "501");
     // Queries may have additional frames. A new owner does not know the workers yet.
-    node.says(CLIENT, &[b"", b"mmi.service", b"echo"]);
+    node.send_from(CLIENT, &[b"", b"mmi.service", b"echo"]);
     assert_eq!(node.received(CLIENT), [frames(&[b""], &[b"200"])]);
     let mut node = new_owner();
-    node.says(CLIENT, &[b"", b"mmi.service", b"echo"]);
-    node.says(CLIENT, &[b"", b"mmi.service", b"other"]);
-    node.worker_says(VERSIONS[1].0, &[&[1], b"echo"]);
+    node.send_from(CLIENT, &[b"", b"mmi.service", b"echo"]);
+    node.send_from(CLIENT, &[b"", b"mmi.service", b"other"]);
+    node.worker_sends(VERSIONS[1].0, &[&[1], b"echo"]);
     node.pass(SECOND);
     assert_eq!(node.received(CLIENT), [frames(&[b""], &[b"200"])]);
     node.pass(SECOND * 2);
@@ -386,7 +389,7 @@ fn an_invalid_client_message_gets_an_error_with_the_remedy() {
         &[b"", b"MDPC01", b"$zmesh.serve", b"a"],
     ];
     for parts in invalid {
-        node.says(CLIENT, parts);
+        node.send_from(CLIENT, parts);
         let [answer] = &node.received(CLIENT)[..] else {
             panic!("one answer to {parts:?}")
         };
@@ -419,7 +422,7 @@ fn programs_with_their_header_in_one_frame_get_the_same_format() {
     let mut node = Alone::single();
     node.services.handle_client_opened(WORKER);
     let from_worker = |number, command| packed(number, b"MDPW02", command, b"");
-    node.says(WORKER, &[&packed(4, b"MDPW02", 1, b"echo")]);
+    node.send_from(WORKER, &[&packed(4, b"MDPW02", 1, b"echo")]);
     // Clients with and without such a header, and the first frames of their replies.
     let request = packed(1, b"MDPC02", 1, b"echo");
     let parts = [
@@ -434,7 +437,7 @@ fn programs_with_their_header_in_one_frame_get_the_same_format() {
         (vec![b"", b"echo"], vec![frames(&[b""], &[])]),
     ];
     for (asked, replied) in clients {
-        node.says(CLIENT, &[&asked[..], &[b"a", b""]].concat());
+        node.send_from(CLIENT, &[&asked[..], &[b"a", b""]].concat());
         let [given] = &node.received(WORKER)[..] else {
             panic!("one request")
         };
@@ -443,8 +446,8 @@ fn programs_with_their_header_in_one_frame_get_the_same_format() {
         };
         assert_eq!(*head, from_worker(5, 2));
         assert_eq!(body, frames(&[b"", b"a", b""], &[]));
-        node.says(WORKER, &[&from_worker(6, 3), id, b"", b"1"]);
-        node.says(WORKER, &[&from_worker(7, 4), id, b"", b"2"]);
+        node.send_from(WORKER, &[&from_worker(6, 3), id, b"", b"1"]);
+        node.send_from(WORKER, &[&from_worker(7, 4), id, b"", b"2"]);
         let bodies = [b"1".to_vec(), b"2".to_vec()];
         let bodies = bodies.into_iter().skip(2 - replied.len());
         let expected = replied.into_iter().zip(bodies);
@@ -458,12 +461,12 @@ fn programs_with_their_header_in_one_frame_get_the_same_format() {
     // It disconnects if it receives no heartbeat for three seconds.
     for _ in 0..10 {
         node.pass(SECOND * 2);
-        node.says(WORKER, &[&from_worker(8, 5)]);
+        node.send_from(WORKER, &[&from_worker(8, 5)]);
         assert!(node.received(WORKER).contains(&vec![from_worker(8, 5)]));
     }
-    node.says(WORKER, &[&from_worker(9, 6)]);
-    node.says(CLIENT, &[&request, b"a"]);
+    node.send_from(WORKER, &[&from_worker(9, 6)]);
+    node.send_from(CLIENT, &[&request, b"a"]);
     node.pass(SECOND * 3);
-    let told = node.received(CLIENT).remove(0);
-    assert_eq!(told[..3], [&parts[1][..], b"$zmesh.error", b"no_worker"]);
+    let got = node.received(CLIENT).remove(0);
+    assert_eq!(got[..3], [&parts[1][..], b"$zmesh.error", b"no_worker"]);
 }

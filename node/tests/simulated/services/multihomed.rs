@@ -31,7 +31,7 @@ impl World {
         };
         while let Some(client) = self.clients.iter().find(|(_, it)| is_busy(it)) {
             self.answer(*client.0);
-            self.quieten();
+            self.deliver_all();
         }
         let is_known = |it: &Client| !it.frozen && !it.has_lost_twin;
         for (id, client) in self.clients.iter().filter(|(_, it)| is_known(it)) {
@@ -67,9 +67,9 @@ impl World {
         for client in pair {
             let state = world.clients.get_mut(&client).expect("it is there");
             state.serves.insert(service.into(), 1);
-            world.say(client, &[b"$zmesh.serve", service.as_bytes(), b"1"]);
+            world.send(client, &[b"$zmesh.serve", service.as_bytes(), b"1"]);
         }
-        world.quieten();
+        world.deliver_all();
         let requester = world.connect_to(1);
         (world, pair, requester)
     }
@@ -77,7 +77,7 @@ impl World {
     /// Sends a request. Returns the connection over which the worker got it.
     fn ask_one(&mut self, requester: u32, service: usize) -> Option<u32> {
         self.ask_for(requester, service);
-        self.quieten();
+        self.deliver_all();
         let mut clients = self.clients.iter();
         let holder = clients.find(|(_, it)| !it.in_flight.is_empty());
         holder.map(|(client, _)| *client)
@@ -87,8 +87,8 @@ impl World {
     fn answer_over(&mut self, holder: u32, speaker: u32) {
         let state = self.clients.get_mut(&holder).expect("it is there");
         let ((id, _), tag) = (state.in_flight.remove(0), state.bodies.remove(0));
-        self.say(speaker, &[&id, b"done", &tag]);
-        self.quieten();
+        self.send(speaker, &[&id, b"done", &tag]);
+        self.deliver_all();
     }
 }
 
@@ -110,13 +110,13 @@ fn a_worker_gets_more_requests_although_the_node_that_got_its_reply_has_died() {
     assert_eq!(world.ask_one(requester, 1), Some(first));
     let state = world.clients.get_mut(&first).expect("it is there");
     let ((id, _), tag) = (state.in_flight.remove(0), state.bodies.remove(0));
-    world.say(second, &[&id, b"done", &tag]);
+    world.send(second, &[&id, b"done", &tag]);
     world.kill(2);
     assert_eq!(world.ask_one(requester, 1), None, "its credit is used");
     for _ in 0..300 {
         world.pass(STEP);
     }
-    world.say(first, &[b"$zmesh.serve", b"orders", b"1"]);
+    world.send(first, &[b"$zmesh.serve", b"orders", b"1"]);
     assert_eq!(world.ask_one(requester, 1), Some(first));
 }
 
@@ -126,8 +126,8 @@ fn a_worker_that_leaves_at_one_node_gets_nothing_more_from_the_other() {
     let holder = world.ask_one(requester, 1).expect("a worker is free");
     let other = if holder == first { second } else { first };
     world.answer_over(holder, other);
-    world.say(other, &[b"$zmesh.unserve", b"orders"]);
-    world.quieten();
+    world.send(other, &[b"$zmesh.unserve", b"orders"]);
+    world.deliver_all();
     assert_eq!(world.ask_one(requester, 1), None);
 }
 
@@ -138,18 +138,18 @@ fn heartbeats_at_one_node_are_sufficient_for_a_majordomo_worker() {
     let requester = world.connect_to(1);
     let worker = world.clients.get_mut(&pair[0]).expect("it is there");
     worker.serves.insert("orders".into(), 1);
-    world.say(pair[0], &[b"MDPW02", &[1], b"orders"]);
-    world.quieten();
+    world.send(pair[0], &[b"MDPW02", &[1], b"orders"]);
+    world.deliver_all();
     for number in 0..20 {
         assert_eq!(world.ask_one(requester, 1), Some(pair[0]));
         let state = world.clients.get_mut(&pair[0]).expect("it is there");
         let ((id, _), tag) = (state.in_flight.remove(0), state.bodies.remove(0));
         let speaker = pair[usize::from(number != 1)];
-        world.say(speaker, &[b"MDPW02", &[4], &id, b"", b"done", &tag]);
-        world.quieten();
+        world.send(speaker, &[b"MDPW02", &[4], &id, b"", b"done", &tag]);
+        world.deliver_all();
         for _ in 0..2 {
-            world.say(pair[1], &[b"MDPW02", &[5]]);
-            world.quieten();
+            world.send(pair[1], &[b"MDPW02", &[5]]);
+            world.deliver_all();
             world.pass(Duration::from_secs(2));
         }
     }

@@ -27,20 +27,20 @@ fn answer(node: &mut Alone) {
         };
         let mut frames = vec![&id[..], b"done"];
         frames.extend(body.iter().map(|it| &it[..]));
-        node.says(WORKER, &frames);
+        node.send_from(WORKER, &frames);
     }
 }
 
 fn with_worker(service: &[u8]) -> Alone {
     let mut node = Alone::single();
     node.services.handle_client_opened(WORKER);
-    node.says(WORKER, &[b"$zmesh.serve", service, b"100"]);
+    node.send_from(WORKER, &[b"$zmesh.serve", service, b"100"]);
     node
 }
 
 /// The answers that the proxy gets after a socket behind it has sent this message.
-fn heard(node: &mut Alone, said: Frames<'_>) -> Vec<Vec<Vec<u8>>> {
-    node.says(CLIENT, said);
+fn exchange(node: &mut Alone, request: Frames<'_>) -> Vec<Vec<Vec<u8>>> {
+    node.send_from(CLIENT, request);
     answer(node);
     node.received(CLIENT)
 }
@@ -68,18 +68,18 @@ fn a_reply_begins_with_the_addresses_of_its_request() {
     ];
     let mut node = with_worker(b"time");
     for addresses in [&[NEAR][..], &[NEAR, FAR], &[FAR; 9]] {
-        for (said, answered) in cases {
-            let told = heard(&mut node, &[addresses, said].concat());
-            assert_eq!(told, [[addresses, answered].concat()], "{said:?}");
+        for (request, answered) in cases {
+            let replies = exchange(&mut node, &[addresses, request].concat());
+            assert_eq!(replies, [[addresses, answered].concat()], "{request:?}");
         }
     }
-    let told = heard(&mut node, &[b"time", b"", b"x"]);
-    assert_eq!(told, [[&b"done"[..], b"", b"x"]]);
+    let replies = exchange(&mut node, &[b"time", b"", b"x"]);
+    assert_eq!(replies, [[&b"done"[..], b"", b"x"]]);
     // The number of this request looks like the name of a service.
-    let told = heard(&mut node, &[NEAR, b"abcd", b"", b"time", b"x"]);
-    assert_eq!(told, [[NEAR, b"abcd", b"", b"done", b"x"]]);
-    let told = heard(&mut node, &[NEAR, b"abcd", b"", b"nobody", b"x"]);
-    assert_eq!(told[0][3..5], [&b"$zmesh.error"[..], b"no_worker"]);
+    let replies = exchange(&mut node, &[NEAR, b"abcd", b"", b"time", b"x"]);
+    assert_eq!(replies, [[NEAR, b"abcd", b"", b"done", b"x"]]);
+    let replies = exchange(&mut node, &[NEAR, b"abcd", b"", b"nobody", b"x"]);
+    assert_eq!(replies[0][3..5], [&b"$zmesh.error"[..], b"no_worker"]);
 }
 
 #[test]
@@ -94,11 +94,11 @@ fn an_error_passes_through_proxies() {
         // This registration fails, because the node must notice when a worker disconnects.
         (&[b"$zmesh.serve", b"time", b"1"], &[], b"bad_request"),
     ];
-    for (said, begin, code) in cases {
-        let told = heard(&mut node, &[&[NEAR, FAR], said].concat());
+    for (request, begin, code) in cases {
+        let replies = exchange(&mut node, &[&[NEAR, FAR], request].concat());
         let begin = [&[NEAR, FAR], begin, &[b"$zmesh.error", code]].concat();
-        assert_eq!(told.len(), 1, "{said:?}");
-        assert_eq!(told[0][..begin.len()], begin, "{said:?}");
+        assert_eq!(replies.len(), 1, "{request:?}");
+        assert_eq!(replies[0][..begin.len()], begin, "{request:?}");
     }
 }
 
@@ -107,11 +107,14 @@ fn a_probe_is_not_answered() {
     let mut node = with_worker(b"time");
     // The proxy has this option, and the sockets behind it have it, too.
     for probe in [&[&b""[..]][..], &[NEAR, b""], &[NEAR, FAR, b""]] {
-        assert!(heard(&mut node, probe).is_empty(), "{probe:?}");
+        assert!(exchange(&mut node, probe).is_empty(), "{probe:?}");
     }
-    assert_eq!(heard(&mut node, &[b"time", b"x"])[0], [b"done", &b"x"[..]]);
+    assert_eq!(
+        exchange(&mut node, &[b"time", b"x"])[0],
+        [b"done", &b"x"[..]]
+    );
     // Only a new socket sends a probe.
-    assert_eq!(heard(&mut node, &[b""])[0][1], b"bad_request");
+    assert_eq!(exchange(&mut node, &[b""])[0][1], b"bad_request");
 }
 
 #[test]
@@ -124,15 +127,15 @@ fn a_requester_over_its_limit_does_not_block_others_behind_the_same_proxy() {
     let mut node = Alone::beside(&[ME.0], limits);
     node.pass(Duration::from_secs(3));
     node.services.handle_client_opened(WORKER);
-    node.says(WORKER, &[b"$zmesh.serve", b"time", b"100"]);
+    node.send_from(WORKER, &[b"$zmesh.serve", b"time", b"100"]);
     for _ in 0..12 {
-        node.says(CLIENT, &[NEAR, b"time"]);
+        node.send_from(CLIENT, &[NEAR, b"time"]);
     }
     let refused = node.received(CLIENT);
     assert_eq!(refused.len(), 2);
     assert!(refused.iter().all(|it| it[2] == b"busy"), "{refused:?}");
     assert!(node.services.may_read(CLIENT) && !node.services.is_idle(CLIENT));
-    node.says(CLIENT, &[FAR, b"time"]);
+    node.send_from(CLIENT, &[FAR, b"time"]);
     answer(&mut node);
     assert_eq!(node.received(CLIENT).len(), 11);
     assert!(node.services.is_idle(CLIENT));

@@ -10,7 +10,7 @@ use zmesh_node::queues::message::{Back, Carried, Pushed, Registration, Standing}
 use zmesh_node::queues::{Limits, Message, Queues, TaskId};
 use zmesh_partition::Partition;
 
-use crate::words::{message, ring};
+use crate::support::{message, ring};
 
 const OLD: Instance = Instance(1);
 const ME: Instance = Instance(2);
@@ -66,9 +66,9 @@ fn moving() -> (Queues, Bytes) {
 }
 
 /// Lets the replica ack everything, so that all tasks are committed.
-fn make_safe(node: &mut Queues, queue: &Bytes) -> (usize, usize, usize, u64) {
-    let told = std::iter::from_fn(|| node.take_message(REPLICA));
-    let last = told.filter_map(|it| match it {
+fn commit_all(node: &mut Queues, queue: &Bytes) -> (usize, usize, usize, u64) {
+    let sent = std::iter::from_fn(|| node.take_message(REPLICA));
+    let last = sent.filter_map(|it| match it {
         Message::Replicate { seq, .. } => Some(seq),
         _ => None,
     });
@@ -78,8 +78,13 @@ fn make_safe(node: &mut Queues, queue: &Bytes) -> (usize, usize, usize, u64) {
         seq,
     };
     node.handle_message(REPLICA, copied, NOW);
-    let told = node.queue(queue).expect("it is here");
-    (told.ready, told.given, told.uncommitted, told.counts.done)
+    let stats = node.queue(queue).expect("it is here");
+    (
+        stats.ready,
+        stats.given,
+        stats.uncommitted,
+        stats.counts.done,
+    )
 }
 
 /// The worker has failed its task.
@@ -102,14 +107,14 @@ fn a_task_acked_before_its_hand_off_is_committed_stays_done() {
         tasks: vec![task(1)],
     };
     node.handle_message(OLD, done, NOW);
-    assert_eq!(make_safe(&mut node, &queue), (0, 1, 0, 1));
+    assert_eq!(commit_all(&mut node, &queue), (0, 1, 0, 1));
 }
 
 #[test]
 fn a_task_failed_before_its_hand_off_is_committed_is_redelivered() {
     let (mut node, queue) = moving();
     node.handle_message(OLD, failed(&queue), NOW);
-    assert_eq!(make_safe(&mut node, &queue), (1, 1, 0, 0));
+    assert_eq!(commit_all(&mut node, &queue), (1, 1, 0, 0));
 }
 
 #[test]
@@ -117,7 +122,7 @@ fn a_task_failed_before_its_hand_off_arrives_is_redelivered() {
     let (mut node, queue, part) = expecting();
     node.handle_message(WORKERS, failed(&queue), NOW);
     node.handle_message(OLD, part, NOW);
-    assert_eq!(make_safe(&mut node, &queue), (1, 1, 0, 0));
+    assert_eq!(commit_all(&mut node, &queue), (1, 1, 0, 0));
 }
 
 #[test]
@@ -135,11 +140,11 @@ fn a_worker_registered_before_the_hand_off_arrives_has_its_task() {
     };
     node.handle_message(WORKERS, Message::Registration(registration), NOW);
     node.handle_message(OLD, part, NOW);
-    assert_eq!(make_safe(&mut node, &queue), (0, 2, 0, 0));
+    assert_eq!(commit_all(&mut node, &queue), (0, 2, 0, 0));
     let ring = ring(&BTreeSet::from([ME.0, REPLICA.0]));
     node.handle_topology(HashSet::from([REPLICA]), ring, NOW);
-    let told = node.queue(&queue).expect("it is here");
-    assert_eq!((told.ready, told.given), (1, 1), "the worker's node died");
+    let stats = node.queue(&queue).expect("it is here");
+    assert_eq!((stats.ready, stats.given), (1, 1), "the worker's node died");
 }
 
 #[test]
@@ -172,7 +177,7 @@ fn new_tasks_wait_until_the_hand_off_is_committed() {
         tasks: vec![pushed],
     };
     node.handle_message(REPLICA, push, NOW);
-    assert_eq!(make_safe(&mut node, &queue), (1, 0, 0, 0));
+    assert_eq!(commit_all(&mut node, &queue), (1, 0, 0, 0));
     let part = Message::Move {
         queue: queue.clone(),
         seq: 1,
@@ -187,10 +192,10 @@ fn new_tasks_wait_until_the_hand_off_is_committed() {
     };
     node.handle_message(OLD, part, NOW);
     node.handle_timeout(NOW + Duration::from_secs(1));
-    assert_eq!(make_safe(&mut node, &queue), (2, 0, 0, 0));
+    assert_eq!(commit_all(&mut node, &queue), (2, 0, 0, 0));
     node.handle_timeout(NOW + Duration::from_secs(2));
-    let told = std::iter::from_fn(|| node.take_message(REPLICA));
-    let given = told.filter_map(|it| match it {
+    let sent = std::iter::from_fn(|| node.take_message(REPLICA));
+    let given = sent.filter_map(|it| match it {
         Message::Give { tasks, .. } => Some(tasks),
         _ => None,
     });
@@ -211,7 +216,7 @@ fn a_failure_reported_by_the_old_owner_causes_a_redelivery() {
         holding: vec![task(1)],
         heard: 0,
     });
-    make_safe(&mut node, &queue);
+    commit_all(&mut node, &queue);
     node.handle_message(REPLICA, registration, NOW);
     let failed = Message::Failed {
         queue: queue.clone(),
@@ -221,8 +226,8 @@ fn a_failure_reported_by_the_old_owner_causes_a_redelivery() {
         reason: Bytes::from_static(b"no"),
     };
     node.handle_message(OLD, failed, NOW);
-    let told = node.queue(&queue).expect("it is here");
-    assert_eq!((told.ready, told.given), (1, 1));
+    let stats = node.queue(&queue).expect("it is here");
+    assert_eq!((stats.ready, stats.given), (1, 1));
 }
 
 #[test]
@@ -244,11 +249,11 @@ fn acks_to_the_old_owner_reach_the_new_one() {
         why: Back::Stuck,
         reason: Bytes::new(),
     };
-    for said in [done, failed] {
+    for outcome in [done, failed] {
         for (from, passed_on) in [(worker, true), (owner, false)] {
-            node.handle_message(from, said.clone(), NOW);
-            let mut told = std::iter::from_fn(|| node.take_message(owner));
-            assert_eq!(told.any(|it| it == said), passed_on);
+            node.handle_message(from, outcome.clone(), NOW);
+            let mut sent = std::iter::from_fn(|| node.take_message(owner));
+            assert_eq!(sent.any(|it| it == outcome), passed_on);
         }
     }
 }

@@ -7,8 +7,8 @@ use super::world::{Client, World};
 
 impl World {
     /// Connects a worker to two nodes.
-    pub(super) fn hire_twice(&mut self) {
-        let pair = [self.hire(), self.hire()];
+    pub(super) fn add_multihomed_worker(&mut self) {
+        let pair = [self.add_worker(), self.add_worker()];
         for (client, twin) in [(pair[0], pair[1]), (pair[1], pair[0])] {
             if let Some(client) = self.clients.get_mut(&client) {
                 client.twin = Some(twin);

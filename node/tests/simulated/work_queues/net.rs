@@ -8,7 +8,7 @@ use zmesh_node::queues::{Limits, Output, Queues};
 use zmesh_partition::Partition;
 
 use crate::mesh::Mesh;
-use crate::words::{message, ring, span};
+use crate::support::{message, ring, span};
 
 pub(crate) type Net = Mesh<Queues>;
 
@@ -69,9 +69,9 @@ impl Net {
     }
 
     /// Sends a message from a DEALER socket to its node.
-    pub(crate) fn say(&mut self, node: u64, client: u32, words: &[&str]) {
-        let words: Vec<&[u8]> = words.iter().map(|it| it.as_bytes()).collect();
-        self.tell(node, ClientId(client), &words);
+    pub(crate) fn send(&mut self, node: u64, client: u32, frames: &[&str]) {
+        let frames: Vec<&[u8]> = frames.iter().map(|it| it.as_bytes()).collect();
+        self.send_frames(node, ClientId(client), &frames);
     }
 
     /// Pushes a task from a PUSH socket to its node.
@@ -84,7 +84,7 @@ impl Net {
     }
 
     /// The first two frames of each message that a client got.
-    pub(crate) fn hear(&mut self, node: u64, client: u32) -> Vec<[String; 2]> {
+    pub(crate) fn receive(&mut self, node: u64, client: u32) -> Vec<[String; 2]> {
         let text = |frame: Option<&Vec<u8>>| {
             let frame = frame.map(Vec::as_slice).unwrap_or_default();
             String::from_utf8_lossy(frame).into_owned()
@@ -94,7 +94,7 @@ impl Net {
     }
 
     /// Whether a node's core had this output.
-    pub(crate) fn was_told(&self, node: u64, output: &Output) -> bool {
+    pub(crate) fn had_output(&self, node: u64, output: &Output) -> bool {
         let mut outputs = self.outputs.iter();
         outputs.any(|(at, it)| *at == node && it == output)
     }

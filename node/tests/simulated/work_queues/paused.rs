@@ -42,10 +42,10 @@ fn resume(net: &mut Net, paused: u64) {
 }
 
 /// A client does all tasks that it has got. Returns their ids and bodies.
-fn work_off(net: &mut Net, node: u64, client: u32) -> Vec<[String; 2]> {
-    let tasks = net.hear(node, client);
+fn finish_tasks(net: &mut Net, node: u64, client: u32) -> Vec<[String; 2]> {
+    let tasks = net.receive(node, client);
     for [id, _] in &tasks {
-        net.say(node, client, &["$zmesh.done", id]);
+        net.send(node, client, &["$zmesh.done", id]);
     }
     tasks
 }
@@ -54,18 +54,20 @@ fn work_off(net: &mut Net, node: u64, client: u32) -> Vec<[String; 2]> {
 fn a_worker_gets_more_tasks_after_the_owner_was_paused() {
     let mut net = Net::new(3, Limits::default());
     let [owner, next, other] = roles();
-    net.say(other, 7, &["$zmesh.work", "jobs", "1"]);
+    net.send(other, 7, &["$zmesh.work", "jobs", "1"]);
     net.push(owner, 1, "jobs", b"a");
     net.carry_all();
     let mut done = Vec::new();
     net.push(next, 1, "jobs", b"b");
-    pause(&mut net, owner, |net| done.extend(work_off(net, other, 7)));
+    pause(&mut net, owner, |net| {
+        done.extend(finish_tasks(net, other, 7))
+    });
     assert_eq!(done.len(), 2, "{done:?}");
     resume(&mut net, owner);
     net.push(other, 1, "jobs", b"c");
     for _ in 0..50 {
         net.pass(Duration::from_millis(100));
-        done.extend(work_off(&mut net, other, 7));
+        done.extend(finish_tasks(&mut net, other, 7));
     }
     assert!(done.iter().any(|[_, body]| body == "c"), "{done:?}");
 }
@@ -76,13 +78,15 @@ fn a_paused_owner_marks_tasks_that_others_may_have_delivered() {
     let [owner, _, other] = roles();
     (0..10).for_each(|_| net.push(owner, 1, "jobs", b"a"));
     net.carry_all();
-    net.say(other, 7, &["$zmesh.work", "jobs", "5"]);
+    net.send(other, 7, &["$zmesh.work", "jobs", "5"]);
     let mut done = Vec::new();
-    pause(&mut net, owner, |net| done.extend(work_off(net, other, 7)));
+    pause(&mut net, owner, |net| {
+        done.extend(finish_tasks(net, other, 7))
+    });
     assert_eq!(done.len(), 10);
     resume(&mut net, owner);
     for _ in 0..50 {
-        for [id, _] in work_off(&mut net, other, 7) {
+        for [id, _] in finish_tasks(&mut net, other, 7) {
             assert!(id.contains('.'), "{id} has no redelivery mark");
         }
         net.pass(Duration::from_millis(100));
@@ -90,7 +94,7 @@ fn a_paused_owner_marks_tasks_that_others_may_have_delivered() {
     // New tasks have no mark.
     net.push(owner, 1, "jobs", b"b");
     net.carry_all();
-    let [[id, _]] = &net.hear(other, 7)[..] else {
+    let [[id, _]] = &net.receive(other, 7)[..] else {
         panic!("one task")
     };
     assert!(!id.contains('.'), "{id}");

@@ -11,7 +11,7 @@ use zmesh_node::queues::message::Change;
 use zmesh_node::queues::{Limits, Message, Output};
 
 use super::net::{Net, nodes, owners};
-use crate::words::message;
+use crate::support::message;
 
 fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
@@ -41,8 +41,8 @@ fn publish(net: &mut Net, topics: &[&str]) {
 }
 
 /// The ids of the tasks that a client got, without redelivery marks.
-fn heard(net: &mut Net, client: u32) -> Vec<String> {
-    let all = net.hear(1, client).into_iter();
+fn received(net: &mut Net, client: u32) -> Vec<String> {
+    let all = net.receive(1, client).into_iter();
     all.map(|[id, _]| id.split('.').next().unwrap_or_default().into())
         .collect()
 }
@@ -50,15 +50,15 @@ fn heard(net: &mut Net, client: u32) -> Vec<String> {
 #[test]
 fn a_failed_task_goes_to_another_worker() {
     let mut net = Net::new(1, Limits::default());
-    net.say(1, 7, &["$zmesh.work", "jobs", "1"]);
-    net.say(1, 8, &["$zmesh.work", "jobs", "9"]);
+    net.send(1, 7, &["$zmesh.work", "jobs", "1"]);
+    net.send(1, 8, &["$zmesh.work", "jobs", "9"]);
     (0..3).for_each(|_| net.push(1, 1, "jobs", b"a"));
-    let mine = heard(&mut net, 7).remove(0);
-    net.hear(1, 8);
-    net.say(1, 7, &["$zmesh.failed", &mine, "no"]);
+    let mine = received(&mut net, 7).remove(0);
+    net.receive(1, 8);
+    net.send(1, 7, &["$zmesh.failed", &mine, "no"]);
     net.pass(ms(500));
     assert_eq!(
-        heard(&mut net, 8),
+        received(&mut net, 8),
         [mine],
         "7 has less to do, and has tried it"
     );
@@ -67,46 +67,46 @@ fn a_failed_task_goes_to_another_worker() {
 #[test]
 fn failed_tasks_that_wait_for_a_busy_worker_do_not_delay_others() {
     let mut net = Net::new(1, Limits::default());
-    net.say(1, 8, &["$zmesh.work", "jobs", "1"]);
+    net.send(1, 8, &["$zmesh.work", "jobs", "1"]);
     net.push(1, 1, "jobs", b"long");
-    net.say(1, 7, &["$zmesh.work", "jobs", "100"]);
+    net.send(1, 7, &["$zmesh.work", "jobs", "100"]);
     (0..100).for_each(|_| net.push(1, 1, "jobs", b"bad"));
-    for id in heard(&mut net, 7) {
-        net.say(1, 7, &["$zmesh.failed", &id, "no"]);
+    for id in received(&mut net, 7) {
+        net.send(1, 7, &["$zmesh.failed", &id, "no"]);
     }
     net.pass(ms(500));
-    assert_eq!(heard(&mut net, 7), [""; 0]);
+    assert_eq!(received(&mut net, 7), [""; 0]);
     net.push(1, 1, "jobs", b"good");
-    assert_eq!(heard(&mut net, 7).len(), 1);
+    assert_eq!(received(&mut net, 7).len(), 1);
 }
 
 #[test]
 fn workers_get_their_full_time_again_after_the_machine_was_suspended() {
     let mut net = Net::new(1, Limits::default());
-    net.say(1, 7, &["$zmesh.work", "jobs", "1"]);
+    net.send(1, 7, &["$zmesh.work", "jobs", "1"]);
     net.push(1, 1, "jobs", b"a");
-    let task = heard(&mut net, 7);
-    net.say(1, 8, &["$zmesh.work", "jobs", "1"]);
+    let task = received(&mut net, 7);
+    net.send(1, 8, &["$zmesh.work", "jobs", "1"]);
     net.now += ms(3_600_000);
     net.pass(ms(5_000));
     net.now += ms(1_200);
     net.pass(ms(20_000));
-    assert_eq!(heard(&mut net, 8), [""; 0]);
+    assert_eq!(received(&mut net, 8), [""; 0]);
     net.pass(ms(10_000));
-    assert_eq!(heard(&mut net, 8), task);
+    assert_eq!(received(&mut net, 8), task);
 }
 
 #[test]
 fn a_task_waits_longer_after_each_failure() {
     let mut net = Net::new(1, Limits::default());
-    net.say(1, 7, &["$zmesh.work", "jobs", "1"]);
+    net.send(1, 7, &["$zmesh.work", "jobs", "1"]);
     net.push(1, 1, "jobs", b"a");
     let begin = net.now;
     let mut times = Vec::new();
     while net.now < begin + ms(10_000) {
-        if let [[id, _]] = &net.hear(1, 7)[..] {
+        if let [[id, _]] = &net.receive(1, 7)[..] {
             times.push((net.now - begin).as_millis());
-            net.say(1, 7, &["$zmesh.failed", id, ""]);
+            net.send(1, 7, &["$zmesh.failed", id, ""]);
         }
         net.pass(ms(100));
     }
@@ -119,8 +119,8 @@ fn a_task_that_crashes_workers_does_not_affect_the_next_ones() {
     let mut net = Net::new(1, Limits::default());
     (0..10).for_each(|_| net.push(1, 1, "jobs", b"a"));
     for worker in 10..20 {
-        net.say(1, worker, &["$zmesh.work", "jobs", "100"]);
-        net.hear(1, worker);
+        net.send(1, worker, &["$zmesh.work", "jobs", "100"]);
+        net.receive(1, worker);
         net.at(1, |it, now| it.handle_client_closed(ClientId(worker), now));
     }
     let stats = net.nodes[&1].stats();
@@ -132,7 +132,7 @@ fn a_task_that_takes_too_long_does_not_affect_the_next_ones() {
     let mut net = Net::new(1, Limits::default());
     (0..10).for_each(|_| net.push(1, 1, "jobs", b"a"));
     for worker in 10..15 {
-        net.say(1, worker, &["$zmesh.work", "jobs", "100"]);
+        net.send(1, worker, &["$zmesh.work", "jobs", "100"]);
         net.pass(ms(31_000));
     }
     let stats = net.nodes[&1].stats();
@@ -142,18 +142,18 @@ fn a_task_that_takes_too_long_does_not_affect_the_next_ones() {
 #[test]
 fn a_worker_that_forgets_an_ack_gets_tasks_when_it_registers_again() {
     let mut net = Net::new(1, Limits::default());
-    net.say(1, 7, &["$zmesh.work", "jobs", "1"]);
+    net.send(1, 7, &["$zmesh.work", "jobs", "1"]);
     (0..3).for_each(|_| net.push(1, 1, "jobs", b"a"));
-    let first = heard(&mut net, 7);
+    let first = received(&mut net, 7);
     net.pass(ms(40_000));
     assert!(
-        heard(&mut net, 7).is_empty(),
+        received(&mut net, 7).is_empty(),
         "it may be busy with the first"
     );
-    net.say(1, 7, &["$zmesh.work", "jobs", "1"]);
-    assert_eq!(heard(&mut net, 7), first, "there is no other worker");
-    net.say(1, 7, &["$zmesh.done", &first[0]]);
-    assert_eq!(heard(&mut net, 7).len(), 1);
+    net.send(1, 7, &["$zmesh.work", "jobs", "1"]);
+    assert_eq!(received(&mut net, 7), first, "there is no other worker");
+    net.send(1, 7, &["$zmesh.done", &first[0]]);
+    assert_eq!(received(&mut net, 7).len(), 1);
 }
 
 #[test]
@@ -163,12 +163,12 @@ fn a_hung_worker_without_acks_is_disconnected_before_its_tasks_are_redelivered()
     publish(&mut net, &["a", "b", "c"]);
     net.pass(ms(20_000));
     let close = Output::CloseClient(ClientId(7));
-    assert!(!net.was_told(1, &close));
+    assert!(!net.had_output(1, &close));
     net.pass(ms(3_000));
-    assert!(net.was_told(1, &close));
+    assert!(net.had_output(1, &close));
     net.at(1, |it, now| it.handle_client_closed(ClientId(7), now));
     join(&mut net, 8, Some(10), false);
-    assert_eq!(heard(&mut net, 8).len(), 3);
+    assert_eq!(received(&mut net, 8).len(), 3);
 }
 
 #[test]
@@ -183,8 +183,8 @@ fn a_slow_member_that_subscribes_again_keeps_what_waits_for_it() {
     join(&mut net, 7, None, false);
     join(&mut net, 8, None, false);
     net.pass(ms(1_000));
-    assert_eq!(net.hear(1, 8).len(), 0);
-    assert_eq!(net.hear(1, 7).len(), 1);
+    assert_eq!(net.receive(1, 8).len(), 0);
+    assert_eq!(net.receive(1, 7).len(), 1);
 }
 
 #[test]
@@ -192,14 +192,14 @@ fn a_member_can_start_to_send_acks() {
     let mut net = Net::new(1, Limits::default());
     join(&mut net, 7, None, false);
     publish(&mut net, &["a"]);
-    assert_eq!(net.hear(1, 7), [["a", ""]]);
+    assert_eq!(net.receive(1, 7), [["a", ""]]);
     join(&mut net, 7, Some(5), false);
     publish(&mut net, &["b"]);
-    let [[id, topic]] = &net.hear(1, 7)[..] else {
+    let [[id, topic]] = &net.receive(1, 7)[..] else {
         panic!("one message")
     };
     assert_eq!(topic, "b");
-    net.say(1, 7, &["$zmesh.done", id]);
+    net.send(1, 7, &["$zmesh.done", id]);
     assert_eq!(net.nodes[&1].stats().counts.done, 1);
 }
 
@@ -212,21 +212,21 @@ fn the_topic_of_a_member_that_fails_or_hangs_goes_to_another_in_order() {
         }
         publish(&mut net, &["a", "a", "a"]);
         let mut got: BTreeMap<u32, Vec<String>> = BTreeMap::new();
-        let mut hear = |net: &mut Net| {
+        let mut receive = |net: &mut Net| {
             for member in [7, 8, 9] {
-                got.entry(member).or_default().extend(heard(net, member));
+                got.entry(member).or_default().extend(received(net, member));
             }
             got.clone()
         };
-        let first = hear(&mut net);
+        let first = receive(&mut net);
         let (bad, tasks) = first.iter().find(|(_, it)| !it.is_empty()).expect("one");
         assert_eq!(tasks.len(), 2);
         if !hangs {
-            let said = |net: &mut Net, id| net.say(1, *bad, &["$zmesh.failed", id, "no"]);
-            tasks.iter().for_each(|id| said(&mut net, id));
+            let fail = |net: &mut Net, id| net.send(1, *bad, &["$zmesh.failed", id, "no"]);
+            tasks.iter().for_each(|id| fail(&mut net, id));
         }
         net.pass(ms(if hangs { 31_000 } else { 1_000 }));
-        let all = hear(&mut net);
+        let all = receive(&mut net);
         let other = all
             .iter()
             .find(|(it, tasks)| *it != bad && !tasks.is_empty());
@@ -274,7 +274,7 @@ fn messages_in_flight_to_a_leaving_member_go_to_others() {
         it.handle_member_left(ClientId(7), group(), now);
     });
     net.carry_all();
-    assert!(net.hear(member, 7).is_empty());
+    assert!(net.receive(member, 7).is_empty());
     assert_eq!(net.nodes[&owner].stats().ready, 1);
 }
 
@@ -291,18 +291,18 @@ fn tasks_of_a_worker_without_credit_are_redelivered_when_its_node_dies() {
         let rules = [rule.clone()];
         net.at(node, |it, _| it.handle_rules(&rules));
     }
-    net.say(dies, 7, &["$zmesh.work", "jobs", "1"]);
+    net.send(dies, 7, &["$zmesh.work", "jobs", "1"]);
     net.carry_all();
     net.push(owner, 1, "jobs", b"a");
     net.carry_all();
-    assert_eq!(net.hear(dies, 7).len(), 1);
-    net.say(dies, 7, &["$zmesh.unwork", "jobs"]);
-    net.say(other, 8, &["$zmesh.work", "jobs", "1"]);
+    assert_eq!(net.receive(dies, 7).len(), 1);
+    net.send(dies, 7, &["$zmesh.unwork", "jobs"]);
+    net.send(other, 8, &["$zmesh.work", "jobs", "1"]);
     net.pass(ms(1000));
-    assert!(net.hear(other, 8).is_empty(), "it may still do it");
+    assert!(net.receive(other, 8).is_empty(), "it may still do it");
     net.kill(dies);
     net.pass(ms(3000));
-    assert_eq!(net.hear(other, 8).len(), 1);
+    assert_eq!(net.receive(other, 8).len(), 1);
 }
 
 #[test]
@@ -385,19 +385,19 @@ fn messages_that_go_to_members_with_another_prefix_always_have_a_replica() {
 #[test]
 fn a_task_redelivered_without_its_own_fault_does_not_count_as_failed() {
     let mut net = Net::new(1, Limits::default());
-    net.say(1, 7, &["$zmesh.work", "jobs", "2"]);
+    net.send(1, 7, &["$zmesh.work", "jobs", "2"]);
     (0..2).for_each(|_| net.push(1, 1, "jobs", b"a"));
-    let second = net.hear(1, 7).remove(1)[0].clone();
+    let second = net.receive(1, 7).remove(1)[0].clone();
     // The worker crashed because of the first task.
     net.at(1, |it, now| it.handle_client_closed(ClientId(7), now));
-    net.say(1, 8, &["$zmesh.work", "jobs", "2"]);
+    net.send(1, 8, &["$zmesh.work", "jobs", "2"]);
     let mut failed = 0;
     while net.nodes[&1].stats().dead == 0 {
         net.pass(ms(100));
-        for [id, _] in net.hear(1, 8) {
+        for [id, _] in net.receive(1, 8) {
             assert!(id.contains('.'), "{id} has a redelivery mark");
             if id.starts_with(&second) {
-                net.say(1, 8, &["$zmesh.failed", &id, "no"]);
+                net.send(1, 8, &["$zmesh.failed", &id, "no"]);
                 failed += 1;
             }
         }

@@ -23,18 +23,18 @@ fn ready(net: &Net, queue: &str) -> usize {
 }
 
 /// Completes all tasks that a client gets, and returns their number.
-fn work_off(net: &mut Net, client: u32, queue: &str) -> usize {
-    net.say(1, client, &["$zmesh.work", queue, "10"]);
+fn finish_tasks(net: &mut Net, client: u32, queue: &str) -> usize {
+    net.send(1, client, &["$zmesh.work", queue, "10"]);
     let mut count = 0;
     loop {
         net.pass(seconds(1));
-        let tasks = net.hear(1, client);
+        let tasks = net.receive(1, client);
         if tasks.is_empty() {
             return count;
         }
         count += tasks.len();
         for [id, _] in tasks {
-            net.say(1, client, &["$zmesh.done", &id]);
+            net.send(1, client, &["$zmesh.done", &id]);
         }
     }
 }
@@ -64,7 +64,7 @@ fn a_queue_holds_as_many_tasks_and_bytes_as_its_rule_says() {
     net.at(1, |it, _| it.handle_rules(&[more]));
     net.pass(seconds(1));
     assert_eq!(all(&net), [7, 100, 100]);
-    assert_eq!(work_off(&mut net, 7, "few"), 100);
+    assert_eq!(finish_tasks(&mut net, 7, "few"), 100);
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn a_task_larger_than_its_queue_is_accepted_if_the_queue_is_empty() {
     net.at(1, |it, _| it.handle_rules(&[small]));
     (0..3).for_each(|_| net.push(1, 1, "jobs", &[b'x'; 5000]));
     assert_eq!(ready(&net, "jobs"), 1);
-    assert_eq!(work_off(&mut net, 7, "jobs"), 3);
+    assert_eq!(finish_tasks(&mut net, 7, "jobs"), 3);
 }
 
 #[test]
@@ -92,8 +92,8 @@ fn a_queue_without_workers_does_not_use_all_memory() {
     (0..500).for_each(|_| net.push(1, 2, "jobs", b"a"));
     let share = ready(&net, "jobs");
     assert!((40..=50).contains(&share), "{share} of 100 for two queues");
-    assert_eq!(work_off(&mut net, 7, "jobs"), 500);
-    assert_eq!(work_off(&mut net, 7, "stuck"), 500);
+    assert_eq!(finish_tasks(&mut net, 7, "jobs"), 500);
+    assert_eq!(finish_tasks(&mut net, 7, "stuck"), 500);
 }
 
 #[test]
@@ -105,20 +105,20 @@ fn a_new_queue_waits_until_the_number_of_queues_permits_it() {
     let mut net = Net::new(1, limits);
     net.push(1, 1, "first", b"a");
     net.push(1, 1, "second", b"b");
-    net.say(1, 8, &["$zmesh.work", "third", "1"]);
+    net.send(1, 8, &["$zmesh.work", "third", "1"]);
     let refused = |queue| Output::TooManyQueues(Bytes::from_static(queue));
-    assert!(net.was_told(1, &refused(b"second")));
-    assert!(net.was_told(1, &refused(b"third")));
-    assert_eq!(work_off(&mut net, 7, "first"), 1);
-    net.say(1, 7, &["$zmesh.unwork", "first"]);
+    assert!(net.had_output(1, &refused(b"second")));
+    assert!(net.had_output(1, &refused(b"third")));
+    assert_eq!(finish_tasks(&mut net, 7, "first"), 1);
+    net.send(1, 7, &["$zmesh.unwork", "first"]);
     // An empty queue stays for ten minutes, because it detects duplicates.
     net.pass(seconds(610));
     assert_eq!(ready(&net, "second"), 1);
-    assert_eq!(work_off(&mut net, 7, "second"), 1);
-    net.say(1, 7, &["$zmesh.unwork", "second"]);
+    assert_eq!(finish_tasks(&mut net, 7, "second"), 1);
+    net.send(1, 7, &["$zmesh.unwork", "second"]);
     net.pass(seconds(610));
     net.push(1, 1, "third", b"c");
-    assert_eq!(net.hear(1, 8).len(), 1, "its worker was not forgotten");
+    assert_eq!(net.receive(1, 8).len(), 1, "its worker was not forgotten");
 }
 
 #[test]
@@ -133,13 +133,13 @@ fn dead_letters_do_not_keep_new_queues_out() {
         ..WorkQueueRule::named("first")
     };
     net.at(1, |it, _| it.handle_rules(&[once]));
-    net.say(1, 7, &["$zmesh.work", "first", "1"]);
+    net.send(1, 7, &["$zmesh.work", "first", "1"]);
     net.push(1, 1, "first", b"a");
-    let [[id, _]] = &net.hear(1, 7)[..] else {
+    let [[id, _]] = &net.receive(1, 7)[..] else {
         panic!("one task")
     };
-    net.say(1, 7, &["$zmesh.failed", id, "no"]);
-    net.say(1, 7, &["$zmesh.unwork", "first"]);
+    net.send(1, 7, &["$zmesh.failed", id, "no"]);
+    net.send(1, 7, &["$zmesh.unwork", "first"]);
     net.pass(seconds(610));
     assert_eq!(net.nodes[&1].stats().dead, 1);
     net.push(1, 1, "second", b"b");
@@ -162,10 +162,10 @@ fn the_dead_tasks_of_all_queues_have_a_limit_that_they_share() {
     });
     net.at(1, |it, _| it.handle_rules(&rules));
     for (queue, count) in queues.into_iter().zip([5, 60, 60, 60]) {
-        net.say(1, 7, &["$zmesh.work", queue, "100"]);
+        net.send(1, 7, &["$zmesh.work", queue, "100"]);
         (0..count).for_each(|_| net.push(1, 1, queue, b"a"));
-        for [id, _] in net.hear(1, 7) {
-            net.say(1, 7, &["$zmesh.failed", &id, "no"]);
+        for [id, _] in net.receive(1, 7) {
+            net.send(1, 7, &["$zmesh.failed", &id, "no"]);
         }
     }
     net.pass(seconds(1));

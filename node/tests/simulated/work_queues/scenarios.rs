@@ -43,22 +43,22 @@ fn an_acked_task_stays_done_although_its_worker_disconnects_immediately() {
     for closes in [false, true] {
         let mut net = Net::new(3, Limits::default());
         let [owner, _, other] = roles();
-        net.say(other, 7, &["$zmesh.work", "jobs", "1"]);
+        net.send(other, 7, &["$zmesh.work", "jobs", "1"]);
         net.carry_all();
         net.push(other, 1, "jobs", b"a");
         net.carry_all();
-        let [[id, _]] = &net.hear(other, 7)[..] else {
+        let [[id, _]] = &net.receive(other, 7)[..] else {
             panic!("one task")
         };
-        net.say(owner, 8, &["$zmesh.work", "jobs", "1"]);
+        net.send(owner, 8, &["$zmesh.work", "jobs", "1"]);
         net.carry_all();
-        net.say(other, 7, &["$zmesh.done", id]);
+        net.send(other, 7, &["$zmesh.done", id]);
         match closes {
             true => net.at(other, |it, now| it.handle_client_closed(ClientId(7), now)),
-            false => net.say(other, 7, &["$zmesh.unwork", "jobs"]),
+            false => net.send(other, 7, &["$zmesh.unwork", "jobs"]),
         }
         net.carry_all();
-        assert!(net.hear(owner, 8).is_empty(), "closes: {closes}");
+        assert!(net.receive(owner, 8).is_empty(), "closes: {closes}");
     }
 }
 
@@ -82,9 +82,13 @@ fn a_queue_continues_after_the_node_of_its_replica_reported_the_owner_dead() {
     assert!(net.nodes[&third].uncommitted().is_empty());
     assert_eq!(net.nodes[&owner].stats().unreplicated, 0);
     net.kill(owner);
-    net.say(third, 7, &["$zmesh.work", "jobs", "5"]);
+    net.send(third, 7, &["$zmesh.work", "jobs", "5"]);
     net.pass(Duration::from_secs(5));
-    let bodies: Vec<String> = net.hear(third, 7).into_iter().map(|[_, it]| it).collect();
+    let bodies: Vec<String> = net
+        .receive(third, 7)
+        .into_iter()
+        .map(|[_, it]| it)
+        .collect();
     assert_eq!(bodies, ["a", "b"]);
 }
 
@@ -107,12 +111,12 @@ fn an_unneeded_replica_is_removed_although_the_notice_was_lost() {
     net.carry(new, owner);
     net.link(owner, old);
     net.carry_all();
-    net.say(owner, 7, &["$zmesh.work", &queue, "1"]);
+    net.send(owner, 7, &["$zmesh.work", &queue, "1"]);
     net.pass(Duration::from_secs(5));
-    let [[id, _]] = &net.hear(owner, 7)[..] else {
+    let [[id, _]] = &net.receive(owner, 7)[..] else {
         panic!("one task")
     };
-    net.say(owner, 7, &["$zmesh.done", id]);
+    net.send(owner, 7, &["$zmesh.done", id]);
     net.carry_all();
     net.kill(owner);
     let ready = net.nodes.values().map(|it| it.stats().ready);
@@ -127,14 +131,14 @@ fn a_new_time_limit_applies_to_tasks_in_flight() {
         ..WorkQueueRule::named("jobs")
     };
     net.at(1, |it, _| it.handle_rules(&[rule(24 * 3600)]));
-    net.say(1, 7, &["$zmesh.work", "jobs", "1"]);
+    net.send(1, 7, &["$zmesh.work", "jobs", "1"]);
     net.push(1, 1, "jobs", b"a");
-    net.say(1, 8, &["$zmesh.work", "jobs", "1"]);
+    net.send(1, 8, &["$zmesh.work", "jobs", "1"]);
     net.pass(Duration::from_secs(60));
-    assert!(net.hear(1, 8).is_empty());
+    assert!(net.receive(1, 8).is_empty());
     net.at(1, |it, _| it.handle_rules(&[rule(10)]));
     net.pass(Duration::from_secs(1));
-    assert_eq!(net.hear(1, 8).len(), 1);
+    assert_eq!(net.receive(1, 8).len(), 1);
 }
 
 #[test]
@@ -145,9 +149,9 @@ fn a_client_that_leaves_errors_unread_is_disconnected() {
     };
     let mut net = Net::new(1, limits);
     for _ in 0..100 {
-        net.say(1, 7, &["$zmesh.done", "x"]);
+        net.send(1, 7, &["$zmesh.done", "x"]);
     }
-    assert!(net.was_told(1, &Output::CloseClient(ClientId(7))));
+    assert!(net.had_output(1, &Output::CloseClient(ClientId(7))));
 }
 
 #[test]
@@ -184,7 +188,7 @@ fn a_pusher_is_not_throttled_because_of_others() {
         net.push(node, 1, "stuck", &[b'x'; 100]);
     }
     net.carry_all();
-    net.say(owner, 7, &["$zmesh.work", "jobs", "100"]);
+    net.send(owner, 7, &["$zmesh.work", "jobs", "100"]);
     net.carry_all();
     open(&mut net, ClientId(2));
     assert!(!net.nodes[&node].may_read(ClientId(1)));
@@ -194,7 +198,7 @@ fn a_pusher_is_not_throttled_because_of_others() {
     net.outputs.clear();
     net.carry_all();
     assert!(net.nodes[&node].may_read(ClientId(2)));
-    assert!(net.was_told(node, &Output::Client(ClientId(2))));
+    assert!(net.had_output(node, &Output::Client(ClientId(2))));
     // But the number of short-lived pushers is limited, too.
     for client in (100..1000).map(ClientId) {
         open(&mut net, client);
@@ -209,14 +213,14 @@ fn a_pusher_is_not_throttled_because_of_others() {
     assert!(!net.nodes[&node].may_read(ClientId(3)));
     net.outputs.clear();
     let workers = owners("stuck", &nodes(3))[0];
-    net.say(workers, 8, &["$zmesh.work", "stuck", "10"]);
+    net.send(workers, 8, &["$zmesh.work", "stuck", "10"]);
     net.pass(Duration::from_secs(1));
-    for [id, _] in net.hear(workers, 8) {
-        net.say(workers, 8, &["$zmesh.done", &id]);
+    for [id, _] in net.receive(workers, 8) {
+        net.send(workers, 8, &["$zmesh.done", &id]);
     }
     net.carry_all();
     assert!(net.nodes[&node].may_read(ClientId(3)));
-    assert!(net.was_told(node, &Output::Client(ClientId(3))));
+    assert!(net.had_output(node, &Output::Client(ClientId(3))));
 }
 
 #[test]
@@ -276,18 +280,18 @@ fn a_task_of_any_size_reaches_its_worker() {
         ..Limits::default()
     };
     let mut net = Net::new(1, limits);
-    net.say(1, 7, &["$zmesh.work", "jobs", "10"]);
+    net.send(1, 7, &["$zmesh.work", "jobs", "10"]);
     net.push(1, 1, "jobs", &[b'x'; 20_000]);
-    assert!(!net.was_told(1, &Output::CloseClient(ClientId(7))));
-    assert_eq!(net.hear(1, 7).len(), 1);
+    assert!(!net.had_output(1, &Output::CloseClient(ClientId(7))));
+    assert_eq!(net.receive(1, 7).len(), 1);
     // A worker that does not read gets no more tasks.
     (0..2).for_each(|_| net.push(1, 1, "jobs", &[b'x'; 20_000]));
     let stats = net.nodes[&1].stats();
     assert_eq!((stats.given, stats.ready), (2, 1));
-    assert_eq!(net.hear(1, 7).len(), 1);
+    assert_eq!(net.receive(1, 7).len(), 1);
     net.pass(Duration::from_millis(100));
-    assert_eq!(net.hear(1, 7).len(), 1);
-    assert!(!net.was_told(1, &Output::CloseClient(ClientId(7))));
+    assert_eq!(net.receive(1, 7).len(), 1);
+    assert!(!net.had_output(1, &Output::CloseClient(ClientId(7))));
 }
 
 #[test]
@@ -298,35 +302,35 @@ fn tasks_in_flight_in_many_messages_are_not_lost() {
         net.push(owner, 1, "jobs", b"a");
     }
     net.carry_all();
-    net.say(other, 7, &["$zmesh.work", "jobs", "10000"]);
+    net.send(other, 7, &["$zmesh.work", "jobs", "10000"]);
     net.carry(other, owner);
     let first = net.at(owner, |it, _| it.take_message(Instance(other)));
     let first = first.expect("there are more");
     net.at(other, |it, now| {
         it.handle_message(Instance(owner), first, now)
     });
-    net.say(other, 7, &["$zmesh.work", "jobs", "9999"]);
+    net.send(other, 7, &["$zmesh.work", "jobs", "9999"]);
     net.carry(other, owner);
     net.carry_all();
-    assert_eq!(net.hear(other, 7).len(), 2000);
+    assert_eq!(net.receive(other, 7).len(), 2000);
 }
 
 #[test]
 fn a_new_credit_causes_no_duplicate_of_a_task_in_flight() {
     let mut net = Net::new(3, Limits::default());
     let [owner, replica, other] = roles();
-    let work = |net: &mut Net, credit| net.say(other, 7, &["$zmesh.work", "jobs", credit]);
+    let work = |net: &mut Net, credit| net.send(other, 7, &["$zmesh.work", "jobs", credit]);
     work(&mut net, "1");
     net.carry_all();
     for _ in 0..3 {
         net.push(other, 1, "jobs", b"a");
         net.carry_all();
-        for [id, _] in net.hear(other, 7) {
-            net.say(other, 7, &["$zmesh.done", &id]);
+        for [id, _] in net.receive(other, 7) {
+            net.send(other, 7, &["$zmesh.done", &id]);
         }
         net.carry_all();
     }
-    net.say(other, 7, &["$zmesh.unwork", "jobs"]);
+    net.send(other, 7, &["$zmesh.unwork", "jobs"]);
     net.carry_all();
     work(&mut net, "1");
     net.carry_all();
@@ -336,20 +340,20 @@ fn a_new_credit_causes_no_duplicate_of_a_task_in_flight() {
     work(&mut net, "2");
     net.carry(other, owner);
     net.carry_all();
-    assert_eq!(net.hear(other, 7).len(), 1);
+    assert_eq!(net.receive(other, 7).len(), 1);
 }
 
 #[test]
 fn a_leaving_owner_waits_for_acks_of_workers_at_other_nodes() {
     let mut net = Net::new(3, Limits::default());
     let [owner, next, other] = roles();
-    net.say(other, 7, &["$zmesh.work", "jobs", "9"]);
+    net.send(other, 7, &["$zmesh.work", "jobs", "9"]);
     (0..5).for_each(|_| net.push(other, 1, "jobs", b"a"));
     net.carry_all();
-    let tasks = net.hear(other, 7);
+    let tasks = net.receive(other, 7);
     tasks
         .iter()
-        .for_each(|[id, _]| net.say(other, 7, &["$zmesh.done", id]));
+        .for_each(|[id, _]| net.send(other, 7, &["$zmesh.done", id]));
     // The new owner gets the queue before the old owner gets the acks.
     net.at(owner, |it, now| it.handle_leaving(now));
     let all = nodes(3);
@@ -369,7 +373,7 @@ fn a_leaving_owner_waits_for_acks_of_workers_at_other_nodes() {
     assert!(net.nodes[&owner].is_drained());
     net.kill(owner);
     net.pass(Duration::from_secs(60));
-    assert!(net.hear(other, 7).is_empty(), "they were done");
+    assert!(net.receive(other, 7).is_empty(), "they were done");
 }
 
 #[test]
@@ -407,13 +411,13 @@ fn tasks_keep_their_order_although_another_node_joins_after_the_new_owner() {
     // The new owner learns of both joins and gets newer tasks before the old owner learns anything.
     net.view_of(4, &all, &four);
     net.view(4, &all);
-    net.say(4, 7, &["$zmesh.work", &queue, "5"]);
+    net.send(4, 7, &["$zmesh.work", &queue, "5"]);
     net.push(4, 2, &queue, b"b");
     net.carry_all();
     all.iter().for_each(|it| net.view(*it, &all));
     net.carry_all();
     net.pass(Duration::from_secs(1));
-    let bodies: Vec<String> = net.hear(4, 7).into_iter().map(|[_, it]| it).collect();
+    let bodies: Vec<String> = net.receive(4, 7).into_iter().map(|[_, it]| it).collect();
     assert_eq!(bodies, ["a", "b"]);
 }
 

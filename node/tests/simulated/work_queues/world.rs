@@ -8,7 +8,7 @@ use zmesh_node::forward::{ClientId, Time};
 use zmesh_node::queues::{Limits, Output, Queues};
 
 use crate::mesh::Mesh;
-use crate::words::{message, span};
+use crate::support::{message, span};
 
 pub(crate) const QUEUES: [&str; 3] = ["orders", "mails", "thumbs"];
 
@@ -29,7 +29,7 @@ pub(super) struct Client {
 
 /// The events of a run, in addition to pushing and working.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum What {
+pub(crate) enum Scenario {
     /// Nothing.
     Work,
     /// Nodes join and leave.
@@ -44,7 +44,7 @@ pub(crate) enum What {
 
 /// The state of a task.
 #[derive(Default)]
-pub(crate) struct Told {
+pub(crate) struct TaskState {
     pub(crate) given: u32,
     pub(crate) unmarked: u32,
     pub(crate) done: u32,
@@ -56,7 +56,7 @@ pub(crate) struct World {
     pub(crate) mesh: Mesh<Queues>,
     pub(super) clients: BTreeMap<u32, Client>,
     next_client: u32,
-    pub(crate) tasks: BTreeMap<u64, Told>,
+    pub(crate) tasks: BTreeMap<u64, TaskState>,
     /// The tags of the tasks that each node received, in order.
     pushed: BTreeMap<u64, Vec<u64>>,
     pub(crate) deaths: u32,
@@ -78,21 +78,21 @@ impl World {
     }
 
     /// Lets all workers read.
-    fn listen(&mut self) {
+    fn read_all(&mut self) {
         while let Some((node, output)) = self.mesh.outputs.pop() {
             let Output::Client(client) = output else {
                 panic!("every worker reads, and no queue is refused: {output:?}")
             };
             for message in self.mesh.read(node, client) {
-                self.hear(client.0, &message);
+                self.receive(client.0, &message);
             }
         }
     }
 
-    fn say(&mut self, client: u32, parts: &[&[u8]]) {
+    fn send(&mut self, client: u32, parts: &[&[u8]]) {
         if let Some(state) = self.clients.get(&client) {
-            self.mesh.tell(state.node, ClientId(client), parts);
-            self.listen();
+            self.mesh.send_frames(state.node, ClientId(client), parts);
+            self.read_all();
         }
     }
 
@@ -107,7 +107,7 @@ impl World {
                 break;
             }
             let tag = self.tasks.len() as u64;
-            self.tasks.insert(tag, Told::default());
+            self.tasks.insert(tag, TaskState::default());
             self.pushed.entry(node).or_default().push(tag);
             let queue = QUEUES[self.mesh.rng.random_range(0..QUEUES.len())];
             let chunk = message(&[queue.as_bytes(), tag.to_string().as_bytes()]);
@@ -118,7 +118,7 @@ impl World {
         self.mesh.at(node, |it, _| it.handle_pusher_closed(client));
     }
 
-    pub(super) fn hire(&mut self) -> u32 {
+    pub(super) fn add_worker(&mut self) -> u32 {
         let node = self.mesh.some_node();
         let client = self.next_client;
         self.next_client += 1;
@@ -136,21 +136,21 @@ impl World {
 
     fn work(&mut self, client: u32, queue: &str, credit: u32) {
         let credit = credit.to_string();
-        self.say(
+        self.send(
             client,
             &[b"$zmesh.work", queue.as_bytes(), credit.as_bytes()],
         );
     }
 
     /// Handles a message for a worker.
-    fn hear(&mut self, id: u32, parts: &[Vec<u8>]) {
+    fn receive(&mut self, id: u32, parts: &[Vec<u8>]) {
         assert_ne!(parts[0], b"$zmesh.error", "{parts:?}");
         let tag: u64 = String::from_utf8_lossy(&parts[1]).parse().expect("a tag");
-        let told = self.tasks.get_mut(&tag).expect("it was pushed");
-        told.given += 1;
-        told.unmarked += u32::from(self.hides_marks || !parts[0].contains(&b'.'));
+        let record = self.tasks.get_mut(&tag).expect("it was pushed");
+        record.given += 1;
+        record.unmarked += u32::from(self.hides_marks || !parts[0].contains(&b'.'));
         assert!(
-            told.unmarked <= 1,
+            record.unmarked <= 1,
             "task {tag} was redelivered without a redelivery mark"
         );
         if let Some(client) = self.clients.get_mut(&id) {
@@ -171,13 +171,13 @@ impl World {
         let twin = state.twin.filter(|_| self.mesh.rng.random_bool(0.5));
         let speaker = twin.unwrap_or(client);
         if fails {
-            return self.say(speaker, &[b"$zmesh.failed", &id, b"no"]);
+            return self.send(speaker, &[b"$zmesh.failed", &id, b"no"]);
         }
         self.tasks.get_mut(&tag).expect("it is there").done += 1;
-        self.say(speaker, &[b"$zmesh.done", &id]);
+        self.send(speaker, &[b"$zmesh.done", &id]);
     }
 
-    fn dismiss(&mut self, client: u32) {
+    fn remove_worker(&mut self, client: u32) {
         if self
             .clients
             .get(&client)
@@ -185,7 +185,7 @@ impl World {
         {
             // Otherwise, tasks that it has acked at the other node would be redelivered before the
             // ack arrives.
-            self.quieten();
+            self.deliver_all();
         }
         let Some(state) = self.clients.remove(&client) else {
             return;
@@ -193,7 +193,10 @@ impl World {
         self.mesh.at(state.node, |it, now| {
             it.handle_client_closed(ClientId(client), now);
         });
-        state.twin.into_iter().for_each(|twin| self.dismiss(twin));
+        state
+            .twin
+            .into_iter()
+            .for_each(|twin| self.remove_worker(twin));
     }
 
     /// Whether every committed task has a replica.
@@ -207,14 +210,14 @@ impl World {
         self.deaths += 1;
         let uncommitted = self.mesh.end(node).uncommitted();
         for (number, tag) in (1..).zip(self.pushed.remove(&node).unwrap_or_default()) {
-            let told = self.tasks.get_mut(&tag).expect("it is there");
-            told.excused |= uncommitted.contains(&number);
+            let record = self.tasks.get_mut(&tag).expect("it is there");
+            record.excused |= uncommitted.contains(&number);
         }
         self.end_connections(node);
     }
 
     /// Lets a draining node leave as soon as it has handed over everything.
-    fn see_off(&mut self) {
+    fn remove_drained(&mut self) {
         for node in self.mesh.leaving.clone() {
             if self.mesh.nodes[&node].is_drained() {
                 assert!(self.mesh.end(node).uncommitted().is_empty());
@@ -235,14 +238,14 @@ impl World {
 
     fn pass(&mut self, time: Time) {
         self.mesh.wait(time);
-        self.listen();
-        self.see_off();
+        self.read_all();
+        self.remove_drained();
     }
 
     /// Delivers messages until none is in flight.
-    fn quieten(&mut self) {
+    fn deliver_all(&mut self) {
         while self.mesh.deliver() {
-            self.listen();
+            self.read_all();
         }
     }
 
@@ -258,7 +261,7 @@ impl World {
                 break;
             }
         }
-        self.listen();
+        self.read_all();
         if at_once || self.is_replicated() {
             let nodes: Vec<u64> = self.mesh.ids().into_iter().collect();
             let node = nodes[self.mesh.rng.random_range(0..nodes.len())];
@@ -266,8 +269,8 @@ impl World {
         }
     }
 
-    pub(crate) fn step(&mut self, what: What) {
-        let faults = matches!(what, What::Faults | What::Losses);
+    pub(crate) fn step(&mut self, scenario: Scenario) {
+        let faults = matches!(scenario, Scenario::Faults | Scenario::Losses);
         match self.mesh.rng.random_range(0..100) {
             0..15 => self.push(),
             15..45 => {
@@ -277,8 +280,8 @@ impl World {
             }
             45..80 => drop(self.mesh.deliver()),
             80..90 => self.pass(STEP),
-            90 => drop(self.hire()),
-            91 => self.hire_twice(),
+            90 => drop(self.add_worker()),
+            91 => self.add_multihomed_worker(),
             92 => {
                 if let Some(worker) = self.some_worker() {
                     let queue = QUEUES[self.mesh.rng.random_range(0..QUEUES.len())];
@@ -293,18 +296,20 @@ impl World {
             }
             94 => {
                 if let Some(worker) = self.some_worker() {
-                    self.dismiss(worker);
+                    self.remove_worker(worker);
                 }
             }
-            95 if what != What::Work
+            95 if scenario != Scenario::Work
                 && self.mesh.nodes.len() < 6
                 && self.mesh.rng.random_bool(0.3) =>
             {
                 self.mesh.join();
             }
-            96 if faults && self.mesh.nodes.len() > 2 => self.kill_one(what == What::Losses),
-            97 if what != What::Work && self.mesh.rng.random_bool(0.3) => self.leave(),
-            98 if what == What::Mistakes => match self.mesh.is_mistaken() {
+            96 if faults && self.mesh.nodes.len() > 2 => {
+                self.kill_one(scenario == Scenario::Losses)
+            }
+            97 if scenario != Scenario::Work && self.mesh.rng.random_bool(0.3) => self.leave(),
+            98 if scenario == Scenario::Mistakes => match self.mesh.is_mistaken() {
                 false => self.mesh.mistake(),
                 true => self.mesh.correct(),
             },
@@ -318,21 +323,21 @@ impl World {
             _ if faults => self.mesh.reset_some_link(),
             _ => {}
         }
-        self.listen();
+        self.read_all();
     }
 
     /// Lets all workers continue until all tasks are done.
-    pub(crate) fn work_off(&mut self, seed: u64) {
+    pub(crate) fn finish_tasks(&mut self, seed: u64) {
         self.mesh.correct();
         for queue in QUEUES {
-            let worker = self.hire();
+            let worker = self.add_worker();
             self.work(worker, queue, 5);
         }
         // A small queue receives only a few tasks of a hand-off at a time, and some of them wait
         // for workers that have disconnected.
         let end = self.mesh.now + 100 * TASK_TIME;
         loop {
-            self.quieten();
+            self.deliver_all();
             for worker in self.clients.keys().copied().collect::<Vec<_>>() {
                 while self
                     .clients
@@ -342,7 +347,7 @@ impl World {
                     self.finish(worker, false);
                 }
             }
-            self.quieten();
+            self.deliver_all();
             let left = |it: &Queues| it.stats().ready + it.stats().given + it.stats().uncommitted;
             if self.mesh.nodes.values().all(|it| left(it) == 0) {
                 return;
