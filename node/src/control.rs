@@ -58,12 +58,12 @@ pub(crate) struct Shared {
     pub(crate) phase: watch::Receiver<Phase>,
     pub(crate) metrics: Metrics,
     pub(crate) events: Events,
-    /// See [`crate::config::Config::digest`].
+    /// A hash of the settings that should be equal on all nodes.
     pub(crate) config_hash: AtomicU64,
     pub(crate) mesh: MeshCache,
     /// Locked while an answer to `/metrics` is built.
     pub(crate) link_totals: Mutex<LinkTotals>,
-    /// See [`Config::http_hosts`](crate::config::Config::http_hosts).
+    /// Further names of this node, under which web pages may do more than read.
     pub(crate) http_hosts: Mutex<Vec<String>>,
     /// Decides who may connect. Changes when the settings are reloaded.
     pub(crate) guard: watch::Sender<Arc<Guard>>,

@@ -84,7 +84,8 @@ pub struct Kept {
     claims: Claims,
     incoming: Incoming,
     replication: Replication,
-    /// Partitions with unfinished records, or whose replica has not heard that they are finished.
+    /// Partitions with unfinished records, or whose replica does not know yet that they are
+    /// finished.
     busy: BTreeSet<u16>,
     /// The number of the last refused record of each origin in a partition. If the origin sends
     /// more before it knows this, they are refused, too.
@@ -316,7 +317,7 @@ impl Kept {
         }
     }
 
-    /// Tells an origin that another node owns the partition of a record.
+    /// Notifies an origin that another node owns the partition of a record.
     fn refuse(&mut self, record: &Record) {
         let (origin, partition) = (record.origin, record.partition());
         self.refused

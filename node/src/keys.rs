@@ -102,7 +102,7 @@ impl KeyPair {
         self.secret.diffie_hellman(&other).to_bytes()
     }
 
-    /// A key for another purpose, which does not tell the secret half.
+    /// A key for another purpose, which does not reveal the secret half.
     pub(crate) fn derive(&self, purpose: &str) -> [u8; 32] {
         blake3::derive_key(purpose, self.secret.as_bytes())
     }

@@ -85,7 +85,7 @@ pub enum Inner {
     Joined(ClientId, Bytes),
     /// A client has left this group with a command over another connection.
     Left(ClientId, Bytes),
-    /// Tells a publisher that its message for a group is committed, or was dropped (`true`).
+    /// Notifies a publisher that its message for a group is committed, or was dropped (`true`).
     GroupHas(Receipt, bool),
     /// Messages on topics with kept messages, for this node as the owner of their partition.
     Keep(Record),
@@ -101,8 +101,8 @@ pub enum Inner {
     /// All interested nodes have messages of this origin that this node published as their owner:
     /// the partition, the last number, and the number of nodes.
     Kept(Instance, (u16, u64, u32)),
-    /// Tells the origin that a record is done: its partition, its last number there, and how many
-    /// nodes have it.
+    /// Notifies the origin that a record is done: its partition, its last number there, and how
+    /// many nodes have it.
     Done(Instance, (u16, u64, u32)),
     /// Another node owns this partition: records for it must be sent again.
     Elsewhere(u16),

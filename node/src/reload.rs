@@ -39,20 +39,20 @@ pub(crate) struct Asked {
     done: oneshot::Sender<()>,
 }
 
-/// Tells a node of its settings.
+/// Passes reloaded settings to a node.
 #[derive(Clone, Debug)]
 pub struct ReloadHandle {
     sender: mpsc::Sender<Asked>,
 }
 
 impl ReloadHandle {
-    /// A handle, and what hears it.
+    /// Creates a handle, and the receiver of its requests.
     pub(crate) fn new() -> (Self, mpsc::Receiver<Asked>) {
         let (sender, receiver) = mpsc::channel(WAITING);
         (Self { sender }, receiver)
     }
 
-    /// The node takes over what has changed, and tells of it in any case. Returns after that.
+    /// Applies the changed settings, and logs the result in any case. Returns after that.
     pub fn reload(&self, reload: Reload) {
         let (done, wait) = oneshot::channel();
         // Both fail only if the node has ended.

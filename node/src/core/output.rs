@@ -56,7 +56,7 @@ impl Core {
         }
     }
 
-    /// Tells a client that every member knows that it has joined a group.
+    /// Notifies a client that every member knows that it has joined a group.
     fn notify_joined(&mut self, client: ClientId, name: &[u8]) {
         if let Some((group, prefix)) = groups::parts(name) {
             let frames = [b"$zmesh.subscribed", prefix, group];
@@ -65,15 +65,15 @@ impl Core {
         }
     }
 
-    /// Tells a client that its acked message is done. For a socket behind a proxy, `id` begins with
-    /// its address.
+    /// Notifies a client that its acked message is done. For a socket behind a proxy, `id` begins
+    /// with its address.
     fn notify_published(&mut self, client: ClientId, id: &[u8], receivers: u32) {
         let ((address, id), receivers) = (Address::split(id), receivers.to_string());
         let frames = [b"$zmesh.published", id, receivers.as_bytes()];
         self.services.send_to_client(client, &address, &frames);
     }
 
-    /// Tells a client that its acked message was refused, or may not have reached all interested
+    /// Notifies a client that its acked message was refused, or may not have reached all interested
     /// nodes.
     fn notify_unpublished(&mut self, client: ClientId, id: &[u8], why: PublishError) {
         let (code, text) = match why {

@@ -95,7 +95,7 @@ impl Core {
         self.notify_refused(client);
     }
 
-    /// Whether a client has a permission. If not, the driver is told.
+    /// Whether a client has a permission. If not, the driver is notified.
     fn may(&mut self, client: ClientId, right: Right, name: &[u8]) -> bool {
         let restricted = self.restricted.get(&client);
         let may = restricted.is_none_or(|it| it.rule.allows(right, name));
@@ -146,8 +146,8 @@ impl Core {
         Ok(())
     }
 
-    /// Tells a client which subscriptions are not or only partly permitted, if it subscribes to
-    /// `$zmesh.denied`.
+    /// Notifies a client of the subscriptions that are not or only partly permitted, if it
+    /// subscribes to `$zmesh.denied`.
     fn notify_refused(&mut self, client: ClientId) {
         let restricted = self.restricted.get_mut(&client);
         let restricted = restricted.filter(|it| !it.refused.is_empty() && it.wants_refused());

@@ -28,7 +28,7 @@ pub struct Facts {
 /// An action at the end of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
-    /// Tell the other nodes that this one has handed its messages over.
+    /// Notify the other nodes that this one has handed its messages over.
     SayHandedOn,
     /// Remove the clients' subscriptions, and disconnect each client when it has read its messages.
     Withdraw,

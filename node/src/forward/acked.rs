@@ -1,5 +1,5 @@
-//! Acked publishing: the publisher is told when all interested nodes have its message. It may send
-//! the message again, through any node, and subscribers still get it once.
+//! Acked publishing: the publisher is notified when all interested nodes have its message. It may
+//! send the message again, through any node, and subscribers still get it once.
 //!
 //! An acked message is forwarded like any other, but carries a hash of its publisher and its id.
 //! Receivers use this key to skip duplicates (`delivered`).

@@ -113,7 +113,7 @@ impl Blocked {
         }
     }
 
-    /// Compares the excess of all blocking queues with the node's budget, and tells all nodes if
+    /// Compares the excess of all blocking queues with the node's budget, and notifies all nodes if
     /// `is_full` has changed.
     fn check_budget(&mut self, context: &mut Context) {
         let parts = self.parts.keys();

@@ -195,7 +195,7 @@ fn prefixes_of(topic: &[u8]) -> impl Iterator<Item = &[u8]> {
     (0..=topic.len().min(MAX_PREFIX_BYTES)).map(|end| &topic[..end])
 }
 
-/// Another node may have begun or ended to deliver a client's messages. `is_ready` tells whether
+/// Another node may have begun or ended to deliver a client's messages. `is_ready` returns whether
 /// every member knows a subscription.
 pub(super) fn review(context: &mut Context, client: ClientId, is_ready: impl Fn(&[u8]) -> bool) {
     if context.clients.is_elsewhere(client) {

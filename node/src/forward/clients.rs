@@ -66,7 +66,7 @@ pub(crate) struct Client {
     pub(super) read_at: Time,
     /// Number of dropped messages that `$zmesh.dropped` has reported or need not report, because
     /// they were dropped before the client subscribed to it.
-    reported_drops: u64,
+    reported: u64,
     /// Bytes of its published messages that are in flight.
     pub(super) undone: usize,
     /// It is not read until it is within its budget again.
@@ -163,7 +163,7 @@ impl Clients {
             slow: None,
             track: None,
             read_at: Time::ZERO,
-            reported_drops: 0,
+            reported: 0,
             undone: 0,
             paused: false,
             closing: false,
@@ -317,7 +317,7 @@ impl Clients {
                 Some(Popped {
                     what: Waiting::Gap(messages),
                     ..
-                }) if !client.wants_dropped() => client.reported_drops += messages,
+                }) if !client.wants_dropped() => client.reported += messages,
                 popped => break popped,
             }
         };
@@ -331,14 +331,9 @@ impl Clients {
             Waiting::Messages(held) => held.take(),
             Waiting::Gap(messages) => {
                 stats.matched_messages += 1;
-                client.reported_drops += messages;
+                client.reported += messages;
                 let reason = DropReason::of_policy(self.rules.config(lane).policy);
-                own::dropped(
-                    messages,
-                    reason,
-                    client.reported_drops,
-                    self.rules.prefix(lane),
-                )
+                own::dropped(messages, reason, client.reported, self.rules.prefix(lane))
             }
         };
         let messages = u64::from(segment.messages);
@@ -483,7 +478,7 @@ impl Client {
         if own::asks_for(DROPPED_TOPIC, prefix) {
             self.dropped_prefixes += 1;
             // Messages dropped before this subscription appear only in the total.
-            self.reported_drops = self.queue.dropped() - self.queue.unreported();
+            self.reported = self.queue.dropped() - self.queue.unreported();
         }
         true
     }

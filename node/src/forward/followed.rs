@@ -88,7 +88,7 @@ impl Clients {
         })
     }
 
-    /// If a client's queue is empty and its host has acked everything: the version of the places
+    /// If a client's queue is empty and its host has acked everything: the version of the positions
     /// that it has received.
     pub(super) fn has_delivered_all(&self, id: ClientId) -> Option<u64> {
         let client = self.clients.get(&id)?;

@@ -133,8 +133,8 @@ impl Groups {
         let set = self.index.find(topic);
         let ids = self.index.ids(set);
         let group = |id: u32| self.groups.get(id as usize);
-        let last = ids.iter().enumerate().filter(move |(index, id)| {
-            let next = ids.get(index + 1);
+        let last = ids.iter().enumerate().filter(move |(at, id)| {
+            let next = ids.get(at + 1);
             next.is_none_or(|next| group(*next) != group(**id))
         });
         last.filter_map(|(_, id)| self.names.get(*id as usize))

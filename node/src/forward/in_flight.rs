@@ -212,7 +212,7 @@ impl InFlight {
         }
     }
 
-    /// Tells the origin that messages which this node matched as their owner are done.
+    /// Notifies the origin that messages which this node matched as their owner are done.
     pub(super) fn report_done(
         &mut self,
         context: &mut Context,

@@ -42,7 +42,7 @@ pub(crate) struct Waiting {
 }
 
 impl Interest {
-    /// Adds a connection's subscription. Returns `true` if the other nodes must be told.
+    /// Adds a connection's subscription. Returns `true` if the other nodes must be notified.
     pub(crate) fn hold(&mut self, prefix: &[u8], client: ClientId, now: Time) -> bool {
         let version = self.version + 1;
         let held = self.prefixes.entry(prefix.into());
@@ -64,7 +64,7 @@ impl Interest {
         new
     }
 
-    /// Removes a connection's subscription. Returns `true` if the other nodes must be told.
+    /// Removes a connection's subscription. Returns `true` if the other nodes must be notified.
     pub(crate) fn release(&mut self, prefix: &[u8]) -> bool {
         let Some(held) = self.prefixes.get_mut(prefix) else {
             return false;

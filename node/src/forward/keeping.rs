@@ -32,8 +32,8 @@ impl Router {
         context.close_batches(body);
     }
 
-    /// Tells an origin that its record is done: the partition, its last number there, and how many
-    /// nodes have it.
+    /// Notifies an origin that its record is done: the partition, its last number there, and how
+    /// many nodes have it.
     pub fn report_done(&mut self, origin: Instance, record: (u16, u64, u32), now: Time) {
         let context = self.context.at(now);
         self.origin.in_flight.report_done(context, origin, record);

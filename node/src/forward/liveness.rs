@@ -1,4 +1,4 @@
-//! When a peer was heard, and whether its process has ended.
+//! When a peer last sent something, and whether its process has ended.
 
 use super::Time;
 use super::peers::{PeerState, Standing};

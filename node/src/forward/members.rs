@@ -1,4 +1,5 @@
-//! The members of the mesh, and what they tell each other about themselves and their subscriptions.
+//! The members of the mesh, and what they report to each other about themselves and their
+//! subscriptions.
 //!
 //! Every process whose session has not ended is a member, whatever gossip reports: it can report a
 //! death by mistake, and then no message may be lost. A starting node greets every member that it
@@ -32,10 +33,10 @@ const SILENCE: Time = Time::from_secs(20);
 /// long as there is memory for its messages.
 const STALL: Time = Time::from_millis(500);
 
-/// If another member names a node that gossip does not know, gossip is told at once and publishes a
-/// view every second. If no view contains the node by then, a newer process has replaced it. Until
-/// then it counts as a member, and no subscription becomes ready.
-const OPINION_TIMEOUT: Time = Time::from_secs(6);
+/// If another member names a node that gossip does not know, gossip is notified at once and
+/// publishes a view every second. If no view contains the node by then, a newer process has
+/// replaced it. Until then it counts as a member, and no subscription becomes ready.
+const UNKNOWN_MEMBER_TIMEOUT: Time = Time::from_secs(6);
 
 /// How many finished records one message reports at most.
 const MOST_DONE: usize = 4096;
@@ -182,7 +183,7 @@ impl Members {
         let now = context.now;
         let peer = context.peers.get_mut(slot);
         if let Standing::Unknown(since) = peer.standing
-            && now.saturating_sub(since) >= OPINION_TIMEOUT
+            && now.saturating_sub(since) >= UNKNOWN_MEMBER_TIMEOUT
         {
             peer.standing = Standing::Gone;
         }

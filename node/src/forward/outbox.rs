@@ -16,8 +16,8 @@ use super::{ClientId, Header, Instance, Time, Times};
 use crate::kept::is_kept;
 use crate::shrink::Shrink;
 
-/// See [`Outbox::late`].
-const TIMEOUT: Time = Time::from_secs(5);
+/// A record on a topic with kept messages is sent again if it is not done after this time.
+const RESEND_AFTER: Time = Time::from_secs(5);
 
 /// A record that is not done.
 #[derive(Clone, Debug)]
@@ -67,7 +67,7 @@ pub(crate) struct New {
     pub(crate) count: u32,
     pub(crate) body: Bytes,
     pub(crate) taken_at: Time,
-    /// See [`Undone::acked_on`].
+    /// The partition of its topic, if it is an acked message.
     pub(crate) acked_on: Option<u16>,
 }
 
@@ -233,7 +233,7 @@ impl Outbox {
         let streams = self.streams.iter_mut();
         for (_, stream) in streams.filter(|(partition, _)| is_kept(**partition)) {
             let since = stream.undone.front().map_or(now, |record| record.taken_at);
-            if now.saturating_sub(since.max(stream.sent_again)) >= TIMEOUT {
+            if now.saturating_sub(since.max(stream.sent_again)) >= RESEND_AFTER {
                 stream.sent_again = now;
                 let assigned = stream.undone.iter().take(stream.assigned);
                 late.extend(assigned.map(|record| (stream.target, record.clone())));
@@ -397,7 +397,7 @@ mod tests {
         outbox.revise(9, B, 3, |_| false, (at(4), &mut waited));
         assert_eq!(waited.sum(), at(3));
         assert_eq!(waited.counts().iter().sum::<u64>(), 1);
-        // One that nothing waits for moves, too, and that is no wait.
+        // An idle stream moves at once, which does not count as a wait.
         outbox.done(9, 4);
         outbox.revise(9, A, 4, |_| false, (at(9), &mut waited));
         assert_eq!(waited.sum(), at(3));

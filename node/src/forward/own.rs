@@ -12,13 +12,14 @@ pub(crate) const RESERVED: &[u8] = b"$";
 /// The prefix of system topics, which each node publishes to its own clients.
 pub(crate) const OWN: &[u8] = b"$zmesh.";
 
-/// Tells a client that every member knows its subscription.
+/// Notifies a client that every member knows its subscription.
 pub(crate) const READY_TOPIC: &[u8] = b"$zmesh.ready";
 
-/// Tells a client, at the position of the gap in its queue, how many messages were dropped there.
+/// Reports to a client, at the position of the gap in its queue, how many messages were dropped
+/// there.
 pub(crate) const DROPPED_TOPIC: &[u8] = b"$zmesh.dropped";
 
-/// Tells a client that a subscription is not allowed.
+/// Notifies a client that a subscription is not allowed.
 pub(crate) const DENIED_TOPIC: &[u8] = b"$zmesh.denied";
 
 /// The prefix of event topics. The name of the event follows.

@@ -106,7 +106,7 @@ pub(crate) struct PeerState {
     sessions: u64,
 }
 
-/// State that a peer must be told. The messages are built when its link is ready for them.
+/// State that must be sent to a peer. The messages are built when its link is ready for them.
 #[derive(Debug, Default)]
 pub(crate) struct Due {
     /// Whether to send all subscriptions.

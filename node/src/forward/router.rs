@@ -260,7 +260,7 @@ impl Router {
         self.propagate();
     }
 
-    /// Tells a client that a subscription is not allowed, or only these parts of it.
+    /// Notifies a client that a subscription is not allowed, or only these parts of it.
     pub(crate) fn notify_denied(
         &mut self,
         client: ClientId,

@@ -70,7 +70,7 @@ pub struct ClientState {
 #[derive(Debug, Default)]
 pub(super) struct Standby {
     clients: BTreeMap<Vec<u8>, Named>,
-    /// Nodes that must be told something, and about which clients.
+    /// Nodes that a report is due for, and about which clients.
     due: BTreeMap<Instance, BTreeSet<Vec<u8>>>,
     /// Clients for which something has changed that may affect who delivers. With many clients,
     /// looking at all of them after each change would take too long.
@@ -194,8 +194,8 @@ impl Standby {
         }
     }
 
-    /// Tells the other nodes that this one is there. If it has not run for a while (`late`), it may
-    /// have been replaced.
+    /// Notifies the other nodes that this one is there. If it has not run for a while (`late`), it
+    /// may have been replaced.
     pub(super) fn handle_tick(&mut self, me: Instance, late: Time, now: Time) {
         for named in self.clients.values_mut() {
             if late >= RECHECK_AFTER {

@@ -1,4 +1,4 @@
-//! This node's subscriptions: it tells the other nodes about changes, and its clients when every
+//! This node's subscriptions: it notifies the other nodes of changes, and its clients when every
 //! member knows their subscriptions.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -25,7 +25,7 @@ const MOST_ABSENT: usize = 10_000;
 /// Why a subscription was refused. The connection is then closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubscribeError {
-    /// See [`MAX_PREFIX_BYTES`].
+    /// The prefix is longer than [`MAX_PREFIX_BYTES`].
     #[error("prefix longer than {MAX_PREFIX_BYTES} bytes")]
     TooLong,
     /// The client or the node has reached its limit.
@@ -130,7 +130,7 @@ impl Subscriptions {
         })
     }
 
-    /// Adds a connection's subscription, and tells the other nodes if the prefix is new.
+    /// Adds a connection's subscription, and notifies the other nodes if the prefix is new.
     pub(super) fn hold(&mut self, context: &mut Context, client: ClientId, prefix: &[u8]) {
         if self.interest.hold(prefix, client, context.now) {
             context.nodes.insert(prefix, SELF);
@@ -191,7 +191,7 @@ impl Subscriptions {
         }
     }
 
-    /// Removes a connection's subscription, and tells the other nodes if it was the last one for
+    /// Removes a connection's subscription, and notifies the other nodes if it was the last one for
     /// this prefix.
     pub(super) fn release(&mut self, context: &mut Context, prefix: &[u8]) {
         if self.interest.release(prefix) {
@@ -208,7 +208,7 @@ impl Subscriptions {
         }
     }
 
-    /// Finds the subscriptions that every member has acked, and tells the clients.
+    /// Finds the subscriptions that every member has acked, and notifies the clients.
     pub(super) fn check_ready(&mut self, context: &mut Context) {
         if !context.has_joined {
             return;
@@ -230,7 +230,7 @@ impl Subscriptions {
                     .outputs
                     .push_back(Output::Inner(Inner::Joined(ready.client, name)));
             } else if ready.prefix.starts_with(CLIENT) {
-                // The client did not subscribe to it, so it is not told.
+                // The client did not subscribe to it, so it is not notified.
                 self.known_clients.insert(ready.prefix.into());
             } else if context.catching_up.is_reading(ready.client, &ready.prefix) {
                 catching_up::start(context, ready.client, &ready.prefix);

@@ -175,8 +175,8 @@ impl Topics {
         all.sort_unstable_by(|(a, left), (b, right)| {
             right.rank().total_cmp(&left.rank()).then(a.cmp(b))
         });
-        for (index, (_, traffic)) in all.into_iter().enumerate() {
-            let named = index < NAMED && traffic.messages_per_second >= FORGOTTEN_BELOW;
+        for (rank, (_, traffic)) in all.into_iter().enumerate() {
+            let named = rank < NAMED && traffic.messages_per_second >= FORGOTTEN_BELOW;
             if !named {
                 traffic.named_messages = 0;
             }

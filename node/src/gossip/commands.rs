@@ -40,7 +40,7 @@ struct Waker {
 
 /// The data thread reports its lag every quarter of a second. If it reports nothing for longer than
 /// this, it hangs, and the silence counts as lag.
-const BEAT_PATIENCE_MS: u64 = 1000;
+const BEAT_TIMEOUT_MS: u64 = 1000;
 
 /// Values of which only the latest counts, and commands that a full queue must not drop.
 #[derive(Default)]
@@ -191,7 +191,7 @@ impl GossipCommands {
         } else {
             self.age_ms().saturating_sub(beat)
         };
-        let overdue = silent.saturating_sub(BEAT_PATIENCE_MS);
+        let overdue = silent.saturating_sub(BEAT_TIMEOUT_MS);
         Duration::from_millis(self.marks.lag_ms.load(Ordering::Relaxed).max(overdue))
     }
 

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     impl Lookup {
-        /// One that looks nothing up, and the names that it was asked for.
+        /// A lookup that never answers, and the receiver of the requested names.
         pub(in super::super) fn unanswered() -> (Self, Receiver<String>) {
             let (names, asked) = sync_channel(QUESTIONS);
             let (checks, _) = sync_channel(QUESTIONS);

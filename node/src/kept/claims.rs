@@ -9,7 +9,7 @@ use super::message::{Fetch, Message, Record};
 use crate::forward::{Instance, Time};
 
 /// A question without an answer is repeated after this time, because sessions can end.
-const TIMEOUT: Time = Time::from_secs(1);
+const RETRY_AFTER: Time = Time::from_secs(1);
 
 /// Nodes that are silent for this long are cut off from this one, although they are alive. The
 /// partitions cannot wait for them.
@@ -69,7 +69,7 @@ impl Claims {
     /// Repeats questions that were not answered.
     pub(super) fn ask_again(&mut self, context: &mut Context) {
         let last = self.asked_at.max(self.received_at);
-        if context.now.saturating_sub(last) >= TIMEOUT {
+        if context.now.saturating_sub(last) >= RETRY_AFTER {
             self.ask(context);
         }
     }

@@ -62,7 +62,7 @@ pub(super) enum Added {
     New,
     /// It is on its way to the subscribers.
     Unfinished,
-    /// This many nodes received it. The origin must be told again.
+    /// This many nodes received it. The origin must be notified again.
     Finished(u32),
 }
 

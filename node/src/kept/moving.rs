@@ -207,7 +207,7 @@ impl Kept {
         }
     }
 
-    /// Tells a node that another one owns a partition.
+    /// Notifies a node that another one owns a partition.
     fn supersede(&mut self, to: Instance, partition: u16) {
         let own = self.terms.get(&partition).copied();
         let term = match self.owned.contains(partition) {

@@ -9,12 +9,12 @@ use crate::forward::{Instance, Page, Time};
 pub(crate) const TICK: Time = Time::from_millis(250);
 
 /// If no page has arrived for this time, all nodes are asked again.
-const TIMEOUT: Time = Time::from_secs(2);
+const RETRY_AFTER: Time = Time::from_secs(2);
 
 /// The lowest id of a request for a client's `$zmesh.get`. Those for subscribers have lower ones.
 pub(crate) const FIRST_GET: u64 = 1 << 63;
 
-/// What is still to be read, and from whom.
+/// The partitions that are still to be read, and the nodes to read them from.
 #[derive(Debug)]
 pub(crate) struct Reader {
     pub(crate) prefix: Vec<u8>,
@@ -40,7 +40,7 @@ impl Reader {
             pending,
             asked: BTreeMap::new(),
             active_at: None,
-            patience: TIMEOUT,
+            patience: RETRY_AFTER,
             ignored: BTreeMap::new(),
             more: BTreeSet::new(),
         }
@@ -117,7 +117,7 @@ impl Reader {
         for partition in read.and(stale).iter() {
             // If this does not end, the messages were lost with another owner.
             let since = *self.ignored.entry(partition).or_insert(now);
-            if now.saturating_sub(since) < TIMEOUT {
+            if now.saturating_sub(since) < RETRY_AFTER {
                 read.remove(partition);
             }
         }

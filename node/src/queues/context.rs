@@ -187,14 +187,14 @@ impl Context {
         }
     }
 
-    /// Tells the driver that messages wait for a link, unless some already do.
+    /// Notifies the driver that messages wait for a link, unless some already do.
     pub(super) fn wake_link(&mut self, to: Instance) {
         if to != self.me && self.messages.get(&to).is_none_or(VecDeque::is_empty) {
             self.outputs.push_back(Output::Link(to));
         }
     }
 
-    /// Tells a pusher's node that its tasks up to this number are committed.
+    /// Notifies a pusher's node that its tasks up to this number are committed.
     pub(super) fn ack_committed(&mut self, to: Instance, queue: Bytes, number: u64) {
         if self.is_live(to) {
             let last = self.committed.entry((to, queue)).or_default();

@@ -2,8 +2,8 @@
 //! even through another node, creates no second task.
 //!
 //! When the owner of a queue commits a task, it decides which task had the id first, and drops the
-//! others. It tells the node with the replica and the next owner. If these decided for themselves,
-//! they could drop the only remaining task.
+//! others. It notifies the node with the replica and the next owner. If these decided for
+//! themselves, they could drop the only remaining task.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 

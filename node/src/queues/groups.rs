@@ -146,7 +146,7 @@ mod tests {
         };
         queues.handle_grouped(&vec![message("$group.g A"); 2], Time::ZERO);
         assert_eq!(queues.stats().ready, 1);
-        // What a pusher says is its own.
+        // A pusher's tasks are never deduplicated, whatever their bodies contain.
         queues.handle_grouped(&vec![message("jobs"); 2], Time::ZERO);
         assert_eq!(queues.stats().ready, 3);
     }

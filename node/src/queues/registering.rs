@@ -105,14 +105,14 @@ impl Workers {
         }
     }
 
-    /// Tells an owner that a registration has changed.
+    /// Notifies an owner that a registration has changed.
     fn update(&mut self, context: &mut Context, client: ClientId, queue: Bytes) {
         let owner = context.owner_of(&queue);
         self.changed.insert((owner, queue, client));
         context.wake_link(owner);
     }
 
-    /// Tells the owners of all queues of a worker that its registration has changed.
+    /// Notifies the owners of all queues of a worker that its registration has changed.
     pub(super) fn update_all(&mut self, context: &mut Context, client: ClientId) {
         let worker = self.clients.get(&client);
         let queues = worker.into_iter().flat_map(|it| it.credits.keys().cloned());
@@ -181,7 +181,7 @@ impl Workers {
         }
     }
 
-    /// Nodes have joined or left. Finished tasks stay finished, so the new owners are told about
+    /// Nodes have joined or left. Finished tasks stay finished, so the new owners are notified of
     /// them.
     pub(super) fn handle_nodes(&mut self, context: &mut Context) {
         self.changed.retain(|(owner, ..)| context.is_live(*owner));

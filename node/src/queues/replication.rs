@@ -32,7 +32,7 @@ pub(super) struct Replication {
     /// Nodes that do not ack changes or send anything else, although there is a link to them. Their
     /// own links may be down.
     silent: HashSet<Instance>,
-    /// How often a silent node was heard again. Its link may be too slow for [`TIMEOUT`].
+    /// How often a silent node answered again. Its link may be too slow for [`TIMEOUT`].
     mistakes: u32,
     /// When that happened last.
     mistaken_at: Time,
@@ -58,7 +58,7 @@ impl Replication {
     /// Any message shows that a node's link is up.
     pub(super) fn note_message(&mut self, from: Instance, now: Time) {
         self.received_at.insert(from, now);
-        // If this node itself was cut off, several nodes are heard again.
+        // If this node itself was cut off, several nodes answer again.
         if self.silent.remove(&from) && now >= self.mistaken_at + TIMEOUT {
             self.mistakes = self.recent_mistakes(now) + 1;
             self.mistaken_at = now;

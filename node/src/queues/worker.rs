@@ -117,7 +117,8 @@ impl Worker {
         in_flight.is_some_and(|it| it.marks & mark != 0)
     }
 
-    /// Gives it a task. Returns whether the driver must be told that there is something to write.
+    /// Gives it a task. Returns whether the driver must be notified that there is something to
+    /// write.
     pub(super) fn give(&mut self, queue: &Bytes, task: Carried, patience: Time, now: Time) -> bool {
         let body = match queue.starts_with(GROUP) {
             true => plain(&task.body),

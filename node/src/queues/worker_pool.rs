@@ -217,7 +217,7 @@ mod tests {
         TaskId { origin: 1, number }
     }
 
-    /// Who gets tasks of so many bytes, one after the other.
+    /// The workers that are picked for successive tasks of these sizes.
     fn picked(pool: &mut WorkerPool, sizes: &[usize]) -> Vec<Option<u32>> {
         let numbered = sizes.iter().zip(pool.picked + 1..);
         let pick = |(bytes, number): (&usize, u64)| {

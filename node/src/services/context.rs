@@ -163,7 +163,7 @@ impl Context {
         self.links.push(to, message, self.now);
     }
 
-    /// Tells the driver that messages wait for a link, unless some already do.
+    /// Notifies the driver that messages wait for a link, unless some already do.
     pub(super) fn wake_link(&mut self, to: Instance) {
         if self.links.is_empty(to) {
             self.outputs.push_back(Output::Link(to));
@@ -201,7 +201,7 @@ impl Context {
         self.steps.push_back((self.now, id, step));
     }
 
-    /// Tells the requester's node that an attempt has failed.
+    /// Notifies the requester's node that an attempt has failed.
     pub(super) fn fail(&mut self, id: RequestId, code: Code, text: String) {
         let message = Message::Fail {
             number: id.number,

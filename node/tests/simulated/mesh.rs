@@ -87,9 +87,7 @@ impl<M: Machine> Mesh<M> {
     pub(crate) fn send_frames(&mut self, node: u64, client: ClientId, parts: &[&[u8]]) {
         let chunk = message(parts);
         let span = span(&chunk);
-        self.at(node, |it, now| {
-            it.handle_client_frames(client, &chunk, &span, now)
-        });
+        self.at(node, |it, now| it.handle_frames(client, &chunk, &span, now));
     }
 
     /// Reads all messages for a client.
@@ -180,7 +178,7 @@ impl<M: Machine> Mesh<M> {
         self.nodes.keys().copied().collect()
     }
 
-    /// Tells a node that these nodes are alive, and which of them are in the ring.
+    /// Notifies a node that these nodes are alive, and which of them are in the ring.
     pub(crate) fn view_of(&mut self, node: u64, here: &BTreeSet<u64>, members: &BTreeSet<u64>) {
         let others = here.iter().filter(|it| **it != node);
         let here: HashSet<Instance> = others.map(|it| Instance(*it)).collect();

@@ -172,7 +172,7 @@ impl Session<'_> {
         has_answered
     }
 
-    /// Tells the core about the client.
+    /// Registers the client with the core.
     pub(super) fn enter(&self) {
         let kind = match self.absent {
             Some(_) => ClientKind::Absent,

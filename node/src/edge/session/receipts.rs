@@ -78,7 +78,7 @@ impl Session<'_> {
         self.handle.arrived.set(is_over);
     }
 
-    /// Tells the core which messages the client's host has acked, or that it does not answer.
+    /// Reports to the core which messages the client's host has acked, or that it does not answer.
     pub(super) fn check_receipts(&mut self) {
         let acked = self.receipts.take_acked(self.pipe.acks(), self.pipe.sent());
         if let Some(number) = acked {

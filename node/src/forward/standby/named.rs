@@ -57,7 +57,7 @@ pub(super) struct Named {
 /// Another node that the client is connected to.
 #[derive(Debug)]
 struct Other {
-    /// The session in which everything was told.
+    /// The session in which everything was reported.
     epoch: u64,
     /// The version of the received positions that were reported to it.
     reported: u64,
@@ -141,7 +141,7 @@ impl Named {
         self.others.keys().copied()
     }
 
-    /// The nodes that must be told something.
+    /// The nodes that a report is due for.
     pub(super) fn due(&self) -> impl Iterator<Item = Instance> {
         let due = self.others.iter().filter(|(_, other)| other.is_due);
         due.map(|(node, _)| *node)

@@ -28,7 +28,7 @@ pub(crate) struct Acked {
     /// Resent messages. They may arrive late.
     pub(crate) repeated: BTreeSet<Stamp>,
     pub(crate) answered: u64,
-    /// Number of messages whose publisher was told that their delivery is unknown.
+    /// Number of messages whose publisher was notified that their delivery is unknown.
     pub(crate) unconfirmed: u64,
 }
 

@@ -97,7 +97,7 @@ impl World {
         });
     }
 
-    /// Whether a publisher may send. If not, it waits until it is told to continue.
+    /// Whether a publisher may send. If not, it waits until it is resumed.
     fn may_send(&mut self, index: usize) -> bool {
         let Publisher { client, node, .. } = self.publishers[index];
         let may_read = self.input(node, |router, _| router.may_read(client));

@@ -175,7 +175,7 @@ impl World {
         self.input(me, |router, now| router.handle_topology(topology, now));
     }
 
-    /// Ends a process, and tells the other nodes.
+    /// Ends a process, and notifies the other nodes.
     pub(crate) fn crash(&mut self, victim: Instance) {
         self.publishers.retain(|it| it.node != victim);
         self.subscribers.retain(|it| it.node != victim);

@@ -31,7 +31,7 @@ impl<M: Machine> Mesh<M> {
         }
     }
 
-    /// Starts a node, and tells the others.
+    /// Starts a node, and notifies the others.
     pub(crate) fn join(&mut self) {
         let node = self.next_node;
         self.next_node += 1;
@@ -43,7 +43,7 @@ impl<M: Machine> Mesh<M> {
         }
     }
 
-    /// Ends a process, and tells the other nodes.
+    /// Ends a process, and notifies the other nodes.
     pub(crate) fn end(&mut self, node: u64) -> M {
         let machine = self.nodes.remove(&node).expect("it lives");
         self.leaving.remove(&node);
@@ -125,7 +125,7 @@ impl<M: Machine> Mesh<M> {
         }
     }
 
-    /// Tells a node that another one has ended, before all others know it.
+    /// Notifies a node that another one has ended, before all others know it.
     pub(crate) fn glimpse(&mut self, node: u64) {
         let guest = self.next_node;
         self.next_node += 1;

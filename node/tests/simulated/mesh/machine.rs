@@ -27,7 +27,7 @@ pub(crate) trait Machine {
     fn take_message(&mut self, peer: Instance) -> Option<Self::Message>;
     fn handle_message(&mut self, peer: Instance, message: Self::Message, now: Time);
     /// Handles a message of a DEALER socket.
-    fn handle_client_frames(&mut self, client: ClientId, chunk: &Bytes, span: &Span, now: Time);
+    fn handle_frames(&mut self, client: ClientId, chunk: &Bytes, span: &Span, now: Time);
     fn take_segment(&mut self, client: ClientId) -> Option<Bytes>;
 }
 
@@ -84,7 +84,7 @@ machine! {
             self.handle_link_up(peer, now);
         }
 
-        fn handle_client_frames(&mut self, client: ClientId, chunk: &Bytes, span: &Span, now: Time) {
+        fn handle_frames(&mut self, client: ClientId, chunk: &Bytes, span: &Span, now: Time) {
             self.handle_client_message(client, chunk, span, now);
         }
     }
@@ -97,7 +97,7 @@ machine! {
             self.handle_link_up(peer, now);
         }
 
-        fn handle_client_frames(&mut self, client: ClientId, chunk: &Bytes, span: &Span, now: Time) {
+        fn handle_frames(&mut self, client: ClientId, chunk: &Bytes, span: &Span, now: Time) {
             let command = Command::parse(&Parts::of(chunk, span)).expect("a command");
             self.handle_command(client, command, now);
         }

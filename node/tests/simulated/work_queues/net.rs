@@ -33,12 +33,12 @@ impl Net {
         net
     }
 
-    /// Tells a node that exactly these members exist.
+    /// Notifies a node that exactly these members exist.
     pub(crate) fn view(&mut self, node: u64, members: &BTreeSet<u64>) {
         self.view_of(node, members, members);
     }
 
-    /// Kills a node, and tells the others.
+    /// Kills a node, and notifies the others.
     pub(crate) fn kill(&mut self, node: u64) {
         self.end(node);
         self.carry_all();

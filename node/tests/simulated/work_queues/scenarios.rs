@@ -208,7 +208,7 @@ fn a_pusher_is_not_throttled_because_of_others() {
         net.at(node, |it, _| it.handle_pusher_closed(client));
     }
     assert!(net.nodes[&node].uncommitted().len() < 150);
-    // A pusher that waits for space in the blocked queue is told when there is some.
+    // A pusher that waits for space in the blocked queue is notified when there is some.
     open(&mut net, ClientId(3));
     assert!(!net.nodes[&node].may_read(ClientId(3)));
     net.outputs.clear();

@@ -23,7 +23,7 @@ fn read(bytes: Vec<u8>) -> Result<Carried, WireError> {
     decode(&chunk, &span)
 }
 
-/// What arrives, and how many messages of clients were said to be in it.
+/// The decoded message, and the number of client messages that its encoder counted.
 fn through(carried: &Carried) -> (Carried, usize) {
     let mut bytes = Vec::new();
     let count = encode_carried(carried, |part| {
