@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn one_slow_member_is_given_time_and_the_others_are_not() {
+    fn only_a_slow_member_gets_more_time() {
         let [a, b, c] = [1, 2, 3].map(|byte| NodeId([byte; 16]));
         let mut lateness = Lateness::default();
         lateness.sample(a, ms(1), SECOND);
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_late_once_is_forgotten_and_what_often_is_is_not() {
+    fn a_single_delay_is_forgotten_and_repeated_delays_are_not() {
         let mut lateness = Lateness::default();
         assert!(answers(&mut lateness, 0, 4, ms(3000)) > ms(2500));
         assert!(answers(&mut lateness, 4, 2, ms(1)) > ms(2500), "too soon");

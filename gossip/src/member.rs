@@ -198,7 +198,7 @@ impl Member {
     }
 
     /// Whether the records differ in nothing but accusers and age.
-    pub(crate) fn says_the_same(&self, other: &Self) -> bool {
+    pub(crate) fn has_same_content(&self, other: &Self) -> bool {
         self.precedence().cmp(&other.precedence()).is_eq()
     }
 

@@ -75,7 +75,7 @@ pub enum Event {
         /// Its gossip address.
         address: String,
     },
-    /// A new process took the place of an older one with the same name.
+    /// A new process has replaced an older one with the same name.
     Restarted {
         /// Its name.
         name: String,
@@ -107,7 +107,7 @@ pub enum Event {
         /// Its new incarnation.
         incarnation: u64,
     },
-    /// Another process has this node's name. This node keeps its place.
+    /// Another process has this node's name. This node keeps the name.
     NameContested {
         /// The other's gossip address.
         address: String,

@@ -12,37 +12,37 @@ use crate::id::NodeId;
 /// record of each member many times.
 #[derive(Debug, Default)]
 pub(crate) struct Rumors {
-    /// How often an update was sent, minus the value of `meetings` when it was new.
+    /// How often an update was sent, minus the value of `matching_digests` when it was new.
     order: BTreeSet<(i64, NodeId)>,
-    told: BTreeMap<NodeId, i64>,
+    sent: BTreeMap<NodeId, i64>,
     /// Number of packets from members with the same table.
-    meetings: i64,
+    matching_digests: i64,
 }
 
 impl Rumors {
     /// The record of `id` has changed, so it must be sent again.
     pub(crate) fn add(&mut self, id: NodeId) {
         self.remove(id);
-        self.told.insert(id, -self.meetings);
-        self.order.insert((-self.meetings, id));
+        self.sent.insert(id, -self.matching_digests);
+        self.order.insert((-self.matching_digests, id));
     }
 
     /// A packet has arrived from a member with the same table.
-    pub(crate) fn met_one_who_knows(&mut self, limit: u32) {
+    pub(crate) fn note_matching_digest(&mut self, limit: u32) {
         if self.order.is_empty() {
             return;
         }
-        self.meetings += 1;
-        while let Some(&(told, id)) = self.order.last()
-            && told + self.meetings >= i64::from(limit)
+        self.matching_digests += 1;
+        while let Some(&(sent, id)) = self.order.last()
+            && sent + self.matching_digests >= i64::from(limit)
         {
             self.remove(id);
         }
     }
 
     pub(crate) fn remove(&mut self, id: NodeId) {
-        if let Some(told) = self.told.remove(&id) {
-            self.order.remove(&(told, id));
+        if let Some(sent) = self.sent.remove(&id) {
+            self.order.remove(&(sent, id));
         }
     }
 
@@ -51,7 +51,7 @@ impl Rumors {
     }
 
     pub(crate) fn is_waiting(&self, id: NodeId) -> bool {
-        self.told.contains_key(&id)
+        self.sent.contains_key(&id)
     }
 
     /// Ids in the order in which they should be sent.
@@ -60,14 +60,14 @@ impl Rumors {
     }
 
     /// The record of `id` was sent once more. After `limit` times, it is removed.
-    pub(crate) fn told(&mut self, id: NodeId, limit: u32) {
-        let Some(told) = self.told.get(&id).copied() else {
+    pub(crate) fn note_sent(&mut self, id: NodeId, limit: u32) {
+        let Some(sent) = self.sent.get(&id).copied() else {
             return;
         };
         self.remove(id);
-        if told + 1 + self.meetings < i64::from(limit) {
-            self.told.insert(id, told + 1);
-            self.order.insert((told + 1, id));
+        if sent + 1 + self.matching_digests < i64::from(limit) {
+            self.sent.insert(id, sent + 1);
+            self.order.insert((sent + 1, id));
         }
     }
 }
@@ -77,32 +77,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_least_told_comes_first_and_old_news_ends() {
+    fn the_least_sent_update_comes_first_and_old_updates_expire() {
         let [a, b] = [NodeId([1; 16]), NodeId([2; 16])];
         let mut rumors = Rumors::default();
         rumors.add(a);
-        rumors.told(a, 2);
+        rumors.note_sent(a, 2);
         rumors.add(b);
         assert!(rumors.waiting().eq([b, a]));
-        rumors.told(a, 2);
+        rumors.note_sent(a, 2);
         assert!(rumors.waiting().eq([b]));
         rumors.add(a);
         assert!(rumors.waiting().eq([a, b]));
     }
 
     #[test]
-    fn who_knows_everything_need_not_be_told() {
+    fn a_matching_digest_counts_as_a_transmission() {
         let [a, b] = [NodeId([1; 16]), NodeId([2; 16])];
         let mut rumors = Rumors::default();
         rumors.add(a);
-        rumors.met_one_who_knows(3);
+        rumors.note_matching_digest(3);
         rumors.add(b);
-        rumors.told(a, 3);
+        rumors.note_sent(a, 3);
         assert!(rumors.waiting().eq([b, a]));
-        rumors.met_one_who_knows(3);
+        rumors.note_matching_digest(3);
         assert!(rumors.waiting().eq([b]));
-        rumors.told(b, 3);
-        rumors.met_one_who_knows(3);
+        rumors.note_sent(b, 3);
+        rumors.note_matching_digest(3);
         assert!(rumors.is_empty());
     }
 }

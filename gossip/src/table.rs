@@ -273,9 +273,9 @@ impl Table {
         let state = self.entries.get(&id).map(|entry| entry.member.state);
         let lives = matches!(state, Some(State::Alive | State::Suspect));
         match (self.live.binary_search(&id), lives) {
-            (Err(place), true) => self.live.insert(place, id),
-            (Ok(place), false) => {
-                self.live.remove(place);
+            (Err(index), true) => self.live.insert(index, id),
+            (Ok(index), false) => {
+                self.live.remove(index);
             }
             (Ok(_), true) | (Err(_), false) => {}
         }

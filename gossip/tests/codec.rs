@@ -178,12 +178,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
     #[test]
-    fn a_packet_comes_back_as_it_was(packet in packet()) {
+    fn a_packet_round_trips(packet in packet()) {
         prop_assert_eq!(decode(&encode(&packet)), Ok(packet));
     }
 
     #[test]
-    fn a_record_comes_back_as_it_was(member in member()) {
+    fn a_record_round_trips(member in member()) {
         prop_assert_eq!(Member::decode(&member.encode()), Ok(member));
     }
 
@@ -216,7 +216,7 @@ proptest! {
     }
 
     #[test]
-    fn of_another_version_only_joins_and_their_answers_are_read(
+    fn only_joins_and_their_answers_are_decoded_across_versions(
         packet in packet(),
         version in PROTOCOL_VERSION + 1..,
     ) {
@@ -248,9 +248,9 @@ fn an_empty_or_an_enormous_packet_is_an_error() {
 }
 
 #[test]
-fn every_kind_is_in_the_list_at_its_own_place() {
-    for (place, (kind, _)) in Kind::ALL.iter().enumerate() {
-        assert_eq!(*kind as usize, place);
+fn every_kind_is_listed_at_its_index() {
+    for (index, (kind, _)) in Kind::ALL.iter().enumerate() {
+        assert_eq!(*kind as usize, index);
     }
 }
 

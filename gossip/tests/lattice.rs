@@ -76,13 +76,13 @@ proptest! {
     }
 
     #[test]
-    fn merging_never_goes_back(a in record(), b in record()) {
+    fn merging_is_monotonic(a in record(), b in record()) {
         let result = merged(&a, &b);
         prop_assert!(claim(&result) >= claim(&a) && claim(&result) >= claim(&b));
     }
 
     #[test]
-    fn merging_says_whether_anything_but_the_age_changed(a in record(), b in record()) {
+    fn merging_returns_whether_anything_but_the_age_changed(a in record(), b in record()) {
         let mut result = a.clone();
         let changed = result.merge(&b);
         let ageless = |member: &Member| Member { age: Duration::ZERO, ..member.clone() };

@@ -3,7 +3,7 @@
 
 /// For the key of a topic.
 const TOPIC: &[u8; 32] = b"zmesh partition of a topic key 1";
-/// For the place of a partition on the ring.
+/// For the position of a partition on the ring.
 const PARTITION: &[u8; 32] = b"zmesh place of a partition     1";
 /// For the points of a member on the ring.
 const MEMBER: &[u8; 32] = b"zmesh points of a ring member  1";
@@ -13,7 +13,7 @@ pub(crate) fn of_topic_key(key: &[u8]) -> u64 {
     first_u64(&blake3::keyed_hash(TOPIC, key))
 }
 
-/// The place of a partition on the ring.
+/// The position of a partition on the ring.
 pub(crate) fn of_partition(number: u16) -> u64 {
     first_u64(&blake3::keyed_hash(PARTITION, &number.to_be_bytes()))
 }

@@ -47,7 +47,7 @@ pub(crate) struct Ring {
 
 /// The candidates of one partition, found one by one.
 pub(crate) struct Walk {
-    place: u64,
+    position: u64,
     met: Vec<u16>,
 }
 
@@ -62,8 +62,8 @@ impl Ring {
     pub(crate) fn new(members: &[Member]) -> Self {
         let mut points = Vec::new();
         for (index, member) in (0..).zip(members) {
-            let places = hash::points_of_member(&member.id, POINTS * member.share());
-            points.extend(places.map(|at| Point { at, member: index }));
+            let positions = hash::points_of_member(&member.id, POINTS * member.share());
+            points.extend(positions.map(|at| Point { at, member: index }));
         }
         // If two points are equal, the member with the smaller id gets it.
         points.sort_unstable_by_key(|point| (point.at, point.member));
@@ -79,9 +79,9 @@ impl Ring {
 
 impl Walk {
     /// Starts a walk at this position.
-    pub(crate) fn from(place: u64) -> Self {
+    pub(crate) fn from(position: u64) -> Self {
         Self {
-            place,
+            position,
             met: Vec::new(),
         }
     }
@@ -90,8 +90,8 @@ impl Walk {
     pub(crate) fn next(&mut self, ring: &Ring) -> Option<u16> {
         let mut points_left = ring.ring.len();
         while self.met.len() < ring.members && points_left > 0 {
-            let point = ring.ring.get(&Place(self.place))?;
-            self.place = point.at.wrapping_add(1);
+            let point = ring.ring.get(&Position(self.position))?;
+            self.position = point.at.wrapping_add(1);
             points_left -= 1;
             if !self.met.contains(&point.member) {
                 self.met.push(point.member);
@@ -108,7 +108,7 @@ impl Walk {
 }
 
 /// A position on the ring, to search from.
-struct Place(u64);
+struct Position(u64);
 
 impl Hash for Point {
     fn hash<H: Hasher>(&self, state: &mut H) {
@@ -116,7 +116,7 @@ impl Hash for Point {
     }
 }
 
-impl Hash for Place {
+impl Hash for Position {
     fn hash<H: Hasher>(&self, state: &mut H) {
         state.write_u64(self.0);
     }
@@ -165,35 +165,35 @@ mod tests {
             .collect()
     }
 
-    fn order(ring: &Ring, place: u64) -> Vec<u16> {
-        let mut walk = Walk::from(place);
+    fn order(ring: &Ring, position: u64) -> Vec<u16> {
+        let mut walk = Walk::from(position);
         std::iter::from_fn(|| walk.next(ring)).collect()
     }
 
     #[test]
     fn a_walk_meets_every_member_once() {
         let ring = Ring::new(&members(20));
-        for place in [0, 1 << 40, u64::MAX] {
-            let mut met = order(&ring, place);
+        for position in [0, 1 << 40, u64::MAX] {
+            let mut met = order(&ring, position);
             met.sort_unstable();
             assert_eq!(met, (0..20).collect::<Vec<_>>());
         }
     }
 
     #[test]
-    fn a_member_that_leaves_changes_nobody_elses_order() {
+    fn removing_a_member_preserves_the_order_of_the_others() {
         let all = members(20);
         let (before, after) = (Ring::new(&all), Ring::new(&all[..19]));
         for partition in 0..200 {
-            let place = hash::of_partition(partition);
-            let mut expected = order(&before, place);
+            let position = hash::of_partition(partition);
+            let mut expected = order(&before, position);
             expected.retain(|&member| member != 19);
-            assert_eq!(order(&after, place), expected);
+            assert_eq!(order(&after, position), expected);
         }
     }
 
     #[test]
-    fn nobody_is_met_on_an_empty_ring() {
+    fn a_walk_on_an_empty_ring_finds_no_member() {
         assert_eq!(order(&Ring::new(&[]), 7), []);
     }
 }

@@ -21,8 +21,8 @@ pub const MAX_MEMBERS: usize = PARTITIONS as usize;
 /// How many owners and successors are stored for each partition.
 const OWNERS: usize = 3;
 
-/// Marks an empty place in a row.
-const NOBODY: u16 = u16::MAX;
+/// Marks an empty slot in a row.
+const NO_MEMBER: u16 = u16::MAX;
 
 /// The owner and the successors of each partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ impl Table {
             .collect();
         let held = assign(&ring, &limits(&members), &mut walks);
         let loads = held.iter().map(|held| held.len() as u32).collect();
-        let mut rows = vec![[NOBODY; OWNERS]; walks.len()];
+        let mut rows = vec![[NO_MEMBER; OWNERS]; walks.len()];
         for (owner, held) in (0..).zip(&held) {
             for asked in held.iter() {
                 let index = usize::from(asked.partition);
@@ -85,7 +85,7 @@ impl Table {
         self.members.get(usize::from(owner)).copied()
     }
 
-    /// The owner of a partition and its successors: who comes next if the owner leaves.
+    /// The owner of a partition and its successors, which take over if the owner leaves.
     pub fn owners(&self, partition: Partition) -> Owners {
         let mut owners = Owners {
             ids: [[0; 16]; OWNERS],
@@ -98,10 +98,10 @@ impl Table {
         owners
     }
 
-    /// The same as [`Table::owners`], as indices into [`Table::members`].
+    /// The owner of a partition and its successors, as indices into [`Table::members`].
     pub fn owner_indices(&self, partition: Partition) -> impl Iterator<Item = usize> {
         let row = self.rows.get(partition.index()).into_iter().flatten();
-        row.filter(|&&index| index != NOBODY)
+        row.filter(|&&index| index != NO_MEMBER)
             .map(|&index| usize::from(index))
     }
 
@@ -147,7 +147,7 @@ pub fn candidates(members: &[Member], partition: Partition) -> Vec<MemberId> {
 /// A partition that has asked a member. Lower values are preferred, so a heap has the one to reject
 /// on top.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Asked {
+struct Proposal {
     /// How many candidates the partition has asked before.
     rank: u16,
     partition: u16,
@@ -174,8 +174,8 @@ fn limits(members: &[Member]) -> Vec<usize> {
 }
 
 /// Finds an owner for every partition. Leaves each walk just behind its owner.
-fn assign(ring: &Ring, limits: &[usize], walks: &mut [Walk]) -> Vec<BinaryHeap<Asked>> {
-    let mut held: Vec<BinaryHeap<Asked>> = limits.iter().map(|_| BinaryHeap::new()).collect();
+fn assign(ring: &Ring, limits: &[usize], walks: &mut [Walk]) -> Vec<BinaryHeap<Proposal>> {
+    let mut held: Vec<BinaryHeap<Proposal>> = limits.iter().map(|_| BinaryHeap::new()).collect();
     for partition in 0..PARTITIONS {
         let mut asking = Some(partition);
         while let Some(partition) = asking {
@@ -183,9 +183,9 @@ fn assign(ring: &Ring, limits: &[usize], walks: &mut [Walk]) -> Vec<BinaryHeap<A
             let rank = walk.met().len() as u16;
             let candidate = walk
                 .next(ring)
-                .expect("the limits leave a place for every partition");
+                .expect("the limits leave room for every partition");
             let candidate = usize::from(candidate);
-            held[candidate].push(Asked { rank, partition });
+            held[candidate].push(Proposal { rank, partition });
             let full = held[candidate].len() > limits[candidate];
             asking = if full {
                 held[candidate].pop().map(|asked| asked.partition)
@@ -200,7 +200,7 @@ fn assign(ring: &Ring, limits: &[usize], walks: &mut [Walk]) -> Vec<BinaryHeap<A
 /// The row of a partition: its owner, then its candidates in order without the owner.
 fn row(owner: u16, walk: &mut Walk, ring: &Ring) -> [u16; OWNERS] {
     while walk.met().len() < OWNERS && walk.next(ring).is_some() {}
-    let mut row = [NOBODY; OWNERS];
+    let mut row = [NO_MEMBER; OWNERS];
     row[0] = owner;
     let others = walk.met().iter().filter(|&&member| member != owner);
     for (slot, &member) in row[1..].iter_mut().zip(others) {

@@ -54,7 +54,7 @@ proptest! {
     }
 
     #[test]
-    fn nobody_of_up_to_128_equals_owns_more_than_a_tenth_above_the_mean(
+    fn loads_of_up_to_128_equal_members_are_at_most_a_tenth_above_the_mean(
         members in members(1..=128, 1..=1)
     ) {
         let table = Table::new(&members);
@@ -64,7 +64,7 @@ proptest! {
     }
 
     #[test]
-    fn nobody_owns_more_than_a_tenth_above_a_weighted_share(members in members(1..=40, 1..=16)) {
+    fn loads_are_at_most_a_tenth_above_the_weighted_share(members in members(1..=40, 1..=16)) {
         let table = Table::new(&members);
         for member in &members {
             prop_assert!(load(&table, member, &members) <= 1.10);
@@ -84,7 +84,7 @@ proptest! {
     }
 
     #[test]
-    fn successors_are_two_others(members in members(1..=20, 1..=16)) {
+    fn each_owner_has_two_distinct_successors(members in members(1..=20, 1..=16)) {
         let table = Table::new(&members);
         for partition in Partition::all() {
             let owners = table.owners(partition);
@@ -95,7 +95,7 @@ proptest! {
     }
 
     #[test]
-    fn what_a_leaver_owned_goes_mostly_to_its_first_successor(
+    fn partitions_of_a_leaving_member_mostly_go_to_their_first_successor(
         members in members(2..=32, 1..=1)
     ) {
         let before = Table::new(&members);
@@ -120,7 +120,7 @@ proptest! {
 }
 
 #[test]
-fn nobody_owns_anything_in_an_empty_table() {
+fn an_empty_table_has_no_owners() {
     let table = Table::new(&[]);
     let partition = Partition::of_topic(b"any");
     assert_eq!(table, Table::empty());
@@ -133,7 +133,7 @@ fn nobody_owns_anything_in_an_empty_table() {
 }
 
 #[test]
-fn nothing_moves_from_or_to_nobody() {
+fn no_partition_moves_from_or_to_an_empty_table() {
     let one = Table::new(&[Member {
         id: [1; 16],
         weight: 1,
@@ -144,7 +144,7 @@ fn nothing_moves_from_or_to_nobody() {
 }
 
 #[test]
-fn a_weight_out_of_bounds_counts_as_the_nearest_within() {
+fn a_weight_out_of_bounds_is_clamped() {
     let table = |low, high| {
         Table::new(&[
             Member {
@@ -161,7 +161,7 @@ fn a_weight_out_of_bounds_counts_as_the_nearest_within() {
 }
 
 #[test]
-fn of_a_member_named_twice_the_greater_weight_counts() {
+fn a_duplicate_member_gets_the_greater_weight() {
     let member = |id, weight| Member {
         id: [id; 16],
         weight,
@@ -171,7 +171,7 @@ fn of_a_member_named_twice_the_greater_weight_counts() {
 }
 
 #[test]
-fn more_members_than_partitions_still_own_one_at_most() {
+fn with_more_members_than_partitions_each_owns_at_most_one() {
     let id = |number: usize| {
         let mut id = [0; 16];
         id[..8].copy_from_slice(&(number as u64).to_be_bytes());

@@ -62,8 +62,8 @@ pub(super) fn objection(
 pub(super) fn accept(context: &mut Context, to: &str, via: &str) {
     context.stats.joins += 1;
     let entries = context.table.entries();
-    let told = entries.filter(|entry| context.announced || entry.member.id != context.id);
-    let mut loads = parts(told.map(|entry| entry.aged(context.now)).collect());
+    let listed = entries.filter(|entry| context.announced || entry.member.id != context.id);
+    let mut loads = parts(listed.map(|entry| entry.aged(context.now)).collect());
     if loads.is_empty() {
         loads.push(Vec::new());
     }

@@ -55,8 +55,8 @@ pub(super) struct Context {
     last_seq: u32,
     outputs: VecDeque<Output>,
     /// Whether `MembersChanged` already waits among the outputs.
-    change_is_told: bool,
-    full_is_told: bool,
+    change_is_reported: bool,
+    full_is_reported: bool,
 }
 
 impl Context {
@@ -90,8 +90,8 @@ impl Context {
             stats: Stats::default(),
             last_seq: 0,
             outputs: VecDeque::new(),
-            change_is_told: false,
-            full_is_told: false,
+            change_is_reported: false,
+            full_is_reported: false,
             config,
         })
     }
@@ -118,8 +118,8 @@ impl Context {
     }
 
     pub(super) fn members_changed(&mut self) {
-        if !self.change_is_told {
-            self.change_is_told = true;
+        if !self.change_is_reported {
+            self.change_is_reported = true;
             self.output(Output::MembersChanged);
         }
     }
@@ -127,7 +127,7 @@ impl Context {
     pub(super) fn poll_output(&mut self) -> Option<Output> {
         let output = self.outputs.pop_front();
         if output == Some(Output::MembersChanged) {
-            self.change_is_told = false;
+            self.change_is_reported = false;
         }
         output
     }

@@ -76,7 +76,7 @@ impl IndirectProbes {
         let healthy = context.health.is_good();
         for probe in self.waiting.values_mut() {
             if probe.nack_at.take_if(|at| *at <= now).is_some() {
-                probe.tell(context, Outcome::Nack { healthy });
+                probe.reply(context, Outcome::Nack { healthy });
             }
         }
         self.waiting.retain(|_, probe| probe.until > now);
@@ -107,7 +107,7 @@ impl IndirectProbes {
         let probe = self.waiting.get(&seq);
         if probe.is_some_and(|probe| (probe.target == from) == (outcome == Outcome::Ack)) {
             let probe = self.waiting.remove(&seq);
-            probe.inspect(|probe| probe.tell(context, outcome));
+            probe.inspect(|probe| probe.reply(context, outcome));
         }
     }
 
@@ -120,7 +120,7 @@ impl IndirectProbes {
         self.waiting.retain(|_, probe| {
             let over = which(context, probe);
             if over {
-                probe.tell(context, outcome);
+                probe.reply(context, outcome);
             }
             !over
         });
@@ -128,7 +128,7 @@ impl IndirectProbes {
 }
 
 impl Probe {
-    fn tell(&self, context: &mut Context, outcome: Outcome) {
+    fn reply(&self, context: &mut Context, outcome: Outcome) {
         let seq = self.requester_seq;
         context.send_member(self.requester, Body::PingRes { seq, outcome });
     }

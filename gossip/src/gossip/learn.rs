@@ -7,7 +7,7 @@ impl Gossip {
     /// Handles a record from any source.
     pub(super) fn learn(&mut self, record: Member) {
         let context = &mut self.context;
-        if !context.is_named_so(&record) {
+        if !context.id_matches_name(&record) {
             context.stats.records_rejected += 1;
             return;
         }

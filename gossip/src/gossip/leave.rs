@@ -57,7 +57,7 @@ impl Leave {
         }
         self.next = context.now + RETRY;
         for &id in &self.waiting {
-            tell(context, id);
+            send_leave(context, id);
         }
     }
 
@@ -70,7 +70,7 @@ impl Leave {
                     self.depart(context);
                 }
             }
-            Body::Ping { .. } => tell(context, header.from),
+            Body::Ping { .. } => send_leave(context, header.from),
             Body::Leave => context.emit(&header.address, Body::LeaveAck, Vec::new()),
             _ => {}
         }
@@ -84,7 +84,7 @@ impl Leave {
     }
 }
 
-fn tell(context: &mut Context, id: NodeId) {
+fn send_leave(context: &mut Context, id: NodeId) {
     if let Some(entry) = context.table.get(id) {
         let to = entry.member.gossip.clone();
         context.emit_me(&to, Body::Leave);

@@ -61,7 +61,7 @@ impl NameConflict {
         }
     }
 
-    /// The record of another process would replace this one's. This node keeps its place with a
+    /// The record of another process would replace this one's. This node keeps the name with a
     /// higher epoch. If the other process is alive, it asks which of the two is younger.
     pub(super) fn contest(&mut self, context: &mut Context, other: &Member) {
         if context.now < self.next_contest {
@@ -85,7 +85,7 @@ impl NameConflict {
     }
 }
 
-/// Asks another process with this node's name who of the two is younger.
+/// Asks another process with this node's name which of the two is younger.
 pub(super) fn ask(context: &mut Context, to: &str) {
     let body = Body::Twin {
         uptime_ms: uptime(context),

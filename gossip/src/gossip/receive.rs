@@ -15,7 +15,7 @@ use crate::output::Event;
 use crate::packet::{Body, Header, Outcome, PROTOCOL_VERSION, Packet, Verdict};
 
 /// From this lag of a data thread, an event is reported.
-const LAG_WORTH_TELLING: Duration = Duration::from_secs(1);
+const REPORTED_LAG: Duration = Duration::from_secs(1);
 
 impl Gossip {
     pub(super) fn receive_bytes(&mut self, bytes: &[u8]) {
@@ -73,7 +73,7 @@ impl Gossip {
     }
 
     fn receive_member(&mut self, header: &Header, body: Body, records: Vec<Member>) {
-        let told = match &body {
+        let their_claims = match &body {
             Body::SyncRes { .. } => records.iter().map(|r| (r.id, r.claim())).collect(),
             _ => BTreeMap::new(),
         };
@@ -87,7 +87,7 @@ impl Gossip {
         self.heard(header);
         // Before it has announced itself, a node only handles answers to its joins.
         if self.context.announced || matches!(body, Body::JoinAck { .. }) {
-            self.answer(header, body, &told);
+            self.answer(header, body, &their_claims);
         } else {
             self.join.contacted(&self.context, &header.address);
         }
@@ -113,13 +113,13 @@ impl Gossip {
         }
         if header.digest == context.table.digest() {
             let limit = context.retransmit_limit();
-            context.rumors.met_one_who_knows(limit);
+            context.rumors.note_matching_digest(limit);
         } else {
             self.sync.consider(context, &header.address);
         }
     }
 
-    fn answer(&mut self, header: &Header, body: Body, told: &BTreeMap<NodeId, Claim>) {
+    fn answer(&mut self, header: &Header, body: Body, their_claims: &BTreeMap<NodeId, Claim>) {
         let (from, to, context) = (header.from, &header.address, &mut self.context);
         match body {
             Body::JoinAck {
@@ -160,7 +160,7 @@ impl Gossip {
                 self.probes.helper_answered(context, (from, seq), outcome);
             }
             Body::SyncReq { buckets } => sync::answer(context, to, &buckets),
-            Body::SyncRes { buckets } => sync::finish(context, to, &buckets, told),
+            Body::SyncRes { buckets } => sync::finish(context, to, &buckets, their_claims),
             Body::Leave => context.emit(to, Body::LeaveAck, Vec::new()),
             Body::Join { .. }
             | Body::JoinAck { .. }
@@ -178,7 +178,7 @@ fn note_lag(context: &mut Context, from: NodeId, lag: Duration) {
         return;
     };
     let before = core::mem::replace(&mut entry.lag, lag);
-    if before < LAG_WORTH_TELLING && lag >= LAG_WORTH_TELLING {
+    if before < REPORTED_LAG && lag >= REPORTED_LAG {
         let name = entry.member.name.clone();
         context.event(Event::Lagging { name, lag });
     }

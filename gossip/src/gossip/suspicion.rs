@@ -226,7 +226,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_finds_many_silent_and_alone_gives_them_the_longest_time() {
+    fn unconfirmed_suspicions_get_the_longest_timeout_during_a_partition() {
         let timeout = |partitioned| Timeout {
             shortest: 1_000_000,
             longest: 6_000_000,

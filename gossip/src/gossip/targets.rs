@@ -25,11 +25,11 @@ pub(super) struct Targets {
 }
 
 impl Targets {
-    /// A new member takes a random place in the round.
+    /// A new member takes a random position in the round.
     pub(super) fn include(&mut self, id: NodeId, rng: &mut Xoshiro256PlusPlus) {
         if !self.round.contains(&id) {
-            let place = rng.random_range(0..=self.round.len());
-            self.round.insert(place, id);
+            let index = rng.random_range(0..=self.round.len());
+            self.round.insert(index, id);
         }
     }
 

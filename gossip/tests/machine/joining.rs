@@ -232,7 +232,7 @@ fn a_restart_replaces_the_old_process_at_once_and_everywhere() {
 }
 
 #[test]
-fn a_restart_with_a_clock_that_went_back_takes_one_more_than_the_epoch_it_finds() {
+fn a_restart_with_an_earlier_clock_increments_the_previous_epoch() {
     let mut net = Network::started(9, 3);
     let old = net.node(2).machine.me().epoch;
     net.vanish(2);
@@ -247,7 +247,7 @@ fn a_restart_with_a_clock_that_went_back_takes_one_more_than_the_epoch_it_finds(
 }
 
 #[test]
-fn a_node_that_moved_to_another_address_replaces_its_silent_former_self() {
+fn a_node_at_a_new_address_replaces_its_silent_old_process() {
     let mut net = Network::started(10, 3);
     net.vanish(2);
     let epoch = 1_900_000_000_000;
@@ -257,7 +257,7 @@ fn a_node_that_moved_to_another_address_replaces_its_silent_former_self() {
 }
 
 #[test]
-fn of_two_living_processes_with_one_name_the_younger_stops() {
+fn the_younger_of_two_processes_with_one_name_stops() {
     for (seed, epoch) in [(1, 1_900_000_000_000), (2, 7)] {
         for via in [host(0), host(2)] {
             let mut net = Network::started(seed, 3);
@@ -279,7 +279,7 @@ fn of_two_living_processes_with_one_name_the_younger_stops() {
 }
 
 #[test]
-fn of_two_processes_with_one_name_that_meet_after_a_partition_the_older_stays() {
+fn the_older_process_wins_a_name_conflict_after_a_partition() {
     let mut net = Network::started(11, 3);
     net.cut(|from, to, _| (from == "10.0.0.99:1") != (to == "10.0.0.99:1"));
     net.start_as("n2", "10.0.0.99:1", 1_900_000_000_000, &["10.0.0.0:1"]);

@@ -3,7 +3,7 @@
 mod faults;
 mod joining;
 mod lateness;
+mod link_activity;
 mod network;
 mod reconnects;
 mod records;
-mod signs;

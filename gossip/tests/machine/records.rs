@@ -32,12 +32,12 @@ fn records_of_dead_members_keep_their_age_when_they_are_sent() {
     assert_eq!(
         net.node(3).state_of("n2"),
         Some(State::Dead),
-        "told with its age"
+        "sent with its age"
     );
     net.run(secs(30));
     net.start(4, &["10.0.0.1:1"]);
     net.run(secs(10));
-    assert_eq!(net.node(4).state_of("n2"), None, "too old to be told");
+    assert_eq!(net.node(4).state_of("n2"), None, "too old to be sent");
     net.run(secs(110));
     assert!(
         net.nodes.values().all(|node| node.state_of("n2").is_none()),
@@ -105,10 +105,10 @@ fn a_flood_of_records_cannot_exceed_the_size_of_the_table() {
         net.with(0, |machine, now| machine.handle_record(record, now));
     }
     net.run(secs(5));
-    let said = net.node(0).machine.stats().sent_of(Kind::Gossip);
+    let sent = net.node(0).machine.stats().sent_of(Kind::Gossip);
     net.run(secs(5));
-    let now_said = net.node(0).machine.stats().sent_of(Kind::Gossip);
-    assert_eq!(now_said, said, "nothing is left to say");
+    let now_sent = net.node(0).machine.stats().sent_of(Kind::Gossip);
+    assert_eq!(now_sent, sent, "no updates are left to send");
     assert!(
         net.nodes
             .values()

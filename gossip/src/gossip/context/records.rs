@@ -20,7 +20,7 @@ pub(crate) struct Change {
 
 impl Context {
     /// Whether the id belongs to the name. For known members, this needs no hash.
-    pub(crate) fn is_named_so(&self, record: &Member) -> bool {
+    pub(crate) fn id_matches_name(&self, record: &Member) -> bool {
         let known = self.table.get(record.id);
         known.is_some_and(|entry| entry.member.name == record.name)
             || record.id == NodeId::new(&self.cluster, &record.name)
@@ -32,7 +32,7 @@ impl Context {
             Merge::Nothing => return None,
             Merge::Full => {
                 self.stats.records_rejected += 1;
-                if !core::mem::replace(&mut self.full_is_told, true) {
+                if !core::mem::replace(&mut self.full_is_reported, true) {
                     self.event(Event::TableFull);
                 }
                 return None;
@@ -68,7 +68,7 @@ impl Context {
     /// repeats that it has left.
     pub(crate) fn refute(&mut self, claim: &Member) {
         let me = self.me();
-        if claim.claim() < me.claim() || claim.says_the_same(me) {
+        if claim.claim() < me.claim() || claim.has_same_content(me) {
             return;
         }
         self.amend(|me| {

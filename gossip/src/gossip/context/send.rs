@@ -127,7 +127,7 @@ impl Context {
         forgotten.into_iter().for_each(|id| self.rumors.remove(id));
         let limit = self.retransmit_limit();
         for record in &records {
-            self.rumors.told(record.id, limit);
+            self.rumors.note_sent(record.id, limit);
         }
         records
     }

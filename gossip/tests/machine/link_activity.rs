@@ -7,7 +7,7 @@ use zmesh_gossip::{Event, State};
 
 use crate::network::{Network, host, ms, secs};
 
-fn hear(net: &mut Network, nodes: &[usize], nonce: u64) {
+fn report_activity(net: &mut Network, nodes: &[usize], nonce: u64) {
     for &i in nodes {
         let ago = BTreeMap::from([(nonce, ms(0))]);
         net.with(i, |machine, now| machine.handle_signs_of_life(ago, now));
@@ -16,11 +16,11 @@ fn hear(net: &mut Network, nodes: &[usize], nonce: u64) {
 
 /// Simulates this period. The links of these nodes receive data from the last of five nodes, and
 /// the nodes report this at the normal interval.
-fn run_hearing(net: &mut Network, nodes: &[usize], time: Duration) {
+fn run_with_activity(net: &mut Network, nodes: &[usize], time: Duration) {
     let nonce = net.node(4).machine.me().nonce;
     let mut passed = Duration::ZERO;
     while passed < time {
-        hear(net, nodes, nonce);
+        report_activity(net, nodes, nonce);
         net.run(ms(250));
         passed += ms(250);
     }
@@ -40,12 +40,12 @@ fn mute(net: &mut Network) {
 fn a_member_is_not_suspected_while_its_link_delivers_data() {
     let mut net = Network::started(31, 5);
     mute(&mut net);
-    run_hearing(&mut net, &[0, 1, 2, 3], secs(8));
+    run_with_activity(&mut net, &[0, 1, 2, 3], secs(8));
     assert!(!suspected(&net), "{}", net.describe());
     net.heal();
-    run_hearing(&mut net, &[0, 1, 2, 3], secs(10));
+    run_with_activity(&mut net, &[0, 1, 2, 3], secs(10));
     mute(&mut net);
-    run_hearing(&mut net, &[0, 1, 2, 3], secs(8));
+    run_with_activity(&mut net, &[0, 1, 2, 3], secs(8));
     assert!(!suspected(&net), "the patience was not renewed");
 }
 
@@ -57,7 +57,7 @@ fn a_node_without_gossip_is_finally_declared_dead_despite_its_links() {
     mute(&mut net);
     // Nodes that send indirect probes also get these reports in time.
     for _ in 0..800 {
-        hear(&mut net, &[0, 1, 2, 3], nonce);
+        report_activity(&mut net, &[0, 1, 2, 3], nonce);
         net.run(ms(50));
     }
     let dead = |i| net.node(i).state_of("n4") == Some(State::Dead);
@@ -68,7 +68,7 @@ fn a_node_without_gossip_is_finally_declared_dead_despite_its_links() {
 fn one_other_node_with_a_working_link_is_sufficient() {
     let mut net = Network::started(33, 5);
     mute(&mut net);
-    run_hearing(&mut net, &[1, 2, 3], secs(6));
+    run_with_activity(&mut net, &[1, 2, 3], secs(6));
     assert!(!suspected(&net), "{}", net.describe());
 }
 
@@ -77,9 +77,9 @@ fn a_reported_death_is_believed_later_if_the_link_delivers_data() {
     let mut net = Network::started(34, 5);
     let mut claim = net.node(0).record_of("n4").unwrap();
     claim.state = State::Dead;
-    run_hearing(&mut net, &[1, 2, 3], ms(250));
+    run_with_activity(&mut net, &[1, 2, 3], ms(250));
     net.with(0, |machine, now| machine.handle_record(claim, now));
-    run_hearing(&mut net, &[1, 2, 3], secs(3));
+    run_with_activity(&mut net, &[1, 2, 3], secs(3));
     assert!(net.agree(5), "{}", net.describe());
     let died = |e: &Event| matches!(e, Event::Died { .. });
     assert!((1..4).all(|i| !net.node(i).saw(died)));
@@ -94,7 +94,7 @@ fn a_process_that_refuses_connections_is_not_spared() {
     net.kill(4);
     // The links deliver data until shortly before each probe, and between a probe and its refusal.
     for _ in 0..1200 {
-        hear(&mut net, &[0, 1, 2, 3], nonce);
+        report_activity(&mut net, &[0, 1, 2, 3], nonce);
         net.run(ms(1));
     }
     let dead = |i| net.node(i).state_of("n4") == Some(State::Dead);
