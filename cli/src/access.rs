@@ -225,7 +225,7 @@ fn serve(
     let runtime = Builder::new_current_thread().enable_all().build()?;
     LocalSet::new().block_on(&runtime, async {
         let listener = tokio::net::TcpListener::from_std(listener)?;
-        let mut told = false;
+        let mut is_reported = false;
         loop {
             let (stream, peer) = listener.accept().await?;
             let keys = keys.clone();
@@ -240,8 +240,8 @@ fn serve(
                 let carried = tunnel::carry(stream, node, keys, accepts).await;
                 carried.map_err(|error| error.to_string())
             });
-            if !told {
-                told = true;
+            if !is_reported {
+                is_reported = true;
                 spawn_local(async move {
                     // The program itself reports the errors of its own connections, but libzmq
                     // does not report those of its sockets.

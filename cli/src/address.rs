@@ -67,7 +67,7 @@ impl Address {
     /// Connects as [`Self::connect`] does, but without encryption.
     pub(crate) fn find(&self, timeout: Duration) -> Result<TcpStream> {
         let started = Instant::now();
-        let mut told = false;
+        let mut is_reported = false;
         loop {
             let error = match self.try_connect() {
                 Ok(stream) => return Ok(stream),
@@ -75,11 +75,11 @@ impl Address {
             };
             let waited = started.elapsed();
             if waited >= timeout {
-                return Err(self.nobody_there(&error));
+                return Err(self.unreachable_error(&error));
             }
-            if waited >= PATIENCE && !told {
+            if waited >= PATIENCE && !is_reported {
                 eprintln!("waiting for a node at {self} ({error})");
-                told = true;
+                is_reported = true;
             }
             std::thread::sleep(RETRY_PAUSE);
         }
@@ -124,7 +124,7 @@ impl Address {
     }
 
     /// The error for a node that cannot be reached.
-    pub(crate) fn nobody_there(&self, reason: &dyn fmt::Display) -> anyhow::Error {
+    pub(crate) fn unreachable_error(&self, reason: &dyn fmt::Display) -> anyhow::Error {
         anyhow::anyhow!(
             "no node answers at {self} ({reason}): start one with `zmesh node` or `zmesh dev`, or \
              name the address of another with --node HOST:PORT"
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_where_nobody_listens_is_named_with_the_remedy() {
+    fn an_unreachable_address_is_named_with_the_remedy() {
         let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = free.local_addr().expect("bound").to_string();
         drop(free);

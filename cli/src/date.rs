@@ -63,14 +63,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments_are_written_in_utc() {
+    fn timestamps_are_written_in_utc() {
         assert_eq!(utc(0), "1970-01-01 00:00:00.000");
         assert_eq!(utc(951_827_696_789), "2000-02-29 12:34:56.789");
         assert_eq!(utc(1_795_729_410_102), "2026-11-26 21:43:30.102");
     }
 
     #[test]
-    fn the_date_of_an_answer_is_read() {
+    fn an_http_date_is_parsed() {
         assert_eq!(of_http("Thu, 01 Jan 1970 00:00:00 GMT"), Some(0));
         assert_eq!(of_http("Sun, 06 Nov 1994 08:49:37 GMT"), Some(784_111_777));
         assert_eq!(of_http("Tue, 29 Feb 2000 12:34:56 GMT"), Some(951_827_696));
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn every_day_is_found_again() {
+    fn days_and_dates_round_trip() {
         for days in (0..40_000).step_by(7) {
             let (year, month, day) = date_of(days);
             assert_eq!(days_of(year, month, day), days);

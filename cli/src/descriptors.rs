@@ -3,7 +3,7 @@
 /// Raises the limit to the system's maximum. The usual soft limit of 1024 exists for old programs.
 /// With it, a thousand idle connections could block a node's clients.
 #[cfg(unix)]
-pub(crate) fn take_all() {
+pub(crate) fn raise_limit() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
     let all = Rlimit {
@@ -16,4 +16,4 @@ pub(crate) fn take_all() {
 
 /// Other systems have no such limit.
 #[cfg(not(unix))]
-pub(crate) fn take_all() {}
+pub(crate) fn raise_limit() {}

@@ -31,7 +31,7 @@ pub(crate) fn code(result: Result<Outcome>) -> ExitCode {
         // The reader of the output has closed it, as in `zmesh sub | head`.
         Err(error) if error.is::<StdoutClosed>() => ExitCode::SUCCESS,
         Err(error) => {
-            stderr::say(&format!("error: {error:#}"));
+            stderr::print(&format!("error: {error:#}"));
             ExitCode::from(2)
         }
     };

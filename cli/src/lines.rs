@@ -26,7 +26,7 @@ impl Lines {
     }
 
     /// Whether the next line is already in the buffer.
-    pub(crate) fn is_next_here(&self) -> bool {
+    pub(crate) fn has_buffered_line(&self) -> bool {
         self.input.buffer().contains(&b'\n')
     }
 
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_loses_its_end_and_nothing_else() {
+    fn only_the_line_ending_is_removed() {
         for (line, payload) in [
             ("a\n", "a"),
             ("a\r\n", "a"),

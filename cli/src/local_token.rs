@@ -1,7 +1,7 @@
 //! Lets commands of the same user on the same host use the HTTP API of a node without a key.
 //!
 //! The node writes its password to a private file, and locks the file while it runs. After a node
-//! was killed, another program can take its port: without the lock, commands would tell it the
+//! was killed, another program can take its port: without the lock, commands would send it the
 //! password.
 
 use std::fs::{self, File, TryLockError};
@@ -73,7 +73,7 @@ impl LocalToken {
             if written.is_none() {
                 tracing::info!(
                     ?errors,
-                    "no place for a private file: all commands need --key"
+                    "no folder for a private file: all commands need --key"
                 );
             }
             written
@@ -192,7 +192,7 @@ mod tests {
         let one = write(&folder, address("127.0.0.1:5"), "one").unwrap();
         let _all = write(&folder, address("0.0.0.0:6"), "all").unwrap();
         let _both = write(&folder, address("[::]:7"), "both").unwrap();
-        for (asked, told) in [
+        for (asked, expected) in [
             ("127.0.0.1:5", Some("one")),
             ("127.0.0.2:5", None),
             ("127.0.0.1:55", None),
@@ -202,7 +202,7 @@ mod tests {
             ("[::1]:7", Some("both")),
         ] {
             let read = read_in(&folder, address(asked));
-            assert_eq!(read.as_deref(), told, "{asked}");
+            assert_eq!(read.as_deref(), expected, "{asked}");
         }
         drop(one);
         assert_eq!(read_in(&folder, address("127.0.0.1:5")), None);

@@ -31,7 +31,7 @@ impl Filter {
 pub(crate) fn warn(text: &str) {
     match IS_STARTED.load(SeqCst) {
         true => tracing::warn!("{text}"),
-        false => stderr::say(text),
+        false => stderr::print(text),
     }
 }
 
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_is_told_to_the_millisecond() {
+    fn timestamps_have_milliseconds() {
         let mut time = String::new();
         Milliseconds
             .format_time(&mut Writer::new(&mut time))

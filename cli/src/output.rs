@@ -95,7 +95,7 @@ pub(crate) fn stderr_has_colour() -> bool {
 /// How a column of a table is aligned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Align {
-    /// For words.
+    /// For text.
     Left,
     /// For numbers.
     Right,
@@ -239,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_aligns_words_left_and_numbers_right() {
+    fn a_table_aligns_text_left_and_numbers_right() {
         let mut table = Table::new(&[("NAME", Align::Left), ("PARTITIONS", Align::Right)]);
         table.row(["node1".into(), "5461".into()]);
         table.row(["a-longer-name".into(), String::new()]);
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_text_are_escaped_and_text_is_left_alone() {
+    fn binary_data_is_escaped_and_text_is_unchanged() {
         assert_eq!(printable_bytes("größe".as_bytes()), "größe");
         assert_eq!(
             printable_bytes(b"a\tb\n\x00\xff\xfe"),

@@ -61,8 +61,8 @@ impl Reloader {
         }
     }
 
-    /// Reads every source again, and tells the node what came of it; `false` if the settings were
-    /// refused.
+    /// Reads every source again, and reports the result to the node. Returns `false` if the
+    /// settings were refused.
     pub(crate) fn reload(&self) -> bool {
         let mut settings = match self.settings.lock() {
             Ok(settings) => settings,
@@ -70,7 +70,7 @@ impl Reloader {
         };
         let reload = match Settings::load(&self.sources) {
             Err(error) => Reload::Refused(format!("{error:#}")),
-            Ok(new) => self.take_over(&mut settings, new),
+            Ok(new) => self.apply(&mut settings, new),
         };
         let accepted = !matches!(reload, Reload::Refused(_));
         self.node.reload(reload);
@@ -78,7 +78,7 @@ impl Reloader {
     }
 
     /// Applies all changes, or none if one of them is refused.
-    fn take_over(&self, settings: &mut Settings, new: Settings) -> Reload {
+    fn apply(&self, settings: &mut Settings, new: Settings) -> Reload {
         let changes = match compare(settings, &new) {
             Ok(changes) if changes.is_empty() => return Reload::Unchanged,
             Ok(changes) => changes,
@@ -161,14 +161,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_over_is_there() {
+    fn every_reloadable_setting_exists() {
         for name in RELOADED {
             assert!(SETTINGS.iter().any(|it| it.name == name), "{name}");
         }
     }
 
     #[test]
-    fn of_a_long_value_the_beginning_is_told() {
+    fn a_long_value_is_truncated() {
         let rule = |index| format!("[[queue]]\nprefix = \"Ä{index}\"\npolicy = \"block\"\n");
         let rules: String = (0..250).map(rule).collect();
         let changes = compare(&settings(""), &settings(&rules)).expect("allowed");

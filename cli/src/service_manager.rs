@@ -1,4 +1,4 @@
-//! Tells the service manager how far the node is: systemd, or another one that sets
+//! Reports the node's state to the service manager: systemd, or another one that sets
 //! `$NOTIFY_SOCKET`.
 
 use std::sync::{Mutex, PoisonError};
@@ -14,23 +14,23 @@ pub(crate) struct ServiceManager(Mutex<State>);
 impl ServiceManager {
     /// The node accepts clients at this address.
     pub(crate) fn ready(&self, client: &str) {
-        self.tell(|state| Some(state.ready(client)));
+        self.notify(|state| Some(state.ready(client)));
     }
 
     /// Reports a reload, which returns `false` if the settings were refused.
     pub(crate) fn reload(&self, reload: impl FnOnce() -> bool) {
-        self.tell(|state| state.reloading());
+        self.notify(|state| state.reloading());
         let accepted = reload();
-        self.tell(|state| state.reloaded(accepted));
+        self.notify(|state| state.reloaded(accepted));
     }
 
     /// The node drains for at most this time.
     pub(crate) fn stopping(&self, timeout: Duration) {
-        self.tell(|state| Some(state.stopping(timeout)));
+        self.notify(|state| Some(state.stopping(timeout)));
     }
 
     /// Sends one message after the other, so that they arrive in order.
-    fn tell(&self, message: impl FnOnce(&mut State) -> Option<String>) {
+    fn notify(&self, message: impl FnOnce(&mut State) -> Option<String>) {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(message) = message(&mut state) {
             send(&message);

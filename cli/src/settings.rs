@@ -58,7 +58,7 @@ struct Origin {
     setting: &'static Setting,
     given: Given,
     /// Such as `zmesh.toml:3: port = 99999`.
-    place: String,
+    location: String,
 }
 
 /// The sources of the settings: those of the process, or test data.
@@ -147,10 +147,10 @@ impl Settings {
             let Origin {
                 setting,
                 given,
-                place,
+                location,
             } = origin;
             (setting.apply)(&mut settings, &given)
-                .map_err(|refusal| anyhow::anyhow!("{place}: {refusal}"))?;
+                .map_err(|refusal| anyhow::anyhow!("{location}: {refusal}"))?;
         }
         if settings.node.name.is_empty() {
             settings.node.name = host_name()?;
@@ -199,12 +199,12 @@ impl Settings {
 
     /// Checks that others can connect to the advertised address.
     fn check_addresses(&self) -> Result<()> {
-        let told = self
+        let advertised = self
             .node
             .advertise
             .as_deref()
             .and_then(|host| host.parse::<IpAddr>().ok());
-        match told.filter(IpAddr::is_unspecified) {
+        match advertised.filter(IpAddr::is_unspecified) {
             None => Ok(()),
             Some(ip) => bail!(
                 "advertise = {ip} is an address to listen on, not one to connect to: name the host \
@@ -249,11 +249,11 @@ fn flags(given: &[(&'static str, Given)]) -> Result<Vec<Origin>> {
         .iter()
         .map(|(name, given)| {
             let setting = find(name).with_context(|| format!("--{name} is not a setting"))?;
-            let place = format!("--{name} {}", given.shown());
+            let location = format!("--{name} {}", given.shown());
             Ok(Origin {
                 setting,
                 given: given.clone(),
-                place,
+                location,
             })
         })
         .collect()

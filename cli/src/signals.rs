@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use crate::stderr;
 
 /// A second signal within this time counts as the same request.
-const SAME_WISH: Duration = Duration::from_millis(200);
+const DEBOUNCE: Duration = Duration::from_millis(200);
 
 /// Calls `stop` in a thread of its own at the first signal; a second one ends the process.
 pub(crate) fn on_stop(stop: impl FnOnce() + Send + 'static) -> Result<()> {
@@ -23,10 +23,10 @@ pub(crate) fn on_stop(stop: impl FnOnce() + Send + 'static) -> Result<()> {
             stop();
             runtime.block_on(async {
                 // `timeout` sends its signal twice, to the process and to its group.
-                let _ = tokio::time::timeout(SAME_WISH, signals.next()).await;
+                let _ = tokio::time::timeout(DEBOUNCE, signals.next()).await;
                 signals.next().await;
             });
-            stderr::say("stopped by a second signal before all was put away");
+            stderr::print("stopped by a second signal before all was put away");
             stderr::flush();
             std::process::exit(2);
         })

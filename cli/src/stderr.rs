@@ -94,7 +94,7 @@ pub(crate) fn start() {
 }
 
 /// Writes a message for the user, at any log level.
-pub(crate) fn say(text: &str) {
+pub(crate) fn print(text: &str) {
     #[cfg(windows)]
     crate::windows::log::report(text);
     for line in text.lines() {
@@ -177,8 +177,8 @@ impl Write for Writer {
         Ok(line.len())
     }
 
-    /// Called when the queue is empty. Dropped lines were the last ones then, so the report has the
-    /// right place.
+    /// Called when the queue is empty. Dropped lines were the last ones then, so the report is in
+    /// the right order.
     fn flush(&mut self) -> io::Result<()> {
         self.lines = 0;
         if let Some(queue) = QUEUE.get() {

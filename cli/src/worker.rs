@@ -15,7 +15,7 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(10);
 const HANDSHAKE: Duration = Duration::from_secs(1);
 
 /// Interval at which an idle worker registers again, because its node may have restarted.
-const AGAIN: Duration = Duration::from_secs(1);
+const REGISTER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time for queued messages to reach the node when the program ends.
 const LINGER: Duration = Duration::from_secs(1);
@@ -23,18 +23,18 @@ const LINGER: Duration = Duration::from_secs(1);
 /// A worker, which registers with its node and receives messages.
 pub(crate) struct Worker {
     socket: zmq::Socket,
-    words: Vec<Vec<String>>,
-    said: Instant,
+    registrations: Vec<Vec<String>>,
+    registered_at: Instant,
     /// Whether the worker has received a message, which shows that the node has accepted it.
-    is_taken: bool,
+    is_accepted: bool,
 }
 
 impl Worker {
-    /// Connects to a node, and sends the words, each as a message. Without a timeout, it waits 10 s
-    /// for a node, and for ever until the node has joined the mesh.
+    /// Connects to a node, and sends the registrations. Without a timeout, it waits 10 s for a
+    /// node, and for ever until the node has joined the mesh.
     pub(crate) fn connect(
         target: &Target,
-        words: Vec<Vec<String>>,
+        registrations: Vec<Vec<String>>,
         timeout: Option<Duration>,
     ) -> Result<Self> {
         let reached = target.node.reach_node(timeout.unwrap_or(NODE_TIMEOUT))?;
@@ -49,8 +49,8 @@ impl Worker {
         let patience = timeout.map(|it| it.max(HANDSHAKE).as_millis());
         let patience = patience.map_or(-1, |it| i32::try_from(it).unwrap_or(i32::MAX));
         socket.set_sndtimeo(patience)?;
-        for words in &words {
-            socket.send_multipart(words, 0).with_context(|| {
+        for frames in &registrations {
+            socket.send_multipart(frames, 0).with_context(|| {
                 let node = &target.node;
                 format!(
                     "{node} accepts no clients yet: is it joining or leaving the mesh? Use a \
@@ -59,12 +59,12 @@ impl Worker {
             })?;
         }
         socket.set_sndtimeo(-1)?;
-        let said = Instant::now();
+        let registered_at = Instant::now();
         Ok(Self {
             socket,
-            words,
-            said,
-            is_taken: false,
+            registrations,
+            registered_at,
+            is_accepted: false,
         })
     }
 
@@ -73,14 +73,14 @@ impl Worker {
         let start = Instant::now();
         loop {
             let left = patience.map(|patience| patience.saturating_sub(start.elapsed()));
-            let wait = left.map_or(AGAIN, |left| left.min(AGAIN));
+            let wait = left.map_or(REGISTER_INTERVAL, |left| left.min(REGISTER_INTERVAL));
             if self.socket.poll(zmq::POLLIN, wait.as_millis() as i64)? > 0 {
                 let frames = self.socket.recv_multipart(0).context("cannot receive")?;
                 if frames[0] == b"$zmesh.error" {
-                    let words = frames[1..].iter().filter(|it| !it.is_empty());
-                    let words: Vec<String> = words.map(|it| printable_bytes(it)).collect();
-                    let refused = format!("the node refuses: {}", words.join(": "));
-                    if !self.is_taken {
+                    let reasons = frames[1..].iter().filter(|it| !it.is_empty());
+                    let reasons: Vec<String> = reasons.map(|it| printable_bytes(it)).collect();
+                    let refused = format!("the node refuses: {}", reasons.join(": "));
+                    if !self.is_accepted {
                         bail!(refused);
                     }
                     // The error is about the worker's last message, such as a reply that is too
@@ -88,29 +88,29 @@ impl Worker {
                     eprintln!("{refused}");
                     continue;
                 }
-                self.is_taken = true;
+                self.is_accepted = true;
                 return Ok(Some(frames));
             }
             if left.is_some_and(|left| left <= wait) {
                 return Ok(None);
             }
-            if self.said.elapsed() >= AGAIN {
-                for words in &self.words {
-                    let _ = self.socket.send_multipart(words, zmq::DONTWAIT);
+            if self.registered_at.elapsed() >= REGISTER_INTERVAL {
+                for frames in &self.registrations {
+                    let _ = self.socket.send_multipart(frames, zmq::DONTWAIT);
                 }
-                self.said = Instant::now();
+                self.registered_at = Instant::now();
             }
         }
     }
 
     /// Sends a message to the node.
-    pub(crate) fn say<F: AsRef<[u8]>>(&self, frames: &[F]) -> Result<()> {
+    pub(crate) fn send<F: AsRef<[u8]>>(&self, frames: &[F]) -> Result<()> {
         let frames = frames.iter().map(AsRef::as_ref);
         Ok(self.socket.send_multipart(frames, 0)?)
     }
 }
 
-/// A message to a node, from its frames.
-pub(crate) fn words(words: &[&str]) -> Vec<String> {
-    words.iter().map(|word| (*word).to_string()).collect()
+/// A registration message, from its frames.
+pub(crate) fn registration(frames: &[&str]) -> Vec<String> {
+    frames.iter().map(|frame| (*frame).to_string()).collect()
 }

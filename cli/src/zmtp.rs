@@ -149,7 +149,7 @@ impl Sender {
         let mut lines = Lines::stdin();
         loop {
             // This is so at least every 64 KiB, the size of the buffer.
-            let waits = !lines.is_next_here();
+            let waits = !lines.has_buffered_line();
             if waits {
                 self.out.flush()?;
             }
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_sent_before_somebody_has_asked_for_it() {
+    fn nothing_is_sent_without_a_matching_subscription() {
         let (socket, stream) = subscriber(b"other");
         socket.set_rcvtimeo(500).expect("an option");
         let error = std::thread::scope(|scope| {
@@ -430,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_does_not_take_the_rest_is_waited_for_only_so_long() {
+    fn waiting_for_a_node_that_does_not_read_times_out() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("bound");
         let stream = TcpStream::connect(address).expect("it listens");
@@ -448,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_zeromq_is_told_apart() {
+    fn a_peer_with_another_protocol_is_detected() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("bound");
         let server = std::thread::spawn(move || {

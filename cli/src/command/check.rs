@@ -18,7 +18,7 @@ use crate::exit::Outcome;
 use crate::http::{self, Answer};
 use crate::output::{self, printable};
 
-use findings::{Finding, Look};
+use findings::{Finding, Snapshot};
 
 const HELP: &str = "\
 Examples:
@@ -66,7 +66,7 @@ pub(crate) struct CheckArgs {
 fn interval(text: &str) -> Result<Duration, String> {
     let interval = duration(text)?;
     if interval < Duration::from_secs(1) {
-        return Err("must be at least 1s: both looks would see the same".into());
+        return Err("must be at least 1s: the two snapshots would be identical".into());
     }
     Ok(interval)
 }
@@ -116,9 +116,9 @@ struct Checked {
 
 pub(crate) fn run(args: &CheckArgs) -> Result<Outcome> {
     let node = &args.target.node;
-    let seen = look(node).and_then(|first| {
+    let seen = snapshot(node).and_then(|first| {
         thread::sleep(args.interval);
-        Ok((first, look(node)?))
+        Ok((first, snapshot(node)?))
     });
     report(args, seen)
 }
@@ -129,7 +129,7 @@ pub(crate) fn unknown(args: &CheckArgs, error: &anyhow::Error) -> Result<Outcome
     report(args, Err(Finding::new("node", Level::Unknown, "", text)))
 }
 
-fn report(args: &CheckArgs, seen: Result<(Look, Look), Finding>) -> Result<Outcome> {
+fn report(args: &CheckArgs, seen: Result<(Snapshot, Snapshot), Finding>) -> Result<Outcome> {
     let checked = check(args, seen);
     let format = if args.json { Format::Json } else { args.format };
     output::print(&match format {
@@ -140,7 +140,7 @@ fn report(args: &CheckArgs, seen: Result<(Look, Look), Finding>) -> Result<Outco
     Ok(Outcome::Level(checked.level.code()))
 }
 
-fn check(args: &CheckArgs, seen: Result<(Look, Look), Finding>) -> Checked {
+fn check(args: &CheckArgs, seen: Result<(Snapshot, Snapshot), Finding>) -> Checked {
     let (findings, mesh, dropped) = match seen {
         Err(finding) => (vec![finding], None, 0),
         Ok((first, second)) => {
@@ -163,7 +163,7 @@ fn check(args: &CheckArgs, seen: Result<(Look, Look), Finding>) -> Checked {
 }
 
 /// Takes a snapshot of the mesh. The error is the finding that explains the failure.
-fn look(node: &Address) -> Result<Look, Finding> {
+fn snapshot(node: &Address) -> Result<Snapshot, Finding> {
     let body = match http::get(node, "mesh", &[]) {
         Ok(Answer::Yes(body)) => body,
         Ok(Answer::No(reason)) => {
@@ -185,7 +185,7 @@ fn look(node: &Address) -> Result<Look, Finding> {
     let leaving = mesh.nodes.iter().filter_map(|it| it.overview.as_ref());
     let leaving = leaving.filter(|it| it.node.state == "leaving");
     let drains = leaving.filter_map(|it| drain(&it.node.client)).collect();
-    Ok(Look { mesh, drains })
+    Ok(Snapshot { mesh, drains })
 }
 
 /// The progress of a node's drain, from the node itself.

@@ -20,7 +20,7 @@ pub(crate) use child::{Ready, node_command};
 /// Timeout until the nodes have found each other.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval at which the state of the nodes is checked.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time after which nodes that have not ended are killed. It is longer than their drain timeout.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Distance between the client ports of two nodes; each node uses three ports.
@@ -155,7 +155,7 @@ impl Mesh {
     fn wait_until(&mut self, holds: fn(&[Child]) -> bool) -> Result<bool> {
         let deadline = Instant::now() + READY_TIMEOUT;
         while !holds(&self.children) {
-            match self.inbox.recv_timeout(LOOK) {
+            match self.inbox.recv_timeout(POLL_INTERVAL) {
                 Ok(Event::Ready(number, ready)) => self.children[number].ready = Some(ready),
                 Ok(Event::Ended(number)) => bail!(
                     "{} before the mesh was ready: its last lines above say why",
@@ -196,8 +196,8 @@ impl Mesh {
             match self.inbox.recv() {
                 Ok(Event::Ended(number)) => {
                     let child = &mut self.children[number];
-                    stderr::say(&format!("{}; start it again with:", child.how_it_ended()));
-                    stderr::say(&format!(
+                    stderr::print(&format!("{}; start it again with:", child.how_it_ended()));
+                    stderr::print(&format!(
                         "  {}",
                         child.command_line(&ready, &key_flag(args))
                     ));
@@ -265,7 +265,7 @@ impl Mesh {
             }
         }
         for child in self.children.iter_mut().filter(|child| !child.ended) {
-            stderr::say(&format!("{} did not end in time and is killed", child.name));
+            stderr::print(&format!("{} did not end in time and is killed", child.name));
             child.kill();
         }
         let deadline = Instant::now() + stderr::PATIENCE;

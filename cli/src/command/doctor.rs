@@ -1,7 +1,7 @@
 //! `zmesh doctor`: tests whether all members can reach each other, and suggests fixes.
 
 mod findings;
-mod look;
+mod survey;
 mod ways;
 
 use anyhow::Result;
@@ -14,7 +14,7 @@ use crate::address::Address;
 use crate::exit::Outcome;
 use crate::output::{self, printable};
 
-use look::Look;
+use survey::Survey;
 
 const HELP: &str = "\
 Examples:
@@ -76,22 +76,22 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<Outcome> {
         })?;
         return Ok(Outcome::Done);
     }
-    let look = Look::take(&args.ask.target.node, &args.others)?;
+    let survey = Survey::take(&args.ask.target.node, &args.others)?;
     let mut diagnosis = Diagnosis::default();
-    ways::judge(&look, &mut diagnosis);
-    findings::judge(&look, &mut diagnosis);
+    ways::judge(&survey, &mut diagnosis);
+    findings::judge(&survey, &mut diagnosis);
     let well = diagnosis.problems.is_empty();
     let text = if args.ask.json {
         serde_json::to_string(&json!({
             "ok": well,
-            "cluster": look.mesh.cluster,
-            "members": look.mesh.nodes.len(),
-            "attempts": look.attempts(),
+            "cluster": survey.mesh.cluster,
+            "members": survey.mesh.nodes.len(),
+            "attempts": survey.attempts(),
             "problems": diagnosis.problems,
             "notes": diagnosis.notes,
         }))?
     } else {
-        text(&look, &diagnosis)
+        text(&survey, &diagnosis)
     };
     output::print(&text)?;
     Ok(match well {
@@ -100,7 +100,7 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<Outcome> {
     })
 }
 
-fn text(look: &Look, diagnosis: &Diagnosis) -> String {
+fn text(survey: &Survey, diagnosis: &Diagnosis) -> String {
     let of = |kind: &str, finding: &Finding| {
         let (text, remedy) = (printable(&finding.text), printable(&finding.remedy));
         format!("{kind:<8} {text}\n         {remedy}")
@@ -108,20 +108,20 @@ fn text(look: &Look, diagnosis: &Diagnosis) -> String {
     let problems = diagnosis.problems.iter().map(|it| of("PROBLEM", it));
     let notes = diagnosis.notes.iter().map(|it| of("note", it));
     let mut lines: Vec<String> = problems.collect();
-    lines.push(summary(look, diagnosis.problems.len()));
+    lines.push(summary(survey, diagnosis.problems.len()));
     lines.extend(notes);
     lines.join("\n")
 }
 
-fn summary(look: &Look, problems: usize) -> String {
-    let cluster = printable(&look.mesh.cluster);
-    let members = look.mesh.nodes.len();
+fn summary(survey: &Survey, problems: usize) -> String {
+    let cluster = printable(&survey.mesh.cluster);
+    let members = survey.mesh.nodes.len();
     match (problems, members) {
         (0, 1) => format!("no problems: cluster {cluster} has one member, which is reachable"),
         (0, _) => format!(
             "no problems: the {members} members of cluster {cluster} reach each other ({} \
              attempts) and have the same view",
-            look.attempts()
+            survey.attempts()
         ),
         (1, _) => format!("1 problem in cluster {cluster}"),
         _ => format!("{problems} problems in cluster {cluster}"),

@@ -17,7 +17,7 @@ const HOLD_BACK: &str = "2";
 /// Timeout until a drained node has ended.
 const END_PATIENCE: Duration = Duration::from_secs(10);
 /// Interval at which this is checked.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -90,7 +90,7 @@ fn wait_for_end(node: &Address) {
         if state.is_some_and(|report| !is_over(&report)) {
             return;
         }
-        thread::sleep(LOOK);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -193,7 +193,7 @@ mod tests {
     use zmesh_node::report::{DrainClient, DrainNode};
 
     #[test]
-    fn a_drain_that_went_well_is_one_line() {
+    fn a_successful_drain_prints_one_line() {
         let report = Drain {
             node: "n1".into(),
             state: "drained".into(),
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_left_is_told_by_client_and_node() {
+    fn remaining_messages_are_listed_by_client_and_node() {
         let messages = |messages| Amount {
             messages,
             bytes: 1024 * messages,

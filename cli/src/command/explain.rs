@@ -67,11 +67,11 @@ fn is_direct(node: &ExplainNode) -> bool {
 
 fn wanted_by(nodes: &[ExplainNode]) -> String {
     let subscribers = nodes.iter().map(|node| u64::from(node.subscribers)).sum();
-    let places = nodes.iter().filter(|node| node.subscribers > 0).count();
+    let subscribed_nodes = nodes.iter().filter(|node| node.subscribers > 0).count();
     match subscribers {
         0 => "none: messages are accepted and discarded".into(),
         _ => format!(
-            "{} at {places} of {}",
+            "{} at {subscribed_nodes} of {}",
             counted(subscribers, "subscriber"),
             counted(nodes.len() as u64, "node")
         ),
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn owner_subscribers_and_the_last_drop_are_told() {
+    fn owner_subscribers_and_the_last_drop_are_shown() {
         let reader = ExplainNode {
             prefixes: vec!["ST".into(), "\u{1b}[2J".into()],
             clients: vec!["10.0.0.1:1".into()],
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn another_opinion_and_a_silent_node_are_pointed_out() {
+    fn a_different_route_and_a_silent_node_are_marked() {
         let cut_off = ExplainNode {
             owner: "n2".into(),
             sends_to: "n1".into(),

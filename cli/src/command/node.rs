@@ -150,13 +150,13 @@ pub(crate) fn run(args: &NodeArgs) -> Result<Outcome> {
     let warning = sources.warning();
     if args.print_config {
         settings.read_files()?;
-        warning.iter().for_each(|text| stderr::say(text));
+        warning.iter().for_each(|text| stderr::print(text));
         output::print(&settings.to_toml())?;
         return Ok(Outcome::Done);
     }
     let filter = logging::start(&settings)?;
     end_at_panic();
-    descriptors::take_all();
+    descriptors::raise_limit();
     if let Some(text) = warning {
         tracing::warn!("{text}");
     }
@@ -166,16 +166,16 @@ pub(crate) fn run(args: &NodeArgs) -> Result<Outcome> {
     stop_on_request(&node, args.stop_with_stdin)?;
     let token = Arc::new(LocalToken::new(settings.node.bind, port(&node)));
     token.update(&settings.node.security);
-    let (told, reload) = (Arc::clone(&token), node.reload_handle());
-    let reloader = Reloader::new(sources, settings, filter, told, reload);
+    let (shared_token, reload) = (Arc::clone(&token), node.reload_handle());
+    let reloader = Reloader::new(sources, settings, filter, shared_token, reload);
     let manager = Arc::new(ServiceManager::default());
-    let told = Arc::clone(&manager);
-    hangups.on_each(move || told.reload(|| reloader.reload()))?;
-    // A node that was told to stop while it joined is none that failed.
+    let shared_manager = Arc::clone(&manager);
+    hangups.on_each(move || shared_manager.reload(|| reloader.reload()))?;
+    // A stop request during the join is not a failure.
     let _printing = match node.wait_ready()? {
         true => {
             manager.ready(node.client());
-            Some(say_ready(&node)?)
+            Some(print_ready(&node)?)
         }
         false => None,
     };
@@ -201,10 +201,10 @@ fn end_at_panic() {
     std::panic::set_hook(Box::new(|panic| {
         let thread = std::thread::current();
         let thread = thread.name().unwrap_or("without a name");
-        stderr::say(&format!("thread '{thread}' {panic}"));
+        stderr::print(&format!("thread '{thread}' {panic}"));
         let calls = Backtrace::capture();
         if calls.status() == BacktraceStatus::Captured {
-            stderr::say(&calls.to_string());
+            stderr::print(&calls.to_string());
         }
         stderr::flush();
         std::process::abort();
@@ -230,7 +230,7 @@ fn stop_on_request(node: &Node, with_stdin: bool) -> Result<()> {
 }
 
 /// Prints the node's addresses for scripts. The node also runs if nobody reads its stdout.
-fn say_ready(node: &Node) -> Result<Printing> {
+fn print_ready(node: &Node) -> Result<Printing> {
     let (name, client, gossip, link) = (node.name(), node.client(), node.gossip(), node.link());
     let line = format!("ready name={name} client={client} gossip={gossip} link={link}");
     Printing::start(line, |_| {})

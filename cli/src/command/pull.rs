@@ -9,7 +9,7 @@ use crate::args::{Target, duration};
 use crate::exit::Outcome;
 use crate::frames::{Frame, as_text};
 use crate::output::{Output, printable, printable_bytes};
-use crate::worker::{Worker, words};
+use crate::worker::{Worker, registration};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -49,7 +49,7 @@ struct Task<'a> {
 }
 
 pub(crate) fn run(args: &PullArgs) -> Result<Outcome> {
-    let come = words(&["$zmesh.work", &args.queue, "1"]);
+    let come = registration(&["$zmesh.work", &args.queue, "1"]);
     let mut worker = Worker::connect(&args.target, vec![come], args.timeout)?;
     eprintln!("waiting for tasks of {}", printable(&args.queue));
     let mut output = Output::stdout();
@@ -65,9 +65,9 @@ pub(crate) fn run(args: &PullArgs) -> Result<Outcome> {
         let done = || {
             if args.count == Some(count) {
                 // Without this, `done` would bring the next task.
-                worker.say(&["$zmesh.unwork", &args.queue])?;
+                worker.send(&["$zmesh.unwork", &args.queue])?;
             }
-            worker.say(&[&b"$zmesh.done"[..], id])
+            worker.send(&[&b"$zmesh.done"[..], id])
         };
         if !args.ack {
             done()?;

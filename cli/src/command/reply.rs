@@ -10,7 +10,7 @@ use crate::args::Target;
 use crate::exit::Outcome;
 use crate::frames::Frame;
 use crate::output::{Output, printable, printable_bytes};
-use crate::worker::{Worker, words};
+use crate::worker::{Worker, registration};
 
 /// Credit of a worker that only echoes.
 const ECHO_CREDIT: &str = "100";
@@ -54,7 +54,7 @@ struct Answered<'a> {
 
 pub(crate) fn run(args: &ReplyArgs) -> Result<Outcome> {
     let credit = if args.echo { ECHO_CREDIT } else { "1" };
-    let come = words(&["$zmesh.serve", &args.service, credit]);
+    let come = registration(&["$zmesh.serve", &args.service, credit]);
     let mut worker = Worker::connect(&args.target, vec![come], None)?;
     eprintln!("serving {}", printable(&args.service));
     let mut output = Output::stdout();
@@ -70,7 +70,7 @@ pub(crate) fn run(args: &ReplyArgs) -> Result<Outcome> {
             None => request.to_vec(),
         };
         let all = std::iter::once(id).chain(&answer);
-        worker.say(&all.collect::<Vec<_>>())?;
+        worker.send(&all.collect::<Vec<_>>())?;
         if args.json {
             output.line(&serde_json::to_string(&Answered {
                 id: printable_bytes(id),

@@ -61,9 +61,9 @@ impl<'a> Answer<'a> {
     fn of(frames: &'a [Vec<u8>]) -> Self {
         let text = |frame: &'a [u8]| std::str::from_utf8(frame).unwrap_or("?");
         match frames {
-            [first, code, words, id] if first == b"$zmesh.error" => Self::Failed {
+            [first, code, reason, id] if first == b"$zmesh.error" => Self::Failed {
                 error: text(code),
-                text: text(words),
+                text: text(reason),
                 id: text(id),
             },
             frames => Self::Answered {
@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_is_told_from_an_error() {
+    fn replies_and_errors_are_distinguished() {
         let frames = |parts: &[&str]| -> Vec<Vec<u8>> {
             parts.iter().map(|part| part.as_bytes().to_vec()).collect()
         };

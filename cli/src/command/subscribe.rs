@@ -21,7 +21,7 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(10);
 const READY_TOPIC: &[u8] = b"$zmesh.ready";
 /// The topic on which a node reports to a client that the client's full queue has dropped messages.
 const DROPPED_TOPIC: &[u8] = b"$zmesh.dropped";
-/// On this topic it tells them which of their subscriptions they have no permission for.
+/// The topic on which a node reports the subscriptions that a client has no permission for.
 const DENIED_TOPIC: &[u8] = b"$zmesh.denied";
 /// Messages printed before the output is handed over although more wait.
 const BATCH: usize = 1000;
@@ -92,7 +92,7 @@ pub(crate) fn run(args: &SubArgs) -> Result<Outcome> {
             };
             if readiness.takes(&frames)
                 || readiness.takes_denied(&frames)?
-                || tells_of_drops(args, &frames)
+                || is_drop_notice(args, &frames)
             {
                 continue;
             }
@@ -150,7 +150,7 @@ fn prefixes(args: &SubArgs) -> BTreeSet<&str> {
 
 /// Whether a message is the node's report of dropped messages, and the user has not subscribed to
 /// these reports. Such a report goes to stderr.
-fn tells_of_drops(args: &SubArgs, frames: &[Vec<u8>]) -> bool {
+fn is_drop_notice(args: &SubArgs, frames: &[Vec<u8>]) -> bool {
     let asked = args
         .prefix
         .iter()
@@ -170,8 +170,8 @@ fn tells_of_drops(args: &SubArgs, frames: &[Vec<u8>]) -> bool {
     true
 }
 
-/// Tells a person when every node knows the subscriptions; again after the node was away. Also
-/// tells which of them the node refuses.
+/// Reports when every node knows the subscriptions, and again after a reconnection. Also reports
+/// the subscriptions that the node refuses.
 struct Readiness {
     /// Prefixes that were asked for, or the parts of them that are allowed.
     wanted: BTreeSet<Vec<u8>>,
@@ -195,11 +195,11 @@ impl Readiness {
             return false;
         }
         self.ready.insert(prefix.clone());
-        self.tell_when_complete();
+        self.report_when_complete();
         true
     }
 
-    fn tell_when_complete(&mut self) {
+    fn report_when_complete(&mut self) {
         if self.wanted.is_subset(&self.ready) {
             eprintln!("subscribed: every node knows");
             self.ready.clear();
@@ -221,13 +221,13 @@ impl Readiness {
             let refusal = refusal(prefix, allowed);
             ensure!(!self.wanted.is_empty(), refusal);
             eprintln!("warning: {refusal}");
-            self.tell_when_complete();
+            self.report_when_complete();
         }
         Ok(true)
     }
 }
 
-/// What a person is told of a subscription without permission, or with one for these parts.
+/// The message for a subscription that is denied, or allowed only for these prefixes.
 fn refusal(prefix: &[u8], allowed: &[Vec<u8>]) -> String {
     let topics = match prefix {
         b"" => "all topics".into(),
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_allowed_has_to_be_ready() {
+    fn readiness_does_not_wait_for_denied_subscriptions() {
         let mut readiness = Readiness::of(&BTreeSet::from(["", "ORDER."]));
         assert!(readiness.takes(&message(&[READY_TOPIC, b"FX."])));
         for denied in [&[&b"$zmesh.dropped"[..]][..], &[b"", b"FX."], &[b"ORDER."]] {
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_is_no_text_is_base64_as_well() {
+    fn a_binary_topic_is_encoded_as_base64() {
         assert_eq!(
             json(&[b"\xff"]),
             r#"{"topic":{"base64":"/w=="},"frames":[],"size":1}"#

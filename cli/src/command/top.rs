@@ -20,7 +20,7 @@ use crate::exit::Outcome;
 use crate::output;
 
 use grid::{Grid, Section};
-use sample::{History, Sample, Wish};
+use sample::{History, Sample, Selection};
 
 /// Interval between two snapshots of the mesh.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -64,10 +64,10 @@ pub(crate) fn run(args: &TopArgs) -> Result<Outcome> {
     if args.json {
         output::print(&sample::mesh_text(node)?)?;
     } else if args.once || !io::stdout().is_terminal() {
-        let first = Sample::take(node, &Wish::everything())?;
+        let first = Sample::take(node, &Selection::everything())?;
         thread::sleep(INTERVAL);
         let mut history = History::new(first);
-        history.push(Sample::take(node, &Wish::everything())?);
+        history.push(Sample::take(node, &Selection::everything())?);
         output::print(&plain(&history))?;
     } else {
         screen::run(node)?;

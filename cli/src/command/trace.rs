@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn every_hop_has_its_time_since_the_message_was_taken() {
+    fn every_hop_shows_the_time_since_the_message_was_accepted() {
         let report = Trace {
             topic: "T".into(),
             done: true,
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_is_not_done_tells_where_it_got_stuck() {
+    fn the_trace_of_an_unfinished_message_shows_where_it_is_stuck() {
         let mut report = Trace {
             hops: vec![hop("n1", "taken", 1000, &["n2"])],
             ..Trace::default()

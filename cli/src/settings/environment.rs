@@ -51,11 +51,11 @@ pub(super) fn read(variables: &[(OsString, OsString)]) -> Result<Variables> {
             bail!("{name} is not UTF-8 text: unset it or write it anew");
         };
         let given = Given::Text(text.to_string());
-        let place = format!("{name}={}", given.shown());
+        let location = format!("{name}={}", given.shown());
         settings.push(Origin {
             setting,
             given,
-            place,
+            location,
         });
     }
     Ok(Variables {

@@ -49,34 +49,34 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Vec<Origin>> {
         let Some(setting) = find(key.get_ref()) else {
             bail!("{name}:{line}: {}", unknown(key.get_ref()));
         };
-        let placed = |(at, refusal): tables::Misplaced| {
+        let located = |(at, refusal): tables::RefusalAt| {
             anyhow::anyhow!("{name}:{}: {refusal}", line_of(text, at))
         };
         let given = match tables_of(value.get_ref()) {
             Some(tables) if setting.name == rules::NAME => {
-                Given::Rules(rules::of_tables(&tables).map_err(placed)?)
+                Given::Rules(rules::of_tables(&tables).map_err(located)?)
             }
             Some(tables) if setting.name == topics::NAME => {
-                Given::Topics(topics::of_tables(&tables).map_err(placed)?)
+                Given::Topics(topics::of_tables(&tables).map_err(located)?)
             }
             Some(tables) if setting.name == ServiceRule::NAME => {
-                Given::Services(named::of_tables(&tables).map_err(placed)?)
+                Given::Services(named::of_tables(&tables).map_err(located)?)
             }
             Some(tables) if setting.name == WorkQueueRule::NAME => {
-                Given::WorkQueues(named::of_tables(&tables).map_err(placed)?)
+                Given::WorkQueues(named::of_tables(&tables).map_err(located)?)
             }
             Some(tables) if setting.name == ClientRule::NAME => {
-                Given::Clients(named::of_tables(&tables).map_err(placed)?)
+                Given::Clients(named::of_tables(&tables).map_err(located)?)
             }
             _ => given(value.get_ref()),
         };
-        let place = format!("{name}:{line}: {} = {}", setting.name, given.shown());
+        let location = format!("{name}:{line}: {} = {}", setting.name, given.shown());
         settings.push((
             start,
             Origin {
                 setting,
                 given,
-                place,
+                location,
             },
         ));
     }
@@ -123,7 +123,7 @@ pub(super) fn given(value: &DeValue<'_>) -> Given {
             )
         }
         DeValue::Float(_) => Given::Other("a number with a fraction"),
-        DeValue::Boolean(truth) => Given::Truth(*truth),
+        DeValue::Boolean(boolean) => Given::Boolean(*boolean),
         DeValue::Datetime(_) => Given::Other("a date"),
         DeValue::Table(_) => Given::Other("a table"),
     }

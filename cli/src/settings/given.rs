@@ -19,7 +19,7 @@ pub(crate) enum Given {
     /// The values of a repeatable flag, or a list of strings in the file.
     List(Vec<String>),
     /// `true` or `false` in the file.
-    Truth(bool),
+    Boolean(bool),
     /// Rules for queues, from tables of the file.
     Rules(Vec<QueueRule>),
     /// Rules for topics, from tables of the file.
@@ -68,9 +68,9 @@ impl Given {
     }
 
     /// Yes or no.
-    pub(crate) fn truth(&self) -> Result<bool, Refusal> {
+    pub(crate) fn boolean(&self) -> Result<bool, Refusal> {
         match self {
-            Self::Truth(truth) => Ok(*truth),
+            Self::Boolean(boolean) => Ok(*boolean),
             Self::Text(text) if text == "yes" || text == "true" => Ok(true),
             Self::Text(text) if text == "no" || text == "false" => Ok(false),
             _ => Err("must be yes or no".into()),
@@ -248,7 +248,7 @@ impl Given {
             Self::Text(text) => text.clone(),
             Self::Integer(number) => number.to_string(),
             Self::List(all) => all.join(","),
-            Self::Truth(truth) => truth.to_string(),
+            Self::Boolean(boolean) => boolean.to_string(),
             Self::Rules(rules) => format!("{} rules", rules.len()),
             Self::Topics(rules) => format!("{} rules", rules.len()),
             Self::Services(rules) => format!("{} rules", rules.len()),
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_out_of_range_is_told_the_range() {
+    fn the_error_for_a_number_out_of_range_names_the_range() {
         assert_eq!(text("16").number(1..=16), Ok(16));
         assert_eq!(Given::Integer(3).number(1..=16), Ok(3));
         let refusal = text("17").number(1..=16).expect_err("out of range");

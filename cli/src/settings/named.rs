@@ -5,7 +5,7 @@ use toml::de::DeTable;
 use zmesh_node::config::MAX_RULES;
 
 use super::given::{Given, Refusal};
-use super::tables::{Misplaced, Table, refuse_twice};
+use super::tables::{RefusalAt, Table, refuse_twice};
 
 /// Maximum length of a name in bytes.
 const LONGEST: usize = 255;
@@ -63,7 +63,7 @@ pub(super) fn show<R: Named>(rules: &[R]) -> Vec<Vec<(&'static str, String)>> {
 }
 
 /// Parses the rules in tables of the file.
-pub(super) fn of_tables<R: Named>(tables: &[(usize, &DeTable<'_>)]) -> Result<Vec<R>, Misplaced> {
+pub(super) fn of_tables<R: Named>(tables: &[(usize, &DeTable<'_>)]) -> Result<Vec<R>, RefusalAt> {
     let mut rules = Vec::new();
     for (at, table) in tables {
         let table = Table::of(R::NAME, *at, table, R::KEYS)?;

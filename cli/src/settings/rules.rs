@@ -7,7 +7,7 @@ use toml::de::DeTable;
 use zmesh_node::config::{MAX_RULES, QueuePolicy, QueueRule};
 
 use super::given::{Given, Refusal};
-use super::tables::{Misplaced, Table, refuse_twice};
+use super::tables::{RefusalAt, Table, refuse_twice};
 use super::{topics, units};
 
 /// The name of the setting.
@@ -53,7 +53,7 @@ pub(super) fn show(rules: &[QueueRule]) -> Vec<Vec<(&'static str, String)>> {
 }
 
 /// Parses the rules in tables of the file.
-pub(super) fn of_tables(tables: &[(usize, &DeTable<'_>)]) -> Result<Vec<QueueRule>, Misplaced> {
+pub(super) fn of_tables(tables: &[(usize, &DeTable<'_>)]) -> Result<Vec<QueueRule>, RefusalAt> {
     let mut rules = Vec::new();
     for (at, table) in tables {
         let table = Table::of(NAME, *at, table, &KEYS)?;

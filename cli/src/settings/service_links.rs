@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_kubernetes_and_docker_set_is_told_from_settings() {
+    fn variables_of_kubernetes_and_docker_are_not_settings() {
         let links = [
             // Services `zmesh`, `zmesh-gossip`, `zmesh-node` and `zmesh-port`.
             ("ZMESH_SERVICE_HOST", "10.0.0.1"),

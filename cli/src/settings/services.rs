@@ -45,7 +45,7 @@ impl Named for ServiceRule {
         Some(match key {
             "deadline" => given.duration(DEADLINES).map(|it| self.deadline = it),
             "in-flight" => given.number(IN_FLIGHT).map(|it| self.in_flight = it as u32),
-            "idempotent" => given.truth().map(|it| self.idempotent = it),
+            "idempotent" => given.boolean().map(|it| self.idempotent = it),
             "breaker" => given.number(FAILURES).map(|it| self.breaker = it as u32),
             "rep-port" => given.port().map(|it| self.rep_port = Some(it)),
             _ => return None,

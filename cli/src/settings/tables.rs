@@ -6,7 +6,7 @@ use super::file::given;
 use super::given::{Given, Refusal};
 
 /// Why a part of the file is refused, and the position of that part.
-pub(super) type Misplaced = (usize, Refusal);
+pub(super) type RefusalAt = (usize, Refusal);
 
 /// A table in the file.
 pub(super) struct Table {
@@ -24,17 +24,17 @@ impl Table {
         at: usize,
         table: &DeTable<'_>,
         known: &[&str],
-    ) -> Result<Self, Misplaced> {
+    ) -> Result<Self, RefusalAt> {
         let mut keys = Vec::new();
         for (key, value) in table {
-            let (place, key) = (key.span().start, key.get_ref().to_string());
+            let (location, key) = (key.span().start, key.get_ref().to_string());
             if !known.contains(&key.as_str()) {
                 let shown: String = key.escape_debug().take(80).collect();
                 let known = known.join(", ");
                 let refusal = format!("unknown key `{shown}` of [[{name}]]; it has {known}");
-                return Err((place, refusal));
+                return Err((location, refusal));
             }
-            keys.push((place, key, given(value.get_ref())));
+            keys.push((location, key, given(value.get_ref())));
         }
         Ok(Self { name, at, keys })
     }
@@ -44,13 +44,13 @@ impl Table {
         &self,
         key: &str,
         read: impl FnOnce(&Given) -> Result<T, Refusal>,
-    ) -> Result<Option<T>, Misplaced> {
+    ) -> Result<Option<T>, RefusalAt> {
         let Some((at, _, given)) = self.keys.iter().find(|(_, name, _)| name == key) else {
             return Ok(None);
         };
         let value = read(given);
-        let placed = |refusal| (*at, format!("{key} = {}: {refusal}", given.shown()));
-        value.map(Some).map_err(placed)
+        let located = |refusal| (*at, format!("{key} = {}: {refusal}", given.shown()));
+        value.map(Some).map_err(located)
     }
 
     /// Parses a required key.
@@ -58,7 +58,7 @@ impl Table {
         &self,
         key: &str,
         read: impl FnOnce(&Given) -> Result<T, Refusal>,
-    ) -> Result<T, Misplaced> {
+    ) -> Result<T, RefusalAt> {
         let missing = || (self.at, format!("[[{}]] has no {key}", self.name));
         self.read(key, read)?.ok_or_else(missing)
     }

@@ -47,9 +47,9 @@ fn a_flag_beats_a_variable_beats_the_file_beats_the_default() {
 
 #[test]
 fn every_setting_can_be_given_by_file_variable_and_flag() {
-    let folder = tempfile::tempdir().expect("a place for files");
-    let place = |name| folder.path().join(name).to_string_lossy().into_owned();
-    let (key, token, clients) = (place("key_secret"), place("token"), place("clients"));
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let path_of = |name| folder.path().join(name).to_string_lossy().into_owned();
+    let (key, token, clients) = (path_of("key_secret"), path_of("token"), path_of("clients"));
     std::fs::write(&key, KeyPair::of_secret([7; 32]).secret_file()).expect("written");
     std::fs::write(&token, "0123456789abcdef").expect("written");
     std::fs::create_dir(&clients).expect("made");
@@ -149,7 +149,7 @@ fn a_wrong_value_of_the_file_is_refused_with_its_line_and_what_is_allowed() {
 }
 
 #[test]
-fn a_file_that_is_no_toml_is_refused_with_its_line() {
+fn invalid_toml_is_refused_with_its_line() {
     assert!(complaint("name = \"a\"\nport =\n", &[], &[]).starts_with("2: "));
     assert!(complaint("port = 1\nport = 2\n", &[], &[]).starts_with("2: "));
     assert!(complaint("[node]\nport = 1\n", &[], &[]).starts_with("1: unknown key `node`"));
@@ -170,7 +170,7 @@ fn an_unknown_variable_is_refused_with_the_nearest_name() {
 }
 
 #[test]
-fn a_wrong_variable_or_flag_is_named_in_the_complaint() {
+fn a_wrong_variable_or_flag_is_named_in_the_error() {
     assert_eq!(
         complaint("", &[("ZMESH_WEIGHT", "0")], &[]),
         "ZMESH_WEIGHT=0: must be a whole number from 1 to 16"
@@ -317,14 +317,14 @@ fn a_wrong_rule_for_queues_is_refused_with_its_line_and_what_is_allowed() {
             "there are two rules for A: keep one".into(),
         ),
     ] {
-        let said = complaint("", &[("ZMESH_QUEUE", text)], &[]);
-        assert_eq!(said, format!("ZMESH_QUEUE={text}: {expected}"));
+        let error = complaint("", &[("ZMESH_QUEUE", text)], &[]);
+        assert_eq!(error, format!("ZMESH_QUEUE={text}: {expected}"));
     }
     assert!(complaint("[[port]]\nprefix = \"A\"\n", &[], &[]).starts_with("1: port = "));
 }
 
 #[test]
-fn an_address_that_nobody_can_connect_to_is_not_advertised() {
+fn a_wildcard_address_cannot_be_advertised() {
     assert!(complaint("advertise = \"0.0.0.0\"", &[], &[]).contains("name the host"));
     assert!(complaint("advertise = \"[::]\"", &[], &[]).contains("name the host"));
     load("bind = \"0.0.0.0\"", &[], &[]).expect("listens everywhere");
@@ -343,9 +343,9 @@ fn the_three_ports_must_exist_and_differ() {
 
 #[test]
 fn a_connection_cannot_have_a_larger_budget_than_the_node() {
-    let said = complaint("connection-budget = \"1GiB\"", &[], &[]);
+    let error = complaint("connection-budget = \"1GiB\"", &[], &[]);
     assert_eq!(
-        said,
+        error,
         "connection-budget (1GiB) must not be larger than node-budget (256MiB)"
     );
 }
@@ -402,9 +402,9 @@ fn rules_for_work_queues_are_tables_of_the_file_and_short_text_elsewhere() {
         load(&printed, &[], &[]).expect("what is printed is valid"),
         of_file
     );
-    let said = complaint("[[work-queue]]\nname = \"A\"\nattempts = 0\n", &[], &[]);
+    let error = complaint("[[work-queue]]\nname = \"A\"\nattempts = 0\n", &[], &[]);
     assert_eq!(
-        said,
+        error,
         "3: attempts = 0: must be a whole number from 1 to 100"
     );
 }
@@ -460,14 +460,14 @@ fn a_wrong_rule_for_services_is_refused_with_its_line_and_what_is_allowed() {
         ),
         ("A,A", "there are two rules for A: keep one"),
     ] {
-        let said = complaint("", &[("ZMESH_SERVICE", text)], &[]);
-        assert_eq!(said, format!("ZMESH_SERVICE={text}: {expected}"));
+        let error = complaint("", &[("ZMESH_SERVICE", text)], &[]);
+        assert_eq!(error, format!("ZMESH_SERVICE={text}: {expected}"));
     }
 }
 
 #[test]
-fn what_is_wrong_with_a_key_is_said_with_its_file() {
-    let folder = tempfile::tempdir().expect("a place for files");
+fn the_error_for_a_wrong_key_names_its_file() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
     let path = |name: &str| folder.path().join(name);
     let pair = KeyPair::of_secret([7; 32]);
     std::fs::write(path("mesh.key"), pair.public_file()).expect("written");
@@ -481,7 +481,7 @@ fn what_is_wrong_with_a_key_is_said_with_its_file() {
     let rule = [("clients", &clients[..]), ("client", "trader:publish=A")];
     let removed = load("name = \"n\"", &[], &rule).expect("its file may have been removed");
     assert_eq!(removed.node.security.clients, Some(Default::default()));
-    let error = load("name = \"n\"", &[], &rule[1..]).expect_err("who is that?");
+    let error = load("name = \"n\"", &[], &rule[1..]).expect_err("a rule needs --clients");
     assert!(error.to_string().contains("--clients"), "{error}");
     let plain = load("name = \"n\"", &[], &[("plain-clients", "refuse")]).expect("it is read");
     let error = plain.node.check().expect_err("it would close nothing");

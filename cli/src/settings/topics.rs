@@ -8,7 +8,7 @@ use toml::de::DeTable;
 use zmesh_node::config::{MAX_KEEP, MAX_RULES, TopicOrder, TopicRule};
 
 use super::given::{Given, Refusal};
-use super::tables::{Misplaced, Table, refuse_twice};
+use super::tables::{RefusalAt, Table, refuse_twice};
 use super::units;
 
 /// The name of the setting.
@@ -59,7 +59,7 @@ pub(super) fn show(rules: &[TopicRule]) -> Vec<Vec<(&'static str, String)>> {
 }
 
 /// Parses the rules in tables of the file.
-pub(super) fn of_tables(tables: &[(usize, &DeTable<'_>)]) -> Result<Vec<TopicRule>, Misplaced> {
+pub(super) fn of_tables(tables: &[(usize, &DeTable<'_>)]) -> Result<Vec<TopicRule>, RefusalAt> {
     let mut rules = Vec::new();
     for (at, table) in tables {
         let table = Table::of(NAME, *at, table, &KEYS)?;

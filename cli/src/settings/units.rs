@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_size_is_refused() {
+    fn an_invalid_size_is_refused() {
         for text in [
             "",
             "MiB",
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shown_can_be_read_back() {
+    fn formatted_values_can_be_parsed_again() {
         for bytes in [0, 1, 1000, 1024, 65_536, 4 << 20, (4 << 20) + 1, 1 << 40] {
             assert_eq!(parse_size(&show_size(bytes)), Ok(bytes));
         }

@@ -8,7 +8,7 @@ use crate::settings::Sources;
 use crate::settings::given::Given;
 use crate::settings::security::PATHS;
 
-/// The same options with absolute paths, because Windows starts services in its own folder.
+/// The node's options with absolute paths, because Windows starts services in its own folder.
 pub(super) fn absolute(sources: &Sources) -> Result<Vec<OsString>> {
     let mut arguments = Vec::new();
     if let Some(file) = &sources.file {

@@ -163,7 +163,7 @@ fn configure(service: &Service, settings: &Settings) {
 fn warn<T>(what: &str, result: Result<T, impl Into<anyhow::Error>>) {
     if let Err(error) = result {
         let error = error.into();
-        stderr::say(&format!("cannot {what}: {error:#}"));
+        stderr::print(&format!("cannot {what}: {error:#}"));
     }
 }
 

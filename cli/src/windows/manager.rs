@@ -11,7 +11,7 @@ use super::service::HUNG;
 use crate::exit::Outcome;
 use crate::output;
 
-/// Pause between two looks at a service that starts or stops. Windows offers no wait for that.
+/// Pause between two queries of a service that starts or stops. Windows offers no wait for that.
 const PAUSE: Duration = Duration::from_millis(100);
 
 const ACCESS_DENIED: i32 = 5;
@@ -48,7 +48,7 @@ pub(super) fn stop(name: &str) -> Result<Outcome> {
     Ok(Outcome::Done)
 }
 
-/// The same for a service that is open.
+/// Stops a service through an open handle, and waits until it has ended.
 pub(super) fn end(name: &str, service: &Service) -> Result<()> {
     match service.stop() {
         Err(error) if code(&error) == Some(NOT_RUNNING) => return Ok(()),

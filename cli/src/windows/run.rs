@@ -32,14 +32,14 @@ fn main(arguments: Vec<OsString>) {
     let log = log::start(&name);
     let service = match service::register(&name) {
         Ok(service) => service,
-        Err(error) => return stderr::say(&format!("error: cannot run as a service: {error:#}")),
+        Err(error) => return stderr::print(&format!("error: cannot run as a service: {error:#}")),
     };
     let ended = match ARGS.get() {
         Some(args) => node::run(args).map(drop),
         None => Ok(()),
     };
     if let Err(error) = &ended {
-        stderr::say(&format!("error: {error:#}"));
+        stderr::print(&format!("error: {error:#}"));
     }
     stderr::flush();
     // This writes the last warnings, before Windows can end the process.

@@ -1,4 +1,4 @@
-//! What Windows and a running service tell each other. In any other process, nothing happens here.
+//! Controls from Windows and status reports to it. In any other process, nothing happens here.
 
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
@@ -46,7 +46,7 @@ pub(crate) fn on_reload(reload: impl Fn() + Send + 'static) -> Result<()> {
     Ok(())
 }
 
-/// Tells Windows how far the node is, as the module of the same name does for systemd.
+/// Reports the node's state to Windows, as the module of the same name does for systemd.
 #[derive(Default)]
 pub(crate) struct ServiceManager;
 

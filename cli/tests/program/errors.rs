@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::Write;
 
-use crate::support::{joining, nobody, run, zmesh};
+use crate::support::{joining, run, unused_address, zmesh};
 
 #[test]
 fn a_wrong_flag_ends_with_exit_code_2_and_the_nearest_one() {
@@ -36,7 +36,7 @@ fn a_wrong_file_ends_with_exit_code_2_and_the_line() {
 }
 
 #[test]
-fn a_file_that_is_not_there_is_named() {
+fn a_missing_file_is_named() {
     let run = run(&["node", "--config", "/nonexistent/zmesh.toml"]);
     assert_eq!(run.code, Some(2));
     assert!(
@@ -53,13 +53,13 @@ fn an_unknown_variable_ends_with_exit_code_2_and_the_nearest_one() {
         .output()
         .expect("it runs");
     assert_eq!(output.status.code(), Some(2));
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(said.contains("ZMESH_CLUSTER"), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(stderr.contains("ZMESH_CLUSTER"), "{stderr}");
 }
 
 #[test]
-fn without_a_node_every_verb_says_how_to_start_one() {
-    let address = nobody();
+fn without_a_node_every_command_explains_how_to_start_one() {
+    let address = unused_address();
     for arguments in [
         &["members"][..],
         &["ring"],
@@ -96,13 +96,13 @@ fn a_worker_waits_for_a_joining_node_only_until_its_timeout() {
 
 #[test]
 fn the_address_of_the_node_comes_from_the_variable_as_well() {
-    let address = nobody();
+    let address = unused_address();
     let output = zmesh(&["members"])
         .env("ZMESH_NODE", &address)
         .output()
         .expect("it runs");
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(said.contains(&address), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(stderr.contains(&address), "{stderr}");
 }
 
 #[test]
@@ -113,12 +113,12 @@ fn an_empty_variable_counts_as_unset() {
         command.env(format!("ZMESH_{name}"), "");
     }
     let output = command.output().expect("it runs");
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(said.contains("choose another"), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(stderr.contains("choose another"), "{stderr}");
 }
 
 #[test]
-fn a_mesh_on_ports_that_are_taken_says_how_to_choose_others() {
+fn dev_explains_how_to_choose_other_ports_if_they_are_in_use() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let port = taken.local_addr().expect("bound").port().to_string();
     let run = run(&["dev", "--nodes", "1", "--port", &port]);
@@ -203,7 +203,13 @@ fn a_warning_about_settings_has_the_format_of_the_log() {
 
 #[test]
 fn a_check_without_its_key_has_an_unknown_result() {
-    let run = run(&["check", "--node", &nobody(), "--key", "/nonexistent/key"]);
+    let run = run(&[
+        "check",
+        "--node",
+        &unused_address(),
+        "--key",
+        "/nonexistent/key",
+    ]);
     assert_eq!(run.code, Some(3));
     assert!(run.stdout.contains("/nonexistent/key"), "{}", run.stdout);
 }

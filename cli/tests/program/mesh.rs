@@ -107,38 +107,38 @@ fn a_bench_through_the_mesh_loses_nothing() {
 }
 
 #[test]
-fn a_mesh_that_is_well_prints_its_table_and_no_log_from_start_to_end() {
+fn a_healthy_mesh_prints_its_table_and_logs_nothing() {
     let mut dev = Program::start(&["dev", "--port", "0"]);
     let mut lines = dev.stdout().map(|line| line.expect("text"));
     assert!(lines.any(|line| line == "Ctrl-C ends them all."));
     kill("-INT", &dev.pid());
     let run = dev.run();
     assert_eq!(run.code, Some(0));
-    // A busy machine is told of.
+    // On a busy machine, nodes log stalls and lags.
     let busy = |line: &&str| line.contains("stood still") || line.contains("of a member lags");
     let logged: Vec<&str> = run.stderr.lines().filter(|line| !busy(line)).collect();
     assert!(logged.is_empty(), "{logged:#?}");
 }
 
 #[test]
-fn events_says_that_it_waits() {
+fn events_reports_that_it_waits() {
     let mesh = Mesh::start(1);
     let client = mesh.nodes[0].client.as_str();
     let mut events = Program::start(&["events", "--node", client]);
-    let told = events.stderr().next().expect("a line").expect("text");
-    assert_eq!(told, format!("waiting for events of {client}; Ctrl-C ends"));
+    let line = events.stderr().next().expect("a line").expect("text");
+    assert_eq!(line, format!("waiting for events of {client}; Ctrl-C ends"));
 }
 
 #[test]
 fn a_node_that_dies_is_reported_with_the_command_that_starts_it_again() {
     let mut mesh = Mesh::start(2);
-    let mut told = mesh.dev.stderr().map(|line| line.expect("text"));
+    let mut lines = mesh.dev.stderr().map(|line| line.expect("text"));
     mesh.nodes[1].kill("-KILL");
-    let line = told
+    let line = lines
         .find(|line| line.starts_with("node2 (pid"))
         .expect("a report");
     assert!(line.contains(&mesh.nodes[1].pid), "{line}");
-    let command = told.next().expect("a command");
+    let command = lines.next().expect("a command");
     assert!(command.contains("node --name node2 --port "), "{command}");
 }
 
@@ -155,9 +155,9 @@ fn a_signal_ends_all_nodes_and_is_no_error() {
 }
 
 #[test]
-fn a_node_that_is_drained_has_gone_when_the_verb_ends_and_the_others_go_on() {
+fn drain_returns_after_its_node_has_exited_and_the_others_keep_running() {
     let mut mesh = Mesh::start(3);
-    let mut told = mesh.dev.stderr().map(|line| line.expect("text"));
+    let mut lines = mesh.dev.stderr().map(|line| line.expect("text"));
     let client = mesh.nodes[1].client.as_str();
     let drained = run(&["drain", "--node", client]);
     assert_eq!(drained.code, Some(0), "{}", drained.stderr);
@@ -168,7 +168,7 @@ fn a_node_that_is_drained_has_gone_when_the_verb_ends_and_the_others_go_on() {
         drained.stdout
     );
     TcpStream::connect(client).expect_err("it has ended");
-    let line = told.find(|line| line.starts_with("node2 (pid"));
+    let line = lines.find(|line| line.starts_with("node2 (pid"));
     assert!(line.expect("a report").contains("exit status: 0"));
     let members = mesh.nodes[0].ask(&["members"]);
     let members = members["members"].as_array().expect("a list");
@@ -185,7 +185,7 @@ fn the_nodes_end_when_their_parent_is_killed() {
 }
 
 #[test]
-fn a_node_says_where_it_is_and_ends_well_when_told_to() {
+fn a_node_prints_its_addresses_and_exits_successfully_on_request() {
     for signal in ["-INT", "-TERM"] {
         let mut node = Program::start(&["node", "--name", "alone", "--port", "0"]);
         let ready = node.stdout().next().expect("a line").expect("text");

@@ -33,7 +33,7 @@ pub(crate) fn run(arguments: &[&str]) -> Run {
 }
 
 /// An address at which nobody listens.
-pub(crate) fn nobody() -> String {
+pub(crate) fn unused_address() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     listener.local_addr().expect("bound").to_string()
 }

@@ -123,7 +123,7 @@ fn a_negative_answer_ends_with_exit_code_1() {
 }
 
 #[test]
-fn an_answer_of_something_else_is_an_error() {
+fn a_response_from_a_foreign_http_server_is_an_error() {
     let (address, _server) = http_answer("200 OK", "<html>hello</html>");
     let other = run(&["status", "--node", &address]);
     assert_eq!(other.code, Some(2));
@@ -151,7 +151,7 @@ fn payloads_are_published_as_they_were_given() {
 }
 
 #[test]
-fn a_line_is_published_before_the_next_one_is_there() {
+fn a_line_is_published_without_waiting_for_the_next_one() {
     let (socket, address) = bound(zmq::SUB);
     socket.set_subscribe(b"").expect("an option");
     let mut program = Program::start(&["pub", "--node", &address, "T"]);
@@ -215,7 +215,7 @@ fn a_pipe_does_not_close_its_side_before_its_node_is_back() {
 }
 
 #[test]
-fn a_line_that_no_node_takes_is_an_error() {
+fn a_line_that_no_node_accepts_is_an_error() {
     let (socket, address) = bound(zmq::SUB);
     socket.set_subscribe(b"").expect("an option");
     let mut program = Program::start(&["pub", "--node", &address, "T", "--timeout", "1s"]);
@@ -252,7 +252,7 @@ fn messages_are_printed_as_json_and_counted() {
 }
 
 #[test]
-fn that_every_node_knows_a_subscription_is_told_but_is_no_message() {
+fn a_ready_notice_is_reported_but_does_not_count_as_a_message() {
     let (socket, address) = bound(zmq::XPUB);
     let program = Program::start(&["sub", "--node", &address, "T", "S", "--count", "1"]);
     subscription(&socket, "T");
@@ -265,13 +265,13 @@ fn that_every_node_knows_a_subscription_is_told_but_is_no_message() {
 }
 
 #[test]
-fn what_the_node_dropped_is_told_where_it_is_missing_but_is_no_message() {
+fn a_drop_notice_is_reported_at_the_gap_but_does_not_count_as_a_message() {
     let (socket, address) = bound(zmq::XPUB);
     let arguments = ["sub", "--node", &address, "T", "--count", "2"];
     let program = Program::start(&arguments);
     subscription(&socket, "T");
-    let told = ["$zmesh.dropped", "12", "queue_full", "15", ""];
-    for frames in [&["T", "1"][..], &told, &["T", "14"]] {
+    let notice = ["$zmesh.dropped", "12", "queue_full", "15", ""];
+    for frames in [&["T", "1"][..], &notice, &["T", "14"]] {
         socket.send_multipart(frames, 0).expect("sent");
     }
     let run = program.run();
@@ -308,7 +308,7 @@ fn drain(state: &str) -> &'static str {
 }
 
 #[test]
-fn a_node_that_goes_without_a_word_of_how_its_drain_ended_is_an_error() {
+fn a_node_that_exits_without_a_drain_result_is_an_error() {
     let (address, _server) = http_answer("200 OK", drain("leaving"));
     let run = run(&["drain", "--node", &address]);
     assert_eq!(run.code, Some(2), "{}", run.stdout);
@@ -316,7 +316,7 @@ fn a_node_that_goes_without_a_word_of_how_its_drain_ended_is_an_error() {
 }
 
 #[test]
-fn a_drain_is_told_as_the_node_told_it() {
+fn drain_prints_the_result_that_the_node_reports() {
     let (address, server) = http_answer("200 OK", drain("drained"));
     let run = run(&["drain", "--node", &address]);
     assert_eq!(run.code, Some(0), "{}", run.stderr);
@@ -326,7 +326,7 @@ fn a_drain_is_told_as_the_node_told_it() {
 }
 
 #[test]
-fn a_reader_that_has_seen_enough_is_no_error() {
+fn a_broken_pipe_is_not_an_error() {
     let (socket, address) = bound(zmq::XPUB);
     let mut program = Program::start(&["sub", "--node", &address]);
     subscription(&socket, "");
@@ -339,7 +339,7 @@ fn a_reader_that_has_seen_enough_is_no_error() {
 }
 
 #[test]
-fn a_silence_that_lasts_too_long_ends_with_exit_code_1() {
+fn a_timeout_without_messages_ends_with_exit_code_1() {
     let (_socket, address) = bound(zmq::XPUB);
     let run = run(&["sub", "--node", &address, "--timeout", "200ms"]);
     assert_eq!(run.code, Some(1), "{}", run.stderr);

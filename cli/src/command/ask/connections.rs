@@ -95,7 +95,7 @@ mod tests {
     use zmesh_node::report::QueuePart;
 
     #[test]
-    fn a_client_that_does_not_keep_up_is_pointed_out() {
+    fn a_slow_client_is_marked() {
         let part = |prefix: &str, policy: &str, full_for_seconds| QueuePart {
             prefix: prefix.into(),
             policy: policy.into(),

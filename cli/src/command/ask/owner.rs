@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_owner_and_those_who_follow_it_are_named() {
+    fn the_owner_and_its_successors_are_named() {
         let report = Owner {
             topic: "T".into(),
             partition: 7,

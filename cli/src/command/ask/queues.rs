@@ -126,18 +126,18 @@ fn show(args: &AskArgs, name: &str) -> Result<Outcome> {
 fn described(queues: &[Queue]) -> String {
     let mut lines = Vec::new();
     for queue in queues {
-        let copy = match (&queue.copy, queue.copied) {
+        let replica = match (&queue.copy, queue.copied) {
             (None, _) => {
                 "none: there is no other node, and its tasks are lost with this one".into()
             }
-            (Some(copy), true) => format!("{copy}, complete"),
-            (Some(copy), false) => format!("{copy}, incomplete"),
+            (Some(replica), true) => format!("{replica}, complete"),
+            (Some(replica), false) => format!("{replica}, incomplete"),
         };
         let mut table = Table::new(&[("", Left), ("", Left)]);
         let number = |count: u64| thousands(count);
         for (what, value) in [
             ("owner", queue.owner.clone()),
-            ("replica", copy),
+            ("replica", replica),
             ("ready", number(queue.ready)),
             ("in flight", number(queue.given)),
             ("dead letters", number(queue.dead)),
@@ -186,16 +186,16 @@ fn rows(queues: &[Queue]) -> String {
     for queue in queues {
         let nodes: BTreeSet<&str> = queue.workers.iter().map(|it| it.node.as_str()).collect();
         let nodes: Vec<&str> = nodes.into_iter().collect();
-        let copy = queue.copy.as_deref().unwrap_or("-");
-        let copy = if queue.copied || queue.copy.is_none() {
-            copy.to_string()
+        let replica = queue.copy.as_deref().unwrap_or("-");
+        let replica = if queue.copied || queue.copy.is_none() {
+            replica.to_string()
         } else {
-            format!("{copy} (incomplete)")
+            format!("{replica} (incomplete)")
         };
         table.row([
             queue.name.clone(),
             queue.owner.clone(),
-            copy,
+            replica,
             thousands(queue.ready),
             thousands(queue.given),
             thousands(queue.dead),
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_is_a_row_and_who_is_silent_is_named() {
+    fn each_queue_has_a_row_and_silent_nodes_are_named() {
         let queue = Queue {
             name: "thumbs".into(),
             owner: "b".into(),

@@ -81,7 +81,7 @@ mod tests {
     use zmesh_node::report::Worker;
 
     #[test]
-    fn a_service_is_a_row_and_who_is_silent_is_named() {
+    fn each_service_has_a_row_and_silent_nodes_are_named() {
         let worker = |node: &str, outstanding| Worker {
             node: node.into(),
             credit: 10,

@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn drops_are_summed_and_told_by_reason() {
+    fn drops_are_summed_and_listed_by_reason() {
         let reason = |name: &str, count| (name.to_string(), count);
         let counts = [
             reason("queue_full", 1200),

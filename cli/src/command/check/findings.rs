@@ -30,7 +30,7 @@ const LOST: [&str; 3] = ["unreachable", "passed_over", "interest_unknown"];
 const ORDINARY: &str = "subscriber_gone";
 
 /// A snapshot of the mesh.
-pub(super) struct Look {
+pub(super) struct Snapshot {
     pub(super) mesh: Mesh,
     /// The drains of the nodes that are leaving.
     pub(super) drains: Vec<Drain>,
@@ -67,7 +67,7 @@ impl Finding {
 
 /// The problems that exist in both snapshots, as the second describes them, and the drops between
 /// the snapshots.
-pub(super) fn both(first: &Look, second: &Look, members: Option<u32>) -> Vec<Finding> {
+pub(super) fn both(first: &Snapshot, second: &Snapshot, members: Option<u32>) -> Vec<Finding> {
     let before = now(first, members);
     let before: BTreeSet<(&str, &str)> = before
         .iter()
@@ -81,8 +81,8 @@ pub(super) fn both(first: &Look, second: &Look, members: Option<u32>) -> Vec<Fin
     found
 }
 
-fn now(look: &Look, members: Option<u32>) -> Vec<Finding> {
-    let mesh = &look.mesh;
+fn now(snapshot: &Snapshot, members: Option<u32>) -> Vec<Finding> {
+    let mesh = &snapshot.mesh;
     let mut found = phases(mesh);
     found.extend(count(mesh, members));
     found.extend(views(mesh));
@@ -95,8 +95,8 @@ fn now(look: &Look, members: Option<u32>) -> Vec<Finding> {
         found.extend(links(overview));
         found.extend(slow(overview));
     }
-    found.extend(mesh.queues.iter().flat_map(queues::troubles));
-    found.extend(look.drains.iter().filter_map(hanging));
+    found.extend(mesh.queues.iter().flat_map(queues::problems_of));
+    found.extend(snapshot.drains.iter().filter_map(hanging));
     found
 }
 
@@ -112,11 +112,11 @@ fn phases(mesh: &Mesh) -> Vec<Finding> {
         (_, true) => Some(Level::Critical),
         (_, false) => Some(Level::Warning),
     };
-    let told = nodes.filter_map(|node| {
+    let findings = nodes.filter_map(|node| {
         let text = format!("{} is {}", node.name, node.state);
         Some(Finding::new("node", level(node)?, &node.name, text))
     });
-    told.collect()
+    findings.collect()
 }
 
 fn count(mesh: &Mesh, wanted: Option<u32>) -> Vec<Finding> {
@@ -238,7 +238,7 @@ pub(super) fn dropped_between(first: &Mesh, second: &Mesh) -> BTreeMap<String, u
 fn drops(first: &Mesh, second: &Mesh) -> Vec<Finding> {
     let dropped = dropped_between(first, second);
     let matter = dropped.iter().filter(|(reason, _)| *reason != ORDINARY);
-    let told = matter.map(|(reason, count)| {
+    let parts = matter.map(|(reason, count)| {
         let level = match LOST.contains(&reason.as_str()) {
             true => Level::Critical,
             false => Level::Warning,
@@ -246,7 +246,7 @@ fn drops(first: &Mesh, second: &Mesh) -> Vec<Finding> {
         let text = format!("{} dropped now ({reason})", counted(*count, "message"));
         Finding::new("drops", level, reason, text)
     });
-    told.collect()
+    parts.collect()
 }
 
 /// A list of names, shortened to fit on a line.
@@ -264,7 +264,7 @@ mod tests {
     use super::*;
     use zmesh_node::report::{Connection, Member, MeshNode, Queue};
 
-    fn look(names: &[&str]) -> Look {
+    fn snapshot(names: &[&str]) -> Snapshot {
         let member = |name: &&str| Member {
             name: (*name).into(),
             state: "alive".into(),
@@ -291,36 +291,39 @@ mod tests {
             ..Mesh::default()
         };
         let drains = Vec::new();
-        Look { mesh, drains }
+        Snapshot { mesh, drains }
     }
 
-    fn overview(look: &mut Look, node: usize) -> &mut Overview {
-        look.mesh.nodes[node].overview.as_mut().expect("it answers")
+    fn overview(snapshot: &mut Snapshot, node: usize) -> &mut Overview {
+        snapshot.mesh.nodes[node]
+            .overview
+            .as_mut()
+            .expect("it answers")
     }
 
     /// The findings of two snapshots that were both changed in this way.
-    fn found(members: Option<u32>, change: impl Fn(&mut Look)) -> Vec<(Level, String)> {
-        let mut looks = [look(&["a", "b"]), look(&["a", "b"])];
-        looks.iter_mut().for_each(change);
-        let found = both(&looks[0], &looks[1], members).into_iter();
+    fn found(members: Option<u32>, change: impl Fn(&mut Snapshot)) -> Vec<(Level, String)> {
+        let mut snapshots = [snapshot(&["a", "b"]), snapshot(&["a", "b"])];
+        snapshots.iter_mut().for_each(change);
+        let found = both(&snapshots[0], &snapshots[1], members).into_iter();
         found.map(|it| (it.level, it.text)).collect()
     }
 
-    fn one(members: Option<u32>, change: impl Fn(&mut Look)) -> (Level, String) {
+    fn one(members: Option<u32>, change: impl Fn(&mut Snapshot)) -> (Level, String) {
         let found = found(members, change);
         assert_eq!(found.len(), 1, "{found:?}");
         found[0].clone()
     }
 
     #[test]
-    fn a_mesh_that_is_well_gives_nothing_to_tell() {
+    fn a_healthy_mesh_has_no_findings() {
         assert!(found(None, |_| {}).is_empty());
         assert!(found(Some(2), |_| {}).is_empty());
     }
 
     #[test]
-    fn members_are_counted_or_none_may_be_dead() {
-        let dead = |look: &mut Look| look.mesh.members[1].state = "dead".into();
+    fn dead_members_are_critical_unless_the_expected_number_is_alive() {
+        let dead = |snapshot: &mut Snapshot| snapshot.mesh.members[1].state = "dead".into();
         assert_eq!(one(None, dead), (Level::Critical, "b is dead".into()));
         let (level, text) = one(Some(2), dead);
         assert_eq!(level, Level::Critical);
@@ -330,40 +333,41 @@ mod tests {
             "as many as there should be"
         );
         assert_eq!(one(Some(1), |_| {}).0, Level::Warning);
-        let suspect = |look: &mut Look| look.mesh.members[1].state = "suspect".into();
+        let suspect = |snapshot: &mut Snapshot| snapshot.mesh.members[1].state = "suspect".into();
         assert_eq!(one(Some(2), suspect).0, Level::Warning);
     }
 
     #[test]
-    fn views_answers_links_and_phases_are_looked_at() {
-        let views = |look: &mut Look| overview(look, 1).node.view_hash = "x".into();
+    fn views_answers_links_and_phases_are_checked() {
+        let views = |snapshot: &mut Snapshot| overview(snapshot, 1).node.view_hash = "x".into();
         assert_eq!(
             one(None, views),
             (Level::Critical, "views differ: a / b".into())
         );
-        let silent = |look: &mut Look| look.mesh.nodes[1].error = Some("no".into());
+        let silent = |snapshot: &mut Snapshot| snapshot.mesh.nodes[1].error = Some("no".into());
         assert_eq!(one(None, silent).0, Level::Critical);
-        let down = |look: &mut Look| overview(look, 1).links_down = vec!["a".into()];
+        let down = |snapshot: &mut Snapshot| overview(snapshot, 1).links_down = vec!["a".into()];
         assert_eq!(one(None, down).1, "link from b to a is down");
-        let joining =
-            |which| move |look: &mut Look| overview(look, which).node.state = "joining".into();
+        let joining = |which| {
+            move |snapshot: &mut Snapshot| overview(snapshot, which).node.state = "joining".into()
+        };
         assert_eq!(one(None, joining(0)).0, Level::Critical);
         assert_eq!(one(None, joining(1)).0, Level::Warning);
     }
 
     #[test]
-    fn what_was_so_in_one_look_only_is_not_told() {
-        let (first, mut second) = (look(&["a", "b"]), look(&["a", "b"]));
+    fn a_problem_in_only_one_snapshot_is_not_reported() {
+        let (first, mut second) = (snapshot(&["a", "b"]), snapshot(&["a", "b"]));
         overview(&mut second, 0).links_down = vec!["b".into()];
         assert!(both(&first, &second, None).is_empty());
         assert!(both(&second, &first, None).is_empty());
     }
 
     #[test]
-    fn drops_count_from_one_look_to_the_next() {
-        let (mut first, mut second) = (look(&["a", "b"]), look(&["a", "b"]));
-        let count = |look: &mut Look, reason: &str, count| {
-            let dropped = &mut overview(look, 0).node.dropped_messages;
+    fn drops_are_counted_between_two_snapshots() {
+        let (mut first, mut second) = (snapshot(&["a", "b"]), snapshot(&["a", "b"]));
+        let count = |snapshot: &mut Snapshot, reason: &str, count| {
+            let dropped = &mut overview(snapshot, 0).node.dropped_messages;
             dropped.insert(reason.into(), count);
         };
         count(&mut first, "queue_full", 5);
@@ -381,9 +385,9 @@ mod tests {
     }
 
     #[test]
-    fn tasks_without_workers_or_copy_are_told_and_those_that_died_meanwhile() {
+    fn missing_workers_missing_replicas_and_new_dead_letters_are_reported() {
         let queue = |change: fn(&mut Queue)| {
-            move |look: &mut Look| {
+            move |snapshot: &mut Snapshot| {
                 let mut queue = Queue {
                     name: "thumbs".into(),
                     ready: 7,
@@ -392,7 +396,7 @@ mod tests {
                 };
                 queue.staff.workers = 1;
                 change(&mut queue);
-                look.mesh.queues = vec![queue];
+                snapshot.mesh.queues = vec![queue];
             }
         };
         assert!(found(None, queue(|_| {})).is_empty());
@@ -404,20 +408,21 @@ mod tests {
         let soon = |it: &mut Queue| it.uncopied_for_seconds = Some(3.0);
         assert!(found(None, queue(soon)).is_empty(), "it is being made");
 
-        let (first, mut second) = (look(&["a", "b"]), look(&["a", "b"]));
+        let (first, mut second) = (snapshot(&["a", "b"]), snapshot(&["a", "b"]));
         overview(&mut second, 1).tasks.dead_total = 2;
-        let told = both(&first, &second, None);
-        assert_eq!((told.len(), told[0].check), (1, "dead_tasks"));
+        let findings = both(&first, &second, None);
+        assert_eq!((findings.len(), findings[0].check), (1, "dead_tasks"));
         assert!(both(&second, &second, None).is_empty(), "long ago");
     }
 
     #[test]
-    fn a_slow_subscriber_and_a_drain_that_hangs_are_told() {
-        let slow = |look: &mut Look| overview(look, 1).slow = vec![Connection::default()];
+    fn a_slow_subscriber_and_a_stuck_drain_are_reported() {
+        let slow =
+            |snapshot: &mut Snapshot| overview(snapshot, 1).slow = vec![Connection::default()];
         assert_eq!(one(None, slow).0, Level::Warning);
         let drain = |seconds| {
-            move |look: &mut Look| {
-                look.drains = vec![Drain {
+            move |snapshot: &mut Snapshot| {
+                snapshot.drains = vec![Drain {
                     node: "b".into(),
                     state: "leaving".into(),
                     seconds,

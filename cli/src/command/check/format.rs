@@ -11,7 +11,7 @@ use super::{Checked, Level};
 use crate::output::printable;
 
 /// Maximum number of findings in the Nagios line.
-const TOLD: usize = 8;
+const MAX_FINDINGS: usize = 8;
 
 /// A number in the performance data.
 struct Measure {
@@ -71,7 +71,7 @@ fn of_messages(checked: &Checked) -> Vec<Measure> {
             "dropped_now",
             checked.dropped,
             "",
-            "Messages dropped between the two looks.",
+            "Messages dropped between the two snapshots.",
         ),
         measure(
             "queued_bytes",
@@ -133,7 +133,7 @@ fn of_work(mesh: &Mesh) -> [Measure; 4] {
 
 /// One line: the status, the reasons and, after `|`, the performance data.
 pub(super) fn nagios(checked: &Checked) -> String {
-    let told = match &checked.mesh {
+    let summary = match &checked.mesh {
         Some(mesh) if checked.findings.is_empty() => well(mesh),
         _ => problems(&checked.findings),
     };
@@ -142,8 +142,8 @@ pub(super) fn nagios(checked: &Checked) -> String {
         .map(|it| format!("{}={}{};;;0", it.name, it.value, it.unit))
         .collect();
     // A `|` in a name would start the performance data.
-    let told = printable(&told).replace('|', "/");
-    let line = format!("ZMESH {} - {told}", checked.level.name());
+    let summary = printable(&summary).replace('|', "/");
+    let line = format!("ZMESH {} - {summary}", checked.level.name());
     match performance.is_empty() {
         true => line,
         false => format!("{line} | {}", performance.join(" ")),
@@ -160,10 +160,13 @@ fn problems(findings: &[Finding]) -> String {
     // The worst come first, because monitoring programs may cut the line.
     let mut sorted: Vec<&Finding> = findings.iter().collect();
     sorted.sort_by_key(|finding| std::cmp::Reverse(finding.level.code()));
-    let told = sorted.iter().take(TOLD).map(|finding| finding.text.clone());
-    let more = findings.len().saturating_sub(TOLD);
+    let texts = sorted
+        .iter()
+        .take(MAX_FINDINGS)
+        .map(|finding| finding.text.clone());
+    let more = findings.len().saturating_sub(MAX_FINDINGS);
     let more = (more > 0).then(|| format!("and {more} more"));
-    told.chain(more).collect::<Vec<_>>().join("; ")
+    texts.chain(more).collect::<Vec<_>>().join("; ")
 }
 
 /// Text for the textfile collector of node_exporter.
@@ -261,14 +264,14 @@ mod tests {
             Finding::new("members", Level::Critical, "", "a|b\nis dead"),
         ];
         let line = nagios(&checked(Level::Critical, findings, Some(Mesh::default())));
-        let told = "ZMESH CRITICAL - a/b\\nis dead; slow | members=0;;;0 ";
-        assert!(line.starts_with(told), "{line}");
+        let expected = "ZMESH CRITICAL - a/b\\nis dead; slow | members=0;;;0 ";
+        assert!(line.starts_with(expected), "{line}");
         assert!(line.contains(" dropped_now=3;;;0 "), "{line}");
         assert_eq!((line.lines().count(), line.matches('|').count()), (1, 1));
     }
 
     #[test]
-    fn nothing_is_measured_where_nobody_answers() {
+    fn there_are_no_measurements_if_no_node_answers() {
         let findings = vec![Finding::new("node", Level::Critical, "", "nobody")];
         let gone = checked(Level::Critical, findings, None);
         assert_eq!(nagios(&gone), "ZMESH CRITICAL - nobody");

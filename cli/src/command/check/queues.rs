@@ -8,10 +8,10 @@ use crate::output::{printable, thousands};
 
 /// Time for a new replica to complete after a node has joined or left. If it takes longer,
 /// something is wrong.
-const COPY_TAKES_S: f64 = 60.0;
+const REPLICATION_SECONDS: f64 = 60.0;
 
 /// The problems of one queue in one snapshot.
-pub(super) fn troubles(queue: &Queue) -> Vec<Finding> {
+pub(super) fn problems_of(queue: &Queue) -> Vec<Finding> {
     let name = printable(&queue.name);
     let mut found = Vec::new();
     if queue.ready > 0 && queue.staff.workers == 0 {
@@ -20,7 +20,7 @@ pub(super) fn troubles(queue: &Queue) -> Vec<Finding> {
         found.push(Finding::new("workers", Level::Warning, &queue.name, text));
     }
     let late = queue.uncopied_for_seconds;
-    if let Some(seconds) = late.filter(|it| *it >= COPY_TAKES_S) {
+    if let Some(seconds) = late.filter(|it| *it >= REPLICATION_SECONDS) {
         let text = format!(
             "queue {name} has had no complete replica for {seconds:.0} s: its tasks are only at {}",
             queue.owner

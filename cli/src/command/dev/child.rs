@@ -280,7 +280,7 @@ impl Lines {
         each_line(stdout, |line| match Ready::parse(line) {
             // The receiver exists as long as the mesh; after that nothing needs the event.
             Some(ready) => drop(self.events.send(Event::Ready(self.number, ready))),
-            None => stderr::say(&format!("{}{line}", self.prefix)),
+            None => stderr::print(&format!("{}{line}", self.prefix)),
         });
         drop(self.events.send(Event::Ended(self.number)));
     }
@@ -307,7 +307,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_ready_line_is_read_whatever_is_added_to_it() {
+    fn unknown_fields_of_the_ready_line_are_ignored() {
         let line = "ready name=a client=h:1 gossip=h:2 link=h:3 zone=x";
         let ready = Ready::parse(line).expect("a ready line");
         assert_eq!((ready.name.as_str(), ready.gossip.as_str()), ("a", "h:2"));

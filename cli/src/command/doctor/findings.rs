@@ -2,30 +2,30 @@
 
 use std::collections::BTreeMap;
 
-use super::look::Look;
+use super::survey::Survey;
 use super::{Diagnosis, Finding};
 
 /// Seconds between two clocks that are reported. HTTP dates have whole seconds.
 const APART: i64 = 3;
 
-pub(super) fn judge(look: &Look, diagnosis: &mut Diagnosis) {
-    for node in &look.mesh.nodes {
+pub(super) fn judge(survey: &Survey, diagnosis: &mut Diagnosis) {
+    for node in &survey.mesh.nodes {
         let Some(error) = &node.error else { continue };
         diagnosis.problems.push(Finding::new(
             format!(
                 "{} does not respond to {}: {error}",
-                node.name, look.mesh.node
+                node.name, survey.mesh.node
             ),
             "check that its process runs and is not paused, and that its client port is open",
         ));
     }
-    diagnosis.problems.extend(views(look));
-    diagnosis.problems.extend(links(look));
-    diagnosis.notes.extend(members(look));
-    diagnosis.notes.extend(versions(look));
-    diagnosis.notes.extend(settings(look));
-    diagnosis.notes.extend(clocks(look));
-    diagnosis.notes.extend(refused(look));
+    diagnosis.problems.extend(views(survey));
+    diagnosis.problems.extend(links(survey));
+    diagnosis.notes.extend(members(survey));
+    diagnosis.notes.extend(versions(survey));
+    diagnosis.notes.extend(settings(survey));
+    diagnosis.notes.extend(clocks(survey));
+    diagnosis.notes.extend(refused(survey));
 }
 
 /// The names grouped by value, as `a b: VALUE / c: VALUE`; `None` if all values are equal.
@@ -41,13 +41,13 @@ fn differ<'a>(values: impl Iterator<Item = (&'a str, String)>) -> Option<String>
     (sides.len() > 1).then(|| sides.join(" / "))
 }
 
-fn nodes(look: &Look) -> impl Iterator<Item = &zmesh_node::report::Node> {
-    let overviews = look.mesh.nodes.iter();
+fn nodes(survey: &Survey) -> impl Iterator<Item = &zmesh_node::report::Node> {
+    let overviews = survey.mesh.nodes.iter();
     overviews.filter_map(|node| Some(&node.overview.as_ref()?.node))
 }
 
-fn views(look: &Look) -> Option<Finding> {
-    let views = nodes(look).map(|node| (&*node.name, node.view_hash.clone()));
+fn views(survey: &Survey) -> Option<Finding> {
+    let views = nodes(survey).map(|node| (&*node.name, node.view_hash.clone()));
     Some(Finding::new(
         format!("views differ: {}", differ(views)?),
         "this is normal for a second after a change; if it remains, gossip packets between the \
@@ -55,46 +55,46 @@ fn views(look: &Look) -> Option<Finding> {
     ))
 }
 
-fn links(look: &Look) -> Vec<Finding> {
-    let overviews = look.mesh.nodes.iter();
+fn links(survey: &Survey) -> Vec<Finding> {
+    let overviews = survey.mesh.nodes.iter();
     let overviews = overviews.filter_map(|node| node.overview.as_ref());
     let down = overviews.filter(|overview| !overview.links_down.is_empty());
-    let told = down.map(|overview| {
+    let findings = down.map(|overview| {
         let (name, peers) = (&overview.node.name, overview.links_down.join(" "));
         Finding::new(
             format!("link from {name} to {peers} is down"),
             "if its link address can be reached, the logs of both nodes name the cause",
         )
     });
-    told.collect()
+    findings.collect()
 }
 
-fn members(look: &Look) -> Vec<Finding> {
-    let gone = look.mesh.members.iter();
+fn members(survey: &Survey) -> Vec<Finding> {
+    let gone = survey.mesh.members.iter();
     let gone = gone.filter(|member| ["dead", "suspect"].contains(&member.state.as_str()));
-    let told = gone.map(|member| {
+    let findings = gone.map(|member| {
         Finding::new(
             format!(
                 "{} (client {}, gossip {}) is {}, according to {}",
-                member.name, member.client, member.gossip, member.state, look.mesh.node
+                member.name, member.client, member.gossip, member.state, survey.mesh.node
             ),
             "if it runs, call `zmesh doctor` with its client address; if it never returns, it is \
              removed from the list after a day",
         )
     });
-    told.collect()
+    findings.collect()
 }
 
-fn versions(look: &Look) -> Option<Finding> {
-    let versions = nodes(look).map(|node| (&*node.name, node.version.clone()));
+fn versions(survey: &Survey) -> Option<Finding> {
+    let versions = nodes(survey).map(|node| (&*node.name, node.version.clone()));
     Some(Finding::new(
         format!("versions differ: {}", differ(versions)?),
         "this is normal during an upgrade; upgrade the remaining nodes",
     ))
 }
 
-fn settings(look: &Look) -> Option<Finding> {
-    let hashes = look.seen.iter().filter_map(|seen| {
+fn settings(survey: &Survey) -> Option<Finding> {
+    let hashes = survey.seen.iter().filter_map(|seen| {
         let metrics = seen.metrics.as_deref()?;
         let (_, hash) = samples(metrics, "zmesh_config_hash").next()?;
         Some((&*seen.name, format!("{hash:.0}")))
@@ -105,8 +105,8 @@ fn settings(look: &Look) -> Option<Finding> {
     ))
 }
 
-fn clocks(look: &Look) -> Option<Finding> {
-    let known: Vec<(&str, i64)> = look
+fn clocks(survey: &Survey) -> Option<Finding> {
+    let known: Vec<(&str, i64)> = survey
         .seen
         .iter()
         .filter_map(|seen| Some((&*seen.name, seen.ahead?)))
@@ -125,9 +125,9 @@ fn clocks(look: &Look) -> Option<Finding> {
 }
 
 /// Joins refused since the nodes started.
-fn refused(look: &Look) -> Vec<Finding> {
-    let mut told = Vec::new();
-    for seen in &look.seen {
+fn refused(survey: &Survey) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for seen in &survey.seen {
         let metrics = seen.metrics.as_deref().unwrap_or_default();
         for (labels, count) in samples(metrics, "zmesh_joins_refused_total") {
             if count < 1.0 {
@@ -142,14 +142,14 @@ fn refused(look: &Look) -> Vec<Finding> {
                 Some("seed") => format!("a seed has refused {} {count:.0} times", seen.name),
                 _ => format!("{} has refused joins {count:.0} times", seen.name),
             };
-            told.push(Finding::new(
+            findings.push(Finding::new(
                 format!("{by} since it started: another {reason}"),
                 "the log contains both values: a --seed belongs to another mesh, or a node has \
                  another --cluster or version",
             ));
         }
     }
-    told
+    findings
 }
 
 /// The samples of a metric: labels and value.
@@ -164,7 +164,7 @@ fn samples<'a>(page: &'a str, name: &'a str) -> impl Iterator<Item = (&'a str, f
 
 #[cfg(test)]
 mod tests {
-    use super::super::look::Seen;
+    use super::super::survey::Seen;
     use super::*;
     use zmesh_node::report::{Mesh, MeshNode, Node, Overview};
 
@@ -177,7 +177,7 @@ mod tests {
         }
     }
 
-    fn look(seen: Vec<Seen>, views: &[(&str, &str)]) -> Look {
+    fn survey(seen: Vec<Seen>, views: &[(&str, &str)]) -> Survey {
         let nodes = views.iter().map(|(name, view)| {
             let node = Node {
                 name: (*name).into(),
@@ -198,27 +198,27 @@ mod tests {
             nodes: nodes.collect(),
             ..Mesh::default()
         };
-        Look {
+        Survey {
             mesh,
             reaches: Vec::new(),
             seen,
-            further: Vec::new(),
+            other_nodes: Vec::new(),
         }
     }
 
-    fn told(look: &Look) -> (Vec<String>, Vec<String>) {
+    fn texts(survey: &Survey) -> (Vec<String>, Vec<String>) {
         let mut diagnosis = Diagnosis::default();
-        judge(look, &mut diagnosis);
+        judge(survey, &mut diagnosis);
         let texts = |all: Vec<Finding>| all.into_iter().map(|it| it.text).collect();
         (texts(diagnosis.problems), texts(diagnosis.notes))
     }
 
     #[test]
     fn views_that_differ_are_a_problem_and_versions_a_note() {
-        let (problems, notes) = told(&look(Vec::new(), &[("a", "x"), ("b", "y"), ("c", "y")]));
+        let (problems, notes) = texts(&survey(Vec::new(), &[("a", "x"), ("b", "y"), ("c", "y")]));
         assert_eq!(problems, ["views differ: a: x / b c: y"]);
         assert_eq!(notes, ["versions differ: a: x / b c: y"]);
-        let (problems, notes) = told(&look(Vec::new(), &[("a", "x"), ("b", "x")]));
+        let (problems, notes) = texts(&survey(Vec::new(), &[("a", "x"), ("b", "x")]));
         assert!(problems.is_empty() && notes.is_empty());
     }
 
@@ -230,7 +230,7 @@ mod tests {
             seen("a", -1, "zmesh_config_hash{node=\"a\"} 8\n"),
             seen("b", 4, page),
         ];
-        let (problems, notes) = told(&look(seen, &[]));
+        let (problems, notes) = texts(&survey(seen, &[]));
         assert!(problems.is_empty());
         assert_eq!(
             notes,

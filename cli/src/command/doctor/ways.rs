@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::look::{Further, Look, Told};
+use super::survey::{Advertised, OtherNode, Survey};
 use super::{Diagnosis, Finding};
 use crate::address::Address;
 use crate::output::counted;
@@ -23,10 +23,10 @@ struct Tried {
     failed: BTreeMap<String, String>,
 }
 
-pub(super) fn judge(look: &Look, diagnosis: &mut Diagnosis) {
-    for (name, reach) in &look.reaches {
+pub(super) fn judge(survey: &Survey, diagnosis: &mut Diagnosis) {
+    for (name, reach) in &survey.reaches {
         let Err(error) = reach else { continue };
-        let mut nodes = look.mesh.nodes.iter();
+        let mut nodes = survey.mesh.nodes.iter();
         if nodes.any(|node| node.name == *name && node.error.is_some()) {
             continue; // Another finding reports that it does not respond.
         }
@@ -35,23 +35,23 @@ pub(super) fn judge(look: &Look, diagnosis: &mut Diagnosis) {
             "the results below are incomplete; see the log of this member",
         ));
     }
-    let tried = tried(look);
-    for (target, who) in &tried {
-        if !who.failed.is_empty() {
-            diagnosis.problems.push(between(target, who, &tried));
+    let tried = tried(survey);
+    for (target, attempts) in &tried {
+        if !attempts.failed.is_empty() {
+            diagnosis.problems.push(between(target, attempts, &tried));
         }
     }
-    from_here(look, &tried, diagnosis);
-    for (address, further) in &look.further {
+    from_here(survey, &tried, diagnosis);
+    for (address, other_nodes) in &survey.other_nodes {
         diagnosis
             .problems
-            .extend(of_further(look, address, further));
+            .extend(of_other_node(survey, address, other_nodes));
     }
 }
 
-fn tried(look: &Look) -> BTreeMap<Target, Tried> {
+fn tried(survey: &Survey) -> BTreeMap<Target, Tried> {
     let mut all: BTreeMap<Target, Tried> = BTreeMap::new();
-    for (_, reach) in &look.reaches {
+    for (_, reach) in &survey.reaches {
         let Ok(reach) = reach else { continue };
         for attempt in &reach.attempts {
             let target = Target {
@@ -59,10 +59,10 @@ fn tried(look: &Look) -> BTreeMap<Target, Tried> {
                 port: attempt.port.clone(),
                 address: attempt.address.clone(),
             };
-            let who = all.entry(target).or_default();
+            let attempts = all.entry(target).or_default();
             match &attempt.error {
-                None => drop(who.reached.insert(reach.node.clone())),
-                Some(error) => drop(who.failed.insert(reach.node.clone(), error.clone())),
+                None => drop(attempts.reached.insert(reach.node.clone())),
+                Some(error) => drop(attempts.failed.insert(reach.node.clone(), error.clone())),
             }
         }
     }
@@ -70,9 +70,9 @@ fn tried(look: &Look) -> BTreeMap<Target, Tried> {
 }
 
 /// The finding for an address that some members cannot reach.
-fn between(target: &Target, who: &Tried, all: &BTreeMap<Target, Tried>) -> Finding {
-    let failed: Vec<&str> = who.failed.keys().map(String::as_str).collect();
-    let errors: BTreeSet<&str> = who.failed.values().map(String::as_str).collect();
+fn between(target: &Target, attempts: &Tried, all: &BTreeMap<Target, Tried>) -> Finding {
+    let failed: Vec<&str> = attempts.failed.keys().map(String::as_str).collect();
+    let errors: BTreeSet<&str> = attempts.failed.values().map(String::as_str).collect();
     let errors: Vec<&str> = errors.into_iter().collect();
     let text = format!(
         "{} address {} of {} cannot be reached by {}: {}",
@@ -83,13 +83,13 @@ fn between(target: &Target, who: &Tried, all: &BTreeMap<Target, Tried>) -> Findi
         errors.join("; ")
     );
     let mut same_peer = all.iter().filter(|(other, _)| other.peer == target.peer);
-    let no_port = same_peer.all(|(_, who)| who.reached.is_empty());
-    Finding::new(text, remedy(target, who, &errors.join(" "), no_port))
+    let no_port = same_peer.all(|(_, attempts)| attempts.reached.is_empty());
+    Finding::new(text, remedy(target, attempts, &errors.join(" "), no_port))
 }
 
-fn remedy(target: &Target, who: &Tried, errors: &str, no_port: bool) -> String {
+fn remedy(target: &Target, attempts: &Tried, errors: &str, no_port: bool) -> String {
     let (peer, port) = (&target.peer, &target.port);
-    let reached = !who.reached.is_empty();
+    let reached = !attempts.reached.is_empty();
     let errors = errors.to_lowercase();
     if errors.contains("lookup") || errors.contains("name or service") || errors.contains("resolv")
     {
@@ -99,7 +99,7 @@ fn remedy(target: &Target, who: &Tried, errors: &str, no_port: bool) -> String {
         );
     }
     if reached {
-        let reached: Vec<&str> = who.reached.iter().map(String::as_str).collect();
+        let reached: Vec<&str> = attempts.reached.iter().map(String::as_str).collect();
         return format!(
             "{} can reach it: check the firewalls and routes of the other members",
             reached.join(", ")
@@ -133,20 +133,20 @@ fn flag(port: &str) -> &'static str {
 }
 
 /// Addresses that this machine cannot reach. If other members can reach them, that may be intended.
-fn from_here(look: &Look, tried: &BTreeMap<Target, Tried>, diagnosis: &mut Diagnosis) {
+fn from_here(survey: &Survey, tried: &BTreeMap<Target, Tried>, diagnosis: &mut Diagnosis) {
     let mut only_here: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for seen in &look.seen {
-        for told in &seen.unreached {
+    for seen in &survey.seen {
+        for advertised in &seen.unreached {
             let known = tried
                 .iter()
-                .find(|(target, _)| target.peer == seen.name && target.port == told.port);
+                .find(|(target, _)| target.peer == seen.name && target.port == advertised.port);
             match known {
-                Some((_, who)) if who.reached.is_empty() => {} // Reported above.
+                Some((_, attempts)) if attempts.reached.is_empty() => {} // Reported above.
                 Some(_) => only_here
                     .entry(&seen.name)
                     .or_default()
-                    .push(format!("{} {}", told.port, told.address)),
-                None => diagnosis.problems.push(alone(&seen.name, told)),
+                    .push(format!("{} {}", advertised.port, advertised.address)),
+                None => diagnosis.problems.push(alone(&seen.name, advertised)),
             }
         }
     }
@@ -159,11 +159,11 @@ fn from_here(look: &Look, tried: &BTreeMap<Target, Tried>, diagnosis: &mut Diagn
 }
 
 /// The finding for an address that only this machine has tried.
-fn alone(name: &str, told: &Told) -> Finding {
+fn alone(name: &str, advertised: &Advertised) -> Finding {
     Finding::new(
         format!(
             "this machine cannot reach the {} address {} of {name}",
-            told.port, told.address
+            advertised.port, advertised.address
         ),
         format!(
             "no member has tested it. The --advertise of {name} must be an address that all \
@@ -173,9 +173,13 @@ fn alone(name: &str, told: &Told) -> Finding {
 }
 
 /// The findings for another node on the command line, which should be in the mesh.
-fn of_further(look: &Look, address: &Address, further: &Result<Further, String>) -> Vec<Finding> {
-    let further = match further {
-        Ok(further) => further,
+fn of_other_node(
+    survey: &Survey,
+    address: &Address,
+    other: &Result<OtherNode, String>,
+) -> Vec<Finding> {
+    let other = match other {
+        Ok(other) => other,
         Err(error) => {
             let text = format!("{address} does not respond: {error}");
             return vec![Finding::new(
@@ -184,7 +188,7 @@ fn of_further(look: &Look, address: &Address, further: &Result<Further, String>)
             )];
         }
     };
-    let (node, mesh) = (&further.node, &look.mesh);
+    let (node, mesh) = (&other.node, &survey.mesh);
     if node.cluster != mesh.cluster {
         return vec![Finding::new(
             format!(
@@ -195,8 +199,8 @@ fn of_further(look: &Look, address: &Address, further: &Result<Further, String>)
         )];
     }
     let living = mesh.nodes.iter().any(|it| {
-        let told = it.overview.as_ref().map(|it| &it.node.gossip);
-        it.name == node.name && told.is_none_or(|gossip| *gossip == node.gossip)
+        let advertised = it.overview.as_ref().map(|it| &it.node.gossip);
+        it.name == node.name && advertised.is_none_or(|gossip| *gossip == node.gossip)
     });
     if living {
         return Vec::new();
@@ -211,22 +215,27 @@ fn of_further(look: &Look, address: &Address, further: &Result<Further, String>)
         format!(
             "its --seed must be the gossip address of a member, such as {}, and the members must \
              be able to reach its own gossip address {}; its log lists seeds that do not respond",
-            gossip_of(look),
+            gossip_of(survey),
             node.gossip
         ),
     )];
-    found.extend(further.unreached.iter().map(|told| alone(&node.name, told)));
+    found.extend(
+        other
+            .unreached
+            .iter()
+            .map(|advertised| alone(&node.name, advertised)),
+    );
     found
 }
 
-fn gossip_of(look: &Look) -> &str {
-    let own = look.mesh.members.iter().find(|it| it.me);
+fn gossip_of(survey: &Survey) -> &str {
+    let own = survey.mesh.members.iter().find(|it| it.me);
     own.map_or("HOST:GOSSIPPORT", |member| &member.gossip)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::look::Seen;
+    use super::super::survey::Seen;
     use super::*;
     use zmesh_node::report::{Mesh, Node, Reach, ReachAttempt};
 
@@ -240,7 +249,7 @@ mod tests {
         }
     }
 
-    fn look(reaches: Vec<(&str, Vec<ReachAttempt>)>) -> Look {
+    fn survey(reaches: Vec<(&str, Vec<ReachAttempt>)>) -> Survey {
         let reaches = reaches.into_iter().map(|(node, attempts)| {
             let reach = Reach {
                 node: node.into(),
@@ -248,29 +257,29 @@ mod tests {
             };
             (node.to_string(), Ok(reach))
         });
-        Look {
+        Survey {
             mesh: Mesh::default(),
             reaches: reaches.collect(),
             seen: Vec::new(),
-            further: Vec::new(),
+            other_nodes: Vec::new(),
         }
     }
 
-    fn diagnosis(look: &Look) -> Diagnosis {
+    fn diagnosis(survey: &Survey) -> Diagnosis {
         let mut diagnosis = Diagnosis::default();
-        judge(look, &mut diagnosis);
+        judge(survey, &mut diagnosis);
         diagnosis
     }
 
     #[test]
-    fn an_address_that_fails_is_named_once_with_all_who_fail() {
+    fn an_unreachable_address_is_named_once_with_all_affected_members() {
         let refused = Some("Connection refused");
         let ports = |error| {
             ["client", "gossip", "link"]
                 .map(|it| attempt("c", it, error))
                 .into()
         };
-        let found = diagnosis(&look(vec![("a", ports(refused)), ("b", ports(refused))]));
+        let found = diagnosis(&survey(vec![("a", ports(refused)), ("b", ports(refused))]));
         assert_eq!(found.problems.len(), 3);
         let text = &found.problems[1].text;
         assert_eq!(
@@ -285,7 +294,7 @@ mod tests {
             "{remedy}"
         );
         assert!(
-            diagnosis(&look(vec![("a", ports(None))]))
+            diagnosis(&survey(vec![("a", ports(None))]))
                 .problems
                 .is_empty()
         );
@@ -297,13 +306,13 @@ mod tests {
             attempt("c", "client", None),
             attempt("c", "link", Some("no answer within 1500 ms")),
         ];
-        let found = diagnosis(&look(vec![("a", one_port)]));
+        let found = diagnosis(&survey(vec![("a", one_port)]));
         let remedy = &found.problems[0].remedy;
         assert!(
             remedy.contains("--link-port") && remedy.contains("firewall"),
             "{remedy}"
         );
-        let one_host = look(vec![
+        let one_host = survey(vec![
             ("a", vec![attempt("c", "link", None)]),
             ("b", vec![attempt("c", "link", Some("timed out"))]),
         ]);
@@ -312,16 +321,16 @@ mod tests {
     }
 
     #[test]
-    fn what_only_this_machine_does_not_reach_is_a_note_and_alone_a_problem() {
+    fn an_address_unreachable_from_here_is_only_a_note_if_a_member_reaches_it() {
         let seen = |name: &str| Seen {
             name: name.into(),
-            unreached: vec![Told {
+            unreached: vec![Advertised {
                 port: "link",
                 address: "10.0.0.9:1".into(),
             }],
             ..Seen::default()
         };
-        let mut both = look(vec![("a", vec![attempt("c", "link", None)])]);
+        let mut both = survey(vec![("a", vec![attempt("c", "link", None)])]);
         both.seen = vec![seen("c")];
         let found = diagnosis(&both);
         assert_eq!((found.problems.len(), found.notes.len()), (0, 1));
@@ -332,8 +341,8 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_should_be_a_member_is_told_what_keeps_it_out() {
-        let of = |cluster: &str| Further {
+    fn the_reason_why_a_node_is_not_a_member_is_reported() {
+        let of = |cluster: &str| OtherNode {
             node: Node {
                 name: "x".into(),
                 cluster: cluster.into(),
@@ -342,16 +351,16 @@ mod tests {
             },
             unreached: Vec::new(),
         };
-        let mut look = look(Vec::new());
+        let mut survey = survey(Vec::new());
         let address: Address = "127.0.0.1:1".parse().expect("valid");
-        for (further, told) in [
+        for (other, expected) in [
             (Err("nobody".to_string()), "does not respond"),
             (Ok(of("other")), "is in cluster other"),
             (Ok(of("")), "is not a member"),
         ] {
-            look.further = vec![(address.clone(), further)];
-            let found = diagnosis(&look);
-            assert!(found.problems[0].text.contains(told), "{found:?}");
+            survey.other_nodes = vec![(address.clone(), other)];
+            let found = diagnosis(&survey);
+            assert!(found.problems[0].text.contains(expected), "{found:?}");
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::http::{self, Answer};
 /// Timeout of the first connection.
 const NODE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval at which the members are queried.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum wait for an event before new members are connected.
 const WAIT_MS: i32 = 200;
 /// Maximum number of members to follow. Their addresses are kept, so that another member can be
@@ -52,7 +52,7 @@ impl Following {
             .connect(&node.endpoint(reached))
             .with_context(|| format!("cannot connect to {reached}"))?;
         let (sender, changes) = channel();
-        let mut scout = Scout {
+        let mut scout = MemberPoller {
             first: node.clone(),
             first_at: reached,
             mesh,
@@ -62,8 +62,8 @@ impl Following {
         thread::Builder::new()
             .name("members".into())
             .spawn(move || {
-                while scout.look(&sender) {
-                    thread::sleep(LOOK);
+                while scout.poll(&sender) {
+                    thread::sleep(POLL_INTERVAL);
                 }
             })
             .context("cannot start a thread")?;
@@ -90,7 +90,7 @@ impl Following {
 }
 
 /// Queries the members regularly, and reports on stderr if no node answers.
-struct Scout {
+struct MemberPoller {
     first: Address,
     first_at: SocketAddr,
     mesh: bool,
@@ -100,9 +100,9 @@ struct Scout {
     missed: bool,
 }
 
-impl Scout {
+impl MemberPoller {
     /// Queries the members once. Returns false if the receiver has gone.
-    fn look(&mut self, changes: &Sender<Change>) -> bool {
+    fn poll(&mut self, changes: &Sender<Change>) -> bool {
         let members = self.members();
         if members.is_none() != self.missed {
             self.missed = !self.missed;

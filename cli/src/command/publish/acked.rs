@@ -74,14 +74,14 @@ impl<'a> Acked<'a> {
                     false => format!("{id}: acked by {receivers} nodes and groups"),
                 }
             }
-            [verb, code, words, _] if verb == b"$zmesh.error" => {
+            [verb, code, reason, _] if verb == b"$zmesh.error" => {
                 self.failed = true;
-                let (code, words) = (text(code), text(words));
+                let (code, reason) = (text(code), text(reason));
                 if !self.args.json {
-                    eprintln!("{code}: {words} (message {id})");
+                    eprintln!("{code}: {reason} (message {id})");
                     return Ok(());
                 }
-                serde_json::json!({ "id": id, "error": code, "text": words }).to_string()
+                serde_json::json!({ "id": id, "error": code, "text": reason }).to_string()
             }
             other => bail!(
                 "the node answers with {} frames: is it another version?",

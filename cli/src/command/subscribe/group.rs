@@ -5,7 +5,7 @@ use anyhow::Result;
 use super::{SubArgs, form, prefixes};
 use crate::exit::Outcome;
 use crate::output::Output;
-use crate::worker::{Worker, words};
+use crate::worker::{Worker, registration};
 
 /// The member's credit. Messages not printed when the member ends go to other members.
 const CREDIT: u64 = 100;
@@ -15,7 +15,7 @@ pub(super) fn run(args: &SubArgs, group: &str) -> Result<Outcome> {
     let mut left = args.count.unwrap_or(u64::MAX);
     let credit = CREDIT.min(left).to_string();
     let join = prefixes(args).into_iter().map(|prefix| {
-        let mut join = words(&["$zmesh.subscribe", prefix, group, &credit]);
+        let mut join = registration(&["$zmesh.subscribe", prefix, group, &credit]);
         join.extend(args.sticky.then(|| "sticky".into()));
         join
     });
@@ -42,10 +42,10 @@ pub(super) fn run(args: &SubArgs, group: &str) -> Result<Outcome> {
         if left == 0 {
             // Without this, `done` would bring more messages.
             for prefix in prefixes(args) {
-                worker.say(&["$zmesh.unsubscribe", prefix, group])?;
+                worker.send(&["$zmesh.unsubscribe", prefix, group])?;
             }
         }
-        worker.say(&[&b"$zmesh.done"[..], id])?;
+        worker.send(&[&b"$zmesh.done"[..], id])?;
     }
     Ok(Outcome::Done)
 }

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_value_is_asked_for_twice() {
+    fn no_value_is_requested_twice() {
         let prefixes = BTreeSet::from(["A.", "A.b", "A.b.c", "B", "AB"]);
         assert_eq!(apart(prefixes), ["A.", "AB", "B"]);
     }

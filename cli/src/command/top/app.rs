@@ -3,7 +3,7 @@
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
 use super::grid::{Grid, Section};
-use super::sample::{History, Sample, Wish};
+use super::sample::{History, Sample, Selection};
 
 /// Number of rows that the page keys move.
 const PAGE: isize = 10;
@@ -24,10 +24,10 @@ pub(super) struct App {
 
 /// The effect of a key beyond the state.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum After {
+pub(super) enum Effect {
     Nothing,
     /// A new snapshot is needed.
-    Look,
+    Refresh,
     Leave,
 }
 
@@ -44,16 +44,16 @@ impl App {
     }
 
     /// The data that the next snapshot needs.
-    pub(super) fn wish(&self) -> Wish {
-        Wish {
+    pub(super) fn selection(&self) -> Selection {
+        Selection {
             node: self.node.clone(),
             links: self.section == Section::Links,
             clients: self.section == Section::Clients,
         }
     }
 
-    pub(super) fn take(&mut self, look: anyhow::Result<Sample>) {
-        match look {
+    pub(super) fn take(&mut self, sample: anyhow::Result<Sample>) {
+        match sample {
             Ok(sample) => {
                 self.failure = None;
                 match &mut self.history {
@@ -84,14 +84,14 @@ impl App {
         Some(self.rows[self.section as usize].min(last))
     }
 
-    pub(super) fn key(&mut self, key: KeyEvent) -> After {
+    pub(super) fn key(&mut self, key: KeyEvent) -> Effect {
         if key.kind == KeyEventKind::Release {
-            return After::Nothing;
+            return Effect::Nothing;
         }
         let control = key.modifiers.contains(KeyModifiers::CONTROL);
         match key.code {
-            KeyCode::Char('q') | KeyCode::Esc => return After::Leave,
-            KeyCode::Char('c') if control => return After::Leave,
+            KeyCode::Char('q') | KeyCode::Esc => return Effect::Leave,
+            KeyCode::Char('c') if control => return Effect::Leave,
             KeyCode::Char(digit @ '1'..='6') => {
                 return self.show(Section::ALL[digit as usize - '1' as usize]);
             }
@@ -114,15 +114,15 @@ impl App {
             KeyCode::Char('p') => return self.other_node(-1),
             _ => {}
         }
-        After::Nothing
+        Effect::Nothing
     }
 
-    fn show(&mut self, section: Section) -> After {
+    fn show(&mut self, section: Section) -> Effect {
         self.section = section;
-        After::Look
+        Effect::Refresh
     }
 
-    fn turn(&mut self, sections: usize) -> After {
+    fn turn(&mut self, sections: usize) -> Effect {
         self.show(Section::ALL[(self.section as usize + sections) % Section::ALL.len()])
     }
 
@@ -141,37 +141,37 @@ impl App {
 
     /// Shows the clients of the selected node, or of the owner of the selected topic, service or
     /// queue.
-    fn enter(&mut self) -> After {
+    fn enter(&mut self) -> Effect {
         let column = match self.section {
             Section::Nodes | Section::Links => 0,
             Section::Topics | Section::Services | Section::Queues => 1,
-            Section::Clients => return After::Nothing,
+            Section::Clients => return Effect::Nothing,
         };
         let Some(grid) = self.grid() else {
-            return After::Nothing;
+            return Effect::Nothing;
         };
         let Some(row) = self.row(grid.rows.len()) else {
-            return After::Nothing;
+            return Effect::Nothing;
         };
         self.node = Some(grid.rows[row][column].text.clone());
         self.show(Section::Clients)
     }
 
     /// Shows the links and clients of the next or previous living node, by name.
-    fn other_node(&mut self, step: isize) -> After {
+    fn other_node(&mut self, step: isize) -> Effect {
         let Some(history) = &self.history else {
-            return After::Nothing;
+            return Effect::Nothing;
         };
         let mesh = &history.now.mesh;
         let names: Vec<&str> = mesh.nodes.iter().map(|node| &*node.name).collect();
         if names.is_empty() {
-            return After::Nothing;
+            return Effect::Nothing;
         }
         let shown = self.node.as_deref().unwrap_or(&mesh.node);
         let at = names.iter().position(|name| *name == shown).unwrap_or(0);
         let next = (at as isize + step).rem_euclid(names.len() as isize);
         self.node = Some(names[next as usize].into());
-        After::Look
+        Effect::Refresh
     }
 }
 
@@ -203,8 +203,8 @@ mod tests {
         app
     }
 
-    fn press(app: &mut App, keys: &[KeyCode]) -> After {
-        let mut after = After::Nothing;
+    fn press(app: &mut App, keys: &[KeyCode]) -> Effect {
+        let mut after = Effect::Nothing;
         for key in keys {
             after = app.key(KeyEvent::new(*key, KeyModifiers::NONE));
         }
@@ -214,15 +214,15 @@ mod tests {
     #[test]
     fn keys_leave_choose_a_section_and_sort() {
         let mut app = app();
-        assert_eq!(press(&mut app, &[KeyCode::Char('q')]), After::Leave);
-        assert_eq!(press(&mut app, &[KeyCode::Esc]), After::Leave);
+        assert_eq!(press(&mut app, &[KeyCode::Char('q')]), Effect::Leave);
+        assert_eq!(press(&mut app, &[KeyCode::Esc]), Effect::Leave);
         let interrupt = KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL);
-        assert_eq!(app.key(interrupt), After::Leave);
-        assert_eq!(press(&mut app, &[KeyCode::Char('3')]), After::Look);
+        assert_eq!(app.key(interrupt), Effect::Leave);
+        assert_eq!(press(&mut app, &[KeyCode::Char('3')]), Effect::Refresh);
         assert_eq!(app.section, Section::Topics);
         press(&mut app, &[KeyCode::Tab]);
         assert_eq!(app.section, Section::Clients);
-        assert!(app.wish().clients);
+        assert!(app.selection().clients);
         press(&mut app, &[KeyCode::Char('6'), KeyCode::BackTab]);
         assert_eq!(app.section, Section::Services);
         press(&mut app, &[KeyCode::Tab, KeyCode::Tab, KeyCode::Left]);
@@ -235,13 +235,17 @@ mod tests {
     fn the_clients_of_the_chosen_node_are_asked_for() {
         let mut app = app();
         press(&mut app, &[KeyCode::Down, KeyCode::Down, KeyCode::Up]);
-        assert_eq!(press(&mut app, &[KeyCode::Enter]), After::Look);
+        assert_eq!(press(&mut app, &[KeyCode::Enter]), Effect::Refresh);
         assert_eq!(app.section, Section::Clients);
-        assert_eq!(app.wish().node.as_deref(), Some("b"));
+        assert_eq!(app.selection().node.as_deref(), Some("b"));
         press(&mut app, &[KeyCode::Char('n'), KeyCode::Char('n')]);
-        assert_eq!(app.wish().node.as_deref(), Some("a"), "round and round");
+        assert_eq!(
+            app.selection().node.as_deref(),
+            Some("a"),
+            "round and round"
+        );
         press(&mut app, &[KeyCode::Char('p')]);
-        assert_eq!(app.wish().node.as_deref(), Some("c"));
+        assert_eq!(app.selection().node.as_deref(), Some("c"));
     }
 
     #[test]

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_or_large_terminal_and_many_nodes_are_no_trouble() {
+    fn drawing_works_with_any_terminal_size_and_many_nodes() {
         for (width, height) in [(1, 1), (10, 4), (80, 24), (300, 100)] {
             screen(&app(0), width, height);
             screen(&app(500), width, height);
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_cannot_move_the_cursor_and_a_failure_is_told() {
+    fn a_topic_cannot_move_the_cursor_and_a_failure_is_shown() {
         let mut app = app(1);
         app.section = Section::Topics;
         app.take(Err(anyhow::anyhow!("nobody there")));

@@ -7,44 +7,52 @@ use std::time::Instant;
 use anyhow::{Context, Result};
 
 use super::INTERVAL;
-use super::sample::{Sample, Wish};
+use super::sample::{Sample, Selection};
 use crate::address::Address;
 
 /// The snapshots, and the channel that selects their data.
 pub(super) struct Feed {
-    pub(super) looks: Receiver<Result<Sample>>,
-    wishes: Sender<Wish>,
+    pub(super) samples: Receiver<Result<Sample>>,
+    selections: Sender<Selection>,
 }
 
 impl Feed {
-    pub(super) fn start(node: &Address, wish: Wish) -> Result<Self> {
-        let (send_look, looks) = channel();
-        let (wishes, wished) = channel();
+    pub(super) fn start(node: &Address, selection: Selection) -> Result<Self> {
+        let (send_sample, samples) = channel();
+        let (selections, selected) = channel();
         let node = node.clone();
         thread::Builder::new()
-            .name("looks".into())
-            .spawn(move || follow(&node, wish, &wished, &send_look))
+            .name("samples".into())
+            .spawn(move || follow(&node, selection, &selected, &send_sample))
             .context("cannot start a thread")?;
-        Ok(Self { looks, wishes })
+        Ok(Self {
+            samples,
+            selections,
+        })
     }
 
-    pub(super) fn wish(&self, wish: Wish) {
+    pub(super) fn select(&self, selection: Selection) {
         // If the thread has ended, the receiver of the snapshots reports it.
-        let _ = self.wishes.send(wish);
+        let _ = self.selections.send(selection);
     }
 }
 
 /// Takes snapshots until the receiver has gone.
-fn follow(node: &Address, mut wish: Wish, wished: &Receiver<Wish>, looks: &Sender<Result<Sample>>) {
+fn follow(
+    node: &Address,
+    mut selection: Selection,
+    selected: &Receiver<Selection>,
+    samples: &Sender<Result<Sample>>,
+) {
     loop {
         let begun = Instant::now();
-        if looks.send(Sample::take(node, &wish)).is_err() {
+        if samples.send(Sample::take(node, &selection)).is_err() {
             return;
         }
         let left = INTERVAL.saturating_sub(begun.elapsed());
-        match wished.recv_timeout(left) {
+        match selected.recv_timeout(left) {
             // Only the last of several counts.
-            Ok(new) => wish = wished.try_iter().last().unwrap_or(new),
+            Ok(new) => selection = selected.try_iter().last().unwrap_or(new),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,
         }

@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn each_section_shows_rates_of_what_rose() {
+    fn each_section_shows_the_rates_of_its_counters() {
         let nodes = rows(Section::Nodes);
         assert_eq!(nodes[0][..3], ["a", "ready", "20"]);
         assert_eq!(nodes[1][..3], ["b", "dead", ""]);
@@ -483,7 +483,7 @@ mod tests {
     }
 
     #[test]
-    fn times_lose_the_zeros_that_say_nothing() {
+    fn times_have_no_trailing_zeros() {
         assert_eq!(trimmed("100.000µs"), "100µs");
         assert_eq!(trimmed("2.500ms"), "2.5ms");
         assert_eq!(trimmed("10s"), "10s");

@@ -13,14 +13,14 @@ const LEAST_MS: u64 = 500;
 
 /// The data that a snapshot contains besides the mesh.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Wish {
+pub(super) struct Selection {
     /// The node whose links and clients are included; `None` for the one that answers.
     pub(super) node: Option<String>,
     pub(super) links: bool,
     pub(super) clients: bool,
 }
 
-impl Wish {
+impl Selection {
     pub(super) fn everything() -> Self {
         Self {
             node: None,
@@ -54,18 +54,18 @@ pub(super) fn mesh_text(node: &Address) -> Result<String> {
 }
 
 impl Sample {
-    pub(super) fn take(node: &Address, wish: &Wish) -> Result<Self> {
+    pub(super) fn take(node: &Address, selection: &Selection) -> Result<Self> {
         let mesh: Mesh = http::read(node, &mesh_text(node)?)?;
-        let of = wish.node.clone().unwrap_or_else(|| mesh.node.clone());
+        let of = selection.node.clone().unwrap_or_else(|| mesh.node.clone());
         let mut sample = Self {
             mesh,
             node: of,
             ..Self::default()
         };
-        if wish.links {
+        if selection.links {
             sample.links = sample.of_node(node, "links");
         }
-        if wish.clients {
+        if selection.clients {
             sample.clients = sample.of_node(node, "connections");
         }
         Ok(sample)
@@ -223,9 +223,9 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_is_the_difference_and_a_counter_that_fell_began_anew() {
+    fn a_rate_is_a_difference_and_a_lower_counter_means_a_restart() {
         let mut history = History::new(at(1000));
-        assert_eq!(history.rate(Some(1), 5), None, "one look only");
+        assert_eq!(history.rate(Some(1), 5), None, "only one sample");
         history.push(at(3000));
         assert_eq!(history.rate(Some(1), 5), Some(2.0));
         assert_eq!(history.rate(Some(10), 4), Some(2.0));
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_look_soon_after_another_is_compared_with_the_one_before() {
+    fn a_sample_that_follows_too_soon_keeps_the_older_baseline() {
         let mut history = History::new(at(1000));
         history.push(at(2000));
         history.push(at(2010));

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event};
 
-use super::app::{After, App};
+use super::app::{App, Effect};
 use super::draw;
 use super::feed::Feed;
 use crate::address::Address;
@@ -21,9 +21,12 @@ const WAIT: Duration = Duration::from_millis(100);
 /// Shows the mesh until a key or a signal ends it.
 pub(super) fn run(node: &Address) -> Result<()> {
     let mut app = App::new();
-    let feed = Feed::start(node, app.wish())?;
+    let feed = Feed::start(node, app.selection())?;
     // If the node does not answer, the error appears on the ordinary terminal.
-    app.take(Ok(feed.looks.recv().context("the looks ended")??));
+    app.take(Ok(feed
+        .samples
+        .recv()
+        .context("the thread that queries the mesh has ended")??));
     let stop = Arc::new(AtomicBool::new(false));
     let stopped = Arc::clone(&stop);
     signals::on_stop(move || stop.store(true, Ordering::Relaxed))?;
@@ -42,10 +45,12 @@ fn show(
 ) -> Result<()> {
     while !stopped.load(Ordering::Relaxed) {
         loop {
-            match feed.looks.try_recv() {
-                Ok(look) => app.take(look),
+            match feed.samples.try_recv() {
+                Ok(sample) => app.take(sample),
                 Err(TryRecvError::Empty) => break,
-                Err(TryRecvError::Disconnected) => bail!("the looks at the mesh ended"),
+                Err(TryRecvError::Disconnected) => {
+                    bail!("the thread that queries the mesh has ended")
+                }
             }
         }
         terminal.draw(|frame| draw::draw(frame, app))?;
@@ -54,9 +59,9 @@ fn show(
         }
         if let Event::Key(key) = event::read()? {
             match app.key(key) {
-                After::Leave => return Ok(()),
-                After::Look => feed.wish(app.wish()),
-                After::Nothing => {}
+                Effect::Leave => return Ok(()),
+                Effect::Refresh => feed.select(app.selection()),
+                Effect::Nothing => {}
             }
         }
     }

@@ -37,8 +37,8 @@ pub(super) fn queues(history: &History) -> Vec<Vec<Cell>> {
             Cell::text(&queue.owner),
             Cell::text(match (&queue.copy, queue.copied) {
                 (None, _) => String::new(),
-                (Some(copy), true) => copy.clone(),
-                (Some(copy), false) => format!("{copy}, begun"),
+                (Some(replica), true) => replica.clone(),
+                (Some(replica), false) => format!("{replica}, begun"),
             }),
             Cell::count(queue.staff.workers),
             Cell::count(queue.ready),

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_step_has_its_time_since_the_request_was_asked() {
+    fn every_step_shows_the_time_since_the_request_was_sent() {
         let step = |node: &str, what: &str, at_us, attempt, to: &str| RequestStep {
             node: node.into(),
             what: what.into(),

@@ -19,14 +19,14 @@ const AT_A_TIME: usize = 16;
 const MANY: usize = 20;
 
 /// The collected data.
-pub(super) struct Look {
+pub(super) struct Survey {
     pub(super) mesh: Mesh,
     /// Each living member's attempts to reach the others, or why it did not answer.
     pub(super) reaches: Vec<(String, Result<Reach, String>)>,
     /// The living members as seen from this machine.
     pub(super) seen: Vec<Seen>,
     /// The other nodes on the command line, or why they did not answer.
-    pub(super) further: Vec<(Address, Result<Further, String>)>,
+    pub(super) other_nodes: Vec<(Address, Result<OtherNode, String>)>,
 }
 
 /// A member as seen from this machine.
@@ -34,7 +34,7 @@ pub(super) struct Look {
 pub(super) struct Seen {
     pub(super) name: String,
     /// Advertised addresses that this machine cannot reach.
-    pub(super) unreached: Vec<Told>,
+    pub(super) unreached: Vec<Advertised>,
     /// Its metrics, if this machine can reach it.
     pub(super) metrics: Option<String>,
     /// Seconds by which its clock is ahead of this machine's, if this machine can reach it.
@@ -43,19 +43,19 @@ pub(super) struct Seen {
 
 /// An advertised address of a member.
 #[derive(Clone, Debug)]
-pub(super) struct Told {
+pub(super) struct Advertised {
     /// `client`, `gossip` or `link`.
     pub(super) port: &'static str,
     pub(super) address: String,
 }
 
 /// A node that should be in the mesh.
-pub(super) struct Further {
+pub(super) struct OtherNode {
     pub(super) node: Node,
-    pub(super) unreached: Vec<Told>,
+    pub(super) unreached: Vec<Advertised>,
 }
 
-impl Look {
+impl Survey {
     /// Queries the node, the other members through it, and the other members directly.
     pub(super) fn take(node: &Address, others: &[Address]) -> Result<Self> {
         let body = match http::get(node, "mesh", &[])? {
@@ -67,17 +67,17 @@ impl Look {
         if std::io::stderr().is_terminal() && nodes.len() > MANY {
             eprintln!("asking {} members", nodes.len());
         }
-        let members = each(&nodes, |(name, told)| {
-            let seen = seen(name, told);
-            ((name.clone(), reach(node, told, &seen)), seen)
+        let members = each(&nodes, |(name, advertised)| {
+            let seen = seen(name, advertised);
+            ((name.clone(), reach(node, advertised, &seen)), seen)
         });
         let (reaches, seen) = members.into_iter().unzip();
-        let further = each(others, |address| (address.clone(), further(address)));
+        let other_nodes = each(others, |address| (address.clone(), other_node(address)));
         Ok(Self {
             mesh,
             reaches,
             seen,
-            further,
+            other_nodes,
         })
     }
 
@@ -107,10 +107,10 @@ fn of_member(mesh: &Mesh, node: &zmesh_node::report::MeshNode) -> (String, Node)
 
 /// Lets a member try to reach the others. The request goes through the given node, or else
 /// directly if the member responds to this machine.
-fn reach(node: &Address, told: &Node, seen: &Seen) -> Result<Reach, String> {
+fn reach(node: &Address, advertised: &Node, seen: &Seen) -> Result<Reach, String> {
     let through = read_reach(node, &[("node", &seen.name)]);
     through.or_else(|error| {
-        let client = told.client.parse().ok();
+        let client = advertised.client.parse().ok();
         let client = client.filter(|_| seen.metrics.is_some());
         let direct = client.and_then(|client| read_reach(&client, &[]).ok());
         direct.ok_or(error)
@@ -125,13 +125,13 @@ fn read_reach(node: &Address, query: &[(&str, &str)]) -> Result<Reach, String> {
     }
 }
 
-fn seen(name: &str, told: &Node) -> Seen {
+fn seen(name: &str, advertised: &Node) -> Seen {
     let mut seen = Seen {
         name: name.into(),
-        unreached: unreached(told),
+        unreached: unreached(advertised),
         ..Seen::default()
     };
-    let client = told.client.parse::<Address>().ok();
+    let client = advertised.client.parse::<Address>().ok();
     let client = client.filter(|_| seen.unreached.iter().all(|it| it.port != "client"));
     if let Some((page, date)) = client.and_then(|client| http::page(&client, "/metrics").ok()) {
         let theirs = date.as_deref().and_then(date::of_http);
@@ -142,25 +142,25 @@ fn seen(name: &str, told: &Node) -> Seen {
 }
 
 /// The addresses of a node that refuse connections from this machine.
-fn unreached(told: &Node) -> Vec<Told> {
+fn unreached(advertised: &Node) -> Vec<Advertised> {
     let all = [
-        ("client", &told.client),
-        ("gossip", &told.gossip),
-        ("link", &told.link),
+        ("client", &advertised.client),
+        ("gossip", &advertised.gossip),
+        ("link", &advertised.link),
     ];
     let closed = all.into_iter().filter(|(_, address)| {
         let address = address.parse::<Address>();
         !address.is_ok_and(|address| address.is_there())
     });
     closed
-        .map(|(port, address)| Told {
+        .map(|(port, address)| Advertised {
             port,
             address: address.clone(),
         })
         .collect()
 }
 
-fn further(address: &Address) -> Result<Further, String> {
+fn other_node(address: &Address) -> Result<OtherNode, String> {
     let body = match http::get(address, "node", &[]) {
         Ok(Answer::Yes(body)) => body,
         Ok(Answer::No(reason)) => return Err(reason),
@@ -168,7 +168,7 @@ fn further(address: &Address) -> Result<Further, String> {
     };
     let node: Node = http::read(address, &body).map_err(|error| format!("{error:#}"))?;
     let unreached = unreached(&node);
-    Ok(Further { node, unreached })
+    Ok(OtherNode { node, unreached })
 }
 
 /// Calls `ask` for each item, some of them concurrently. The results keep the order of the items.
@@ -179,17 +179,20 @@ fn each<T: Sync, R: Send>(items: &[T], ask: impl Fn(&T) -> R + Sync) -> Vec<R> {
         for _ in 0..items.len().min(AT_A_TIME) {
             scope.spawn(|| {
                 loop {
-                    let next = left.lock().expect("nobody panics with it").pop_front();
-                    let Some((place, item)) = next else { return };
+                    let next = left
+                        .lock()
+                        .expect("no thread panics with the lock")
+                        .pop_front();
+                    let Some((index, item)) = next else { return };
                     let answer = ask(item);
-                    let mut done = done.lock().expect("nobody panics with it");
-                    done.push((place, answer));
+                    let mut done = done.lock().expect("no thread panics with the lock");
+                    done.push((index, answer));
                 }
             });
         }
     });
-    let mut done = done.into_inner().expect("nobody panics with it");
-    done.sort_by_key(|(place, _)| *place);
+    let mut done = done.into_inner().expect("no thread panics with the lock");
+    done.sort_by_key(|(index, _)| *index);
     done.into_iter().map(|(_, answer)| answer).collect()
 }
 
@@ -198,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_in_the_order_of_the_questions() {
+    fn concurrent_results_keep_the_order_of_their_items() {
         let items: Vec<usize> = (0..100).collect();
         assert_eq!(each(&items, |it| it * 2)[..3], [0, 2, 4]);
         assert!(each(&[] as &[usize], |it| *it).is_empty());
