@@ -71,7 +71,7 @@ const FAILED_BEFORE: [(u64, &str); 17] = [
     ),
     (
         80_000_948,
-        "a former owner told the next one too late what it knew",
+        "the hand-off from a former owner arrived too late",
     ),
     (
         83_008_146,
@@ -110,7 +110,7 @@ fn no_new_seed_has_violations() {
 const VARIED: [u64; 2] = [116, 176];
 
 #[test]
-fn the_same_seed_takes_the_same_course() {
+fn the_same_seed_gives_the_same_run() {
     let mut tables = Tables::default();
     let mut trace = |seed| run(Plan::of_seed(seed, None), &mut tables).trace;
     let [one, other] = VARIED.map(|seed| {
@@ -131,7 +131,7 @@ fn finds(bugs: &[(Planted, Kind)], change: impl Fn(&mut Plan)) {
     assert_eq!(violations, [], "without a planted bug");
     for &(planted, kind) in bugs {
         plan.planted = Some(planted);
-        plan.sought = Some(kind);
+        plan.stop_at = Some(kind);
         let violations = run(plan.clone(), &mut tables).violations;
         let found = violations.iter().any(|(found, _)| *found == kind);
         assert!(found, "{planted:?} gave {violations:?}");
@@ -164,25 +164,25 @@ fn bugs_in_a_calm_mesh_are_found() {
         (Planted::Resurrection, Kind::Resurrected),
         (Planted::RaisedByOther, Kind::RaisedByOther),
         (Planted::WrongTable, Kind::Tables),
-        (Planted::Double, Kind::Doubled),
+        (Planted::Duplicate, Kind::Duplicated),
         (Planted::Loss, Kind::Lost),
         (Planted::Swap, Kind::Reordered),
         (Planted::Damage, Kind::Damaged),
         (Planted::OwnOrder, Kind::TopicOrder),
         (Planted::Miscount, Kind::Miscounted),
-        (Planted::LostBegin, Kind::Misunderstood),
-        (Planted::LastingCut, Kind::Restless),
-        (Planted::LostDone, Kind::Restless),
+        (Planted::LostBegin, Kind::Rejected),
+        (Planted::LastingCut, Kind::NotConverged),
+        (Planted::LostDone, Kind::NotConverged),
         (Planted::LateCut, Kind::PassedOver),
         (Planted::LostTask, Kind::TaskLost),
         (Planted::TaskSwap, Kind::TaskOrder),
-        (Planted::MuteWorker, Kind::Again),
+        (Planted::MuteWorker, Kind::Redelivered),
         (Planted::WrongId, Kind::Refused),
         (Planted::SecondOutcome, Kind::Outcomes),
         (Planted::MixedAnswer, Kind::WrongAnswer),
-        (Planted::ForgedAnswer, Kind::Stranger),
+        (Planted::ForgedAnswer, Kind::WrongWorker),
         (Planted::NoAnswer, Kind::Unanswered),
-        (Planted::LostAnswer, Kind::Unheard),
+        (Planted::LostAnswer, Kind::AnswerCount),
         (Planted::WrongNumber, Kind::Unpublished),
         (Planted::OldValue, Kind::OldValue),
         (Planted::MissedValue, Kind::OtherValue),
@@ -192,19 +192,22 @@ fn bugs_in_a_calm_mesh_are_found() {
 
 #[test]
 fn an_isolated_node_that_declares_deaths_too_early_is_found() {
-    finds(&[(Planted::DeafDeath, Kind::DeafDeath)], |plan| {
-        little_traffic(plan);
-        with(Fault::Isolate)(plan);
-        plan.trouble = Duration::from_secs(120);
-    });
+    finds(
+        &[(Planted::IsolatedVerdict, Kind::IsolatedVerdict)],
+        |plan| {
+            little_traffic(plan);
+            with(Fault::Isolate)(plan);
+            plan.trouble = Duration::from_secs(120);
+        },
+    );
 }
 
 #[test]
 fn bugs_of_small_budgets_are_found() {
     let bugs = [
-        (Planted::Hoard, Kind::Unbounded),
+        (Planted::BudgetIgnored, Kind::Unbounded),
         (Planted::SharedBudget, Kind::HeldBack),
-        (Planted::LostWake, Kind::Restless),
+        (Planted::LostWake, Kind::NotConverged),
     ];
     finds(&bugs, |plan| {
         // Publishers are often throttled.
@@ -223,7 +226,7 @@ fn bugs_of_failures_and_acks_are_found() {
     let bugs = [
         (Planted::LostMark, Kind::Unmarked),
         (Planted::LongDeadline, Kind::Overdue),
-        (Planted::LostAcks, Kind::Restless),
+        (Planted::LostAcks, Kind::NotConverged),
     ];
     finds(&bugs, |plan| {
         plan.tasks.failures = 0.2;
@@ -250,7 +253,7 @@ fn a_mesh_is_secured_and_its_key_replaced_while_it_runs() {
 
 #[test]
 fn a_key_that_is_removed_too_early_is_found() {
-    finds(&[(Planted::EarlyRemoval, Kind::Restless)], |plan| {
+    finds(&[(Planted::EarlyRemoval, Kind::NotConverged)], |plan| {
         plan.keys = KeyPlan::too_early();
     });
 }
@@ -276,7 +279,7 @@ fn a_stuck_drain_is_found() {
 
 #[test]
 fn a_request_delivered_to_two_workers_is_found() {
-    finds(&[(Planted::Idempotent, Kind::GivenTwice)], |plan| {
+    finds(&[(Planted::Idempotent, Kind::DeliveredTwice)], |plan| {
         with(Fault::Kill)(plan);
         plan.requests.work = Duration::from_millis(900);
         plan.trouble = Duration::from_secs(80);
@@ -304,7 +307,7 @@ fn bugs_of_groups_are_found() {
         (Planted::LostTask, Kind::TaskLost),
         (Planted::TaskSwap, Kind::TaskOrder),
         (Planted::LostMark, Kind::Unmarked),
-        (Planted::Mixup, Kind::Apart),
+        (Planted::SplitTopic, Kind::SplitTopic),
     ];
     finds(&bugs, |plan| {
         // Only groups create tasks.
@@ -326,8 +329,8 @@ fn impatient(plan: &mut Plan) {
 #[test]
 fn bugs_of_resent_messages_are_found() {
     let bugs = [
-        (Planted::FreshKey, Kind::Doubled),
-        (Planted::HastyAnswer, Kind::Hasty),
+        (Planted::FreshKey, Kind::Duplicated),
+        (Planted::EarlyAck, Kind::EarlyAck),
     ];
     finds(&bugs, impatient);
 }

@@ -79,7 +79,7 @@ impl Publisher {
     }
 
     /// Describes a throttled publisher.
-    pub fn unrest(&self) -> Option<String> {
+    pub fn pending_work(&self) -> Option<String> {
         let text = || format!("{:?} is still throttled", self.client);
         self.paused.then(text)
     }
@@ -151,7 +151,7 @@ pub struct Subscriber {
     /// Time of its next read, if messages wait.
     read_at: Option<Time>,
     /// Number of messages that it has received.
-    pub handed: u64,
+    pub delivered: u64,
 }
 
 impl Subscriber {
@@ -162,7 +162,7 @@ impl Subscriber {
             client,
             pace,
             read_at: None,
-            handed: 0,
+            delivered: 0,
         }
     }
 
@@ -177,7 +177,7 @@ impl Subscriber {
     }
 
     /// Lets it read immediately from now on.
-    pub fn hurry(&mut self, now: Time) {
+    pub fn read_at_full_speed(&mut self, now: Time) {
         self.pace = Time::ZERO;
         self.read_at = Some(now);
     }
@@ -189,7 +189,7 @@ impl Subscriber {
                 self.read_at = None;
                 return;
             };
-            self.handed += u64::from(segment.messages);
+            self.delivered += u64::from(segment.messages);
             self.take(&segment.bytes, outside);
             self.read_at = Some(now + self.pace);
         }
@@ -204,7 +204,7 @@ impl Subscriber {
                 continue;
             }
             if topic == READY {
-                outside.watch.told_ready(self.process, self.client, body);
+                outside.watch.note_ready(self.process, self.client, body);
                 continue;
             }
             match stamp(topic, body) {
@@ -215,7 +215,7 @@ impl Subscriber {
     }
 
     /// Describes messages that wait for it.
-    pub fn unrest(&self, core: &Core) -> Option<String> {
+    pub fn pending_work(&self, core: &Core) -> Option<String> {
         let stats = core.router().client_stats(self.client)?;
         let waiting = stats.queue_messages;
         (waiting > 0).then(|| format!("{waiting} messages wait for {:?}", self.client))

@@ -16,7 +16,7 @@ use zmesh_node::view::{Membership, View};
 use super::Time;
 use super::clients::{Publisher, Subscriber};
 use super::gossiper::Gossiper;
-use super::links::{Links, Target, Told};
+use super::links::{DialError, Links, Target};
 use super::network::{End, HostId};
 use super::outside::{Outside, host_of};
 use super::patterns::Program;
@@ -58,7 +58,7 @@ pub struct Data {
     /// The state of the node.
     pub phase: Phase,
     join_since: Option<Time>,
-    say_ready_at: Option<Time>,
+    announce_ready_at: Option<Time>,
     /// The steps of the drain, and the time at which the node exits in any case.
     leaving: Option<(Steps, Time)>,
     /// Whether the node has withdrawn its subscriptions and disconnects its clients.
@@ -74,10 +74,10 @@ pub struct Data {
     /// Clients of other patterns.
     pub programs: BTreeMap<ClientId, Box<dyn Program>>,
     /// Clients whose connection has ended, and that will connect to another node.
-    pub movers: Vec<Box<dyn Program>>,
+    pub reconnecting: Vec<Box<dyn Program>>,
     next_client: u32,
     /// Messages delivered to clients that have disconnected.
-    handed_before: u64,
+    delivered_before: u64,
     dirty: Dirty,
 }
 
@@ -109,7 +109,7 @@ impl Data {
             next_view: None,
             phase: Phase::Joining,
             join_since: None,
-            say_ready_at: None,
+            announce_ready_at: None,
             leaving: None,
             withdrawn: false,
             gone: false,
@@ -117,9 +117,9 @@ impl Data {
             publishers: BTreeMap::new(),
             subscribers: BTreeMap::new(),
             programs: BTreeMap::new(),
-            movers: Vec::new(),
+            reconnecting: Vec::new(),
             next_client: 1,
-            handed_before: 0,
+            delivered_before: 0,
             dirty: Dirty::default(),
         }
     }
@@ -169,8 +169,8 @@ impl Data {
             self.follow(membership, now, outside);
         }
         if now >= self.core.router().next_deadline() {
-            let signs = self.links.signs_of_life(now);
-            gossiper.machine.handle_signs_of_life(signs, now);
+            let link_activity = self.links.link_activity(now);
+            gossiper.machine.handle_signs_of_life(link_activity, now);
         }
         if now >= self.core.next_deadline() {
             self.core.handle(Input::Timeout, now);
@@ -205,7 +205,7 @@ impl Data {
             Some(self.core.next_deadline()),
             Some(self.links.deadline()),
             self.next_view.as_ref().map(|(at, _)| *at),
-            self.say_ready_at,
+            self.announce_ready_at,
             self.leaving.map(|(_, until)| until).filter(|_| !self.gone),
         ];
         let times = times.into_iter().flatten();
@@ -218,13 +218,13 @@ impl Data {
     }
 
     /// Messages delivered to this node's clients.
-    pub fn handed(&self) -> u64 {
-        let reading = self.subscribers.values().map(|it| it.handed);
-        self.handed_before + reading.sum::<u64>()
+    pub fn delivered(&self) -> u64 {
+        let reading = self.subscribers.values().map(|it| it.delivered);
+        self.delivered_before + reading.sum::<u64>()
     }
 
     /// What this node still has to do, or `None` if it is idle.
-    pub fn unrest(&self) -> Option<String> {
+    pub fn pending_work(&self) -> Option<String> {
         let stats = self.core.router().stats();
         let undone = (
             stats.undone_bytes,
@@ -248,8 +248,8 @@ impl Data {
             return Some("a link is down or has something to write".into());
         }
         let mut subscribers = self.subscribers.values();
-        let unrest = subscribers.find_map(|subscriber| subscriber.unrest(&self.core));
-        unrest.or_else(|| self.publishers.values().find_map(Publisher::unrest))
+        let pending_work = subscribers.find_map(|subscriber| subscriber.pending_work(&self.core));
+        pending_work.or_else(|| self.publishers.values().find_map(Publisher::pending_work))
     }
 
     fn follow(&mut self, membership: Arc<Membership>, now: Time, outside: &mut Outside<'_>) {
@@ -273,7 +273,7 @@ impl Data {
         let on_ring = self.view.membership.view.contains(&self.id);
         if on_ring && self.phase == Phase::Joining {
             self.phase = Phase::Ready;
-            self.say_ready_at = None;
+            self.announce_ready_at = None;
         }
     }
 
@@ -303,14 +303,14 @@ impl Data {
         }
         let since = *self.join_since.get_or_insert(now);
         let waited = now.saturating_sub(since) >= JOIN_PATIENCE;
-        if self.say_ready_at.is_some_and(|at| at <= now) {
-            self.say_ready_at = None;
+        if self.announce_ready_at.is_some_and(|at| at <= now) {
+            self.announce_ready_at = None;
         }
-        if self.say_ready_at.is_none() && (waited || self.core.router().may_join(now)) {
+        if self.announce_ready_at.is_none() && (waited || self.core.router().may_join(now)) {
             self.core.handle(Input::Joined, now);
-            outside.watch.takes_part(self.process);
+            outside.watch.note_joined(self.process);
             gossiper.machine.set_ready(now);
-            self.say_ready_at = Some(now + READY_PATIENCE);
+            self.announce_ready_at = Some(now + READY_PATIENCE);
         }
     }
 
@@ -320,7 +320,7 @@ impl Data {
         };
         if now >= until {
             self.overdue = true;
-            return self.say_goodbye(now, gossiper);
+            return self.announce_leave(now, gossiper);
         }
         let facts = Facts {
             is_in_view: self.view.counts_on(self.id),
@@ -338,7 +338,7 @@ impl Data {
                 self.core.handle(Input::Withdrawal, now);
                 self.withdrawn = true;
             }
-            Some(Act::Leave) => self.say_goodbye(now, gossiper),
+            Some(Act::Leave) => self.announce_leave(now, gossiper),
             None => {}
         }
     }
@@ -356,7 +356,7 @@ impl Data {
             .map_or("nothing", |(steps, _)| steps.waits_for())
     }
 
-    fn say_goodbye(&mut self, now: Time, gossiper: &mut Gossiper) {
+    fn announce_leave(&mut self, now: Time, gossiper: &mut Gossiper) {
         self.gone = true;
         gossiper.machine.leave(now);
     }
@@ -394,10 +394,10 @@ impl Data {
             for client in std::mem::take(&mut self.dirty.closing) {
                 self.close_client(client, now, outside);
             }
-            for told in std::mem::take(&mut self.links.told) {
-                match told {
-                    Told::Refused(address) => gossiper.machine.handle_refused(&address, now),
-                    Told::Reset(address) => gossiper.machine.handle_reset(&address, now),
+            for error in std::mem::take(&mut self.links.errors) {
+                match error {
+                    DialError::Refused(address) => gossiper.machine.handle_refused(&address, now),
+                    DialError::Reset(address) => gossiper.machine.handle_reset(&address, now),
                 }
             }
             if !any {
@@ -459,7 +459,7 @@ impl Data {
     /// Disconnects a client.
     pub fn close_client(&mut self, client: ClientId, now: Time, outside: &mut Outside<'_>) {
         let subscriber = self.subscribers.remove(&client);
-        self.handed_before += subscriber.as_ref().map_or(0, |it| it.handed);
+        self.delivered_before += subscriber.as_ref().map_or(0, |it| it.delivered);
         if self.publishers.remove(&client).is_some() || subscriber.is_some() {
             outside.watch.client_closed(self.process, client);
             self.core.handle(Input::ClientClosed(client), now);

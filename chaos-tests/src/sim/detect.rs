@@ -35,19 +35,19 @@ impl Detect {
     /// Measures everything, and writes the results. Progress goes to stderr.
     pub fn run(&self) -> ExitCode {
         let begun = Instant::now();
-        let tell = |what: &str| eprintln!("{:7.1} s {what}", begun.elapsed().as_secs_f64());
+        let progress = |what: &str| eprintln!("{:7.1} s {what}", begun.elapsed().as_secs_f64());
         let written = match self.lossy {
-            Some(minutes) => self.write("lossy", &lossy(minutes, tell)),
+            Some(minutes) => self.write("lossy", &lossy(minutes, progress)),
             None => {
                 let plan = if self.quick {
                     Plan::quick()
                 } else {
                     Plan::full()
                 };
-                self.write("detect", &plan.run(tell))
+                self.write("detect", &plan.run(progress))
             }
         };
-        tell("done");
+        progress("done");
         match written {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => {
@@ -69,7 +69,7 @@ impl Detect {
 }
 
 /// Counts false deaths during a long run with packet loss, and reports each minute.
-fn lossy(minutes: u64, tell: impl Fn(&str)) -> String {
+fn lossy(minutes: u64, progress: impl Fn(&str)) -> String {
     let mut mesh = Mesh::started(256, 1);
     mesh.run(Duration::from_secs(10));
     mesh.lose_packets(0.25);
@@ -77,7 +77,7 @@ fn lossy(minutes: u64, tell: impl Fn(&str)) -> String {
     for minute in 1..=minutes {
         deaths += measure::false_deaths(&mut mesh, Duration::from_secs(60));
         let suspicions = mesh.suspicions() - before;
-        tell(&format!(
+        progress(&format!(
             "minute {minute}: {suspicions} suspicions, {deaths} false deaths"
         ));
     }

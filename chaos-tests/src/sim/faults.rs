@@ -19,11 +19,11 @@ pub enum Undo {
     /// These directions work again.
     Open(Vec<(HostId, HostId)>),
     /// These directions get their original loss, latency and bandwidth back.
-    Mend(Vec<(HostId, HostId)>),
+    RestorePaths(Vec<(HostId, HostId)>),
     /// The node of this host restarts. The flag says whether its wall clock is a day behind.
     Restart(HostId, bool),
     /// The process runs at normal speed again.
-    Hurry(ProcessId),
+    RestoreSpeed(ProcessId),
 }
 
 impl World {
@@ -34,7 +34,7 @@ impl World {
             .iter()
             .map(|(_, mean)| self.now + self.dice.wait(*mean))
             .collect();
-        self.begin_key_turns();
+        self.begin_key_rotation();
         self.enter_script();
     }
 
@@ -122,7 +122,7 @@ impl World {
                     self.net.path(from, to).open = true;
                 }
             }
-            Undo::Mend(paths) => {
+            Undo::RestorePaths(paths) => {
                 let path = self.plan.path();
                 for (from, to) in paths {
                     let open = self.net.path(from, to).open;
@@ -135,7 +135,7 @@ impl World {
                     self.restart(host, lost_clock);
                 }
             }
-            Undo::Hurry(process) => {
+            Undo::RestoreSpeed(process) => {
                 if let Some(process) = self.processes.get_mut(&process) {
                     process.slowness = Time::ZERO;
                 }
@@ -202,7 +202,7 @@ impl World {
     fn try_inject(&mut self, fault: Fault) -> Option<()> {
         match fault {
             Fault::Kill | Fault::LoseHost => self.crash(fault),
-            Fault::Stall | Fault::Slow | Fault::ClockJump => self.hinder(fault),
+            Fault::Stall | Fault::Slow | Fault::ClockJump => self.inject_process_fault(fault),
             Fault::Reset => {
                 let open = self.net.open_connections();
                 let conn = self.dice.pick(&open)?;
@@ -222,7 +222,7 @@ impl World {
                 self.cut(pairs)
             }
             Fault::Split | Fault::Bridge => self.split(fault == Fault::Bridge),
-            Fault::Lossy | Fault::FarAway => self.worsen(fault),
+            Fault::Lossy | Fault::FarAway => self.degrade_paths(fault),
             Fault::Join => {
                 let free = self.free_hosts();
                 let host = self.dice.pick(&free)?;
@@ -267,7 +267,7 @@ impl World {
         Some(())
     }
 
-    fn hinder(&mut self, fault: Fault) -> Option<()> {
+    fn inject_process_fault(&mut self, fault: Fault) -> Option<()> {
         let id = self.some_process()?;
         let longest = self.plan.longest_fault;
         let time = self.dice.time(Duration::from_millis(200), longest);
@@ -279,7 +279,7 @@ impl World {
         match fault {
             Fault::Stall => {
                 process.freeze(until);
-                self.net.stands_still(id, until);
+                self.net.note_paused(id, until);
             }
             Fault::Slow => process.slowness = slowness,
             _ => {
@@ -289,7 +289,7 @@ impl World {
             }
         }
         match fault {
-            Fault::Slow => self.later(Undo::Hurry(id)),
+            Fault::Slow => self.later(Undo::RestoreSpeed(id)),
             Fault::Stall => self.watch.excuse_silence(id, until),
             _ => self.watch.excuse_silence(id, self.now),
         }
@@ -320,7 +320,7 @@ impl World {
         self.cut(pairs)
     }
 
-    fn worsen(&mut self, fault: Fault) -> Option<()> {
+    fn degrade_paths(&mut self, fault: Fault) -> Option<()> {
         let mut pairs = self.pairs();
         let host = self.some_host()?;
         match self.dice.below(3) {
@@ -341,7 +341,7 @@ impl World {
                 (path.latency, path.bandwidth) = (latency, bandwidth);
             }
         }
-        self.later(Undo::Mend(pairs));
+        self.later(Undo::RestorePaths(pairs));
         Some(())
     }
 

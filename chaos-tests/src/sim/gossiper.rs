@@ -320,13 +320,13 @@ impl Gossiper {
                 }
                 Output::NameConflict { .. } => self.conflict = true,
                 Output::Departed => self.departed = true,
-                Output::Event(event) => self.tell(&event, outside),
+                Output::Event(event) => self.report_event(&event, outside),
                 Output::Refused { .. } | Output::RefusedOther { .. } => {}
             }
         }
     }
 
-    fn tell(&self, event: &Event, outside: &mut Outside<'_>) {
+    fn report_event(&self, event: &Event, outside: &mut Outside<'_>) {
         let (Event::Died { name } | Event::Suspected { name }) = event else {
             return;
         };

@@ -81,13 +81,13 @@ fn key(number: u8) -> KeyPair {
 
 /// The operator's progress.
 #[derive(Debug)]
-pub struct Turns {
+pub struct Rotation {
     /// The current step of each host.
     steps: Vec<usize>,
     next: Time,
 }
 
-impl Turns {
+impl Rotation {
     /// Every host has the first settings.
     pub fn new(hosts: usize) -> Self {
         Self {
@@ -100,30 +100,30 @@ impl Turns {
 impl World {
     /// The security settings for a process that starts on this host.
     pub fn guard_of(&self, host: HostId) -> Arc<Guard> {
-        let step = self.key_turns.steps[usize::from(host.0)];
+        let step = self.key_rotation.steps[usize::from(host.0)];
         Arc::clone(&self.plan.keys.steps[step])
     }
 
     /// Starts the changes of the settings.
-    pub fn begin_key_turns(&mut self) {
+    pub fn begin_key_rotation(&mut self) {
         if self.plan.keys.steps.len() > 1 {
-            self.key_turns.next = self.now;
+            self.key_rotation.next = self.now;
         }
     }
 
     /// Gives the next host its next settings when it is time.
-    pub fn turn_keys(&mut self) {
-        if self.now < self.key_turns.next {
+    pub fn rotate_keys(&mut self) {
+        if self.now < self.key_rotation.next {
             return;
         }
-        self.key_turns.next = self.now + self.plan.keys.every;
-        let steps = &mut self.key_turns.steps;
+        self.key_rotation.next = self.now + self.plan.keys.every;
+        let steps = &mut self.key_rotation.steps;
         let last = self.plan.keys.steps.len() - 1;
         let is_half = steps.iter().filter(|step| **step == last).count() >= self.plan.nodes / 2;
         let stops = self.plan.planted == Some(Planted::EarlyRemoval) && is_half;
         let behind = (0..steps.len()).min_by_key(|host| steps[*host]);
         let Some(host) = behind.filter(|host| steps[*host] < last && !stops) else {
-            self.key_turns.next = Time::MAX;
+            self.key_rotation.next = Time::MAX;
             return;
         };
         steps[host] += 1;

@@ -35,7 +35,7 @@ const REPLY_BYTES: usize = 128 << 10;
 
 /// Connection errors that the membership needs to know.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Told {
+pub enum DialError {
     /// A connection to this address was refused.
     Refused(String),
     /// An established connection to this address broke.
@@ -80,7 +80,7 @@ pub struct Links {
     /// Whether pings that cannot fail are skipped.
     pub quiet: bool,
     /// Connection errors that the membership has not handled yet.
-    pub told: Vec<Told>,
+    pub errors: Vec<DialError>,
 }
 
 impl Links {
@@ -97,7 +97,7 @@ impl Links {
             made_to: HashMap::default(),
             due_at: Time::MAX,
             quiet: false,
-            told: Vec::new(),
+            errors: Vec::new(),
         }
     }
 
@@ -241,23 +241,23 @@ impl Links {
     }
 
     /// For each peer, by its nonce: the time since an open link last delivered something.
-    pub fn signs_of_life(&self, now: Time) -> BTreeMap<u64, Time> {
+    pub fn link_activity(&self, now: Time) -> BTreeMap<u64, Time> {
         let dialed = self
             .dials
             .iter()
             .filter_map(|(peer, dial)| match &dial.wire {
-                Wire::Up(carrying) => Some((peer.0, carrying.brought)),
+                Wire::Up(carrying) => Some((peer.0, carrying.received_at)),
                 _ => None,
             });
         let accepted = self.accepted.values();
-        let accepted = accepted.filter_map(|it| Some((it.peer?.0, it.carrying.brought)));
-        let mut signs = BTreeMap::new();
-        for (peer, brought) in dialed.chain(accepted) {
-            let ago = now.saturating_sub(brought);
-            let least: &mut Time = signs.entry(peer).or_insert(ago);
+        let accepted = accepted.filter_map(|it| Some((it.peer?.0, it.carrying.received_at)));
+        let mut activity = BTreeMap::new();
+        for (peer, received_at) in dialed.chain(accepted) {
+            let ago = now.saturating_sub(received_at);
+            let least: &mut Time = activity.entry(peer).or_insert(ago);
             *least = ago.min(*least);
         }
-        signs
+        activity
     }
 
     /// Whether all links are up and have nothing to write.
@@ -325,12 +325,12 @@ impl Links {
                 }
             }
             Status::Refused => {
-                self.told.push(Told::Refused(address));
+                self.errors.push(DialError::Refused(address));
                 core.handle(Input::LinkRefused(instance), now);
                 dial.fail(core, now, outside);
             }
             Status::Reset | Status::Ended => {
-                self.told.push(Told::Reset(address));
+                self.errors.push(DialError::Reset(address));
                 dial.fail(core, now, outside);
             }
         }
@@ -390,7 +390,7 @@ impl Links {
                 }
                 Some(peer) => {
                     let mut message = wire::decode(&chunk, &span).ok()?;
-                    if outside.watch.swallows(&message) {
+                    if outside.watch.drops_silently(&message) {
                         continue;
                     }
                     if let Carried::Core(message) = &mut message {
@@ -403,7 +403,7 @@ impl Links {
                     };
                     let accepted = core.router().accepted_from(peer);
                     if let Err(error) = core.handle_message(peer, message, now) {
-                        outside.watch.misunderstood(peer, error);
+                        outside.watch.rejected_message(peer, error);
                         return None;
                     }
                     if core.router().accepted_from(peer) != accepted {

@@ -299,7 +299,7 @@ impl Network {
         }
     }
 
-    fn tell(&mut self, end: End, now: Time, agenda: &mut Agenda) {
+    fn mark_ready(&mut self, end: End, now: Time, agenda: &mut Agenda) {
         let Some(process) = self.end(end).process else {
             return;
         };
@@ -355,7 +355,7 @@ impl Network {
         } else {
             state.closed = Some(Status::Refused);
         }
-        self.tell(End { conn, side: 0 }, now, agenda);
+        self.mark_ready(End { conn, side: 0 }, now, agenda);
         self.forget_if_over(conn);
     }
 
@@ -427,7 +427,7 @@ impl Network {
                 Some(Item::Fin) => self.end(receiver).finished = true,
                 None => {}
             }
-            self.tell(receiver, now, agenda);
+            self.mark_ready(receiver, now, agenda);
         }
         self.forget_if_over(id);
     }
@@ -446,7 +446,7 @@ impl Network {
         let credit = std::mem::take(&mut state.credit);
         state.outstanding -= credit;
         if credit > 0 && std::mem::take(&mut state.wants_room) {
-            self.tell(end, now, agenda);
+            self.mark_ready(end, now, agenda);
         }
     }
 
@@ -457,7 +457,7 @@ impl Network {
         let state = self.end(end);
         state.closed.get_or_insert(Status::Reset);
         state.in_flight.clear();
-        self.tell(end, now, agenda);
+        self.mark_ready(end, now, agenda);
         self.forget_if_over(end.conn);
     }
 }

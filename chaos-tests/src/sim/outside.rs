@@ -27,28 +27,29 @@ pub struct Outside<'a> {
 }
 
 impl Outside<'_> {
-    /// See [`Network::read`].
+    /// Returns the next bytes that this end has received.
     pub fn read(&mut self, end: End) -> Option<Bytes> {
         self.net.read(end, self.now, self.agenda)
     }
 
-    /// See [`Network::write`].
+    /// Writes as many bytes as fit, and returns their number.
     pub fn write(&mut self, end: End, bytes: &Bytes) -> usize {
         self.net.write(end, bytes, self.now, self.agenda, self.dice)
     }
 
-    /// See [`Network::connect`].
+    /// Opens a connection from the first host to a service of the second.
     pub fn connect(&mut self, process: ProcessId, hosts: [HostId; 2], service: Service) -> End {
         self.net
             .connect(process, hosts, service, self.now, self.agenda)
     }
 
-    /// See [`Network::exchange`].
+    /// Simulates a request and its reply without events. Returns `false` if the conditions of
+    /// [`Network::exchange`] are not met.
     pub fn exchange(&mut self, end: End, bytes: [u64; 2], always: bool) -> bool {
         self.net.exchange(end, bytes, always, self.now)
     }
 
-    /// See [`Network::close`].
+    /// Closes this end. Bytes that it has written still arrive.
     pub fn close(&mut self, end: End) {
         self.net.close(end, self.now, self.agenda, self.dice);
     }

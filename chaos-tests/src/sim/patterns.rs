@@ -43,7 +43,7 @@ pub enum Socket {
 }
 
 impl Socket {
-    /// The kind of client that the core is told.
+    /// The kind of client, as the core knows it.
     fn kind(self) -> ClientKind {
         let name = |name: &'static str| Bytes::from_static(name.as_bytes());
         match self {
@@ -76,10 +76,10 @@ pub trait Program {
     fn run(&mut self, node: &mut Node<'_, '_>);
 
     /// Lets it start nothing new by itself, and complete its work immediately.
-    fn quieten(&mut self, now: Time);
+    fn wind_down(&mut self, now: Time);
 
     /// Lets it send some requests or messages of each kind, after the mesh has recovered.
-    fn once_more(&mut self, node: &mut Node<'_, '_>);
+    fn send_final_round(&mut self, node: &mut Node<'_, '_>);
 
     /// Whether it connects to another node when its connection ends.
     fn outlives_connection(&self) -> bool {
@@ -87,7 +87,7 @@ pub trait Program {
     }
 
     /// Whether it disconnects now, to connect to another node.
-    fn moves_on(&self) -> bool {
+    fn switches_node(&self) -> bool {
         false
     }
 }
@@ -108,12 +108,12 @@ pub struct Node<'a, 'b> {
 
 impl Node<'_, '_> {
     /// Sends a message of these frames.
-    pub fn say(&mut self, parts: &[&[u8]]) {
-        self.say_as(b"", parts);
+    pub fn send(&mut self, parts: &[&[u8]]) {
+        self.send_as(b"", parts);
     }
 
     /// Sends a message, from a socket with this routing id.
-    pub fn say_as(&mut self, identity: &[u8], parts: &[&[u8]]) {
+    pub fn send_as(&mut self, identity: &[u8], parts: &[&[u8]]) {
         let chunk = message(parts);
         let messages = ClientMessages {
             identity,
@@ -125,16 +125,16 @@ impl Node<'_, '_> {
     }
 
     /// Reads all messages for the client, as frames.
-    pub fn hear(&mut self) -> Vec<Vec<Bytes>> {
-        let mut heard = Vec::new();
+    pub fn receive(&mut self) -> Vec<Vec<Bytes>> {
+        let mut messages = Vec::new();
         while let Some(segment) = self.core.take_segment(self.client, self.now) {
             if let Segment::Tasks(tasks) = &segment {
                 let written = Input::TasksWritten(self.client, tasks.len());
                 self.core.handle(written, self.now);
             }
-            heard.extend(words(segment.bytes()));
+            messages.extend(split_messages(segment.bytes()));
         }
-        heard
+        messages
     }
 }
 
@@ -157,7 +157,7 @@ pub fn message(parts: &[&[u8]]) -> Bytes {
 }
 
 /// The frames of all messages in a buffer.
-fn words(chunk: &Bytes) -> Vec<Vec<Bytes>> {
+fn split_messages(chunk: &Bytes) -> Vec<Vec<Bytes>> {
     let bodies = |span: &Span| frames(chunk, span.range()).map(|(_, body)| chunk.slice(body));
     spans(chunk)
         .iter()
@@ -183,14 +183,14 @@ impl Data {
         let Some(program) = self.programs.remove(&client) else {
             return;
         };
-        outside.watch.stir();
+        outside.watch.note_reordering();
         outside.watch.member_gone(self.process, client);
         outside.watch.publisher_gone((self.process, client));
         outside.watch.requester_gone((self.process, client));
         outside.watch.values_reader_gone((self.process, client));
         self.core.handle(Input::ClientClosed(client), now);
         if program.outlives_connection() {
-            self.movers.push(program);
+            self.reconnecting.push(program);
         }
     }
 
@@ -281,7 +281,7 @@ impl World {
 
     pub(super) fn open_program(&mut self, at: ProcessId, mut program: Box<dyn Program>) {
         if self.quiet {
-            program.quieten(Time::ZERO);
+            program.wind_down(Time::ZERO);
         }
         self.with_data(at, |data, now, outside| {
             data.open_program(program, now, outside)
@@ -317,10 +317,11 @@ impl World {
                 process.name
             );
             for it in queues.list(usize::MAX) {
-                let copy = it.replica.map(|(node, complete)| (name(node), complete));
+                let replica = it.replica.map(|(node, complete)| (name(node), complete));
                 let queue = String::from_utf8_lossy(&it.name);
                 text += &format!(
-                    "; owns {queue} with {} ready, {} in flight, {} uncommitted, replica {copy:?}",
+                    "; owns {queue} with {} ready, {} in flight, {} uncommitted, \
+                     replica {replica:?}",
                     it.ready, it.given, it.uncommitted
                 );
             }

@@ -159,7 +159,7 @@ pub struct Plan {
     /// A planted bug, to test the checks.
     pub planted: Option<Planted>,
     /// The run ends early, at the first violation of this kind.
-    pub sought: Option<Kind>,
+    pub stop_at: Option<Kind>,
     /// A message to trace.
     pub follow: Option<Stamp>,
 }
@@ -230,7 +230,7 @@ impl Plan {
             values: ValuePlan::none(),
             keys: KeyPlan::draw(&mut Dice::new(seed ^ 0x0bad_cafe)),
             planted: None,
-            sought: None,
+            stop_at: None,
             follow: None,
         }
         .with_groups()
@@ -323,7 +323,7 @@ impl Plan {
 
     /// Whether anything can prevent a draining node from finishing in time: faults other than
     /// graceful joins and leaves, clients that may not read, or very small queues.
-    pub fn hinders(&self) -> bool {
+    pub fn may_delay_drain(&self) -> bool {
         let is_late = self.requests.late > 0.0;
         !self.is_orderly() || self.slow_subscribers > 0.0 || self.tasks.is_small || is_late
     }
@@ -348,7 +348,7 @@ impl Plan {
     /// The membership settings of the nodes, with the planted bug.
     pub fn config(&self) -> Config {
         let mut config = self.watched_config();
-        if self.planted == Some(Planted::DeafDeath) {
+        if self.planted == Some(Planted::IsolatedVerdict) {
             config.isolation_silence = Time::MAX;
         }
         config
@@ -387,7 +387,7 @@ impl Plan {
     }
 
     fn limits(&self) -> Limits {
-        let hoards = self.planted == Some(Planted::Hoard);
+        let hoards = self.planted == Some(Planted::BudgetIgnored);
         let times = if hoards { 50 } else { 1 };
         Limits {
             frames: FRAMES,

@@ -56,8 +56,8 @@ pub fn check(seed: u64, nodes: Option<usize>, tables: &mut Tables) -> Result<Out
     ))
 }
 
-/// Runs seeds until all are done or the time is over. Passes each violation to `tell`.
-pub fn search(search: Search, tell: impl Fn(&str) + Sync) -> Found {
+/// Runs seeds until all are done or the time is over. Passes each violation to `report`.
+pub fn search(search: Search, report: impl Fn(&str) + Sync) -> Found {
     let found = Mutex::new(Found::default());
     let next = AtomicU64::new(search.first);
     let over = AtomicBool::new(false);
@@ -73,7 +73,7 @@ pub fn search(search: Search, tell: impl Fn(&str) + Sync) -> Found {
                     }
                     let result = check(seed, search.nodes, &mut tables);
                     if let Err(line) = &result {
-                        tell(line);
+                        report(line);
                     }
                     if let Ok(mut found) = found.lock() {
                         found.add(result);

@@ -48,7 +48,7 @@ pub fn run(plan: Plan, tables: &mut Tables) -> Outcome {
         world.begin_trouble();
         let trouble = world.plan.trouble;
         world.run(trouble);
-        converged_after = world.mend();
+        converged_after = world.recover();
     }
     *tables = std::mem::take(&mut world.tables);
     Outcome {
@@ -71,7 +71,7 @@ impl World {
         if !self.run_until(START, |world| world.is_one_mesh().is_none()) {
             let why = self.is_one_mesh().unwrap_or_default();
             self.watch
-                .report(Kind::Restless, format!("at the start: {why}"));
+                .report(Kind::NotConverged, format!("at the start: {why}"));
             return false;
         }
         for id in self.ids() {
@@ -82,19 +82,19 @@ impl World {
     }
 
     /// Ends the faults. Returns the time until the mesh has recovered.
-    fn mend(&mut self) -> Time {
+    fn recover(&mut self) -> Time {
         self.end_trouble();
         let ended = self.end_one();
         let stopped = self.now;
-        self.quieten_programs();
-        let well = |world: &mut Self| world.unrest().is_none();
+        self.wind_down_programs();
+        let well = |world: &mut Self| world.pending_work().is_none();
         let mended = self
             .run_until(CONVERGENCE, well)
             .then(|| self.now - stopped);
         // Get the reason now, because it may have disappeared by the time of the report.
-        let late = self.unrest();
+        let late = self.pending_work();
         self.run((stopped + AFTERMATH).saturating_sub(self.now));
-        self.watch.all_is_well();
+        self.watch.note_recovered();
         match self.plan.planted {
             Some(Planted::RaisedByOther) => self.plant(None),
             Some(Planted::Resurrection) => self.plant(ended),
@@ -102,8 +102,8 @@ impl World {
         }
         self.run(Duration::from_secs(1));
         let (Some(mended), true) = (mended, self.run_until(START, well)) else {
-            let why = self.unrest().or(late).unwrap_or_default();
-            self.watch.report(Kind::Restless, why);
+            let why = self.pending_work().or(late).unwrap_or_default();
+            self.watch.report(Kind::NotConverged, why);
             return self.now - stopped;
         };
         self.check_at_rest();
@@ -126,34 +126,34 @@ impl World {
                     for publisher in data.publishers.values_mut() {
                         publisher.publish(&topics, &mut data.core, now, outside);
                     }
-                    data.each_program(now, outside, |program, node| program.once_more(node));
+                    data.each_program(now, outside, |program, node| program.send_final_round(node));
                 });
             }
             self.run(Duration::from_millis(20));
         }
-        if self.run_until(CONVERGENCE, |world| world.unrest().is_none()) {
+        if self.run_until(CONVERGENCE, |world| world.pending_work().is_none()) {
             self.check_at_rest();
             self.watch.check_topic_order();
             self.watch.check_values();
         } else {
-            let why = self.unrest().unwrap_or_default();
+            let why = self.pending_work().unwrap_or_default();
             self.watch
-                .report(Kind::Restless, format!("at the end: {why}"));
+                .report(Kind::NotConverged, format!("at the end: {why}"));
         }
     }
 
-    fn quieten_programs(&mut self) {
+    fn wind_down_programs(&mut self) {
         self.quiet = true;
         for id in self.ids() {
             self.with_data(id, |data, now, _| {
                 for subscriber in data.subscribers.values_mut() {
-                    subscriber.hurry(now);
+                    subscriber.read_at_full_speed(now);
                 }
                 for publisher in data.publishers.values_mut() {
                     publisher.stop();
                 }
                 for program in data.programs.values_mut() {
-                    program.quieten(now);
+                    program.wind_down(now);
                 }
             });
         }
@@ -178,7 +178,7 @@ impl World {
         let mut stats = Vec::new();
         for (id, process) in &self.processes {
             let Some(data) = &process.data else { continue };
-            stats.push((*id, data.core.router().stats(), data.handed()));
+            stats.push((*id, data.core.router().stats(), data.delivered()));
             for client in data.subscribers.keys() {
                 let drops = data.core.router().client_stats(*client);
                 let drops = drops.map_or(0, |stats| stats.dropped_messages);
@@ -187,27 +187,27 @@ impl World {
         }
         let unreached = stats.iter().map(|(_, stats, _)| unreached(stats));
         let unreached = unreached.sum::<u64>() + self.unreached_before;
-        for (id, stats, handed) in stats {
-            self.watch.check_counts(id, &stats, handed);
+        for (id, stats, delivered) in stats {
+            self.watch.check_counts(id, &stats, delivered);
         }
         self.watch.check_losses(&dropped, unreached);
         self.check_patterns();
     }
 
     /// Returns what is not done yet, or `None` if the mesh is idle and complete.
-    pub fn unrest(&mut self) -> Option<String> {
+    pub fn pending_work(&mut self) -> Option<String> {
         if let Some(why) = self.is_one_mesh() {
             return Some(why);
         }
         for (id, process) in &self.processes {
             let Some(data) = &process.data else { continue };
-            let unrest = data.unrest();
+            let pending_work = data.pending_work();
             let dropped = |client| {
                 let stats = data.core.router().client_stats(client);
                 stats.is_some_and(|stats| stats.dropped_messages > 0)
             };
             let waits = || self.watch.waits_for_ready(*id, dropped);
-            if let Some(why) = unrest.or_else(waits) {
+            if let Some(why) = pending_work.or_else(waits) {
                 return Some(format!("{}: {why}{}", process.name, self.describe_tasks()));
             }
         }

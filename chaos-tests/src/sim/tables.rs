@@ -17,7 +17,7 @@ pub struct Tables {
     tables: BTreeMap<Members, Table>,
     rings: BTreeMap<u64, Arc<Ring>>,
     /// Planted bug: rings lack one member.
-    pub spoiled: bool,
+    pub lacks_member: bool,
 }
 
 impl Tables {
@@ -27,7 +27,7 @@ impl Tables {
             return Arc::clone(ring);
         }
         let members = members_in_view(membership);
-        let known = &members[usize::from(self.spoiled && !members.is_empty())..];
+        let known = &members[usize::from(self.lacks_member && !members.is_empty())..];
         let table = self.table(known).clone();
         let instances = members
             .iter()

@@ -32,7 +32,7 @@ use groups::Groups;
 pub use kinds::{Counts, Kind, Planted};
 use members::Claim;
 use requests::Requests;
-pub use tasks::Place;
+pub use tasks::ClientAt;
 use tasks::Tasks;
 use values::Values;
 
@@ -99,14 +99,14 @@ pub struct Watch {
     mine: BTreeMap<ProcessId, (Instance, NodeId)>,
     claims: BTreeMap<(ProcessId, NodeId), Claim>,
     /// The incarnation that each instance last announced itself, and whether it left.
-    own_word: BTreeMap<Instance, (u64, bool)>,
+    announced: BTreeMap<Instance, (u64, bool)>,
     heard_at: BTreeMap<ProcessId, Time>,
     suspected_at: BTreeMap<(ProcessId, Instance), Time>,
     now: Time,
     /// Members that each process reports as alive.
-    holds: BTreeMap<ProcessId, BTreeSet<Instance>>,
+    alive: BTreeMap<ProcessId, BTreeSet<Instance>>,
     /// Periods in which a process did not report an instance as alive.
-    unheld: BTreeMap<(ProcessId, Instance), Vec<(Time, Time)>>,
+    not_alive: BTreeMap<(ProcessId, Instance), Vec<(Time, Time)>>,
     /// Periods in which a process had ended its session with an instance.
     passed_over: BTreeMap<(ProcessId, Instance), Vec<(Time, Time)>>,
     /// Periods in which a process sent messages without knowing the subscriptions of an instance.
@@ -169,7 +169,7 @@ impl Watch {
     }
 
     /// Prints a line if a message is traced.
-    pub fn tell(&self, what: impl FnOnce() -> String) {
+    pub fn trace(&self, what: impl FnOnce() -> String) {
         if self.follow.is_some() {
             println!("{:.4?} {}", self.now, what());
         }
@@ -190,7 +190,7 @@ impl Watch {
 
     /// Notes the end of a process.
     pub fn ended(&mut self, process: ProcessId, how: Ended) {
-        self.tell(|| format!("{process:?} has ended: {how:?}"));
+        self.trace(|| format!("{process:?} has ended: {how:?}"));
         if let Some((instance, _)) = self.mine.get(&process)
             && let Some(entry) = self.instances.get_mut(instance)
         {
@@ -201,12 +201,12 @@ impl Watch {
         self.groups.ended(process);
         self.acked.ended(process, self.now);
         self.values_readers_gone(process);
-        self.holds.remove(&process);
+        self.alive.remove(&process);
         self.claims.retain(|(at, _), _| *at != process);
     }
 
     /// Notes that the mesh has recovered. From now on, stricter checks apply.
-    pub fn all_is_well(&mut self) {
+    pub fn note_recovered(&mut self) {
         (self.calm, self.calm_at) = (true, self.now);
     }
 
@@ -218,16 +218,16 @@ impl Watch {
     }
 
     /// Notes that a process has joined. It must have received the greetings of all live members.
-    pub fn takes_part(&mut self, process: ProcessId) {
-        for instance in self.holds.get(&process).into_iter().flatten() {
+    pub fn note_joined(&mut self, process: ProcessId) {
+        for instance in self.alive.get(&process).into_iter().flatten() {
             self.met.entry((process, *instance)).or_insert(self.now);
         }
     }
 
     /// Checks the partition table that a process uses for a view.
     pub fn table(&mut self, tables: &mut Tables, membership: &Membership, dice: &mut Dice) {
-        let look = self.planted == Some(Planted::WrongTable) || dice.chance(0.02);
-        if look && membership.view_hash != 0 && !tables.agrees(membership) {
+        let is_sampled = self.planted == Some(Planted::WrongTable) || dice.chance(0.02);
+        if is_sampled && membership.view_hash != 0 && !tables.agrees(membership) {
             let hash = membership.view_hash;
             self.report(Kind::Tables, format!("two tables for the view {hash:016x}"));
         }
@@ -242,24 +242,24 @@ impl Watch {
         now: Time,
     ) {
         let here: BTreeSet<Instance> = topology.peers.iter().map(|peer| peer.instance).collect();
-        let before = self.holds.insert(process, here);
-        let (before, here) = (before.unwrap_or_default(), self.holds[&process].clone());
+        let before = self.alive.insert(process, here);
+        let (before, here) = (before.unwrap_or_default(), self.alive[&process].clone());
         self.note_view(process, membership.view_hash, before != here);
         let known = membership.members.iter().map(|known| known.member.nonce);
         let known: BTreeSet<Instance> = known.map(Instance).collect();
         for instance in known.union(&before) {
             if here.contains(instance) != before.contains(instance) {
-                self.tell(|| {
+                self.trace(|| {
                     let (verb, of) = (here.contains(instance), self.instances.get(instance));
-                    format!("{process:?} holds {of:?} here: {verb}")
+                    format!("{process:?} considers {of:?} alive: {verb}")
                 });
             }
             let key = (process, *instance);
-            let unheld = self.unheld.entry(key).or_default();
-            let still = unheld.iter_mut().find(|(_, until)| *until == Time::MAX);
+            let not_alive = self.not_alive.entry(key).or_default();
+            let still = not_alive.iter_mut().find(|(_, until)| *until == Time::MAX);
             match (here.contains(instance), still) {
                 (true, Some((_, until))) => *until = now,
-                (false, None) => unheld.push((now, Time::MAX)),
+                (false, None) => not_alive.push((now, Time::MAX)),
                 _ => {}
             }
         }
@@ -269,7 +269,7 @@ impl Watch {
     pub fn message(&mut self, process: ProcessId, peer: Instance, message: &mut Message) {
         match message {
             Message::Greeting { prefixes, .. } => {
-                self.tell(|| {
+                self.trace(|| {
                     let from = self.instances.get(&peer);
                     format!("{process:?} receives the greeting of {from:?}: {prefixes:?}")
                 });
@@ -291,7 +291,7 @@ impl Watch {
                 let followed = |body| self.carries_followed(body);
                 if self.follow.is_some() && batch.body.iter().any(followed) {
                     let from = self.instances.get(&peer);
-                    self.tell(|| format!("{process:?} receives it from {from:?}"));
+                    self.trace(|| format!("{process:?} receives it from {from:?}"));
                 }
             }
             _ => {}
@@ -299,7 +299,7 @@ impl Watch {
     }
 
     /// Planted bug: whether this message is lost, although the link stays up.
-    pub fn swallows(&self, message: &Carried) -> bool {
+    pub fn drops_silently(&self, message: &Carried) -> bool {
         match message {
             Carried::Core(Message::Taken { .. }) => {
                 self.planted == Some(Planted::LostAcks) && self.calm
@@ -330,14 +330,14 @@ impl Watch {
     }
 
     /// Reports that a core has rejected a message of a peer.
-    pub fn misunderstood(&mut self, peer: Instance, error: BadMessage) {
+    pub fn rejected_message(&mut self, peer: Instance, error: BadMessage) {
         let peer = self.process_of(peer);
-        self.report(Kind::Misunderstood, format!("{peer:?}: {error}"));
+        self.report(Kind::Rejected, format!("{peer:?}: {error}"));
     }
 
     /// Notes that a process has ended its session with a peer.
     pub fn passed_over(&mut self, process: ProcessId, peer: Instance) {
-        self.tell(|| {
+        self.trace(|| {
             format!(
                 "{process:?} ends its session with {:?}",
                 self.instances.get(&peer)
@@ -355,7 +355,7 @@ impl Watch {
 
     /// Notes that a process sends messages without knowing the subscriptions of a peer.
     pub fn joined_without(&mut self, process: ProcessId, peer: Instance) {
-        self.tell(|| {
+        self.trace(|| {
             format!(
                 "{process:?} no longer waits for the greeting of {:?}",
                 self.instances.get(&peer)
@@ -372,7 +372,7 @@ impl Watch {
             return;
         };
         if self.follow.is_some() && batch.body.iter().any(|it| self.carries_followed(it)) {
-            self.tell(|| format!("it is sent to {:?}", self.instances.get(&peer)));
+            self.trace(|| format!("it is sent to {:?}", self.instances.get(&peer)));
         }
     }
 

@@ -15,7 +15,7 @@ use super::data::{Data, Phase};
 use super::dice::Dice;
 use super::faults::Undo;
 use super::gossiper::{Quiet, name_of};
-use super::keys::Turns;
+use super::keys::Rotation;
 use super::network::{HostId, Network, Service};
 use super::outside::{Outside, address};
 use super::patterns::Program;
@@ -29,7 +29,7 @@ use super::watch::{Ended, Kind, Planted, Watch};
 const EPOCH: u64 = 1_700_000_000_000;
 
 /// Interval between two checks of a condition.
-const LOOK: Time = Duration::from_millis(50);
+const CHECK_INTERVAL: Time = Duration::from_millis(50);
 
 /// The state of a run.
 pub struct World {
@@ -57,11 +57,11 @@ pub struct World {
     /// have left.
     pub unreached_before: u64,
     /// Clients that have to connect to another node.
-    pub movers: Vec<Box<dyn Program>>,
+    pub reconnecting: Vec<Box<dyn Program>>,
     /// Whether clients have stopped publishing by themselves, and read at once.
     pub quiet: bool,
     /// The operator's progress with the keys.
-    pub key_turns: Turns,
+    pub key_rotation: Rotation,
     started: u32,
     publishers: u32,
     counter: u64,
@@ -72,7 +72,7 @@ impl World {
     /// A world with hosts, but without processes.
     pub fn new(plan: Plan, mut tables: Tables) -> Self {
         tables.start_over();
-        tables.spoiled = plan.planted == Some(Planted::WrongTable);
+        tables.lacks_member = plan.planted == Some(Planted::WrongTable);
         let mut watch = Watch::new(plan.watched_config(), plan.planted);
         watch.follow = plan.follow;
         watch.is_orderly = plan.is_orderly();
@@ -89,9 +89,9 @@ impl World {
             undo: BTreeMap::new(),
             next_faults: Vec::new(),
             unreached_before: 0,
-            movers: Vec::new(),
+            reconnecting: Vec::new(),
             quiet: false,
-            key_turns: Turns::new(plan.hosts),
+            key_rotation: Rotation::new(plan.hosts),
             started: 0,
             publishers: 0,
             counter: 0,
@@ -139,21 +139,21 @@ impl World {
     }
 
     /// Simulates until the condition holds. Returns `false` if it does not hold before `limit`, or
-    /// if the run ends early. The condition is checked every [`LOOK`].
+    /// if the run ends early. The condition is checked every [`CHECK_INTERVAL`].
     pub fn run_until(&mut self, limit: Time, mut done: impl FnMut(&mut Self) -> bool) -> bool {
         let end = self.now + limit;
         while self.now < end {
-            if self.watch.has_found(self.plan.sought) {
+            if self.watch.has_found(self.plan.stop_at) {
                 return false;
             }
             if done(self) {
                 return true;
             }
-            let look = (self.now + LOOK).min(end);
-            while self.step(look) {}
+            let next_check = (self.now + CHECK_INTERVAL).min(end);
+            while self.step(next_check) {}
             self.check_bounds();
-            self.move_programs();
-            self.turn_keys();
+            self.reconnect_programs();
+            self.rotate_keys();
         }
         done(self)
     }
@@ -282,11 +282,11 @@ impl World {
         let Some(data) = data.filter(|data| data.overdue) else {
             return;
         };
-        if !self.plan.hinders() {
+        if !self.plan.may_delay_drain() {
             let text = format!(
                 "{id:?} could not drain in time, waiting for {}: {:?}",
                 data.waits_for(),
-                data.unrest()
+                data.pending_work()
             );
             self.watch.report(Kind::Undrained, text);
         }
@@ -314,30 +314,30 @@ impl World {
             net, agenda, dice, ..
         } = self;
         net.process_ended(id, self.now, agenda, dice);
-        self.bury(id, how);
+        self.remove_process(id, how);
     }
 
     /// Ends a process together with its host. Its connections stay open.
     pub fn lose_host(&mut self, id: ProcessId) {
         if let Some(process) = self.processes.get(&id) {
             self.net.host_lost(process.host, id);
-            self.bury(id, Ended::Crashed);
+            self.remove_process(id, Ended::Crashed);
         }
     }
 
-    fn bury(&mut self, id: ProcessId, how: Ended) {
+    fn remove_process(&mut self, id: ProcessId, how: Ended) {
         self.note(&("end", id, how));
         let Some(mut process) = self.processes.remove(&id) else {
             return;
         };
-        self.take_movers(&mut process);
+        self.take_reconnecting(&mut process);
         if let Some(data) = &process.data {
             self.watch.queues_ended(id, data.core.queues());
         }
         if let Some(data) = process.data.filter(|_| how == Ended::Departed) {
             let stats = data.core.router().stats();
             self.unreached_before += unreached(&stats);
-            self.watch.check_counts(id, &stats, data.handed());
+            self.watch.check_counts(id, &stats, data.delivered());
         }
         self.watch.ended(id, how);
     }

@@ -208,7 +208,7 @@ impl Mesh {
     pub fn lose_host(&mut self, host: HostId) {
         if let Some(id) = self.at_host[usize::from(host.0)].take() {
             self.net.host_lost(host, id);
-            self.bury(id);
+            self.remove_process(id);
         }
     }
 
@@ -217,11 +217,11 @@ impl Mesh {
         if let Some(id) = self.at_host[usize::from(host.0)].take() {
             let (net, now) = (&mut self.net, self.now);
             net.process_ended(id, now, &mut self.agenda, &mut self.dice);
-            self.bury(id);
+            self.remove_process(id);
         }
     }
 
-    fn bury(&mut self, id: ProcessId) {
+    fn remove_process(&mut self, id: ProcessId) {
         if let Some(process) = self.processes[id.0 as usize].take() {
             self.sent_before += process.gossiper.machine.stats().sent_bytes;
         }
@@ -328,7 +328,7 @@ impl Mesh {
     pub fn freeze(&mut self, host: HostId, until: Time) {
         self.with(host, |process, _| process.freeze(until));
         if let Some(id) = self.at_host[usize::from(host.0)] {
-            self.net.stands_still(id, until);
+            self.net.note_paused(id, until);
         }
     }
 

@@ -56,20 +56,20 @@ impl Plan {
         }
     }
 
-    /// Runs all measurements, and returns the tables. Reports the progress to `tell`.
-    pub fn run(&self, tell: impl Fn(&str)) -> String {
+    /// Runs all measurements, and returns the tables. Calls `progress` before each step.
+    pub fn run(&self, progress: impl Fn(&str)) -> String {
         let (mut found, mut traffic) = (String::new(), String::new());
         for &(nodes, crashes) in &self.sizes {
-            tell(&format!("{nodes} members"));
+            progress(&format!("{nodes} members"));
             let mut mesh = Mesh::new(nodes, nodes as u64);
             traffic += &start_and_traffic(&mut mesh);
             found += &self.crashes(&mut mesh, crashes);
         }
-        tell("paused members");
+        progress("paused members");
         let starved = self.starved();
-        tell("network partitions");
+        progress("network partitions");
         let heals = self.heals();
-        tell("members that never return");
+        progress("members that never return");
         let half_dead = self.half_dead();
         let tables = [
             DETECTION, &found, STARVED, &starved, TRAFFIC, &traffic, HEALS, &heals, HALF_DEAD,

@@ -18,7 +18,7 @@ pub(super) struct Carrying {
     pub(super) stream: Stream,
     pub(super) heard: Time,
     /// When the last bytes arrived.
-    pub(super) brought: Time,
+    pub(super) received_at: Time,
     pub(super) next_ping: Time,
     pub(super) unreplied: usize,
     pub(super) reply_at: Option<Time>,
@@ -34,7 +34,7 @@ impl Carrying {
             quiet,
             stream,
             heard: now,
-            brought: now,
+            received_at: now,
             next_ping: now,
             unreplied: 0,
             reply_at: None,
@@ -51,7 +51,7 @@ impl Carrying {
         let items = messages(&mut self.stream, outside)?;
         let taken = self.stream.taken - before;
         if taken > 0 {
-            (self.heard, self.brought) = (now, now);
+            (self.heard, self.received_at) = (now, now);
             self.unreplied += taken;
         }
         Some(items)
@@ -104,7 +104,7 @@ impl Carrying {
             && self.stream.unwritten() == 0
             && outside.exchange(self.stream.end, bytes, false)
         {
-            (self.heard, self.brought) = (now, now);
+            (self.heard, self.received_at) = (now, now);
             return;
         }
         if self.stream.has_room() {

@@ -120,10 +120,10 @@ impl Dial {
         items.extend(carrying.read(now, outside)?);
         for (chunk, span) in items {
             let message = wire::decode(&chunk, &span).ok()?;
-            if !outside.watch.swallows(&message)
+            if !outside.watch.drops_silently(&message)
                 && let Err(error) = core.handle_reply(instance, message, now)
             {
-                outside.watch.misunderstood(instance, error);
+                outside.watch.rejected_message(instance, error);
                 return None;
             }
         }

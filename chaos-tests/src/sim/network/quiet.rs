@@ -5,7 +5,7 @@ use super::{End, Network, ProcessId, Time};
 
 impl Network {
     /// Notes that a process is paused until this time.
-    pub fn stands_still(&mut self, process: ProcessId, until: Time) {
+    pub fn note_paused(&mut self, process: ProcessId, until: Time) {
         let known = self.still.entry(process).or_default();
         *known = until.max(*known);
     }

@@ -163,10 +163,10 @@ impl AckedPublisher {
 
 impl AckedPublisher {
     fn read(&mut self, node: &mut Node<'_, '_>) {
-        for parts in node.hear() {
+        for parts in node.receive() {
             let (id, answer) = match &parts[..] {
-                [word, id, count] if word == "$zmesh.published" => (id, Ok(number(count))),
-                [word, code, text, id] if word == "$zmesh.error" => {
+                [verb, id, count] if verb == "$zmesh.published" => (id, Ok(number(count))),
+                [verb, code, text, id] if verb == "$zmesh.error" => {
                     (id, Err(publish_error(code, text)))
                 }
                 _ => (&parts[0], Ok(None)),
@@ -178,8 +178,8 @@ impl AckedPublisher {
                 continue;
             };
             let answer = answer.map(Option::unwrap_or_default);
-            let place = (node.process, node.client);
-            node.outside.watch.heard_of(place, stamp, answer);
+            let client = (node.process, node.client);
+            node.outside.watch.check_answer(client, stamp, answer);
             // A refused message is resent later.
             if answer.is_ok() {
                 self.open.remove(&stamp);
@@ -188,8 +188,8 @@ impl AckedPublisher {
     }
 }
 
-fn number(word: &[u8]) -> Option<u32> {
-    std::str::from_utf8(word).ok()?.parse().ok()
+fn number(verb: &[u8]) -> Option<u32> {
+    std::str::from_utf8(verb).ok()?.parse().ok()
 }
 
 /// The reason why a message was refused. A node that is about to exit refuses all.
@@ -246,17 +246,17 @@ impl Program for AckedPublisher {
         }
     }
 
-    fn quieten(&mut self, _: Time) {
+    fn wind_down(&mut self, _: Time) {
         self.quiet = true;
     }
 
-    fn once_more(&mut self, node: &mut Node<'_, '_>) {
+    fn send_final_round(&mut self, node: &mut Node<'_, '_>) {
         for topic in 0..TOPICS.len() {
             self.publish(topic, node);
         }
     }
 
-    fn moves_on(&self) -> bool {
+    fn switches_node(&self) -> bool {
         self.moves
     }
 
@@ -276,8 +276,8 @@ impl Node<'_, '_> {
         // Another frame follows the topic.
         let body = &message[topic_end + 2..];
         let id = stamp.to_string();
-        let words = [&b"$zmesh.publish"[..], id.as_bytes(), topic, body];
-        self.say_as(&identity, &words);
+        let frames = [&b"$zmesh.publish"[..], id.as_bytes(), topic, body];
+        self.send_as(&identity, &frames);
     }
 }
 
@@ -286,22 +286,22 @@ impl World {
     pub fn open_acked_publishers(&mut self) {
         for number in 0..self.plan.acked.publishers as u32 {
             let publisher = AckedPublisher::new(number, &self.plan.acked);
-            self.movers.push(Box::new(publisher));
+            self.reconnecting.push(Box::new(publisher));
         }
     }
 
     /// Takes the clients of an ended process that connect to another node.
-    pub(in crate::sim) fn take_movers(&mut self, process: &mut Process) {
+    pub(in crate::sim) fn take_reconnecting(&mut self, process: &mut Process) {
         if let Some(data) = &mut process.data {
             let programs = std::mem::take(&mut data.programs).into_values();
-            let movers = programs.filter(|program| program.outlives_connection());
-            self.movers.extend(movers);
-            self.movers.append(&mut data.movers);
+            let reconnecting = programs.filter(|program| program.outlives_connection());
+            self.reconnecting.extend(reconnecting);
+            self.reconnecting.append(&mut data.reconnecting);
         }
     }
 
     /// Connects clients that have no node.
-    pub(in crate::sim) fn move_programs(&mut self) {
+    pub(in crate::sim) fn reconnect_programs(&mut self) {
         if self.plan.acked.publishers == 0 {
             return;
         }
@@ -309,19 +309,19 @@ impl World {
         for id in self.ids() {
             let data = self.processes.get(&id).and_then(|it| it.data.as_ref());
             let programs = data.into_iter().flat_map(|data| &data.programs);
-            let leavers = programs.filter(|(_, program)| program.moves_on());
+            let leavers = programs.filter(|(_, program)| program.switches_node());
             for client in leavers.map(|(client, _)| *client).collect::<Vec<_>>() {
                 self.with_data(id, |data, now, it| data.close_program(client, now, it));
             }
             let data = self.processes.get_mut(&id).and_then(|it| it.data.as_mut());
-            let movers = data.map(|data| std::mem::take(&mut data.movers));
-            self.movers.extend(movers.into_iter().flatten());
+            let reconnecting = data.map(|data| std::mem::take(&mut data.reconnecting));
+            self.reconnecting.extend(reconnecting.into_iter().flatten());
         }
         let ready = self.ready();
-        for program in std::mem::take(&mut self.movers) {
+        for program in std::mem::take(&mut self.reconnecting) {
             match self.dice.pick(&ready) {
                 Some(at) => self.open_program(at, program),
-                None => self.movers.push(program),
+                None => self.reconnecting.push(program),
             }
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use zmesh_node::forward::groups;
 
-use super::tasks::Hands;
+use super::tasks::InFlight;
 use super::{Node, Program, Socket};
 use crate::sim::Time;
 use crate::sim::dice::Dice;
@@ -46,7 +46,7 @@ pub const SHARES: [Share; 4] = [
 ];
 
 /// The credit of members after the last message was published.
-const HURRIED: u32 = 1000;
+const FINAL_CREDIT: u32 = 1000;
 
 /// The parameters of the groups in a run.
 #[derive(Clone, Debug)]
@@ -107,7 +107,7 @@ pub struct Member {
     shares: Vec<usize>,
     /// Its credit, or `None` if it does not ack messages.
     credit: Option<u32>,
-    hands: Hands,
+    tasks: InFlight,
     plan: GroupPlan,
     /// Whether it is currently in its groups.
     is_in: bool,
@@ -121,7 +121,7 @@ impl Member {
         Self {
             shares: Vec::new(),
             credit: Some(plan.credit),
-            hands: Hands::new(plan.work, plan.failures),
+            tasks: InFlight::new(plan.work, plan.failures),
             plan: plan.clone(),
             is_in: false,
             turns_at: Time::MAX,
@@ -133,7 +133,7 @@ impl Member {
     pub fn of_all(plan: &GroupPlan) -> Self {
         Self {
             shares: (0..SHARES.len()).collect(),
-            credit: Some(HURRIED),
+            credit: Some(FINAL_CREDIT),
             ..Self::new(plan)
         }
     }
@@ -147,7 +147,7 @@ impl Member {
         // Topics stay together only for members with credit.
         let silent = !SHARES[first].sticky && dice.chance(self.plan.silent);
         let credit = dice.between(1, self.plan.credit.into()) as u32;
-        self.credit = (!silent).then_some(if self.quiet { HURRIED } else { credit });
+        self.credit = (!silent).then_some(if self.quiet { FINAL_CREDIT } else { credit });
     }
 
     /// Joins the groups, or repeats its credit.
@@ -171,11 +171,11 @@ impl Member {
     }
 
     fn read(&mut self, node: &mut Node<'_, '_>) {
-        for parts in node.hear() {
+        for parts in node.receive() {
             let member = (node.process, node.client);
             let watch = &mut node.outside.watch;
-            if let [word, prefix, group] = &parts[..]
-                && word == "$zmesh.subscribed"
+            if let [verb, prefix, group] = &parts[..]
+                && verb == "$zmesh.subscribed"
             {
                 watch.joined(member.0, member.1, &groups::name(group, prefix));
                 continue;
@@ -192,7 +192,7 @@ impl Member {
                 None => watch.refused(node.process, &format!("{parts:?}")),
                 // Without acks, a message is done when it arrives.
                 Some(tag) if self.credit.is_none() => watch.done(member, tag),
-                Some(tag) => self.hands.take(parts[0].clone(), tag, node),
+                Some(tag) => self.tasks.take(parts[0].clone(), tag, node),
             }
         }
     }
@@ -212,32 +212,32 @@ impl Program for Member {
 
     fn deadline(&self) -> Option<Time> {
         let turns_at = Some(self.turns_at).filter(|_| !self.quiet || !self.is_in);
-        self.hands.deadline().into_iter().chain(turns_at).min()
+        self.tasks.deadline().into_iter().chain(turns_at).min()
     }
 
     fn wake(&mut self, now: Time) {
-        self.hands.wake(now);
+        self.tasks.wake(now);
     }
 
     fn run(&mut self, node: &mut Node<'_, '_>) {
-        if self.hands.reads() {
+        if self.tasks.reads() {
             self.read(node);
         }
-        self.hands.end_due(node);
+        self.tasks.end_due(node);
         if self.deadline().is_some_and(|at| at <= node.now) {
             self.turn(node);
         }
     }
 
     /// Members get a high credit, to complete the waiting messages soon.
-    fn quieten(&mut self, now: Time) {
-        self.hands.quieten(now);
+    fn wind_down(&mut self, now: Time) {
+        self.tasks.wind_down(now);
         self.quiet = true;
-        self.credit = self.credit.map(|_| HURRIED);
+        self.credit = self.credit.map(|_| FINAL_CREDIT);
         (self.is_in, self.turns_at) = (false, now);
     }
 
-    fn once_more(&mut self, _: &mut Node<'_, '_>) {}
+    fn send_final_round(&mut self, _: &mut Node<'_, '_>) {}
 }
 
 impl Node<'_, '_> {
@@ -247,11 +247,11 @@ impl Node<'_, '_> {
         self.outside.watch.joins(self.process, self.client, &name);
         let Share { group, prefix, .. } = share;
         let credit = credit.map(|credit| credit.to_string());
-        let mut words = vec!["$zmesh.subscribe", prefix, group];
-        words.extend(credit.as_deref());
-        words.extend(share.sticky.then_some("sticky"));
-        let words: Vec<&[u8]> = words.into_iter().map(str::as_bytes).collect();
-        self.say(&words);
+        let mut frames = vec!["$zmesh.subscribe", prefix, group];
+        frames.extend(credit.as_deref());
+        frames.extend(share.sticky.then_some("sticky"));
+        let frames: Vec<&[u8]> = frames.into_iter().map(str::as_bytes).collect();
+        self.send(&frames);
     }
 
     /// Leaves a group.
@@ -260,8 +260,8 @@ impl Node<'_, '_> {
         let watch = &mut self.outside.watch;
         watch.leaves_group(self.process, self.client, &name);
         // Messages in flight to this member are redelivered to others.
-        watch.stir();
+        watch.note_reordering();
         let Share { group, prefix, .. } = share;
-        self.say(&[b"$zmesh.unsubscribe", prefix.as_bytes(), group.as_bytes()]);
+        self.send(&[b"$zmesh.unsubscribe", prefix.as_bytes(), group.as_bytes()]);
     }
 }

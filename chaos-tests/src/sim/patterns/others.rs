@@ -16,7 +16,7 @@ const HEARTBEAT: Time = Duration::from_millis(2500);
 
 /// The protocol of a worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Manner {
+enum Protocol {
     /// A REP socket.
     Rep,
     /// A DEALER socket that speaks MDP/0.1.
@@ -24,8 +24,8 @@ enum Manner {
 }
 
 /// A worker for one service that handles one request at a time.
-pub struct Servant {
-    manner: Manner,
+pub struct SerialWorker {
+    protocol: Protocol,
     service: usize,
     mean: Time,
     /// Since when it can read.
@@ -34,41 +34,41 @@ pub struct Servant {
     /// Its current request: when it will be done, its id and its tag.
     in_flight: Option<(Time, Bytes, u32)>,
     /// Whether it was told to disconnect. A real worker connects again then.
-    is_out: bool,
+    is_dismissed: bool,
 }
 
-impl Servant {
+impl SerialWorker {
     /// A worker with a random service and protocol.
     pub fn new(dice: &mut Dice, plan: &RequestPlan) -> Self {
-        let manners = [Manner::Rep, Manner::Majordomo];
+        let manners = [Protocol::Rep, Protocol::Majordomo];
         Self {
-            manner: dice.pick(&manners).unwrap_or(Manner::Rep),
+            protocol: dice.pick(&manners).unwrap_or(Protocol::Rep),
             service: dice.below(SERVICES.len()),
             mean: plan.work,
             read_at: None,
             beat_at: Time::ZERO,
             in_flight: None,
-            is_out: false,
+            is_dismissed: false,
         }
     }
 
-    fn say(&mut self, words: &[&[u8]], node: &mut Node<'_, '_>) {
+    fn send(&mut self, frames: &[&[u8]], node: &mut Node<'_, '_>) {
         let head: [&[u8]; 2] = [b"", b"MDPW01"];
-        node.say(&[&head[..], words].concat());
+        node.send(&[&head[..], frames].concat());
         self.beat_at = node.now + HEARTBEAT;
     }
 
     fn read(&mut self, node: &mut Node<'_, '_>) {
         let worker = (node.process, node.client);
-        for parts in node.hear() {
-            let (id, body) = match (self.manner, &parts[..]) {
-                (Manner::Rep, [empty, body @ ..]) if empty.is_empty() => (None, body),
-                (Manner::Majordomo, [_, _, word, id, _, body @ ..]) if word[..] == [2] => {
+        for parts in node.receive() {
+            let (id, body) = match (self.protocol, &parts[..]) {
+                (Protocol::Rep, [empty, body @ ..]) if empty.is_empty() => (None, body),
+                (Protocol::Majordomo, [_, _, command, id, _, body @ ..]) if command[..] == [2] => {
                     (Some(id), body)
                 }
-                (Manner::Majordomo, [_, _, word]) if word[..] == [4] => continue,
-                (Manner::Majordomo, [_, _, word]) if word[..] == [5] => {
-                    self.is_out = true;
+                (Protocol::Majordomo, [_, _, command]) if command[..] == [4] => continue,
+                (Protocol::Majordomo, [_, _, command]) if command[..] == [5] => {
+                    self.is_dismissed = true;
                     continue;
                 }
                 _ => {
@@ -80,7 +80,7 @@ impl Servant {
             let tag = node
                 .outside
                 .watch
-                .handed(worker, id.map(|id| &id[..]), body);
+                .check_delivery(worker, id.map(|id| &id[..]), body);
             let (Some(tag), None) = (tag, &self.in_flight) else {
                 let text = format!("{parts:?}, with the request {:?}", self.in_flight);
                 node.outside.watch.refused(node.process, &text);
@@ -96,31 +96,32 @@ impl Servant {
         let Some(body) = node.outside.watch.answer(worker, tag) else {
             return;
         };
-        match self.manner {
-            Manner::Rep => node.say(&[b"", &body]),
-            Manner::Majordomo => self.say(&[&[3], id, b"", &body], node),
+        match self.protocol {
+            Protocol::Rep => node.send(&[b"", &body]),
+            Protocol::Majordomo => self.send(&[&[3], id, b"", &body], node),
         }
     }
 }
 
-impl Program for Servant {
+impl Program for SerialWorker {
     fn socket(&self) -> Socket {
-        match self.manner {
-            Manner::Rep => Socket::Rep(self.service),
-            Manner::Majordomo => Socket::Dealer,
+        match self.protocol {
+            Protocol::Rep => Socket::Rep(self.service),
+            Protocol::Majordomo => Socket::Dealer,
         }
     }
 
     fn begin(&mut self, node: &mut Node<'_, '_>) {
-        (self.in_flight, self.is_out) = (None, false);
-        if self.manner == Manner::Majordomo {
-            self.say(&[&[1], SERVICES[self.service].as_bytes()], node);
+        (self.in_flight, self.is_dismissed) = (None, false);
+        if self.protocol == Protocol::Majordomo {
+            self.send(&[&[1], SERVICES[self.service].as_bytes()], node);
         }
     }
 
     fn deadline(&self) -> Option<Time> {
         let through = self.in_flight.as_ref().map(|(at, ..)| *at);
-        let beat = (self.manner == Manner::Majordomo && !self.is_out).then_some(self.beat_at);
+        let beat =
+            (self.protocol == Protocol::Majordomo && !self.is_dismissed).then_some(self.beat_at);
         [self.read_at, through, beat].into_iter().flatten().min()
     }
 
@@ -135,26 +136,26 @@ impl Program for Servant {
         if let Some((_, id, tag)) = self.in_flight.take_if(|(at, ..)| *at <= node.now) {
             self.answer(&id, tag, node);
         }
-        if self.manner == Manner::Majordomo && !self.is_out && self.beat_at <= node.now {
-            self.say(&[&[4]], node);
+        if self.protocol == Protocol::Majordomo && !self.is_dismissed && self.beat_at <= node.now {
+            self.send(&[&[4]], node);
         }
     }
 
-    fn quieten(&mut self, now: Time) {
+    fn wind_down(&mut self, now: Time) {
         self.mean = Time::ZERO;
         if let Some((at, ..)) = &mut self.in_flight {
             *at = now;
         }
     }
 
-    fn once_more(&mut self, _: &mut Node<'_, '_>) {}
+    fn send_final_round(&mut self, _: &mut Node<'_, '_>) {}
 
     fn outlives_connection(&self) -> bool {
-        self.is_out
+        self.is_dismissed
     }
 
-    fn moves_on(&self) -> bool {
-        self.is_out
+    fn switches_node(&self) -> bool {
+        self.is_dismissed
     }
 }
 
@@ -191,7 +192,7 @@ impl Program for Puller {
 
     fn run(&mut self, node: &mut Node<'_, '_>) {
         self.read_at = None;
-        for parts in node.hear() {
+        for parts in node.receive() {
             let worker = (node.process, node.client);
             let known = match &parts[..] {
                 [body] => node.outside.watch.pulled(worker, body),
@@ -204,7 +205,7 @@ impl Program for Puller {
         }
     }
 
-    fn quieten(&mut self, _: Time) {}
+    fn wind_down(&mut self, _: Time) {}
 
-    fn once_more(&mut self, _: &mut Node<'_, '_>) {}
+    fn send_final_round(&mut self, _: &mut Node<'_, '_>) {}
 }

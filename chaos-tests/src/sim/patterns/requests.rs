@@ -7,7 +7,7 @@ use bytes::Bytes;
 use zmesh_node::config::ServiceRule;
 use zmesh_node::services::Limits;
 
-use super::others::Servant;
+use super::others::SerialWorker;
 use super::{Node, Program, Socket};
 use crate::sim::Time;
 use crate::sim::dice::Dice;
@@ -30,7 +30,7 @@ pub const MOST_REPORTS: u32 = 6;
 const BREAKER: u32 = 3;
 
 /// Interval after which a worker repeats its registration.
-const SAY_AGAIN: Time = Duration::from_secs(1);
+const REGISTER_INTERVAL: Time = Duration::from_secs(1);
 
 /// Mean time of requests that a worker answers late.
 const LATE: Time = Duration::from_secs(5);
@@ -149,7 +149,7 @@ impl RequestPlan {
 
 /// How a requester sends requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Manner {
+enum Protocol {
     /// A REQ socket: one request at a time, after an empty frame.
     Req,
     /// A DEALER socket without ids of its own.
@@ -160,7 +160,7 @@ enum Manner {
 
 /// A client that sends requests.
 pub struct Requester {
-    manner: Manner,
+    protocol: Protocol,
     plan: RequestPlan,
     next_at: Time,
     /// Since when it can read.
@@ -174,9 +174,9 @@ pub struct Requester {
 
 impl Requester {
     /// A requester with these parameters.
-    fn new(manner: Manner, plan: RequestPlan) -> Self {
+    fn new(protocol: Protocol, plan: RequestPlan) -> Self {
         Self {
-            manner,
+            protocol,
             plan,
             next_at: Time::ZERO,
             read_at: None,
@@ -194,23 +194,23 @@ impl Requester {
         }
         let rules = self.plan.rules();
         for &service in services {
-            if self.manner == Manner::Req && std::mem::replace(&mut self.waits, true) {
+            if self.protocol == Protocol::Req && std::mem::replace(&mut self.waits, true) {
                 return true;
             }
-            let is_doubted = node.core.services().stats().breakers_open > 0;
+            let had_open_breaker = node.core.services().stats().breakers_open > 0;
             let until = node.now + rules[service].deadline;
             let requester = (node.process, node.client);
             let watch = &mut node.outside.watch;
-            let tag = watch.asked(requester, service, until, is_doubted);
+            let tag = watch.asked(requester, service, until, had_open_breaker);
             let name = tag.to_be_bytes();
             let dice = &mut node.outside.dice;
             let body = [&name[..], &vec![tag as u8; dice.below(40)]].concat();
             let more = vec![tag as u8; dice.below(3)];
             let service = SERVICES[service].as_bytes();
-            match self.manner {
-                Manner::Req => node.say(&[b"", service, &body, &more]),
-                Manner::Plain => node.say(&[service, &body, &more]),
-                Manner::Named => node.say(&[b"$zmesh.request", &name, service, &body, &more]),
+            match self.protocol {
+                Protocol::Req => node.send(&[b"", service, &body, &more]),
+                Protocol::Plain => node.send(&[service, &body, &more]),
+                Protocol::Named => node.send(&[b"$zmesh.request", &name, service, &body, &more]),
             }
         }
         true
@@ -218,20 +218,20 @@ impl Requester {
 
     fn read(&mut self, node: &mut Node<'_, '_>) {
         let requester = (node.process, node.client);
-        for mut parts in node.hear() {
+        for mut parts in node.receive() {
             self.waits = false;
-            if self.manner == Manner::Req && parts[0].is_empty() {
+            if self.protocol == Protocol::Req && parts[0].is_empty() {
                 parts.remove(0);
             }
             let watch = &mut node.outside.watch;
             match &parts[..] {
-                [word, code, text, id] if word == "$zmesh.error" => {
-                    watch.hears_error(requester, id, [code, text]);
+                [verb, code, text, id] if verb == "$zmesh.error" => {
+                    watch.check_error(requester, id, [code, text]);
                 }
-                [word, name, body @ ..] if word == "$zmesh.reply" => {
-                    watch.hears_answer(requester, Some(name), body);
+                [verb, name, body @ ..] if verb == "$zmesh.reply" => {
+                    watch.check_reply(requester, Some(name), body);
                 }
-                body => watch.hears_answer(requester, None, body),
+                body => watch.check_reply(requester, None, body),
             }
         }
     }
@@ -239,9 +239,9 @@ impl Requester {
 
 impl Program for Requester {
     fn socket(&self) -> Socket {
-        match self.manner {
-            Manner::Req => Socket::Req,
-            Manner::Plain | Manner::Named => Socket::Dealer,
+        match self.protocol {
+            Protocol::Req => Socket::Req,
+            Protocol::Plain | Protocol::Named => Socket::Dealer,
         }
     }
 
@@ -279,11 +279,11 @@ impl Program for Requester {
         }
     }
 
-    fn quieten(&mut self, _: Time) {
+    fn wind_down(&mut self, _: Time) {
         self.quiet = true;
     }
 
-    fn once_more(&mut self, node: &mut Node<'_, '_>) {
+    fn send_final_round(&mut self, node: &mut Node<'_, '_>) {
         let first = node.outside.dice.below(SERVICES.len());
         let services = [0, 1, 2, 3].map(|it| (first + it) % SERVICES.len());
         self.ask(&services, node);
@@ -296,7 +296,7 @@ pub struct Worker {
     credits: BTreeMap<usize, u32>,
     mean: Time,
     late: f64,
-    say_at: Time,
+    register_at: Time,
     /// Since when it can read.
     read_at: Option<Time>,
     /// Its current requests, by the time when they will be done: id and tag.
@@ -312,7 +312,7 @@ impl Worker {
             credits: BTreeMap::new(),
             mean: plan.work,
             late: plan.late,
-            say_at: Time::ZERO,
+            register_at: Time::ZERO,
             read_at: None,
             in_flight: BTreeMap::new(),
             got: 0,
@@ -328,12 +328,12 @@ impl Worker {
     }
 
     /// Registers for its services. This also works after a reconnection.
-    fn say(&mut self, node: &mut Node<'_, '_>) {
+    fn send(&mut self, node: &mut Node<'_, '_>) {
         for (service, credit) in &self.credits {
             let (service, credit) = (SERVICES[*service].as_bytes(), credit.to_string());
-            node.say(&[b"$zmesh.serve", service, credit.as_bytes()]);
+            node.send(&[b"$zmesh.serve", service, credit.as_bytes()]);
         }
-        self.say_at = node.now + SAY_AGAIN;
+        self.register_at = node.now + REGISTER_INTERVAL;
     }
 
     /// When it will answer a request that it gets now.
@@ -348,10 +348,10 @@ impl Worker {
 
     fn read(&mut self, node: &mut Node<'_, '_>) {
         let worker = (node.process, node.client);
-        for parts in node.hear() {
+        for parts in node.receive() {
             let watch = &mut node.outside.watch;
             let tag = match &parts[..] {
-                [id, body @ ..] => watch.handed(worker, Some(id), body),
+                [id, body @ ..] => watch.check_delivery(worker, Some(id), body),
                 [] => None,
             };
             let Some(tag) = tag else {
@@ -379,12 +379,12 @@ impl Program for Worker {
                 self.credits.insert(dice.below(SERVICES.len()), credit);
             }
         }
-        self.say(node);
+        self.send(node);
     }
 
     fn deadline(&self) -> Option<Time> {
         let through = self.in_flight.keys().next().map(|(at, _)| *at);
-        let times = [Some(self.say_at), self.read_at, through];
+        let times = [Some(self.register_at), self.read_at, through];
         times.into_iter().flatten().min()
     }
 
@@ -402,15 +402,15 @@ impl Program for Worker {
             let (id, tag) = entry.remove();
             let worker = (node.process, node.client);
             if let Some(body) = node.outside.watch.answer(worker, tag) {
-                node.say(&[&id, &body]);
+                node.send(&[&id, &body]);
             }
         }
-        if self.say_at <= node.now {
-            self.say(node);
+        if self.register_at <= node.now {
+            self.send(node);
         }
     }
 
-    fn quieten(&mut self, now: Time) {
+    fn wind_down(&mut self, now: Time) {
         (self.mean, self.late) = (Time::ZERO, 0.0);
         let in_flight = std::mem::take(&mut self.in_flight).into_iter();
         self.in_flight = in_flight
@@ -418,7 +418,7 @@ impl Program for Worker {
             .collect();
     }
 
-    fn once_more(&mut self, _: &mut Node<'_, '_>) {}
+    fn send_final_round(&mut self, _: &mut Node<'_, '_>) {}
 }
 
 impl World {
@@ -429,15 +429,15 @@ impl World {
             return;
         }
         for _ in 0..self.dice.between(1, plan.requesters as u64) {
-            let manners = [Manner::Req, Manner::Plain, Manner::Named];
-            let manner = self.dice.pick(&manners).unwrap_or(Manner::Plain);
-            self.open_program(at, Box::new(Requester::new(manner, plan)));
+            let manners = [Protocol::Req, Protocol::Plain, Protocol::Named];
+            let protocol = self.dice.pick(&manners).unwrap_or(Protocol::Plain);
+            self.open_program(at, Box::new(Requester::new(protocol, plan)));
         }
         for _ in 0..self.dice.between(0, plan.workers as u64) {
             self.open_program(at, Box::new(Worker::new(&plan)));
         }
         if self.dice.chance(0.3) {
-            let servant = Servant::new(&mut self.dice, &plan);
+            let servant = SerialWorker::new(&mut self.dice, &plan);
             self.open_program(at, Box::new(servant));
         }
     }

@@ -182,17 +182,17 @@ impl Program for Pusher {
         }
     }
 
-    fn quieten(&mut self, _: Time) {
+    fn wind_down(&mut self, _: Time) {
         self.quiet = true;
     }
 
-    fn once_more(&mut self, node: &mut Node<'_, '_>) {
+    fn send_final_round(&mut self, node: &mut Node<'_, '_>) {
         self.push(&[0, 1, 2, 0, 1, 2], node);
     }
 }
 
 /// The tasks that a worker currently has, and how it handles them.
-pub(super) struct Hands {
+pub(super) struct InFlight {
     mean: Time,
     failures: f64,
     /// Since when it can read.
@@ -203,7 +203,7 @@ pub(super) struct Hands {
     got: u64,
 }
 
-impl Hands {
+impl InFlight {
     /// For this mean time for each task, and this share of failed tasks.
     pub(super) fn new(mean: Time, failures: f64) -> Self {
         Self {
@@ -247,18 +247,18 @@ impl Hands {
             let watch = &mut node.outside.watch;
             if node.outside.dice.chance(self.failures) {
                 watch.failed((node.process, node.client), tag);
-                node.say(&[b"$zmesh.failed", &id, b"no"]);
+                node.send(&[b"$zmesh.failed", &id, b"no"]);
                 continue;
             }
             watch.done((node.process, node.client), tag);
-            if let Some(id) = watch.says_done(id) {
-                node.say(&[b"$zmesh.done", &id]);
+            if let Some(id) = watch.id_to_ack(id) {
+                node.send(&[b"$zmesh.done", &id]);
             }
         }
     }
 
     /// Completes all current and future tasks immediately.
-    pub(super) fn quieten(&mut self, now: Time) {
+    pub(super) fn wind_down(&mut self, now: Time) {
         (self.mean, self.failures) = (Time::ZERO, 0.0);
         let in_flight = std::mem::take(&mut self.in_flight).into_iter();
         self.in_flight = in_flight
@@ -271,7 +271,7 @@ impl Hands {
 pub struct Worker {
     /// Its credit for each queue. If it has none, it chooses some queues when it connects.
     credits: BTreeMap<usize, u32>,
-    hands: Hands,
+    tasks: InFlight,
 }
 
 impl Worker {
@@ -279,7 +279,7 @@ impl Worker {
     pub fn new(plan: &TaskPlan) -> Self {
         Self {
             credits: BTreeMap::new(),
-            hands: Hands::new(plan.work, plan.failures),
+            tasks: InFlight::new(plan.work, plan.failures),
         }
     }
 
@@ -292,7 +292,7 @@ impl Worker {
     }
 
     fn read(&mut self, node: &mut Node<'_, '_>) {
-        for parts in node.hear() {
+        for parts in node.receive() {
             let worker = (node.process, node.client);
             let tag = match &parts[..] {
                 [id, body] => node.outside.watch.given(worker, id, body),
@@ -303,7 +303,7 @@ impl Worker {
                 node.outside.watch.refused(node.process, &text);
                 continue;
             };
-            self.hands.take(parts[0].clone(), tag, node);
+            self.tasks.take(parts[0].clone(), tag, node);
         }
     }
 }
@@ -323,28 +323,28 @@ impl Program for Worker {
         }
         for (queue, credit) in &self.credits {
             let (queue, credit) = (QUEUES[*queue].as_bytes(), credit.to_string());
-            node.say(&[b"$zmesh.work", queue, credit.as_bytes()]);
+            node.send(&[b"$zmesh.work", queue, credit.as_bytes()]);
         }
     }
 
     fn deadline(&self) -> Option<Time> {
-        self.hands.deadline()
+        self.tasks.deadline()
     }
 
     fn wake(&mut self, now: Time) {
-        self.hands.wake(now);
+        self.tasks.wake(now);
     }
 
     fn run(&mut self, node: &mut Node<'_, '_>) {
-        if self.hands.reads() {
+        if self.tasks.reads() {
             self.read(node);
         }
-        self.hands.end_due(node);
+        self.tasks.end_due(node);
     }
 
-    fn quieten(&mut self, now: Time) {
-        self.hands.quieten(now);
+    fn wind_down(&mut self, now: Time) {
+        self.tasks.wind_down(now);
     }
 
-    fn once_more(&mut self, _: &mut Node<'_, '_>) {}
+    fn send_final_round(&mut self, _: &mut Node<'_, '_>) {}
 }

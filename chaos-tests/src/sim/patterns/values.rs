@@ -89,7 +89,7 @@ impl Writer {
         self.next[topic] += 1;
         node.outside.watch.value_written(topic);
         let body = value.map(u32::to_be_bytes).concat();
-        node.say(&[VALUES[topic].as_bytes(), &body]);
+        node.send(&[VALUES[topic].as_bytes(), &body]);
     }
 }
 
@@ -118,11 +118,11 @@ impl Program for Writer {
         self.next_at = node.now + node.outside.dice.wait(self.mean);
     }
 
-    fn quieten(&mut self, _: Time) {
+    fn wind_down(&mut self, _: Time) {
         self.quiet = true;
     }
 
-    fn once_more(&mut self, node: &mut Node<'_, '_>) {
+    fn send_final_round(&mut self, node: &mut Node<'_, '_>) {
         (0..VALUES.len()).for_each(|topic| self.write(topic, node));
     }
 }
@@ -138,8 +138,8 @@ impl Program for Reader {
     }
 
     fn begin(&mut self, node: &mut Node<'_, '_>) {
-        let place = (node.process, node.client);
-        node.outside.watch.reads_values(place);
+        let client = (node.process, node.client);
+        node.outside.watch.reads_values(client);
         let subscribed = node.core.subscribe(node.client, KEPT.as_bytes(), node.now);
         if let Err(error) = subscribed {
             let text = error.to_string();
@@ -157,8 +157,8 @@ impl Program for Reader {
 
     fn run(&mut self, node: &mut Node<'_, '_>) {
         self.read_at = None;
-        let place = (node.process, node.client);
-        for parts in node.hear() {
+        let client = (node.process, node.client);
+        for parts in node.receive() {
             let topic = VALUES.iter().position(|it| it.as_bytes() == parts[0]);
             let body = parts
                 .get(1)
@@ -169,13 +169,13 @@ impl Program for Reader {
                 continue;
             };
             let value = [[a, b, c, d], [e, f, g, h]].map(u32::from_be_bytes);
-            node.outside.watch.value_read(place, topic, value);
+            node.outside.watch.value_read(client, topic, value);
         }
     }
 
-    fn quieten(&mut self, _: Time) {}
+    fn wind_down(&mut self, _: Time) {}
 
-    fn once_more(&mut self, _: &mut Node<'_, '_>) {}
+    fn send_final_round(&mut self, _: &mut Node<'_, '_>) {}
 }
 
 impl World {

@@ -12,7 +12,7 @@ use foldhash::fast::FixedState;
 use zmesh_node::forward::groups::ABSENCE;
 use zmesh_node::forward::{ClientId, PublishError};
 
-use super::tasks::Place;
+use super::tasks::ClientAt;
 use super::{Kind, Planted, Stamp, Watch};
 use crate::sim::Time;
 use crate::sim::clients::TOPICS;
@@ -30,9 +30,9 @@ pub(super) struct Acked {
     /// Acked messages.
     published: HashSet<Stamp, FixedState>,
     /// Acked messages that [`Watch::check_published`] has not checked yet.
-    news: Vec<Stamp>,
+    unchecked: Vec<Stamp>,
     /// Number of answers that a publisher expects.
-    awaited: BTreeMap<(Place, Stamp), u32>,
+    awaited: BTreeMap<(ClientAt, Stamp), u32>,
     /// Expected number of receivers (nodes and groups) of a message that was published without
     /// faults.
     receivers: BTreeMap<Stamp, RangeInclusive<u32>>,
@@ -47,15 +47,15 @@ impl Acked {
     /// Notes the end of a process. Its publishers get no more answers.
     pub(super) fn ended(&mut self, process: ProcessId, now: Time) {
         self.ended.insert(process, now);
-        self.not_told(|(at, _)| at == process);
+        self.note_unanswered(|(at, _)| at == process);
     }
 
     /// Notes that these publishers move to another node without their answers.
-    fn not_told(&mut self, went: impl Fn(Place) -> bool) {
+    fn note_unanswered(&mut self, has_moved: impl Fn(ClientAt) -> bool) {
         let awaited = self.awaited.keys();
-        let gone = awaited.filter(|(place, _)| went(*place));
+        let gone = awaited.filter(|(client, _)| has_moved(*client));
         self.late.extend(gone.map(|(_, stamp)| *stamp));
-        self.awaited.retain(|(place, _), _| !went(*place));
+        self.awaited.retain(|(client, _), _| !has_moved(*client));
     }
 
     /// Whether a message may arrive after later ones.
@@ -76,26 +76,26 @@ impl Acked {
 
 impl Watch {
     /// Notes a message that an acked publisher sends. Returns the routing id of its socket.
-    pub fn publishes_acked(&mut self, place: Place, stamp: Stamp, now: Time) -> Vec<u8> {
-        let process = place.0;
+    pub fn publishes_acked(&mut self, client: ClientAt, stamp: Stamp, now: Time) -> Vec<u8> {
+        let process = client.0;
         let first = self.acked.open.insert(stamp);
         if first {
             self.promise(process, stamp, now);
         } else {
             if self.follow == Some(stamp) {
-                self.tell(|| format!("{process:?} receives it again from its publisher"));
+                self.trace(|| format!("{process:?} receives it again from its publisher"));
             }
             self.acked.late.insert(stamp);
             self.promise_again(process, stamp);
         }
-        if self.planted == Some(Planted::HastyAnswer) {
-            self.is_everywhere(process, stamp);
+        if self.planted == Some(Planted::EarlyAck) {
+            self.note_acked(process, stamp);
         }
         if first && self.calm {
             let receivers = self.receivers_of(stamp);
             self.acked.receivers.insert(stamp, receivers);
         }
-        let awaited = self.acked.awaited.entry((place, stamp));
+        let awaited = self.acked.awaited.entry((client, stamp));
         *awaited.or_default() += 1;
         self.acked.keys += u64::from(self.planted == Some(Planted::FreshKey));
         [u64::from(stamp.publisher), self.acked.keys]
@@ -105,7 +105,7 @@ impl Watch {
 
     /// Whether a node has reported a live node as dead since this time.
     pub(super) fn was_apart_since(&self, then: Time) -> bool {
-        self.unheld.iter().any(|((by, instance), times)| {
+        self.not_alive.iter().any(|((by, instance), times)| {
             let process = self.process_of(*instance).filter(|it| it != by);
             if process.is_none() {
                 // Nodes do not report themselves.
@@ -141,9 +141,14 @@ impl Watch {
     }
 
     /// Checks an answer that a publisher receives.
-    pub fn heard_of(&mut self, place: Place, stamp: Stamp, answer: Result<u32, PublishError>) {
+    pub fn check_answer(
+        &mut self,
+        client: ClientAt,
+        stamp: Stamp,
+        answer: Result<u32, PublishError>,
+    ) {
         if self.follow == Some(stamp) {
-            self.tell(|| format!("{place:?} gets the answer {answer:?}"));
+            self.trace(|| format!("{client:?} gets the answer {answer:?}"));
         }
         let wanted = self.acked.receivers.get(&stamp).cloned();
         match answer {
@@ -161,7 +166,7 @@ impl Watch {
                     self.report(Kind::Unpublished, text);
                 }
                 self.acked.open.remove(&stamp);
-                self.is_everywhere(place.0, stamp);
+                self.note_acked(client.0, stamp);
             }
             Err(why) if wanted.is_some() => {
                 let text = format!("{stamp:?} was refused without a fault: {why:?}");
@@ -178,22 +183,22 @@ impl Watch {
         if self.planted == Some(Planted::LostAnswer) && stamp.number % 16 == 3 {
             return;
         }
-        match self.acked.awaited.get_mut(&(place, stamp)) {
+        match self.acked.awaited.get_mut(&(client, stamp)) {
             Some(count) if *count > 1 => *count -= 1,
-            Some(_) => drop(self.acked.awaited.remove(&(place, stamp))),
+            Some(_) => drop(self.acked.awaited.remove(&(client, stamp))),
             None => {
                 let text = format!("{stamp:?} was answered more often than it was sent");
-                self.report(Kind::Unheard, text);
+                self.report(Kind::AnswerCount, text);
             }
         }
     }
 
     /// Notes that a message was acked. From now on, the end of its publisher's node no longer
     /// excuses its loss.
-    fn is_everywhere(&mut self, process: ProcessId, stamp: Stamp) {
+    fn note_acked(&mut self, process: ProcessId, stamp: Stamp) {
         if self.acked.published.insert(stamp) {
-            self.acked.news.push(stamp);
-            self.tasks_are_safe(process, stamp);
+            self.acked.unchecked.push(stamp);
+            self.note_committed(process, stamp);
         }
     }
 
@@ -207,26 +212,26 @@ impl Watch {
     }
 
     /// Notes that a publisher has disconnected, so it gets no more answers.
-    pub fn publisher_gone(&mut self, place: Place) {
-        self.acked.not_told(|at| at == place);
+    pub fn publisher_gone(&mut self, client: ClientAt) {
+        self.acked.note_unanswered(|at| at == client);
     }
 
     /// Checks that every acked message has reached the subscribers for which it was promised.
     /// `may_wait` says for which clients messages are still queued, or were dropped.
     pub fn check_published(&mut self, may_wait: impl Fn(ProcessId, ClientId) -> bool) {
-        for stamp in std::mem::take(&mut self.acked.news) {
+        for stamp in std::mem::take(&mut self.acked.unchecked) {
             let mut readers = self.readers.iter();
             let without = readers.find(|((at, client), reader)| {
                 let expected = reader.expected.get(&stamp);
                 let misses = expected.is_some_and(|expected| {
-                    let is_late = self.was_held_dead(*at, &stamp, expected);
+                    let is_late = self.was_reported_dead(*at, &stamp, expected);
                     !is_late && !self.is_excused(*at, &stamp, expected)
                 });
                 misses && !may_wait(*at, *client)
             });
-            if let Some((place, _)) = without {
-                let text = format!("{stamp:?} was acked, but did not reach {place:?}");
-                self.report(Kind::Hasty, text);
+            if let Some((client, _)) = without {
+                let text = format!("{stamp:?} was acked, but did not reach {client:?}");
+                self.report(Kind::EarlyAck, text);
             }
         }
     }
@@ -239,9 +244,9 @@ impl Watch {
 
     /// Checks that each publish was answered, when the mesh is idle.
     pub fn check_answers(&mut self) {
-        for ((place, stamp), _) in std::mem::take(&mut self.acked.awaited) {
-            let text = format!("{place:?} got no answer for {stamp:?}");
-            self.report(Kind::Unheard, text);
+        for ((client, stamp), _) in std::mem::take(&mut self.acked.awaited) {
+            let text = format!("{client:?} got no answer for {stamp:?}");
+            self.report(Kind::AnswerCount, text);
         }
     }
 }

@@ -20,7 +20,7 @@ use crate::sim::patterns::acked::FIRST;
 use crate::sim::process::ProcessId;
 
 /// Maximum time that a message needs after it was received or sent by a node.
-const ON_THE_WAY: Time = Time::from_secs(60);
+const MAX_TRANSIT: Time = Time::from_secs(60);
 
 /// How a process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -58,15 +58,15 @@ pub(super) struct Reader {
 }
 
 /// A node that had a message, with the beginning and the earliest possible end of this period.
-type Place = (ProcessId, Time, Time);
+type Visit = (ProcessId, Time, Time);
 
 /// Periods of a condition between a node and an instance.
 type Times = BTreeMap<(ProcessId, Instance), Vec<(Time, Time)>>;
 
 /// Whether the condition was true while the message was at this node or in flight.
-fn was(times: &Times, (place, first, last): Place, instance: Instance) -> bool {
-    let mut times = times.get(&(place, instance)).into_iter().flatten();
-    times.any(|(from, until)| *until >= first && *from <= last + ON_THE_WAY)
+fn was(times: &Times, (client, first, last): Visit, instance: Instance) -> bool {
+    let mut times = times.get(&(client, instance)).into_iter().flatten();
+    times.any(|(from, until)| *until >= first && *from <= last + MAX_TRANSIT)
 }
 
 impl Watch {
@@ -103,9 +103,9 @@ impl Watch {
         true
     }
 
-    /// Notes that a client was told that its subscription is ready.
-    pub fn told_ready(&mut self, process: ProcessId, client: ClientId, prefix: &[u8]) {
-        self.tell(|| {
+    /// Notes that a client was notified that its subscription is ready.
+    pub fn note_ready(&mut self, process: ProcessId, client: ClientId, prefix: &[u8]) {
+        self.trace(|| {
             format!(
                 "{process:?} {client:?} is ready for {}",
                 prefix.escape_ascii()
@@ -140,11 +140,13 @@ impl Watch {
             prefixes.map(move |(prefix, _)| (client, prefix))
         });
         let Some((client, prefix)) = waits.next() else {
-            let waits = self.groups.waits_for_word(process);
+            let waits = self.groups.member_waits_for_ready(process);
             return waits.or_else(|| self.waits_for_answer());
         };
         let prefix = String::from_utf8_lossy(prefix);
-        Some(format!("{client:?} was not told that {prefix:?} is ready"))
+        Some(format!(
+            "{client:?} was not notified that {prefix:?} is ready"
+        ))
     }
 
     /// Notes that a node has received a message from its publisher.
@@ -167,7 +169,7 @@ impl Watch {
         self.counts.published += 1;
         self.sequence.insert(stamp, self.counts.published);
         if self.follow == Some(stamp) {
-            self.tell(|| format!("{process:?} receives it from its publisher"));
+            self.trace(|| format!("{process:?} receives it from its publisher"));
         }
         let topic = TOPICS[usize::from(stamp.topic)].as_bytes();
         let expected = Expected {
@@ -175,9 +177,9 @@ impl Watch {
             origin: process,
             is_excused: false,
         };
-        for place in self.promised(process, topic) {
+        for client in self.promised(process, topic) {
             self.counts.promised += 1;
-            if let Some(reader) = self.readers.get_mut(&place) {
+            if let Some(reader) = self.readers.get_mut(&client) {
                 reader.expected.insert(stamp, expected);
             }
         }
@@ -191,17 +193,17 @@ impl Watch {
             let is_wanted = prefixes.any(|(prefix, ready)| *ready && topic.starts_with(prefix));
             is_wanted && !self.is_apart(process, *at)
         });
-        readers.map(|(place, _)| *place).collect()
+        readers.map(|(client, _)| *client).collect()
     }
 
     /// Notes a resent message. This node must deliver it to the subscribers that still miss it.
     pub(super) fn promise_again(&mut self, process: ProcessId, stamp: Stamp) {
         let topic = TOPICS[usize::from(stamp.topic)].as_bytes();
         let promised = self.promised(process, topic);
-        for (place, reader) in &mut self.readers {
+        for (client, reader) in &mut self.readers {
             if let Some(expected) = reader.expected.get_mut(&stamp) {
                 expected.origin = process;
-                expected.is_excused |= !promised.contains(place);
+                expected.is_excused |= !promised.contains(client);
             }
         }
         self.expect_in_groups(process, stamp);
@@ -215,7 +217,7 @@ impl Watch {
     /// Notes that records have reached a node that matches them against the subscriptions.
     pub(super) fn note_served(&mut self, process: ProcessId, body: &Bytes) {
         if self.follow.is_some() && self.carries_followed(body) {
-            self.tell(|| format!("{process:?} matches it with subscriptions"));
+            self.trace(|| format!("{process:?} matches it with subscriptions"));
         }
         for stamp in stamps(body) {
             let served = self.served.entry(stamp).or_default();
@@ -236,7 +238,7 @@ impl Watch {
         self.counts.delivered += 1;
         self.arrived.insert(stamp, self.now);
         if self.follow == Some(stamp) {
-            self.tell(|| format!("{process:?} {client:?} receives it"));
+            self.trace(|| format!("{process:?} {client:?} receives it"));
         }
         let Some(reader) = self.readers.get_mut(&(process, client)) else {
             return;
@@ -244,7 +246,7 @@ impl Watch {
         let expected = reader.expected.remove(&stamp);
         if !reader.seen.insert(stamp) {
             let text = format!("{process:?} {client:?} got {stamp:?} twice");
-            return self.report(Kind::Doubled, text);
+            return self.report(Kind::Duplicated, text);
         }
         if self.acked.may_be_behind(&stamp) {
             return;
@@ -270,7 +272,7 @@ impl Watch {
             let is_late = || {
                 expected.is_none_or(|expected| {
                     let is_excused = self.is_excused(process, &stamp, &expected);
-                    is_excused || self.was_held_dead(process, &stamp, &expected)
+                    is_excused || self.was_reported_dead(process, &stamp, &expected)
                 })
             };
             if stamp.publisher >= FIRST && is_late() {
@@ -352,7 +354,7 @@ impl Watch {
         let stays = stamp.publisher < FIRST;
         let overtaken = stays && reader.last.get(&stream) > Some(&stamp.number);
         let is_published = self.acked.is_published(stamp);
-        let is_with_all = is_published && !self.was_held_dead(process, stamp, expected);
+        let is_with_all = is_published && !self.was_reported_dead(process, stamp, expected);
         is_with_all || overtaken || self.ended.get(&expected.origin) != Some(&Ended::Crashed)
     }
 
@@ -370,13 +372,13 @@ impl Watch {
         }
         // When two meshes join, the owner of a topic may know fewer nodes than the origin.
         let instance = self.mine[&process].0;
-        let mut places = self.places(stamp, expected);
-        let is_unknown = places.any(|(place, first, _)| {
-            let met = self.met.get(&(place, instance));
-            place != process && met.is_none_or(|met| *met >= first)
+        let mut visits = self.visits(stamp, expected);
+        let is_unknown = visits.any(|(visit, first, _)| {
+            let met = self.met.get(&(visit, instance));
+            visit != process && met.is_none_or(|met| *met >= first)
         });
         is_unknown
-            || self.was_so(
+            || self.applied_on_route(
                 &[&self.passed_over, &self.joined_without],
                 process,
                 stamp,
@@ -386,13 +388,13 @@ impl Watch {
 
     /// Whether one of the two nodes reported the other as dead while it had a message. Then the
     /// message may arrive later than its ack.
-    pub(super) fn was_held_dead(
+    pub(super) fn was_reported_dead(
         &self,
         process: ProcessId,
         stamp: &Stamp,
         expected: &Expected,
     ) -> bool {
-        self.was_so(&[&self.unheld], process, stamp, expected)
+        self.applied_on_route(&[&self.not_alive], process, stamp, expected)
     }
 
     /// Whether a node must have counted a missed message: it had ended its session with the
@@ -400,32 +402,34 @@ impl Watch {
     /// could not count it.
     fn is_countable(&self, process: ProcessId, stamp: &Stamp, expected: &Expected) -> bool {
         let here = self.mine[&process].0;
-        let mut places = self.places(stamp, expected);
-        let served_without = places.any(|place| was(&self.joined_without, place, here));
+        let mut visits = self.visits(stamp, expected);
+        let served_without = visits.any(|visit| was(&self.joined_without, visit, here));
         let is_counted =
-            served_without || self.was_so(&[&self.passed_over], process, stamp, expected);
-        is_counted && !self.was_held_dead(process, stamp, expected)
+            served_without || self.applied_on_route(&[&self.passed_over], process, stamp, expected);
+        is_counted && !self.was_reported_dead(process, stamp, expected)
     }
 
-    fn was_so(
+    /// Whether one of these conditions applied, in either direction, between `process` and a node
+    /// that had the message.
+    fn applied_on_route(
         &self,
         what: &[&Times],
         process: ProcessId,
         stamp: &Stamp,
         expected: &Expected,
     ) -> bool {
-        let mut places = self.places(stamp, expected);
-        places.any(|place| {
-            let (there, first, last) = place;
+        let mut visits = self.visits(stamp, expected);
+        visits.any(|visit| {
+            let (there, first, last) = visit;
             let back = (process, first, last);
             let (here, there) = (self.mine[&process].0, self.mine[&there].0);
             what.iter()
-                .any(|it| was(it, place, here) || was(it, back, there))
+                .any(|it| was(it, visit, here) || was(it, back, there))
         })
     }
 
     /// The nodes that had a message, as far as this is known.
-    fn places(&self, stamp: &Stamp, expected: &Expected) -> impl Iterator<Item = Place> {
+    fn visits(&self, stamp: &Stamp, expected: &Expected) -> impl Iterator<Item = Visit> {
         let served = self.served.get(stamp).into_iter().flatten();
         let last = self.arrived.get(stamp).copied().unwrap_or(expected.at);
         served
@@ -435,8 +439,8 @@ impl Watch {
 
     /// Checks the counters of an idle node: it has delivered, or dropped and counted, all messages
     /// for its clients.
-    pub fn check_counts(&mut self, process: ProcessId, stats: &Stats, handed: u64) {
-        let handed = handed + self.values_handed(process);
+    pub fn check_counts(&mut self, process: ProcessId, stats: &Stats, observed: u64) {
+        let observed = observed + self.values_delivered(process);
         use DropReason::{QueueFull, QueueOldest, SubscriberGone};
         let reasons = [QueueFull, QueueOldest, SubscriberGone];
         let dropped: u64 = reasons.map(|it| stats.dropped[it as usize]).iter().sum();
@@ -446,9 +450,9 @@ impl Watch {
             stats.delivered_messages
         };
         let even = stats.unaccounted() == [0; 3];
-        if !even || stats.matched_messages != delivered + dropped || delivered != handed {
+        if !even || stats.matched_messages != delivered + dropped || delivered != observed {
             let text = format!(
-                "{process:?} delivered {handed} messages to clients, but counted {stats:?}"
+                "{process:?} delivered {observed} messages to clients, but counted {stats:?}"
             );
             self.report(Kind::Miscounted, text);
         }

@@ -12,7 +12,7 @@ use zmesh_node::forward::ClientId;
 use zmesh_node::forward::groups::{Grouped, parts};
 use zmesh_node::queues::TaskId;
 
-use super::tasks::{Place, RESETTLED};
+use super::tasks::{ClientAt, REBALANCE_TIME};
 use super::{Kind, Planted, Stamp, Watch};
 use crate::sim::Time;
 use crate::sim::clients::{TOPICS, stamp, stamps};
@@ -24,7 +24,7 @@ use crate::sim::process::ProcessId;
 #[derive(Debug, Default)]
 pub(super) struct Groups {
     /// The subscriptions of each member, as indexes of [`SHARES`], and whether they are ready.
-    pub(super) members: BTreeMap<Place, BTreeMap<usize, bool>>,
+    pub(super) members: BTreeMap<ClientAt, BTreeMap<usize, bool>>,
     /// When members disconnected, with their subscriptions.
     pub(super) gone: Vec<(Time, usize)>,
     /// Messages that must enter a queue of a group, with the node that received them, and the time.
@@ -32,7 +32,7 @@ pub(super) struct Groups {
     /// The task of each message, for each group.
     pub(super) tags: HashMap<(Stamp, &'static str), u32, FixedState>,
     /// If topics stay together: the tasks in flight at each member, by queue and topic.
-    in_flight: BTreeMap<(usize, u16, Place), BTreeSet<u32>>,
+    in_flight: BTreeMap<(usize, u16, ClientAt), BTreeSet<u32>>,
 }
 
 /// Whether this queue belongs to a group.
@@ -55,13 +55,13 @@ impl Groups {
         self.in_flight.retain(|(_, _, (at, _)), _| *at != process);
     }
 
-    /// Describes a member that was not told that its subscription is ready.
-    pub(super) fn waits_for_word(&self, process: ProcessId) -> Option<String> {
+    /// Describes a member that was not notified that its subscription is ready.
+    pub(super) fn member_waits_for_ready(&self, process: ProcessId) -> Option<String> {
         let members = self.members.iter().filter(|((at, _), _)| *at == process);
         let mut waits = members.filter(|(_, shares)| shares.values().any(|in_force| !in_force));
         let ((_, client), shares) = waits.next()?;
         Some(format!(
-            "{client:?} was not told that its groups are ready: {shares:?}"
+            "{client:?} was not notified that its groups are ready: {shares:?}"
         ))
     }
 }
@@ -95,17 +95,17 @@ impl Watch {
 
     /// Notes that a client has disconnected.
     pub fn member_gone(&mut self, process: ProcessId, client: ClientId) {
-        let place = (process, client);
-        let shares = self.groups.members.remove(&place).unwrap_or_default();
+        let member = (process, client);
+        let shares = self.groups.members.remove(&member).unwrap_or_default();
         let gone = shares.into_keys().map(|share| (self.now, share));
         self.groups.gone.extend(gone);
-        self.groups.in_flight.retain(|(_, _, at), _| *at != place);
+        self.groups.in_flight.retain(|(_, _, at), _| *at != member);
     }
 
     /// Notes that a node leaves. Groups whose members are all connected to it get no more messages.
     pub fn node_leaves(&mut self, process: ProcessId) {
-        let places = self.groups.members.keys().filter(|(at, _)| *at == process);
-        for (_, client) in places.copied().collect::<Vec<_>>() {
+        let members = self.groups.members.keys().filter(|(at, _)| *at == process);
+        for (_, client) in members.copied().collect::<Vec<_>>() {
             self.member_gone(process, client);
         }
     }
@@ -157,7 +157,7 @@ impl Watch {
             };
             let key = (stamp, SHARES[share].group);
             if self.follow == Some(stamp) {
-                self.tell(|| format!("{process:?} puts it into the queue of {share}"));
+                self.trace(|| format!("{process:?} puts it into the queue of {share}"));
             }
             if let Some(tag) = self.groups.tags.get(&key).copied() {
                 // A message that its publisher resent is still one task.
@@ -179,7 +179,13 @@ impl Watch {
 
     /// Checks a message with an id that a member receives. Returns its tag, or `None` if it is
     /// invalid.
-    pub fn shared(&mut self, member: Place, id: &[u8], topic: &[u8], body: &[u8]) -> Option<u32> {
+    pub fn shared(
+        &mut self,
+        member: ClientAt,
+        id: &[u8],
+        topic: &[u8],
+        body: &[u8],
+    ) -> Option<u32> {
         let tag = self.tag_of(TaskId::parse(id)?)?;
         let share = self
             .tasks
@@ -193,14 +199,14 @@ impl Watch {
         }
         let is_marked = id.contains(&b'.');
         if self.follow == Some(key.0) {
-            self.tell(|| {
+            self.trace(|| {
                 format!(
                     "{member:?} receives it for {}, redelivered: {is_marked}",
                     key.1
                 )
             });
         }
-        self.take_in_hand(member, tag, is_marked);
+        self.add_in_flight(member, tag, is_marked);
         self.note_given(member, tag, is_marked);
         Some(tag)
     }
@@ -209,7 +215,7 @@ impl Watch {
     /// order cannot be checked.
     pub fn shared_silently(
         &mut self,
-        member: Place,
+        member: ClientAt,
         group: &'static str,
         topic: &[u8],
         body: &[u8],
@@ -225,16 +231,17 @@ impl Watch {
     }
 
     /// If topics stay together, no other member may have messages of this topic.
-    fn take_in_hand(&mut self, member: Place, tag: u32, is_marked: bool) {
+    fn add_in_flight(&mut self, member: ClientAt, tag: u32, is_marked: bool) {
         let task = &self.tasks.tasks[tag as usize];
         let Some(topic) = task.topic else { return };
         let queue = task.queue;
         let member = match self.planted {
-            Some(Planted::Mixup) if tag % 16 == 3 => (member.0, ClientId(0)),
+            Some(Planted::SplitTopic) if tag % 16 == 3 => (member.0, ClientId(0)),
             _ => member,
         };
         let tasks = &self.tasks;
-        let settled = |tag: &u32| tasks.tasks[*tag as usize].at > tasks.stirred + RESETTLED;
+        let settled =
+            |tag: &u32| tasks.tasks[*tag as usize].at > tasks.reordered_at + REBALANCE_TIME;
         let first = (queue, topic, (ProcessId(0), ClientId(0)));
         let last = (queue, topic, (ProcessId(u32::MAX), ClientId(u32::MAX)));
         let mut apart = None;
@@ -253,14 +260,14 @@ impl Watch {
         {
             let topic = TOPICS[usize::from(topic)];
             let text = format!("{member:?} got task {tag} of {topic:?}, while {other:?} has {had}");
-            self.report(Kind::Apart, text);
+            self.report(Kind::SplitTopic, text);
         }
         let in_flight = self.groups.in_flight.entry((queue, topic, member));
         in_flight.or_default().insert(tag);
     }
 
     /// Notes that a task is no longer in flight at this worker.
-    pub(super) fn let_go(&mut self, worker: Place, tag: u32) {
+    pub(super) fn remove_in_flight(&mut self, worker: ClientAt, tag: u32) {
         let task = self.tasks.tasks.get(tag as usize);
         if let Some((queue, topic)) = task.and_then(|it| Some((it.queue, it.topic?)))
             && let Some(had) = self.groups.in_flight.get_mut(&(queue, topic, worker))
@@ -271,7 +278,7 @@ impl Watch {
 
     /// Notes that the message is committed for every matching group. The node that reports this may
     /// know fewer groups than the previous one, because the others have no members now.
-    pub(super) fn tasks_are_safe(&mut self, process: ProcessId, stamp: Stamp) {
+    pub(super) fn note_committed(&mut self, process: ProcessId, stamp: Stamp) {
         for share in &SHARES {
             let tag = self.groups.tags.get(&(stamp, share.group));
             let task = tag.map(|tag| &mut self.tasks.tasks[*tag as usize]);

@@ -10,11 +10,11 @@ pub enum Kind {
     /// Another node than the member itself raised its incarnation, or announced that it has left.
     RaisedByOther,
     /// A node that received nothing from any other node declared a live one dead too early.
-    DeafDeath,
+    IsolatedVerdict,
     /// Two nodes had equal view hashes, but different partition tables.
     Tables,
     /// A subscriber got a message twice.
-    Doubled,
+    Duplicated,
     /// A subscriber got a message after a later one of the same publisher.
     Reordered,
     /// A subscriber missed a promised message.
@@ -32,13 +32,13 @@ pub enum Kind {
     /// A node could not drain in time, without a fault.
     Undrained,
     /// The mesh did not recover: nodes disagree, or messages are not done.
-    Restless,
+    NotConverged,
     /// A node ended its session with another one, without a fault.
     PassedOver,
     /// A publisher was throttled, although it had no unacked messages.
     HeldBack,
     /// A node rejected a message of another node.
-    Misunderstood,
+    Rejected,
     /// A committed task was lost.
     TaskLost,
     /// A task was redelivered without a redelivery mark.
@@ -46,17 +46,17 @@ pub enum Kind {
     /// A worker got a task after a later one of the same pusher.
     TaskOrder,
     /// A task was redelivered without a fault.
-    Again,
+    Redelivered,
     /// A client got an error for a valid message, or an invalid message.
     Refused,
     /// A message that matched a group entered none of its queues.
     Ungrouped,
     /// Two members had messages of the same topic at a time, although topics stay together.
-    Apart,
+    SplitTopic,
     /// A message was acked before all subscribers had it.
-    Hasty,
+    EarlyAck,
     /// A publisher got no answer for a message, or too many.
-    Unheard,
+    AnswerCount,
     /// Without a fault, a message was refused, or its ack named a wrong number of receivers.
     Unpublished,
     /// A request had no outcome when its deadline had passed.
@@ -66,9 +66,9 @@ pub enum Kind {
     /// A requester got the reply to another request, or a changed reply.
     WrongAnswer,
     /// A reply came from a worker that never had the request.
-    Stranger,
+    WrongWorker,
     /// A request that is not idempotent was delivered to a second worker.
-    GivenTwice,
+    DeliveredTwice,
     /// A request failed without a fault.
     Unanswered,
     /// A subscriber of a topic with kept messages got an older message after a newer one, or one
@@ -94,11 +94,11 @@ pub enum Planted {
     /// A node raises the incarnation of another one.
     RaisedByOther,
     /// An isolated node declares the other nodes dead too early.
-    DeafDeath,
+    IsolatedVerdict,
     /// A partition table lacks one member.
     WrongTable,
     /// A subscriber gets a message twice.
-    Double,
+    Duplicate,
     /// A subscriber misses a message.
     Loss,
     /// A subscriber gets two messages in the wrong order.
@@ -110,7 +110,7 @@ pub enum Planted {
     /// A node does not count the messages that it delivers.
     Miscount,
     /// A node reads from a publisher that has exceeded its budget.
-    Hoard,
+    BudgetIgnored,
     /// A network partition never ends.
     LastingCut,
     /// The operator removes the old key before all nodes have the new one, and then stops.
@@ -121,7 +121,7 @@ pub enum Planted {
     LostAcks,
     /// A node does not learn the number of the next message on a new link.
     LostBegin,
-    /// A throttled publisher is not told that it can continue.
+    /// A throttled publisher is not notified that it can continue.
     LostWake,
     /// Publishers are throttled because of the messages of others.
     SharedBudget,
@@ -138,9 +138,9 @@ pub enum Planted {
     /// A message does not enter the queue of a group.
     LostShare,
     /// A member gets messages that are in flight at another one.
-    Mixup,
+    SplitTopic,
     /// A message is acked too early.
-    HastyAnswer,
+    EarlyAck,
     /// A publisher gets no answer for a message.
     LostAnswer,
     /// An ack names a wrong number of receivers.

@@ -9,7 +9,7 @@ use crate::sim::Time;
 use crate::sim::process::ProcessId;
 
 /// Time after which a node believes a reported death, with some tolerance.
-const HEARSAY: Time = Time::from_millis(2500);
+const REPORTED_DEATH_DELAY: Time = Time::from_millis(2500);
 
 /// Epoch, nonce, incarnation and state of a record, in the order of their precedence.
 pub(super) type Claim = (u64, u64, u64, State);
@@ -21,8 +21,8 @@ fn claim(member: &Member) -> Claim {
 impl Watch {
     pub(super) fn check_members(&mut self, process: ProcessId, machine: &Gossip) {
         let me = machine.me();
-        let word = (me.incarnation, me.state == State::Left);
-        self.own_word.insert(Instance(me.nonce), word);
+        let announced = (me.incarnation, me.state == State::Left);
+        self.announced.insert(Instance(me.nonce), announced);
         for known in machine.members() {
             self.check_record(process, known.member, me.nonce);
         }
@@ -47,14 +47,14 @@ impl Watch {
         }
         self.claims.insert(key, claim);
         if member.nonce != me {
-            self.check_word(process, member, before);
+            self.check_announced(process, member, before);
         }
     }
 
     /// Checks that a record contains nothing that its subject has not announced itself.
-    fn check_word(&mut self, process: ProcessId, member: &Member, before: Option<Claim>) {
+    fn check_announced(&mut self, process: ProcessId, member: &Member, before: Option<Claim>) {
         let instance = Instance(member.nonce);
-        let Some(&(incarnation, left)) = self.own_word.get(&instance) else {
+        let Some(&(incarnation, left)) = self.announced.get(&instance) else {
             return;
         };
         if member.incarnation > incarnation || (member.state == State::Left && !left) {
@@ -115,13 +115,13 @@ impl Watch {
         // Clocks of processes can be slightly ahead.
         let soon = held + Time::from_millis(500) < config.isolation_hold;
         // A node waits for a refutation before it believes a reported death.
-        let deaf = silence > config.isolation_silence.max(HEARSAY);
+        let deaf = silence > config.isolation_silence.max(REPORTED_DEATH_DELAY);
         if live > 2 && deaf && soon {
             let text = format!(
                 "{process:?} received nothing for {silence:?}, and declared {instance:?} dead \
                  after suspecting it for {held:?}"
             );
-            self.report(Kind::DeafDeath, text);
+            self.report(Kind::IsolatedVerdict, text);
         }
     }
 }

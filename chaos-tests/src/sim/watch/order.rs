@@ -61,8 +61,8 @@ impl Order {
         let mut way: Vec<(Stamp, At)> = Vec::new();
         let mut next = before.keys().next().copied();
         while let Some((stamp, at)) = next.and_then(|it| before.get(&it)) {
-            if let Some(place) = way.iter().position(|(seen, _)| seen == stamp) {
-                way.drain(..place);
+            if let Some(index) = way.iter().position(|(seen, _)| seen == stamp) {
+                way.drain(..index);
                 way.reverse();
                 return way;
             }

@@ -10,7 +10,9 @@ impl Watch {
     pub fn received(&mut self, process: ProcessId, client: ClientId, stamp: Stamp) {
         match self.planted {
             Some(Planted::Loss) if stamp.number % 16 == 3 => return,
-            Some(Planted::Double) if stamp.number % 16 == 3 => self.check(process, client, stamp),
+            Some(Planted::Duplicate) if stamp.number % 16 == 3 => {
+                self.check(process, client, stamp)
+            }
             Some(Planted::Damage) if stamp.number % 16 == 3 => return self.damaged(process, b"?"),
             Some(Planted::Swap | Planted::OwnOrder) => {
                 let held = self.swap(process, client, stamp);

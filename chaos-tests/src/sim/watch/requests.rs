@@ -19,11 +19,11 @@ use crate::sim::process::ProcessId;
 const COUNTED: Time = Duration::from_secs(2);
 
 /// A client of a node.
-type Place = (ProcessId, ClientId);
+type ClientAt = (ProcessId, ClientId);
 
 #[derive(Debug)]
 struct Request {
-    requester: Place,
+    requester: ClientAt,
     service: usize,
     /// Its number at the requester's node.
     number: u64,
@@ -31,9 +31,9 @@ struct Request {
     /// Its deadline, by the clock of the requester's node.
     until: Time,
     /// Whether that node had an open circuit breaker for a service at this moment.
-    is_doubted: bool,
+    had_open_breaker: bool,
     /// The workers that got it, with the number of previous attempts, if it is known.
-    given: Vec<(Option<u8>, Place)>,
+    given: Vec<(Option<u8>, ClientAt)>,
     is_over: bool,
 }
 
@@ -51,10 +51,10 @@ impl Watch {
     /// Notes a request that a client sends. Returns its tag.
     pub fn asked(
         &mut self,
-        requester: Place,
+        requester: ClientAt,
         service: usize,
         until: Time,
-        is_doubted: bool,
+        had_open_breaker: bool,
     ) -> u32 {
         let tag = self.requests.requests.len() as u32;
         let asked = self.requests.asked.entry(requester.0).or_default();
@@ -65,7 +65,7 @@ impl Watch {
             number: asked.len() as u64,
             at: self.now,
             until,
-            is_doubted,
+            had_open_breaker,
             given: Vec::new(),
             is_over: false,
         });
@@ -75,14 +75,19 @@ impl Watch {
     }
 
     /// Notes that a requester has disconnected, so it expects no more outcomes.
-    pub fn requester_gone(&mut self, requester: Place) {
+    pub fn requester_gone(&mut self, requester: ClientAt) {
         let Requests { requests, open, .. } = &mut self.requests;
         open.retain(|(_, _, tag)| requests[*tag as usize].requester != requester);
     }
 
     /// Checks a request that a worker gets. REP sockets get no id. Returns its tag, or `None` if it
     /// is invalid.
-    pub fn handed(&mut self, worker: Place, id: Option<&[u8]>, body: &[Bytes]) -> Option<u32> {
+    pub fn check_delivery(
+        &mut self,
+        worker: ClientAt,
+        id: Option<&[u8]>,
+        body: &[Bytes],
+    ) -> Option<u32> {
         let (tag, padding) = body.first()?.split_first_chunk()?;
         let tag = u32::from_be_bytes(*tag);
         let rest = padding.iter().chain(body.get(1)?);
@@ -101,20 +106,20 @@ impl Watch {
         if !intact {
             return None;
         }
-        let again = |(other, _): &(Option<u8>, Place)| {
+        let again = |(other, _): &(Option<u8>, ClientAt)| {
             request.service != PRICES || attempt.is_some() && *other == attempt
         };
         let is_again = request.given.iter().any(again);
         request.given.push((attempt, worker));
         if is_again {
             let text = format!("{worker:?} got request {tag} as the second worker: {request:?}");
-            self.report(Kind::GivenTwice, text);
+            self.report(Kind::DeliveredTwice, text);
         }
         Some(tag)
     }
 
     /// The reply of a worker, if it sends one. It contains the tag and the worker.
-    pub fn answer(&self, (process, client): Place, tag: u32) -> Option<Vec<u8>> {
+    pub fn answer(&self, (process, client): ClientAt, tag: u32) -> Option<Vec<u8>> {
         let (tag, client) = match self.planted {
             Some(Planted::NoAnswer) if self.calm => return None,
             Some(Planted::MixedAnswer) => (tag ^ 1, client.0),
@@ -125,7 +130,7 @@ impl Watch {
     }
 
     /// Checks a reply that a requester gets, with the id that it had given to the request, if any.
-    pub fn hears_answer(&mut self, requester: Place, name: Option<&Bytes>, body: &[Bytes]) {
+    pub fn check_reply(&mut self, requester: ClientAt, name: Option<&Bytes>, body: &[Bytes]) {
         let numbers: Vec<u32> = match body {
             [body] => body
                 .chunks(4)
@@ -149,13 +154,13 @@ impl Watch {
         let worker = (ProcessId(process), ClientId(client));
         if !request.given.iter().any(|(_, it)| *it == worker) {
             let text = format!("{worker:?} answered request {tag}: {request:?}");
-            self.report(Kind::Stranger, text);
+            self.report(Kind::WrongWorker, text);
         }
     }
 
     /// Checks an error that a requester gets. `id` is the id of the request, or the one that the
     /// requester had given.
-    pub fn hears_error(&mut self, requester: Place, id: &Bytes, [code, text]: [&Bytes; 2]) {
+    pub fn check_error(&mut self, requester: ClientAt, id: &Bytes, [code, text]: [&Bytes; 2]) {
         let tag = match RequestId::parse(id) {
             Some(id) => {
                 let asked = self.requests.asked.get(&requester.0);
@@ -172,7 +177,7 @@ impl Watch {
         }
         let request = &self.requests.requests[tag as usize];
         let may_be_busy = match request.service {
-            RISK => request.is_doubted,
+            RISK => request.had_open_breaker,
             REPORTS => self.has_many_reports(),
             _ => false,
         };
@@ -192,7 +197,7 @@ impl Watch {
 
     /// Notes an outcome. Returns `false` if the request is not this requester's, or already had
     /// one.
-    fn end_request(&mut self, requester: Place, tag: u32) -> bool {
+    fn end_request(&mut self, requester: ClientAt, tag: u32) -> bool {
         let request = self.requests.requests.get_mut(tag as usize);
         let Some(request) = request.filter(|it| it.requester == requester) else {
             let text =

@@ -21,15 +21,15 @@ use crate::sim::process::ProcessId;
 
 /// For this long after a change of the members, tasks may arrive out of order, because a new owner
 /// waits at most two seconds for the tasks of the old one.
-pub(super) const RESETTLED: Time = Time::from_secs(5);
+pub(super) const REBALANCE_TIME: Time = Time::from_secs(5);
 
 /// A client of a node.
-pub type Place = (ProcessId, ClientId);
+pub type ClientAt = (ProcessId, ClientId);
 
 /// Tasks with a common order: the pusher, the queue and the worker. If the members of a group want
 /// topics to stay together, the topic replaces the worker, because its order holds across all
 /// members.
-type Stream = (u32, usize, Result<Place, u16>);
+type Stream = (u32, usize, Result<ClientAt, u16>);
 
 #[derive(Debug)]
 pub(super) struct Task {
@@ -74,7 +74,7 @@ pub(super) struct Tasks {
     /// The last view of each node.
     views: BTreeMap<ProcessId, u64>,
     /// The time of the last event after which tasks may arrive out of order.
-    pub(super) stirred: Time,
+    pub(super) reordered_at: Time,
     /// Replicas of owners that have ended, at nodes that may not know this yet.
     orphans: Vec<(Instance, Instance, usize, Time)>,
 }
@@ -118,12 +118,12 @@ impl Watch {
     /// The tag of the task with this id.
     pub(super) fn tag_of(&self, id: TaskId) -> Option<u32> {
         let process = self.process_of(Instance(id.origin))?;
-        let place = usize::try_from(id.number).ok()?.checked_sub(1)?;
-        self.tasks.pushed.get(&process)?.get(place).copied()
+        let index = usize::try_from(id.number).ok()?.checked_sub(1)?;
+        self.tasks.pushed.get(&process)?.get(index).copied()
     }
 
     /// Checks a task that a worker gets. Returns its tag, or `None` if it is invalid.
-    pub fn given(&mut self, worker: Place, id: &[u8], body: &[u8]) -> Option<u32> {
+    pub fn given(&mut self, worker: ClientAt, id: &[u8], body: &[u8]) -> Option<u32> {
         let (tag, padding) = body.split_first_chunk()?;
         let tag = u32::from_be_bytes(*tag);
         let intact = padding.iter().all(|byte| *byte == tag as u8);
@@ -135,7 +135,7 @@ impl Watch {
     }
 
     /// Notes a task that a PULL socket gets, which is done by this. Returns whether it is valid.
-    pub fn pulled(&mut self, worker: Place, body: &[u8]) -> bool {
+    pub fn pulled(&mut self, worker: ClientAt, body: &[u8]) -> bool {
         let Some((tag, padding)) = body.split_first_chunk() else {
             return false;
         };
@@ -150,14 +150,14 @@ impl Watch {
         task.given += 1;
         if task.given > 1 && calm.is_some_and(|since| task.at > since) {
             let text = format!("{worker:?} got task {tag} again, without a fault: {task:?}");
-            self.report(Kind::Again, text);
+            self.report(Kind::Redelivered, text);
         }
         self.done(worker, tag);
         true
     }
 
     /// Checks the delivery of a task with or without a redelivery mark.
-    pub(super) fn note_given(&mut self, worker: Place, tag: u32, is_marked: bool) {
+    pub(super) fn note_given(&mut self, worker: ClientAt, tag: u32, is_marked: bool) {
         let Some(task) = self.tasks.tasks.get_mut(tag as usize) else {
             return;
         };
@@ -165,7 +165,7 @@ impl Watch {
         if is_marked && self.planted != Some(Planted::LostMark) {
             if self.calm && task.at > self.calm_at {
                 let text = format!("{worker:?} got task {tag} again, without a fault: {task:?}");
-                self.report(Kind::Again, text);
+                self.report(Kind::Redelivered, text);
             }
             return;
         }
@@ -174,7 +174,7 @@ impl Watch {
         let again = task.again;
         // After a network partition, neither side knows the deliveries of the other. And a new
         // owner waits only a short time for what the old one knows.
-        let is_late = self.delayed_until >= at && self.tasks.stirred >= at;
+        let is_late = self.delayed_until >= at && self.tasks.reordered_at >= at;
         let may_be_new =
             is_elsewhere || again && (is_forgotten || is_late || self.was_apart_since(at));
         if self.tasks.tasks[tag as usize].unmarked > 1 && !may_be_new {
@@ -196,7 +196,7 @@ impl Watch {
         )
     }
 
-    fn check_task_order(&mut self, worker: Place, tag: u32) {
+    fn check_task_order(&mut self, worker: ClientAt, tag: u32) {
         let task = &self.tasks.tasks[tag as usize];
         let tag = match self.planted {
             Some(Planted::TaskSwap) => tag ^ 1,
@@ -205,7 +205,7 @@ impl Watch {
         let stream = (task.pusher, task.queue, task.topic.map_or(Ok(worker), Err));
         let last = self.tasks.last.entry(stream);
         let last = last.or_insert(tag);
-        let settled = task.at > self.tasks.stirred + RESETTLED;
+        let settled = task.at > self.tasks.reordered_at + REBALANCE_TIME;
         if *last > tag && settled && !task.again && !task.was_returned {
             let text = format!("{worker:?} got task {tag} after {last}: {task:?}");
             return self.report(Kind::TaskOrder, text);
@@ -232,8 +232,8 @@ impl Watch {
     }
 
     /// Notes that a worker has done a task.
-    pub fn done(&mut self, worker: Place, tag: u32) {
-        self.let_go(worker, tag);
+    pub fn done(&mut self, worker: ClientAt, tag: u32) {
+        self.remove_in_flight(worker, tag);
         if self.planted == Some(Planted::LostTask) && tag % 16 == 3 {
             return;
         }
@@ -243,12 +243,12 @@ impl Watch {
     }
 
     /// Notes that a worker has failed a task.
-    pub fn failed(&mut self, worker: Place, tag: u32) {
-        self.let_go(worker, tag);
+    pub fn failed(&mut self, worker: ClientAt, tag: u32) {
+        self.remove_in_flight(worker, tag);
     }
 
     /// The id that a worker acks. A planted bug can replace it.
-    pub fn says_done(&self, id: Bytes) -> Option<Bytes> {
+    pub fn id_to_ack(&self, id: Bytes) -> Option<Bytes> {
         match self.planted {
             Some(Planted::MuteWorker) if self.calm => None,
             Some(Planted::WrongId) => Some(Bytes::from_static(b"which?")),
@@ -261,14 +261,14 @@ impl Watch {
     pub(super) fn note_view(&mut self, process: ProcessId, view: u64, are_others: bool) {
         let before = self.tasks.views.insert(process, view);
         if !self.is_orderly && (before != Some(view) || are_others) {
-            self.stir();
+            self.note_reordering();
         }
     }
 
     /// Notes an event after which tasks may arrive out of order: the members have changed, or a
     /// worker has disconnected with unread tasks.
-    pub fn stir(&mut self) {
-        self.tasks.stirred = self.now;
+    pub fn note_reordering(&mut self) {
+        self.tasks.reordered_at = self.now;
     }
 
     /// Reports an error that a client got for a valid message, or an invalid message.
@@ -288,11 +288,11 @@ impl Watch {
                 self.tasks.tasks[*tag as usize].was_uncommitted = true;
             }
         }
-        let holds = self.holds.get(&process).cloned().unwrap_or_default();
+        let alive = self.alive.get(&process).cloned().unwrap_or_default();
         let mut lost = Vec::new();
-        for (copy, owner, queue, at) in &self.tasks.orphans {
+        for (replica, owner, queue, at) in &self.tasks.orphans {
             // It ended before it knew that it had the only remaining replica.
-            if *copy == me && holds.contains(owner) {
+            if *replica == me && alive.contains(owner) {
                 lost.push((*queue, *at, true));
             }
         }
@@ -301,15 +301,15 @@ impl Watch {
             let Some(stats) = queues.queue(&name) else {
                 continue;
             };
-            self.tell(|| {
-                let copy = stats
+            self.trace(|| {
+                let replica = stats
                     .replica
-                    .map(|(copy, done)| (self.process_of(copy), done));
-                format!("{process:?} ends; the replica of queue {queue} is at {copy:?}")
+                    .map(|(replica, done)| (self.process_of(replica), done));
+                format!("{process:?} ends; the replica of queue {queue} is at {replica:?}")
             });
             match stats.replica {
-                Some((copy, true)) if self.lives(copy) => {
-                    self.tasks.orphans.push((copy, me, queue, self.now));
+                Some((replica, true)) if self.lives(replica) => {
+                    self.tasks.orphans.push((replica, me, queue, self.now));
                 }
                 _ => {
                     let has_tasks = stats.ready + stats.given + stats.dead > 0;

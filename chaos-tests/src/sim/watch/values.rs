@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::tasks::Place;
+use super::tasks::ClientAt;
 use super::{Kind, Planted, Watch};
 use crate::sim::patterns::values::VALUES;
 use crate::sim::process::ProcessId;
@@ -14,11 +14,11 @@ type Value = [u32; 2];
 /// What the checks know about topics with kept messages.
 #[derive(Debug, Default)]
 pub(super) struct Values {
-    readers: BTreeMap<Place, Topics>,
+    readers: BTreeMap<ClientAt, Topics>,
     /// Topics that were published on since the mesh has recovered.
     written: [bool; VALUES.len()],
     /// Messages that the subscribers of each process have received.
-    handed: BTreeMap<ProcessId, u64>,
+    delivered: BTreeMap<ProcessId, u64>,
 }
 
 /// What a subscriber has received on each topic.
@@ -33,13 +33,13 @@ struct Received {
 
 impl Watch {
     /// A subscriber of all these topics has connected.
-    pub fn reads_values(&mut self, place: Place) {
-        self.values.readers.insert(place, Topics::default());
+    pub fn reads_values(&mut self, reader: ClientAt) {
+        self.values.readers.insert(reader, Topics::default());
     }
 
     /// A subscriber has disconnected.
-    pub fn values_reader_gone(&mut self, place: Place) {
-        self.values.readers.remove(&place);
+    pub fn values_reader_gone(&mut self, reader: ClientAt) {
+        self.values.readers.remove(&reader);
     }
 
     /// A publisher sends a message.
@@ -48,21 +48,21 @@ impl Watch {
     }
 
     /// Checks a message that a subscriber receives.
-    pub fn value_read(&mut self, place: Place, topic: usize, value: Value) {
-        *self.values.handed.entry(place.0).or_default() += 1;
-        let Some(topics) = self.values.readers.get_mut(&place) else {
+    pub fn value_read(&mut self, reader: ClientAt, topic: usize, value: Value) {
+        *self.values.delivered.entry(reader.0).or_default() += 1;
+        let Some(topics) = self.values.readers.get_mut(&reader) else {
             return;
         };
         let (received, [publisher, number]) = (&mut topics[topic], value);
         let last = received.numbers.insert(publisher, number);
         let is_repeated = self.planted == Some(Planted::OldValue) && number % 16 == 3;
         let is_old = last.is_some_and(|last| last >= number) || is_repeated;
-        if !(self.planted == Some(Planted::MissedValue) && place.1.0.is_multiple_of(2)) {
+        if !(self.planted == Some(Planted::MissedValue) && reader.1.0.is_multiple_of(2)) {
             received.last = Some(value);
         }
         if is_old {
             let text = format!(
-                "{place:?} got {value:?} on {:?} after number {last:?} of that publisher",
+                "{reader:?} got {value:?} on {:?} after number {last:?} of that publisher",
                 VALUES[topic]
             );
             self.report(Kind::OldValue, text);
@@ -75,9 +75,9 @@ impl Watch {
     }
 
     /// Messages that the subscribers of a process have received.
-    pub(super) fn values_handed(&self, process: ProcessId) -> u64 {
+    pub(super) fn values_delivered(&self, process: ProcessId) -> u64 {
         self.values
-            .handed
+            .delivered
             .get(&process)
             .copied()
             .unwrap_or_default()
@@ -87,16 +87,16 @@ impl Watch {
     /// after the recovery. Before that, two nodes may have died at once, or two meshes have joined.
     pub fn check_values(&mut self) {
         let mut found = Vec::new();
-        for (place, topics) in &self.values.readers {
-            let earlier = self.values.readers.range(..*place);
+        for (reader, topics) in &self.values.readers {
+            let earlier = self.values.readers.range(..*reader);
             // Nodes without a reachable seed form their own mesh.
-            let mut same = earlier.filter(|(other, _)| !self.is_apart(other.0, place.0));
+            let mut same = earlier.filter(|(other, _)| !self.is_apart(other.0, reader.0));
             let Some((other, expected)) = same.next() else {
                 continue;
             };
             for (topic, (received, expected)) in topics.iter().zip(expected).enumerate() {
                 if self.values.written[topic] && received.last != expected.last {
-                    found.push((topic, (*place, received.last), (*other, expected.last)));
+                    found.push((topic, (*reader, received.last), (*other, expected.last)));
                 }
             }
         }
