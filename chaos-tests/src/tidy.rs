@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rules_see_what_they_look_for() {
+    fn the_source_scanners_find_their_patterns() {
         let long = format!(
             "impl A {{\n    pub(crate) async fn f(\n    ) -> B {{\n{}    }}\n}}\n",
             "\n".repeat(70)

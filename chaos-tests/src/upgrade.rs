@@ -127,7 +127,7 @@ impl Site {
             self.publishers.push(publisher);
         }
         for publisher in &mut self.publishers {
-            publisher.wait_said("asked", 1);
+            publisher.wait_lines("asked", 1);
         }
         self.publishers.iter_mut().for_each(Loader::go);
     }
@@ -152,7 +152,7 @@ impl Site {
         wait::until_true("all nodes to be alive", || self.are_alive(number));
     }
 
-    /// What `zmesh members` says at this node.
+    /// Whether `zmesh members` at this node lists all members as alive.
     fn are_alive(&self, number: usize) -> bool {
         let node = &self.nodes[number];
         let mut command = zmesh();
@@ -169,7 +169,7 @@ impl Site {
     fn finish(&mut self) -> u64 {
         self.publishers.iter_mut().for_each(Loader::end);
         let sent = self.publishers.iter_mut().map(|publisher| {
-            publisher.wait_said("sent", 1);
+            publisher.wait_lines("sent", 1);
             publisher.number("sent")
         });
         let sent = sent.sum();

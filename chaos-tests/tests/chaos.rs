@@ -23,9 +23,9 @@ fn run(fault: &str) {
     let output = command
         .output()
         .expect("the program was built beside this test");
-    let told = String::from_utf8_lossy(&output.stderr);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     println!("{}", String::from_utf8_lossy(&output.stdout));
-    assert!(output.status.success(), "{told}");
+    assert!(output.status.success(), "{stderr}");
 }
 
 #[test]

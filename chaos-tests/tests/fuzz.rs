@@ -28,33 +28,33 @@ enum Damage {
 }
 
 fn damage() -> impl Strategy<Value = Damage> {
-    let place = any::<Index>;
+    let position = any::<Index>;
     prop_oneof![
-        (place(), any::<u8>()).prop_map(|(at, byte)| Damage::Change(at, byte)),
-        (place(), prop::collection::vec(any::<u8>(), 1..9))
+        (position(), any::<u8>()).prop_map(|(at, byte)| Damage::Change(at, byte)),
+        (position(), prop::collection::vec(any::<u8>(), 1..9))
             .prop_map(|(at, bytes)| Damage::Insert(at, bytes)),
-        (place(), 1usize..9).prop_map(|(at, count)| Damage::Remove(at, count)),
-        (place(), place()).prop_map(|(at, other)| Damage::Splice(at, other)),
+        (position(), 1usize..9).prop_map(|(at, count)| Damage::Remove(at, count)),
+        (position(), position()).prop_map(|(at, other)| Damage::Splice(at, other)),
     ]
 }
 
 fn damaged(mut bytes: Vec<u8>, damage: &Damage, all: &[Vec<u8>]) -> Vec<u8> {
-    let place = |at: &Index, length: usize| at.index(length + 1);
+    let position = |at: &Index, length: usize| at.index(length + 1);
     match damage {
         Damage::Change(at, byte) => {
-            let at = place(at, bytes.len());
+            let at = position(at, bytes.len());
             bytes.get_mut(at).into_iter().for_each(|old| *old = *byte);
         }
         Damage::Insert(at, more) => {
-            let at = place(at, bytes.len());
+            let at = position(at, bytes.len());
             bytes.splice(at..at, more.iter().copied());
         }
         Damage::Remove(at, count) => {
-            let at = place(at, bytes.len());
+            let at = position(at, bytes.len());
             bytes.drain(at..(at + count).min(bytes.len()));
         }
         Damage::Splice(at, other) => {
-            bytes.truncate(place(at, bytes.len()));
+            bytes.truncate(position(at, bytes.len()));
             bytes.extend_from_slice(&all[other.index(all.len())]);
         }
     }

@@ -35,8 +35,8 @@ fn cargo(folder: &Path, arguments: &[&str]) {
         .current_dir(folder)
         .output()
         .expect("cargo starts");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "cargo {arguments:?}\n{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "cargo {arguments:?}\n{stderr}");
 }
 
 /// Packages the whole workspace, and unpacks the packages as `NAME-VERSION`.

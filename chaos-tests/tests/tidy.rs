@@ -241,7 +241,7 @@ fn every_documented_metric_exists() {
         .flat_map(|source| metric_names(&source.text))
         .collect();
     let mut complaints = Vec::new();
-    for (metric, place) in metrics_written_about() {
+    for (metric, location) in metrics_written_about() {
         let base = ["_bucket", "_sum", "_count"]
             .iter()
             .find_map(|it| metric.strip_suffix(it));
@@ -249,11 +249,11 @@ fn every_documented_metric_exists() {
         // zmesh_messages`.
         let family = format!("{metric}_");
         let is_family =
-            place.ends_with(".md") && declared.iter().any(|name| name.starts_with(&family));
+            location.ends_with(".md") && declared.iter().any(|name| name.starts_with(&family));
         let exists = declared.contains(&metric) || base.is_some_and(|it| declared.contains(it));
         if !exists && !is_family {
             complaints.push(format!(
-                "{place}: {metric} is not declared in node/src/metrics"
+                "{location}: {metric} is not declared in node/src/metrics"
             ));
         }
     }

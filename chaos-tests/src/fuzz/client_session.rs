@@ -40,7 +40,7 @@ struct Client {
     missed: u64,
     /// Number of missing messages that it was notified of, if it subscribed to these notices from
     /// the beginning.
-    told: Option<u64>,
+    notified: Option<u64>,
     has_subscribed: bool,
 }
 
@@ -50,7 +50,7 @@ struct Run {
     arena: Arena,
     clients: BTreeMap<ClientId, Client>,
     /// The current client at each index. Ids are never used again.
-    places: [ClientId; CLIENTS],
+    slots: [ClientId; CLIENTS],
     /// Whether all queues are large enough, so that no message may be missing.
     roomy: bool,
 }
@@ -69,7 +69,7 @@ pub fn run(bytes: &[u8]) {
         now: START,
         arena: Arena::default(),
         clients: BTreeMap::new(),
-        places: [1, 2, 3, 4].map(ClientId),
+        slots: [1, 2, 3, 4].map(ClientId),
         roomy: roomy_one,
     };
     for _ in 0..STEPS {
@@ -78,7 +78,7 @@ pub fn run(bytes: &[u8]) {
         }
         run.step(&mut script);
         run.settle();
-        conserves(&run.router, run.places.iter());
+        conserves(&run.router, run.slots.iter());
     }
     run.end();
 }
@@ -86,10 +86,10 @@ pub fn run(bytes: &[u8]) {
 impl Run {
     fn step(&mut self, script: &mut Script) {
         let what = script.byte();
-        let client = script.pick(&self.places);
+        let client = script.pick(&self.slots);
         match what {
             0..=199 => {
-                let bytes = say(script, what);
+                let bytes = next_bytes(script, what);
                 self.client(client).sent.extend(bytes);
                 let piece = usize::from(script.byte());
                 self.read(client, if piece < 200 { usize::MAX } else { piece - 199 });
@@ -179,7 +179,7 @@ impl Run {
                 self.router.handle_unsubscribe(id, &prefix);
                 let client = self.client(id);
                 if client.prefixes.remove(&prefix) {
-                    client.told = None;
+                    client.notified = None;
                 }
             }
             Request::Ping(_) => {}
@@ -222,7 +222,7 @@ impl Run {
             messages += 1;
             let message = &segment.bytes[span.range()];
             if span.topic(&segment.bytes).starts_with(OWN) {
-                client.was_told(message);
+                client.handle_notice(message);
             } else {
                 client.got(message, roomy);
             }
@@ -233,7 +233,7 @@ impl Run {
 
     fn close(&mut self, id: ClientId) {
         if self.clients.remove(&id).is_some() {
-            self.places[place(id)] = ClientId(id.0 + CLIENTS as u32);
+            self.slots[slot(id)] = ClientId(id.0 + CLIENTS as u32);
             self.router.handle_client_closed(id, self.now);
         }
     }
@@ -251,7 +251,7 @@ impl Run {
 
     /// Lets all clients read everything and disconnect.
     fn end(&mut self) {
-        for id in self.places {
+        for id in self.slots {
             while self.write(id) {
                 self.settle();
             }
@@ -264,17 +264,17 @@ impl Run {
                 client.missed += client.expected.len() as u64;
                 // Notices of ready subscriptions can be dropped, too.
                 assert!(client.missed <= stats.dropped_messages, "{stats:?}");
-                let told = client.told.unwrap_or(stats.dropped_messages);
+                let notified = client.notified.unwrap_or(stats.dropped_messages);
                 assert_eq!(
-                    told, stats.dropped_messages,
-                    "it was told of each: {stats:?}"
+                    notified, stats.dropped_messages,
+                    "it was notified of each drop: {stats:?}"
                 );
                 assert!(client.missed == 0 || !self.roomy);
             }
             self.close(id);
             self.settle();
         }
-        conserves(&self.router, self.places.iter());
+        conserves(&self.router, self.slots.iter());
         is_empty(&self.router);
     }
 }
@@ -288,7 +288,7 @@ impl Client {
             prefixes: BTreeSet::new(),
             expected: VecDeque::new(),
             missed: 0,
-            told: None,
+            notified: None,
             has_subscribed: false,
         }
     }
@@ -296,21 +296,21 @@ impl Client {
     fn subscribed(&mut self, prefix: Vec<u8>) {
         let first = !std::mem::replace(&mut self.has_subscribed, true);
         if first && prefix == OWN {
-            self.told = Some(0);
+            self.notified = Some(0);
         }
         self.prefixes.insert(prefix);
     }
 
     /// Handles a message on a system topic.
-    fn was_told(&mut self, message: &[u8]) {
+    fn handle_notice(&mut self, message: &[u8]) {
         let frames = frames(message);
         if frames[0] == DROPPED
-            && let Some(told) = &mut self.told
+            && let Some(notified) = &mut self.notified
         {
             let count: Option<u64> = std::str::from_utf8(frames[1])
                 .ok()
                 .and_then(|count| count.parse().ok());
-            *told += count.expect("word of dropped messages says how many");
+            *notified += count.expect("a drop notice contains a count");
         }
     }
 
@@ -322,35 +322,35 @@ impl Client {
             }
             assert!(!roomy, "{next:?} is missing before {message:?}");
             self.missed += 1;
-            let told = self.told.unwrap_or(self.missed);
+            let notified = self.notified.unwrap_or(self.missed);
             assert!(
-                self.missed <= told,
-                "it was not told that {next:?} is missing"
+                self.missed <= notified,
+                "it was not notified that {next:?} is missing"
             );
         }
         panic!("{message:?} was not sent to it, or is a duplicate");
     }
 }
 
-fn place(id: ClientId) -> usize {
+fn slot(id: ClientId) -> usize {
     (id.0 as usize - 1) % CLIENTS
 }
 
 fn is_publisher(id: ClientId) -> bool {
-    place(id) >= SUBSCRIBERS
+    slot(id) >= SUBSCRIBERS
 }
 
 /// The next bytes that a client sends.
-fn say(script: &mut Script, what: u8) -> Vec<u8> {
+fn next_bytes(script: &mut Script, what: u8) -> Vec<u8> {
     let mut out = Vec::new();
     let (prefix, topic) = (script.pick(&PREFIXES), script.pick(&TOPICS));
     match what {
         0..=39 => put_command(&mut out, "SUBSCRIBE", prefix),
         40..=49 => put_command(&mut out, "CANCEL", prefix),
         50..=69 => {
-            let say = if what < 60 { 1 } else { 0 };
+            let next_bytes = if what < 60 { 1 } else { 0 };
             put_header(&mut out, false, 1 + prefix.len());
-            out.push(say);
+            out.push(next_bytes);
             out.extend_from_slice(prefix);
         }
         70..=149 => put_message(&mut out, topic, script.below(3), script.below(256)),
@@ -373,7 +373,7 @@ fn say(script: &mut Script, what: u8) -> Vec<u8> {
     out
 }
 
-/// See [`super::Target::examples`].
+/// Scripts that subscribe, publish and read, with each queue policy.
 pub fn examples() -> Vec<Vec<u8>> {
     let subscribe: &[u8] = &[0, 0, 1, 0, 0, 55, 1, 0, 0, 0, 0, 1, 5, 0, 0];
     let publish: &[u8] = &[

@@ -75,7 +75,7 @@ fn connect(mesh: KeyPair, step: usize, mut script: Script<'_>) {
     }
 }
 
-/// See [`super::Target::examples`].
+/// A valid HELLO, key files, and scripts for the later steps of a connection.
 pub fn examples() -> Vec<Vec<u8>> {
     let mesh = KeyPair::of_secret([7; 32]);
     let (_, hello) = client::hello(mesh.clone(), mesh.public).expect("a good key");

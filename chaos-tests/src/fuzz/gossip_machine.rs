@@ -182,10 +182,13 @@ impl Run {
     /// immediately.
     fn record(&mut self, record: Member) {
         let about_me = record.id == id(0) && record.nonce == NONCE && record.check().is_ok();
-        let said = claim(&record);
+        let claimed = claim(&record);
         self.machine.handle_record(record, self.now);
-        if about_me && said.0 < BEYOND_ANSWER {
-            assert!(claim(self.machine.me()) >= said, "{said:?} stands");
+        if about_me && claimed.0 < BEYOND_ANSWER {
+            assert!(
+                claim(self.machine.me()) >= claimed,
+                "{claimed:?} was not refuted"
+            );
         }
     }
 
@@ -225,7 +228,7 @@ impl Run {
         match output {
             Output::Send { to, packet } => {
                 assert!(packet.len() <= MAX_PACKET_OUT && to.contains(':'));
-                self.sent(decode(&packet).expect("others can read what it says"));
+                self.sent(decode(&packet).expect("its packets can be decoded"));
             }
             Output::View { ids, .. } => {
                 let sorted = ids.windows(2).all(|pair| pair[0] < pair[1]);
@@ -287,10 +290,10 @@ impl Run {
         assert!(members.len() <= MAX_MEMBERS, "{} members", members.len());
         for known in self.machine.members() {
             assert_eq!(known.member.check(), Ok(()));
-            let place = NAMES.iter().position(|name| *name == known.member.name);
+            let index = NAMES.iter().position(|name| *name == known.member.name);
             assert_eq!(
                 Some(known.member.id),
-                place.map(id),
+                index.map(id),
                 "the id belongs to the name"
             );
         }
@@ -319,7 +322,7 @@ fn claim(member: &Member) -> Claim {
     (epoch, nonce, incarnation, state)
 }
 
-/// See [`super::Target::examples`].
+/// Scripts with joins, probes, suspicions, name conflicts, syncs and leaves.
 pub fn examples() -> Vec<Vec<u8>> {
     // A packet from `b` with the records of three ready members.
     let gossip: &[u8] = &[
@@ -343,7 +346,7 @@ pub fn examples() -> Vec<Vec<u8>> {
         0, 2, 16, 9, 2, 0, 0, 5, 0, 8, 1, 2, 3, 4, 9, 2, 16, 9, 2, 0, 0, 9, 1, 2,
     ];
     let leave: &[u8] = &[252, 170, 9];
-    let record = |place: u8| [220, place, 0, 9, place, 0, 0];
+    let record = |index: u8| [220, index, 0, 9, index, 0, 0];
     let full = [1, 2, 3, 4, 5].map(record).concat();
     vec![
         [alone, &full, leave, &record(6), &record(7)].concat(),

@@ -58,7 +58,7 @@ fn lattice(one: &Member, other: &Member) {
     );
 }
 
-/// See [`super::Target::examples`]. Contains all types of packets, with records.
+/// Valid packets of all types, with records.
 pub fn examples() -> Vec<Vec<u8>> {
     let seen = Seen {
         cluster: 1 << 60,

@@ -5,13 +5,13 @@ use zmesh_node::edge::sniff::{SNIFF_BYTES, SniffError, Spoken, sniff};
 use zmesh_node::zmtp::greeting::{GreetingError, Mechanism, greeting};
 use zmesh_node::zmtp::handshake::HandshakeError;
 
-use super::zmtp_handshake::shake;
+use super::zmtp_handshake::run_handshake;
 
 /// Reads the beginning of a connection.
 pub fn run(bytes: &[u8]) {
-    let told = sniff(bytes);
-    assert_eq!(told, sniff(&bytes[..bytes.len().min(SNIFF_BYTES)]));
-    if let Ok(spoken) = told {
+    let sniffed = sniff(bytes);
+    assert_eq!(sniffed, sniff(&bytes[..bytes.len().min(SNIFF_BYTES)]));
+    if let Ok(spoken) = sniffed {
         assert_eq!(sniff(&bytes[..1]), Ok(spoken), "one byte is enough");
     }
     let method = bytes
@@ -19,13 +19,13 @@ pub fn run(bytes: &[u8]) {
         .position(|byte| *byte == b' ')
         .map(|end| &bytes[..end]);
     if method.is_some_and(is_method) {
-        assert_eq!(told, Ok(Spoken::Http));
+        assert_eq!(sniffed, Ok(Spoken::Http));
     }
     let not_zmtp = matches!(
-        shake(true, bytes, usize::MAX).result,
+        run_handshake(true, bytes, usize::MAX).result,
         Err(HandshakeError::Greeting(GreetingError::NotZmtp))
     );
-    match told {
+    match sniffed {
         Ok(Spoken::Http) | Err(SniffError::Neither) if bytes != [1] => assert!(not_zmtp),
         Ok(Spoken::Zmtp) => assert!(!not_zmtp || bytes.len() >= 10, "by its signature only"),
         _ => assert!(!not_zmtp),
@@ -39,7 +39,7 @@ fn is_method(text: &[u8]) -> bool {
     METHODS.iter().any(|method| method.as_bytes() == text)
 }
 
-/// See [`super::Target::examples`].
+/// The first bytes of HTTP, ZMTP and TLS connections.
 pub fn examples() -> Vec<Vec<u8>> {
     vec![
         b"GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n".to_vec(),

@@ -81,7 +81,7 @@ fn again(read: &Carried, chunk: &Bytes, span: &Span) {
     assert_eq!(&second, read);
 }
 
-/// See [`super::Target::examples`]. Contains all types of messages.
+/// Valid messages of all types.
 pub fn examples() -> Vec<Vec<u8>> {
     super::link_session::messages()
         .into_iter()

@@ -17,7 +17,7 @@ use zmesh_node::link::wire::{self, Carried};
 use zmesh_partition::Partition;
 
 pub(super) use self::messages::messages;
-use self::messages::{acceptor_says, changes, spans, survives};
+use self::messages::{acceptor_message, changes, spans, survives};
 use super::link_message::{framed, message};
 use super::router::{ME, START, conserves, drain, is_empty, ring, small};
 use super::script::Script;
@@ -42,7 +42,7 @@ struct Connection {
     /// The id of the session to it, and the last sequence number.
     sent: (u64, u64),
     /// The last sequence number that it sent, and whether its link is new.
-    said: u64,
+    last_sent: u64,
 }
 
 struct Run {
@@ -91,8 +91,8 @@ impl Run {
             220..=229 => self.pass(Duration::from_millis(250)),
             230..=233 => self.pass(Duration::from_secs(script.byte().into())),
             234..=244 => {
-                let place = script.below(CLIENTS);
-                self.take_segment(place, script.byte() == 255);
+                let slot = script.below(CLIENTS);
+                self.take_segment(slot, script.byte() == 255);
             }
             245..=255 => {
                 let peer = script.pick(&PEERS);
@@ -120,8 +120,8 @@ impl Run {
             3 | 4 if !link.accepted => {
                 link.accepted = true;
                 router.handle_accepted(peer, now);
-                let (epoch, next) = (1, link.said + 1);
-                self.hear(peer, true, Message::Begin { epoch, next });
+                let (epoch, next) = (1, link.last_sent + 1);
+                self.receive(peer, true, Message::Begin { epoch, next });
             }
             5 if link.accepted => {
                 link.accepted = false;
@@ -163,15 +163,15 @@ impl Run {
     /// Receives a message on a link that the peer dialed.
     fn message(&mut self, script: &mut Script) {
         let peer = script.pick(&PEERS);
-        let message = self.dialer_says(peer, script);
-        self.hear(peer, true, message);
+        let message = self.dialer_message(peer, script);
+        self.receive(peer, true, message);
     }
 
     /// Receives a message on a link that this node dialed.
     fn reply(&mut self, script: &mut Script) {
         let peer = script.pick(&PEERS);
-        let reply = acceptor_says(self.peers[&peer].sent, script);
-        self.hear(peer, false, reply);
+        let reply = acceptor_message(self.peers[&peer].sent, script);
+        self.receive(peer, false, reply);
     }
 
     /// Receives arbitrary bytes from a peer.
@@ -181,29 +181,29 @@ impl Run {
         let chunk = framed(&mut Script::new(script.bytes(length)));
         let span = message(&chunk).expect("it was framed by the rules");
         match wire::decode(&chunk, &span) {
-            Ok(Carried::Core(message)) => self.hear(peer, dialer, message),
+            Ok(Carried::Core(message)) => self.receive(peer, dialer, message),
             Ok(Carried::Request(_) | Carried::Queue(_) | Carried::Kept(_)) => {}
             Err(_) => self.hang_up(peer, dialer),
         }
     }
 
     /// Passes a message to the core. As in the node, the link closes if the message is invalid.
-    fn hear(&mut self, peer: Instance, dialer: bool, message: Message) {
+    fn receive(&mut self, peer: Instance, dialer: bool, message: Message) {
         let Some(link) = self.peers.get_mut(&peer) else {
             return;
         };
         let (now, router) = (self.now, &mut self.router);
         let is_numbered = !matches!(message, Message::Begin { .. });
-        let heard = match dialer {
+        let handled = match dialer {
             true if link.accepted => {
-                let heard = router.handle_message(peer, Carried::Core(message), now);
-                link.said += u64::from(is_numbered);
-                heard.map(drop)
+                let handled = router.handle_message(peer, Carried::Core(message), now);
+                link.last_sent += u64::from(is_numbered);
+                handled.map(drop)
             }
             false if link.dialed => router.handle_reply(peer, message, now),
             _ => Ok(()),
         };
-        if heard.is_err() {
+        if handled.is_err() {
             self.hang_up(peer, dialer);
         }
     }
@@ -220,7 +220,7 @@ impl Run {
         }
     }
 
-    fn dialer_says(&mut self, peer: Instance, script: &mut Script) -> Message {
+    fn dialer_message(&mut self, peer: Instance, script: &mut Script) -> Message {
         match script.below(8) {
             0 => Message::Greeting {
                 record: b"card".to_vec(),
@@ -303,13 +303,13 @@ impl Run {
     }
 
     fn client(&mut self, script: &mut Script) {
-        let (what, place) = (script.below(8), script.below(CLIENTS));
+        let (what, slot) = (script.below(8), script.below(CLIENTS));
         let prefix = script.pick(&PREFIXES);
         let (now, router) = (self.now, &mut self.router);
-        let Some(client) = self.clients[place] else {
+        let Some(client) = self.clients[slot] else {
             self.connected += 1;
             let client = ClientId(self.connected);
-            self.clients[place] = Some(client);
+            self.clients[slot] = Some(client);
             return router.handle_client_opened(client);
         };
         match what {
@@ -325,9 +325,9 @@ impl Run {
     }
 
     fn close(&mut self, client: ClientId) {
-        let mut places = self.clients.iter_mut();
-        if let Some(place) = places.find(|place| **place == Some(client)) {
-            *place = None;
+        let mut slots = self.clients.iter_mut();
+        if let Some(slot) = slots.find(|slot| **slot == Some(client)) {
+            *slot = None;
             self.router.handle_client_closed(client, self.now);
         }
     }
@@ -349,15 +349,19 @@ impl Run {
         self.router.handle_publish(client, &chunk, &spans, self.now);
     }
 
-    fn take_segment(&mut self, place: usize, breaks: bool) {
-        let Some(client) = self.clients[place] else {
+    fn take_segment(&mut self, slot: usize, breaks: bool) {
+        let Some(client) = self.clients[slot] else {
             return;
         };
         let Some(segment) = self.router.take_segment(client, self.now) else {
             return;
         };
         let spans = spans(&segment.bytes);
-        assert_eq!(spans.len(), segment.messages as usize, "as many as it says");
+        assert_eq!(
+            spans.len(),
+            segment.messages as usize,
+            "as many as the segment declares"
+        );
         if breaks {
             let messages = segment.messages.into();
             self.router.handle_unwritten(messages, segment.bytes.len());
@@ -433,7 +437,7 @@ impl Run {
     }
 }
 
-/// See [`super::Target::examples`].
+/// Scripts in which peers connect, exchange subscriptions and records, and lose their links.
 pub fn examples() -> Vec<Vec<u8>> {
     let subscribe = |client| [160, 0, client, 0, 160, 0, client, 1];
     let publish = |client| [190, client, 1, 0, 1, 30, 2, 0, 0];

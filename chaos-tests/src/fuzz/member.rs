@@ -16,14 +16,14 @@ pub(crate) const CLUSTER: &str = "cluster";
 pub(crate) const NAMES: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 
 /// The gossip address of the node with this index in [`NAMES`].
-pub(crate) fn address(place: usize) -> String {
-    format!("10.0.0.{}:5556", place + 1)
+pub(crate) fn address(index: usize) -> String {
+    format!("10.0.0.{}:5556", index + 1)
 }
 
 /// The id of the node with this index in [`NAMES`]. It is cached, because it is a hash.
-pub(crate) fn id(place: usize) -> NodeId {
+pub(crate) fn id(index: usize) -> NodeId {
     static IDS: OnceLock<[NodeId; NAMES.len()]> = OnceLock::new();
-    IDS.get_or_init(|| NAMES.map(|name| NodeId::new(CLUSTER, name)))[place]
+    IDS.get_or_init(|| NAMES.map(|name| NodeId::new(CLUSTER, name)))[index]
 }
 
 /// Values of the tested node that packets can refer to.
@@ -37,7 +37,7 @@ pub(crate) struct Seen<'a> {
 }
 
 pub(crate) fn member(script: &mut Script) -> Member {
-    let place = script.below(NAMES.len());
+    let index = script.below(NAMES.len());
     let state = script.pick(&[State::Alive, State::Suspect, State::Dead, State::Left]);
     let (epoch, nonce, incarnation) = (script.number(), script.number(), script.number());
     let traits = script.byte();
@@ -52,13 +52,13 @@ pub(crate) fn member(script: &mut Script) -> Member {
         age = Duration::from_secs(script.number());
     }
     let host = if traits & 8 == 0 {
-        place
+        index
     } else {
         script.below(NAMES.len())
     };
     Member {
-        id: id(place),
-        name: NAMES[place].into(),
+        id: id(index),
+        name: NAMES[index].into(),
         epoch,
         nonce,
         incarnation,
@@ -81,15 +81,15 @@ pub(crate) fn member(script: &mut Script) -> Member {
 }
 
 pub(crate) fn packet(script: &mut Script, seen: &Seen) -> Packet {
-    let place = script.below(NAMES.len());
+    let index = script.below(NAMES.len());
     let traits = script.byte();
     let header = Header {
         cluster: if traits & 15 == 15 { 0 } else { seen.cluster },
-        from: id(place),
+        from: id(index),
         epoch: script.number(),
         nonce: script.number(),
         incarnation: script.number(),
-        address: address(place),
+        address: address(index),
         digest: if traits & 16 == 0 {
             seen.digest
         } else {

@@ -29,7 +29,7 @@ const FRAMES: FrameLimits = FrameLimits {
 };
 
 /// Frames that clients often send.
-const WORDS: [&[u8]; 21] = [
+const COMMON_FRAMES: [&[u8]; 21] = [
     b"",
     b"$zmesh.serve",
     b"$zmesh.unserve",
@@ -82,7 +82,7 @@ pub fn run(bytes: &[u8]) {
     };
     trial.services.handle_topic_rules(&[kept]);
     trial.services.handle_keeping(true);
-    trial.tell_topology();
+    trial.send_topology();
     for _ in 0..STEPS {
         if trial.script.is_over() {
             break;
@@ -96,8 +96,8 @@ pub fn run(bytes: &[u8]) {
 impl Trial<'_> {
     fn step(&mut self) {
         match self.script.below(8) {
-            0..=2 => self.client_speaks(),
-            3 => self.peer_speaks(),
+            0..=2 => self.client_sends(),
+            3 => self.peer_sends(),
             4 => {
                 let client = 1 + self.script.below(CLIENTS as usize) as u32;
                 if self.open.remove(&client) {
@@ -116,7 +116,7 @@ impl Trial<'_> {
                 if !self.here.remove(&peer) {
                     self.here.insert(peer);
                 }
-                self.tell_topology();
+                self.send_topology();
             }
             6 => {
                 let peer = self.script.pick(&PEERS);
@@ -129,7 +129,7 @@ impl Trial<'_> {
         }
     }
 
-    fn tell_topology(&mut self) {
+    fn send_topology(&mut self) {
         let id = |node: Instance| {
             let mut id = [0; 16];
             id[..8].copy_from_slice(&node.0.to_le_bytes());
@@ -150,17 +150,17 @@ impl Trial<'_> {
             .handle_topology(self.here.clone(), ring, self.now);
     }
 
-    fn client_speaks(&mut self) {
+    fn client_sends(&mut self) {
         let client = ClientId(1 + self.script.below(CLIENTS as usize) as u32);
         let frames = 1 + self.script.below(6);
         let mut bytes = Vec::new();
         for index in 0..frames {
-            let word = match self.script.below(24) {
+            let frame = match self.script.below(24) {
                 own @ 22..=23 => self.script.bytes((own - 8) * 20),
-                word => WORDS[word % WORDS.len()],
+                choice => COMMON_FRAMES[choice % COMMON_FRAMES.len()],
             };
-            put_header(&mut bytes, index + 1 < frames, word.len());
-            bytes.extend_from_slice(word);
+            put_header(&mut bytes, index + 1 < frames, frame.len());
+            bytes.extend_from_slice(frame);
         }
         let chunk = Bytes::from(bytes);
         let Ok(Item::Message(span)) = item_at(&chunk, 0, FRAMES) else {
@@ -172,7 +172,7 @@ impl Trial<'_> {
         }
     }
 
-    fn peer_speaks(&mut self) {
+    fn peer_sends(&mut self) {
         let peer = self.script.pick(&PEERS);
         let length = usize::from(self.script.byte());
         let chunk = framed(&mut Script::new(self.script.bytes(length)));

@@ -33,7 +33,7 @@ pub fn run(bytes: &[u8]) {
     }
 }
 
-/// See [`super::Target::examples`]. Contains packets that are too short or changed.
+/// Initial inputs, including packets that are too short or changed.
 pub fn examples() -> Vec<Vec<u8>> {
     vec![
         vec![1],

@@ -31,7 +31,7 @@ pub fn run(bytes: &[u8]) {
     }
 }
 
-/// See [`super::Target::examples`].
+/// The default settings, and short files with valid and invalid values.
 pub fn examples() -> Vec<Vec<u8>> {
     let all = zmesh::settings_of("", "host").expect("the defaults make sense");
     let texts = [

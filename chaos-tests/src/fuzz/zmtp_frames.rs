@@ -44,9 +44,9 @@ pub fn run(bytes: &[u8]) {
     ];
     let stream = script.rest();
     for lenient in [true, false] {
-        let expected = by_the_book(stream, lenient);
-        let whole = take_in(std::iter::once(stream), lenient);
-        let cut = take_in(pieces(stream, steps), lenient);
+        let expected = reference_decode(stream, lenient);
+        let whole = decode(std::iter::once(stream), lenient);
+        let cut = decode(pieces(stream, steps), lenient);
         assert_eq!(whole, expected, "in one piece");
         assert_eq!(cut, expected, "in pieces");
         if let Ok(found) = expected {
@@ -66,7 +66,7 @@ fn pieces(mut bytes: &[u8], steps: [usize; 2]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-fn take_in<'a>(pieces: impl Iterator<Item = &'a [u8]>, lenient: bool) -> Result<Found, FrameError> {
+fn decode<'a>(pieces: impl Iterator<Item = &'a [u8]>, lenient: bool) -> Result<Found, FrameError> {
     let mut found = Found::default();
     let mut intake = match lenient {
         true => Intake::lenient(),
@@ -114,7 +114,7 @@ fn read(intake: &mut Intake, arena: &mut Arena, arrived: &mut &[u8]) -> Read {
 
 /// A simple implementation of the specification. As in libzmq, commands may appear between the
 /// frames of a message. If it is lenient, it skips messages that exceed a limit.
-fn by_the_book(stream: &[u8], lenient: bool) -> Result<Found, FrameError> {
+fn reference_decode(stream: &[u8], lenient: bool) -> Result<Found, FrameError> {
     let mut found = Found::default();
     let mut passing = false;
     let (mut at, mut message, mut frames, mut topic) = (0, Vec::new(), 0, Vec::new());
@@ -208,7 +208,7 @@ fn again(found: &Found) {
             put_command(&mut stream, name, data);
         }
     }
-    let second = take_in(std::iter::once(&stream[..]), false).expect("written by the rules");
+    let second = decode(std::iter::once(&stream[..]), false).expect("written by the rules");
     assert_eq!(second.topics, found.topics);
     assert_eq!(second.left, 0);
     assert!(
@@ -238,7 +238,7 @@ impl Found {
     }
 }
 
-/// See [`super::Target::examples`].
+/// Streams with messages and commands, and with truncated and oversized messages.
 pub fn examples() -> Vec<Vec<u8>> {
     let mut several = vec![6, 0];
     put_message(&mut several, b"topic", 0, 0);

@@ -23,7 +23,7 @@ const MOST_ANSWERED: usize = GREETING_BYTES + 9 + 6 + 256;
 
 /// The result of a handshake.
 #[derive(Debug)]
-pub(crate) struct Shaken {
+pub(crate) struct HandshakeResult {
     pub(crate) result: Result<Remote, HandshakeError>,
     /// Number of bytes read from the peer.
     taken: usize,
@@ -37,8 +37,8 @@ pub fn run(bytes: &[u8]) {
     let accepts = script.flag();
     let step = usize::from(script.byte()) + 1;
     let stream = script.rest();
-    let whole = shake(accepts, stream, usize::MAX);
-    let cut = shake(accepts, stream, step);
+    let whole = run_handshake(accepts, stream, usize::MAX);
+    let cut = run_handshake(accepts, stream, step);
     assert_eq!((cut.taken, &cut.answered), (whole.taken, &whole.answered));
     match (&whole.result, &cut.result) {
         (Ok(whole), Ok(cut)) => assert_eq!(whole, cut),
@@ -65,9 +65,9 @@ fn texts(bytes: &[u8]) {
     // Escaped text for logs must be printable.
     let mut text = String::from_utf8_lossy(&bytes[..bytes.len().min(400)]).into_owned();
     text.retain(|c| !c.is_control() && c != '\\');
-    let told = error(&text);
-    let header = if told[0] & 2 != 0 { 9 } else { 2 };
-    let reason = error_reason(&told[header..]).expect("an ERROR has a reason");
+    let command = error(&text);
+    let header = if command[0] & 2 != 0 { 9 } else { 2 };
+    let reason = error_reason(&command[header..]).expect("an ERROR has a reason");
     assert!(text.starts_with(&reason) && reason.len() + 3 >= text.len().min(255));
     let pong = heartbeat::pong(bytes);
     let (name, context) = command_parts(&pong[2..]).expect("a PONG is a command");
@@ -75,7 +75,7 @@ fn texts(bytes: &[u8]) {
 }
 
 /// Runs the handshake with a peer that sends these bytes and then closes the connection.
-pub(crate) fn shake(accepts: bool, stream: &[u8], step: usize) -> Shaken {
+pub(crate) fn run_handshake(accepts: bool, stream: &[u8], step: usize) -> HandshakeResult {
     let mut wire = Wire {
         input: stream,
         step,
@@ -92,7 +92,7 @@ pub(crate) fn shake(accepts: bool, stream: &[u8], step: usize) -> Shaken {
     } else {
         finish(connect(&mut wire, "DEALER", None))
     };
-    Shaken {
+    HandshakeResult {
         result: result.map(|(remote, _)| remote),
         taken: stream.len() - wire.input.len(),
         answered: wire.output,
@@ -179,7 +179,7 @@ impl AsyncWrite for Wire<'_> {
     }
 }
 
-/// See [`super::Target::examples`].
+/// Greetings and first commands of several versions, mechanisms and socket types.
 pub fn examples() -> Vec<Vec<u8>> {
     let opening = |accepts: u8, greeting: &[u8], command: &[u8]| {
         [&[accepts, 10], greeting, command, b"\x00\x05topic"].concat()

@@ -30,7 +30,7 @@ impl Browser {
     /// If Chromium is not installed. The message names the packages.
     pub fn start(width: u32, height: u32, dark: bool) -> Self {
         let driver = (0..TRIES).find_map(|_| start_driver());
-        let (driver, port) = driver.expect("the driver says its port");
+        let (driver, port) = driver.expect("the driver prints its port");
         let mut browser = Self {
             driver,
             session: String::new(),

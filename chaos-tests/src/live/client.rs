@@ -41,7 +41,7 @@ impl Client {
     /// client.
     ///
     /// # Panics
-    /// See [`Self::start`].
+    /// If the language or its ZeroMQ package is missing.
     pub fn secured(
         language: Language,
         socket_type: &str,
@@ -73,7 +73,7 @@ impl Client {
         let first = client.program.hear_within(PATIENCE).unwrap_or_default();
         assert_eq!(first, "open", "{} did not start", client.what);
         if socket_type.ends_with("SUB") {
-            client.tell("subscribe", &[READY]);
+            client.command("subscribe", &[READY]);
         }
         client
     }
@@ -81,7 +81,7 @@ impl Client {
     /// Subscribes, and waits until all nodes know the subscriptions.
     pub fn subscribe<P: AsRef<[u8]>>(&mut self, prefixes: &[P]) {
         for prefix in prefixes {
-            self.tell("subscribe", &[prefix]);
+            self.command("subscribe", &[prefix]);
         }
         self.wait_ready(prefixes);
     }
@@ -89,7 +89,7 @@ impl Client {
     /// Takes a name, under which it can be connected to two nodes. Call this before
     /// [`Self::subscribe`].
     pub fn take_name(&mut self, name: &str) {
-        self.tell("subscribe", &[format!("$zmesh.client.{name}")]);
+        self.command("subscribe", &[format!("$zmesh.client.{name}")]);
     }
 
     /// Waits until all nodes know these subscriptions. Each call waits for another notice.
@@ -109,13 +109,13 @@ impl Client {
 
     /// Unsubscribes, and waits until the client has done so.
     pub fn unsubscribe(&mut self, prefix: &str) {
-        self.tell("unsubscribe", &[prefix]);
+        self.command("unsubscribe", &[prefix]);
         self.sync();
     }
 
     /// Sends a message.
     pub fn send<F: AsRef<[u8]>>(&mut self, frames: &[F]) {
-        self.tell("send", frames);
+        self.command("send", frames);
     }
 
     /// Waits until the client has executed all commands so far.
@@ -177,7 +177,7 @@ impl Client {
         assert_eq!(self.program.wait_end(), Some(0), "{}", self.what);
     }
 
-    fn tell<F: AsRef<[u8]>>(&mut self, verb: &str, frames: &[F]) {
+    fn command<F: AsRef<[u8]>>(&mut self, verb: &str, frames: &[F]) {
         let mut line = verb.to_string();
         for frame in frames.iter().map(AsRef::as_ref) {
             line.push(' ');
@@ -213,11 +213,11 @@ impl Client {
         let Some(line) = self.program.hear_within(patience) else {
             return false;
         };
-        let mut words = line.split(' ').map(String::from);
-        match words.next().as_deref() {
+        let mut fields = line.split(' ').map(String::from);
+        match fields.next().as_deref() {
             Some("synced") => self.synced += 1,
-            Some("message") => self.sort(words.collect()),
-            _ => panic!("{} said {line}", self.what),
+            Some("message") => self.sort(fields.collect()),
+            _ => panic!("{} printed {line}", self.what),
         }
         true
     }

@@ -11,7 +11,7 @@ use zmesh_node::keys::KeyPair;
 /// # Panics
 /// If the file cannot be written.
 pub fn write_secret(path: &Path, pair: &KeyPair) {
-    fs::write(path, pair.secret_file()).expect("a place for the key");
+    fs::write(path, pair.secret_file()).expect("the key file can be written");
     fs::set_permissions(path, fs::Permissions::from_mode(0o600)).expect("its own file");
 }
 

@@ -36,7 +36,7 @@ impl Language {
 
     /// The command that runs an example. C programs are compiled into this folder first.
     pub fn example(self, name: &str, folder: &Path) -> Command {
-        let file = |place| examples().join(format!("{place}/{name}"));
+        let file = |language| examples().join(format!("{language}/{name}"));
         match self {
             Self::Python => script(python(), &file("python").with_extension("py")),
             Self::Node => script("node", &file("node").with_extension("js")),
@@ -91,11 +91,11 @@ fn compiled(name: &str) -> PathBuf {
     static PROGRAMS: Mutex<BTreeMap<String, PathBuf>> = Mutex::new(BTreeMap::new());
     let mut programs = PROGRAMS.lock().expect("the last one did compile");
     let compile = || {
-        let test = std::env::current_exe().expect("a test has a place");
+        let test = std::env::current_exe().expect("a test knows its own path");
         // The program is stored next to the test, because a temporary folder in a `static` would
         // never be removed.
         let beside = test.parent().expect("a file is in a folder");
-        let folder = tempfile::tempdir_in(beside).expect("a place to compile");
+        let folder = tempfile::tempdir_in(beside).expect("a temporary folder can be created");
         let made = compile_c(&clients().join(format!("{name}.c")), folder.path());
         let program = beside.join(made.file_name().expect("a program has a name"));
         // Another test may be running the previous file. Renaming does not affect it.

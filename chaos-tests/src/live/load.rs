@@ -45,13 +45,13 @@ pub struct Loader {
     what: String,
     child: Child,
     stdin: Option<ChildStdin>,
-    said: Arc<Mutex<Said>>,
+    output: Arc<Mutex<Output>>,
     file: PathBuf,
 }
 
 /// The output of a client.
 #[derive(Debug, Default)]
-struct Said {
+struct Output {
     lines: Vec<String>,
     /// Whether its output has ended.
     ended: bool,
@@ -110,51 +110,51 @@ impl Loader {
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let spawned = host.namespace.spawn(&mut command);
         let mut child = spawned.unwrap_or_else(|error| panic!("{command:?}: {error}"));
-        let said = Arc::new(Mutex::new(Said::default()));
-        let (stdout, heard) = (child.stdout.take(), Arc::clone(&said));
+        let output = Arc::new(Mutex::new(Output::default()));
+        let (stdout, shared) = (child.stdout.take(), Arc::clone(&output));
         thread::spawn(move || {
             let stdout = BufReader::new(stdout.expect("stdout is piped"));
             for line in stdout.lines().map_while(Result::ok) {
-                heard.lock().expect("no reader panics").lines.push(line);
+                shared.lock().expect("no reader panics").lines.push(line);
             }
-            heard.lock().expect("no reader panics").ended = true;
+            shared.lock().expect("no reader panics").ended = true;
         });
         Self {
             what,
             stdin: child.stdin.take(),
             child,
-            said,
+            output,
             file,
         }
     }
 
-    /// Number of lines that begin with this word.
-    pub fn said(&self, word: &str) -> usize {
-        let said = self.said.lock().expect("no reader panics");
-        let lines = said.lines.iter();
-        lines.filter(|line| line.starts_with(word)).count()
+    /// Number of lines that begin with this prefix.
+    pub fn count_lines(&self, prefix: &str) -> usize {
+        let output = self.output.lock().expect("no reader panics");
+        let lines = output.lines.iter();
+        lines.filter(|line| line.starts_with(prefix)).count()
     }
 
-    /// The number after this word in the client's output.
+    /// The number after this prefix in the client's output.
     ///
     /// # Panics
     /// If the client has not printed it.
-    pub fn number(&self, word: &str) -> u64 {
-        let said = self.said.lock().expect("no reader panics");
-        let mut numbers = said.lines.iter().filter_map(|it| it.strip_prefix(word));
+    pub fn number(&self, prefix: &str) -> u64 {
+        let output = self.output.lock().expect("no reader panics");
+        let mut numbers = output.lines.iter().filter_map(|it| it.strip_prefix(prefix));
         let number = numbers.next().and_then(|it| it.trim().parse().ok());
-        number.unwrap_or_else(|| panic!("{} has not said {word}", self.what))
+        number.unwrap_or_else(|| panic!("{} has not printed {prefix}", self.what))
     }
 
-    /// Waits until this number of lines begin with the word.
+    /// Waits until this number of lines begin with the prefix.
     ///
     /// # Panics
     /// If this takes too long.
-    pub fn wait_said(&mut self, word: &str, times: usize) {
-        let what = format!("{} to say {word} {times} times", self.what);
+    pub fn wait_lines(&mut self, prefix: &str, times: usize) {
+        let what = format!("{} to print {prefix} {times} times", self.what);
         wait::until_true(&what, || {
-            let ended = self.said.lock().expect("no reader panics").ended;
-            let found = self.said(word) >= times;
+            let ended = self.output.lock().expect("no reader panics").ended;
+            let found = self.count_lines(prefix) >= times;
             assert!(found || !ended, "{} ended early", self.what);
             found
         });
@@ -163,8 +163,8 @@ impl Loader {
     /// Lets a publisher begin.
     pub fn go(&mut self) {
         let stdin = self.stdin.as_mut().expect("open until it is to end");
-        let told = stdin.write_all(b"g").and_then(|()| stdin.flush());
-        assert!(told.is_ok(), "{} has ended", self.what);
+        let written = stdin.write_all(b"g").and_then(|()| stdin.flush());
+        assert!(written.is_ok(), "{} has ended", self.what);
     }
 
     /// Lets the client end. A publisher first sends the last message of each topic.
@@ -184,8 +184,8 @@ impl Loader {
     /// If the client does not end, or has received a changed message.
     pub fn history(&mut self) -> Vec<Record> {
         self.end();
-        self.wait_said("written", 1);
-        let broken = self.said("broken");
+        self.wait_lines("written", 1);
+        let broken = self.count_lines("broken");
         assert_eq!(broken, 0, "messages broken at {}", self.what);
         history::read(&self.file).unwrap_or_else(|error| panic!("{error:#}"))
     }

@@ -72,7 +72,7 @@ impl Namespace {
     /// Starts a program in this namespace.
     ///
     /// # Errors
-    /// As [`Command::spawn`].
+    /// If the program cannot be started.
     pub fn spawn(&self, command: &mut Command) -> io::Result<Child> {
         self.inside(|| {
             // Enter the process namespace only in a new thread, because this thread cannot create

@@ -29,13 +29,13 @@ pub struct Node {
     pub gossip: String,
     /// `host:port` for links, when it is ready.
     pub link: String,
-    said: Said,
+    output: Captured,
     readers: [JoinHandle<()>; 2],
 }
 
 /// The output of a process.
 #[derive(Clone, Default)]
-struct Said {
+struct Captured {
     stdout: Arc<Mutex<String>>,
     stderr: Arc<Mutex<String>>,
 }
@@ -43,8 +43,8 @@ struct Said {
 impl Node {
     /// Starts a process without waiting for it.
     pub fn spawn(options: Options) -> Self {
-        let said = Said::default();
-        let (child, readers) = spawn(&options, &said);
+        let output = Captured::default();
+        let (child, readers) = spawn(&options, &output);
         let unknown = String::new;
         Self {
             options,
@@ -52,7 +52,7 @@ impl Node {
             client: unknown(),
             gossip: unknown(),
             link: unknown(),
-            said,
+            output,
             readers,
         }
     }
@@ -80,8 +80,9 @@ impl Node {
                 self.options.name,
                 self.log()
             );
-            let said = self.stdout();
-            said.lines()
+            let stdout = self.stdout();
+            stdout
+                .lines()
                 .find(|line| line.starts_with("ready "))
                 .map(String::from)
         });
@@ -252,8 +253,8 @@ impl Node {
     /// Starts it again on the same ports, without waiting for it. Its log continues.
     pub fn spawn_again(&mut self) {
         self.kill();
-        self.said.stdout = Arc::default();
-        (self.child, self.readers) = spawn(&self.options, &self.said);
+        self.output.stdout = Arc::default();
+        (self.child, self.readers) = spawn(&self.options, &self.output);
     }
 
     /// Its process id.
@@ -271,18 +272,18 @@ impl Node {
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
         let kilobytes =
             line.and_then(|rest| rest.trim().trim_end_matches(" kB").parse::<u64>().ok());
-        kilobytes.expect("Linux says how much memory a process uses") * 1024
+        kilobytes.expect("Linux reports how much memory a process uses") * 1024
     }
 
     /// Its complete stdout.
     pub fn stdout(&self) -> String {
-        text(&self.said.stdout)
+        text(&self.output.stdout)
     }
 
     /// Its log (stderr) so far. A line may appear later than its effect on clients: use
     /// [`Self::logged`] to wait for it.
     pub fn log(&self) -> String {
-        text(&self.said.stderr)
+        text(&self.output.stderr)
     }
 
     /// Waits for a line of its log that contains this text, and returns the line.
@@ -330,11 +331,11 @@ impl Drop for Node {
     }
 }
 
-fn text(said: &Mutex<String>) -> String {
-    said.lock().expect("no reader panics").clone()
+fn text(output: &Mutex<String>) -> String {
+    output.lock().expect("no reader panics").clone()
 }
 
-fn spawn(options: &Options, said: &Said) -> (Child, [JoinHandle<()>; 2]) {
+fn spawn(options: &Options, output: &Captured) -> (Child, [JoinHandle<()>; 2]) {
     let mut command = options.command();
     command
         .stdin(Stdio::null())
@@ -351,8 +352,16 @@ fn spawn(options: &Options, said: &Said) -> (Child, [JoinHandle<()>; 2]) {
         file.expect("room for a log")
     });
     let readers = [
-        keep(stdout.expect("stdout is piped"), said.stdout.clone(), None),
-        keep(stderr.expect("stderr is piped"), said.stderr.clone(), file),
+        keep(
+            stdout.expect("stdout is piped"),
+            output.stdout.clone(),
+            None,
+        ),
+        keep(
+            stderr.expect("stderr is piped"),
+            output.stderr.clone(),
+            file,
+        ),
     ];
     (child, readers)
 }

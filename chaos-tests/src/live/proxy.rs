@@ -30,7 +30,7 @@ impl Proxy {
         let mut controlled = connect(&context, zmq::PAIR, &["inproc://control".into()]);
         let thread = thread::spawn(move || {
             let ended = zmq::proxy_steerable(&mut front, &mut back, &mut controlled);
-            ended.expect("it ends when it is told");
+            ended.expect("the proxy ends on request");
         });
         Self {
             endpoint: endpoint.expect("endpoints are text"),
@@ -42,8 +42,8 @@ impl Proxy {
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        let told = self.control.send("TERMINATE", 0);
-        if let Some(thread) = self.thread.take().filter(|_| told.is_ok()) {
+        let sent = self.control.send("TERMINATE", 0);
+        if let Some(thread) = self.thread.take().filter(|_| sent.is_ok()) {
             // The test's output already contains the reason of a failure.
             let _ = thread.join();
         }

@@ -54,7 +54,7 @@ impl Raw {
     /// # Panics
     /// If the port is closed.
     pub fn connect(address: &str) -> Self {
-        let stream = TcpStream::connect(address).expect("somebody listens");
+        let stream = TcpStream::connect(address).expect("the port is open");
         let limits = [
             stream.set_read_timeout(Some(PATIENCE)),
             stream.set_write_timeout(Some(PATIENCE)),
@@ -79,7 +79,7 @@ impl Raw {
     /// If the node's response is not valid ZMTP.
     pub fn with_greeting(address: &str, greeting: &[u8; 64], socket_type: &str) -> Self {
         let mut raw = Self::connect(address);
-        raw.say(&[&greeting[..], &ready(socket_type)].concat());
+        raw.send(&[&greeting[..], &ready(socket_type)].concat());
         let mut theirs = [0; 64];
         raw.stream.read_exact(&mut theirs).expect("a greeting");
         let (flags, body) = raw.frame();
@@ -120,11 +120,11 @@ impl Raw {
 
     /// Subscribes with ZMTP 3.0.
     pub fn subscribe(&mut self, prefix: &[u8]) {
-        self.say(&frame(&[&[1], prefix].concat(), false));
+        self.send(&frame(&[&[1], prefix].concat(), false));
     }
 
     /// Sends bytes. It is no error if the node has closed the connection.
-    pub fn say(&mut self, bytes: &[u8]) {
+    pub fn send(&mut self, bytes: &[u8]) {
         // The test sees the end of the connection when it reads.
         let _ = self.stream.write_all(bytes);
     }
@@ -158,14 +158,14 @@ impl Raw {
     /// # Panics
     /// If the connection stays open.
     pub fn until_closed(&mut self) -> Vec<u8> {
-        let mut said = Vec::new();
+        let mut received = Vec::new();
         let mut buffer = [0; 4096];
         loop {
             match self.stream.read(&mut buffer) {
-                Ok(0) => return said,
-                Ok(count) => said.extend(&buffer[..count]),
-                Err(error) if error.kind() == ErrorKind::ConnectionReset => return said,
-                Err(error) => panic!("the connection stays open after {said:?}: {error}"),
+                Ok(0) => return received,
+                Ok(count) => received.extend(&buffer[..count]),
+                Err(error) if error.kind() == ErrorKind::ConnectionReset => return received,
+                Err(error) => panic!("the connection stays open after {received:?}: {error}"),
             }
         }
     }

@@ -90,7 +90,8 @@ impl Program {
     /// # Panics
     /// If none arrives in time.
     pub fn hear(&self) -> String {
-        self.hear_within(PATIENCE).expect("it says something")
+        self.hear_within(PATIENCE)
+            .expect("the program prints a line")
     }
 
     /// Returns the next line of its stdout, if one arrives in this time.

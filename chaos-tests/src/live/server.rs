@@ -75,8 +75,10 @@ impl Server {
                 .expect("the child process can be awaited");
             assert!(ended.is_none(), "{program} ended: {ended:?}");
             let log = server.log.lock().expect("no reader panics");
-            let mut said = log.iter().filter_map(|line| line.split_once(LISTENING));
-            said.next().map(|(_, address)| address.trim().to_string())
+            let mut matches = log.iter().filter_map(|line| line.split_once(LISTENING));
+            matches
+                .next()
+                .map(|(_, address)| address.trim().to_string())
         });
         server
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use zmesh_node::report;
 
 /// Interval of the checks whether to stop.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Interval after which an idle worker repeats its registration.
 const AGAIN: Duration = Duration::from_secs(1);
@@ -42,7 +42,7 @@ pub fn worker(node: &Node, service: &str, credit: &str) -> zmq::Socket {
 /// Answers requests of a service with their own body, until it is stopped.
 pub fn serve(stop: &AtomicBool, endpoint: &str, service: &str) {
     let serves = ["$zmesh.serve", service, "10"];
-    keep_on(stop, endpoint, serves, |socket, request| {
+    run_worker(stop, endpoint, serves, |socket, request| {
         let _ = socket.send_multipart(request, zmq::DONTWAIT);
     });
 }
@@ -50,7 +50,7 @@ pub fn serve(stop: &AtomicBool, endpoint: &str, service: &str) {
 /// Does tasks of a queue, each with this duration, until it is stopped.
 pub fn work(stop: &AtomicBool, endpoint: &str, queue: &str, pause: Duration) {
     let works = ["$zmesh.work", queue, "10"];
-    keep_on(stop, endpoint, works, |socket, task| {
+    run_worker(stop, endpoint, works, |socket, task| {
         // The duration of a task. Nothing waits for it.
         std::thread::sleep(pause);
         let _ = socket.send_multipart([b"$zmesh.done", &task[0][..]], zmq::DONTWAIT);
@@ -58,21 +58,21 @@ pub fn work(stop: &AtomicBool, endpoint: &str, queue: &str, pause: Duration) {
 }
 
 /// Repeats a registration, and handles the received messages.
-fn keep_on(
+fn run_worker(
     stop: &AtomicBool,
     endpoint: &str,
-    words: [&str; 3],
+    registration: [&str; 3],
     mut does: impl FnMut(&zmq::Socket, Message),
 ) {
     let socket = connect(&zmq::Context::new(), zmq::DEALER, &[endpoint.into()]);
-    let mut said: Option<Instant> = None;
+    let mut registered_at: Option<Instant> = None;
     while !stop.load(Ordering::Relaxed) {
-        if said.is_none_or(|at| at.elapsed() >= AGAIN) {
+        if registered_at.is_none_or(|at| at.elapsed() >= AGAIN) {
             // While the node is down, the registration cannot be sent. It is repeated later.
-            let _ = socket.send_multipart(words, zmq::DONTWAIT);
-            said = Some(Instant::now());
+            let _ = socket.send_multipart(registration, zmq::DONTWAIT);
+            registered_at = Some(Instant::now());
         }
-        if let Some(message) = receive(&socket, LOOK) {
+        if let Some(message) = receive(&socket, POLL_INTERVAL) {
             does(&socket, message);
         }
     }
@@ -94,7 +94,7 @@ pub fn ask(stop: &AtomicBool, endpoint: &str, service: &str, pause: Duration) {
     while !stop.load(Ordering::Relaxed) {
         let _ = socket.send_multipart(["$zmesh.request", "a", service, "body"], zmq::DONTWAIT);
         // This is a reply or an error, or the node is down.
-        receive(&socket, LOOK);
+        receive(&socket, POLL_INTERVAL);
         // The pause between requests. Nothing waits for it.
         std::thread::sleep(pause);
     }

@@ -29,7 +29,7 @@ const PORTS: [u16; 3] = [CLIENT_PORT, CLIENT_PORT + 1, CLIENT_PORT + 2];
 
 /// Messages that were sent this long before a fault may still have been in flight, because the
 /// machine can be busy. In nanoseconds.
-const ON_ITS_WAY: u64 = 3_000_000_000;
+const IN_FLIGHT_NS: u64 = 3_000_000_000;
 
 /// The name of the measurement of [`Site::settle_since`].
 pub const ONE_VIEW: &str = "one view again";
@@ -69,7 +69,7 @@ pub enum Apart {
 /// A period in which the streams between some hosts may pause, and may lose messages.
 #[derive(Clone, Debug)]
 struct Excuse {
-    who: Apart,
+    apart: Apart,
     /// The beginning of the fault.
     began: u64,
     /// The end, or `None` while it lasts.
@@ -142,10 +142,10 @@ impl Site {
         }
         self.subscribers
             .iter_mut()
-            .for_each(|it| it.wait_said("ready", 1));
+            .for_each(|it| it.wait_lines("ready", 1));
         self.publishers
             .iter_mut()
-            .for_each(|it| it.wait_said("asked", 1));
+            .for_each(|it| it.wait_lines("asked", 1));
         self.accounts = self.take_accounts();
         self.began = monotonic();
         self.publishers.iter_mut().for_each(Loader::go);
@@ -162,7 +162,7 @@ impl Site {
     }
 
     /// Writes an event with its time into the folder, to explain failures.
-    pub fn say(&mut self, what: impl Into<String>) {
+    pub fn log_event(&mut self, what: impl Into<String>) {
         let seconds = (monotonic() - self.began) as f64 / 1e9;
         // If the disk is full, the test fails elsewhere.
         let _ = writeln!(self.events, "{seconds:8.3} {}", what.into());
@@ -170,13 +170,13 @@ impl Site {
 
     /// Notes a violation, which is reported at the end.
     pub fn complain(&mut self, what: String) {
-        self.say(&what);
+        self.log_event(&what);
         self.complaints.push(what);
     }
 
     /// Notes a measured time.
     pub fn measure(&mut self, what: &str, time: Duration) {
-        self.say(format!("{what} after {time:?}"));
+        self.log_event(format!("{what} after {time:?}"));
         let times = self.measured.entry(what.into()).or_default();
         times.push(time.as_millis() as u64);
     }
@@ -246,7 +246,7 @@ impl Site {
 
     /// Notes that a fault separates an owner from other nodes while it has unacked messages for
     /// them.
-    pub fn parts_owners(&mut self) {
+    pub fn note_owner_separated(&mut self) {
         self.end_calm();
         self.accounts.may_count_twice();
     }
@@ -258,7 +258,7 @@ impl Site {
 
     /// `kill -9`.
     pub fn kill(&mut self, host: usize) {
-        self.say(format!("kill -9 n{}", host + 1));
+        self.log_event(format!("kill -9 n{}", host + 1));
         self.end_calm();
         self.nodes[host].kill();
         self.down.insert(host);
@@ -268,7 +268,7 @@ impl Site {
     pub fn start_again(&mut self, host: usize) {
         self.spawn_again(host);
         self.nodes[host].wait_ready();
-        self.say(format!("n{} is ready", host + 1));
+        self.log_event(format!("n{} is ready", host + 1));
     }
 
     /// Starts a node without waiting.
@@ -284,7 +284,7 @@ impl Site {
         self.end_calm();
         let host = self.network.add_host();
         let options = self.options(host);
-        self.say(format!("n{} joins", host + 1));
+        self.log_event(format!("n{} joins", host + 1));
         self.nodes.push(Node::start(options));
         host
     }
@@ -294,35 +294,35 @@ impl Site {
     /// # Panics
     /// If its exit code reports lost messages.
     pub fn leave(&mut self, host: usize) {
-        self.say(format!("SIGTERM to n{}", host + 1));
+        self.log_event(format!("SIGTERM to n{}", host + 1));
         self.end_calm();
         self.nodes[host].signal("TERM");
         let code = self.nodes[host].wait_end();
         self.down.insert(host);
-        self.say(format!("n{} has left: {code:?}", host + 1));
+        self.log_event(format!("n{} has left: {code:?}", host + 1));
         assert_eq!(code, Some(0), "the exit code of n{}", host + 1);
     }
 
     /// Pauses a node with SIGSTOP for this time. Its clients have to wait.
     pub fn stop(&mut self, host: usize, time: Duration) {
-        self.say(format!("SIGSTOP n{}", host + 1));
-        self.parts_owners();
+        self.log_event(format!("SIGSTOP n{}", host + 1));
+        self.note_owner_separated();
         self.waiting(host, |site| {
-            site.takes_own(host, |site| site.nodes[host].signal("STOP"));
+            site.separate_node(host, |site| site.nodes[host].signal("STOP"));
             site.hold(time);
             site.nodes[host].signal("CONT");
         });
-        self.say(format!("SIGCONT n{}", host + 1));
+        self.log_event(format!("SIGCONT n{}", host + 1));
     }
 
     /// Separates a node from all others.
     pub fn cut_off(&mut self, host: usize) {
-        self.takes_own(host, |site| site.network.isolate(&[host]));
+        self.separate_node(host, |site| site.network.isolate(&[host]));
     }
 
     /// Separates a node from the others. If they report it as dead, they also drop the messages
     /// between its own clients that they own.
-    fn takes_own(&mut self, host: usize, fault: impl FnOnce(&mut Self)) {
+    fn separate_node(&mut self, host: usize, fault: impl FnOnce(&mut Self)) {
         let held_dead = self.excuses.iter().any(|it| it.may_lose && it.to.is_none());
         let number = self.begin_excuse(Apart::Own(host), held_dead);
         fault(self);
@@ -337,17 +337,17 @@ impl Site {
     }
 
     /// Runs a fault that may lose messages, and waits until all subscriptions are ready again.
-    pub fn excused(&mut self, who: Apart, fault: impl FnOnce(&mut Self)) {
-        let number = self.begin_excuse(who, true);
+    pub fn excused(&mut self, apart: Apart, fault: impl FnOnce(&mut Self)) {
+        let number = self.begin_excuse(apart, true);
         fault(self);
         self.wait_in_force();
         self.excuses[number].to = Some(monotonic());
-        self.say("subscriptions are ready again");
+        self.log_event("subscriptions are ready again");
     }
 
-    fn begin_excuse(&mut self, who: Apart, may_lose: bool) -> usize {
+    fn begin_excuse(&mut self, apart: Apart, may_lose: bool) -> usize {
         self.excuses.push(Excuse {
-            who,
+            apart,
             began: monotonic(),
             to: None,
             may_lose,
@@ -356,25 +356,26 @@ impl Site {
     }
 
     /// Runs a fault that ends nodes. Also waits until their clients have connected again.
-    pub fn excused_restart(&mut self, who: Apart, fault: impl FnOnce(&mut Self)) {
+    pub fn excused_restart(&mut self, apart: Apart, fault: impl FnOnce(&mut Self)) {
         let before = self.connected();
-        self.excused(who.clone(), |site| {
+        self.excused(apart.clone(), |site| {
             fault(site);
-            site.wait_connected(&who, &before);
+            site.wait_connected(&apart, &before);
         });
     }
 
     /// Number of connections of each publisher and each subscriber.
     fn connected(&self) -> (Vec<usize>, Vec<usize>) {
-        let count = |clients: &[Loader], word| clients.iter().map(|it| it.said(word)).collect();
+        let count =
+            |clients: &[Loader], prefix| clients.iter().map(|it| it.count_lines(prefix)).collect();
         (
             count(&self.publishers, "asked"),
             count(&self.subscribers, "ready"),
         )
     }
 
-    fn wait_connected(&mut self, who: &Apart, before: &(Vec<usize>, Vec<usize>)) {
-        let concerned = |host: usize| match who {
+    fn wait_connected(&mut self, apart: &Apart, before: &(Vec<usize>, Vec<usize>)) {
+        let concerned = |host: usize| match apart {
             Apart::Host(gone) | Apart::Subscribers(gone) | Apart::Own(gone) => host == *gone,
             Apart::Sides(gone) => gone.contains(&host),
             Apart::All => true,
@@ -382,13 +383,13 @@ impl Site {
         let publishers = self.plan.publishers.iter().zip(&mut self.publishers);
         for ((plan, client), asked) in publishers.zip(&before.0) {
             if concerned(plan.host) {
-                client.wait_said("asked", asked + 1);
+                client.wait_lines("asked", asked + 1);
             }
         }
         let subscribers = self.plan.subscribers.iter().zip(&mut self.subscribers);
         for ((plan, client), ready) in subscribers.zip(&before.1) {
             if concerned(plan.host) {
-                client.wait_said("ready", ready + 1);
+                client.wait_lines("ready", ready + 1);
             }
         }
     }
@@ -397,7 +398,7 @@ impl Site {
 impl Excuse {
     /// Whether it applies to a publisher and a subscriber on these hosts.
     fn concerns(&self, publisher: usize, subscriber: usize) -> bool {
-        match &self.who {
+        match &self.apart {
             Apart::Host(host) => publisher == *host || subscriber == *host,
             Apart::Subscribers(host) => subscriber == *host && publisher != *host,
             Apart::Own(host) => publisher == *host && subscriber == *host,
@@ -409,7 +410,7 @@ impl Excuse {
     /// The period in which lost messages may have been sent.
     fn span(&self) -> Span {
         Span {
-            from: self.began.saturating_sub(ON_ITS_WAY),
+            from: self.began.saturating_sub(IN_FLIGHT_NS),
             began: self.began,
             to: self.to.unwrap_or(u64::MAX),
             may_lose: self.may_lose,

@@ -100,11 +100,11 @@ pub fn receive(socket: &zmq::Socket, patience: Duration) -> Option<Message> {
 /// # Panics
 /// If the node accepts one, or does not answer in time.
 pub fn refuses_all(socket: &zmq::Socket, wrong: &[&[&str]]) {
-    for words in wrong {
-        socket.send_multipart(*words, 0).expect("a connection");
+    for frames in wrong {
+        socket.send_multipart(*frames, 0).expect("a connection");
         let answer = receive(socket, PATIENCE).expect("an answer");
         let start = [&b"$zmesh.error"[..], b"bad_request"];
-        assert_eq!(answer[..2], start, "{words:?}");
+        assert_eq!(answer[..2], start, "{frames:?}");
         assert!(!answer[2].is_empty());
     }
 }

@@ -164,10 +164,10 @@ fn shown(drawn: &str, rows: usize) -> String {
                 let numbers = sequence.trim_start_matches('[');
                 match sequence.chars().last() {
                     Some('H') => {
-                        let mut places = numbers.trim_end_matches('H').split(';');
-                        let mut place = || places.next().and_then(|it| it.parse().ok());
-                        row = place().unwrap_or(1) - 1;
-                        column = place().unwrap_or(1) - 1;
+                        let mut coordinates = numbers.trim_end_matches('H').split(';');
+                        let mut coordinate = || coordinates.next().and_then(|it| it.parse().ok());
+                        row = coordinate().unwrap_or(1) - 1;
+                        column = coordinate().unwrap_or(1) - 1;
                     }
                     Some('J') => screen.iter_mut().for_each(Vec::clear),
                     _ => {}

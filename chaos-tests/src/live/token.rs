@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_checksum_is_the_well_known_one() {
+    fn the_checksum_matches_the_reference_value() {
         assert_eq!(crc32(b"123456789"), 0xcbf4_3926);
     }
 }

@@ -8,7 +8,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 /// Interval of the checks whether to stop.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Interval between tasks, and between requests.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -42,7 +42,7 @@ impl Traffic {
             let socket = subscriber(&context, endpoint.clone(), &["STOCK."]);
             traffic.run(move |stop| {
                 while !stop.load(Ordering::Relaxed) {
-                    receive(&socket, LOOK);
+                    receive(&socket, POLL_INTERVAL);
                 }
             });
         }

@@ -122,7 +122,7 @@ pub const CASES: [Case; 28] = [
             site.excused(Apart::Sides(vec![CLIENTS]), |site| {
                 // It receives nothing, and declares no node dead, so its own topics stay here.
                 site.waiting(CLIENTS, |site| {
-                    site.parts_owners();
+                    site.note_owner_separated();
                     site.cut_off(CLIENTS);
                     fault(site, 10, |_| {});
                 });
@@ -295,42 +295,42 @@ fn stop(site: &mut Site, host: usize, seconds: u64) {
 
 /// Injects a network fault for a time.
 fn fault(site: &mut Site, seconds: u64, fault: impl FnOnce(&mut Network)) {
-    site.say("the fault begins");
+    site.log_event("the fault begins");
     fault(&mut site.network);
     site.hold(Duration::from_secs(seconds));
     site.network.heal();
-    site.say("the fault ends");
+    site.log_event("the fault ends");
     site.settle_since(Instant::now());
-    site.say("settled");
+    site.log_event("settled");
 }
 
 /// Injects a network fault for 20 s. Because of delays, links reconnect and topics may change their
 /// owner.
 fn bad_network(site: &mut Site, what: impl FnOnce(&mut Network)) {
-    site.parts_owners();
+    site.note_owner_separated();
     fault(site, 20, what);
 }
 
 /// Separates nodes for a time.
 fn cut(site: &mut Site, seconds: u64, cut: impl FnOnce(&mut Network)) {
-    site.parts_owners();
+    site.note_owner_separated();
     fault(site, seconds, cut);
 }
 
 fn split(site: &mut Site) {
     let (one, other) = ([0, 1, 4], [2, 3]);
     site.excused(Apart::Sides(other.to_vec()), |site| {
-        site.say("the network partition begins");
-        site.parts_owners();
+        site.log_event("the network partition begins");
+        site.note_owner_separated();
         site.network.isolate(&other);
         let begin = Instant::now();
         site.settle_among(&one);
         site.settle_among(&other);
-        site.say("each side has one view");
+        site.log_event("each side has one view");
         site.flow(SOME);
         site.hold(Duration::from_secs(60).saturating_sub(begin.elapsed()));
         site.network.heal();
-        site.say("the network partition ends");
+        site.log_event("the network partition ends");
         site.settle_since(Instant::now());
     });
 }

@@ -49,7 +49,7 @@ const fn lose(name: &'static str, what: &'static str, plan: fn(u32) -> Plan) -> 
         limits: FOUND_SILENT,
         fault: |site| {
             each_time(site, |site, victim, watch| {
-                site.parts_owners();
+                site.note_owner_separated();
                 site.network.isolate(&[victim]);
                 watch.wait_until_dead(site);
                 let mut others = site.up();

@@ -104,16 +104,16 @@ mod tests {
 
     #[test]
     fn exceeded_limits_are_reported() {
-        let told = exceeded(KILLED, &outcome(1501, &[100, 3001]));
+        let reported = exceeded(KILLED, &outcome(1501, &[100, 3001]));
         let pause = "longest pause: 1501 ms, and at most 1500 ms are allowed";
         let one_view = "one view again: 3001 ms, and at most 3000 ms are allowed";
-        assert_eq!(told, [pause, one_view]);
+        assert_eq!(reported, [pause, one_view]);
     }
 
     #[test]
     fn missing_measurements_are_reported() {
-        let told = exceeded(SILENT, &Outcome::default());
-        assert_eq!(told, ["one view again: not measured"]);
+        let reported = exceeded(SILENT, &Outcome::default());
+        assert_eq!(reported, ["one view again: not measured"]);
     }
 
     #[test]

@@ -124,11 +124,11 @@ fn outcome_of(output: &std::process::Output) -> Result<Outcome> {
     if output.status.success() {
         return serde_json::from_slice(&output.stdout).context("what a run prints");
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    let mut lines = said
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let mut lines = stderr
         .lines()
         .skip_while(|line| !line.contains("panicked at"));
-    let reason = lines.nth(1).or(said.lines().last()).unwrap_or_default();
+    let reason = lines.nth(1).or(stderr.lines().last()).unwrap_or_default();
     bail!("{reason}")
 }
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use zmesh_node::report;
 
 /// Interval at which the members of all nodes are read.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Minimum load of the processors, in percent. Below this, the test is not valid.
 const BUSY: u64 = 90;
@@ -24,17 +24,17 @@ pub fn saturate(site: &mut Site, time: Duration) {
     };
     let (before, start) = (changes(site), Instant::now());
     let busy = Busy::now();
-    let mut looks = Looks::default();
+    let mut observations = Observations::default();
     while start.elapsed() < time {
-        site.hold(LOOK);
-        looks.take(&site.nodes);
+        site.hold(POLL_INTERVAL);
+        observations.take(&site.nodes);
     }
     let percent = busy.since(&Busy::now());
-    site.say(format!(
+    site.log_event(format!(
         "the processors were busy {percent} %; members were suspect {} times",
-        looks.suspects
+        observations.suspects
     ));
-    let complaints = looks.complaints().into_iter().chain(idle(percent));
+    let complaints = observations.complaints().into_iter().chain(idle(percent));
     complaints.for_each(|it| site.complain(it));
     let after = changes(site);
     if before != after {
@@ -58,7 +58,7 @@ fn idle(percent: u64) -> Option<String> {
 
 /// The members that the nodes have reported.
 #[derive(Debug, Default)]
-struct Looks {
+struct Observations {
     times: usize,
     /// Number of responses of each node.
     answers: BTreeMap<String, usize>,
@@ -67,7 +67,7 @@ struct Looks {
     wrong: BTreeSet<String>,
 }
 
-impl Looks {
+impl Observations {
     fn take(&mut self, nodes: &[Node]) {
         self.times += 1;
         for node in nodes {
@@ -145,28 +145,31 @@ mod tests {
 
     #[test]
     fn a_member_reported_dead_is_listed_once() {
-        let mut looks = Looks {
+        let mut observations = Observations {
             times: 2,
-            ..Looks::default()
+            ..Observations::default()
         };
         for state in ["suspect", "dead", "dead"] {
-            looks.note("n1", Some(vec![member("n2", state), member("n3", "alive")]));
+            observations.note("n1", Some(vec![member("n2", state), member("n3", "alive")]));
         }
-        assert_eq!(looks.suspects, 1);
-        assert_eq!(looks.complaints(), ["n1 reports n2 as dead"]);
+        assert_eq!(observations.suspects, 1);
+        assert_eq!(observations.complaints(), ["n1 reports n2 as dead"]);
     }
 
     #[test]
     fn nodes_that_do_not_respond_are_listed() {
-        let mut looks = Looks {
+        let mut observations = Observations {
             times: 3,
-            ..Looks::default()
+            ..Observations::default()
         };
         for answer in [true, false, true] {
-            looks.note("n1", answer.then(Vec::new));
-            looks.note("n2", (!answer).then(Vec::new));
+            observations.note("n1", answer.then(Vec::new));
+            observations.note("n2", (!answer).then(Vec::new));
         }
-        assert_eq!(looks.complaints(), ["n2 responded to 1 of 3 requests"]);
+        assert_eq!(
+            observations.complaints(),
+            ["n2 responded to 1 of 3 requests"]
+        );
     }
 
     #[test]

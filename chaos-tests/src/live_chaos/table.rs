@@ -76,7 +76,7 @@ pub fn figures(rows: &[Row]) -> String {
     let mut names: Vec<&str> = Vec::new();
     for row in rows {
         let Ok(outcome) = &row.outcome else { continue };
-        let place = names
+        let index = names
             .iter()
             .position(|it| *it == row.name)
             .unwrap_or_else(|| {
@@ -84,9 +84,9 @@ pub fn figures(rows: &[Row]) -> String {
                 names.len() - 1
             });
         let pause = outcome.total.pause.length.as_millis() as u64;
-        found.entry((place, PAUSE)).or_default().push(pause);
+        found.entry((index, PAUSE)).or_default().push(pause);
         for (what, times) in &outcome.measured {
-            found.entry((place, what)).or_default().extend(times);
+            found.entry((index, what)).or_default().extend(times);
         }
     }
     found.retain(|_, times| times.len() > 1 && times.iter().any(|time| *time > 0));
@@ -95,7 +95,7 @@ pub fn figures(rows: &[Row]) -> String {
     }
     let lines = found
         .into_iter()
-        .map(|((place, what), times)| format!("| {} | {what} | {} |", names[place], spread(times)));
+        .map(|((index, what), times)| format!("| {} | {what} | {} |", names[index], spread(times)));
     format!(
         "\n\n{FIGURES_HEAD}\n{}",
         lines.collect::<Vec<_>>().join("\n")
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_failed_says_so() {
+    fn a_failed_run_is_marked_as_failed() {
         let row = Row {
             name: "none",
             outcome: Err("why\nmore".into()),

@@ -74,7 +74,7 @@ impl Client {
 
     fn register(&self) {
         let subscribe = |prefix: &str| match self.account.kind {
-            Kind::Xsub => self.say(&[&[b"\x01", prefix.as_bytes()].concat()]),
+            Kind::Xsub => self.send_frames(&[&[b"\x01", prefix.as_bytes()].concat()]),
             _ => self.socket.set_subscribe(prefix.as_bytes()).expect("valid"),
         };
         match self.account.kind {
@@ -83,7 +83,9 @@ impl Client {
                 prefixes.into_iter().for_each(subscribe);
             }
             Kind::Pub => self.reach(),
-            Kind::MajordomoWorker => self.say(&[b"", b"MDPW01", b"\x01", b"service.majordomo"]),
+            Kind::MajordomoWorker => {
+                self.send_frames(&[b"", b"MDPW01", b"\x01", b"service.majordomo"])
+            }
             _ => {}
         }
     }
@@ -93,16 +95,16 @@ impl Client {
     fn reach(&self) {
         let probe = format!("probe.{}.", self.account.number);
         let reader = subscriber(&zmq::Context::new(), self.endpoint.clone(), &[&probe]);
-        wait::until_true("a PUB socket to be heard", || {
-            self.say(&[probe.as_bytes()]);
+        wait::until_true("the node to subscribe to a PUB socket", || {
+            self.send_frames(&[probe.as_bytes()]);
             receive_data(&reader, Duration::from_millis(20)).is_some()
         });
     }
 
     /// The queue of its socket has no limit, so this never fails.
-    fn say(&self, frames: &[&[u8]]) {
-        let said = self.socket.send_multipart(frames.iter().copied(), DONTWAIT);
-        said.unwrap_or_else(|error| panic!("{}: {error}", self.account));
+    fn send_frames(&self, frames: &[&[u8]]) {
+        let sent = self.socket.send_multipart(frames.iter().copied(), DONTWAIT);
+        sent.unwrap_or_else(|error| panic!("{}: {error}", self.account));
     }
 
     /// Receives messages, and sends the next one if it is time.
@@ -110,7 +112,7 @@ impl Client {
         let hangs = is_loaded && self.account.kind == Kind::HungSub;
         while !hangs && let Ok(message) = self.socket.recv_multipart(DONTWAIT) {
             let frames: Vec<&[u8]> = message.iter().map(Vec::as_slice).collect();
-            self.hear(&frames);
+            self.receive(&frames);
         }
         if now < self.due {
             return;
@@ -119,8 +121,8 @@ impl Client {
         while self.monitor.recv_multipart(DONTWAIT).is_ok() {
             self.account.disconnected.push(now);
         }
-        if !self.account.kind.words().is_empty() {
-            self.say(self.account.kind.words());
+        if !self.account.kind.registrations().is_empty() {
+            self.send_frames(self.account.kind.registrations());
         }
         let has_room = match self.account.kind.socket() {
             zmq::REQ => self.account.unanswered.is_empty(),
@@ -150,17 +152,19 @@ impl Client {
         let name = NAMES[usize::from(record.topic)].as_bytes();
         let (id, body) = (format!("{}-{}", record.topic, record.number), body(record));
         match self.account.kind {
-            Kind::AckedPublisher => self.say(&[b"$zmesh.publish", id.as_bytes(), name, &body]),
-            Kind::Requester => self.say(&[b"$zmesh.request", id.as_bytes(), name, &body]),
-            Kind::MajordomoClient => self.say(&[b"MDPC01", name, &body]),
-            _ => self.say(&[name, &body]),
+            Kind::AckedPublisher => {
+                self.send_frames(&[b"$zmesh.publish", id.as_bytes(), name, &body])
+            }
+            Kind::Requester => self.send_frames(&[b"$zmesh.request", id.as_bytes(), name, &body]),
+            Kind::MajordomoClient => self.send_frames(&[b"MDPC01", name, &body]),
+            _ => self.send_frames(&[name, &body]),
         }
         if self.account.kind.is_answered() {
             self.account.unanswered.insert(id, *record);
         }
     }
 
-    fn hear(&mut self, frames: &[&[u8]]) {
+    fn receive(&mut self, frames: &[&[u8]]) {
         use Kind::{HungSub, Member, Pull, Rep, Server, Sub, Worker, Xpub, Xsub};
         match (self.account.kind, frames) {
             (Sub | Xsub | HungSub, [b"$zmesh.ready", prefix]) => {
@@ -175,11 +179,11 @@ impl Client {
             (Worker | Member, [id, .., body]) => {
                 self.account.redelivered += u64::from(id.contains(&b'.'));
                 self.take(body);
-                self.say(&[b"$zmesh.done", *id]);
+                self.send_frames(&[b"$zmesh.done", *id]);
             }
-            (Server | Rep, _) => self.say(frames),
+            (Server | Rep, _) => self.send_frames(frames),
             (Kind::MajordomoWorker, _) => self.serve_majordomo(frames),
-            _ => self.hear_answer(frames),
+            _ => self.receive_answer(frames),
         }
     }
 
@@ -200,7 +204,7 @@ impl Client {
             [_, _, b"\x02", request @ ..] => {
                 let mut answer: Vec<&[u8]> = vec![b"", b"MDPW01", b"\x03"];
                 answer.extend(request);
-                self.say(&answer);
+                self.send_frames(&answer);
             }
             // The node considers it dead. As the protocol requires, it registers again.
             [_, _, b"\x05"] => {
@@ -217,7 +221,7 @@ impl Client {
     }
 
     /// Handles the answer to a request or to a published message.
-    fn hear_answer(&mut self, frames: &[&[u8]]) {
+    fn receive_answer(&mut self, frames: &[&[u8]]) {
         let (id, error) = match frames {
             [b"$zmesh.published" | b"$zmesh.reply", id, ..] => (text(id), None),
             [.., b"$zmesh.error", code, _, id] => (text(id), Some(text(code))),

@@ -116,7 +116,7 @@ impl Kind {
     }
 
     /// Its registrations. It repeats them, because a node may have restarted.
-    pub(super) fn words(self) -> &'static [&'static [u8]] {
+    pub(super) fn registrations(self) -> &'static [&'static [u8]] {
         match self {
             Self::Server => &[b"$zmesh.serve", b"service.dealer", b"10"],
             Self::Worker => &[b"$zmesh.work", b"tasks.dealer", b"10"],

@@ -13,7 +13,7 @@ use crate::live::process::Node;
 
 /// Messages that were sent this long before a pause may still have been in flight, because the
 /// machine can be busy. In nanoseconds.
-const ON_ITS_WAY: u64 = 3_000_000_000;
+const IN_FLIGHT_NS: u64 = 3_000_000_000;
 
 /// Reasons of drops between nodes.
 const BETWEEN_NODES: [&str; 3] = ["unreachable", "passed_over", "interest_unknown"];
@@ -82,8 +82,8 @@ impl<'a> Outcome<'a> {
     fn connections(&self) -> Check {
         let accounts = self.accounts.iter();
         let ends = accounts.flat_map(|it| it.disconnected.iter().map(move |at| (it, *at)));
-        let told = |(client, at)| format!("{client} at {:.1} s", self.timeline.seconds(at));
-        let problems: Vec<String> = ends.map(told).collect();
+        let describe = |(client, at)| format!("{client} at {:.1} s", self.timeline.seconds(at));
+        let problems: Vec<String> = ends.map(describe).collect();
         Check {
             promise: "no active client is disconnected",
             figures: format!("{} of {}", problems.len(), self.accounts.len()),
@@ -111,7 +111,7 @@ impl<'a> Outcome<'a> {
             // Messages that were published again may arrive after newer ones.
             found.out_of_order = found.out_of_order.saturating_sub(republished);
             if found.is_bad() {
-                problems.push(format!("{client}: {}", self.timeline.tell(&found)));
+                problems.push(format!("{client}: {}", self.timeline.describe(&found)));
             }
             if client.dropped > 0 {
                 problems.push(format!("the queue of {client} dropped {}", client.dropped));
@@ -142,12 +142,12 @@ impl<'a> Outcome<'a> {
             let not_here = living.first().map_or(0, |it| missing(it) - it.dropped);
             between += not_here;
             for client in hung {
-                let (missing, told) = (missing(client), client.dropped);
-                full += told;
-                if missing != not_here + told {
+                let (missing, notified) = (missing(client), client.dropped);
+                full += notified;
+                if missing != not_here + notified {
                     problems.push(format!(
                         "{client} lost {missing}: {not_here} did not reach its node, and \
-                         it was told of {told}"
+                         it was notified of {notified}"
                     ));
                 }
             }
@@ -178,8 +178,8 @@ impl<'a> Outcome<'a> {
             lost += found.lost;
             let is_unmarked = kind != Kind::Pull && found.doubled > redelivered;
             if lost > self.dead_letters || found.unknown > 0 || is_unmarked {
-                let told = self.timeline.tell(&found);
-                problems.push(format!("{kind:?}: {told}, {redelivered} marked"));
+                let summary = self.timeline.describe(&found);
+                problems.push(format!("{kind:?}: {summary}, {redelivered} marked"));
             }
             figures.push(format!(
                 "{kind:?} {} ({} again)",
@@ -240,15 +240,15 @@ impl<'a> Outcome<'a> {
             let mebibytes = |bytes: u64| bytes as f64 / 1_048_576.0;
             let before = mebibytes(before[before.len() / 2]);
             let [least, most] = [after[0], after[after.len() - 1]].map(mebibytes);
-            let told = format!(
+            let summary = format!(
                 "n{} {before:.1} MiB, then {least:.1} to {most:.1}",
                 node + 1
             );
             let change = (most - before).max(before - least) - noise;
             if change > before * MOST_CHANGE / 100.0 {
-                problems.push(told.clone());
+                problems.push(summary.clone());
             }
-            figures.push(told);
+            figures.push(summary);
         }
         Check {
             promise: "memory use is constant after the warm-up",
@@ -263,7 +263,7 @@ impl Timeline {
     fn spans(&self, node: usize) -> Vec<Span> {
         let pauses = self.pauses.iter().filter(|it| it.node == node);
         let span = |it: &Pause| Span {
-            from: it.from.saturating_sub(ON_ITS_WAY),
+            from: it.from.saturating_sub(IN_FLIGHT_NS),
             began: it.from,
             to: it.in_force,
             may_lose: true,
@@ -271,7 +271,7 @@ impl Timeline {
         pauses.map(span).collect()
     }
 
-    fn tell(&self, found: &Findings) -> String {
+    fn describe(&self, found: &Findings) -> String {
         let first = found.first_lost.map_or(String::new(), |it| {
             let (name, at) = (NAMES[usize::from(it.topic)], self.seconds(it.at));
             format!(

@@ -25,8 +25,8 @@ fn subscribe(node: &Node, prefix: &str) -> zmq::Socket {
 }
 
 fn publish(socket: &zmq::Socket, id: &str, topic: &str, body: &str) -> Message {
-    let words = ["$zmesh.publish", id, topic, body];
-    socket.send_multipart(words, 0).unwrap();
+    let frames = ["$zmesh.publish", id, topic, body];
+    socket.send_multipart(frames, 0).unwrap();
     receive(socket, PATIENCE).expect("an answer")
 }
 
@@ -69,7 +69,7 @@ fn a_message_is_acked_when_all_nodes_have_it_and_delivered_once() {
 }
 
 #[test]
-fn the_command_line_publishes_and_says_how_many_nodes_have_it() {
+fn pub_with_ack_prints_the_number_of_receivers() {
     let mesh = Mesh::start(2);
     let listening = subscribe(&mesh.nodes[1], "news");
     let publish = |more: &[&str]| {
@@ -82,8 +82,8 @@ fn the_command_line_publishes_and_says_how_many_nodes_have_it() {
     let first = publish(&[]);
     assert_eq!(first, "{\"id\":\"1\",\"receivers\":1}\n");
     for _ in 0..2 {
-        let said = publish(&["--id", "fill-17"]);
-        assert_eq!(said, "{\"id\":\"fill-17\",\"receivers\":1}\n");
+        let printed = publish(&["--id", "fill-17"]);
+        assert_eq!(printed, "{\"id\":\"fill-17\",\"receivers\":1}\n");
     }
     publish(&["end"]);
     let mut came = Vec::new();
@@ -99,14 +99,14 @@ fn invalid_messages_get_an_error_and_the_connection_stays_open() {
     let mesh = Mesh::start(1);
     let dealer = publisher(&mesh.nodes[0], "desk");
     let long = "x".repeat(10_000);
-    for words in [
+    for frames in [
         &["$zmesh.publish"][..],
         &["$zmesh.publish", "1"],
         &["$zmesh.publish", "", "a"],
         &["$zmesh.publish", &long, "a"],
         &["$zmesh.publish", "1", "$zmesh.ready"],
     ] {
-        dealer.send_multipart(words, 0).unwrap();
+        dealer.send_multipart(frames, 0).unwrap();
         let answer = receive(&dealer, PATIENCE).expect("an answer");
         assert_eq!(text(&answer[0]), "$zmesh.error");
         assert_eq!(text(&answer[1]), "bad_request");
@@ -120,19 +120,19 @@ fn a_publisher_that_does_not_wait_for_acks_is_throttled_and_loses_nothing() {
     let listening = subscribe(&mesh.nodes[1], "a");
     let dealer = publisher(&mesh.nodes[0], "desk");
     let body = "x".repeat(1000);
-    let mut heard = 0;
+    let mut answers = 0;
     for id in 0..20_000 {
         let id = id.to_string();
-        let words = ["$zmesh.publish", &id, "a", &body];
-        dealer.send_multipart(words, 0).unwrap();
+        let frames = ["$zmesh.publish", &id, "a", &body];
+        dealer.send_multipart(frames, 0).unwrap();
         while receive(&dealer, Duration::ZERO).is_some() {
-            heard += 1;
+            answers += 1;
         }
     }
-    while heard < 20_000 {
+    while answers < 20_000 {
         let answer = receive(&dealer, PATIENCE).expect("an answer");
         assert_eq!(text(&answer[0]), "$zmesh.published");
-        heard += 1;
+        answers += 1;
     }
     drop(listening);
 }

@@ -65,7 +65,7 @@ impl Scene {
             for (reason, bytes) in attacks {
                 *expected.entry(reason.to_string()).or_default() += 1;
                 let mut raw = Raw::connect(port.of(self.node()));
-                raw.say(bytes);
+                raw.send(bytes);
                 open.push(raw);
             }
             (port, expected)
@@ -181,7 +181,7 @@ fn invalid_http_is_answered_or_closed_without_other_effects() {
         .chain([&endless_header[..], many_headers.as_bytes()])
     {
         let mut raw = Raw::connect(&scene.node().client);
-        raw.say(bytes);
+        raw.send(bytes);
         raw.until_closed();
     }
     scene.undisturbed();
@@ -193,7 +193,7 @@ fn a_health_check_is_answered_although_others_hold_all_connections() {
     let address = &mesh.nodes[0].client;
     let held = (0..300).map(|_| {
         let mut raw = Raw::connect(address);
-        raw.say(b"GET /api/v1/drain?wait=60 HTTP/1.1\r\nHost: x\r\n\r\n");
+        raw.send(b"GET /api/v1/drain?wait=60 HTTP/1.1\r\nHost: x\r\n\r\n");
         raw
     });
     let _held: Vec<Raw> = held.collect();
@@ -225,7 +225,7 @@ fn bad_input_on_the_ports_between_nodes_is_closed_with_a_counted_reason() {
     // A member of a later version could send the same bytes to the gossip port, so the node first
     // waits for a readable packet.
     let mut stranger = Raw::connect(Port::Gossip.of(scene.node()));
-    stranger.say(&noise);
+    stranger.send(&noise);
     scene.undisturbed();
 }
 
@@ -236,7 +236,7 @@ fn every_gossip_packet_that_cannot_be_read_is_counted() {
         .flat_map(|seed| frame(&noise(seed, 200), false))
         .collect();
     let mut raw = Raw::connect(Port::Gossip.of(scene.node()));
-    raw.say(&opened("DEALER", &packets));
+    raw.send(&opened("DEALER", &packets));
     wait::until_true("each of them to be counted", || {
         let metric = "zmesh_gossip_packets_rejected_total";
         http::metric(&scene.node().client, metric, "").is_ok_and(|count| count == 1000.0)
@@ -250,7 +250,7 @@ fn an_early_ping_is_answered_without_other_effects() {
     let mut scene = Scene::new();
     for port in Port::BETWEEN_NODES {
         let mut raw = Raw::handshake(port.of(scene.node()), "DEALER");
-        raw.say(b"\x04\x0b\x04PING\0\0abcd");
+        raw.send(b"\x04\x0b\x04PING\0\0abcd");
         assert_eq!(raw.frame(), (4, b"\x04PONGabcd".to_vec()), "{port:?}");
         // The node still works while the connection is open.
         scene.undisturbed();
@@ -350,7 +350,7 @@ fn memory_does_not_grow_with_bad_input() {
             let attacks = [endless, opened(socket_type, &frames), tls_hello()];
             for bytes in attacks.iter().cycle().take(times) {
                 let mut raw = Raw::connect(address);
-                raw.say(bytes);
+                raw.send(bytes);
                 raw.end();
                 raw.until_closed();
             }
@@ -372,7 +372,7 @@ fn a_client_that_disappears_in_the_middle_of_a_message_leaves_nothing_behind() {
     let mut scene = Scene::new();
     for length in [1, 2, 9, 500] {
         let mut raw = Raw::handshake(&scene.node().client, "PUB");
-        raw.say(
+        raw.send(
             &[
                 &frame(b"calm", true)[..],
                 &frame(&[1; 1000], false)[..length],

@@ -89,7 +89,7 @@ fn a_name_cannot_forge_a_line_of_the_log() {
     let node = &mesh.nodes[0];
     let mut client = Raw::connect(&node.client);
     let socket_type = "\x1b[2J\u{9b}\nforged";
-    client.say(&[&raw::greeting(0)[..], &raw::ready(socket_type)].concat());
+    client.send(&[&raw::greeting(0)[..], &raw::ready(socket_type)].concat());
     client.until_closed();
     wait::until_true("the refused client in the log", || {
         node.log().contains("forged")

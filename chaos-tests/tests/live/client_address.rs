@@ -64,7 +64,7 @@ fn a_node_that_has_not_joined_yet_is_alive_and_not_ready() {
 }
 
 #[test]
-fn subscriptions_are_taken_as_messages_and_as_commands() {
+fn subscriptions_are_accepted_as_messages_and_as_commands() {
     let mesh = Mesh::start(1);
     let address = &mesh.nodes[0].client;
     let context = zmq::Context::new();
@@ -76,7 +76,7 @@ fn subscriptions_are_taken_as_messages_and_as_commands() {
     let mut old = Raw::handshake(address, "SUB");
     old.subscribe(b"key");
     let mut new = Raw::connect(address);
-    new.say(
+    new.send(
         &[
             &greeting(1)[..],
             &ready("SUB"),
@@ -97,11 +97,11 @@ fn subscriptions_are_taken_as_messages_and_as_commands() {
     sender.send("key 1", 0).unwrap();
     assert_eq!(old.frame(), (0, b"key 1".to_vec()));
     assert_eq!(new.frame(), (0, b"key 1".to_vec()));
-    new.say(&command("CANCEL", "key"));
+    new.send(&command("CANCEL", "key"));
     held(1);
     sender.send("key 2", 0).unwrap();
     assert_eq!(old.frame(), (0, b"key 2".to_vec()));
-    new.say(&command("PING", "\0\0context"));
+    new.send(&command("PING", "\0\0context"));
     assert_eq!(
         new.frame(),
         (4, b"\x04PONGcontext".to_vec()),
@@ -131,7 +131,7 @@ fn a_publisher_may_send_single_bytes() {
     ]
     .concat();
     for byte in all {
-        sender.say(&[byte]);
+        sender.send(&[byte]);
     }
     let received = receive_data(&receiver, PATIENCE).unwrap();
     assert_eq!(received, [&b"slowly"[..], b"", &long]);
@@ -158,7 +158,7 @@ fn each_frame_of_a_message_may_be_a_subscription() {
     let mesh = Mesh::start(1);
     let node = &mesh.nodes[0];
     let mut receiver = Raw::handshake(&node.client, "XSUB");
-    receiver.say(
+    receiver.send(
         &[
             frame(b"\x01a", true),
             frame(b"\x01b", true),
@@ -167,7 +167,7 @@ fn each_frame_of_a_message_may_be_a_subscription() {
         .concat(),
     );
     wait::until_true("all three", || prefixes(node) == ["a", "b", "c"]);
-    receiver.say(&[frame(b"\x00a", true), frame(b"\x00c", false)].concat());
+    receiver.send(&[frame(b"\x00a", true), frame(b"\x00c", false)].concat());
     wait::until_true("the one that is left", || prefixes(node) == ["b"]);
 }
 
@@ -184,10 +184,10 @@ fn a_publisher_may_send_a_pong_within_a_message_as_libzmq_does() {
     let receiver = subscriber(&zmq::Context::new(), node.endpoint(), &["key"]);
     let mut sender = Raw::handshake(&node.client, "PUB");
     let pong = b"\x04\x05\x04PONG";
-    sender.say(&[&frame(b"key", true)[..], pong, &frame(b"1", false), pong].concat());
-    sender.say(&frame(b"key", true));
-    sender.say(pong);
-    sender.say(&frame(b"2", false));
+    sender.send(&[&frame(b"key", true)[..], pong, &frame(b"1", false), pong].concat());
+    sender.send(&frame(b"key", true));
+    sender.send(pong);
+    sender.send(&frame(b"2", false));
     for number in ["1", "2"] {
         let message = receive_data(&receiver, PATIENCE).expect("it comes");
         assert_eq!(message, [b"key", number.as_bytes()]);

@@ -192,7 +192,7 @@ fn a_port_that_is_taken_is_named_with_the_remedy() {
             .output()
             .unwrap();
         assert_eq!(output.status.code(), Some(2));
-        let said = text(&output.stderr);
-        assert!(said.contains(&port) && said.contains(flag), "{said}");
+        let stderr = text(&output.stderr);
+        assert!(stderr.contains(&port) && stderr.contains(flag), "{stderr}");
     }
 }

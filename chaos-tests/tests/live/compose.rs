@@ -133,8 +133,8 @@ fn the_program_accepts_the_flags_of_its_containers() {
             .arg("--print-config")
             .output()
             .expect("the program starts");
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{name}: {said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{name}: {stderr}");
         let printed = String::from_utf8_lossy(&output.stdout);
         let lines: Vec<&str> = printed.lines().collect();
         for wanted in [
@@ -208,11 +208,11 @@ fn prometheus_finds_its_files_the_nodes_and_the_alertmanager() {
             "{name}: {aliases:?}"
         );
     }
-    let told = &config["alerting"]["alertmanagers"][0]["file_sd_configs"][0]["files"][0];
-    let inside = Path::new(&inside).with_file_name(told.as_str().expect("a file"));
-    let told = here(&prometheus, &inside.to_string_lossy()).expect("it is mounted");
-    let told = yaml(&told.to_string_lossy()).expect("a list");
-    assert_eq!(strings(&told[0]["targets"]), ["alertmanager:9093"]);
+    let file_name = &config["alerting"]["alertmanagers"][0]["file_sd_configs"][0]["files"][0];
+    let inside = Path::new(&inside).with_file_name(file_name.as_str().expect("a file"));
+    let discovery = here(&prometheus, &inside.to_string_lossy()).expect("it is mounted");
+    let discovery = yaml(&discovery.to_string_lossy()).expect("a list");
+    assert_eq!(strings(&discovery[0]["targets"]), ["alertmanager:9093"]);
     let alertmanager = service("alertmanager");
     assert!(publishes(&alertmanager, "9093"));
     let inside = flag(&alertmanager, "--config.file=");

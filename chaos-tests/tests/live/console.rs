@@ -137,8 +137,8 @@ fn services_and_queues_are_shown_with_their_workers_and_problems() {
         pusher.send_multipart([queue, "a task"], 0).unwrap();
     }
     let worker = connect(&zmq::Context::new(), zmq::DEALER, &endpoints[2..]);
-    let words = ["$zmesh.work", "thumbs", "10"];
-    worker.send_multipart(words, 0).unwrap();
+    let frames = ["$zmesh.work", "thumbs", "10"];
+    worker.send_multipart(frames, 0).unwrap();
     let browser = looking_at(&mesh.nodes[0]);
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -284,22 +284,22 @@ fn the_runbook_and_made_up_data_are_shown() {
 }
 
 fn decreasing_counters_mean_a_restart_and_no_negative_rate(browser: &Browser) {
-    let mut told = made_up(1);
+    let mut data = made_up(1);
     for (taken, uptime) in [(1000, 50.0), (30, 1.0)] {
-        let overview = told.nodes[0].overview.as_mut().unwrap();
+        let overview = data.nodes[0].overview.as_mut().unwrap();
         overview.node.taken_messages = taken;
         overview.node.uptime_seconds = uptime;
-        told.at_ms += 1000;
-        render(browser, &told);
+        data.at_ms += 1000;
+        render(browser, &data);
     }
     assert_eq!(browser.text("#rates .chart strong"), "30/s");
 }
 
 fn the_default_name_of_a_cluster_is_not_shown(browser: &Browser) {
     for (cluster, title) in [("zmesh", "zmesh"), ("blue", "zmesh blue")] {
-        let mut told = made_up(1);
-        told.cluster = cluster.into();
-        render(browser, &told);
+        let mut data = made_up(1);
+        data.cluster = cluster.into();
+        render(browser, &data);
         assert_eq!(browser.run("return document.title", &[]), title);
         let heading = browser.text("h1");
         let words: Vec<&str> = heading.split_whitespace().collect();
@@ -308,22 +308,22 @@ fn the_default_name_of_a_cluster_is_not_shown(browser: &Browser) {
 }
 
 fn the_links_of_a_member_that_left_are_no_warning(browser: &Browser) {
-    let mut told = made_up(3);
+    let mut data = made_up(3);
     let kinds = [("link.down", 1), ("member.left", 1), ("link.down", 2)];
-    for (event, (kind, subject)) in told.events.iter_mut().zip(kinds) {
+    for (event, (kind, subject)) in data.events.iter_mut().zip(kinds) {
         (event.event, event.subject) = (kind.into(), format!("node{subject:03}"));
     }
-    render(browser, &told);
+    render(browser, &data);
     assert_eq!(browser.count("#events li"), 3);
     assert_eq!(browser.count("#events .bad"), 1);
     assert!(browser.text("#events .bad").contains("link to node002"));
 }
 
 fn the_page_is_usable_with_a_hundred_nodes(browser: &Browser) {
-    let mut told = made_up(100);
+    let mut data = made_up(100);
     // In the order in which nodes send them.
-    told.services.sort_by(|a, b| a.name.cmp(&b.name));
-    render(browser, &told);
+    data.services.sort_by(|a, b| a.name.cmp(&b.name));
+    render(browser, &data);
     assert_eq!(browser.count("#members tbody tr"), 100);
     assert_eq!(browser.count("#ring path"), 100);
     // Members with problems are shown first, and different views are reported.
@@ -429,9 +429,9 @@ fn all_text_has_enough_contrast_in_light_and_dark_mode() {
         browser.open(&format!("http://{}/", mesh.nodes[0].client));
         browser.wait_text("#live", "live, seen from n1");
         for count in [100, 3] {
-            let mut told = made_up(count);
-            told.at_ms = 4_000_000_000_000;
-            render(&browser, &told);
+            let mut data = made_up(count);
+            data.at_ms = 4_000_000_000_000;
+            render(&browser, &data);
             let found = browser.run(FAINT, &[]);
             assert_eq!(found["dark"], dark);
             assert!(found["seen"].as_u64() > Some(50), "{found}");

@@ -157,7 +157,7 @@ fn panels_without_data(prometheus: &Prometheus, cluster: &str) -> Vec<String> {
     let boards = read_all().expect("the boards");
     let targets = boards.iter().flat_map(|(name, board)| targets(name, board));
     targets
-        .filter_map(|(place, target)| {
+        .filter_map(|(location, target)| {
             let expression = filled(&target.expr, cluster, 4);
             // Panels that show only actual faults must have data even without a fault.
             let expression = expression.strip_suffix(" > 0").unwrap_or(&expression);
@@ -166,7 +166,7 @@ fn panels_without_data(prometheus: &Prometheus, cluster: &str) -> Vec<String> {
                 Ok(series) => complaint(&series, target)?,
                 Err(error) => format!("{error:#}"),
             };
-            Some(format!("{place}: {complaint}: {expression}"))
+            Some(format!("{location}: {complaint}: {expression}"))
         })
         .collect()
 }
@@ -176,8 +176,8 @@ fn targets<'a>(
     board: &'a Board,
 ) -> impl Iterator<Item = (String, &'a Target)> + use<'a> {
     board.panels.iter().flat_map(move |panel| {
-        let place = format!("{name}.json, {}", panel.title);
-        panel.targets.iter().map(move |it| (place.clone(), it))
+        let location = format!("{name}.json, {}", panel.title);
+        panel.targets.iter().map(move |it| (location.clone(), it))
     })
 }
 
@@ -233,11 +233,11 @@ fn promtool(arguments: &[&str]) {
     let output = command
         .output()
         .expect("promtool: run `make setup`, which installs it");
-    let said = [output.stdout, output.stderr].concat();
+    let printed = [output.stdout, output.stderr].concat();
     assert!(
         output.status.success(),
         "promtool {arguments:?}\n{}",
-        String::from_utf8_lossy(&said)
+        String::from_utf8_lossy(&printed)
     );
 }
 

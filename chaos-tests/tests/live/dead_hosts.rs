@@ -33,7 +33,7 @@ fn a_dead_host_throttles_publishers_for_half_a_minute_and_a_slow_one_stays() {
         let payload = vec![0; 100 << 10];
         for number in 0..COUNT {
             let frames = [frame(b"topic", true), frame(&number.to_be_bytes(), true)];
-            publisher.say(&[&frames.concat()[..], &frame(&payload, false)].concat());
+            publisher.send(&[&frames.concat()[..], &frame(&payload, false)].concat());
         }
         publisher
     });

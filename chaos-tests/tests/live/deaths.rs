@@ -63,8 +63,8 @@ fn work(stop: &AtomicBool, endpoint: &str, name: &str, done: &Done) {
         let mut silence = 0;
         while !stop.load(Ordering::Relaxed) && left > 0 {
             if silence % 10 == 0 {
-                let words = ["$zmesh.work", name, "50"];
-                let _ = socket.send_multipart(words, zmq::DONTWAIT);
+                let frames = ["$zmesh.work", name, "50"];
+                let _ = socket.send_multipart(frames, zmq::DONTWAIT);
             }
             let Some(task) = receive(&socket, Duration::from_millis(100)) else {
                 silence += 1;
@@ -74,8 +74,8 @@ fn work(stop: &AtomicBool, endpoint: &str, name: &str, done: &Done) {
             left -= 1;
             let text = |frame: &[u8]| String::from_utf8_lossy(frame).into_owned();
             done.note(&text(&task[0]), &text(&task[1]));
-            let words = [&b"$zmesh.done"[..], &task[0]];
-            let _ = socket.send_multipart(words, zmq::DONTWAIT);
+            let frames = [&b"$zmesh.done"[..], &task[0]];
+            let _ = socket.send_multipart(frames, zmq::DONTWAIT);
         }
         socket.set_linger(0).unwrap();
     }
@@ -94,9 +94,9 @@ fn start_worker(node: &Node, queue: &str) -> (Running, ChildStdout) {
 }
 
 /// Whether each queue has a complete replica.
-fn is_copied(mesh: &Mesh) -> bool {
-    let told: Option<report::Queues> = mesh.nodes[0].ask("/api/v1/queues");
-    told.is_some_and(|it| it.silent.is_empty() && it.queues.iter().all(|it| it.copied))
+fn is_replicated(mesh: &Mesh) -> bool {
+    let answer: Option<report::Queues> = mesh.nodes[0].ask("/api/v1/queues");
+    answer.is_some_and(|it| it.silent.is_empty() && it.queues.iter().all(|it| it.copied))
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn killed_workers_and_owners_lose_no_task_and_redeliveries_are_marked() {
             let before = death * TASKS / DEATHS;
             allowed.store(before + TASKS / DEATHS, Ordering::Relaxed);
             wait::until_true("work between deaths", || {
-                all_done() >= before + 1000 && is_copied(&mesh)
+                all_done() >= before + 1000 && is_replicated(&mesh)
             });
             let victim = 1 + death % 3;
             workers[death % 3] = start(&mesh, death % 3, victim % 3 + 1);

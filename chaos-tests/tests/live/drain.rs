@@ -93,7 +93,7 @@ fn output(asked: Child) -> (Option<i32>, String) {
     (status.code(), String::from_utf8_lossy(&stdout).into_owned())
 }
 
-fn ends_well(node: &mut Node) {
+fn ends_successfully(node: &mut Node) {
     assert_eq!(node.wait_end(), Some(0));
     let log = node.log();
     assert!(log.contains("drained dropped_messages=0"), "{log}");
@@ -115,10 +115,10 @@ fn a_drained_node_hands_over_its_messages_and_ends_successfully() {
         publish(&sender, "T");
         all_taken(&mesh.nodes[0]);
         if asked_by == "zmesh drain" {
-            let (code, said) = output(ask_to_drain(&mesh.nodes[0], false));
-            assert_eq!(code, Some(0), "{said}");
-            assert!(said.starts_with("n1 drained in "), "{said}");
-            assert!(said.ends_with(": 0 messages dropped\n"), "{said}");
+            let (code, printed) = output(ask_to_drain(&mesh.nodes[0], false));
+            assert_eq!(code, Some(0), "{printed}");
+            assert!(printed.starts_with("n1 drained in "), "{printed}");
+            assert!(printed.ends_with(": 0 messages dropped\n"), "{printed}");
         } else {
             mesh.nodes[0].signal(asked_by);
         }
@@ -128,7 +128,7 @@ fn a_drained_node_hands_over_its_messages_and_ends_successfully() {
                 assert_eq!(message[1][..4], number.to_be_bytes());
             }
         }
-        ends_well(&mut mesh.nodes[0]);
+        ends_successfully(&mut mesh.nodes[0]);
         nothing_dropped(&mesh.nodes[1]);
     }
 }
@@ -157,22 +157,22 @@ fn a_draining_node_reports_this_and_accepts_no_new_clients() {
     });
     // A new client is disconnected without an error, so that it tries again here or elsewhere.
     let mut late = Raw::connect(&node.client);
-    late.say(&greeting(0));
+    late.send(&greeting(0));
     assert_eq!(late.until_closed(), b"");
     wait::until_true("it to be counted", || node.closed("leaving") >= 1);
     // Another request gets the same response.
     let mut again = ask_to_drain(node, true);
-    let mut heard = String::new();
-    let told = again.stderr.as_mut().expect("it is piped");
-    BufReader::new(told).read_line(&mut heard).unwrap();
-    assert_eq!(heard, "n1 is leaving\n");
+    let mut line = String::new();
+    let stderr = again.stderr.as_mut().expect("it is piped");
+    BufReader::new(stderr).read_line(&mut line).unwrap();
+    assert_eq!(line, "n1 is leaving\n");
     read_all(&mut slow);
     drop(slow);
     for asked in [asked, again] {
-        let (code, said) = output(asked);
-        assert_eq!(code, Some(0), "{said}");
+        let (code, printed) = output(asked);
+        assert_eq!(code, Some(0), "{printed}");
     }
-    ends_well(&mut mesh.nodes[0]);
+    ends_successfully(&mut mesh.nodes[0]);
 }
 
 #[test]
@@ -191,9 +191,9 @@ fn a_subscriber_that_never_reads_delays_the_drain_and_is_named() {
         for part in ["left: ", "for 1 client", "--drain-timeout"] {
             assert!(error.contains(part), "{error}");
         }
-        let (code, said) = output(asked);
-        assert_eq!(code, Some(1), "{said}");
-        let report: report::Drain = serde_json::from_str(&said).expect("JSON");
+        let (code, printed) = output(asked);
+        assert_eq!(code, Some(1), "{printed}");
+        let report: report::Drain = serde_json::from_str(&printed).expect("JSON");
         assert_eq!(report.state, "cut_short");
         assert_eq!(report.clients.len(), 1);
         assert_eq!(report.clients[0].peer, peer);
@@ -231,7 +231,7 @@ fn a_single_node_delivers_the_queued_messages_before_it_ends() {
     is_flushing(&mesh.nodes[0]);
     read_all(&mut slow);
     drop(slow);
-    ends_well(&mut mesh.nodes[0]);
+    ends_successfully(&mut mesh.nodes[0]);
 }
 
 /// Number of messages that the buffers of the operating system can hold, but not that of the
@@ -267,11 +267,11 @@ fn a_subscriber_that_has_not_read_what_was_sent_is_named() {
         log.contains("sent data that 1 client did not read"),
         "{log}"
     );
-    let (code, said) = output(asked);
-    assert_eq!(code, Some(1), "{said}");
+    let (code, printed) = output(asked);
+    assert_eq!(code, Some(1), "{printed}");
     assert!(
-        said.contains(&format!("SUB {peer} has not read the last data")),
-        "{said}"
+        printed.contains(&format!("SUB {peer} has not read the last data")),
+        "{printed}"
     );
 }
 
@@ -289,7 +289,7 @@ fn a_slow_subscriber_that_sends_something_gets_everything() {
         assert_eq!(slow.frame().1[..4], number.to_be_bytes());
     }
     drop(slow);
-    ends_well(&mut mesh.nodes[0]);
+    ends_successfully(&mut mesh.nodes[0]);
 }
 
 #[test]
@@ -300,9 +300,9 @@ fn a_joining_node_can_be_drained() {
     let mut node = Node::spawn(options.seed(&format!("{host}:9")));
     node.client = format!("{host}:{}", ports[0]);
     wait::until_true("it to answer", || drain(&node).is_some());
-    let (code, said) = output(ask_to_drain(&node, false));
-    assert_eq!(code, Some(0), "{said}");
-    ends_well(&mut node);
+    let (code, printed) = output(ask_to_drain(&node, false));
+    assert_eq!(code, Some(0), "{printed}");
+    ends_successfully(&mut node);
 }
 
 #[test]
@@ -335,7 +335,7 @@ fn nodes_that_leave_together_wait_for_messages_but_not_for_each_other() {
             *next += 1;
         }
     }
-    mesh.nodes.iter_mut().for_each(ends_well);
+    mesh.nodes.iter_mut().for_each(ends_successfully);
 }
 
 #[test]
@@ -351,7 +351,7 @@ fn a_leaving_node_waits_for_the_messages_of_another_leaving_node() {
         for number in 0..COUNT {
             let mut payload = vec![0; 16 << 10];
             payload[..4].copy_from_slice(&number.to_be_bytes());
-            fast.say(&[frame(name.as_bytes(), true), frame(&payload, false)].concat());
+            fast.send(&[frame(name.as_bytes(), true), frame(&payload, false)].concat());
         }
         fast.stream.shutdown(Shutdown::Write).unwrap();
         fast.until_closed();
@@ -369,7 +369,7 @@ fn a_leaving_node_waits_for_the_messages_of_another_leaving_node() {
     }
     drop(slow);
     publishing.join().unwrap();
-    mesh.nodes.iter_mut().for_each(ends_well);
+    mesh.nodes.iter_mut().for_each(ends_successfully);
 }
 
 #[test]
@@ -389,7 +389,7 @@ fn a_drain_ends_although_messages_keep_arriving() {
     }
     assert_eq!(read, COUNT);
     drop(slow);
-    ends_well(&mut mesh.nodes[0]);
+    ends_successfully(&mut mesh.nodes[0]);
     nothing_dropped(&mesh.nodes[1]);
 }
 
@@ -424,7 +424,7 @@ fn a_leaving_node_withdraws_its_subscriptions_so_that_no_message_is_dropped() {
             receive_data(reader, PATIENCE).expect("what is published");
         }
         mesh.nodes[0].signal("TERM");
-        ends_well(&mut mesh.nodes[0]);
+        ends_successfully(&mut mesh.nodes[0]);
     });
     nothing_dropped(&mesh.nodes[1]);
 }
@@ -444,7 +444,7 @@ fn publishers_of_a_restarted_node_lose_nothing() {
         until(1000);
         // The other node has a seed, so it can join again.
         mesh.nodes[1].signal("TERM");
-        ends_well(&mut mesh.nodes[1]);
+        ends_successfully(&mut mesh.nodes[1]);
         mesh.nodes[1].restart();
         // All messages that were sent while the node was down, and some more.
         until(sent.load(Ordering::SeqCst) + 1000);

@@ -76,8 +76,8 @@ fn every_requester_works_with_every_worker() {
     let mesh = Mesh::start(3);
     let folder = tempfile::tempdir().unwrap();
     for mut worker in commands("worker", folder.path()) {
-        let told = worker.arg(mesh.nodes[2].endpoint()).stdout(Stdio::piped());
-        let mut worker = Running(told.spawn().unwrap());
+        let command = worker.arg(mesh.nodes[2].endpoint()).stdout(Stdio::piped());
+        let mut worker = Running(command.spawn().unwrap());
         let workers = |count| {
             wait::until_true("the worker", || {
                 mesh.nodes[2].metric("zmesh_workers", "") == count
@@ -89,10 +89,10 @@ fn every_requester_works_with_every_worker() {
             // The owner may learn of the worker slightly later than the worker's node.
             wait::until_true("an answer", || {
                 let output = requester.output().unwrap();
-                let told = String::from_utf8_lossy(&output.stdout).into_owned();
+                let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
                 assert!(
-                    told.is_empty() || told == "risk of AAPL x 100: ok\n",
-                    "{told}"
+                    stdout.is_empty() || stdout == "risk of AAPL x 100: ok\n",
+                    "{stdout}"
                 );
                 output.status.success()
             });
@@ -109,8 +109,8 @@ fn every_task_is_done_by_every_worker() {
     let mesh = Mesh::start(3);
     let folder = tempfile::tempdir().unwrap();
     for mut worker in commands("task_worker", folder.path()) {
-        let told = worker.arg(mesh.nodes[2].endpoint()).stdout(Stdio::piped());
-        let mut worker = Running(told.spawn().unwrap());
+        let command = worker.arg(mesh.nodes[2].endpoint()).stdout(Stdio::piped());
+        let mut worker = Running(command.spawn().unwrap());
         let mut lines = BufReader::new(worker.0.stdout.take().unwrap()).lines();
         for mut pusher in commands("push", folder.path()) {
             assert!(
@@ -159,8 +159,8 @@ fn members_of_a_group_share_the_messages_in_all_languages() {
     let members: Vec<Running> = members
         .zip(&mesh.nodes)
         .map(|(mut member, node)| {
-            let told = member.arg(node.endpoint()).stdout(Stdio::piped());
-            let mut member = Running(told.spawn().unwrap());
+            let command = member.arg(node.endpoint()).stdout(Stdio::piped());
+            let mut member = Running(command.spawn().unwrap());
             let (sender, name) = (sender.clone(), node.options.name.clone());
             let stdout = member.0.stdout.take().unwrap();
             std::thread::spawn(move || {

@@ -9,7 +9,7 @@ use chaos_tests::live::{Mesh, Node};
 fn post(node: &Node, path: &str, host: &str, headers: &str) -> String {
     let mut raw = Raw::connect(&node.client);
     let head = format!("POST {path} HTTP/1.1\r\nHost: {host}\r\n{headers}");
-    raw.say(format!("{head}Connection: close\r\nContent-Length: 0\r\n\r\n").as_bytes());
+    raw.send(format!("{head}Connection: close\r\nContent-Length: 0\r\n\r\n").as_bytes());
     String::from_utf8(raw.until_closed()).unwrap()
 }
 

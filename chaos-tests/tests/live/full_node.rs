@@ -13,7 +13,7 @@ fn a_full_node_refuses_clients_but_answers_http() {
     let clients: Vec<zmq::Socket> = (0..3).map(connect).collect();
     let before = node.closed("too_many_connections");
     let mut fourth = Raw::connect(&node.client);
-    fourth.say(&greeting(0));
+    fourth.send(&greeting(0));
     assert!(fourth.until_closed().is_empty(), "it is refused");
     wait::until_true("it to be counted", || {
         node.closed("too_many_connections") > before

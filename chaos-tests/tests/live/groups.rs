@@ -16,8 +16,8 @@ fn text(frame: &[u8]) -> String {
 /// A DEALER socket that is a member of a group. All nodes know its subscription.
 fn member(node: &Node, prefix: &str, group: &str, more: &[&str]) -> zmq::Socket {
     let socket = connect(&zmq::Context::new(), zmq::DEALER, &[node.endpoint()]);
-    let words = [&["$zmesh.subscribe", prefix, group], more].concat();
-    socket.send_multipart(&words, 0).unwrap();
+    let frames = [&["$zmesh.subscribe", prefix, group], more].concat();
+    socket.send_multipart(&frames, 0).unwrap();
     let answer = receive(&socket, PATIENCE).expect("every node knows in time");
     assert_eq!(
         answer,
@@ -31,8 +31,8 @@ fn member(node: &Node, prefix: &str, group: &str, more: &[&str]) -> zmq::Socket 
 }
 
 fn done(socket: &zmq::Socket, message: &Message) {
-    let words = [&b"$zmesh.done"[..], &message[0]];
-    socket.send_multipart(words, 0).unwrap();
+    let frames = [&b"$zmesh.done"[..], &message[0]];
+    socket.send_multipart(frames, 0).unwrap();
 }
 
 /// Waits until one of these members has a message, and returns its index.
@@ -48,8 +48,8 @@ fn next_comes(members: &[zmq::Socket]) -> usize {
 
 /// Returns the next message of any of these members, and the index of the member.
 fn next(members: &[zmq::Socket]) -> (usize, Message) {
-    let place = next_comes(members);
-    (place, members[place].recv_multipart(0).unwrap())
+    let index = next_comes(members);
+    (index, members[index].recv_multipart(0).unwrap())
 }
 
 #[test]
@@ -74,14 +74,14 @@ fn each_message_goes_to_one_member_and_members_get_equal_shares() {
         let enough = COUNT as usize - came.len() > 6 * 20;
         let patience = if enough { PATIENCE } else { Duration::ZERO };
         let mut found = false;
-        for (place, member) in members.iter().enumerate() {
+        for (index, member) in members.iter().enumerate() {
             let Some(message) = receive(member, patience) else {
-                assert!(!enough, "member {place} gets its share");
+                assert!(!enough, "member {index} gets its share");
                 continue;
             };
             assert!(came.insert(text(&message[2])), "one member gets it");
             assert_eq!((message.len(), &message[3][..]), (4, &b""[..]));
-            shares[place] += 1.0;
+            shares[index] += 1.0;
             done(member, &message);
             found = true;
         }
@@ -135,8 +135,8 @@ fn a_member_without_credit_gets_messages_like_a_subscriber() {
             .unwrap();
     }
     wait::until_true("no member", || {
-        let told: Option<report::Explain> = mesh.nodes[1].ask("/api/v1/explain?topic=AB");
-        told.is_some_and(|it| it.nodes.iter().all(|node| node.prefixes.is_empty()))
+        let explained: Option<report::Explain> = mesh.nodes[1].ask("/api/v1/explain?topic=AB");
+        explained.is_some_and(|it| it.nodes.iter().all(|node| node.prefixes.is_empty()))
     });
 }
 
@@ -155,17 +155,17 @@ fn topics_can_stay_together_and_in_order() {
     let mut whose: BTreeMap<String, usize> = BTreeMap::new();
     let mut last: BTreeMap<String, usize> = BTreeMap::new();
     for _ in 0..50 * TOPICS {
-        let (place, message) = next(&members);
+        let (index, message) = next(&members);
         let topic = text(&message[1]);
         let number: usize = text(&message[2]).parse().unwrap();
         assert_eq!(
-            *whose.entry(topic.clone()).or_insert(place),
-            place,
+            *whose.entry(topic.clone()).or_insert(index),
+            index,
             "{topic}"
         );
         let before = last.insert(topic, number);
         assert!(before.is_none_or(|before| before + TOPICS == number));
-        done(&members[place], &message);
+        done(&members[index], &message);
     }
     let used: BTreeSet<usize> = whose.into_values().collect();
     assert_eq!(used.len(), 3, "topics are shared out");
@@ -244,9 +244,9 @@ fn members_on_the_command_line_share_the_messages() {
         Program::start(command)
     });
     wait::until_true("both to take part", || {
-        let told: Option<report::Explain> = mesh.nodes[0].ask("/api/v1/explain?topic=A");
+        let explained: Option<report::Explain> = mesh.nodes[0].ask("/api/v1/explain?topic=A");
         let takes_part = |it: &report::ExplainNode| it.prefixes == ["A (group g)"];
-        told.is_some_and(|it| it.nodes.iter().filter(|it| takes_part(it)).count() == 2)
+        explained.is_some_and(|it| it.nodes.iter().filter(|it| takes_part(it)).count() == 2)
     });
     let sender = publisher(&zmq::Context::new(), mesh.nodes[0].endpoint());
     for number in 0..100 {

@@ -15,7 +15,7 @@ const PONG: &[u8] = b"\x04\x05\x04PONG";
 /// A worker of this service that speaks ZMTP without a library, and handles one request at a time.
 fn serve(node: &Node, greeting: &[u8; 64], service: &[u8]) -> Raw {
     let mut raw = Raw::with_greeting(&node.client, greeting, "DEALER");
-    raw.say(&registration(service));
+    raw.send(&registration(service));
     raw
 }
 
@@ -23,18 +23,18 @@ fn registration(service: &[u8]) -> Vec<u8> {
     message([b"$zmesh.serve", service, b"1"])
 }
 
-fn message(words: [&[u8]; 3]) -> Vec<u8> {
-    (0..3).flat_map(|at| frame(words[at], at < 2)).collect()
+fn message(frames: [&[u8]; 3]) -> Vec<u8> {
+    (0..3).flat_map(|at| frame(frames[at], at < 2)).collect()
 }
 
 /// Returns the next frame that is not a PING, and answers all PINGs.
-fn hear(raw: &mut Raw) -> Vec<u8> {
+fn next_frame(raw: &mut Raw) -> Vec<u8> {
     loop {
         let (_, body) = raw.frame();
         if !body.starts_with(PING) {
             return body;
         }
-        raw.say(PONG);
+        raw.send(PONG);
     }
 }
 
@@ -53,15 +53,15 @@ fn only_workers_and_members_get_pings_and_none_with_a_time_to_live() {
     let chumak = serve(node, &zeros, b"echo");
     let mut served = serve(node, &greeting(1), b"echo");
     let mut member = Raw::modern(&node.client, "DEALER");
-    member.say(&message([b"$zmesh.subscribe", b"A", b"g"]));
-    for word in [&b"$zmesh.subscribed"[..], b"A", b"g"] {
-        assert_eq!(member.frame().1, word);
+    member.send(&message([b"$zmesh.subscribe", b"A", b"g"]));
+    for expected in [&b"$zmesh.subscribed"[..], b"A", b"g"] {
+        assert_eq!(member.frame().1, expected);
     }
     // A worker is given up after three PINGs without an answer. A member of a group need not answer
     // them: its host acks them, so it is there.
     for _ in 0..5 {
         assert_eq!(served.frame(), (4, PING.to_vec()));
-        served.say(PONG);
+        served.send(PONG);
         assert_eq!(member.frame(), (4, PING.to_vec()));
     }
     assert!(
@@ -85,7 +85,7 @@ fn the_request_of_a_hung_worker_goes_to_another() {
     };
     // A client that only sends requests may leave replies unread for any time.
     let mut requester = Raw::connect(&first.client);
-    requester.say(&[&greeting(1)[..], &ready("DEALER"), &frame(b"nobody", false)].concat());
+    requester.send(&[&greeting(1)[..], &ready("DEALER"), &frame(b"nobody", false)].concat());
     // It receives a request and then reads nothing more, not even a PING.
     let _hung = serve(first, &greeting(1), b"twice");
     first.wait_workers("twice", 1);
@@ -114,8 +114,8 @@ fn a_paused_worker_stays_connected_and_can_register_again() {
     node.wait_workers("echo", 1);
     let asking = connect(&zmq::Context::new(), zmq::REQ, &[node.endpoint()]);
     asking.send_multipart(["echo", "1"], 0).unwrap();
-    let old = hear(&mut stopped);
-    assert_eq!(hear(&mut stopped), b"1");
+    let old = next_frame(&mut stopped);
+    assert_eq!(next_frame(&mut stopped), b"1");
     // From here on, it answers no PING.
     node.wait_workers("echo", 0);
     let other = worker(node, "echo", "1");
@@ -127,7 +127,7 @@ fn a_paused_worker_stays_connected_and_can_register_again() {
     drop(other);
     node.wait_workers("echo", 0);
     // It continues: its old reply is ignored, and then it registers again.
-    stopped.say(
+    stopped.send(
         &[
             frame(&old, true),
             frame(b"late", false),
@@ -137,13 +137,13 @@ fn a_paused_worker_stays_connected_and_can_register_again() {
     );
     asking.send_multipart(["echo", "2"], 0).unwrap();
     let new = loop {
-        let id = hear(&mut stopped);
-        let body = hear(&mut stopped);
+        let id = next_frame(&mut stopped);
+        let body = next_frame(&mut stopped);
         if body == b"2" {
             break id;
         }
     };
-    stopped.say(&[frame(&new, true), frame(b"again", false)].concat());
+    stopped.send(&[frame(&new, true), frame(b"again", false)].concat());
     assert_eq!(receive(&asking, PATIENCE).unwrap(), [b"again"]);
     assert_eq!(node.refused(), 0);
 }
@@ -161,15 +161,15 @@ fn a_paused_rep_socket_later_sends_the_correct_reply() {
     let asking = connect(&zmq::Context::new(), zmq::REQ, &[node.endpoint()]);
     asking.send_multipart(["echo", "1"], 0).unwrap();
     let request = |raw: &mut Raw| {
-        let mut frames = vec![hear(raw)];
+        let mut frames = vec![next_frame(raw)];
         while frames.last().is_some_and(|it| !it.is_empty()) {
-            frames.push(hear(raw));
+            frames.push(next_frame(raw));
         }
-        (frames, hear(raw))
+        (frames, next_frame(raw))
     };
     let answer = |raw: &mut Raw, frames: &[Vec<u8>], body: &[u8]| {
         let envelope = frames.iter().flat_map(|it| frame(it, true));
-        raw.say(&envelope.chain(frame(body, false)).collect::<Vec<u8>>());
+        raw.send(&envelope.chain(frame(body, false)).collect::<Vec<u8>>());
     };
     let (old, body) = request(&mut stopped);
     assert_eq!(body, b"1");

@@ -31,7 +31,8 @@ fn publish_and_read(node: &Node, topics: &[String], count: usize, size: usize) {
         let number = number.to_string();
         let frames = [topic.as_bytes(), number.as_bytes(), &body];
         sender.send_multipart(frames, 0).unwrap();
-        let message = receive_data(&reader, PATIENCE).expect("who reads gets everything");
+        let message =
+            receive_data(&reader, PATIENCE).expect("an active subscriber gets everything");
         assert_eq!(message[1], number.as_bytes());
     }
 }

@@ -126,8 +126,8 @@ fn keep(node: &Node, messages: &[[&str; 2]]) {
     let context = zmq::Context::new();
     let dealer = connect(&context, zmq::DEALER, &[node.endpoint()]);
     for (number, [topic, value]) in messages.iter().enumerate() {
-        let words = ["$zmesh.publish", &number.to_string(), topic, value];
-        dealer.send_multipart(words, 0).unwrap();
+        let frames = ["$zmesh.publish", &number.to_string(), topic, value];
+        dealer.send_multipart(frames, 0).unwrap();
     }
     for _ in messages {
         let acked = receive(&dealer, PATIENCE).expect("an ack");
@@ -261,12 +261,12 @@ fn a_wrong_get_gets_an_error_that_names_the_remedy() {
     let context = zmq::Context::new();
     for kind in [zmq::DEALER, zmq::REQ] {
         let socket = connect(&context, kind, &[mesh.nodes[0].endpoint()]);
-        for (words, remedy) in cases {
-            socket.send_multipart(words, 0).unwrap();
+        for (frames, remedy) in cases {
+            socket.send_multipart(frames, 0).unwrap();
             let error = receive(&socket, PATIENCE).expect("an error");
             assert_eq!(error[..2], [&b"$zmesh.error"[..], b"bad_request"]);
             let text = String::from_utf8_lossy(&error[2]);
-            assert!(text.contains(remedy), "{words:?}: {text}");
+            assert!(text.contains(remedy), "{frames:?}: {text}");
         }
     }
 }
@@ -300,7 +300,7 @@ fn a_get_is_complete_or_fails_while_a_node_dies() {
 }
 
 #[test]
-fn get_says_when_no_values_are_kept() {
+fn get_reports_when_no_values_are_kept() {
     let mesh = Mesh::start_with(1, &LAST);
     let get = |prefix| {
         let mut command = zmesh();
@@ -326,15 +326,15 @@ fn sub_prints_the_last_values_and_exits() {
         (&["OTHER."], 2, "", "`keep`"),
         (&["STATE.", "--group", "g"], 2, "", "--group"),
     ];
-    for (words, code, expected, error) in cases {
+    for (arguments, code, expected, error) in cases {
         let mut command = zmesh();
         command.args(["sub", "--last", "--node", &mesh.nodes[1].client]);
-        let output = command.args(words).output().unwrap();
+        let output = command.args(arguments).output().unwrap();
         let stderr = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(code), "{words:?}: {stderr}");
-        assert!(stderr.contains(error), "{words:?}: {stderr}");
+        assert_eq!(output.status.code(), Some(code), "{arguments:?}: {stderr}");
+        assert!(stderr.contains(error), "{arguments:?}: {stderr}");
         let mut lines: Vec<&[u8]> = output.stdout.split_inclusive(|it| *it == b'\n').collect();
         lines.sort_unstable();
-        assert_eq!(lines.concat(), expected.as_bytes(), "{words:?}");
+        assert_eq!(lines.concat(), expected.as_bytes(), "{arguments:?}");
     }
 }

@@ -78,15 +78,15 @@ fn other_workers_serve_majordomo_clients_and_errors_have_a_reason() {
     assert_eq!(is_there(), "reply\t404");
     let mut client = program("client", "1", &mesh.nodes[0], &service);
     client.say("a");
-    let said = client.hear();
+    let line = client.hear();
     assert!(
-        said.starts_with("reply\t$zmesh.error\tno_worker\t"),
-        "{said}"
+        line.starts_with("reply\t$zmesh.error\tno_worker\t"),
+        "{line}"
     );
     let context = zmq::Context::new();
     let worker = connect(&context, zmq::DEALER, &[mesh.nodes[1].endpoint()]);
-    let words = ["$zmesh.serve", service.as_str(), "1"];
-    worker.send_multipart(words, 0).unwrap();
+    let frames = ["$zmesh.serve", service.as_str(), "1"];
+    worker.send_multipart(frames, 0).unwrap();
     mesh.nodes[0].wait_workers(&service, 1);
     assert_eq!(is_there(), "reply\t200");
     client.say("a");
@@ -120,8 +120,8 @@ fn paused_workers_are_removed_and_register_again_later() {
     });
     for (service, worker, mut client) in paused {
         // Long before the deadline of the request.
-        let said = client.hear();
-        assert!(said.contains("\t$zmesh.error\tworker_lost\t"), "{said}");
+        let line = client.hear();
+        assert!(line.contains("\t$zmesh.error\tworker_lost\t"), "{line}");
         node.wait_workers(&service, 0);
         worker.signal("CONT");
         // It completes its request, is told to disconnect, and registers again.

@@ -10,11 +10,11 @@ use std::collections::BTreeSet;
 const COUNT: usize = 100;
 
 /// A DEALER socket that is connected to the first two nodes, and registers at both.
-fn worker(mesh: &Mesh, words: &[&[u8]]) -> zmq::Socket {
+fn worker(mesh: &Mesh, frames: &[&[u8]]) -> zmq::Socket {
     let endpoints = [0, 1].map(|node| mesh.nodes[node].endpoint());
     let socket = connect(&zmq::Context::new(), zmq::DEALER, &endpoints);
     for _ in endpoints {
-        socket.send_multipart(words, 0).unwrap();
+        socket.send_multipart(frames, 0).unwrap();
     }
     socket
 }
@@ -22,8 +22,8 @@ fn worker(mesh: &Mesh, words: &[&[u8]]) -> zmq::Socket {
 /// Sends an additional message, so that the next one uses the other connection. A node learns that
 /// both connections belong to one socket when a reply arrives over the wrong one. Without this
 /// message, requests and replies could alternate in such a way that this never happens.
-fn get_out_of_step(worker: &zmq::Socket, words: &[&[u8]]) {
-    worker.send_multipart(words, 0).unwrap();
+fn get_out_of_step(worker: &zmq::Socket, frames: &[&[u8]]) {
+    worker.send_multipart(frames, 0).unwrap();
 }
 
 /// Number of worker connections in the whole mesh.

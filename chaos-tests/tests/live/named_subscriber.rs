@@ -116,7 +116,7 @@ fn publisher(site: &Site, number: u16) -> Loader {
     };
     let host = site.network.host(PUBLISHERS_NODE);
     let mut publisher = publish.start(host, number, None);
-    publisher.wait_said("asked", 1);
+    publisher.wait_lines("asked", 1);
     publisher.go();
     publisher
 }
@@ -125,7 +125,7 @@ fn publisher(site: &Site, number: u16) -> Loader {
 /// these. Returns how many came again.
 fn finish(site: &Site, mut publisher: Loader, before: u64) -> u64 {
     publisher.end();
-    publisher.wait_said("sent", 1);
+    publisher.wait_lines("sent", 1);
     let expected = before + publisher.number("sent");
     wait::comes_true(|| site.subscriber.received().messages == expected);
     let received = site.subscriber.received();

@@ -13,14 +13,14 @@ use zmesh_node::report;
 fn until_event(socket: &zmq::Socket, event: &str, subject: &str) -> report::Event {
     loop {
         let message = receive(socket, PATIENCE).expect("the event comes");
-        let told: report::Event = serde_json::from_slice(&message[1]).expect("it is JSON");
+        let received: report::Event = serde_json::from_slice(&message[1]).expect("it is JSON");
         assert_eq!(
             message[0],
-            format!("$zmesh.event.{}", told.event).as_bytes()
+            format!("$zmesh.event.{}", received.event).as_bytes()
         );
         assert_eq!(message.len(), 2);
-        if told.event == event && told.subject == subject {
-            return told;
+        if received.event == event && received.subject == subject {
+            return received;
         }
     }
 }
@@ -355,8 +355,8 @@ fn a_page_of_another_site_cannot_make_a_node_connect_anywhere() {
     ] {
         let url = format!("http://{}{path}", mesh.nodes[0].client);
         let request = ureq::post(url).header("origin", "http://example.org");
-        let agent_says = request.config().http_status_as_error(false).build();
-        let response = agent_says.send_empty().unwrap();
+        let request = request.config().http_status_as_error(false).build();
+        let response = request.send_empty().unwrap();
         assert_eq!(response.status().as_u16(), 403, "{path}");
     }
 }
@@ -395,7 +395,7 @@ fn incomplete_requests_count_as_bad_http_but_a_closed_page_does_not() {
     let node = &mesh.nodes[0];
     let connect = |request: &str| {
         let mut raw = Raw::connect(&node.client);
-        raw.say(request.as_bytes());
+        raw.send(request.as_bytes());
         raw
     };
     let mut page = connect("GET /api/v1/stream HTTP/1.1\r\nHost: n\r\n\r\n");

@@ -40,7 +40,7 @@ fn json(arguments: &[&str], node: &str) -> Value {
 }
 
 #[test]
-fn explain_names_the_owner_the_reason_and_who_subscribes_where() {
+fn explain_shows_the_owner_the_reason_and_the_subscribers() {
     let mesh = Mesh::start(3);
     let topic = mesh.topic_owned_by(1, "T");
     let context = zmq::Context::new();
@@ -59,11 +59,11 @@ fn explain_names_the_owner_the_reason_and_who_subscribes_where() {
         assert!(line("n3").contains(part), "{part}: {shown}");
     }
     let text = format!("{topic} text");
-    let told = json(&["explain", &text, "--json"], &mesh.nodes[0].client);
-    let told: report::Explain = serde_json::from_value(told).unwrap();
-    assert_eq!((&*told.key, &*told.owner), (&*topic, "n2"));
-    assert_eq!(told.successors.len(), 2);
-    let nodes = told.nodes.iter();
+    let answer = json(&["explain", &text, "--json"], &mesh.nodes[0].client);
+    let answer: report::Explain = serde_json::from_value(answer).unwrap();
+    assert_eq!((&*answer.key, &*answer.owner), (&*topic, "n2"));
+    assert_eq!(answer.successors.len(), 2);
+    let nodes = answer.nodes.iter();
     let nodes: Vec<(&str, &str, u32, &[String])> = nodes
         .map(|it| (&*it.name, &*it.owner, it.subscribers, &*it.prefixes))
         .collect();
@@ -77,7 +77,7 @@ fn explain_names_the_owner_the_reason_and_who_subscribes_where() {
 }
 
 #[test]
-fn explain_tells_why_and_when_a_message_was_last_dropped() {
+fn explain_shows_the_reason_and_time_of_the_last_drop() {
     let mesh = Mesh::start_with(1, &["--queue-size", "64KiB"]);
     let node = &mesh.nodes[0];
     let _slow = Raw::stuck(node, "T");
@@ -110,8 +110,8 @@ fn trace_prints_every_hop_across_three_nodes_and_reaches_no_client() {
     assert!(shown.contains("by the clock of n1"), "{shown}");
     assert!(shown.contains("by the clock of each node"), "{shown}");
     for (topic, server) in [(&*topic, "n2"), ("direct", "n1")] {
-        let told = json(&["trace", topic, "--json"], &mesh.nodes[0].client);
-        let trace: report::Trace = serde_json::from_value(told).unwrap();
+        let answer = json(&["trace", topic, "--json"], &mesh.nodes[0].client);
+        let trace: report::Trace = serde_json::from_value(answer).unwrap();
         assert!(trace.done && trace.done_us.is_some(), "{trace:?}");
         let hops = trace.hops.iter();
         let hops: Vec<(&str, &str, String, u32)> = hops
@@ -125,14 +125,14 @@ fn trace_prints_every_hop_across_three_nodes_and_reaches_no_client() {
         ];
         assert_eq!(hops, expected);
     }
-    let (code, _, told) = run(&["trace", "$zmesh.ready"], &mesh.nodes[0].client);
+    let (code, _, stderr) = run(&["trace", "$zmesh.ready"], &mesh.nodes[0].client);
     assert_eq!(code, 2);
-    assert!(told.contains("can be traced"), "{told}");
-    let (code, _, told) = run(&["explain", "$mine"], &mesh.nodes[0].client);
+    assert!(stderr.contains("can be traced"), "{stderr}");
+    let (code, _, stderr) = run(&["explain", "$mine"], &mesh.nodes[0].client);
     assert_eq!(code, 2);
     assert!(
-        told.contains("what is published on them is dropped"),
-        "{told}"
+        stderr.contains("what is published on them is dropped"),
+        "{stderr}"
     );
     let sender = publisher(&context, mesh.nodes[0].endpoint());
     sender.send_multipart([&topic, "last"], 0).unwrap();
@@ -162,7 +162,7 @@ fn answers_once(body: String) -> String {
 }
 
 #[test]
-fn trace_of_a_message_that_is_not_done_says_so_and_ends_with_one() {
+fn trace_reports_an_unfinished_message_and_exits_with_1() {
     let hop = |node: &str, what: &str, to: &str| report::Hop {
         node: node.into(),
         what: what.into(),
@@ -219,21 +219,21 @@ fn check_is_ok_then_critical_when_a_node_is_killed_in_every_format() {
 }
 
 #[test]
-fn check_where_nobody_is_or_somebody_else_or_with_wrong_arguments() {
+fn check_fails_for_no_node_a_foreign_server_and_wrong_arguments() {
     let free = TcpListener::bind("127.0.0.1:0").unwrap();
-    let nobody = free.local_addr().unwrap().to_string();
+    let unused = free.local_addr().unwrap().to_string();
     drop(free);
-    let line = printed(2, &["check"], &nobody);
+    let line = printed(2, &["check"], &unused);
     assert!(line.starts_with("ZMESH CRITICAL - no node answers at"));
     // The other commands report the same error.
     for verb in [&["doctor"][..], &["top", "--once"], &["explain", "T"]] {
-        let (code, _, told) = run(verb, &nobody);
+        let (code, _, stderr) = run(verb, &unused);
         assert_eq!(code, 2, "{verb:?}");
-        assert!(told.contains("no node answers at"), "{told}");
+        assert!(stderr.contains("no node answers at"), "{stderr}");
     }
-    let (code, _, told) = run(&["check", "--membres", "3"], &nobody);
-    assert_eq!(code, 3, "{told}");
-    assert!(told.contains("--members"), "{told}");
+    let (code, _, stderr) = run(&["check", "--membres", "3"], &unused);
+    assert_eq!(code, 3, "{stderr}");
+    assert!(stderr.contains("--members"), "{stderr}");
     let another = answers_once("{}".into());
     let line = printed(3, &["check"], &another);
     assert!(line.starts_with("ZMESH UNKNOWN - "), "{line}");
@@ -248,14 +248,14 @@ fn check_warns_of_a_slow_subscriber_and_of_a_drain_that_hangs() {
     let line = printed(1, &["check", "--interval", "1s"], asked);
     assert!(line.contains("1 slow subscriber at n2"), "{line}");
     mesh.nodes[1].signal("TERM");
-    wait::until_true("the drain to be told of", || {
+    wait::until_true("the drain to be reported", || {
         let (code, line, _) = run(&["check", "--interval", "1s"], asked);
         code == 1 && line.contains("n2 has been leaving for")
     });
 }
 
 #[test]
-fn check_warns_of_tasks_for_which_nobody_works() {
+fn check_warns_of_tasks_without_workers() {
     let mesh = Mesh::start(2);
     let sender = connect(&zmq::Context::new(), zmq::PUSH, &[mesh.nodes[0].endpoint()]);
     for _ in 0..3 {
@@ -266,13 +266,13 @@ fn check_warns_of_tasks_for_which_nobody_works() {
         mesh.nodes.iter().map(unattended).sum::<u64>() == 3
     });
     let line = printed(1, &["check"], &mesh.nodes[1].client);
-    let told = "3 tasks wait in jobs, which has no workers";
-    assert!(line.contains(told), "{line}");
+    let expected = "3 tasks wait in jobs, which has no workers";
+    assert!(line.contains(expected), "{line}");
     assert!(line.contains(" tasks_waiting=3;;;0"), "{line}");
 }
 
 #[test]
-fn doctor_has_one_line_for_a_mesh_that_is_well() {
+fn doctor_prints_one_line_for_a_healthy_mesh() {
     let mut mesh = Mesh::start(3);
     let node = mesh.nodes[0].client.clone();
     let refused = |mesh: &Mesh| -> u64 {
@@ -286,9 +286,9 @@ fn doctor_has_one_line_for_a_mesh_that_is_well() {
     let begin = format!("no problems: the 3 members of cluster {}", mesh.cluster);
     assert!(shown.starts_with(&begin), "{shown}");
     assert_eq!(shown.lines().count(), 1, "{shown}");
-    let told = json(&["doctor", "--json"], &node);
-    assert_eq!(told["ok"], true);
-    assert_eq!(told["attempts"], 18);
+    let answer = json(&["doctor", "--json"], &node);
+    assert_eq!(answer["ok"], true);
+    assert_eq!(answer["attempts"], 18);
     // The first test connection ended long before the second one. The node must not count them as
     // refused.
     assert_eq!(refused(&mesh), before);
@@ -300,19 +300,19 @@ fn doctor_has_one_line_for_a_mesh_that_is_well() {
 }
 
 #[test]
-fn doctor_names_the_address_of_a_node_that_tells_a_wrong_host() {
+fn doctor_names_a_wrong_advertised_address() {
     let mesh = Mesh::start(2);
     let wrong = mesh.next_options().flags(&["--advertise", "127.9.9.9"]);
     let wrong = Node::start(wrong);
     let [port, gossip, _] = wrong.options.ports;
     let really = format!("127.0.0.1:{port}");
-    let told = format!("cannot reach the gossip address 127.9.9.9:{gossip} of n3");
+    let expected = format!("cannot reach the gossip address 127.9.9.9:{gossip} of n3");
     // Ask the node itself, and name it to the command at another node.
     let shown = printed(1, &["doctor"], &really);
-    assert!(shown.contains(&told), "{shown}");
+    assert!(shown.contains(&expected), "{shown}");
     assert!(shown.contains("--advertise"), "{shown}");
     let shown = printed(1, &["doctor", &really], &mesh.nodes[0].client);
-    assert!(shown.contains(&told), "{shown}");
+    assert!(shown.contains(&expected), "{shown}");
     assert!(shown.contains("n3 at 127.0.0.1:"), "{shown}");
     // It is no problem to name a node that is already a member.
     printed(0, &["doctor", &mesh.nodes[1].client], &mesh.nodes[0].client);
@@ -338,7 +338,7 @@ fn events(arguments: &[&str], node: &Node) -> Program {
 
 /// Waits until a node has a subscribed client.
 fn wait_followed(node: &Node) {
-    wait::until_true("somebody to follow the node", || {
+    wait::until_true("a subscriber to the node's events", || {
         let mut clients = node.clients().into_iter();
         clients.any(|it| it.socket_type == "SUB" && it.subscriptions > 0)
     });
@@ -366,7 +366,7 @@ fn events_prints_a_line_when_a_member_dies_and_ends_after_the_count() {
 }
 
 #[test]
-fn events_of_the_mesh_are_told_by_every_member_also_by_one_that_comes_later() {
+fn mesh_events_come_from_all_members_including_new_ones() {
     let mut mesh = Mesh::start(2);
     let events = events(&["--mesh", "member.dead"], &mesh.nodes[0]);
     mesh.nodes.iter().for_each(wait_followed);
@@ -376,14 +376,14 @@ fn events_of_the_mesh_are_told_by_every_member_also_by_one_that_comes_later() {
     mesh.nodes.remove(1).kill();
     let lines = [events.hear(), events.hear()];
     for node in ["n1", "n3"] {
-        let told = format!("  {node}        member.dead        member n2 is dead");
-        let times = lines.iter().filter(|line| line.contains(&told)).count();
+        let expected = format!("  {node}        member.dead        member n2 is dead");
+        let times = lines.iter().filter(|line| line.contains(&expected)).count();
         assert_eq!(times, 1, "{lines:?}");
     }
 }
 
 #[test]
-fn top_without_a_terminal_prints_one_look() {
+fn top_without_a_terminal_prints_one_snapshot() {
     let mesh = Mesh::start(3);
     let node = &mesh.nodes[1].client;
     for arguments in [&["top"][..], &["top", "--once"]] {
@@ -402,8 +402,8 @@ fn top_without_a_terminal_prints_one_look() {
         }
         assert!(!shown.contains('\u{1b}'), "{shown}");
     }
-    let told = json(&["top", "--json"], node);
-    assert_eq!(told["nodes"].as_array().unwrap().len(), 3);
+    let answer = json(&["top", "--json"], node);
+    assert_eq!(answer["nodes"].as_array().unwrap().len(), 3);
 }
 
 #[cfg(target_os = "linux")]
@@ -439,7 +439,7 @@ mod on_a_terminal {
     }
 
     #[test]
-    fn top_gives_the_terminal_back_at_ctrl_c_and_when_it_is_told_to_end() {
+    fn top_restores_the_terminal_on_ctrl_c_and_on_a_signal() {
         let mesh = Mesh::start(3);
         let mut terminal = top(&mesh);
         terminal.press("\u{3}");
@@ -454,7 +454,7 @@ mod on_a_terminal {
     }
 
     #[test]
-    fn top_shows_a_killed_node_as_dead_and_says_when_nobody_answers() {
+    fn top_shows_a_killed_node_as_dead_and_reports_when_no_node_answers() {
         let mut mesh = Mesh::start(3);
         let mut terminal = top(&mesh);
         mesh.nodes.remove(2).kill();

@@ -21,9 +21,9 @@ fn excesses() -> [Message; 3] {
 }
 
 /// Sends these frames, followed by too much data.
-fn say(socket: &zmq::Socket, words: &[&[u8]], excess: &Message) {
-    let words = words.iter().copied();
-    let frames: Vec<&[u8]> = words.chain(excess.iter().map(|it| &it[..])).collect();
+fn send(socket: &zmq::Socket, head: &[&[u8]], excess: &Message) {
+    let head = head.iter().copied();
+    let frames: Vec<&[u8]> = head.chain(excess.iter().map(|it| &it[..])).collect();
     socket.send_multipart(frames, 0).unwrap();
 }
 
@@ -31,7 +31,7 @@ fn dealer(node: &Node) -> zmq::Socket {
     connect(&zmq::Context::new(), zmq::DEALER, &[node.endpoint()])
 }
 
-fn hear(socket: &zmq::Socket) -> Message {
+fn next_message(socket: &zmq::Socket) -> Message {
     receive(socket, PATIENCE).expect("an answer")
 }
 
@@ -58,13 +58,13 @@ fn other_messages_and_tasks_are_delivered() {
     for (number, excess) in excesses().iter().enumerate() {
         for socket in [&publisher, &pusher] {
             socket.send_multipart(["topic", "before"], 0).unwrap();
-            say(socket, &[b"topic"], excess);
+            send(socket, &[b"topic"], excess);
             socket.send_multipart(["topic", "after"], 0).unwrap();
         }
         for body in [b"before", &b"after"[..]] {
             let message = receive_data(&subscriber, PATIENCE).expect("a message");
             assert_eq!(message, [b"topic", body]);
-            assert_eq!(hear(&puller)[1], body);
+            assert_eq!(next_message(&puller)[1], body);
         }
         let dropped = first.metric("zmesh_messages_dropped_total", "reason=\"over_limit\"");
         assert_eq!(dropped, number as u64 + 1);
@@ -81,25 +81,25 @@ fn a_requester_gets_an_error_and_can_use_the_same_socket_again() {
     let asking = connect(&zmq::Context::new(), zmq::REQ, &[mesh.nodes[0].endpoint()]);
     let dealer = dealer(&mesh.nodes[0]);
     for excess in &excesses() {
-        say(&asking, &[b"service"], excess);
-        is_refused(&hear(&asking));
+        send(&asking, &[b"service"], excess);
+        is_refused(&next_message(&asking));
         asking.send_multipart(["service", "body"], 0).unwrap();
-        let request = hear(&worker);
+        let request = next_message(&worker);
         worker
             .send_multipart([&request[0][..], b"done"], 0)
             .unwrap();
-        assert_eq!(hear(&asking), [b"done"]);
+        assert_eq!(next_message(&asking), [b"done"]);
 
         // The error contains the id that the client has chosen.
-        for words in [[&b"$zmesh.request"[..], b"7"], [b"$zmesh.publish", b"7"]] {
-            say(&dealer, &[&words[..], &[b"service"]].concat(), excess);
-            let answer = hear(&dealer);
+        for frames in [[&b"$zmesh.request"[..], b"7"], [b"$zmesh.publish", b"7"]] {
+            send(&dealer, &[&frames[..], &[b"service"]].concat(), excess);
+            let answer = next_message(&dealer);
             is_refused(&answer);
             assert_eq!(answer[3], b"7");
         }
-        for word in ["$zmesh.serve", "$zmesh.done", "$zmesh.subscribe", "service"] {
-            say(&dealer, &[word.as_bytes()], excess);
-            is_refused(&hear(&dealer));
+        for verb in ["$zmesh.serve", "$zmesh.done", "$zmesh.subscribe", "service"] {
+            send(&dealer, &[verb.as_bytes()], excess);
+            is_refused(&next_message(&dealer));
         }
     }
     let closed =
@@ -108,7 +108,7 @@ fn a_requester_gets_an_error_and_can_use_the_same_socket_again() {
 }
 
 #[test]
-fn a_requester_is_told_that_the_reply_exceeded_a_limit() {
+fn a_requester_gets_an_error_if_the_reply_exceeds_a_limit() {
     let mut mesh = Mesh::start_with(1, &LIMITS);
     let rep_port = ["--service", "rep:rep-port=0"];
     let options = mesh.next_options().flags(&LIMITS).flags(&rep_port);
@@ -127,32 +127,33 @@ fn a_requester_is_told_that_the_reply_exceeded_a_limit() {
     }
     let asking = connect(&zmq::Context::new(), zmq::REQ, &[first.endpoint()]);
     // The first frames of each worker's reply, derived from the request.
-    let plain_words = |request: &Message| vec![request[0].clone()];
-    let majordomo_words = |request: &Message| [&request[..2], &[vec![3]], &request[3..5]].concat();
-    let rep_words = |_: &Message| Vec::new();
-    type Words<'a> = &'a dyn Fn(&Message) -> Message;
-    let workers: [(&str, &zmq::Socket, Words); 3] = [
-        ("plain", &plain, &plain_words),
-        ("majordomo", &majordomo, &majordomo_words),
-        ("rep", &rep, &rep_words),
+    let plain_envelope = |request: &Message| vec![request[0].clone()];
+    let majordomo_envelope =
+        |request: &Message| [&request[..2], &[vec![3]], &request[3..5]].concat();
+    let rep_envelope = |_: &Message| Vec::new();
+    type Envelope<'a> = &'a dyn Fn(&Message) -> Message;
+    let workers: [(&str, &zmq::Socket, Envelope); 3] = [
+        ("plain", &plain, &plain_envelope),
+        ("majordomo", &majordomo, &majordomo_envelope),
+        ("rep", &rep, &rep_envelope),
     ];
     let good = vec![b"done".to_vec()];
-    for (service, worker, words) in workers {
+    for (service, worker, envelope) in workers {
         for excess in &excesses() {
             for answer in [excess, &good] {
                 asking.send_multipart([service, "body"], 0).unwrap();
                 // Skip heartbeats, and the error for the previous reply.
-                let request = std::iter::repeat_with(|| hear(worker));
+                let request = std::iter::repeat_with(|| next_message(worker));
                 let mut request = request.filter(|it| it.last().is_some_and(|it| it == b"body"));
-                let words = words(&request.next().unwrap());
-                let words: Vec<&[u8]> = words.iter().map(|it| &it[..]).collect();
-                say(worker, &words, answer);
-                let heard = hear(&asking);
+                let frames = envelope(&request.next().unwrap());
+                let frames: Vec<&[u8]> = frames.iter().map(|it| &it[..]).collect();
+                send(worker, &frames, answer);
+                let received = next_message(&asking);
                 match answer == &good {
-                    true => assert_eq!(heard, good, "{service}"),
+                    true => assert_eq!(received, good, "{service}"),
                     false => {
-                        assert_eq!(heard[1], b"worker_lost", "{service}");
-                        let text = String::from_utf8_lossy(&heard[2]);
+                        assert_eq!(received[1], b"worker_lost", "{service}");
+                        let text = String::from_utf8_lossy(&received[2]);
                         assert!(text.contains("answer was dropped"), "{text}");
                     }
                 }
@@ -171,7 +172,7 @@ fn a_too_large_message_is_dropped_as_soon_as_its_size_is_known() {
         .enumerate()
     {
         let mut raw = Raw::handshake(&node.client, "PUB");
-        raw.say(bytes);
+        raw.send(bytes);
         wait::until_true("it to be counted", || {
             let dropped = node.metric("zmesh_messages_dropped_total", "reason=\"over_limit\"");
             dropped == before as u64 + 1
@@ -189,12 +190,12 @@ fn the_command_line_reports_messages_over_the_limits_and_sends_the_others() {
         let mut command = zmesh();
         command.args(["push", "--node", &node.client, "jobs"]);
         let output = command.args(body).output().unwrap();
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        (output.status.code(), said)
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        (output.status.code(), stderr)
     };
-    let (code, said) = pushes(&["x"; 10]);
+    let (code, stderr) = pushes(&["x"; 10]);
     assert_eq!(code, Some(1));
-    assert!(said.contains("--max-frames"), "{said}");
+    assert!(stderr.contains("--max-frames"), "{stderr}");
     assert_eq!(pushes(&["x"; 9]), (Some(0), String::new()));
     wait::until_true("the task", || {
         node.metric("zmesh_tasks", "state=\"ready\"") == 1

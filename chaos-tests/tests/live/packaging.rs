@@ -40,10 +40,10 @@ fn run(command: &mut Command) -> String {
         Ok(output) => output,
         Err(error) => panic!("{command:?}: {error}: run `make setup`"),
     };
-    let said = [output.stdout, output.stderr].concat();
-    let said = String::from_utf8_lossy(&said).into_owned();
-    assert!(output.status.success(), "{command:?}\n{said}");
-    said
+    let printed = [output.stdout, output.stderr].concat();
+    let printed = String::from_utf8_lossy(&printed).into_owned();
+    assert!(output.status.success(), "{command:?}\n{printed}");
+    printed
 }
 
 #[test]
@@ -55,8 +55,8 @@ fn systemd_accepts_the_unit_and_finds_it_safe() {
     let program = program.to_str().expect("a path in UTF-8");
     fs::write(&path, unit().replace("/usr/bin/zmesh", program)).expect("room for a unit");
     let mut verify = Command::new("systemd-analyze");
-    let said = run(verify.args(["--man=no", "verify"]).arg(&path));
-    assert_eq!(said, "");
+    let printed = run(verify.args(["--man=no", "verify"]).arg(&path));
+    assert_eq!(printed, "");
     let mut security = Command::new("systemd-analyze");
     security.args(["--offline=true", "--threshold", MAX_EXPOSURE, "security"]);
     run(security.arg(&path));

@@ -24,8 +24,8 @@ const ASKERS: [(zmq::SocketType, SetUp); 5] = [
 ];
 
 /// Sends a request, and returns the first received message.
-fn ask(socket: &zmq::Socket, words: &[&str]) -> Message {
-    socket.send_multipart(words, 0).unwrap();
+fn ask(socket: &zmq::Socket, frames: &[&str]) -> Message {
+    socket.send_multipart(frames, 0).unwrap();
     receive(socket, PATIENCE).expect("it ends in time")
 }
 
@@ -91,15 +91,15 @@ fn a_worker_behind_a_proxy_is_told_to_connect_directly() {
     let proxy = Proxy::start(&mesh.nodes[0].endpoint());
     let context = zmq::Context::new();
     let socket = connect(&context, zmq::DEALER, std::slice::from_ref(&proxy.endpoint));
-    let words: [&[&str]; 4] = [
+    let frames: [&[&str]; 4] = [
         &["$zmesh.serve", "time", "1"],
         &["$zmesh.work", "jobs", "1"],
         &["$zmesh.subscribe", "news.", "desk"],
         &["MDPW02", "\u{1}", "time"],
     ];
-    for words in words {
-        let answer = ask(&socket, words);
-        assert_eq!(answer[1], b"bad_request", "{words:?}");
+    for frames in frames {
+        let answer = ask(&socket, frames);
+        assert_eq!(answer[1], b"bad_request", "{frames:?}");
         let text = String::from_utf8_lossy(&answer[2]);
         assert!(text.contains("connect to a node themselves"), "{text}");
     }

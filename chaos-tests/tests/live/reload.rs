@@ -49,8 +49,8 @@ fn config_hash(node: &Node) -> u64 {
 fn topics_get_one_order_for_all_publishers_while_the_node_runs() {
     let (node, file) = started_with("");
     let order = || {
-        let told: report::Explain = node.ask("/api/v1/explain?topic=ORDER.1").unwrap();
-        told.nodes[0].order.clone()
+        let answer: report::Explain = node.ask("/api/v1/explain?topic=ORDER.1").unwrap();
+        answer.nodes[0].order.clone()
     };
     assert_eq!(order(), "publisher");
     write(&file, "[[topic]]\nprefix = \"ORDER.\"\norder = \"topic\"\n");
@@ -73,8 +73,8 @@ fn queue_rules_change_while_messages_are_queued() {
         let labels = "reason=\"queue_oldest\"";
         full() && node.metric("zmesh_messages_dropped_total", labels) > 0
     });
-    let told: report::Events = node.ask("/api/v1/events").unwrap();
-    let reloaded = told.events.iter().find(|it| it.event == "node.reloaded");
+    let answer: report::Events = node.ask("/api/v1/events").unwrap();
+    let reloaded = answer.events.iter().find(|it| it.event == "node.reloaded");
     let changes = &reloaded.expect("it is an event").fields["changes"];
     assert!(
         changes.starts_with("queue-size \"64KiB\" -> \"1GiB\""),
@@ -121,8 +121,8 @@ fn a_change_that_needs_a_restart_refuses_all_changes() {
     node.logged(why);
     write(&file, "queue-size = \n");
     reload(&node, "refused");
-    let place = format!("{}:1", file.path().display());
-    node.logged(&place);
+    let location = format!("{}:1", file.path().display());
+    node.logged(&location);
     assert_eq!(config_hash(&node), before);
     write(&file, "zone = \"here\"\nqueue-size = \"1024KiB\"\n");
     reload(&node, "unchanged");
@@ -133,13 +133,13 @@ fn a_change_that_needs_a_restart_refuses_all_changes() {
 #[test]
 fn the_log_level_changes() {
     let (node, file) = started_with("log = \"info\"\n");
-    let told = "client connected";
+    let expected = "client connected";
     drop(Raw::handshake(&node.client, "SUB"));
     write(&file, "log = \"debug\"\ndrain-timeout = \"7s\"\n");
     reload(&node, "applied");
-    assert!(!node.log().contains(told));
+    assert!(!node.log().contains(expected));
     drop(Raw::handshake(&node.client, "SUB"));
-    node.logged(told);
+    node.logged(expected);
     assert!(node.log().contains("log \"info\" -> \"debug\""));
     assert_eq!(node.metric("zmesh_drain_timeout_seconds", ""), 7);
 }

@@ -33,8 +33,8 @@ fn ask(socket: &zmq::Socket, service: &str, body: &[&str]) -> Message {
 /// The code of an error.
 fn code(answer: &Message) -> &str {
     match &answer[..] {
-        [first, code, words, _] if first == b"$zmesh.error" => {
-            assert!(!words.is_empty(), "it says why");
+        [first, code, reason, _] if first == b"$zmesh.error" => {
+            assert!(!reason.is_empty(), "an error has a reason");
             std::str::from_utf8(code).unwrap()
         }
         _ => "answered",
@@ -84,8 +84,8 @@ fn a_request_at_one_node_is_answered_by_a_worker_at_another() {
     });
     // The status of clients and links includes requests.
     let clients = mesh.nodes[0].clients();
-    let told = |it: &report::Connection| (it.taken_messages, it.delivered_messages);
-    assert_eq!(clients.iter().map(told).collect::<Vec<_>>(), [(100, 100)]);
+    let counts = |it: &report::Connection| (it.taken_messages, it.delivered_messages);
+    assert_eq!(clients.iter().map(counts).collect::<Vec<_>>(), [(100, 100)]);
     let on_link = |from: usize, to: &str| {
         let name = "zmesh_link_messages_total";
         mesh.nodes[from].metric(name, &format!("peer=\"{to}\""))
@@ -114,8 +114,8 @@ fn a_req_socket_with_correlation_never_accepts_a_late_reply() {
     assert_eq!(answer, [&b"done"[..], b"asked instead"]);
     // Errors and the replies of Majordomo workers also reach the requester.
     assert_eq!(code(&ask(&asking, "nobody", &[])), "no_worker");
-    let told = ask(&asking, "MDPC01", &["mmi.service", &service]);
-    assert_eq!(told, [&b"MDPC01"[..], b"mmi.service", b"200"]);
+    let answer = ask(&asking, "MDPC01", &["mmi.service", &service]);
+    assert_eq!(answer, [&b"MDPC01"[..], b"mmi.service", b"200"]);
 }
 
 #[test]
@@ -343,7 +343,7 @@ fn invalid_messages_get_an_error_without_other_effects() {
     assert_eq!(answer_one(&socket)[1], b"next");
     // A REQ socket that omits its delimiter counts as a DEALER.
     let mut raw = Raw::handshake(&node.client, "REQ");
-    raw.say(&frame(b"nobody", false));
+    raw.send(&frame(b"nobody", false));
     assert_eq!(raw.frame().1, b"$zmesh.error");
 }
 
@@ -399,8 +399,8 @@ fn a_request_can_be_explained_by_its_id() {
         command.args(["trace", "--request", id, "--json", "--node", address]);
         command.output().unwrap()
     };
-    let told: report::RequestTrace = serde_json::from_slice(&trace(1, &id).stdout).unwrap();
-    let steps = told.steps.iter();
+    let answer: report::RequestTrace = serde_json::from_slice(&trace(1, &id).stdout).unwrap();
+    let steps = answer.steps.iter();
     let steps: BTreeSet<(&str, &str, &str)> = steps
         .map(|it| (&it.node[..], &it.what[..], &it.to[..]))
         .collect();
@@ -414,8 +414,8 @@ fn a_request_can_be_explained_by_its_id() {
     assert_eq!(steps, BTreeSet::from(expected));
     // The error of a request without workers contains its id, too.
     let error = ask(&asking, "nobody", &[]);
-    let told = trace(0, &text(&error[3]));
-    assert!(text(&told.stdout).contains("no_worker"), "{told:?}");
+    let answer = trace(0, &text(&error[3]));
+    assert!(text(&answer.stdout).contains("no_worker"), "{answer:?}");
     let old = RequestId {
         requester: 1,
         number: 1,

@@ -138,8 +138,8 @@ fn the_commands_work_with_the_key_of_the_mesh_or_of_a_client() {
         let verb: Vec<&str> = verb.split(' ').collect();
         let refused = run(&[&verb[..], &["--node", node]].concat());
         assert_eq!(refused.status.code(), Some(2), "{verb:?}");
-        let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-        assert!(said.contains("--key"), "{verb:?}: {said}");
+        let printed = String::from_utf8_lossy(&refused.stderr).into_owned();
+        assert!(printed.contains("--key"), "{verb:?}: {printed}");
     }
     let key = keys.path("mesh.key_secret");
     let members = run(&["members", "--node", node, "--key", &key]);
@@ -175,9 +175,11 @@ fn the_commands_work_with_the_key_of_the_mesh_or_of_a_client() {
 fn commands_of_the_same_user_on_the_same_host_need_no_key() {
     let keys = Keys::new();
     let folder = tempfile::tempdir().unwrap();
-    let command = |words: &[&str]| {
+    let command = |arguments: &[&str]| {
         let mut command = zmesh();
-        command.args(words).env("XDG_RUNTIME_DIR", folder.path());
+        command
+            .args(arguments)
+            .env("XDG_RUNTIME_DIR", folder.path());
         command
     };
     let key = keys.path("mesh.key_secret");
@@ -267,7 +269,7 @@ fn the_example_connects_with_the_public_key_in_every_language() {
 }
 
 #[test]
-fn the_doctor_says_which_key_is_wrong() {
+fn doctor_reports_which_key_is_wrong() {
     let keys = Keys::new();
     let known = keys.client("known");
     let mesh = keys.mesh(&[]);
@@ -286,8 +288,8 @@ fn the_doctor_says_which_key_is_wrong() {
             "--key",
             own,
         ]);
-        let said = [asked.stdout, asked.stderr].concat();
-        String::from_utf8(said).unwrap()
+        let printed = [asked.stdout, asked.stderr].concat();
+        String::from_utf8(printed).unwrap()
     };
     assert!(ask(&server, &own).contains("the keys are correct"));
     assert!(ask(&server, &unknown).contains("does not accept the key of this side"));
@@ -306,7 +308,7 @@ fn the_doctor_says_which_key_is_wrong() {
 }
 
 #[test]
-fn a_command_that_is_refused_says_which_key_it_needs() {
+fn a_refused_command_names_the_key_that_it_needs() {
     let keys = Keys::new();
     keys.client("trader");
     let [secret, public, password] =

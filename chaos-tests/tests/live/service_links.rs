@@ -65,11 +65,11 @@ fn real_settings_still_apply_and_misspelt_ones_are_reported() {
     assert!(printed.contains("zone = \"here\""), "{printed}");
     for (name, value) in [("ZMESH_GOSSIP_PROT", "7000"), ("ZMESH_PORTS", "7000")] {
         let refused = run(&["node", "--print-config"], &[(name, value)]);
-        let said = text(&refused.stderr);
+        let stderr = text(&refused.stderr);
         assert_eq!(refused.status.code(), Some(2), "{name}");
         assert!(
-            said.contains(&format!("unknown variable {name};")),
-            "{said}"
+            stderr.contains(&format!("unknown variable {name};")),
+            "{stderr}"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! A slow subscriber: it does not affect others, it is told about missing messages, and rules can
+//! A slow subscriber: it does not affect others, it is notified of missing messages, and rules can
 //! give some topics their own queue.
 
 use chaos_tests::live::raw::Raw;
@@ -113,15 +113,15 @@ fn read(reader: &mut Program, mesh: &Mesh, sender: &zmq::Socket) -> Vec<String> 
 /// Checks the output of the reader: each notice must state the exact number of messages missing at
 /// this point.
 fn check(lines: &[String], reason: &str) -> u64 {
-    let (mut next, mut told, mut total) = (0, 0, 0);
+    let (mut next, mut notified, mut total) = (0, 0, 0);
     for line in lines {
         if let Ok(number) = line.parse::<u64>() {
             assert_eq!(
                 number,
-                next + told,
-                "the notice reports {told} missing after {next}"
+                next + notified,
+                "the notice reports {notified} missing after {next}"
             );
-            (next, told) = (number + 1, 0);
+            (next, notified) = (number + 1, 0);
             continue;
         }
         let words: Vec<&str> = line.split(' ').collect();
@@ -130,12 +130,12 @@ fn check(lines: &[String], reason: &str) -> u64 {
         };
         let count: u64 = count.parse().unwrap();
         assert_eq!(why, reason);
-        told += count;
+        notified += count;
         total += count;
         assert_eq!(sum, total.to_string());
     }
     assert_eq!(
-        next + told,
+        next + notified,
         u64::from(COUNT),
         "a notice reports the last ones"
     );
@@ -324,11 +324,11 @@ fn requests_work_while_a_subscriber_throttles_all_publishers() {
         .map(|_| connect(&context, zmq::DEALER, &[node.endpoint()]))
         .collect();
     for socket in &publishers {
-        let words = [b"$zmesh.publish", &b"7"[..], b"T", &[0; 300 << 10]];
-        socket.send_multipart(words, 0).unwrap();
+        let frames = [b"$zmesh.publish", &b"7"[..], b"T", &[0; 300 << 10]];
+        socket.send_multipart(frames, 0).unwrap();
     }
     wait::until_true("one to be refused", || {
-        let mut heard = publishers.iter().map(|it| it.recv_multipart(zmq::DONTWAIT));
-        heard.any(|it| it.is_ok_and(|answer| answer[1] == b"busy"))
+        let mut answers = publishers.iter().map(|it| it.recv_multipart(zmq::DONTWAIT));
+        answers.any(|it| it.is_ok_and(|answer| answer[1] == b"busy"))
     });
 }

@@ -11,7 +11,7 @@ use zmesh_node::report;
 use Language::{C, Node as JavaScript, Python};
 
 /// An order as the programs print it, `AAPL 700 at 20001, order …`, and its state.
-type Told = (String, String);
+type Order = (String, String);
 
 fn start(role: &str, language: Language, node: &Node, folder: &Path) -> Program {
     let mut command = language.example(role, folder);
@@ -20,11 +20,11 @@ fn start(role: &str, language: Language, node: &Node, folder: &Path) -> Program 
 }
 
 /// Reads orders until there are enough.
-fn hear(program: &Program, told: &mut Vec<Told>, enough: impl Fn(&[Told]) -> bool) {
-    while !enough(told) {
+fn read_orders(program: &Program, orders: &mut Vec<Order>, enough: impl Fn(&[Order]) -> bool) {
+    while !enough(orders) {
         let line = program.hear();
         let (order, outcome) = line.split_once(": ").expect("an order and its outcome");
-        told.push((order.to_string(), outcome.to_string()));
+        orders.push((order.to_string(), outcome.to_string()));
     }
 }
 
@@ -57,7 +57,7 @@ fn every_accepted_order_is_filled_once_although_the_owner_of_the_queue_dies() {
     let publishers = Language::ALL.map(|it| start("publisher", it, first));
     let mut decided = [Vec::new(), Vec::new()];
     for (trader, decided) in traders.iter().zip(&mut decided) {
-        hear(trader, decided, |told| told.len() >= 9);
+        read_orders(trader, decided, |orders| orders.len() >= 9);
     }
     drop(publishers);
     wait::until_true("the end of their quotes", || {
@@ -76,7 +76,7 @@ fn every_accepted_order_is_filled_once_although_the_owner_of_the_queue_dies() {
     let mut booked = [Vec::new(), Vec::new()];
     let mut wait_booked = |count| {
         for (book, booked) in books.iter().zip(&mut booked) {
-            hear(book, booked, |told| told.len() >= count);
+            read_orders(book, booked, |orders| orders.len() >= count);
         }
     };
     wait_booked(50);
@@ -85,10 +85,10 @@ fn every_accepted_order_is_filled_once_although_the_owner_of_the_queue_dies() {
     mesh.nodes[2].restart();
     quote(0);
     for (trader, decided) in traders.iter().zip(&mut decided) {
-        let is_last = |(order, _): &Told| order.starts_with("ZMQ ") && order.contains(" at 0, ");
-        hear(trader, decided, |told| told.last().is_some_and(is_last));
+        let is_last = |(order, _): &Order| order.starts_with("ZMQ ") && order.contains(" at 0, ");
+        read_orders(trader, decided, |orders| orders.last().is_some_and(is_last));
     }
-    let (accepted, refused): (Vec<Told>, Vec<Told>) = decided
+    let (accepted, refused): (Vec<Order>, Vec<Order>) = decided
         .concat()
         .into_iter()
         .partition(|(_, answer)| answer == "ok");
@@ -97,7 +97,7 @@ fn every_accepted_order_is_filled_once_although_the_owner_of_the_queue_dies() {
 }
 
 /// Checks that the books contain exactly these orders, each once.
-fn check_books(node: &Node, books: [Program; 2], booked: [Vec<Told>; 2], accepted: Vec<Told>) {
+fn check_books(node: &Node, books: [Program; 2], booked: [Vec<Order>; 2], accepted: Vec<Order>) {
     let mut accepted: Vec<String> = accepted.into_iter().map(|(order, _)| order).collect();
     accepted.sort();
     let amount = |order: &String| -> u32 { order.split(' ').nth(1).unwrap().parse().unwrap() };
@@ -107,7 +107,7 @@ fn check_books(node: &Node, books: [Program; 2], booked: [Vec<Told>; 2], accepte
     let ends = publisher(&zmq::Context::new(), node.endpoint());
     let mut booked = booked;
     for (book, booked) in books.iter().zip(&mut booked) {
-        hear(book, booked, |told| told.len() >= accepted.len());
+        read_orders(book, booked, |orders| orders.len() >= accepted.len());
     }
     wait::until_true("the end of all orders", || {
         queue(node).is_some_and(|it| it.ready + it.given + it.untaken == 0)
@@ -115,8 +115,10 @@ fn check_books(node: &Node, books: [Program; 2], booked: [Vec<Told>; 2], accepte
     ends.send_multipart(["FILL.ZMQ", "last", "0", "0"], 0)
         .unwrap();
     for (book, mut booked) in books.iter().zip(booked) {
-        let is_last = |(order, _): &Told| order.ends_with(" last");
-        hear(book, &mut booked, |told| told.last().is_some_and(is_last));
+        let is_last = |(order, _): &Order| order.ends_with(" last");
+        read_orders(book, &mut booked, |orders| {
+            orders.last().is_some_and(is_last)
+        });
         let (_, outcome) = booked.pop().unwrap();
         assert_eq!(outcome, format!("now {position}"));
         let mut booked: Vec<String> = booked.into_iter().map(|(order, _)| order).collect();

@@ -43,7 +43,7 @@ fn without(mesh: &mut Mesh, node: usize, client: &str, check: impl FnOnce()) {
 }
 
 /// Waits for this number of replies. At most one request may fail.
-fn hear_answers(requester: &Program, count: usize) {
+fn read_answers(requester: &Program, count: usize) {
     let (mut answers, mut lost) = (0, 0);
     while answers < count {
         let line = requester.hear();
@@ -58,10 +58,10 @@ fn a_req_socket_loses_at_most_one_request() {
     let mut mesh = mesh_with_owner_last("risk");
     let _worker = start_worker(&mesh);
     let requesters = start("failover_request", &mesh);
-    let hear = |count| requesters.iter().for_each(|it| hear_answers(it, count));
-    hear(5);
-    without(&mut mesh, 0, "REQ", || hear(15));
-    without(&mut mesh, 1, "REQ", || hear(15));
+    let wait_answers = |count| requesters.iter().for_each(|it| read_answers(it, count));
+    wait_answers(5);
+    without(&mut mesh, 0, "REQ", || wait_answers(15));
+    without(&mut mesh, 1, "REQ", || wait_answers(15));
 }
 
 fn start_worker(mesh: &Mesh) -> Program {
@@ -81,7 +81,7 @@ fn a_dealer_socket_gets_a_reply_to_each_request() {
     let _worker = start_worker(&mesh);
     let requesters = start("failover_dealer", &mesh);
     let mut answered: [Vec<u32>; 3] = Default::default();
-    let mut hear = |count| {
+    let mut wait_answers = |count| {
         for (requester, answered) in requesters.iter().zip(&mut answered) {
             answered.extend((0..count).map(|_| {
                 let line = requester.hear();
@@ -90,9 +90,9 @@ fn a_dealer_socket_gets_a_reply_to_each_request() {
             }));
         }
     };
-    hear(100);
+    wait_answers(100);
     mesh.nodes[0].kill();
-    hear(500);
+    wait_answers(500);
     for mut numbers in answered {
         numbers.sort_unstable();
         assert!(numbers.into_iter().eq(0..600), "each order once");
@@ -186,7 +186,7 @@ fn a_publisher_continues_through_the_other_node() {
     let _publishers = start("failover_publisher", &mesh);
     // The numbers of the messages of each publisher.
     let mut came: BTreeMap<String, BTreeSet<u32>> = BTreeMap::new();
-    let mut hear_more = || {
+    let mut read_more = || {
         let before: BTreeMap<String, usize> = came
             .iter()
             .map(|(it, all)| (it.clone(), all.len()))
@@ -204,13 +204,13 @@ fn a_publisher_continues_through_the_other_node() {
             assert!(all.insert(number.parse().unwrap()), "{id} came twice");
         }
     };
-    hear_more();
+    read_more();
     mesh.nodes[0].kill();
-    hear_more();
+    read_more();
     mesh.nodes[0].restart();
     mesh.settle();
     mesh.nodes[1].kill();
-    hear_more();
+    read_more();
 }
 
 #[test]
@@ -266,8 +266,8 @@ fn an_acked_publisher_causes_no_loss_and_no_duplicate() {
     }
     let publish = |id: &u32| {
         let id = id.to_string();
-        let words = ["$zmesh.publish", &id, "news", &id];
-        dealer.send_multipart(words, 0).unwrap();
+        let frames = ["$zmesh.publish", &id, "news", &id];
+        dealer.send_multipart(frames, 0).unwrap();
     };
     let mut waiting: BTreeSet<u32> = (0..5000).collect();
     waiting.range(..2500).for_each(publish);

@@ -20,14 +20,14 @@ fn pusher(node: &Node) -> zmq::Socket {
 
 fn worker(node: &Node, queue: &str, credit: &str) -> zmq::Socket {
     let socket = connect(&zmq::Context::new(), zmq::DEALER, &[node.endpoint()]);
-    let words = ["$zmesh.work", queue, credit];
-    socket.send_multipart(words, 0).unwrap();
+    let frames = ["$zmesh.work", queue, credit];
+    socket.send_multipart(frames, 0).unwrap();
     socket
 }
 
 fn done(socket: &zmq::Socket, task: &Message) {
-    let words = [&b"$zmesh.done"[..], &task[0]];
-    socket.send_multipart(words, 0).unwrap();
+    let frames = [&b"$zmesh.done"[..], &task[0]];
+    socket.send_multipart(frames, 0).unwrap();
 }
 
 /// The state of a queue, as its owner reports it.
@@ -78,9 +78,13 @@ fn tasks_pushed_at_one_node_are_done_at_another_in_order() {
     wait::until_true("the end of all", || {
         queue(&mesh.nodes[0], &name).is_some_and(|it| it.done_total == 1000 && it.given == 0)
     });
-    let told = queue(&mesh.nodes[2], &name).unwrap();
+    let reported = queue(&mesh.nodes[2], &name).unwrap();
     assert_eq!(
-        (told.owner.as_str(), told.ready, told.again_total),
+        (
+            reported.owner.as_str(),
+            reported.ready,
+            reported.again_total
+        ),
         ("n2", 0, 0)
     );
     // The status of clients and links includes tasks.
@@ -114,8 +118,8 @@ fn tasks_of_disconnected_workers_and_failed_tasks_are_redelivered() {
     for attempt in 1..5 {
         let again = receive(&second, PATIENCE).expect("it comes again");
         assert_eq!(text(&again[0]), format!("{}.{attempt}", text(&task[0])));
-        let words = [&b"$zmesh.failed"[..], &again[0], b"no disk"];
-        second.send_multipart(words, 0).unwrap();
+        let frames = [&b"$zmesh.failed"[..], &again[0], b"no disk"];
+        second.send_multipart(frames, 0).unwrap();
     }
     wait::until_true("a dead task", || {
         queue(&mesh.nodes[0], "jobs").is_some_and(|it| it.dead == 1)

@@ -11,15 +11,15 @@ fn a_worker_gets_all_replies_to_its_own_requests_over_the_limit() {
     let mesh = Mesh::start(1);
     let socket = worker(&mesh.nodes[0], "self", "100");
     for number in 0..REQUESTS {
-        let words = ["$zmesh.request", &number.to_string(), "self", "body"];
-        socket.send_multipart(words, 0).unwrap();
+        let frames = ["$zmesh.request", &number.to_string(), "self", "body"];
+        socket.send_multipart(frames, 0).unwrap();
     }
     let mut answers = 0;
     while answers < REQUESTS {
-        let heard = receive(&socket, PATIENCE).expect("an answer or a request");
-        match &heard[0][..] {
+        let received = receive(&socket, PATIENCE).expect("an answer or a request");
+        match &received[0][..] {
             b"$zmesh.reply" => answers += 1,
-            b"$zmesh.error" => panic!("{heard:?}"),
+            b"$zmesh.error" => panic!("{received:?}"),
             id => socket.send_multipart([id, b"done"], 0).unwrap(),
         }
     }
@@ -38,8 +38,8 @@ fn a_task_is_done_although_its_worker_has_too_many_requests() {
     pusher.send_multipart(["jobs", "body"], 0).unwrap();
     let task = receive(&socket, PATIENCE).expect("a task");
     for number in 0..3000 {
-        let words = ["$zmesh.request", &number.to_string(), "slow", "body"];
-        socket.send_multipart(words, 0).unwrap();
+        let frames = ["$zmesh.request", &number.to_string(), "slow", "body"];
+        socket.send_multipart(frames, 0).unwrap();
     }
     socket
         .send_multipart([b"$zmesh.done", &task[0][..]], 0)
@@ -49,11 +49,11 @@ fn a_task_is_done_although_its_worker_has_too_many_requests() {
 }
 
 #[test]
-fn a_req_socket_is_told_that_it_cannot_serve() {
+fn a_req_socket_that_tries_to_serve_gets_an_error() {
     let mesh = Mesh::start(1);
     let socket = connect(&zmq::Context::new(), zmq::REQ, &[mesh.nodes[0].endpoint()]);
-    for words in [&["$zmesh.serve", "a", "1"][..], &["$zmesh.unserve", "a"]] {
-        socket.send_multipart(words, 0).unwrap();
+    for frames in [&["$zmesh.serve", "a", "1"][..], &["$zmesh.unserve", "a"]] {
+        socket.send_multipart(frames, 0).unwrap();
         let answer = receive(&socket, PATIENCE).expect("an answer");
         assert_eq!(answer[1], b"bad_request");
     }

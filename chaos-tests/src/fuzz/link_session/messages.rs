@@ -65,7 +65,7 @@ pub(super) fn changes(script: &mut Script) -> Vec<(bool, Vec<u8>)> {
 }
 
 /// An ack from a script, which may be wrong.
-pub(super) fn acceptor_says((epoch, sent): (u64, u64), script: &mut Script) -> Message {
+pub(super) fn acceptor_message((epoch, sent): (u64, u64), script: &mut Script) -> Message {
     match script.below(8) {
         0..=4 => Message::Taken {
             epoch,

@@ -78,15 +78,15 @@ fn unexplained(
     unused: &mut Vec<(Span, Option<usize>)>,
 ) -> Vec<usize> {
     let mut left = hole.to_vec();
-    for place in (0..unused.len()).rev() {
-        let (span, last_before) = unused[place];
+    for index in (0..unused.len()).rev() {
+        let (span, last_before) = unused[index];
         let before = left.len();
         left.retain(|number| {
             let overtaken = Some(*number) < last_before;
             overtaken || !span.meets(sent[*number], sent[*number])
         });
         if left.len() < before {
-            unused.remove(place);
+            unused.remove(index);
         }
     }
     left

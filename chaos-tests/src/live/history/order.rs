@@ -21,9 +21,11 @@ pub fn disagreements(received: &[Vec<Record>], sent: &Sent, calms: &[Calm]) -> u
     for calm in calms {
         let within: Vec<Vec<Record>> = received.iter().map(|it| calm.part(it, sent)).collect();
         for (number, one) in within.iter().enumerate() {
-            let places = places(one);
+            let positions = positions(one);
             let others = within[number + 1..].iter();
-            found += others.map(|other| turned(&places, other)).sum::<u64>();
+            found += others
+                .map(|other| inversions(&positions, other))
+                .sum::<u64>();
         }
     }
     found
@@ -60,20 +62,20 @@ fn message(record: &Record) -> Message {
     (record.publisher, record.topic, record.number)
 }
 
-fn places(received: &[Record]) -> HashMap<Message, usize> {
+fn positions(received: &[Record]) -> HashMap<Message, usize> {
     received.iter().map(message).zip(0..).collect()
 }
 
 /// Number of successive messages that the other subscriber received in the opposite order.
-fn turned(places: &HashMap<Message, usize>, other: &[Record]) -> u64 {
+fn inversions(positions: &HashMap<Message, usize>, other: &[Record]) -> u64 {
     let mut last: HashMap<u16, usize> = HashMap::new();
     let mut found = 0;
     for record in other {
-        let Some(&place) = places.get(&message(record)) else {
+        let Some(&position) = positions.get(&message(record)) else {
             continue;
         };
-        let before = last.insert(record.topic, place);
-        found += u64::from(before.is_some_and(|before| before > place));
+        let before = last.insert(record.topic, position);
+        found += u64::from(before.is_some_and(|before| before > position));
     }
     found
 }
@@ -83,7 +85,7 @@ mod tests {
     use super::*;
 
     /// The received messages of a subscriber: publisher, topic, number and time of arrival.
-    fn came(records: &[(u16, u16, u32, u64)]) -> Vec<Record> {
+    fn records_of(records: &[(u16, u16, u32, u64)]) -> Vec<Record> {
         let record = |&(publisher, topic, number, at)| Record {
             publisher,
             topic,
@@ -99,7 +101,7 @@ mod tests {
         for publisher in 1..=3 {
             for topic in 0..2 {
                 let times = (0..9).map(|it| (publisher, topic, it, 10 + 10 * u64::from(it)));
-                sent.add(&came(&times.collect::<Vec<_>>()));
+                sent.add(&records_of(&times.collect::<Vec<_>>()));
             }
         }
         let calms = calms.iter().map(|&(from, to)| Calm { from, to });
@@ -110,18 +112,18 @@ mod tests {
 
     #[test]
     fn subscribers_disagree_when_they_see_a_topic_in_different_orders() {
-        let one = came(&[(1, 0, 0, 11), (2, 0, 0, 12), (1, 1, 0, 13)]);
-        let apart = came(&[(1, 1, 0, 11), (1, 0, 0, 12), (2, 0, 0, 13)]);
+        let one = records_of(&[(1, 0, 0, 11), (2, 0, 0, 12), (1, 1, 0, 13)]);
+        let apart = records_of(&[(1, 1, 0, 11), (1, 0, 0, 12), (2, 0, 0, 13)]);
         assert_eq!(found(&[one.clone(), apart], &ALWAYS), 0, "topics are apart");
-        let other = came(&[(2, 0, 0, 12), (1, 0, 0, 13)]);
+        let other = records_of(&[(2, 0, 0, 12), (1, 0, 0, 13)]);
         assert_eq!(found(&[one, other], &ALWAYS), 1);
     }
 
     #[test]
     fn a_message_is_overtaken_by_a_later_one_of_its_publisher_on_any_topic() {
         let mut sent = Sent::default();
-        sent.add(&came(&[(1, 0, 0, 10), (1, 1, 0, 20), (1, 0, 1, 30)]));
-        sent.add(&came(&[(2, 0, 0, 15)]));
+        sent.add(&records_of(&[(1, 0, 0, 10), (1, 1, 0, 20), (1, 0, 1, 30)]));
+        sent.add(&records_of(&[(2, 0, 0, 15)]));
         let in_order = [
             (1, 0, 0, 0),
             (1, 1, 0, 0),
@@ -129,16 +131,16 @@ mod tests {
             (1, 0, 1, 0),
             (1, 0, 0, 0),
         ];
-        assert_eq!(overtaken(&came(&in_order), &sent), 0);
+        assert_eq!(overtaken(&records_of(&in_order), &sent), 0);
         let late = [(1, 0, 0, 0), (1, 0, 1, 0), (1, 1, 0, 0), (2, 0, 0, 0)];
-        assert_eq!(overtaken(&came(&late), &sent), 1);
+        assert_eq!(overtaken(&records_of(&late), &sent), 1);
     }
 
     #[test]
-    fn the_first_and_the_last_are_compared_as_well() {
-        let one = came(&[(1, 0, 0, 11), (2, 0, 0, 12)]);
-        let between = came(&[(1, 0, 0, 11), (3, 0, 0, 12)]);
-        let last = came(&[(2, 0, 0, 11), (1, 0, 0, 12), (3, 0, 0, 13)]);
+    fn all_pairs_of_subscribers_are_compared() {
+        let one = records_of(&[(1, 0, 0, 11), (2, 0, 0, 12)]);
+        let between = records_of(&[(1, 0, 0, 11), (3, 0, 0, 12)]);
+        let last = records_of(&[(2, 0, 0, 11), (1, 0, 0, 12), (3, 0, 0, 13)]);
         assert_eq!(found(&[one.clone(), between.clone()], &ALWAYS), 0);
         assert_eq!(found(&[between.clone(), last.clone()], &ALWAYS), 0);
         assert_eq!(found(&[one, between, last], &ALWAYS), 1);
@@ -146,8 +148,8 @@ mod tests {
 
     #[test]
     fn messages_of_different_owners_are_not_compared() {
-        let one = came(&[(1, 0, 1, 31), (2, 0, 1, 32)]);
-        let other = came(&[(2, 0, 1, 31), (1, 0, 1, 32)]);
+        let one = records_of(&[(1, 0, 1, 31), (2, 0, 1, 32)]);
+        let other = records_of(&[(2, 0, 1, 31), (1, 0, 1, 32)]);
         let both = [one, other];
         assert_eq!(found(&both, &[(20, 32)]), 1, "sent and come in one calm");
         assert_eq!(found(&both, &[(21, 100)]), 0, "sent before it");

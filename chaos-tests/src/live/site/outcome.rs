@@ -32,11 +32,11 @@ impl Site {
         if !self.plan.history {
             return self.finish_unseen();
         }
-        self.say("the load ends");
+        self.log_event("the load ends");
         self.publishers.iter_mut().for_each(Loader::end);
         self.publishers
             .iter_mut()
-            .for_each(|it| it.wait_said("sent", 1));
+            .for_each(|it| it.wait_lines("sent", 1));
         let missing = self.wait_last();
         self.end_calm();
         let mut complaints = std::mem::take(&mut self.complaints);
@@ -132,8 +132,8 @@ impl Site {
                 }
                 let wanted = (0..publish.topics).filter(|it| plan.wants(*it)).count();
                 let end = format!("end {number} ");
-                if !wait::comes_true(|| subscriber.said(&end) >= wanted) {
-                    let got = subscriber.said(&end);
+                if !wait::comes_true(|| subscriber.count_lines(&end) >= wanted) {
+                    let got = subscriber.count_lines(&end);
                     let what = subscriber.what();
                     complaints.push(format!(
                         "{what} got {got} of {wanted} last messages of publisher {number}"

@@ -24,7 +24,7 @@ fn greet(address: &str, hello: &[u8]) -> Raw {
     greeting[12..17].copy_from_slice(b"CURVE");
     let mut stranger = Raw::connect(address);
     let length = u8::try_from(hello.len()).unwrap();
-    stranger.say(&[&greeting[..], &[4, length], hello].concat());
+    stranger.send(&[&greeting[..], &[4, length], hello].concat());
     stranger
 }
 
@@ -98,7 +98,7 @@ fn a_replayed_handshake_is_refused_and_counted() {
 
     let clients = node.clients().len();
     let mut replayed = Raw::connect(&node.client);
-    replayed.say(&recorder.first());
+    replayed.send(&recorder.first());
     replayed.until_closed();
     wait::until_true("the replay to be counted", || {
         node.closed("bad_handshake") == 1

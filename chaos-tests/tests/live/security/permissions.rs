@@ -32,17 +32,17 @@ fn a_client_can_use_its_permissions_and_gets_errors_otherwise() {
     orders.send(&["ORDER.1", "true"]);
     all.expect(&["ORDER.1", "true"]);
     let mut dealer = connect(Language::Python, "DEALER", node, &own);
-    for words in [
+    for frames in [
         &["$zmesh.publish", "7", "STOCK.A", "1"][..],
         &["$zmesh.work", "jobs", "1"],
         &["$zmesh.subscribe", "ORDER.", "group"],
         &["$zmesh.serve", "risk", "1"],
         &["other", "a"],
     ] {
-        dealer.send(words);
+        dealer.send(frames);
         let answer = dealer.receive();
-        assert_eq!(bytes(&answer[0]), b"$zmesh.error", "{words:?}");
-        assert_eq!(bytes(&answer[1]), b"denied", "{words:?}");
+        assert_eq!(bytes(&answer[0]), b"$zmesh.error", "{frames:?}");
+        assert_eq!(bytes(&answer[1]), b"denied", "{frames:?}");
     }
     let clients = node.clients();
     let denied: u64 = clients.iter().flat_map(|it| it.denied.values()).sum();
@@ -81,9 +81,9 @@ fn a_client_only_reads_values_that_it_may_subscribe_to() {
         keys.path("clients/trader.key_secret"),
     );
     let own = ["--server-key", &mesh_key, "--key", &own];
-    let get = |words: &[&str]| {
-        let words = [&["get", "--node", &mesh.nodes[1].client], words].concat();
-        let output = run(&words);
+    let get = |arguments: &[&str]| {
+        let arguments = [&["get", "--node", &mesh.nodes[1].client], arguments].concat();
+        let output = run(&arguments);
         let stdout = String::from_utf8(output.stdout).unwrap();
         let stderr = String::from_utf8(output.stderr).unwrap();
         (output.status.code(), stdout, stderr)
@@ -134,14 +134,14 @@ fn the_commands_report_missing_permissions() {
     let own = ["--server-key", &mesh_key, "--key", &own];
     let (mesh, _) = with_rule(&keys, "name = \"*\"\npublish = [\"ORDER.\"]\npush = []");
     let node = &mesh.nodes[0];
-    let send = |words: &[&str]| run(&[words, &own, &["--node", &node.client]].concat());
+    let send = |arguments: &[&str]| run(&[arguments, &own, &["--node", &node.client]].concat());
     assert!(send(&["pub", "ORDER.1", "a"]).status.success());
-    for words in [["pub", "STOCK.1", "a"], ["push", "thumbs", "a"]] {
-        let refused = send(&words);
+    for arguments in [["pub", "STOCK.1", "a"], ["push", "thumbs", "a"]] {
+        let refused = send(&arguments);
         let error = String::from_utf8_lossy(&refused.stderr);
         assert_eq!(refused.status.code(), Some(2), "{error}");
         assert!(
-            error.contains("may not") && error.contains(words[1]),
+            error.contains("may not") && error.contains(arguments[1]),
             "{error}"
         );
     }
@@ -150,7 +150,7 @@ fn the_commands_report_missing_permissions() {
 }
 
 #[test]
-fn the_program_says_what_it_may_not_receive() {
+fn the_program_reports_denied_subscriptions() {
     let keys = Keys::new();
     keys.client("trader");
     let (mesh_key, own) = (
