@@ -19,7 +19,7 @@ pub const BOARDS: [&str; 4] = ["mesh", "node", "messages", "gossip"];
 pub const NOT_ON_A_BOARD: &[(&str, &str)] = &[
     (
         "zmesh_view_hash",
-        "the value has no meaning by itself. The rule `zmesh:views`, on the boards Mesh and \
+        "the value has no meaning by itself. The rule `zmesh:views`, on the dashboards Mesh and \
          Gossip, counts the different values",
     ),
     (
@@ -28,17 +28,17 @@ pub const NOT_ON_A_BOARD: &[(&str, &str)] = &[
     ),
     (
         "zmesh_tasks_bytes",
-        "the board Messages shows the number of tasks, and the board Node shows the total memory \
-         of a node",
+        "the dashboard Messages shows the number of tasks, and the dashboard Node shows the total \
+         memory of a node",
     ),
     (
         "zmesh_queue_memory_bytes",
-        "it is needed only to choose `queue-budget`. The board Node shows zmesh_queued_bytes, and \
-         the board Messages shows dropped messages",
+        "it is needed only to choose `queue-budget`. The dashboard Node shows zmesh_queued_bytes, \
+         and the dashboard Messages shows dropped messages",
     ),
     (
         "zmesh_config_reloads_total",
-        "reloads are manual, and the log shows their result. The board Mesh shows nodes whose \
+        "reloads are manual, and the log shows their result. The dashboard Mesh shows nodes whose \
          settings differ",
     ),
     (
@@ -55,7 +55,7 @@ pub const NOT_ON_A_BOARD: &[(&str, &str)] = &[
     ),
     (
         "zmesh_descriptor_shortages_total",
-        "the alert ZmeshNoDescriptors uses it, and the board Node shows open files",
+        "the alert ZmeshNoDescriptors uses it, and the dashboard Node shows open files",
     ),
 ];
 

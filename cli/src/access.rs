@@ -23,7 +23,7 @@ use crate::address::Address;
 use crate::settings::security::{read_public, read_secret, read_token};
 
 /// Timeout of the handshake with a node.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Flags of all commands that connect to a node.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -158,7 +158,7 @@ fn check(stream: TcpStream, keys: Keys) -> Result<()> {
     let tried = runtime.block_on(async {
         let mut stream = tokio::net::TcpStream::from_std(stream)?;
         let shaken = handshake::connect(&mut stream, "DEALER", Some(keys));
-        let shaken = tokio::time::timeout(PATIENCE, shaken).await;
+        let shaken = tokio::time::timeout(TIMEOUT, shaken).await;
         // A node that joins a mesh responds late; that says nothing about the keys.
         shaken.map_or(Ok(()), |shaken| shaken.map(drop))?;
         anyhow::Ok(())

@@ -15,7 +15,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause between attempts while a node may still be starting.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// After this time, a message on stderr says that the command waits for the node.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The client address of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,7 +77,7 @@ impl Address {
             if waited >= timeout {
                 return Err(self.unreachable_error(&error));
             }
-            if waited >= PATIENCE && !is_reported {
+            if waited >= TIMEOUT && !is_reported {
                 eprintln!("waiting for a node at {self} ({error})");
                 is_reported = true;
             }

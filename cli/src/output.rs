@@ -5,7 +5,7 @@ use std::sync::mpsc::{Receiver, channel};
 
 use anyhow::{Context, Result};
 
-use crate::stderr::PATIENCE;
+use crate::stderr::TIMEOUT;
 
 /// The reader has closed stdout. This is not an error, but ends the command.
 #[derive(Debug)]
@@ -76,7 +76,7 @@ impl Printing {
 impl Drop for Printing {
     /// Waits until it is printed, unless nobody reads it.
     fn drop(&mut self) {
-        let _ = self.0.recv_timeout(PATIENCE);
+        let _ = self.0.recv_timeout(TIMEOUT);
     }
 }
 

@@ -19,7 +19,7 @@ use crate::output;
 const WAITING: usize = 8192;
 
 /// Time that an ending process waits until its last lines are read.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Pause before another try.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -110,7 +110,7 @@ pub(crate) fn pass_on(line: &str) {
 
 /// Waits until every line is written, unless nobody reads them.
 pub(crate) fn flush() {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while QUEUE.get().is_some_and(|queue| !queue.is_done()) && Instant::now() < deadline {
         thread::sleep(PAUSE);
     }

@@ -29,7 +29,7 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause between attempts to connect to a node that restarts.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How long to wait for a node that restarts. It can drain for 30 s before that.
-const RESTART_PATIENCE: Duration = Duration::from_secs(60);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A connection that only sends messages.
 pub(crate) struct Sender {
@@ -145,7 +145,7 @@ impl Sender {
         open: impl Fn() -> Result<Self>,
         timeout: Option<Duration>,
     ) -> Result<()> {
-        let timeout = timeout.unwrap_or(RESTART_PATIENCE);
+        let timeout = timeout.unwrap_or(RESTART_TIMEOUT);
         let mut lines = Lines::stdin();
         loop {
             // This is so at least every 64 KiB, the size of the buffer.
@@ -370,7 +370,7 @@ fn is_timeout(error: &io::Error) -> bool {
 mod tests {
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
 
     fn subscriber(prefix: &[u8]) -> (zmq::Socket, TcpStream) {
         let socket = zmq::Context::new().socket(zmq::SUB).expect("a socket");
@@ -395,11 +395,11 @@ mod tests {
         std::thread::scope(|scope| {
             // libzmq subscribes only while the program receives from its socket.
             let publishing = scope.spawn(|| {
-                let mut publisher = Sender::publishing(stream, b"topic", PATIENCE)?;
+                let mut publisher = Sender::publishing(stream, b"topic", TIMEOUT)?;
                 messages
                     .iter()
                     .try_for_each(|frames| publisher.send(frames))?;
-                anyhow::Ok(publisher.finish(PATIENCE)?)
+                anyhow::Ok(publisher.finish(TIMEOUT)?)
             });
             for frames in messages {
                 assert_eq!(socket.recv_multipart(0).expect("received"), frames);
@@ -440,7 +440,7 @@ mod tests {
             .write_all(&ready_to_send("PUB", TOPIC, b"t"))
             .expect("written");
         server.write_all(&[0, 1, SUBSCRIBE]).expect("written");
-        let mut publisher = Sender::publishing(stream, b"t", PATIENCE).expect("a handshake");
+        let mut publisher = Sender::publishing(stream, b"t", TIMEOUT).expect("a handshake");
         publisher.send(&[b"t"]).expect("sent");
         let finished = publisher.finish(Duration::from_millis(50));
         let error = finished.expect_err("the other side has not closed");
@@ -457,7 +457,7 @@ mod tests {
             let _ = stream.read(&mut [0; 64]);
         });
         let stream = TcpStream::connect(address).expect("it listens");
-        let error = Sender::publishing(stream, b"t", PATIENCE)
+        let error = Sender::publishing(stream, b"t", TIMEOUT)
             .err()
             .expect("no ZMTP");
         assert!(error.to_string().contains("ZMTP 3"), "{error}");

@@ -81,7 +81,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "cluster {{ $labels.cluster }}: suspected members per second: {{ $value | humanize }}"
-          description: "Members repeatedly respond too late to probes: the network loses packets, or hosts are overloaded. The board Gossip shows at which nodes probes fail."
+          description: "Members repeatedly respond too late to probes: the network loses packets, or hosts are overloaded. The dashboard Gossip shows at which nodes probes fail."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshsuspicionstorm'
       - alert: ZmeshOwnershipFlapping
         # A rolling restart changes the view twice for each member. A few more changes are normal, too.
@@ -196,7 +196,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "cluster {{ $labels.cluster }}: p99 latency is {{ $value | humanizeDuration }}"
-          description: "One message in a hundred takes longer to reach the nodes of all its subscribers. The board Messages shows the cause."
+          description: "One message in a hundred takes longer to reach the nodes of all its subscribers. The dashboard Messages shows the cause."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshlatencyhigh'
       - alert: ZmeshDrainStuck
         expr: zmesh_drain_seconds > 0.5 * zmesh_drain_timeout_seconds

@@ -1,4 +1,4 @@
-# Expressions that several alerts and boards use, computed once. They need a scrape every 5 to 15 s.
+# Expressions that several alerts and dashboards use, computed once. They need a scrape every 5 to 15 s.
 # Names: level:metric:operation.
 groups:
   - name: zmesh-recording

@@ -375,7 +375,7 @@ tests:
           - exp_labels: { severity: ticket, cluster: m }
             exp_annotations:
               summary: "cluster m: suspected members per second: 2"
-              description: "Members repeatedly respond too late to probes: the network loses packets, or hosts are overloaded. The board Gossip shows at which nodes probes fail."
+              description: "Members repeatedly respond too late to probes: the network loses packets, or hosts are overloaded. The dashboard Gossip shows at which nodes probes fail."
               runbook_url: "docs/runbook.md#zmeshsuspicionstorm"
       - eval_time: 5m
         alertname: ZmeshOwnershipFlapping
@@ -530,7 +530,7 @@ tests:
           - exp_labels: { severity: ticket, cluster: m }
             exp_annotations:
               summary: "cluster m: p99 latency is 2.35s"
-              description: "One message in a hundred takes longer to reach the nodes of all its subscribers. The board Messages shows the cause."
+              description: "One message in a hundred takes longer to reach the nodes of all its subscribers. The dashboard Messages shows the cause."
               runbook_url: "docs/runbook.md#zmeshlatencyhigh"
 
   - interval: 15s

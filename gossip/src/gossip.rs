@@ -221,7 +221,7 @@ impl Gossip {
 
     /// Reports how long ago each open link last received data, by the nonce of its peer. Such a
     /// peer is alive, even if its answers to probes are lost.
-    pub fn handle_signs_of_life(&mut self, ago: BTreeMap<u64, Duration>, now: Duration) {
+    pub fn handle_link_activity(&mut self, ago: BTreeMap<u64, Duration>, now: Duration) {
         self.enter(now);
         self.context.links.update(ago, self.context.now);
         self.indirect.links_heard(&mut self.context);
@@ -251,9 +251,9 @@ impl Gossip {
 
     /// This node is leaving and has handed all its messages over. Other leaving nodes, which wait
     /// for these messages, may now stop.
-    pub fn set_handed_on(&mut self, now: Duration) {
+    pub fn set_handed_off(&mut self, now: Duration) {
         self.enter(now);
-        if self.me().leaving && !self.me().has_handed_on() {
+        if self.me().leaving && !self.me().has_handed_off() {
             self.context.amend(|me| me.ready = false);
         }
     }

@@ -95,7 +95,7 @@ impl Member {
     }
 
     /// Whether it is leaving and has handed all its messages over.
-    pub fn has_handed_on(&self) -> bool {
+    pub fn has_handed_off(&self) -> bool {
         self.leaving && !self.ready
     }
 

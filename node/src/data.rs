@@ -20,7 +20,7 @@ use crate::core::{Core, Input};
 use crate::forward::Instance;
 use crate::hub::{Hub, Parts, Phase};
 use crate::link::Target;
-use crate::link::timing::JOIN_PATIENCE;
+use crate::link::timing::JOIN_TIMEOUT;
 use crate::metrics::DATA_LAG;
 use crate::report::Event;
 use crate::view::View;
@@ -33,10 +33,10 @@ const QUERIES: usize = 64;
 const JOIN_POLL: Duration = Duration::from_millis(10);
 
 /// How long to wait for the data thread to end before the process exits without it.
-const STOP_PATIENCE: Duration = Duration::from_secs(2);
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// If the node does not become ready within this time, it repeats the command to the gossip thread.
-const READY_PATIENCE: Duration = Duration::from_secs(2);
+const READY_TIMEOUT: Duration = Duration::from_secs(2);
 
 type Query = Box<dyn FnOnce(&Hub) + Send>;
 
@@ -118,7 +118,7 @@ impl DataThread {
         drop(self.stop);
         let asked = std::time::Instant::now();
         while !self.thread.is_finished() {
-            if asked.elapsed() > STOP_PATIENCE {
+            if asked.elapsed() > STOP_TIMEOUT {
                 tracing::error!("the data thread hangs, exiting without it: this is a bug");
                 return;
             }
@@ -147,7 +147,7 @@ async fn run(
     spawn_local(link::listen(Rc::clone(&hub), links));
     spawn_local(follow_view(Rc::clone(&hub), settings.view.clone()));
     spawn_local(keep_time(Rc::clone(&hub)));
-    spawn_local(tell_clients(Rc::clone(&hub), settings.events));
+    spawn_local(pass_events(Rc::clone(&hub), settings.events));
     spawn_local(join(Rc::clone(&hub), settings.view));
     loop {
         tokio::select! {
@@ -166,14 +166,14 @@ async fn follow_view(hub: Rc<Hub>, mut views: watch::Receiver<Arc<View>>) {
     loop {
         let view = Arc::clone(&views.borrow_and_update());
         let topology = view.topology(NodeId(hub.me.id));
-        hub.tell(Input::Topology(topology));
+        hub.handle(Input::Topology(topology));
         let targets = targets(&view, &hub);
         dialing.retain(|instance, (target, task)| {
             let keep = match targets.get(instance) {
                 Some(now) => now == target,
                 // Gossip knows a newer process of this node. The link shows whether this one is
                 // gone.
-                None => hub.look(|core| core.router().has_member(*instance)),
+                None => hub.read(|core| core.router().has_member(*instance)),
             };
             if !keep {
                 task.abort();
@@ -200,7 +200,7 @@ fn targets(view: &View, hub: &Hub) -> HashMap<Instance, Target> {
     let members = view.membership.members.iter().map(|known| &known.member);
     let is_target = |member: &&zmesh_gossip::Member| {
         let counts = |core: &Core| core.router().has_member(Instance(member.nonce));
-        member.id.0 != hub.me.id && (member.is_live() || hub.look(counts))
+        member.id.0 != hub.me.id && (member.is_live() || hub.read(counts))
     };
     let target = |member: &zmesh_gossip::Member| Target {
         instance: Instance(member.nonce),
@@ -226,19 +226,19 @@ async fn keep_time(hub: Rc<Hub>) {
         hub.metrics.observe(&DATA_LAG, due.elapsed());
         hub.gossip.lag(due.elapsed());
         // This is too expensive for each deadline of a request.
-        if hub.look(|core| core.router().next_deadline()) <= hub.now() {
-            hub.gossip.signs_of_life(hub.signs_of_life());
+        if hub.read(|core| core.router().next_deadline()) <= hub.now() {
+            hub.gossip.link_activity(hub.link_activity());
         }
-        hub.tell(Input::Timeout);
+        hub.handle(Input::Timeout);
     }
 }
 
 /// Passes events to the core, for clients that subscribe to them.
-async fn tell_clients(hub: Rc<Hub>, mut events: mpsc::Receiver<Event>) {
+async fn pass_events(hub: Rc<Hub>, mut events: mpsc::Receiver<Event>) {
     while let Some(event) = events.recv().await {
         if let Ok(json) = serde_json::to_vec(&event) {
             let (name, json) = (&event.event, &json);
-            hub.tell(Input::Event { name, json });
+            hub.handle(Input::Event { name, json });
         }
     }
 }
@@ -252,10 +252,10 @@ async fn join(hub: Rc<Hub>, mut views: watch::Receiver<Arc<View>>) {
     // The task that follows views may run later than this one, and a core without members would not
     // wait for their subscriptions.
     let topology = view.topology(NodeId(hub.me.id));
-    hub.tell(Input::Topology(topology));
+    hub.handle(Input::Topology(topology));
     let waited = Instant::now();
-    while !hub.look(|core| core.router().may_join(hub.now())) {
-        if waited.elapsed() > JOIN_PATIENCE {
+    while !hub.read(|core| core.router().may_join(hub.now())) {
+        if waited.elapsed() > JOIN_TIMEOUT {
             tracing::warn!(
                 "joining without the subscriptions of some nodes, because there is no link from \
                  them"
@@ -264,14 +264,14 @@ async fn join(hub: Rc<Hub>, mut views: watch::Receiver<Arc<View>>) {
         }
         tokio::time::sleep(JOIN_POLL).await;
     }
-    hub.tell(Input::Joined);
+    hub.handle(Input::Joined);
     let mut phase = hub.phase.clone();
     loop {
         // The gossip thread drops commands if it has too many, so this repeats until it has an
         // effect.
         hub.gossip.set_ready();
         let shown = phase.wait_for(|phase| *phase != Phase::Joining);
-        if tokio::time::timeout(READY_PATIENCE, shown).await.is_ok() {
+        if tokio::time::timeout(READY_TIMEOUT, shown).await.is_ok() {
             return;
         }
     }

@@ -92,15 +92,15 @@ fn facts(hub: &Hub, view: &View, me: NodeId) -> Facts {
     let now = hub.now();
     let clients = hub.clients.borrow();
     let sent_away = |handle: &Handle| {
-        let parted = handle.parted.get();
-        handle.arrived.get() && parted.is_some_and(|at| now - at >= CLOSE_TIMEOUT)
+        let half_closed = handle.half_closed.get();
+        handle.arrived.get() && half_closed.is_some_and(|at| now - at >= CLOSE_TIMEOUT)
     };
     Facts {
         is_in_view: view.counts_on(me),
         has_publishers: clients.values().any(|it| it.kind.only_sends()),
-        is_drained: hub.look(Core::is_drained),
+        is_drained: hub.read(Core::is_drained),
         others_have_handed_on: view.others_have_handed_on(me),
-        is_interest_known: hub.look(|core| core.router().is_interest_known()),
+        is_interest_known: hub.read(|core| core.router().is_interest_known()),
         sent_away: clients.values().all(|it| sent_away(&it.handle)),
     }
 }
@@ -201,7 +201,7 @@ impl Drain {
             .data
             .ask(|hub| {
                 hub.leave();
-                hub.look(|core| core.router().stats()).dropped
+                hub.read(|core| core.router().stats()).dropped
             })
             .await;
         let begun = Some((Instant::now(), dropped.unwrap_or_default()));
@@ -253,7 +253,7 @@ impl Drain {
             self.progress
                 .send_modify(|progress| progress.steps = Some(*steps));
             match act {
-                Some(Act::SayHandedOn) => gossip.set_handed_on(),
+                Some(Act::AnnounceHandOff) => gossip.set_handed_off(),
                 Some(Act::Withdraw) => drop(self.data.ask(Hub::withdraw).await),
                 Some(Act::Leave) => return,
                 None => {

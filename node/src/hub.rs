@@ -55,13 +55,13 @@ pub(crate) enum Side {
 pub(crate) struct Handle {
     pub(crate) wake: Notify,
     /// When a link last received anything.
-    pub(crate) heard: Cell<Time>,
+    pub(crate) received_at: Cell<Time>,
     /// The round-trip time of a link's last ping.
     pub(crate) rtt: Cell<Option<Time>>,
     /// Set if the connection must be closed.
     pub(crate) closing: Cell<bool>,
     /// Number of messages that a client has sent, of any kind.
-    pub(crate) said: Cell<u64>,
+    pub(crate) received_messages: Cell<u64>,
     /// Messages that a client's session took from the core and has not written.
     pub(crate) unwritten: Cell<Amount>,
     /// The reason for closing, if the settings no longer allow the client.
@@ -69,7 +69,7 @@ pub(crate) struct Handle {
     /// The key that the peer of an encrypted link has proved to own.
     pub(crate) key: Cell<Option<PublicKey>>,
     /// When the session half-closed the connection, because the node is stopping.
-    pub(crate) parted: Cell<Option<Time>>,
+    pub(crate) half_closed: Cell<Option<Time>>,
     /// Whether the client's host has everything that was written before.
     pub(crate) arrived: Cell<bool>,
 }
@@ -104,9 +104,9 @@ pub(crate) struct Denied {
 
 /// The progress of stopping, as seen by clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Going {
+pub(crate) enum DrainPhase {
     /// The node is not stopping.
-    Not,
+    Running,
     /// The node disconnects its publishers.
     Leaving,
     /// Subscribers get no new messages. They are disconnected when they have read the waiting ones.
@@ -169,7 +169,7 @@ pub(crate) struct Hub {
     pub(crate) http_permits: Arc<Semaphore>,
     /// Connections on the client address without a finished handshake.
     pub(crate) pending: Pending,
-    pub(crate) going: Cell<Going>,
+    pub(crate) drain_phase: Cell<DrainPhase>,
     core: RefCell<Core>,
     /// The deadline that the timer task waits for. `due` wakes it if there is an earlier one.
     alarm: Cell<Time>,
@@ -236,7 +236,7 @@ impl Hub {
             permits: Arc::new(Semaphore::new(config.limits.max_connections)),
             http_permits: Arc::new(Semaphore::new(HTTP_PERMITS)),
             pending: Pending::new(config.limits.max_connections / 2),
-            going: Cell::new(Going::Not),
+            drain_phase: Cell::new(DrainPhase::Running),
             links: RefCell::default(),
             logged_at: RefCell::default(),
             refused: RefCell::default(),
@@ -264,13 +264,13 @@ impl Hub {
     }
 
     /// Passes one input to the core.
-    pub(crate) fn tell(&self, input: Input<'_>) {
+    pub(crate) fn handle(&self, input: Input<'_>) {
         self.input(|core, now| core.handle(input, now));
     }
 
     /// The core's next deadline. `due` is notified if an earlier one appears before that.
     pub(crate) fn next_alarm(&self) -> Time {
-        let next = self.look(Core::next_deadline);
+        let next = self.read(Core::next_deadline);
         self.alarm.set(next);
         next
     }
@@ -281,14 +281,14 @@ impl Hub {
     }
 
     /// Reads from the core.
-    pub(crate) fn look<T>(&self, look: impl FnOnce(&Core) -> T) -> T {
-        look(&self.core.borrow())
+    pub(crate) fn read<T>(&self, query: impl FnOnce(&Core) -> T) -> T {
+        query(&self.core.borrow())
     }
 
     /// The core's counters. Messages that sessions have taken count as waiting until they are
     /// written, and as delivered only then, so that this number never decreases.
     pub(crate) fn stats(&self) -> Stats {
-        let mut stats = self.look(|core| core.router().stats());
+        let mut stats = self.read(|core| core.router().stats());
         for client in self.clients.borrow().values() {
             let Amount { messages, bytes } = client.handle.unwritten.get();
             stats.delivered_messages -= messages;
@@ -301,19 +301,19 @@ impl Hub {
 
     /// Starts to drain: publishers are disconnected.
     pub(crate) fn leave(&self) {
-        self.tell(Input::Leaving);
-        self.go(Going::Leaving);
+        self.handle(Input::Leaving);
+        self.enter(DrainPhase::Leaving);
     }
 
     /// Removes the clients' subscriptions. They are disconnected when they have read their
     /// messages.
     pub(crate) fn withdraw(&self) {
-        self.tell(Input::Withdrawal);
-        self.go(Going::Withdrawn);
+        self.handle(Input::Withdrawal);
+        self.enter(DrainPhase::Withdrawn);
     }
 
-    fn go(&self, going: Going) {
-        self.going.set(going.max(self.going.get()));
+    fn enter(&self, phase: DrainPhase) {
+        self.drain_phase.set(phase.max(self.drain_phase.get()));
         for client in self.clients.borrow().values() {
             client.handle.wake.notify_one();
         }
@@ -373,17 +373,16 @@ impl Hub {
     }
 
     /// The time since the open links last received anything, by peer.
-    pub(crate) fn signs_of_life(&self) -> BTreeMap<u64, Time> {
+    pub(crate) fn link_activity(&self) -> BTreeMap<u64, Time> {
         let now = self.now();
-        let mut signs = BTreeMap::new();
+        let mut idle = BTreeMap::new();
         for ((peer, _), handle) in self.links.borrow().iter() {
-            let ago = now.saturating_sub(handle.heard.get());
-            signs
-                .entry(peer.0)
+            let ago = now.saturating_sub(handle.received_at.get());
+            idle.entry(peer.0)
                 .and_modify(|least: &mut Time| *least = ago.min(*least))
                 .or_insert(ago);
         }
-        signs
+        idle
     }
 
     /// An id for a new client.
@@ -402,7 +401,7 @@ impl Hub {
     ) -> Rc<Handle> {
         let handle = Rc::new(Handle::default());
         handle.key.set(key);
-        handle.heard.set(self.now());
+        handle.received_at.set(self.now());
         if let Some(old) = self
             .links
             .borrow_mut()

@@ -95,7 +95,7 @@ async fn take_over(shared: &Shared, config: Config, changes: String) {
     let _ = shared
         .data
         .ask(move |hub| {
-            hub.tell(Input::Rules(rules(&config)));
+            hub.handle(Input::Rules(rules(&config)));
             hub.check_connections();
         })
         .await;

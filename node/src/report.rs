@@ -15,7 +15,7 @@ pub use mesh::{
     ReachAttempt, RequestStep, RequestTrace, Topic, Topics, Trace,
 };
 pub use queues::{DeadTask, DeadTasks, Queue, Queues, Retried, Tasks};
-pub use services::{Asked, Requests, Service, Services, Staff, Worker};
+pub use services::{Asked, Requests, Service, Services, Worker, WorkerTotals};
 pub use values::{Kept, Value, Values};
 
 pub use crate::forward::Amount;

@@ -133,7 +133,7 @@ impl View {
     /// Whether every other stopping member has handed its messages over.
     pub fn others_have_handed_on(&self, me: NodeId) -> bool {
         let mut leaving = self.others(me).filter(|it| it.is_live() && it.leaving);
-        leaving.all(Member::has_handed_on)
+        leaving.all(Member::has_handed_off)
     }
 
     fn others(&self, me: NodeId) -> impl Iterator<Item = &Member> {

@@ -23,8 +23,8 @@ time:
   `interest_unknown`
 - at the subscriber's node: `matched = delivered + dropped{place=\"subscriber\"} + queued`
 
-The boards are in [dashboards/grafana](../dashboards/grafana). This page is generated from the code
-and the boards: `cargo run -p chaos-tests -- metrics > docs/metrics.md`
+The dashboards are in [dashboards/grafana](../dashboards/grafana). This page is generated from the
+code and the dashboards: `cargo run -p chaos-tests -- metrics > docs/metrics.md`
 
 | metric | type | labels | meaning | boards |
 |---|---|---|---|---|
@@ -44,11 +44,11 @@ pub fn page(boards: &[(&str, Board)]) -> String {
         row(&mut page, boards, metric.name, [kind, &labels, metric.help]);
     }
     page.push_str("\nMetrics of the process, on Linux:\n\n");
-    page.push_str("| metric | type | labels | meaning | boards |\n|---|---|---|---|---|\n");
+    page.push_str("| metric | type | labels | meaning | dashboards |\n|---|---|---|---|---|\n");
     for (name, kind, help) in PROCESS_METRICS {
         row(&mut page, boards, name, [kind, "", help]);
     }
-    page.push_str("\nMetrics that are not on a board, with the reason:\n\n");
+    page.push_str("\nMetrics that are not on a dashboard, with the reason:\n\n");
     for (name, why) in NOT_ON_A_BOARD {
         line(&mut page, &format!("- `{name}`: {why}."));
     }

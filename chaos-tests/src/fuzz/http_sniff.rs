@@ -1,7 +1,7 @@
 //! The first bytes of a connection to the client port. The detected protocol must not depend on
 //! later bytes, and must agree with the ZMTP handshake.
 
-use zmesh_node::edge::sniff::{SNIFF_BYTES, SniffError, Spoken, sniff};
+use zmesh_node::edge::sniff::{Protocol, SNIFF_BYTES, SniffError, sniff};
 use zmesh_node::zmtp::greeting::{GreetingError, Mechanism, greeting};
 use zmesh_node::zmtp::handshake::HandshakeError;
 
@@ -19,15 +19,15 @@ pub fn run(bytes: &[u8]) {
         .position(|byte| *byte == b' ')
         .map(|end| &bytes[..end]);
     if method.is_some_and(is_method) {
-        assert_eq!(sniffed, Ok(Spoken::Http));
+        assert_eq!(sniffed, Ok(Protocol::Http));
     }
     let not_zmtp = matches!(
         run_handshake(true, bytes, usize::MAX).result,
         Err(HandshakeError::Greeting(GreetingError::NotZmtp))
     );
     match sniffed {
-        Ok(Spoken::Http) | Err(SniffError::Neither) if bytes != [1] => assert!(not_zmtp),
-        Ok(Spoken::Zmtp) => assert!(!not_zmtp || bytes.len() >= 10, "by its signature only"),
+        Ok(Protocol::Http) | Err(SniffError::Neither) if bytes != [1] => assert!(not_zmtp),
+        Ok(Protocol::Zmtp) => assert!(!not_zmtp || bytes.len() >= 10, "by its signature only"),
         _ => assert!(!not_zmtp),
     }
 }

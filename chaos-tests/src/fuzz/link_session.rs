@@ -128,7 +128,7 @@ impl Run {
                 router.handle_accepted_closed(peer);
             }
             6 if script.flag() => router.handle_refused(peer, now),
-            6 => router.handle_sign_of_life(peer, now),
+            6 => router.handle_link_alive(peer, now),
             _ => self.take_messages(peer, 255),
         }
     }
@@ -139,7 +139,7 @@ impl Run {
             return;
         };
         for _ in 0..most {
-            let again = self.router.take_again(peer);
+            let again = self.router.take_resend(peer);
             let message = again.or_else(|| self.router.take_message(peer));
             let Some(message) = message else { break };
             assert!(link.dialed, "there is no link to {peer:?}");

@@ -2,7 +2,7 @@
 //!
 //! The protocol is WebDriver (W3C): JSON over HTTP.
 
-use super::wait::{self, PATIENCE};
+use super::wait::{self, TIMEOUT};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -104,7 +104,7 @@ impl Browser {
     pub fn wait_text(&self, selector: &str, part: &str) {
         if !wait::comes_true(|| self.text(selector).contains(part)) {
             panic!(
-                "waited {PATIENCE:?} for {part:?} in {selector}: {}",
+                "waited {TIMEOUT:?} for {part:?} in {selector}: {}",
                 self.text(selector)
             );
         }

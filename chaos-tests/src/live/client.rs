@@ -4,7 +4,7 @@
 use super::language::Language;
 use super::running::Program;
 use super::token::{SHORT, token, tokens};
-use super::wait::PATIENCE;
+use super::wait::TIMEOUT;
 use std::collections::VecDeque;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -70,7 +70,7 @@ impl Client {
             synced: 0,
             probes: 0,
         };
-        let first = client.program.hear_within(PATIENCE).unwrap_or_default();
+        let first = client.program.read_line_within(TIMEOUT).unwrap_or_default();
         assert_eq!(first, "open", "{} did not start", client.what);
         if socket_type.ends_with("SUB") {
             client.command("subscribe", &[READY]);
@@ -121,7 +121,7 @@ impl Client {
     /// Waits until the client has executed all commands so far.
     pub fn sync(&mut self) {
         let wanted = self.synced + 1;
-        self.program.say("sync");
+        self.program.write_line("sync");
         self.until("it to catch up", |client| {
             (client.synced >= wanted).then_some(())
         });
@@ -159,7 +159,7 @@ impl Client {
     /// Publishes probes until `subscriber` receives one. It must have subscribed to them already.
     pub fn probe(&mut self, subscriber: &mut Self) {
         let before = subscriber.probes;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while subscriber.probes == before {
             assert!(
                 Instant::now() < deadline,
@@ -190,11 +190,11 @@ impl Client {
                 line.push_str(&token(frame));
             }
         }
-        self.program.say(&line);
+        self.program.write_line(&line);
     }
 
     fn until<T>(&mut self, what: &str, mut found: impl FnMut(&mut Self) -> Option<T>) -> T {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Some(found) = found(self) {
                 return found;
@@ -210,7 +210,7 @@ impl Client {
 
     /// Reads a line, if one arrives in time.
     fn take_line(&mut self, patience: Duration) -> bool {
-        let Some(line) = self.program.hear_within(patience) else {
+        let Some(line) = self.program.read_line_within(patience) else {
             return false;
         };
         let mut fields = line.split(' ').map(String::from);

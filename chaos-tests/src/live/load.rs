@@ -3,7 +3,7 @@
 use super::history::{self, RECORD_BYTES, Record};
 use super::language::Language;
 use super::network::Host;
-use super::wait::{self, PATIENCE};
+use super::wait::{self, TIMEOUT};
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Stdio};
@@ -198,7 +198,7 @@ impl Loader {
     /// Waits until it has ended by itself.
     pub fn wait_end(&mut self) {
         self.end();
-        let what = format!("{} to end within {PATIENCE:?}", self.what);
+        let what = format!("{} to end within {TIMEOUT:?}", self.what);
         wait::until(&what, || {
             self.child
                 .try_wait()

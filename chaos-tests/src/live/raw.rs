@@ -2,14 +2,14 @@
 
 use super::process::Node;
 use super::socket::publish_until;
-use super::wait::PATIENCE;
+use super::wait::TIMEOUT;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
 /// A TCP connection to a node.
 pub struct Raw {
-    /// The connection, with [`PATIENCE`] as its time-out.
+    /// The connection, with [`TIMEOUT`] as its time-out.
     pub stream: TcpStream,
 }
 
@@ -56,8 +56,8 @@ impl Raw {
     pub fn connect(address: &str) -> Self {
         let stream = TcpStream::connect(address).expect("the port is open");
         let limits = [
-            stream.set_read_timeout(Some(PATIENCE)),
-            stream.set_write_timeout(Some(PATIENCE)),
+            stream.set_read_timeout(Some(TIMEOUT)),
+            stream.set_write_timeout(Some(TIMEOUT)),
         ];
         limits
             .into_iter()
@@ -180,7 +180,7 @@ impl Raw {
         };
         limit(Duration::from_millis(1));
         let peeked = self.stream.peek(&mut byte);
-        limit(PATIENCE);
+        limit(TIMEOUT);
         peeked.is_ok_and(|count| count > 0)
     }
 }

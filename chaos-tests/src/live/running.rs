@@ -1,6 +1,6 @@
 //! A process that ends with the test.
 
-use super::wait::{self, PATIENCE};
+use super::wait::{self, TIMEOUT};
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
@@ -78,7 +78,7 @@ impl Program {
     ///
     /// # Panics
     /// If its stdin is closed.
-    pub fn say(&mut self, line: &str) {
+    pub fn write_line(&mut self, line: &str) {
         let stdin = self.stdin.as_mut().expect("stdin is open");
         // `writeln!` would need two system calls.
         let written = stdin.write_all(format!("{line}\n").as_bytes());
@@ -89,25 +89,25 @@ impl Program {
     ///
     /// # Panics
     /// If none arrives in time.
-    pub fn hear(&self) -> String {
-        self.hear_within(PATIENCE)
+    pub fn read_line(&self) -> String {
+        self.read_line_within(TIMEOUT)
             .expect("the program prints a line")
     }
 
     /// Returns the next line of its stdout, if one arrives in this time.
-    pub fn hear_within(&self, time: Duration) -> Option<String> {
+    pub fn read_line_within(&self, time: Duration) -> Option<String> {
         self.lines.recv_timeout(time).ok()
     }
 
     /// Returns the unread lines so far.
-    pub fn heard(&self) -> impl Iterator<Item = String> {
+    pub fn lines(&self) -> impl Iterator<Item = String> {
         self.lines.try_iter()
     }
 
     /// Returns the next line that does not begin with this text.
-    pub fn hear_but(&self, start: &str) -> String {
+    pub fn read_line_except(&self, start: &str) -> String {
         loop {
-            let line = self.hear();
+            let line = self.read_line();
             if !line.starts_with(start) {
                 return line;
             }

@@ -2,7 +2,7 @@
 
 use super::client::READY;
 use super::process::Node;
-use super::wait::{self, PATIENCE};
+use super::wait::{self, TIMEOUT};
 use std::time::{Duration, Instant};
 
 /// The frames of a message.
@@ -40,7 +40,7 @@ pub fn subscriber(context: &zmq::Context, endpoint: String, prefixes: &[&str]) -
     }
     let mut missing: Vec<&[u8]> = prefixes.iter().map(|prefix| prefix.as_bytes()).collect();
     while !missing.is_empty() {
-        let message = receive(&socket, PATIENCE).expect("subscriptions become ready");
+        let message = receive(&socket, TIMEOUT).expect("subscriptions become ready");
         assert_eq!(
             message[0],
             READY.as_bytes(),
@@ -57,7 +57,7 @@ pub fn subscriber(context: &zmq::Context, endpoint: String, prefixes: &[&str]) -
 /// If this takes too long.
 pub fn publisher(context: &zmq::Context, endpoint: String) -> zmq::Socket {
     let socket = connect(context, zmq::XPUB, &[endpoint]);
-    let asked = receive(&socket, PATIENCE).expect("the node asks for messages");
+    let asked = receive(&socket, TIMEOUT).expect("the node asks for messages");
     assert_eq!(asked, [[1]], "for all of them");
     socket
 }
@@ -102,7 +102,7 @@ pub fn receive(socket: &zmq::Socket, patience: Duration) -> Option<Message> {
 pub fn refuses_all(socket: &zmq::Socket, wrong: &[&[&str]]) {
     for frames in wrong {
         socket.send_multipart(*frames, 0).expect("a connection");
-        let answer = receive(socket, PATIENCE).expect("an answer");
+        let answer = receive(socket, TIMEOUT).expect("an answer");
         let start = [&b"$zmesh.error"[..], b"bad_request"];
         assert_eq!(answer[..2], start, "{frames:?}");
         assert!(!answer[2].is_empty());

@@ -58,9 +58,9 @@ impl Setting {
     fn through_proxies(&self, load: [&str; 2]) -> Result<f64> {
         let secret = quoted(&self.key.secret_file(), "secret-key");
         let first = self.start(&["proxy", &secret]);
-        let (publish, between) = (first.hear(), first.hear());
+        let (publish, between) = (first.read_line(), first.read_line());
         let second = self.start(&["proxy", &secret, &between, &self.public()]);
-        self.load(&publish, &second.hear(), load)
+        self.load(&publish, &second.read_line(), load)
     }
 
     fn through_mesh(&self, folder: &Path, load: [&str; 2]) -> Result<f64> {

@@ -9,7 +9,7 @@ use zmesh_node::core::{ClientKind, Core, Input, Output};
 use zmesh_node::drain::{Act, Facts, Steps};
 use zmesh_node::forward::{ClientId, Instance};
 use zmesh_node::guard::Guard;
-use zmesh_node::link::timing::JOIN_PATIENCE;
+use zmesh_node::link::timing::JOIN_TIMEOUT;
 use zmesh_node::link::wire::Hello;
 use zmesh_node::view::{Membership, View};
 
@@ -25,9 +25,9 @@ use super::process::ProcessId;
 use super::watch::Planted;
 
 /// After this time, a node announces again that it is ready, as in the node.
-const READY_PATIENCE: Time = Time::from_secs(2);
+const READY_TIMEOUT: Time = Time::from_secs(2);
 /// Default of `drain-timeout` in the node.
-pub const DRAIN_PATIENCE: Time = Time::from_secs(30);
+pub const DRAIN_TIMEOUT: Time = Time::from_secs(30);
 /// Maximum delay of a new ring, because another thread computes it.
 const VIEW_DELAY: Time = Time::from_millis(10);
 
@@ -138,7 +138,7 @@ impl Data {
             return;
         }
         self.phase = Phase::Leaving;
-        self.leaving = Some((Steps::begin(now), now + DRAIN_PATIENCE));
+        self.leaving = Some((Steps::begin(now), now + DRAIN_TIMEOUT));
         let publishers: Vec<ClientId> = self.publishers.keys().copied().collect();
         for client in publishers {
             self.close_client(client, now, outside);
@@ -170,7 +170,7 @@ impl Data {
         }
         if now >= self.core.router().next_deadline() {
             let link_activity = self.links.link_activity(now);
-            gossiper.machine.handle_signs_of_life(link_activity, now);
+            gossiper.machine.handle_link_activity(link_activity, now);
         }
         if now >= self.core.next_deadline() {
             self.core.handle(Input::Timeout, now);
@@ -302,7 +302,7 @@ impl Data {
             return;
         }
         let since = *self.join_since.get_or_insert(now);
-        let waited = now.saturating_sub(since) >= JOIN_PATIENCE;
+        let waited = now.saturating_sub(since) >= JOIN_TIMEOUT;
         if self.announce_ready_at.is_some_and(|at| at <= now) {
             self.announce_ready_at = None;
         }
@@ -310,7 +310,7 @@ impl Data {
             self.core.handle(Input::Joined, now);
             outside.watch.note_joined(self.process);
             gossiper.machine.set_ready(now);
-            self.announce_ready_at = Some(now + READY_PATIENCE);
+            self.announce_ready_at = Some(now + READY_TIMEOUT);
         }
     }
 
@@ -333,7 +333,7 @@ impl Data {
         let act = steps.advance(&facts, now);
         self.leaving = Some((steps, until));
         match act {
-            Some(Act::SayHandedOn) => gossiper.machine.set_handed_on(now),
+            Some(Act::AnnounceHandOff) => gossiper.machine.set_handed_off(now),
             Some(Act::Withdraw) => {
                 self.core.handle(Input::Withdrawal, now);
                 self.withdrawn = true;

@@ -13,7 +13,7 @@ use crate::live::namespace::monotonic;
 use crate::live::process::Node;
 use crate::live::raw::Raw;
 use crate::live::socket::connect;
-use crate::live::wait::{self, PATIENCE};
+use crate::live::wait::{self, TIMEOUT};
 use crate::sim::dice::Dice;
 
 /// Interval at which all sockets are read.
@@ -195,7 +195,7 @@ impl Clients {
         self.hung.clear();
         self.stopped.clear();
         self.short_lived.iter_mut().for_each(|it| it.socket = None);
-        let deadline = Instant::now() + 2 * PATIENCE;
+        let deadline = Instant::now() + 2 * TIMEOUT;
         while Instant::now() < deadline {
             let (begin, round) = (Instant::now(), monotonic());
             for client in &mut self.living {

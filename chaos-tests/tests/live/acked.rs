@@ -3,7 +3,7 @@
 
 use chaos_tests::live::options::zmesh;
 use chaos_tests::live::socket::{Message, receive, receive_data, subscriber};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Mesh, Node};
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ fn subscribe(node: &Node, prefix: &str) -> zmq::Socket {
 fn publish(socket: &zmq::Socket, id: &str, topic: &str, body: &str) -> Message {
     let frames = ["$zmesh.publish", id, topic, body];
     socket.send_multipart(frames, 0).unwrap();
-    receive(socket, PATIENCE).expect("an answer")
+    receive(socket, TIMEOUT).expect("an answer")
 }
 
 fn is_published(answer: &Message, id: &str, receivers: &str) {
@@ -55,7 +55,7 @@ fn a_message_is_acked_when_all_nodes_have_it_and_delivered_once() {
     is_published(&publish(&dealer, "3", "other", "x"), "3", "0");
     for socket in [&first, &second] {
         for body in ["x", ""] {
-            let got = receive_data(socket, PATIENCE).expect("a message");
+            let got = receive_data(socket, TIMEOUT).expect("a message");
             assert_eq!(got, [b"news.a", body.as_bytes()]);
         }
     }
@@ -63,7 +63,7 @@ fn a_message_is_acked_when_all_nodes_have_it_and_delivered_once() {
     let other = publisher(&mesh.nodes[0], "other desk");
     is_published(&publish(&other, "1", "news.a", "y"), "1", "2");
     for socket in [&first, &second] {
-        let got = receive_data(socket, PATIENCE).expect("a message");
+        let got = receive_data(socket, TIMEOUT).expect("a message");
         assert_eq!(got, [b"news.a", &b"y"[..]]);
     }
 }
@@ -88,7 +88,7 @@ fn pub_with_ack_prints_the_number_of_receivers() {
     publish(&["end"]);
     let mut came = Vec::new();
     while came.last().is_none_or(|it| it != "end") {
-        let got = receive_data(&listening, PATIENCE).expect("a message");
+        let got = receive_data(&listening, TIMEOUT).expect("a message");
         came.push(text(&got[1]));
     }
     assert_eq!(came, ["x", "x", "x", "end"]);
@@ -107,7 +107,7 @@ fn invalid_messages_get_an_error_and_the_connection_stays_open() {
         &["$zmesh.publish", "1", "$zmesh.ready"],
     ] {
         dealer.send_multipart(frames, 0).unwrap();
-        let answer = receive(&dealer, PATIENCE).expect("an answer");
+        let answer = receive(&dealer, TIMEOUT).expect("an answer");
         assert_eq!(text(&answer[0]), "$zmesh.error");
         assert_eq!(text(&answer[1]), "bad_request");
     }
@@ -130,7 +130,7 @@ fn a_publisher_that_does_not_wait_for_acks_is_throttled_and_loses_nothing() {
         }
     }
     while answers < 20_000 {
-        let answer = receive(&dealer, PATIENCE).expect("an answer");
+        let answer = receive(&dealer, TIMEOUT).expect("an answer");
         assert_eq!(text(&answer[0]), "$zmesh.published");
         answers += 1;
     }

@@ -4,7 +4,7 @@ use chaos_tests::live::http::{json, page};
 use chaos_tests::live::options::own_host;
 use chaos_tests::live::raw::{Raw, frame, greeting, ready};
 use chaos_tests::live::socket::{publisher, receive_data, subscriber};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Mesh, Node, Options, mesh, wait};
 use zmesh_node::report;
 
@@ -133,9 +133,9 @@ fn a_publisher_may_send_single_bytes() {
     for byte in all {
         sender.send(&[byte]);
     }
-    let received = receive_data(&receiver, PATIENCE).unwrap();
+    let received = receive_data(&receiver, TIMEOUT).unwrap();
     assert_eq!(received, [&b"slowly"[..], b"", &long]);
-    assert_eq!(receive_data(&receiver, PATIENCE).unwrap(), [b"slowly"]);
+    assert_eq!(receive_data(&receiver, TIMEOUT).unwrap(), [b"slowly"]);
 }
 
 #[test]
@@ -189,7 +189,7 @@ fn a_publisher_may_send_a_pong_within_a_message_as_libzmq_does() {
     sender.send(pong);
     sender.send(&frame(b"2", false));
     for number in ["1", "2"] {
-        let message = receive_data(&receiver, PATIENCE).expect("it comes");
+        let message = receive_data(&receiver, TIMEOUT).expect("it comes");
         assert_eq!(message, [b"key", number.as_bytes()]);
     }
     assert_eq!(node.closed("bad_frame"), 0);

@@ -53,11 +53,11 @@ fn pub_loses_no_message_at_its_start_and_sub_prints_immediately() {
     for round in 0..10 {
         let payload = format!("headline {round}");
         printed(&["pub", "news.today", &payload], &mesh.nodes[0].client);
-        assert_eq!(subscriber.hear(), format!("news.today\t{payload}"));
+        assert_eq!(subscriber.read_line(), format!("news.today\t{payload}"));
     }
     printed(&["pub", "news.today", "one", "two"], &mesh.nodes[1].client);
     assert_eq!(
-        [subscriber.hear(), subscriber.hear()],
+        [subscriber.read_line(), subscriber.read_line()],
         ["news.today\tone", "news.today\ttwo"]
     );
 }
@@ -81,7 +81,7 @@ fn pub_publishes_all_lines_of_a_pipe() {
         .write_all(lines.as_bytes())
         .unwrap();
     for number in 0..20_000 {
-        assert_eq!(subscriber.hear(), format!("pipe\t{number}"));
+        assert_eq!(subscriber.read_line(), format!("pipe\t{number}"));
     }
     assert!(publisher.wait().unwrap().success());
     assert_eq!(subscriber.wait_end(), Some(0), "--count ends it");
@@ -96,7 +96,7 @@ fn sub_json_prints_one_object_a_message() {
     socket
         .send_multipart([&b"j.1"[..], "grüße".as_bytes(), b"\xff\xfe", b""], 0)
         .unwrap();
-    let message: Value = serde_json::from_str(&subscriber.hear()).unwrap();
+    let message: Value = serde_json::from_str(&subscriber.read_line()).unwrap();
     assert_eq!(message["topic"], "j.1");
     assert_eq!(
         message["frames"],
@@ -160,7 +160,7 @@ fn a_node_may_have_as_many_connections_as_the_system_allows() {
     let mut shell = Command::new("sh");
     shell.args(["-c", &script]).env_remove("ZMESH_PROGRAM");
     let node = Program::start(shell);
-    assert!(node.hear().starts_with("ready "));
+    assert!(node.read_line().starts_with("ready "));
     let limits = std::fs::read_to_string(format!("/proc/{}/limits", node.pid())).unwrap();
     let files = limits
         .lines()

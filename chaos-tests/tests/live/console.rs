@@ -6,7 +6,7 @@ use chaos_tests::live::browser::Browser;
 use chaos_tests::live::raw::Raw;
 use chaos_tests::live::service::{self, StopOnDrop};
 use chaos_tests::live::socket::{connect, publisher, receive, receive_data, subscriber};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Mesh, Node, http, wait};
 use serde_json::{Value, json};
 use std::sync::atomic::AtomicBool;
@@ -108,7 +108,7 @@ fn the_page_shows_rates_and_a_click_explains_a_topic() {
     wait::until_true("rates above zero", || {
         for _ in 0..20 {
             sender.send_multipart([topic, "x"], 0).unwrap();
-            receive_data(&reader, PATIENCE).expect("the message comes");
+            receive_data(&reader, TIMEOUT).expect("the message comes");
         }
         number(&browser, taken) > 0.0 && number(&browser, delivered) > 0.0
     });
@@ -163,7 +163,7 @@ fn services_and_queues_are_shown_with_their_workers_and_problems() {
     browser.wait_text("#queues tbody", "! 2");
     browser.wait_text("#fact-unattended", "2 tasks without workers: nightly");
     assert_eq!(browser.text("#rates .chart:nth-child(10) strong"), "2");
-    let task = receive(&worker, PATIENCE).expect("a task comes");
+    let task = receive(&worker, TIMEOUT).expect("a task comes");
     let done = [&b"$zmesh.done"[..], &task[0]];
     worker.send_multipart(done, 0).unwrap();
     // A client that only pushes is not idle: it has sent three messages.
@@ -226,7 +226,7 @@ fn names_that_look_like_markup_stay_text() {
     // The page only shows topics with recent messages.
     wait::until_true("the topic", || {
         sender.send_multipart([topic, "x"], 0).unwrap();
-        receive_data(&reader, PATIENCE).expect("the message comes");
+        receive_data(&reader, TIMEOUT).expect("the message comes");
         browser.text("#topics tbody").contains(topic)
     });
     browser.run("document.querySelector('#topics tbody a').click()", &[]);

@@ -5,7 +5,7 @@
 use chaos_tests::live::options::zmesh;
 use chaos_tests::live::running::Program;
 use chaos_tests::live::socket::{publisher, receive_data, subscriber};
-use chaos_tests::live::wait::{self, PATIENCE};
+use chaos_tests::live::wait::{self, TIMEOUT};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use std::fs::{self, File};
 use std::net::TcpStream;
@@ -21,7 +21,7 @@ fn the_log_reports_a_shortage_once_and_the_node_recovers() {
     command.args(["node", "--port", "0", "--handshake-timeout", "300s"]);
     command.stderr(File::create(&log).unwrap());
     let node = Program::start(command);
-    let ready = node.hear();
+    let ready = node.read_line();
     let ports = ["client=", "gossip=", "link="].map(|name| {
         let address = ready.split(' ').find_map(|it| it.strip_prefix(name));
         address.unwrap().to_string()
@@ -69,5 +69,5 @@ fn the_log_reports_a_shortage_once_and_the_node_recovers() {
     publisher(&context, endpoint)
         .send_multipart(["topic", "body"], 0)
         .unwrap();
-    assert!(receive_data(&subscriber, PATIENCE).is_some());
+    assert!(receive_data(&subscriber, TIMEOUT).is_some());
 }

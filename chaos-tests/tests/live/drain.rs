@@ -5,7 +5,7 @@ use chaos_tests::live::options::{own_host, zmesh};
 use chaos_tests::live::raw::{Raw, frame, greeting};
 use chaos_tests::live::service::StopOnDrop;
 use chaos_tests::live::socket::{publisher, receive_data, subscriber};
-use chaos_tests::live::wait::{self, PATIENCE};
+use chaos_tests::live::wait::{self, TIMEOUT};
 use chaos_tests::live::{Mesh, Node, Options, http};
 use std::io::{BufRead, BufReader};
 use std::net::Shutdown;
@@ -124,7 +124,7 @@ fn a_drained_node_hands_over_its_messages_and_ends_successfully() {
         }
         for reader in &readers {
             for number in 0..COUNT {
-                let message = receive_data(reader, PATIENCE).expect("every message");
+                let message = receive_data(reader, TIMEOUT).expect("every message");
                 assert_eq!(message[1][..4], number.to_be_bytes());
             }
         }
@@ -328,7 +328,7 @@ fn nodes_that_leave_together_wait_for_messages_but_not_for_each_other() {
     for reader in &readers {
         let mut next = [0; 3];
         for _ in 0..3 * COUNT {
-            let message = receive_data(reader, PATIENCE).expect("every message");
+            let message = receive_data(reader, TIMEOUT).expect("every message");
             let topic = topics.iter().position(|it| it.as_bytes() == message[0]);
             let next = &mut next[topic.expect("one of the topics")];
             assert_eq!(message[1][..4], u32::to_be_bytes(*next));
@@ -421,7 +421,7 @@ fn a_leaving_node_withdraws_its_subscriptions_so_that_no_message_is_dropped() {
     let mut mesh = Mesh::start_with(2, FOR_EVER);
     while_publishing(&mut mesh, |mesh, reader, _| {
         for _ in 0..1000 {
-            receive_data(reader, PATIENCE).expect("what is published");
+            receive_data(reader, TIMEOUT).expect("what is published");
         }
         mesh.nodes[0].signal("TERM");
         ends_successfully(&mut mesh.nodes[0]);
@@ -436,7 +436,7 @@ fn publishers_of_a_restarted_node_lose_nothing() {
         let mut next = 0;
         let mut until = |target: u64| {
             while next < target {
-                let message = receive_data(reader, PATIENCE).expect("what is published");
+                let message = receive_data(reader, TIMEOUT).expect("what is published");
                 assert_eq!(message[1], next.to_string().as_bytes());
                 next += 1;
             }

@@ -3,7 +3,7 @@
 
 use chaos_tests::live::running::{Program, Running};
 use chaos_tests::live::socket::{publisher, receive, receive_data, subscriber};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Language, Mesh, wait};
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
@@ -145,7 +145,7 @@ fn a_message_with_an_id_is_delivered_once_in_all_languages() {
     let after = publisher(&context, mesh.nodes[0].endpoint());
     after.send_multipart(["STOCK.AAPL", "last"], 0).unwrap();
     for body in ["20100", "last"] {
-        let got = receive_data(&listening, PATIENCE).expect("a message");
+        let got = receive_data(&listening, TIMEOUT).expect("a message");
         assert_eq!(got, [b"STOCK.AAPL", body.as_bytes()]);
     }
 }
@@ -181,7 +181,7 @@ fn members_of_a_group_share_the_messages_in_all_languages() {
             .unwrap();
     }
     let came: Vec<(String, String)> = (0..300)
-        .map(|_| lines.recv_timeout(PATIENCE).expect("each quote is printed"))
+        .map(|_| lines.recv_timeout(TIMEOUT).expect("each quote is printed"))
         .collect();
     let nodes: BTreeSet<&String> = came.iter().map(|(node, _)| node).collect();
     let quotes: BTreeSet<&String> = came.iter().map(|(_, line)| line).collect();
@@ -207,12 +207,12 @@ fn workers_print_the_errors_of_their_node() {
         command.arg(worker.get_program()).args(worker.get_args());
         command.arg(node.get_last_endpoint().unwrap().unwrap());
         let worker = Program::start(command);
-        let asked = receive(&node, PATIENCE).expect("it asks for work");
+        let asked = receive(&node, TIMEOUT).expect("it asks for work");
         let error = ["$zmesh.error", "bad_request", "a credit is 1 to 10000", ""];
         let error = error.map(str::as_bytes);
         let message = [&asked[0][..]].into_iter().chain(error);
         node.send_multipart(message, 0).unwrap();
-        assert_eq!(worker.hear(), "bad_request: a credit is 1 to 10000");
+        assert_eq!(worker.read_line(), "bad_request: a credit is 1 to 10000");
     }
 }
 
@@ -227,13 +227,13 @@ fn workers_refuse_a_malformed_message_and_continue() {
         let folder = tempfile::tempdir().unwrap();
         for worker in existing(name, folder.path()) {
             let (node, _worker) = with_socket(worker, zmq::ROUTER);
-            let asked = receive(&node, PATIENCE).expect("it asks for work");
+            let asked = receive(&node, TIMEOUT).expect("it asks for work");
             for (body, expected) in [(malformed, "an order is"), (valid, done)] {
                 let frames = ["id"].into_iter().chain(body.split(' '));
                 let message = [&asked[0][..]].into_iter().chain(frames.map(str::as_bytes));
                 node.send_multipart(message, 0).unwrap();
                 let answer = loop {
-                    let message = receive(&node, PATIENCE).expect("an answer");
+                    let message = receive(&node, TIMEOUT).expect("an answer");
                     // It also repeats its registration.
                     if message[1] != asked[1] {
                         break String::from_utf8(message[1..].join(&b' ')).unwrap();
@@ -255,11 +255,11 @@ fn subscribers_continue_after_a_malformed_message() {
         let folder = tempfile::tempdir().unwrap();
         for subscriber in existing(name, folder.path()) {
             let (node, subscriber) = with_socket(subscriber, zmq::XPUB);
-            receive(&node, PATIENCE).expect("it subscribes");
+            receive(&node, TIMEOUT).expect("it subscribes");
             for message in [malformed, valid] {
                 node.send_multipart(message.split(' '), 0).unwrap();
             }
-            while !subscriber.hear().ends_with(printed) {}
+            while !subscriber.read_line().ends_with(printed) {}
         }
     }
 }

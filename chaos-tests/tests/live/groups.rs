@@ -3,7 +3,7 @@
 use chaos_tests::live::options::zmesh;
 use chaos_tests::live::running::Program;
 use chaos_tests::live::socket::{Message, connect, publisher, receive, refuses_all};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Mesh, Node, wait};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +18,7 @@ fn member(node: &Node, prefix: &str, group: &str, more: &[&str]) -> zmq::Socket 
     let socket = connect(&zmq::Context::new(), zmq::DEALER, &[node.endpoint()]);
     let frames = [&["$zmesh.subscribe", prefix, group], more].concat();
     socket.send_multipart(&frames, 0).unwrap();
-    let answer = receive(&socket, PATIENCE).expect("every node knows in time");
+    let answer = receive(&socket, TIMEOUT).expect("every node knows in time");
     assert_eq!(
         answer,
         [
@@ -41,7 +41,7 @@ fn next_comes(members: &[zmq::Socket]) -> usize {
         .iter()
         .map(|it| it.as_poll_item(zmq::POLLIN))
         .collect();
-    let ready = zmq::poll(&mut items, PATIENCE.as_millis() as i64).unwrap();
+    let ready = zmq::poll(&mut items, TIMEOUT.as_millis() as i64).unwrap();
     assert!(ready > 0, "a message comes");
     items.iter().position(zmq::PollItem::is_readable).unwrap()
 }
@@ -72,7 +72,7 @@ fn each_message_goes_to_one_member_and_members_get_equal_shares() {
     // round.
     while came.len() < COUNT as usize {
         let enough = COUNT as usize - came.len() > 6 * 20;
-        let patience = if enough { PATIENCE } else { Duration::ZERO };
+        let patience = if enough { TIMEOUT } else { Duration::ZERO };
         let mut found = false;
         for (index, member) in members.iter().enumerate() {
             let Some(message) = receive(member, patience) else {
@@ -98,7 +98,7 @@ fn each_message_goes_to_one_member_and_members_get_equal_shares() {
     assert!(fairness >= 0.95, "{shares:?}");
     // Another group gets all messages as well.
     for _ in 0..COUNT {
-        let message = receive(&alone, PATIENCE).expect("all of them");
+        let message = receive(&alone, TIMEOUT).expect("all of them");
         assert!(came.remove(&text(&message[2])));
         done(&alone, &message);
     }
@@ -187,7 +187,7 @@ fn messages_resent_after_a_crash_are_deduplicated_for_groups() {
                 .unwrap();
         }
         for _ in ids {
-            let answer = receive(&socket, PATIENCE).expect("an answer");
+            let answer = receive(&socket, TIMEOUT).expect("an answer");
             assert_eq!(
                 (text(&answer[0]), text(&answer[2])),
                 ("$zmesh.published".into(), "1".into())
@@ -199,11 +199,11 @@ fn messages_resent_after_a_crash_are_deduplicated_for_groups() {
     publish(&mesh.nodes[1], 0..200);
     let mut came = BTreeMap::new();
     while came.len() < 200 {
-        let message = receive(&listening, PATIENCE).expect("all of them");
+        let message = receive(&listening, TIMEOUT).expect("all of them");
         *came.entry(text(&message[1])).or_insert(0) += 1;
     }
     publish(&mesh.nodes[1], 100..201);
-    let last = receive(&listening, PATIENCE).expect("the new one alone");
+    let last = receive(&listening, TIMEOUT).expect("the new one alone");
     assert_eq!(last, [&b"fills"[..], b"200"]);
     assert!(came.values().all(|times| *times == 1), "{came:?}");
 }
@@ -231,7 +231,7 @@ fn invalid_messages_get_an_error_with_the_remedy() {
     refuses_all(&socket, &wrong);
     let sender = publisher(&zmq::Context::new(), mesh.nodes[0].endpoint());
     sender.send_multipart(["A", "x"], 0).unwrap();
-    assert_eq!(receive(&socket, PATIENCE).expect("it lives"), [b"A", b"x"]);
+    assert_eq!(receive(&socket, TIMEOUT).expect("it lives"), [b"A", b"x"]);
 }
 
 #[test]
@@ -275,7 +275,7 @@ fn a_member_on_the_command_line_with_a_count_returns_the_other_messages() {
             .send_multipart(["A", &number.to_string()], 0)
             .unwrap();
     }
-    let first = receive(&keeper, PATIENCE).expect("a message");
+    let first = receive(&keeper, TIMEOUT).expect("a message");
     let printed = (0..7).map(|_| {
         let mut command = zmesh();
         command.args(["sub", "A", "--group", "g", "--count", "1"]);
@@ -289,6 +289,6 @@ fn a_member_on_the_command_line_with_a_count_returns_the_other_messages() {
     keeper
         .send_multipart([&b"$zmesh.done"[..], &first[0]], 0)
         .unwrap();
-    let next = receive(&keeper, PATIENCE).expect("the next message");
+    let next = receive(&keeper, TIMEOUT).expect("the next message");
     assert_eq!((&next[2][..], next[0].contains(&b'.')), (&b"8"[..], false));
 }

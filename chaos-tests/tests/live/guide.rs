@@ -1,7 +1,7 @@
 //! Programs of the ZeroMQ guide that require messages to arrive in the order of publishing.
 
 use chaos_tests::live::socket::{connect, publisher, receive, receive_data, subscriber};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Mesh, wait};
 use std::collections::BTreeMap;
 use std::thread;
@@ -25,13 +25,13 @@ fn clone_state(endpoint: String) -> State {
     for prefix in ["$zmesh.ready", "kv."] {
         updates.set_subscribe(prefix.as_bytes()).unwrap();
     }
-    while receive(&updates, PATIENCE).expect("it gets ready") != [&b"$zmesh.ready"[..], b"kv."] {}
+    while receive(&updates, TIMEOUT).expect("it gets ready") != [&b"$zmesh.ready"[..], b"kv."] {}
     let requester = connect(&context, zmq::REQ, &[endpoint]);
     requester.send_multipart(["state", ""], 0).unwrap();
-    let snapshot = receive(&requester, PATIENCE).expect("a snapshot");
+    let snapshot = receive(&requester, TIMEOUT).expect("a snapshot");
     let (mut last, mut state): (u32, State) = serde_json::from_slice(&snapshot[0]).unwrap();
     loop {
-        let update = receive_data(&updates, PATIENCE).expect("an update");
+        let update = receive_data(&updates, TIMEOUT).expect("an update");
         let [key, number, value] = [0, 1, 2].map(|at| String::from_utf8_lossy(&update[at]));
         if key == "kv.end" {
             return state;
@@ -65,7 +65,7 @@ fn clones_have_the_final_state_of_their_server() {
     let mut state = State::new();
     // The clones connect while updates are published.
     let (mut number, mut answered, mut left) = (0, 0, COUNT);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while left > 0 {
         assert!(
             Instant::now() < deadline,
@@ -104,7 +104,7 @@ fn a_feed_of_json_objects_in_single_frames_stays_in_order() {
     }
     for reader in readers {
         for number in 0..COUNT {
-            let message = receive_data(&reader, PATIENCE).expect("an object");
+            let message = receive_data(&reader, TIMEOUT).expect("an object");
             assert_eq!(message, [object(number).to_string().into_bytes()]);
         }
     }

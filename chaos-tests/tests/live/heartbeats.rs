@@ -4,7 +4,7 @@
 use chaos_tests::live::raw::{Raw, frame, greeting, ready};
 use chaos_tests::live::service::worker;
 use chaos_tests::live::socket::{connect, publisher, receive};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Mesh, Node, wait};
 
 /// A PING with a time to live of 0.
@@ -99,9 +99,9 @@ fn the_request_of_a_hung_worker_goes_to_another() {
         workers.any(|it| it.outstanding == 1)
     });
     let other = worker(second, "twice", "1");
-    let request = receive(&other, PATIENCE).expect("it is asked instead");
+    let request = receive(&other, TIMEOUT).expect("it is asked instead");
     other.send_multipart([&request[0][..], b"done"], 0).unwrap();
-    assert_eq!(receive(&asking, PATIENCE).unwrap(), [b"done"]);
+    assert_eq!(receive(&asking, TIMEOUT).unwrap(), [b"done"]);
     first.wait_workers("twice", 1);
     assert_eq!(first.clients().len(), 1, "the requester has not gone");
 }
@@ -119,11 +119,11 @@ fn a_paused_worker_stays_connected_and_can_register_again() {
     // From here on, it answers no PING.
     node.wait_workers("echo", 0);
     let other = worker(node, "echo", "1");
-    let request = receive(&other, PATIENCE).expect("it is asked instead");
+    let request = receive(&other, TIMEOUT).expect("it is asked instead");
     other
         .send_multipart([&request[0][..], b"other"], 0)
         .unwrap();
-    assert_eq!(receive(&asking, PATIENCE).unwrap(), [b"other"]);
+    assert_eq!(receive(&asking, TIMEOUT).unwrap(), [b"other"]);
     drop(other);
     node.wait_workers("echo", 0);
     // It continues: its old reply is ignored, and then it registers again.
@@ -144,7 +144,7 @@ fn a_paused_worker_stays_connected_and_can_register_again() {
         }
     };
     stopped.send(&[frame(&new, true), frame(b"again", false)].concat());
-    assert_eq!(receive(&asking, PATIENCE).unwrap(), [b"again"]);
+    assert_eq!(receive(&asking, TIMEOUT).unwrap(), [b"again"]);
     assert_eq!(node.refused(), 0);
 }
 
@@ -174,9 +174,9 @@ fn a_paused_rep_socket_later_sends_the_correct_reply() {
     let (old, body) = request(&mut stopped);
     assert_eq!(body, b"1");
     let other = worker(node, "echo", "1");
-    let moved = receive(&other, PATIENCE).expect("it is asked instead");
+    let moved = receive(&other, TIMEOUT).expect("it is asked instead");
     other.send_multipart([&moved[0][..], b"other"], 0).unwrap();
-    assert_eq!(receive(&asking, PATIENCE).unwrap(), [b"other"]);
+    assert_eq!(receive(&asking, TIMEOUT).unwrap(), [b"other"]);
     drop(other);
     node.wait_workers("echo", 0);
     asking.send_multipart(["echo", "2"], 0).unwrap();
@@ -184,7 +184,7 @@ fn a_paused_rep_socket_later_sends_the_correct_reply() {
     let (new, body) = request(&mut stopped);
     assert_eq!(body, b"2");
     answer(&mut stopped, &new, b"again");
-    assert_eq!(receive(&asking, PATIENCE).unwrap(), [b"again"]);
+    assert_eq!(receive(&asking, TIMEOUT).unwrap(), [b"again"]);
 }
 
 /// The node's PINGs are behind messages that its socket does not read yet.
@@ -199,7 +199,7 @@ fn a_slow_group_member_without_credit_stays_a_member() {
     member.connect(&node.endpoint()).unwrap();
     let join = ["$zmesh.subscribe", "A", "g"];
     member.send_multipart(join, 0).unwrap();
-    let answer = receive(&member, PATIENCE).expect("it is a member");
+    let answer = receive(&member, TIMEOUT).expect("it is a member");
     assert_eq!(answer[0], b"$zmesh.subscribed");
     let sender = publisher(&context, node.endpoint());
     for number in 0..COUNT {
@@ -215,7 +215,7 @@ fn a_slow_group_member_without_credit_stays_a_member() {
     node.wait_workers("echo", 0);
     assert_eq!(node.queues()[0].workers.len(), 1);
     for number in 0..COUNT {
-        let message = receive(&member, PATIENCE).expect("all of them");
+        let message = receive(&member, TIMEOUT).expect("all of them");
         assert_eq!(message[1], number.to_be_bytes());
     }
 }
@@ -234,7 +234,7 @@ fn throttled_publishers_with_heartbeats_stay_connected_and_lose_nothing() {
         sender.set_heartbeat_ivl(3000).unwrap();
         sender.set_sndhwm(0).unwrap();
         sender.connect(&node.endpoint()).unwrap();
-        assert_eq!(receive(&sender, PATIENCE).expect("a subscription"), [[1]]);
+        assert_eq!(receive(&sender, TIMEOUT).expect("a subscription"), [[1]]);
         sender
     };
     let senders: Vec<zmq::Socket> = (0..PUBLISHERS).map(|_| connect()).collect();

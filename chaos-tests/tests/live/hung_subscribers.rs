@@ -2,7 +2,7 @@
 
 use chaos_tests::live::raw::Raw;
 use chaos_tests::live::socket::{publisher, receive_data, subscriber};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Mesh, Node, wait};
 
 /// Subscribers to these prefixes that do not read.
@@ -31,8 +31,7 @@ fn publish_and_read(node: &Node, topics: &[String], count: usize, size: usize) {
         let number = number.to_string();
         let frames = [topic.as_bytes(), number.as_bytes(), &body];
         sender.send_multipart(frames, 0).unwrap();
-        let message =
-            receive_data(&reader, PATIENCE).expect("an active subscriber gets everything");
+        let message = receive_data(&reader, TIMEOUT).expect("an active subscriber gets everything");
         assert_eq!(message[1], number.as_bytes());
     }
 }

@@ -5,7 +5,7 @@ use chaos_tests::live::mesh::settle;
 use chaos_tests::live::options::zmesh;
 use chaos_tests::live::socket::{Message, connect, publisher, receive, receive_data, subscriber};
 use chaos_tests::live::token::tokens;
-use chaos_tests::live::wait::{self, PATIENCE};
+use chaos_tests::live::wait::{self, TIMEOUT};
 use chaos_tests::live::{Client, Language, Mesh, Node, http};
 use zmesh_node::report;
 
@@ -20,7 +20,7 @@ fn publish(mesh: &Mesh, messages: &[[&str; 2]]) {
     let publisher = publisher(&context, mesh.nodes[0].endpoint());
     for message in messages {
         publisher.send_multipart(message, 0).unwrap();
-        let received = receive_data(&subscriber, PATIENCE).expect("it arrives");
+        let received = receive_data(&subscriber, TIMEOUT).expect("it arrives");
         assert_eq!(received, message.map(str::as_bytes));
     }
 }
@@ -32,7 +32,7 @@ fn kept(node: &Node, prefix: &str) -> Vec<Message> {
     for prefix in ["$zmesh.ready", prefix] {
         socket.set_subscribe(prefix.as_bytes()).unwrap();
     }
-    let messages = std::iter::from_fn(|| receive(&socket, PATIENCE));
+    let messages = std::iter::from_fn(|| receive(&socket, TIMEOUT));
     let mut messages: Vec<Message> = messages.take_while(|it| it[0] != b"$zmesh.ready").collect();
     messages.sort_unstable();
     messages
@@ -78,7 +78,7 @@ fn a_subscriber_at_two_nodes_receives_the_last_values_once() {
     for prefix in ["$zmesh.client.desk", "$zmesh.ready", "STATE."] {
         socket.set_subscribe(prefix.as_bytes()).unwrap();
     }
-    let received = std::iter::from_fn(|| receive(&socket, PATIENCE));
+    let received = std::iter::from_fn(|| receive(&socket, TIMEOUT));
     let first = received.take_while(|it| it[0] != b"$zmesh.ready");
     assert_eq!(first.count(), messages.len());
     let node = wait::until("a node to deliver", || {
@@ -91,7 +91,7 @@ fn a_subscriber_at_two_nodes_receives_the_last_values_once() {
     let mut update = |number: usize| {
         let message = [topics[number * 50].clone(), number.to_string()];
         publisher.send_multipart(&message, 0).unwrap();
-        let received = receive_data(&socket, PATIENCE).expect("it arrives");
+        let received = receive_data(&socket, TIMEOUT).expect("it arrives");
         assert_eq!(received, message.map(String::into_bytes));
     };
     (0..20).for_each(&mut update);
@@ -130,7 +130,7 @@ fn keep(node: &Node, messages: &[[&str; 2]]) {
         dealer.send_multipart(frames, 0).unwrap();
     }
     for _ in messages {
-        let acked = receive(&dealer, PATIENCE).expect("an ack");
+        let acked = receive(&dealer, TIMEOUT).expect("an ack");
         assert_eq!(acked[0], b"$zmesh.published", "{acked:?}");
     }
 }
@@ -217,7 +217,7 @@ fn a_req_socket_reads_many_values_in_pages() {
     loop {
         req.send_multipart([b"$zmesh.get", &b"STATE."[..], &next], 0)
             .unwrap();
-        let page = receive(&req, PATIENCE).expect("a page");
+        let page = receive(&req, TIMEOUT).expect("a page");
         let [kind, after, count, frames @ ..] = &page[..] else {
             panic!("{page:?}");
         };
@@ -238,7 +238,7 @@ fn a_req_socket_reads_many_values_in_pages() {
     // A DEALER socket gets them at its own pace.
     let dealer = connect(&context, zmq::DEALER, &[mesh.nodes[2].endpoint()]);
     dealer.send_multipart(["$zmesh.get", ""], 0).unwrap();
-    let received = std::iter::from_fn(|| receive(&dealer, PATIENCE));
+    let received = std::iter::from_fn(|| receive(&dealer, TIMEOUT));
     let received: Vec<Message> = received.take(3001).collect();
     let (end, values) = received.split_last().expect("an end");
     assert_eq!(end[..], [&b"$zmesh.end"[..], b"", b"3000"]);
@@ -263,7 +263,7 @@ fn a_wrong_get_gets_an_error_that_names_the_remedy() {
         let socket = connect(&context, kind, &[mesh.nodes[0].endpoint()]);
         for (frames, remedy) in cases {
             socket.send_multipart(frames, 0).unwrap();
-            let error = receive(&socket, PATIENCE).expect("an error");
+            let error = receive(&socket, TIMEOUT).expect("an error");
             assert_eq!(error[..2], [&b"$zmesh.error"[..], b"bad_request"]);
             let text = String::from_utf8_lossy(&error[2]);
             assert!(text.contains(remedy), "{frames:?}: {text}");
@@ -279,7 +279,7 @@ fn a_get_is_complete_or_fails_while_a_node_dies() {
     keep(&mesh.nodes[0], &messages);
     mesh.nodes[2].kill();
     let mut dealer = reader("DEALER", &mesh.nodes[0]);
-    let deadline = std::time::Instant::now() + PATIENCE;
+    let deadline = std::time::Instant::now() + TIMEOUT;
     loop {
         dealer.send(&["$zmesh.get", "STATE."]);
         let mut count = 0;

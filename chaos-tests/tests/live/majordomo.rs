@@ -3,7 +3,7 @@
 
 use chaos_tests::live::running::Program;
 use chaos_tests::live::socket::{connect, receive};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Language, Mesh, Node};
 
 /// The programs, and the protocol versions that they use.
@@ -44,22 +44,22 @@ fn clients_and_workers_of_both_versions_work_unchanged_at_any_node() {
         for (language, of_client) in PROGRAMS {
             let mut client = program_in(language, "client", of_client, &mesh.nodes[0], &service);
             for number in 0..50 {
-                client.say(&format!("a{number}\tb"));
+                client.write_line(&format!("a{number}\tb"));
                 let request = format!("request\ta{number}\tb");
-                assert_eq!(worker.hear_but("heartbeat"), request);
+                assert_eq!(worker.read_line_except("heartbeat"), request);
                 if of_client == "2" && of_worker == "2" {
-                    assert_eq!(client.hear(), format!("partial\ta{number}"));
-                    assert_eq!(client.hear(), "partial\tb");
+                    assert_eq!(client.read_line(), format!("partial\ta{number}"));
+                    assert_eq!(client.read_line(), "partial\tb");
                 }
                 let last = if of_client == "1" { "reply" } else { "final" };
-                assert_eq!(client.hear(), format!("{last}\ta{number}\tb\tdone"));
+                assert_eq!(client.read_line(), format!("{last}\ta{number}\tb\tdone"));
             }
         }
         // This client does not use Majordomo.
         let context = zmq::Context::new();
         let asking = connect(&context, zmq::REQ, &[mesh.nodes[0].endpoint()]);
         asking.send_multipart([&service, "x"], 0).unwrap();
-        let answer = receive(&asking, PATIENCE).expect("an answer");
+        let answer = receive(&asking, TIMEOUT).expect("an answer");
         assert_eq!(answer, [&b"x"[..], b"done"]);
         drop(worker);
         mesh.nodes[0].wait_workers(&service, 0);
@@ -72,13 +72,13 @@ fn other_workers_serve_majordomo_clients_and_errors_have_a_reason() {
     let service = service(&mesh);
     let mut management = program("client", "1", &mesh.nodes[0], "mmi.service");
     let mut is_there = || {
-        management.say(&service);
-        management.hear()
+        management.write_line(&service);
+        management.read_line()
     };
     assert_eq!(is_there(), "reply\t404");
     let mut client = program("client", "1", &mesh.nodes[0], &service);
-    client.say("a");
-    let line = client.hear();
+    client.write_line("a");
+    let line = client.read_line();
     assert!(
         line.starts_with("reply\t$zmesh.error\tno_worker\t"),
         "{line}"
@@ -89,14 +89,14 @@ fn other_workers_serve_majordomo_clients_and_errors_have_a_reason() {
     worker.send_multipart(frames, 0).unwrap();
     mesh.nodes[0].wait_workers(&service, 1);
     assert_eq!(is_there(), "reply\t200");
-    client.say("a");
-    let request = receive(&worker, PATIENCE).expect("a request");
+    client.write_line("a");
+    let request = receive(&worker, TIMEOUT).expect("a request");
     assert_eq!(request[1], b"a");
     worker.send_multipart([&request[0][..], b"b"], 0).unwrap();
-    assert_eq!(client.hear(), "reply\tb");
+    assert_eq!(client.read_line(), "reply\tb");
     let mut other = program("client", "2", &mesh.nodes[0], "mmi.other");
-    other.say("a");
-    assert_eq!(other.hear(), "final\t501");
+    other.write_line("a");
+    assert_eq!(other.read_line(), "final\t501");
 }
 
 #[test]
@@ -115,20 +115,20 @@ fn paused_workers_are_removed_and_register_again_later() {
         node.wait_workers(&service, 1);
         let mut client = program("client", version, node, &service);
         worker.signal("STOP");
-        client.say("a");
+        client.write_line("a");
         (service, worker, client)
     });
     for (service, worker, mut client) in paused {
         // Long before the deadline of the request.
-        let line = client.hear();
+        let line = client.read_line();
         assert!(line.contains("\t$zmesh.error\tworker_lost\t"), "{line}");
         node.wait_workers(&service, 0);
         worker.signal("CONT");
         // It completes its request, is told to disconnect, and registers again.
         node.wait_workers(&service, 1);
-        client.say("b");
+        client.write_line("b");
         let last = if service == "echo1" { "reply" } else { "final" };
-        while client.hear() != format!("{last}\tb\tdone") {}
+        while client.read_line() != format!("{last}\tb\tdone") {}
     }
 }
 
@@ -142,9 +142,9 @@ fn a_worker_registers_again_when_its_node_restarts() {
     mesh.nodes[1].restart();
     // Its socket reconnects by itself, but the restarted node receives a heartbeat of an unknown
     // worker.
-    assert_eq!(worker.hear_but("heartbeat"), "disconnect");
+    assert_eq!(worker.read_line_except("heartbeat"), "disconnect");
     mesh.nodes[0].wait_workers("echo", 1);
     let mut client = program("client", "2", &mesh.nodes[0], "echo");
-    client.say("a");
-    assert_eq!(client.hear(), "final\ta\tdone");
+    client.write_line("a");
+    assert_eq!(client.read_line(), "final\ta\tdone");
 }

@@ -2,7 +2,7 @@
 //! every second reply reaches the node that did not send the request.
 
 use chaos_tests::live::socket::{Message, connect, publisher, receive};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Mesh, wait};
 use std::collections::BTreeSet;
 
@@ -39,7 +39,7 @@ fn wait_workers(mesh: &Mesh, count: usize) {
 }
 
 fn next(socket: &zmq::Socket) -> Message {
-    receive(socket, PATIENCE).expect("something comes")
+    receive(socket, TIMEOUT).expect("something comes")
 }
 
 /// Sends requests one after another. `answer` creates the reply of the worker.

@@ -4,7 +4,7 @@ use chaos_tests::live::http::{self, metric};
 use chaos_tests::live::network::Network;
 use chaos_tests::live::raw::Raw;
 use chaos_tests::live::socket::{connect, publisher, receive, receive_data, subscriber};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Mesh, Node, wait};
 use std::collections::BTreeSet;
 use zmesh_node::report;
@@ -12,7 +12,7 @@ use zmesh_node::report;
 /// Reads events until one has this kind and this subject.
 fn until_event(socket: &zmq::Socket, event: &str, subject: &str) -> report::Event {
     loop {
-        let message = receive(socket, PATIENCE).expect("the event comes");
+        let message = receive(socket, TIMEOUT).expect("the event comes");
         let received: report::Event = serde_json::from_slice(&message[1]).expect("it is JSON");
         assert_eq!(
             message[0],
@@ -82,7 +82,7 @@ fn a_subscription_to_all_topics_excludes_events() {
     assert!(first.event.starts_with("member."));
     let sender = publisher(&context, mesh.nodes[0].endpoint());
     sender.send_multipart(["last", ""], 0).unwrap();
-    let message = receive_data(&all, PATIENCE).expect("the message comes");
+    let message = receive_data(&all, TIMEOUT).expect("the message comes");
     assert_eq!(message[0], b"last", "nothing came before it");
 }
 
@@ -145,7 +145,7 @@ fn the_counters_of_an_idle_mesh_balance() {
         }
         sender.send_multipart(["$forbidden", ""], 0).unwrap();
         for _ in 0..5 {
-            receive_data(&fast, PATIENCE).expect("the fast one gets all");
+            receive_data(&fast, TIMEOUT).expect("the fast one gets all");
         }
     }
     let dropped = |mesh: &Mesh, labels: &str| {
@@ -170,7 +170,7 @@ fn the_counters_of_an_idle_mesh_balance() {
         sender.send_multipart([topic.as_bytes(), b"x"], 0).unwrap();
     }
     for _ in 0..1000 {
-        receive_data(&fast, PATIENCE).expect("all of them");
+        receive_data(&fast, TIMEOUT).expect("all of them");
     }
     wait::until_true("rest without it", || {
         mesh.nodes.iter().all(|node| unaccounted(node) == [0.0; 3])
@@ -205,7 +205,7 @@ fn a_page_of_metrics_stays_small_with_a_thousand_topics_and_clients() {
             sender.send_multipart([topic.as_bytes(), b"x"], 0).unwrap();
         }
         for _ in 0..1000 {
-            receive_data(&reader, PATIENCE).expect("all of them");
+            receive_data(&reader, TIMEOUT).expect("all of them");
         }
         series().0 == 20
     });
@@ -230,7 +230,7 @@ fn every_metric_exists_and_has_the_labels_cluster_and_node() {
         .send_multipart(["$zmesh.work", &queue, "1"], 0)
         .unwrap();
     socket.send_multipart(["nobody", "body"], 0).unwrap();
-    receive(&socket, PATIENCE).expect("an error");
+    receive(&socket, TIMEOUT).expect("an error");
     let (_, text) = http::page(&node.client, "/metrics").unwrap();
     let whose = format!("cluster=\"{}\"", mesh.cluster);
     let mut names = BTreeSet::new();

@@ -4,7 +4,7 @@ use chaos_tests::live::options::zmesh;
 use chaos_tests::live::raw::Raw;
 use chaos_tests::live::running::Program;
 use chaos_tests::live::socket::{connect, publisher, receive_data, subscriber};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Mesh, Node, wait};
 use serde_json::Value;
 use std::io::{Read, Write};
@@ -136,7 +136,7 @@ fn trace_prints_every_hop_across_three_nodes_and_reaches_no_client() {
     );
     let sender = publisher(&context, mesh.nodes[0].endpoint());
     sender.send_multipart([&topic, "last"], 0).unwrap();
-    let message = receive_data(&reader, PATIENCE).expect("the message comes");
+    let message = receive_data(&reader, TIMEOUT).expect("the message comes");
     assert_eq!(message[1], b"last", "no traced message was delivered");
 }
 
@@ -352,13 +352,13 @@ fn events_prints_a_line_when_a_member_dies_and_ends_after_the_count() {
     let scripts = events(&["--json", "member."], &mesh.nodes[1]);
     wait_followed(&mesh.nodes[1]);
     mesh.nodes.remove(2).kill();
-    let line = people.hear();
+    let line = people.read_line();
     assert!(
         line.contains("  n1        member.dead        member n3 is dead"),
         "{line}"
     );
     assert_eq!(people.wait_end(), Some(0));
-    let dead = std::iter::repeat_with(|| scripts.hear())
+    let dead = std::iter::repeat_with(|| scripts.read_line())
         .map(|line| serde_json::from_str::<report::Event>(&line).unwrap())
         .find(|event| event.event == "member.dead")
         .unwrap();
@@ -374,7 +374,7 @@ fn mesh_events_come_from_all_members_including_new_ones() {
     mesh.settle();
     wait_followed(&mesh.nodes[2]);
     mesh.nodes.remove(1).kill();
-    let lines = [events.hear(), events.hear()];
+    let lines = [events.read_line(), events.read_line()];
     for node in ["n1", "n3"] {
         let expected = format!("  {node}        member.dead        member n2 is dead");
         let times = lines.iter().filter(|line| line.contains(&expected)).count();

@@ -5,7 +5,7 @@ use chaos_tests::live::options::zmesh;
 use chaos_tests::live::raw::Raw;
 use chaos_tests::live::service::worker;
 use chaos_tests::live::socket::{Message, connect, publisher, receive, receive_data, subscriber};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Mesh, Node, wait};
 
 const LIMITS: [&str; 4] = ["--max-message", "1MiB", "--max-frames", "10"];
@@ -32,7 +32,7 @@ fn dealer(node: &Node) -> zmq::Socket {
 }
 
 fn next_message(socket: &zmq::Socket) -> Message {
-    receive(socket, PATIENCE).expect("an answer")
+    receive(socket, TIMEOUT).expect("an answer")
 }
 
 /// Checks that the error names the limit and the remedy.
@@ -62,7 +62,7 @@ fn other_messages_and_tasks_are_delivered() {
             socket.send_multipart(["topic", "after"], 0).unwrap();
         }
         for body in [b"before", &b"after"[..]] {
-            let message = receive_data(&subscriber, PATIENCE).expect("a message");
+            let message = receive_data(&subscriber, TIMEOUT).expect("a message");
             assert_eq!(message, [b"topic", body]);
             assert_eq!(next_message(&puller)[1], body);
         }

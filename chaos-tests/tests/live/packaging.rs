@@ -4,7 +4,7 @@
 
 use chaos_tests::live::options::{program, zmesh};
 use chaos_tests::live::running::Program;
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::tidy::root;
 use std::fs;
 use std::os::unix::net::UnixDatagram;
@@ -106,7 +106,7 @@ fn a_node_reports_when_it_is_ready_reloads_and_stops() {
     fs::write(&settings, "drain-timeout = \"70s\"\n").expect("room for settings");
     let socket = folder.path().join("notify");
     let manager = UnixDatagram::bind(&socket).expect("a socket");
-    manager.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    manager.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     let mut node = start(&settings, &socket);
     let ready = report(&manager);
     assert!(ready.starts_with("READY=1\nSTATUS=Ready for clients at 127.0.0.1:"));

@@ -3,7 +3,7 @@
 
 use chaos_tests::live::Mesh;
 use chaos_tests::live::socket::{connect, receive};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 
 /// A socket at the first node with this user name.
 fn named(context: &zmq::Context, kind: zmq::SocketType, mesh: &Mesh, name: &str) -> zmq::Socket {
@@ -21,9 +21,9 @@ fn a_rep_socket_serves_the_service_in_its_user_name() {
     let worker = named(&context, zmq::REP, &mesh, "serve:upper");
     let requester = connect(&context, zmq::REQ, &[mesh.nodes[1].endpoint()]);
     requester.send_multipart(["upper", "a"], 0).unwrap();
-    assert_eq!(receive(&worker, PATIENCE).expect("the request"), [b"a"]);
+    assert_eq!(receive(&worker, TIMEOUT).expect("the request"), [b"a"]);
     worker.send("A", 0).unwrap();
-    assert_eq!(receive(&requester, PATIENCE).expect("the answer"), [b"A"]);
+    assert_eq!(receive(&requester, TIMEOUT).expect("the answer"), [b"A"]);
 }
 
 #[test]
@@ -32,5 +32,5 @@ fn a_pull_socket_works_for_the_queue_in_its_user_name() {
     let worker = named(&context, zmq::PULL, &mesh, "work:jobs");
     let pusher = connect(&context, zmq::PUSH, &[mesh.nodes[1].endpoint()]);
     pusher.send_multipart(["jobs", "a"], 0).unwrap();
-    assert_eq!(receive(&worker, PATIENCE).expect("the task"), [b"a"]);
+    assert_eq!(receive(&worker, TIMEOUT).expect("the task"), [b"a"]);
 }

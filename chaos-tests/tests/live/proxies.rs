@@ -4,7 +4,7 @@
 use chaos_tests::live::proxy::Proxy;
 use chaos_tests::live::service::{StopOnDrop, serve};
 use chaos_tests::live::socket::{Message, connect, receive, receive_data, subscriber};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Mesh, wait};
 use std::sync::atomic::AtomicBool;
 
@@ -26,7 +26,7 @@ const ASKERS: [(zmq::SocketType, SetUp); 5] = [
 /// Sends a request, and returns the first received message.
 fn ask(socket: &zmq::Socket, frames: &[&str]) -> Message {
     socket.send_multipart(frames, 0).unwrap();
-    receive(socket, PATIENCE).expect("it ends in time")
+    receive(socket, TIMEOUT).expect("it ends in time")
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn messages_published_through_a_proxy_are_acked() {
     assert_eq!([&wrong[1][..], &wrong[3]], [&b"bad_request"[..], b"8"]);
     ask(&desks[0], &["$zmesh.publish", "9", "news.a", "last"]);
     for body in ["first", "second", "last"] {
-        let message = receive_data(&listening, PATIENCE).expect("a message");
+        let message = receive_data(&listening, TIMEOUT).expect("a message");
         assert_eq!(message[1], body.as_bytes());
     }
 }

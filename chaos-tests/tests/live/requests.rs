@@ -6,7 +6,7 @@ use chaos_tests::live::raw::{Raw, frame};
 use chaos_tests::live::running::Running;
 use chaos_tests::live::service::worker;
 use chaos_tests::live::socket::{Message, connect, receive};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Mesh, Node, wait};
 use std::collections::BTreeSet;
 use std::process::Stdio;
@@ -27,7 +27,7 @@ fn ask(socket: &zmq::Socket, service: &str, body: &[&str]) -> Message {
     let mut frames = vec![service];
     frames.extend(body);
     socket.send_multipart(frames, 0).unwrap();
-    receive(socket, PATIENCE).expect("it ends in time")
+    receive(socket, TIMEOUT).expect("it ends in time")
 }
 
 /// The code of an error.
@@ -43,7 +43,7 @@ fn code(answer: &Message) -> &str {
 
 /// Replies to one request with its own body after a word.
 fn answer_one(socket: &zmq::Socket) -> Message {
-    let request = receive(socket, PATIENCE).expect("a request comes");
+    let request = receive(socket, TIMEOUT).expect("a request comes");
     let mut answer = vec![request[0].clone(), b"done".to_vec()];
     answer.extend_from_slice(&request[1..]);
     socket.send_multipart(answer, 0).unwrap();
@@ -77,7 +77,7 @@ fn a_request_at_one_node_is_answered_by_a_worker_at_another() {
         let large = "x".repeat(3 << 20);
         let request = ["$zmesh.request", "my name", &service, &large];
         dealer.send_multipart(request, 0).unwrap();
-        let answer = receive(&dealer, PATIENCE).expect("it comes");
+        let answer = receive(&dealer, TIMEOUT).expect("it comes");
         assert_eq!(answer[..2], [&b"$zmesh.reply"[..], b"my name"]);
         assert_eq!(answer[3], large.as_bytes());
         drop(worker.join());
@@ -110,7 +110,7 @@ fn a_req_socket_with_correlation_never_accepts_a_late_reply() {
     for _ in 0..2 {
         answer_one(&worker);
     }
-    let answer = receive(&asking, PATIENCE).expect("an answer");
+    let answer = receive(&asking, TIMEOUT).expect("an answer");
     assert_eq!(answer, [&b"done"[..], b"asked instead"]);
     // Errors and the replies of Majordomo workers also reach the requester.
     assert_eq!(code(&ask(&asking, "nobody", &[])), "no_worker");
@@ -132,7 +132,7 @@ fn failed_requests_get_an_error() {
     assert_eq!(text(&answer[3]), text(&request[0]));
     std::thread::scope(|scope| {
         scope.spawn(move || {
-            receive(&stalled, PATIENCE).expect("a request comes");
+            receive(&stalled, TIMEOUT).expect("a request comes");
             drop(stalled);
         });
         assert_eq!(code(&ask(&asking, &service, &["b"])), "worker_lost");
@@ -146,12 +146,12 @@ fn idempotent_requests_are_retried_when_a_worker_is_lost() {
     let first = worker(&mesh.nodes[1], "twice", "1");
     let asking = requester(&mesh.nodes[0]);
     asking.send_multipart(["twice", "body"], 0).unwrap();
-    let request = receive(&first, PATIENCE).expect("a request comes");
+    let request = receive(&first, TIMEOUT).expect("a request comes");
     let second = worker(&mesh.nodes[2], "twice", "1");
     drop(first);
     let again = answer_one(&second);
     assert_eq!(text(&again[0]), format!("{}.1", text(&request[0])));
-    let answer = receive(&asking, PATIENCE).expect("an answer");
+    let answer = receive(&asking, TIMEOUT).expect("an answer");
     assert_eq!(answer, [&b"done"[..], b"body"]);
     assert_eq!(mesh.nodes[0].metric("zmesh_request_retries_total", ""), 1);
 }
@@ -177,9 +177,9 @@ fn the_circuit_breaker_opens_after_failures_and_closes_when_a_worker_succeeds() 
     for _ in 0..2 {
         let worker = worker(&mesh.nodes[1], "weak", "1");
         asking.send_multipart(["weak", "body"], 0).unwrap();
-        receive(&worker, PATIENCE).expect("a request comes");
+        receive(&worker, TIMEOUT).expect("a request comes");
         drop(worker);
-        let answer = receive(&asking, PATIENCE).expect("it ends in time");
+        let answer = receive(&asking, TIMEOUT).expect("it ends in time");
         assert_eq!(code(&answer), "worker_lost");
     }
     let answer = ask(&asking, "weak", &["body"]);
@@ -216,12 +216,12 @@ fn rep_sockets_serve_the_service_of_their_port() {
     std::thread::scope(|scope| {
         let rep = scope.spawn(move || {
             for _ in 0..20 {
-                let request = receive(&rep, PATIENCE).expect("a request comes");
+                let request = receive(&rep, TIMEOUT).expect("a request comes");
                 let answer = [&b"done"[..], &request[0], b""];
                 rep.send_multipart(answer, 0).unwrap();
             }
             // One that it has when it goes is lost.
-            receive(&rep, PATIENCE).expect("a request comes");
+            receive(&rep, TIMEOUT).expect("a request comes");
         });
         for number in 0..20 {
             let number = number.to_string();
@@ -250,9 +250,9 @@ fn requests_fail_immediately_when_their_workers_node_dies() {
     asking
         .send_multipart([service.as_str(), "body"], 0)
         .unwrap();
-    receive(&worker, PATIENCE).expect("a request comes");
+    receive(&worker, TIMEOUT).expect("a request comes");
     mesh.nodes.remove(2).kill();
-    let answer = receive(&asking, PATIENCE).expect("it ends in time");
+    let answer = receive(&asking, TIMEOUT).expect("it ends in time");
     assert_eq!(code(&answer), "worker_lost");
 }
 
@@ -266,7 +266,7 @@ fn a_drain_waits_for_requests_in_flight() {
     asking
         .send_multipart([service.as_str(), "body"], 0)
         .unwrap();
-    let request = receive(&worker, PATIENCE).expect("a request comes");
+    let request = receive(&worker, TIMEOUT).expect("a request comes");
     let leaving = mesh.nodes.remove(1);
     leaving.signal("TERM");
     leaving.logged("draining");
@@ -277,7 +277,7 @@ fn a_drain_waits_for_requests_in_flight() {
     worker
         .send_multipart([&request[0], &b"late".to_vec()], 0)
         .unwrap();
-    assert_eq!(receive(&asking, PATIENCE).unwrap(), [b"late"]);
+    assert_eq!(receive(&asking, TIMEOUT).unwrap(), [b"late"]);
     let mut leaving = leaving;
     assert_eq!(leaving.wait_end(), Some(0));
 }
@@ -317,7 +317,7 @@ fn invalid_messages_get_an_error_without_other_effects() {
     socket.send_multipart([&old, "body"], 0).unwrap();
     for frames in bad {
         socket.send_multipart(frames, 0).unwrap();
-        let answer = receive(&socket, PATIENCE).expect("an answer");
+        let answer = receive(&socket, TIMEOUT).expect("an answer");
         assert_eq!(code(&answer), "bad_request", "{frames:?}");
     }
     socket
@@ -326,14 +326,14 @@ fn invalid_messages_get_an_error_without_other_effects() {
     socket.send_multipart([&old, "body"], 0).unwrap();
     for id in ["nobody-1", "0000000000000001-1", &format!("{old}0")] {
         socket.send_multipart([id, "body"], 0).unwrap();
-        let answer = receive(&socket, PATIENCE).expect("an answer");
+        let answer = receive(&socket, TIMEOUT).expect("an answer");
         assert_eq!(code(&answer), "bad_request", "{id}");
     }
     // The connection stays open, and other clients are not affected.
     let asking = requester(node);
     asking.send_multipart(["a", "body"], 0).unwrap();
     let request = answer_one(&socket);
-    let answer = receive(&asking, PATIENCE).unwrap();
+    let answer = receive(&asking, TIMEOUT).unwrap();
     assert_eq!(answer, [&b"done"[..], b"body"]);
     // A repeated reply is no error, either.
     socket
@@ -391,7 +391,7 @@ fn a_request_can_be_explained_by_its_id() {
     let asking = requester(&mesh.nodes[0]);
     asking.send_multipart([&service, "x"], 0).unwrap();
     let request = answer_one(&worker);
-    receive(&asking, PATIENCE).expect("an answer");
+    receive(&asking, TIMEOUT).expect("an answer");
     let id = text(&request[0]);
     let trace = |node: usize, id: &str| {
         let address = &mesh.nodes[node].client;

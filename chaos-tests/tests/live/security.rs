@@ -188,7 +188,7 @@ fn commands_of_the_same_user_on_the_same_host_need_no_key() {
     node.args(["--port", "0", "--gossip-port", "0", "--link-port", "0"]);
     node.stderr(fs::File::create(&log).unwrap());
     let mut node = Program::start(node);
-    let ready = node.hear();
+    let ready = node.read_line();
     let address = ready.split(" client=").nth(1).unwrap();
     let address = address.split(' ').next().unwrap();
     let files = || fs::read_dir(folder.path().join("zmesh")).unwrap().flatten();
@@ -217,7 +217,7 @@ fn zmesh_dev_is_open_even_if_the_environment_has_a_key() {
     command.args(["dev", "--nodes", "2", "--port", "0"]);
     command.env("ZMESH_KEY", keys.path("mesh.key_secret"));
     let mut dev = Program::start(command);
-    while dev.hear() != "Ctrl-C ends them all." {}
+    while dev.read_line() != "Ctrl-C ends them all." {}
     dev.signal("TERM");
     assert_eq!(dev.wait_end(), Some(0));
 }
@@ -232,7 +232,7 @@ fn zmesh_dev_can_have_a_key() {
     ]);
     let mut dev = Program::start(command);
     let line = wait::until("the command to try", || {
-        Some(dev.hear()).filter(|it| it.contains(" sub --node "))
+        Some(dev.read_line()).filter(|it| it.contains(" sub --node "))
     });
     assert!(line.contains(&format!("--key {key}")), "{line}");
     // The printed command must work unchanged, and receive the encrypted quotes of the demo.
@@ -264,7 +264,7 @@ fn the_example_connects_with_the_public_key_in_every_language() {
     let published = run(&[&quote[..], &["--node", &node.client]].concat());
     assert!(published.status.success(), "{published:?}");
     for subscriber in &subscribers {
-        assert_eq!(subscriber.hear(), "STOCK.AAPL 187.32");
+        assert_eq!(subscriber.read_line(), "STOCK.AAPL 187.32");
     }
 }
 

@@ -43,7 +43,7 @@ fn variables_of_services_are_ignored_with_a_warning() {
     command.args(["node", "--port", "0"]).envs(LINKS);
     command.stderr(std::fs::File::create(&log).unwrap());
     let node = Program::start(command);
-    assert!(node.hear().starts_with("ready "));
+    assert!(node.read_line().starts_with("ready "));
     wait::until_true("one warning that names them all", || {
         let log = std::fs::read_to_string(&log).unwrap();
         let lines = log.lines().filter(|it| it.contains("enableServiceLinks"));

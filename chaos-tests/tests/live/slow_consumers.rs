@@ -5,7 +5,7 @@ use chaos_tests::live::raw::Raw;
 use chaos_tests::live::running::Program;
 use chaos_tests::live::service::worker;
 use chaos_tests::live::socket::{connect, publisher, receive, receive_data, subscriber};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Language, Mesh, Node, wait};
 use zmesh_node::report;
 
@@ -64,7 +64,7 @@ fn a_hung_subscriber_delays_no_others_and_its_losses_are_counted() {
                 sender.send_multipart(frames, 0).unwrap();
             }
             for expected in first..first + AT_ONCE {
-                let message = receive_data(&healthy, PATIENCE).expect("the healthy one gets all");
+                let message = receive_data(&healthy, TIMEOUT).expect("the healthy one gets all");
                 assert_eq!(number(&message[1]), expected);
             }
         }
@@ -94,19 +94,19 @@ fn reader(endpoint: &str) -> Program {
     let mut command = Language::Python.program("slow");
     command.args([endpoint, "T"]);
     let program = Program::start(command);
-    assert_eq!(program.hear(), "open");
+    assert_eq!(program.read_line(), "open");
     program
 }
 
 /// Lets it read. Returns its output before `end`.
 fn read(reader: &mut Program, mesh: &Mesh, sender: &zmq::Socket) -> Vec<String> {
-    reader.say("");
+    reader.write_line("");
     wait::until_true("an empty queue, which has room for the end", || {
         let clients = last(mesh).clients();
         clients.iter().all(|it| it.queue_messages == 0)
     });
     sender.send_multipart(["T", "end"], 0).unwrap();
-    let lines = std::iter::repeat_with(|| reader.hear());
+    let lines = std::iter::repeat_with(|| reader.read_line());
     lines.take_while(|line| line != "end").collect()
 }
 
@@ -279,7 +279,7 @@ fn a_full_queue_throttles_only_publishers_of_its_topics() {
         sender.send_multipart(frames, 0).unwrap();
     }
     for expected in 0..300 {
-        let message = receive_data(&prices, PATIENCE).expect("all prices come");
+        let message = receive_data(&prices, TIMEOUT).expect("all prices come");
         assert_eq!(number(&message[1]), expected);
     }
     assert!(held_back(), "orders wait still");
@@ -313,11 +313,11 @@ fn requests_work_while_a_subscriber_throttles_all_publishers() {
     let asking = connect(&context, zmq::REQ, &[node.endpoint()]);
     for _ in 0..10 {
         asking.send_multipart(["service", "body"], 0).unwrap();
-        let request = receive(&worker, PATIENCE).expect("a request");
+        let request = receive(&worker, TIMEOUT).expect("a request");
         worker
             .send_multipart([&request[0][..], b"done"], 0)
             .unwrap();
-        assert_eq!(receive(&asking, PATIENCE).expect("an answer"), [b"done"]);
+        assert_eq!(receive(&asking, TIMEOUT).expect("an answer"), [b"done"]);
     }
     // Acked publishers get an error if there is no memory for their messages.
     let publishers: Vec<zmq::Socket> = (0..20)

@@ -3,7 +3,7 @@
 
 use chaos_tests::live::running::Program;
 use chaos_tests::live::socket::{connect, publisher, receive, receive_data, subscriber};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Language, Mesh, Node, wait};
 use std::path::Path;
 use zmesh_node::report;
@@ -22,7 +22,7 @@ fn start(role: &str, language: Language, node: &Node, folder: &Path) -> Program 
 /// Reads orders until there are enough.
 fn read_orders(program: &Program, orders: &mut Vec<Order>, enough: impl Fn(&[Order]) -> bool) {
     while !enough(orders) {
-        let line = program.hear();
+        let line = program.read_line();
         let (order, outcome) = line.split_once(": ").expect("an order and its outcome");
         orders.push((order.to_string(), outcome.to_string()));
     }
@@ -150,7 +150,7 @@ fn an_exchange_acks_an_order_when_its_fill_is_booked_and_fills_no_order_twice() 
         other
             .send_multipart(["$zmesh.work", "exchange", "1"], 0)
             .unwrap();
-        receive(&other, PATIENCE).expect("an order");
+        receive(&other, TIMEOUT).expect("an order");
         let fill = [
             "$zmesh.publish",
             &order(1),
@@ -160,7 +160,7 @@ fn an_exchange_acks_an_order_when_its_fill_is_booked_and_fills_no_order_twice() 
             "7",
         ];
         other.send_multipart(fill, 0).unwrap();
-        receive(&other, PATIENCE).expect("it is published");
+        receive(&other, TIMEOUT).expect("it is published");
         drop(other);
         let done = queue(first).map_or(0, |it| it.done_total);
         let _exchange = start("exchange", language, second, folder.path());
@@ -170,7 +170,7 @@ fn an_exchange_acks_an_order_when_its_fill_is_booked_and_fills_no_order_twice() 
             });
         };
         wait_done(1);
-        let fill = |book: &zmq::Socket| receive_data(book, PATIENCE).expect("a fill");
+        let fill = |book: &zmq::Socket| receive_data(book, TIMEOUT).expect("a fill");
         assert_eq!(fill(&book)[1], order(1).as_bytes());
         push(&order(2));
         assert_eq!(fill(&book)[1], order(2).as_bytes());

@@ -3,7 +3,7 @@
 
 use chaos_tests::live::running::Program;
 use chaos_tests::live::socket::{connect, publisher, receive, receive_data, subscriber};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Language, Mesh, Node, wait};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -46,7 +46,7 @@ fn without(mesh: &mut Mesh, node: usize, client: &str, check: impl FnOnce()) {
 fn read_answers(requester: &Program, count: usize) {
     let (mut answers, mut lost) = (0, 0);
     while answers < count {
-        let line = requester.hear();
+        let line = requester.read_line();
         answers += usize::from(line == "ok");
         lost += usize::from(line == "no answer");
         assert!(lost <= 1, "{answers} answers, {lost} requests without");
@@ -84,7 +84,7 @@ fn a_dealer_socket_gets_a_reply_to_each_request() {
     let mut wait_answers = |count| {
         for (requester, answered) in requesters.iter().zip(&mut answered) {
             answered.extend((0..count).map(|_| {
-                let line = requester.hear();
+                let line = requester.read_line();
                 let number = line.strip_suffix(" ok").expect("an order and its answer");
                 number.parse::<u32>().unwrap()
             }));
@@ -116,7 +116,7 @@ fn a_worker_continues_at_the_other_node() {
         let lost = amounts.filter(|amount| {
             let order = ["risk", "AAPL", &amount.to_string()];
             requester.send_multipart(order, 0).unwrap();
-            receive(&requester, PATIENCE).expect("an answer or an error") != [b"ok"]
+            receive(&requester, TIMEOUT).expect("an answer or an error") != [b"ok"]
         });
         lost.count()
     };
@@ -137,9 +137,9 @@ fn a_worker_continues_at_the_other_node() {
                 .unwrap();
         }
         for _ in 0..30 {
-            assert_eq!(receive(&requester, PATIENCE).expect("an answer"), [b"ok"]);
+            assert_eq!(receive(&requester, TIMEOUT).expect("an answer"), [b"ok"]);
         }
-        silent.retain(|it| !it.heard().any(|line| line == "AAPL 250"));
+        silent.retain(|it| !it.lines().any(|line| line == "AAPL 250"));
         silent.is_empty()
     });
 }
@@ -153,7 +153,7 @@ fn a_push_socket_continues_through_the_other_node() {
     let mut tasks: BTreeMap<u32, BTreeSet<String>> = BTreeMap::new();
     let mut work_until_complete = |numbers: &dyn Fn(u32) -> std::ops::Range<u32>| {
         let last = tasks.keys().last().copied().unwrap_or(0);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !numbers(last).all(|it| tasks.get(&it).is_some_and(|ids| ids.len() == 3)) {
             assert!(Instant::now() < deadline, "tasks are missing: {tasks:?}");
             let work = ["$zmesh.work", "orders", "1000"];
@@ -194,10 +194,10 @@ fn a_publisher_continues_through_the_other_node() {
         let enough = |(publisher, all): (&String, &BTreeSet<u32>)| {
             all.len() >= before.get(publisher).unwrap_or(&0) + 15
         };
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while came.len() < 3 || !came.iter().all(enough) {
             assert!(Instant::now() < deadline, "too few messages: {came:?}");
-            let message = receive_data(&socket, PATIENCE).expect("messages keep coming");
+            let message = receive_data(&socket, TIMEOUT).expect("messages keep coming");
             let id = String::from_utf8(message[2].clone()).unwrap();
             let (publisher, number) = id.split_once('-').unwrap();
             let all = came.entry(publisher.into()).or_default();
@@ -243,7 +243,7 @@ fn a_subscriber_prints_every_message_once() {
         publish(start + 500..start + 1000);
         for subscriber in &subscribers {
             for number in start..start + 1000 {
-                assert_eq!(subscriber.hear(), format!("FOREX.EURUSD {number}"));
+                assert_eq!(subscriber.read_line(), format!("FOREX.EURUSD {number}"));
             }
         }
         mesh.nodes[dying].restart();
@@ -273,7 +273,7 @@ fn an_acked_publisher_causes_no_loss_and_no_duplicate() {
     waiting.range(..2500).for_each(publish);
     mesh.nodes[0].kill();
     waiting.range(2500..).for_each(publish);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !waiting.is_empty() {
         assert!(Instant::now() < deadline, "no answer for {waiting:?}");
         while let Some(answer) = receive(&dealer, Duration::from_secs(1)) {
@@ -286,7 +286,7 @@ fn an_acked_publisher_causes_no_loss_and_no_duplicate() {
     publish(&5000);
     let mut came = BTreeSet::new();
     while !came.contains(&5000) {
-        let message = receive_data(&listening, PATIENCE).expect("a message");
+        let message = receive_data(&listening, TIMEOUT).expect("a message");
         let id = String::from_utf8_lossy(&message[1]).parse::<u32>().unwrap();
         assert!(came.insert(id), "{id} came twice");
     }

@@ -5,7 +5,7 @@
 use chaos_tests::live::options::{own_host, zmesh};
 use chaos_tests::live::running::Program;
 use chaos_tests::live::socket::{publisher, receive_data, subscriber};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{http, wait};
 use rustix::fs::{OFlags, fcntl_setfl};
 use std::io::{BufRead, BufReader, PipeReader, PipeWriter, Write, pipe};
@@ -33,7 +33,7 @@ fn start(arguments: &[&str]) -> (Program, PipeReader) {
 
 /// The client address of a ready node.
 fn client(node: &Program) -> String {
-    let ready = node.hear();
+    let ready = node.read_line();
     let client = ready.split(' ').find_map(|it| it.strip_prefix("client="));
     client.expect("the ready line").into()
 }
@@ -68,7 +68,7 @@ fn a_node_works_and_later_reports_the_number_of_dropped_lines() {
     let subscriber = subscriber(&context, endpoint.clone(), &["topic"]);
     let publisher = publisher(&context, endpoint);
     publisher.send_multipart(["topic", "body"], 0).unwrap();
-    let message = receive_data(&subscriber, PATIENCE).expect("a message");
+    let message = receive_data(&subscriber, TIMEOUT).expect("a message");
     assert_eq!(message, [b"topic", &b"body"[..]]);
 
     let lines = read(unread);
@@ -130,7 +130,7 @@ fn a_node_works_after_the_reader_of_its_log_has_ended() {
 #[test]
 fn zmesh_dev_stops_on_request_although_its_log_is_not_read() {
     let (mut mesh, _unread) = start(&["dev", "--nodes", "2", "--port", "0"]);
-    let line = std::iter::repeat_with(|| mesh.hear()).find(|it| it.starts_with("node2 "));
+    let line = std::iter::repeat_with(|| mesh.read_line()).find(|it| it.starts_with("node2 "));
     let line = line.unwrap();
     let pid = line.split_whitespace().last().unwrap();
     let killed = std::process::Command::new("kill")

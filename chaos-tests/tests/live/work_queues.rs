@@ -3,7 +3,7 @@
 
 use chaos_tests::live::options::zmesh;
 use chaos_tests::live::socket::{Message, connect, receive, refuses_all};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Mesh, Node, wait};
 use std::collections::BTreeSet;
 use std::process::{Output, Stdio};
@@ -66,7 +66,7 @@ fn tasks_pushed_at_one_node_are_done_at_another_in_order() {
         sender.send_multipart([&name, &number, ""], 0).unwrap();
     }
     for number in 0..1000 {
-        let task = receive(&worker, PATIENCE).expect("a task comes");
+        let task = receive(&worker, TIMEOUT).expect("a task comes");
         assert_eq!(task[1..], [number.to_string().as_bytes(), b""]);
         assert!(
             !task[0].contains(&b'.'),
@@ -112,11 +112,11 @@ fn tasks_of_disconnected_workers_and_failed_tasks_are_redelivered() {
     let sender = pusher(&mesh.nodes[0]);
     sender.send_multipart(["jobs", "a"], 0).unwrap();
     let first = worker(&mesh.nodes[0], "jobs", "1");
-    let task = receive(&first, PATIENCE).expect("a task comes");
+    let task = receive(&first, TIMEOUT).expect("a task comes");
     drop(first);
     let second = worker(&mesh.nodes[1], "jobs", "1");
     for attempt in 1..5 {
-        let again = receive(&second, PATIENCE).expect("it comes again");
+        let again = receive(&second, TIMEOUT).expect("it comes again");
         assert_eq!(text(&again[0]), format!("{}.{attempt}", text(&task[0])));
         let frames = [&b"$zmesh.failed"[..], &again[0], b"no disk"];
         second.send_multipart(frames, 0).unwrap();
@@ -136,7 +136,7 @@ fn the_death_of_the_owner_loses_no_committed_task() {
     mesh.nodes[1].kill();
     let worker = worker(&mesh.nodes[2], &name, "100");
     for number in 0..5000 {
-        let task = receive(&worker, PATIENCE).expect("a task comes");
+        let task = receive(&worker, TIMEOUT).expect("a task comes");
         assert_eq!(text(&task[1]), number.to_string());
         assert!(
             task[0].ends_with(b".1"),
@@ -154,7 +154,7 @@ fn a_leaving_node_hands_over_its_queues() {
     assert_eq!(leaving.wait_end(), Some(0), "{}", leaving.log());
     let worker = worker(&mesh.nodes[1], &name, "100");
     for number in 0..5000 {
-        let task = receive(&worker, PATIENCE).expect("a task comes");
+        let task = receive(&worker, TIMEOUT).expect("a task comes");
         assert_eq!(text(&task[1]), number.to_string());
         done(&worker, &task);
     }
@@ -203,7 +203,7 @@ fn invalid_messages_get_an_error_with_the_remedy_and_have_no_other_effects() {
     let sender = pusher(&mesh.nodes[0]);
     sender.send_multipart([&long, "x"], 0).unwrap();
     sender.send_multipart(["jobs", "good"], 0).unwrap();
-    let task = receive(&socket, PATIENCE).expect("a task comes");
+    let task = receive(&socket, TIMEOUT).expect("a task comes");
     assert_eq!(task[1], b"good");
     // An ack for a task that the worker no longer has is no error. The worker only gets the next
     // task.
@@ -215,7 +215,7 @@ fn invalid_messages_get_an_error_with_the_remedy_and_have_no_other_effects() {
         .send_multipart(["$zmesh.done", "$zmesh.error"], 0)
         .unwrap();
     sender.send_multipart(["jobs", "next"], 0).unwrap();
-    let task = receive(&socket, PATIENCE).expect("the next task");
+    let task = receive(&socket, TIMEOUT).expect("the next task");
     assert_eq!(task[1], b"next");
     mesh.nodes[0].logged("a message of a PUSH socket was dropped");
     let refused = mesh.nodes[0].metric("zmesh_tasks_ended_total", "outcome=\"refused\"");
@@ -284,7 +284,7 @@ fn a_pull_socket_works_for_the_queue_of_its_port_and_a_written_task_is_done() {
         sender.send_multipart(["jobs", &number, ""], 0).unwrap();
     }
     for number in 0..1000 {
-        let task = receive(&pulling, PATIENCE).expect("a task comes");
+        let task = receive(&pulling, TIMEOUT).expect("a task comes");
         assert_eq!(task, [number.to_string().as_bytes(), b""]);
     }
     wait::until_true("the end of all", || {
@@ -327,8 +327,8 @@ fn the_time_and_the_attempts_of_a_queue_can_be_set() {
     let sender = pusher(&mesh.nodes[0]);
     sender.send_multipart(["jobs", "a"], 0).unwrap();
     let slow = worker(&mesh.nodes[0], "jobs", "2");
-    let task = receive(&slow, PATIENCE).expect("a task comes");
-    let again = receive(&slow, PATIENCE).expect("its time is over");
+    let task = receive(&slow, TIMEOUT).expect("a task comes");
+    let again = receive(&slow, TIMEOUT).expect("its time is over");
     assert_eq!(text(&again[0]), format!("{}.1", text(&task[0])));
     wait::until_true("a dead task", || {
         queue(&mesh.nodes[0], "jobs").is_some_and(|it| it.dead == 1)
@@ -340,7 +340,7 @@ fn the_time_and_the_attempts_of_a_queue_can_be_set() {
         .unwrap();
     let retried: serde_json::Value = serde_json::from_slice(&retry.stdout).unwrap();
     assert_eq!(retried["tasks"], 1);
-    let once_more = receive(&slow, PATIENCE).expect("it is given once more");
+    let once_more = receive(&slow, TIMEOUT).expect("it is given once more");
     assert_eq!(once_more, again);
 }
 

@@ -2,7 +2,7 @@
 
 use chaos_tests::live::service::worker;
 use chaos_tests::live::socket::{connect, receive};
-use chaos_tests::live::wait::PATIENCE;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Mesh, wait};
 
 #[test]
@@ -16,7 +16,7 @@ fn a_worker_gets_all_replies_to_its_own_requests_over_the_limit() {
     }
     let mut answers = 0;
     while answers < REQUESTS {
-        let received = receive(&socket, PATIENCE).expect("an answer or a request");
+        let received = receive(&socket, TIMEOUT).expect("an answer or a request");
         match &received[0][..] {
             b"$zmesh.reply" => answers += 1,
             b"$zmesh.error" => panic!("{received:?}"),
@@ -36,7 +36,7 @@ fn a_task_is_done_although_its_worker_has_too_many_requests() {
         .unwrap();
     let pusher = connect(&zmq::Context::new(), zmq::PUSH, &[node.endpoint()]);
     pusher.send_multipart(["jobs", "body"], 0).unwrap();
-    let task = receive(&socket, PATIENCE).expect("a task");
+    let task = receive(&socket, TIMEOUT).expect("a task");
     for number in 0..3000 {
         let frames = ["$zmesh.request", &number.to_string(), "slow", "body"];
         socket.send_multipart(frames, 0).unwrap();
@@ -54,7 +54,7 @@ fn a_req_socket_that_tries_to_serve_gets_an_error() {
     let socket = connect(&zmq::Context::new(), zmq::REQ, &[mesh.nodes[0].endpoint()]);
     for frames in [&["$zmesh.serve", "a", "1"][..], &["$zmesh.unserve", "a"]] {
         socket.send_multipart(frames, 0).unwrap();
-        let answer = receive(&socket, PATIENCE).expect("an answer");
+        let answer = receive(&socket, TIMEOUT).expect("an answer");
         assert_eq!(answer[1], b"bad_request");
     }
     assert!(mesh.nodes[0].services().is_empty());

@@ -268,7 +268,7 @@ impl Mesh {
             stderr::print(&format!("{} did not end in time and is killed", child.name));
             child.kill();
         }
-        let deadline = Instant::now() + stderr::PATIENCE;
+        let deadline = Instant::now() + stderr::TIMEOUT;
         for child in &self.children {
             child.wait_for_log(deadline);
         }

@@ -15,7 +15,7 @@ use crate::output::{self, bytes, counted, printable, thousands};
 /// Seconds for which the node delays its answer if nothing has changed.
 const HOLD_BACK: &str = "2";
 /// Timeout until a drained node has ended.
-const END_PATIENCE: Duration = Duration::from_secs(10);
+const END_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval at which this is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -81,7 +81,7 @@ fn is_over(report: &Drain) -> bool {
 
 /// Waits until the node has closed its port, or another process listens there.
 fn wait_for_end(node: &Address) {
-    let deadline = Instant::now() + END_PATIENCE;
+    let deadline = Instant::now() + END_TIMEOUT;
     while Instant::now() < deadline && node.is_there() {
         let state = match http::get(node, "drain", &[]) {
             Ok(Answer::Yes(body)) => serde_json::from_str::<Drain>(&body).ok(),

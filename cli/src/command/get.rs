@@ -14,7 +14,7 @@ use crate::output;
 use crate::values::ValueReader;
 
 /// Timeout of the node's answers.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -79,7 +79,7 @@ pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
 
 /// Reads the values that this client may subscribe to. The HTTP API does not know clients.
 fn read_as_client(args: &GetArgs) -> Result<Outcome> {
-    let reader = ValueReader::connect(&args.ask.target.node, PATIENCE)?;
+    let reader = ValueReader::connect(&args.ask.target.node, TIMEOUT)?;
     reader.ask(&text::bytes(&args.prefix))?;
     let mut messages = Vec::new();
     while let Some(frames) = reader.next()? {

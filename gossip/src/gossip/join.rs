@@ -19,7 +19,7 @@ use crate::packet::{Body, Header, Refusal};
 const JOIN_RETRY: Duration = Duration::from_millis(500);
 /// How long a node waits for the first look-up of its seeds' names. If a DNS server is down, each
 /// look-up can take 5 s.
-const LOOKUP_PATIENCE: Duration = Duration::from_secs(15);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time between two look-ups of a seed's name while a member that has answered there is alive. The
 /// name can have other addresses, and behind them a part of the mesh that has never met this one.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
@@ -83,7 +83,7 @@ impl Join {
         let patience = if seeds.is_empty() {
             Duration::ZERO
         } else if seeds.iter().any(|seed| seed.is_unresolved) {
-            LOOKUP_PATIENCE
+            LOOKUP_TIMEOUT
         } else {
             config.join_patience
         };

@@ -333,14 +333,14 @@ fn other_nodes_learn_when_a_draining_node_has_handed_over_its_messages() {
     let mut net = Network::started(18, 3);
     let handed_on = |net: &Network, at: usize| {
         let mut members = net.node(at).machine.members();
-        members.any(|known| known.member.name == "n2" && known.member.has_handed_on())
+        members.any(|known| known.member.name == "n2" && known.member.has_handed_off())
     };
     // This has no effect for a node that is not draining.
-    net.with(2, |machine, now| machine.set_handed_on(now));
+    net.with(2, |machine, now| machine.set_handed_off(now));
     net.with(2, |machine, now| machine.set_leaving(now));
     net.run(secs(1));
     assert!(!handed_on(&net, 0) && !handed_on(&net, 1));
-    net.with(2, |machine, now| machine.set_handed_on(now));
+    net.with(2, |machine, now| machine.set_handed_off(now));
     // A draining node cannot become ready again.
     net.with(2, |machine, now| machine.set_ready(now));
     net.run_until(secs(2), |net| handed_on(net, 0) && handed_on(net, 1));

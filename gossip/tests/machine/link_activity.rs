@@ -10,7 +10,7 @@ use crate::network::{Network, host, ms, secs};
 fn report_activity(net: &mut Network, nodes: &[usize], nonce: u64) {
     for &i in nodes {
         let ago = BTreeMap::from([(nonce, ms(0))]);
-        net.with(i, |machine, now| machine.handle_signs_of_life(ago, now));
+        net.with(i, |machine, now| machine.handle_link_activity(ago, now));
     }
 }
 

@@ -272,7 +272,7 @@ async fn owner(State(shared): Asked, Query(query): Query<OwnerQuery>) -> Respons
 
 async fn links(State(shared): Asked) -> Answer {
     let asked = shared.data.ask(|hub| {
-        let peers = hub.look(|core| core.router().peer_stats().collect::<Vec<_>>());
+        let peers = hub.read(|core| core.router().peer_stats().collect::<Vec<_>>());
         (peers, hub.link_rtts())
     });
     let (peers, rtts) = asked.await.ok_or(Stopping)?;
@@ -301,7 +301,7 @@ async fn links(State(shared): Asked) -> Answer {
 
 async fn subscriptions(State(shared): Asked) -> Answer {
     let asked = shared.data.ask(|hub| {
-        hub.look(|core| {
+        hub.read(|core| {
             let listed = core.router().subscriptions().take(SUBSCRIPTIONS_LISTED);
             let shape = |(prefix, connections, ready): (&[u8], u32, bool)| report::Subscription {
                 prefix: text::of(prefix),

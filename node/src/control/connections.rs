@@ -32,7 +32,7 @@ pub(super) fn slow_connections(hub: &Hub) -> Vec<report::Connection> {
     let clients = hub.clients.borrow();
     let lately = |at: &Time| now.saturating_sub(*at) < LATELY;
     let slow = clients.iter().filter_map(|(id, info)| {
-        let stats = hub.look(|core| core.router().client_stats(*id))?;
+        let stats = hub.read(|core| core.router().client_stats(*id))?;
         let drops = stats.lanes.iter().filter_map(|lane| lane.dropped_at);
         let slow = stats.full_since.is_some() || drops.max().as_ref().is_some_and(lately);
         slow.then(|| describe(hub, *id, info, &stats))
@@ -46,7 +46,7 @@ pub(super) fn slow_connections(hub: &Hub) -> Vec<report::Connection> {
 fn list_connections(hub: &Hub) -> Vec<report::Connection> {
     let clients = hub.clients.borrow();
     let described = clients.iter().filter_map(|(id, info)| {
-        let stats = hub.look(|core| core.router().client_stats(*id))?;
+        let stats = hub.read(|core| core.router().client_stats(*id))?;
         Some(describe(hub, *id, info, &stats))
     });
     described.collect()
@@ -55,8 +55,8 @@ fn list_connections(hub: &Hub) -> Vec<report::Connection> {
 /// Counts of the replies, requests and tasks that a client was given, and of those that wait for
 /// it.
 fn outbound_stats(hub: &Hub, id: ClientId) -> OutboundStats {
-    let mut outbound = hub.look(|core| core.services().outbound_stats(id));
-    let tasks = hub.look(|core| core.queues().outbound_stats(id));
+    let mut outbound = hub.read(|core| core.services().outbound_stats(id));
+    let tasks = hub.read(|core| core.queues().outbound_stats(id));
     outbound.messages += tasks.messages;
     outbound.waiting.messages += tasks.waiting.messages;
     outbound.waiting.bytes += tasks.waiting.bytes;
@@ -77,7 +77,7 @@ fn describe(hub: &Hub, id: ClientId, info: &ClientInfo, stats: &ClientStats) -> 
     let outbound = outbound_stats(hub, id);
     let taken = match info.kind {
         ClientKind::Publisher | ClientKind::Subscriber => stats.taken_messages,
-        _ => info.handle.said.get(),
+        _ => info.handle.received_messages.get(),
     };
     let (guard, denied) = (hub.guards.borrow(), info.denied.iter());
     report::Connection {

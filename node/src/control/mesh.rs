@@ -66,7 +66,7 @@ struct Snapshot {
 impl Snapshot {
     fn at(hub: &Hub) -> Self {
         let of_router = |it: Queries<'_>| (it.peer_stats().collect(), it.topics());
-        let (peers, topics) = hub.look(|core| of_router(core.router()));
+        let (peers, topics) = hub.read(|core| of_router(core.router()));
         Self {
             stats: hub.stats(),
             connections: hub.clients.borrow().len(),
@@ -74,7 +74,7 @@ impl Snapshot {
             slow: slow_connections(hub),
             topics,
             work: WorkSnapshot::at(hub),
-            kept: hub.look(|core| core.kept().stats()),
+            kept: hub.read(|core| core.kept().stats()),
         }
     }
 }
@@ -84,7 +84,7 @@ pub(super) async fn overview(State(shared): Asked) -> Answer {
 }
 
 pub(super) async fn topics(State(shared): Asked) -> Answer {
-    let ask = |hub: &Hub| hub.look(|core| core.router().topics());
+    let ask = |hub: &Hub| hub.read(|core| core.router().topics());
     let topics = shared.data.ask(ask).await.ok_or(Stopping)?;
     let topics = topics.iter().map(describe_topic).collect();
     Ok(Json(report::Topics { topics }).into_response())

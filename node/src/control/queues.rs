@@ -52,7 +52,7 @@ pub(super) async fn queues(State(shared): Asked) -> Answer {
 }
 
 async fn here(shared: &Shared) -> Option<report::Queues> {
-    let ask = |hub: &Hub| (hub.look(|core| core.queues().list(LISTED)), hub.now());
+    let ask = |hub: &Hub| (hub.read(|core| core.queues().list(LISTED)), hub.now());
     let (listed, now) = shared.data.ask(ask).await?;
     let view = Arc::clone(&shared.view.borrow());
     let names = view.names();
@@ -163,7 +163,7 @@ async fn retry_at(shared: &Shared, queue: String) -> Option<report::Retried> {
 
 async fn dead_at(shared: &Shared, queue: String) -> Option<report::DeadTasks> {
     let name = text::bytes(&queue);
-    let ask = move |hub: &Hub| hub.look(|core| core.queues().dead_tasks(&name, TASKS_LISTED));
+    let ask = move |hub: &Hub| hub.read(|core| core.queues().dead_tasks(&name, TASKS_LISTED));
     let tasks = shared.data.ask(ask).await?.into_iter();
     let shape = |task: DeadTask| {
         // Messages of groups may have a deduplication mark.

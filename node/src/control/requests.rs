@@ -57,7 +57,7 @@ fn no_id() -> Response {
 }
 
 async fn here(shared: &Shared, id: RequestId) -> Option<report::RequestTrace> {
-    let ask = move |hub: &Hub| (hub.now(), hub.look(|core| core.services().steps_of(id)));
+    let ask = move |hub: &Hub| (hub.now(), hub.read(|core| core.services().steps_of(id)));
     let (now, steps) = shared.data.ask(ask).await?;
     let view = Arc::clone(&shared.view.borrow());
     let names = view.names();

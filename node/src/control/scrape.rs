@@ -50,7 +50,7 @@ impl Snapshot {
         for client in hub.clients.borrow().values() {
             *connections.entry(client.socket_type.clone()).or_default() += 1;
         }
-        hub.look(|core| Self {
+        hub.read(|core| Self {
             stats: hub.stats(),
             services: core.services().stats(),
             queues: core.queues().stats(),

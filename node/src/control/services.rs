@@ -55,7 +55,7 @@ async fn here(shared: &Shared) -> Option<report::Services> {
     let ask = |hub: &Hub| {
         let now = hub.now();
         let services = |it: &Services| (it.list(LISTED), it.asked(LISTED, now));
-        hub.look(|core| services(core.services()))
+        hub.read(|core| services(core.services()))
     };
     let (listed, asked) = shared.data.ask(ask).await?;
     let view = Arc::clone(&shared.view.borrow());
@@ -122,7 +122,7 @@ pub(super) fn name_in(names: &HashMap<u64, &str>, node: Instance) -> String {
 }
 
 /// Totals of all workers.
-pub(super) fn staff(workers: &[report::Worker]) -> report::Staff {
+pub(super) fn staff(workers: &[report::Worker]) -> report::WorkerTotals {
     let mut at: BTreeMap<String, u64> = BTreeMap::new();
     for worker in workers {
         *at.entry(worker.node.clone()).or_default() += 1;
@@ -134,7 +134,7 @@ pub(super) fn staff(workers: &[report::Worker]) -> report::Staff {
         at = most.into_iter().collect();
     }
     let sum = |of: fn(&report::Worker) -> u32| workers.iter().map(|it| u64::from(of(it))).sum();
-    report::Staff {
+    report::WorkerTotals {
         workers: workers.len() as u64,
         credit: sum(|it| it.credit),
         outstanding: sum(|it| it.outstanding),

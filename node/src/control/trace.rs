@@ -94,7 +94,7 @@ pub(super) async fn trace(State(shared): Asked, Query(query): Query<TopicQuery>)
 /// Sends it, and returns its stages at this node when it is done or the time has run out.
 async fn send(shared: &Shared, id: u64, topic: Vec<u8>) -> Option<Vec<report::Hop>> {
     let give = move |hub: &crate::hub::Hub| {
-        hub.tell(Input::Trace { id, topic: &topic });
+        hub.handle(Input::Trace { id, topic: &topic });
     };
     shared.data.ask(give).await?;
     let until = tokio::time::Instant::now() + TIMEOUT;

@@ -30,7 +30,7 @@ pub(super) struct WorkSnapshot {
 impl WorkSnapshot {
     pub(super) fn at(hub: &Hub) -> Self {
         let now = hub.now();
-        hub.look(|core| {
+        hub.read(|core| {
             let (services, queues) = (core.services(), core.queues());
             Self {
                 requests: services.stats(),

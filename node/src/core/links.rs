@@ -33,7 +33,7 @@ impl Core {
         if !router.queries().is_linked(peer) {
             return None;
         }
-        if let Some(again) = router.take_again(peer) {
+        if let Some(again) = router.take_resend(peer) {
             return Some(again);
         }
         let mut request = || services.take_message(peer).map(Carried::Request);

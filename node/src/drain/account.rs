@@ -31,12 +31,12 @@ impl Remaining {
     pub(super) fn of(hub: &Hub) -> Self {
         let (queued, clients) = waiting_clients(hub);
         Self {
-            dropped: hub.look(|core| core.router().stats()).dropped,
-            left: hub.look(|core| core.router().left()),
+            dropped: hub.read(|core| core.router().stats()).dropped,
+            left: hub.read(|core| core.router().left()),
             queued,
-            requests: hub.look(|core| core.services().unfinished()),
-            tasks: hub.look(|core| core.queues().tasks_left()),
-            topics: hub.look(|core| core.kept().topics_left()),
+            requests: hub.read(|core| core.services().unfinished()),
+            tasks: hub.read(|core| core.queues().tasks_left()),
+            topics: hub.read(|core| core.kept().topics_left()),
             clients,
         }
     }
@@ -70,9 +70,9 @@ impl Remaining {
 fn waiting_clients(hub: &Hub) -> (Amount, Vec<report::DrainClient>) {
     let clients = hub.clients.borrow();
     let waiting = clients.iter().filter_map(|(id, info)| {
-        let queue = hub.look(|core| core.router().client_waiting(*id));
+        let queue = hub.read(|core| core.router().client_waiting(*id));
         let amount = Amount::sum(&[queue, info.handle.unwritten.get()]);
-        let has_parted = info.handle.parted.get().is_some() && !info.kind.only_sends();
+        let has_parted = info.handle.half_closed.get().is_some() && !info.kind.only_sends();
         let is_arriving = has_parted && !info.handle.arrived.get();
         (amount.messages > 0 || is_arriving).then_some((amount, info))
     });

@@ -29,7 +29,7 @@ pub struct Facts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
     /// Notify the other nodes that this one has handed its messages over.
-    SayHandedOn,
+    AnnounceHandOff,
     /// Remove the clients' subscriptions, and disconnect each client when it has read its messages.
     Withdraw,
     /// Announce that this node leaves, because nothing is left.
@@ -73,7 +73,7 @@ impl Steps {
                 Step::HandOn => (
                     !facts.has_publishers && facts.is_drained,
                     Step::Others,
-                    Some(Act::SayHandedOn),
+                    Some(Act::AnnounceHandOff),
                 ),
                 Step::Others => (
                     facts.others_have_handed_on,
@@ -137,7 +137,10 @@ mod tests {
         facts.is_drained = true;
         assert_eq!(steps.advance(&facts, Time::ZERO), None);
         facts.has_publishers = false;
-        assert_eq!(steps.advance(&facts, Time::ZERO), Some(Act::SayHandedOn));
+        assert_eq!(
+            steps.advance(&facts, Time::ZERO),
+            Some(Act::AnnounceHandOff)
+        );
         assert_eq!(steps.advance(&facts, Time::ZERO), None);
         facts.others_have_handed_on = true;
         assert_eq!(steps.advance(&facts, Time::ZERO), Some(Act::Withdraw));

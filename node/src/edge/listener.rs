@@ -14,7 +14,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::task::spawn_local;
 
 use super::session;
-use super::sniff::{SNIFF_BYTES, Spoken, sniff};
+use super::sniff::{Protocol, SNIFF_BYTES, sniff};
 use crate::close::CloseReason;
 use crate::config::Right;
 use crate::guard::Guard;
@@ -140,7 +140,7 @@ async fn open(
         peeked.await.map_err(|_| CloseReason::HandshakeTimeout)?
     });
     let spoken = spoken.await?;
-    if spoken == Spoken::Http && *port == Port::Clients {
+    if spoken == Protocol::Http && *port == Port::Clients {
         return Ok(Opened::Http(stream.into_std()?));
     }
     if http_only {
@@ -158,7 +158,7 @@ async fn open(
     hub.pending.within(shaken).await
 }
 
-async fn peek(stream: &TcpStream) -> Result<Spoken, CloseReason> {
+async fn peek(stream: &TcpStream) -> Result<Protocol, CloseReason> {
     let mut first = [0; SNIFF_BYTES];
     let count = stream.peek(&mut first).await?;
     Ok(sniff(&first[..count])?)

@@ -19,14 +19,14 @@ use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use self::ahead::Ahead;
 use self::alive::{Absent, HELD_PONG_EVERY};
-use self::lifecycle::{kind, subscribe_all, tell_disconnected};
+use self::lifecycle::{kind, report_disconnected, subscribe_all};
 use self::receipts::Receipts;
 use super::listener::Port;
 use super::request::Request;
 use crate::close::CloseReason;
 use crate::core::{ClientKind, ClientMessages, Input, Segment};
 use crate::forward::{Amount, ClientId, SubscribeError, is_name};
-use crate::hub::{ClientInfo, Going, Handle, Hub, frame_limits};
+use crate::hub::{ClientInfo, DrainPhase, Handle, Hub, frame_limits};
 use crate::zmtp::curve::cipher::Cipher;
 use crate::zmtp::frames::{FrameError, FrameLimits};
 use crate::zmtp::handshake::Remote;
@@ -36,7 +36,7 @@ use crate::zmtp::pipe::Pipe;
 
 /// How long a publisher may continue to send after the node has half-closed the connection. ZeroMQ
 /// closes its side at once.
-const PARTING_PATIENCE: Duration = Duration::from_secs(2);
+const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How many writes one connection may do before others get their turn.
 const WRITES_PER_TURN: usize = 16;
@@ -76,7 +76,7 @@ struct Session<'a> {
     /// bytes are not written yet.
     tasks: VecDeque<(u64, usize)>,
     /// Set while the node is stopping: when a publisher that is still connected will be closed.
-    parting: Option<Instant>,
+    close_at: Option<Instant>,
 }
 
 /// Serves a client until its connection ends. Returns the reason.
@@ -115,7 +115,7 @@ pub(super) async fn run(
             false => remote.identity,
         },
         tasks: VecDeque::new(),
-        parting: None,
+        close_at: None,
     };
     let info = ClientInfo {
         handle,
@@ -136,15 +136,15 @@ pub(super) async fn run(
     }
     let reason = match session.serve().await {
         Ok(()) => session.asked_to_close(),
-        Err(CloseReason::PeerClosed) if session.parted() => CloseReason::Leaving,
+        Err(CloseReason::PeerClosed) if session.half_closed() => CloseReason::Leaving,
         Err(reason) => reason,
     };
     session.give_up_unwritten();
     // The id has changed if a stopped worker was replaced.
     let id = session.id;
     hub.clients.borrow_mut().remove(&id);
-    hub.tell(Input::ClientClosed(id));
-    tell_disconnected(hub, peer, reason);
+    hub.handle(Input::ClientClosed(id));
+    report_disconnected(hub, peer, reason);
     reason
 }
 
@@ -157,7 +157,7 @@ impl Session<'_> {
 
     /// Carries messages. Returns `Ok` if the core closes the connection.
     async fn serve(&mut self) -> Result<(), CloseReason> {
-        let mut look = interval(self.look_every());
+        let mut check = interval(self.check_every());
         let mut held = interval(HELD_PONG_EVERY);
         let mut receipts = interval(receipts::CHECK_EVERY);
         let mut arrival = interval(receipts::ARRIVAL_EVERY);
@@ -176,14 +176,14 @@ impl Session<'_> {
                 tokio::task::yield_now().await;
                 continue;
             }
-            self.part(may_read)?;
+            self.half_close(may_read)?;
             let handle = Rc::clone(&self.handle);
-            let looks = !may_read && self.ahead.is_looking();
+            let reads_ahead = !may_read && self.ahead.is_reading();
             tokio::select! {
-                ready = self.pipe.ready(may_read || looks) => {
+                ready = self.pipe.ready(may_read || reads_ahead) => {
                     let ready = ready?;
                     if ready.is_readable() || ready.is_read_closed() {
-                        match (may_read, looks) {
+                        match (may_read, reads_ahead) {
                             (true, _) => self.read().await?,
                             (false, true) => self.read_ahead()?,
                             (false, false) => {}
@@ -191,11 +191,11 @@ impl Session<'_> {
                     }
                 }
                 () = handle.wake.notified() => {}
-                _ = look.tick() => self.keep_alive(may_read)?,
+                _ = check.tick() => self.keep_alive(may_read)?,
                 _ = held.tick(), if !may_read => self.answer_held(),
                 _ = receipts.tick(), if self.receipts.is_waiting() => self.check_receipts(),
                 _ = arrival.tick(), if self.is_arriving() => self.check_arrival(),
-                () = until(self.parting) => {}
+                () = until(self.close_at) => {}
             }
             if self.handle.closing.get() {
                 return Ok(());
@@ -212,35 +212,35 @@ impl Session<'_> {
     /// client. ZeroMQ then closes the other side after all its buffered data. So the node receives
     /// everything that a publisher has sent, and a subscriber reads everything. Call this only if
     /// no messages wait in the core, or the pipe is full.
-    fn part(&mut self, may_read: bool) -> Result<(), CloseReason> {
-        let going = self.hub.going.get();
+    fn half_close(&mut self, may_read: bool) -> Result<(), CloseReason> {
+        let phase = self.hub.drain_phase.get();
         let is_publisher = self.kind.only_sends();
-        let stays = going == Going::Not || !is_publisher && going == Going::Leaving;
-        if stays || !self.hub.look(|core| core.is_idle(self.id)) {
+        let stays = phase == DrainPhase::Running || !is_publisher && phase == DrainPhase::Leaving;
+        if stays || !self.hub.read(|core| core.is_idle(self.id)) {
             return Ok(());
         }
-        if self.pipe.unwritten() == 0 && !self.parted() {
+        if self.pipe.unwritten() == 0 && !self.half_closed() {
             self.pipe.end();
-            self.handle.parted.set(Some(self.hub.now()));
+            self.handle.half_closed.set(Some(self.hub.now()));
         }
         if !is_publisher {
             return Ok(());
         }
         let now = Instant::now();
-        match self.parting {
+        match self.close_at {
             Some(until) if may_read && now >= until => Err(CloseReason::Leaving),
             Some(_) if may_read => Ok(()),
             // The time starts when the publisher is read.
             _ => {
-                self.parting = Some(now + PARTING_PATIENCE);
+                self.close_at = Some(now + HALF_CLOSE_TIMEOUT);
                 Ok(())
             }
         }
     }
 
     /// Whether this side of the connection has ended.
-    fn parted(&self) -> bool {
-        self.handle.parted.get().is_some()
+    fn half_closed(&self) -> bool {
+        self.handle.half_closed.get().is_some()
     }
 
     /// Writes once. Returns whether everything is written.
@@ -274,7 +274,7 @@ impl Session<'_> {
             self.tasks.pop_front();
         }
         if written > 0 {
-            self.hub.tell(Input::TasksWritten(self.id, written));
+            self.hub.handle(Input::TasksWritten(self.id, written));
         }
     }
 
@@ -282,7 +282,7 @@ impl Session<'_> {
     fn give_up_unwritten(&mut self) {
         let Amount { messages, bytes } = self.handle.unwritten.take();
         let bytes = bytes as usize;
-        self.hub.tell(Input::Unwritten { messages, bytes });
+        self.hub.handle(Input::Unwritten { messages, bytes });
     }
 
     /// Moves messages from the core to the socket's queue. Returns whether there were any.
@@ -356,7 +356,7 @@ impl Session<'_> {
             ControlFlow::Continue(())
         })?;
         for request in requests {
-            self.obey(request)?;
+            self.handle_request(request)?;
         }
         Ok(())
     }
@@ -367,12 +367,12 @@ impl Session<'_> {
             self.scanned.spans = spans;
             return Ok(());
         }
-        let said = &self.handle.said;
-        said.set(said.get() + spans.len() as u64);
+        let received = &self.handle.received_messages;
+        received.set(received.get() + spans.len() as u64);
         if self.kind == ClientKind::Subscriber {
             for span in &spans {
                 for request in Request::of_message(&chunk, span) {
-                    self.obey(request)?;
+                    self.handle_request(request)?;
                 }
             }
         } else if !spans.is_empty() {
@@ -381,7 +381,7 @@ impl Session<'_> {
                 chunk: &chunk,
                 spans: &spans,
             };
-            self.hub.tell(Input::ClientSent(self.id, messages));
+            self.hub.handle(Input::ClientSent(self.id, messages));
         }
         for excess in &scanned.excess {
             self.refuse_excess(excess);
@@ -391,17 +391,17 @@ impl Session<'_> {
         Ok(())
     }
 
-    fn obey(&mut self, request: Request) -> Result<(), CloseReason> {
+    fn handle_request(&mut self, request: Request) -> Result<(), CloseReason> {
         match request {
             Request::Subscribe(prefix) => self.subscribe(&prefix)?,
             Request::Cancel(prefix) => {
-                self.hub.tell(Input::Unsubscribe(self.id, &prefix));
+                self.hub.handle(Input::Unsubscribe(self.id, &prefix));
             }
             Request::Ping(data) => {
                 self.sends_pings = true;
                 self.ahead.end();
                 // A client that does not read its PONGs gets no more of them.
-                if self.pipe.has_room() && !self.parted() && !self.pipe.peer_has_ended() {
+                if self.pipe.has_room() && !self.half_closed() && !self.pipe.peer_has_ended() {
                     self.pipe.queue(Bytes::from(heartbeat::pong(&data)));
                 }
             }

@@ -2,7 +2,7 @@
 
 /// The protocol of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Spoken {
+pub enum Protocol {
     /// ZeroMQ's protocol. The handshake checks the version.
     Zmtp,
     /// HTTP.
@@ -28,11 +28,11 @@ pub const SNIFF_BYTES: usize = 2;
 
 /// ZMTP begins with 0xFF, HTTP with a method in capital letters. `first` are the bytes that have
 /// arrived, none if the connection was closed without any.
-pub fn sniff(first: &[u8]) -> Result<Spoken, SniffError> {
+pub fn sniff(first: &[u8]) -> Result<Protocol, SniffError> {
     match first {
         [] => Err(SniffError::Silence),
-        [0xFF, ..] => Ok(Spoken::Zmtp),
-        [b'A'..=b'Z', ..] => Ok(Spoken::Http),
+        [0xFF, ..] => Ok(Protocol::Zmtp),
+        [b'A'..=b'Z', ..] => Ok(Protocol::Http),
         // An anonymous identity: a frame of one byte, the flags.
         [1, 0, ..] => Err(SniffError::OldZmtp),
         _ => Err(SniffError::Neither),

@@ -90,7 +90,7 @@ impl Router {
     }
 
     /// A peer has answered a ping: it reads the link.
-    pub fn handle_sign_of_life(&mut self, peer: Instance, now: Time) {
+    pub fn handle_link_alive(&mut self, peer: Instance, now: Time) {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         if let Some(slot) = context.peers.find(peer) {
             context.peers.get_mut(slot).progress_at = now;
@@ -107,9 +107,9 @@ impl Router {
     }
 
     /// The next message that a new link has to repeat before it carries new ones.
-    pub fn take_again(&mut self, peer: Instance) -> Option<Rc<Carried>> {
+    pub fn take_resend(&mut self, peer: Instance) -> Option<Rc<Carried>> {
         let peer = self.context.peers.by_instance(peer)?;
-        (peer.up && !peer.ended).then(|| peer.session.take_again())?
+        (peer.up && !peer.ended).then(|| peer.session.take_resend())?
     }
 
     /// Adds a message of the request or queue core to the session to a peer, to be sent now.

@@ -64,7 +64,7 @@ impl Session {
 
     /// The next message that a new link has to carry before new ones: first [`Message::Begin`],
     /// then all unacked messages.
-    pub(crate) fn take_again(&mut self) -> Option<Rc<Carried>> {
+    pub(crate) fn take_resend(&mut self) -> Option<Rc<Carried>> {
         let Some(sent) = self.sent else {
             self.sent = Some(0);
             let (epoch, next) = (self.epoch, self.first);
@@ -170,7 +170,7 @@ mod tests {
 
     /// Numbers of what goes over the link now.
     fn again(session: &mut Session) -> Vec<u64> {
-        let all = std::iter::from_fn(|| session.take_again());
+        let all = std::iter::from_fn(|| session.take_resend());
         let number = |message: Rc<Carried>| match &*message {
             Carried::Core(Message::Begin { next, .. }) => 100 + next,
             Carried::Core(Message::Interest { version, .. }) => *version,
@@ -198,7 +198,7 @@ mod tests {
         again(&mut session);
         (1..=4).for_each(|version| push(&mut session, version));
         session.link_up();
-        assert!(session.take_again().is_some() && session.take_again().is_some());
+        assert!(session.take_resend().is_some() && session.take_resend().is_some());
         assert_eq!(session.take_acked(1, 3).len(), 3);
         assert_eq!(again(&mut session), [104, 4]);
     }

@@ -104,7 +104,7 @@ impl GossipCommands {
     }
 
     /// This node has handed all its messages over.
-    pub(crate) fn set_handed_on(&self) {
+    pub(crate) fn set_handed_off(&self) {
         self.marks.handed_on.store(true, Ordering::Release);
         self.waker.wake();
     }
@@ -133,7 +133,7 @@ impl GossipCommands {
 
     /// Reports how long ago each peer's link last received data, by the nonces of the peers. This
     /// does not wake the thread, which reads it before any decision that depends on it.
-    pub(crate) fn signs_of_life(&self, ago: BTreeMap<u64, Duration>) {
+    pub(crate) fn link_activity(&self, ago: BTreeMap<u64, Duration>) {
         // The old value is freed after the lock is released.
         let before = self.signs().replace((Instant::now(), ago));
         drop(before);

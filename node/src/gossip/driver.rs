@@ -188,7 +188,7 @@ impl Driver {
         self.machine.set_lag(self.commands.latest_lag());
         let now = self.now();
         if let Some(ago) = self.commands.latest_signs() {
-            self.machine.handle_signs_of_life(ago, now);
+            self.machine.handle_link_activity(ago, now);
         }
         let asked = self.commands.asked();
         if asked.leaving {
@@ -197,7 +197,7 @@ impl Driver {
             self.machine.set_ready(now);
         }
         if asked.handed_on {
-            self.machine.set_handed_on(now);
+            self.machine.set_handed_off(now);
         }
         while let Ok(command) = self.inputs.received.try_recv() {
             self.take_command(command);

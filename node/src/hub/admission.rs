@@ -46,7 +46,7 @@ impl Hub {
         for (id, client) in self.clients.borrow_mut().iter_mut() {
             let rule = guard.rule(client.key.as_ref());
             let works = matches!(&client.socket_type[..], "REP" | "PULL")
-                || self.look(|core| core.services().serves(*id) || core.queues().works(*id));
+                || self.read(|core| core.services().serves(*id) || core.queues().works(*id));
             let [before, now] = [&client.rule, &rule].map(|it| it.as_deref().unwrap_or(&NO_RULE));
             let refusal =
                 self.refusal(client.peer, client.key.as_ref(), client.server_key.as_ref());
@@ -62,7 +62,7 @@ impl Hub {
             }
         }
         for (id, rule) in changed {
-            self.tell(Input::ClientAllowed(id, rule));
+            self.handle(Input::ClientAllowed(id, rule));
         }
         // These links reconnect with the current keys, and their sessions continue.
         for link in self.links.borrow().values() {

@@ -143,7 +143,7 @@ impl Log {
     }
 
     /// All unfinished records, which a new owner publishes again.
-    pub(super) fn take_again(&mut self) -> Vec<Entry> {
+    pub(super) fn take_resend(&mut self) -> Vec<Entry> {
         self.published = self.unfinished.len();
         self.unfinished.iter().cloned().collect()
     }

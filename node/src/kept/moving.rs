@@ -98,7 +98,7 @@ impl Kept {
         };
         (log.owner, log.is_of_owner, log.idle_since) = (None, false, None);
         // Some subscribers may not have the last records. The others recognise their numbers.
-        for entry in log.take_again() {
+        for entry in log.take_resend() {
             let record = entry.logged.record;
             self.context
                 .outputs

@@ -79,11 +79,11 @@ async fn serve(hub: &Hub, unknown: &Pending, stream: TcpStream, peer: SocketAddr
         }
     };
     let handle = hub.add_link(instance, Side::Accepted, key);
-    hub.tell(Input::LinkAccepted(instance));
+    hub.handle(Input::LinkAccepted(instance));
     tracing::debug!(peer = name, "link accepted");
     let error = link.run(instance, Side::Accepted, &handle).await;
     if hub.remove_link(instance, Side::Accepted, &handle) {
-        hub.tell(Input::LinkClosed(instance));
+        hub.handle(Input::LinkClosed(instance));
     }
     match error.reason().filter(|reason| !reason.is_ordinary()) {
         Some(reason) => refuse(hub, peer, &error, Some(reason)),

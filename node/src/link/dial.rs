@@ -66,7 +66,7 @@ fn report_to_gossip(hub: &Hub, target: &Target, error: &LinkError) {
     };
     match kind {
         ConnectionRefused => {
-            hub.tell(Input::LinkRefused(target.instance));
+            hub.handle(Input::LinkRefused(target.instance));
             hub.gossip.refused(target.address.clone());
         }
         ConnectionReset | BrokenPipe => hub.gossip.reset(target.address.clone()),
@@ -94,7 +94,7 @@ async fn open<'a>(
     };
     let instance = link.check(&hello).map_err(LinkError::Refused)?;
     if instance != target.instance {
-        hub.tell(Input::LinkRefused(target.instance));
+        hub.handle(Input::LinkRefused(target.instance));
         let reason = format!("{} is now another process", target.name);
         return Err(LinkError::Refused(reason));
     }
@@ -108,7 +108,7 @@ async fn carry(
     key: Option<PublicKey>,
 ) -> LinkError {
     let handle = hub.add_link(target.instance, Side::Dialed, key);
-    hub.tell(Input::LinkUp(target.instance));
+    hub.handle(Input::LinkUp(target.instance));
     let text = format!("link to {} at {} is up", target.name, target.address);
     hub.events.emit(Kind::LinkUp, &target.name, &text, &[]);
     let mut down = Down {
@@ -132,7 +132,7 @@ impl Drop for Down<'_> {
     fn drop(&mut self) {
         let instance = self.target.instance;
         self.hub.forget_link(instance, Side::Dialed);
-        self.hub.tell(Input::LinkDown(instance));
+        self.hub.handle(Input::LinkDown(instance));
         let Target { name, address, .. } = self.target;
         let text = format!("link to {name} at {address} is down: {}", self.why);
         let fields = [("why", self.why.clone())];

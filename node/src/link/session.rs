@@ -86,7 +86,7 @@ pub(super) struct Link<'a> {
     pipe: Pipe,
     limits: FrameLimits,
     scanned: Scanned,
-    heard: Instant,
+    received_at: Instant,
     /// Bytes received since the last reply.
     unreplied: usize,
     /// When the unanswered ping was sent.
@@ -102,7 +102,7 @@ impl<'a> Link<'a> {
             pipe: Pipe::new(stream, cipher, HELLO_LIMITS),
             limits: HELLO_LIMITS,
             scanned: Scanned::default(),
-            heard: Instant::now(),
+            received_at: Instant::now(),
             unreplied: 0,
             pinged: None,
             ponged: None,
@@ -264,7 +264,7 @@ impl<'a> Link<'a> {
         let before = self.pipe.written();
         let all = self.pipe.write()?;
         if side == Side::Dialed && self.pipe.written() > before {
-            self.hub.tell(Input::LinkWritten(peer));
+            self.hub.handle(Input::LinkWritten(peer));
         }
         Ok(all)
     }
@@ -302,9 +302,9 @@ impl<'a> Link<'a> {
             match read {
                 Read::Blocked => return Ok(()),
                 Read::Closed => return Err(LinkError::Closed),
-                Read::More => self.hear(handle),
+                Read::More => self.note_received(handle),
                 Read::Data(data) => {
-                    self.hear(handle);
+                    self.note_received(handle);
                     self.unreplied += data.len();
                     self.scan(data)?;
                     handle.rtt.set(self.ponged);
@@ -319,9 +319,9 @@ impl<'a> Link<'a> {
         Ok(())
     }
 
-    fn hear(&mut self, handle: &Handle) {
-        self.heard = Instant::now();
-        handle.heard.set(self.hub.now());
+    fn note_received(&mut self, handle: &Handle) {
+        self.received_at = Instant::now();
+        handle.received_at.set(self.hub.now());
     }
 
     fn scan(&mut self, data: BytesMut) -> Result<(), LinkError> {
@@ -366,12 +366,12 @@ impl<'a> Link<'a> {
     }
 
     fn keep_alive(&mut self, peer: Instance, side: Side) -> Result<(), LinkError> {
-        let silence = self.heard.elapsed();
+        let silence = self.received_at.elapsed();
         if silence >= SILENCE {
             return Err(LinkError::Silent);
         }
         if side == Side::Dialed && silence <= PING_EVERY {
-            self.hub.tell(Input::LinkAlive(peer));
+            self.hub.handle(Input::LinkAlive(peer));
         }
         if self.pipe.has_room() {
             self.pipe.queue(Bytes::from(heartbeat::ping(SILENCE)));

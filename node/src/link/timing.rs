@@ -22,4 +22,4 @@ pub const FIRST_PAUSE: Duration = Duration::from_millis(50);
 pub const LAST_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long a member that cannot open a link to this node can prevent it from joining.
-pub const JOIN_PATIENCE: Duration = Duration::from_secs(10);
+pub const JOIN_TIMEOUT: Duration = Duration::from_secs(10);

@@ -137,7 +137,7 @@ impl Registration {
 
 /// Why a worker has not done a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-pub enum Back {
+pub enum FailureKind {
     /// The worker had gone before it got the task. So the task was not delivered.
     Unseen,
     /// The task waited behind others, or a node died. It is marked as redelivered, but has not
@@ -261,7 +261,7 @@ pub enum Message {
         /// The tasks.
         tasks: Vec<TaskId>,
         /// The cause.
-        why: Back,
+        why: FailureKind,
         /// The reason that the worker gave, if any.
         #[bincode(with_serde)]
         reason: Bytes,

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 
-use super::message::{AGAIN, Back, Change, Standing, TaskId, WorkerId, failures};
+use super::message::{AGAIN, Change, FailureKind, Standing, TaskId, WorkerId, failures};
 use super::owned::OwnedQueue;
 use super::registrations::MAX_RECENTLY_DONE;
 use super::store::State;
@@ -25,15 +25,15 @@ impl OwnedQueue {
         context: &mut Context,
         id: TaskId,
         from: Option<WorkerId>,
-        (why, reason): (Back, &Bytes),
+        (why, reason): (FailureKind, &Bytes),
     ) {
         let now = context.now;
         let Some((state, attempt)) = self.store.get(id).map(|it| (it.state, it.attempt)) else {
             return;
         };
         let (attempt, dead) = match why {
-            Back::Unseen | Back::Unlucky => (attempt | AGAIN, false),
-            Back::Failed | Back::Stuck => {
+            FailureKind::Unseen | FailureKind::Unlucky => (attempt | AGAIN, false),
+            FailureKind::Failed | FailureKind::Stuck => {
                 let failed = failures(attempt) + 1;
                 let is_last = failed >= context.rule(&self.name).attempts;
                 (failed | attempt & AGAIN, is_last)
@@ -44,7 +44,7 @@ impl OwnedQueue {
                 let pause = PAUSE * 2u32.pow(failures(attempt).clamp(1, 10).into()) / 2;
                 let state = match why {
                     _ if dead => State::Dead,
-                    Back::Failed => State::Later(now + pause.min(MAX_PAUSE)),
+                    FailureKind::Failed => State::Later(now + pause.min(MAX_PAUSE)),
                     _ => State::Ready,
                 };
                 self.store.note_tried(id, from, reason, now);
@@ -110,11 +110,11 @@ impl OwnedQueue {
                 self.store.set(id, State::Given(by, now));
                 continue;
             }
-            let why = by.map_or(Back::Stuck, |by| {
+            let why = by.map_or(FailureKind::Stuck, |by| {
                 let first = first.entry(by);
                 match *first.or_insert_with(|| worker.and_then(Worker::first)) == Some(id) {
-                    true => Back::Stuck,
-                    false => Back::Unlucky,
+                    true => FailureKind::Stuck,
+                    false => FailureKind::Unlucky,
                 }
             });
             if let Some(by) = by {
@@ -136,7 +136,7 @@ impl QueueOwner {
         from: Instance,
         (queue, worker_id): (&Bytes, WorkerId),
         tasks: Vec<TaskId>,
-        (why, reason): (Back, Bytes),
+        (why, reason): (FailureKind, Bytes),
     ) {
         if let Some(to) = self.next_owner(context, queue, (from, worker_id)) {
             let message = Message::Failed {
@@ -150,7 +150,7 @@ impl QueueOwner {
         }
         let owned = self.open(context, queue);
         owned.take_from_worker(&worker_id, &tasks);
-        if why == Back::Unseen {
+        if why == FailureKind::Unseen {
             // The worker's other tasks will be sent back, too.
             owned.workers.remove(&worker_id);
         }
@@ -162,7 +162,7 @@ impl QueueOwner {
                 owned.recently_failed.insert(id);
             }
             match why {
-                Back::Unseen => owned.take_back(id, worker_id),
+                FailureKind::Unseen => owned.take_back(id, worker_id),
                 _ => owned.redeliver(context, id, Some(worker_id), (why, &reason)),
             }
         }
@@ -263,7 +263,7 @@ mod tests {
             queue: queue.clone(),
             worker: (node, client),
             tasks: Vec::new(),
-            why: Back::Unseen,
+            why: FailureKind::Unseen,
             reason: Bytes::new(),
         };
         queues.handle_message(node, unseen, second(2));

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 
-use super::message::{Back, Registration, TaskId, WorkerId};
+use super::message::{FailureKind, Registration, TaskId, WorkerId};
 use super::owned::OwnedQueue;
 use super::store::State;
 use super::worker_pool::Worker;
@@ -105,7 +105,12 @@ impl OwnedQueue {
             self.workers.insert(worker_id, worker);
         }
         for id in lost {
-            self.redeliver(context, id, Some(worker_id), (Back::Unlucky, &Bytes::new()));
+            self.redeliver(
+                context,
+                id,
+                Some(worker_id),
+                (FailureKind::Unlucky, &Bytes::new()),
+            );
         }
         self.give(context);
     }
@@ -128,7 +133,12 @@ impl OwnedQueue {
         for (worker_id, mut tasks) in lost {
             tasks.sort_unstable();
             for id in tasks {
-                self.redeliver(context, id, Some(worker_id), (Back::Unlucky, &Bytes::new()));
+                self.redeliver(
+                    context,
+                    id,
+                    Some(worker_id),
+                    (FailureKind::Unlucky, &Bytes::new()),
+                );
             }
         }
         self.give(context);

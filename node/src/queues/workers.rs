@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::message::{Back, Carried, Outcome, Registration, TaskId};
+use super::message::{Carried, FailureKind, Outcome, Registration, TaskId};
 use super::relayed::Relay;
 use super::worker::{InFlight, Worker};
 use super::{Context, Message, Output};
@@ -108,7 +108,7 @@ impl Workers {
         }
         let Some(worker) = worker.filter(|it| !it.is_backlogged && it.works_for(&queue)) else {
             let tasks = tasks.into_iter().map(|task| task.id).collect();
-            let unseen = (Back::Unseen, Bytes::new());
+            let unseen = (FailureKind::Unseen, Bytes::new());
             send_failed(context, (from, queue, client), tasks, unseen);
             // The worker may still be connected, and take other tasks.
             return self.update_all(context, client);
@@ -178,7 +178,7 @@ impl Workers {
                 context.wake_link(owner);
             }
             Outcome::Failed(reason) => {
-                let (why, reason) = (Back::Failed, reason.clone());
+                let (why, reason) = (FailureKind::Failed, reason.clone());
                 send_failed(context, (owner, queue, client), vec![id], (why, reason));
             }
         }
@@ -227,7 +227,7 @@ impl Workers {
             context.send(owner, Message::Registration(registration));
             let is_first = |id: &TaskId| Some(*id) == first;
             let (first, others): (Vec<_>, Vec<_>) = tasks.into_iter().partition(is_first);
-            for (why, tasks) in [(Back::Stuck, first), (Back::Unlucky, others)] {
+            for (why, tasks) in [(FailureKind::Stuck, first), (FailureKind::Unlucky, others)] {
                 if !tasks.is_empty() {
                     let reason = Bytes::from_static(b"its worker went");
                     send_failed(context, key.clone(), tasks, (why, reason));
@@ -241,7 +241,7 @@ fn send_failed(
     context: &mut Context,
     (owner, queue, client): Key,
     tasks: Vec<TaskId>,
-    (why, reason): (Back, Bytes),
+    (why, reason): (FailureKind, Bytes),
 ) {
     let message = Message::Failed {
         queue,

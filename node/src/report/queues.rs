@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Staff, Worker};
+use super::{Worker, WorkerTotals};
 
 /// `GET /api/v1/queues`: the work queues of the whole mesh, as their owners know them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -50,7 +50,7 @@ pub struct Queue {
     pub dead_total: u64,
     /// Totals of its workers.
     #[serde(default)]
-    pub staff: Staff,
+    pub staff: WorkerTotals,
     /// Each worker, sorted by the node's instance and the worker's id; empty in `/api/v1/mesh`.
     pub workers: Vec<Worker>,
 }

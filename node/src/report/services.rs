@@ -44,7 +44,7 @@ pub struct Service {
     pub failed_per_second: f64,
     /// Totals of its workers.
     #[serde(default)]
-    pub staff: Staff,
+    pub staff: WorkerTotals,
     /// Each worker, sorted by the node's instance and the worker's id; empty in `/api/v1/mesh`.
     pub workers: Vec<Worker>,
 }
@@ -81,7 +81,7 @@ pub struct Worker {
 
 /// Totals of the workers of a service or of a work queue.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Staff {
+pub struct WorkerTotals {
     /// Number of workers.
     pub workers: u64,
     /// The sum of their credits.

@@ -12,7 +12,7 @@ use crate::sim::network::HostId;
 /// missed.
 const FOUND_BY: Time = Duration::from_secs(120);
 /// Maximum duration of all other waits.
-const PATIENCE: Time = Duration::from_secs(300);
+const TIMEOUT: Time = Duration::from_secs(300);
 
 /// The kind of a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -184,7 +184,7 @@ pub fn spread(mesh: &mut Mesh, updates: usize) -> Vec<Time> {
             (machine.id(), machine.me().incarnation)
         });
         let (id, incarnation) = changed.expect("the member is running");
-        let took = mesh.run_until(PATIENCE, |mesh| {
+        let took = mesh.run_until(TIMEOUT, |mesh| {
             mesh.machines().all(|machine| {
                 let record = machine.member(id);
                 record.is_some_and(|record| record.incarnation >= incarnation)
@@ -207,7 +207,7 @@ pub fn heal(mesh: &mut Mesh, cut: Time) -> Heal {
     mesh.run(cut);
     mesh.deaths();
     mesh.heal();
-    let took = mesh.run_until(PATIENCE, Mesh::is_one);
+    let took = mesh.run_until(TIMEOUT, Mesh::is_one);
     let inside = |death: &&Death| (death.by.0 < below) == (death.of.0 < below);
     let deaths_inside = mesh.deaths().iter().filter(inside).count();
     Heal {

@@ -25,7 +25,7 @@ const MOST_OPEN: usize = 50;
 const GIVE_UP: Time = Duration::from_secs(60);
 
 /// Maximum time before a publisher resends.
-const LONGEST_PATIENCE: Time = Duration::from_secs(15);
+const LONGEST_TIMEOUT: Time = Duration::from_secs(15);
 
 /// The parameters of acked publishing in a run.
 #[derive(Clone, Debug)]
@@ -141,7 +141,7 @@ impl AckedPublisher {
             !is_old
         });
         self.unsent = self.open.keys().copied().collect();
-        self.patience = (self.patience * 3 / 2).min(LONGEST_PATIENCE);
+        self.patience = (self.patience * 3 / 2).min(LONGEST_TIMEOUT);
         self.patient_until = node.now + self.patience;
         self.send_waiting(node);
     }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use zmesh_node::forward::{ClientId, Instance};
-use zmesh_node::queues::message::Back;
+use zmesh_node::queues::message::FailureKind;
 use zmesh_node::queues::{Message, Queues, TaskId};
 
 use super::groups::is_shared;
@@ -218,7 +218,7 @@ impl Watch {
     pub fn note_returned(&mut self, message: &Message) {
         let Message::Failed {
             tasks,
-            why: Back::Unseen,
+            why: FailureKind::Unseen,
             ..
         } = message
         else {

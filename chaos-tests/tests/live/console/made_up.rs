@@ -38,10 +38,10 @@ pub(crate) fn made_up(count: u32) -> report::Mesh {
         subject: name(60),
         ..report::Event::default()
     };
-    let staff = |workers: u32| report::Staff {
+    let staff = |workers: u32| report::WorkerTotals {
         workers: workers.into(),
         at: (0..workers).map(|number| (name(number), 1)).collect(),
-        ..report::Staff::default()
+        ..report::WorkerTotals::default()
     };
     let services = (0..count).map(|number| report::Service {
         name: format!("service{number}"),

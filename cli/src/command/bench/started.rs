@@ -19,7 +19,7 @@ use crate::http::{self, Answer};
 
 const NODES: usize = 3;
 /// Timeout until the nodes have found each other.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const LOOK: Duration = Duration::from_millis(50);
 
 /// The child processes, which are killed when this is dropped.
@@ -84,7 +84,7 @@ impl Started {
             stdout.read_line(&mut line)?;
             nodes.push(Ready::parse(&line).context("a node has ended at once: try `zmesh dev`")?);
         }
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         for node in &nodes {
             wait_until(deadline, || sees_all(node))?;
         }
@@ -117,7 +117,7 @@ impl Started {
             let file = folder.join(format!("nats-server_{}.ports", server.id()));
             let read = || serde_json::from_slice(&std::fs::read(&file).ok()?).ok();
             let mut ports = None;
-            wait_until(Instant::now() + PATIENCE, || {
+            wait_until(Instant::now() + TIMEOUT, || {
                 ports = read();
                 ports.is_some()
             })?;
@@ -160,7 +160,7 @@ fn sees_all(node: &Ready) -> bool {
 fn wait_until(deadline: Instant, mut holds: impl FnMut() -> bool) -> Result<()> {
     while !holds() {
         if Instant::now() > deadline {
-            bail!("what is to be compared was not ready in {PATIENCE:?}");
+            bail!("what is to be compared was not ready in {TIMEOUT:?}");
         }
         std::thread::sleep(LOOK);
     }

@@ -159,7 +159,7 @@ impl Child {
     pub(super) fn how_it_ended(&mut self) -> String {
         let pid = self.pid();
         let status = self.wait();
-        self.wait_for_log(Instant::now() + stderr::PATIENCE);
+        self.wait_for_log(Instant::now() + stderr::TIMEOUT);
         match status {
             Ok(status) => format!("{} (pid {pid}) ended: {status}", self.name),
             Err(error) => format!("{} (pid {pid}) ended: {error}", self.name),

@@ -9,7 +9,7 @@ use crate::access;
 use crate::output::Output;
 
 /// Slightly longer than the mesh itself tries.
-const PATIENCE: Duration = Duration::from_secs(32);
+const TIMEOUT: Duration = Duration::from_secs(32);
 
 /// The name of the socket if the user gives message ids. It depends only on the topic, so that the
 /// mesh recognizes a repeated message from any process.
@@ -55,7 +55,7 @@ impl<'a> Acked<'a> {
         let topic = self.args.topic.as_bytes();
         let frames = [&b"$zmesh.publish"[..], id.as_bytes(), topic, payload];
         self.socket.send_multipart(frames, 0)?;
-        let patience = self.args.timeout.unwrap_or(PATIENCE);
+        let patience = self.args.timeout.unwrap_or(TIMEOUT);
         let milliseconds = i64::try_from(patience.as_millis()).unwrap_or(i64::MAX);
         if self.socket.poll(zmq::POLLIN, milliseconds)? == 0 {
             bail!(

@@ -355,7 +355,8 @@ mod tests {
     use super::super::sample::Sample;
     use super::*;
     use zmesh_node::report::{
-        Connections, Links, Member, Mesh, MeshNode, Node, Overview, Queue, Service, Staff, Topic,
+        Connections, Links, Member, Mesh, MeshNode, Node, Overview, Queue, Service, Topic,
+        WorkerTotals,
     };
 
     fn service() -> Service {
@@ -364,10 +365,10 @@ mod tests {
             owner: "a".into(),
             failed_total: [("timeout".into(), 3)].into(),
             requests_per_second: 12.0,
-            staff: Staff {
+            staff: WorkerTotals {
                 workers: 2,
                 outstanding: 1,
-                ..Staff::default()
+                ..WorkerTotals::default()
             },
             ..Service::default()
         }

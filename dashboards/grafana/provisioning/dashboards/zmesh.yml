@@ -1,4 +1,4 @@
-# Grafana loads the boards from this folder, and again when they change.
+# Grafana loads the dashboards from this folder, and again when they change.
 apiVersion: 1
 
 providers:

@@ -56,7 +56,7 @@ impl<'a> Ahead<'a> {
     }
 
     /// Whether to read from a client although it is paused.
-    pub(super) fn is_looking(&self) -> bool {
+    pub(super) fn is_reading(&self) -> bool {
         self.left > 0 && !self.over
     }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::Session;
 use crate::close::CloseReason;
 use crate::core::{ClientKind, Core, Input};
-use crate::hub::Going;
+use crate::hub::DrainPhase;
 use crate::zmtp::heartbeat;
 
 /// How often a worker gets a PING. The tasks and requests of a stopped one must go to others within
@@ -16,7 +16,7 @@ use crate::zmtp::heartbeat;
 const WORKER_PING_EVERY: Duration = Duration::from_millis(2500);
 
 /// How often the host of another client is checked while data wait for it.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const CHECK_EVERY: Duration = Duration::from_secs(5);
 
 /// How often a client that sends PINGs gets a PONG while the node does not read it. The client
 /// closes the connection if it receives nothing for its `ZMQ_HEARTBEAT_TIMEOUT`, which the node
@@ -42,10 +42,10 @@ pub(super) enum Absent {
 
 impl Session<'_> {
     /// How often [`Session::keep_alive`] must be called.
-    pub(super) fn look_every(&self) -> Duration {
+    pub(super) fn check_every(&self) -> Duration {
         match self.kind.uses_requests() {
             true => WORKER_PING_EVERY,
-            false => LOOK_EVERY,
+            false => CHECK_EVERY,
         }
     }
 
@@ -54,12 +54,12 @@ impl Session<'_> {
         if self.blocks_in_vain() {
             return Err(CloseReason::HostUnreachable);
         }
-        if !reading || self.parted() || !self.is_awaited() || self.may_be_behind() {
+        if !reading || self.half_closed() || !self.is_awaited() || self.may_be_behind() {
             self.pulse.heard();
             return Ok(());
         }
         // A silent worker may be too busy to read the PING. Its host acks it all the same.
-        let is_silent = self.hub.look(|core| core.queues().is_silent(self.id));
+        let is_silent = self.hub.read(|core| core.queues().is_silent(self.id));
         if is_silent && self.pipe.silence().is_none() {
             if self.drained && self.pipe.unwritten() == 0 {
                 self.ping();
@@ -81,7 +81,7 @@ impl Session<'_> {
     pub(super) fn answer_held(&mut self) {
         if !self.sends_pings {
             self.ahead.tick(self.pipe.arrived());
-        } else if self.pipe.unwritten() == 0 && !self.parted() && !self.pipe.peer_has_ended() {
+        } else if self.pipe.unwritten() == 0 && !self.half_closed() && !self.pipe.peer_has_ended() {
             self.pipe.queue(Bytes::from(heartbeat::pong(&[])));
         }
     }
@@ -106,15 +106,15 @@ impl Session<'_> {
     fn blocks_in_vain(&self) -> bool {
         self.kind == ClientKind::Subscriber
             && self.pipe.unwritten() > 0
-            && self.hub.look(|core| core.router().holds_back(self.id))
+            && self.hub.read(|core| core.router().holds_back(self.id))
             && self.pipe.silence().is_some_and(|it| it >= HOST_TIMEOUT)
     }
 
     /// Whether others depend on the client, because it is a worker or the node is about to stop.
     fn is_awaited(&self) -> bool {
         let (hub, id) = (self.hub, self.id);
-        let works = hub.look(|core| core.services().serves(id) || core.queues().works(id));
-        self.kind.uses_requests() && (works || hub.going.get() != Going::Not)
+        let works = hub.read(|core| core.services().serves(id) || core.queues().works(id));
+        self.kind.uses_requests() && (works || hub.drain_phase.get() != DrainPhase::Running)
     }
 
     /// Whether a client may have more to read than its queue can take (1000 messages in libzmq), so
@@ -122,7 +122,7 @@ impl Session<'_> {
     /// knows which requests and tasks a worker has finished.
     fn may_be_behind(&self) -> bool {
         let id = self.id;
-        self.hub.look(|core| {
+        self.hub.read(|core| {
             let (services, queues) = (core.services(), core.queues());
             let work = services.in_flight_of(id) + queues.in_flight_of(id);
             let publishes = !core.router().has_published_all(id);
@@ -134,12 +134,12 @@ impl Session<'_> {
     /// registers again. Its connection stays, because its program may continue.
     fn give_up_worker(&mut self) -> Result<(), CloseReason> {
         // Unwritten messages would reach it after others have done the work.
-        if self.pipe.unwritten() > 0 || self.hub.going.get() != Going::Not {
+        if self.pipe.unwritten() > 0 || self.hub.drain_phase.get() != DrainPhase::Running {
             return Err(CloseReason::HeartbeatTimeout);
         }
         let requests = |core: &Core| core.services().in_flight_of(self.id);
-        let had_request = self.hub.look(requests) > 0;
-        self.hub.tell(Input::ClientClosed(self.id));
+        let had_request = self.hub.read(requests) > 0;
+        self.hub.handle(Input::ClientClosed(self.id));
         // Messages for the old client id must not reach the worker when it registers again.
         let info = self.hub.clients.borrow_mut().remove(&self.id);
         self.id = self.hub.next_client();
@@ -182,8 +182,8 @@ impl Session<'_> {
         let rule = clients.get(&self.id).and_then(|it| it.rule.clone());
         drop(clients);
         if rule.is_some() {
-            self.hub.tell(Input::ClientAllowed(self.id, rule));
+            self.hub.handle(Input::ClientAllowed(self.id, rule));
         }
-        self.hub.tell(Input::ClientOpened(self.id, kind));
+        self.hub.handle(Input::ClientOpened(self.id, kind));
     }
 }

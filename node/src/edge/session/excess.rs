@@ -7,7 +7,7 @@ use crate::zmtp::frames::FrameError;
 
 impl Session<'_> {
     pub(super) fn refuse_excess(&self, excess: &Excess) {
-        let said = &self.handle.said;
+        let said = &self.handle.received_messages;
         said.set(said.get() + 1);
         let text = match excess.limit {
             FrameError::TooManyFrames => format!(
@@ -20,6 +20,7 @@ impl Session<'_> {
                 self.limits.message_bytes
             ),
         };
-        self.hub.tell(Input::ClientExceeded(self.id, excess, text));
+        self.hub
+            .handle(Input::ClientExceeded(self.id, excess, text));
     }
 }

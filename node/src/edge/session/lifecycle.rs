@@ -26,7 +26,7 @@ pub(super) fn kind(socket_type: &str, port: Port) -> ClientKind {
 }
 
 /// Reports a subscriber that was disconnected because it did not keep up.
-pub(super) fn tell_disconnected(hub: &Hub, peer: SocketAddr, reason: CloseReason) {
+pub(super) fn report_disconnected(hub: &Hub, peer: SocketAddr, reason: CloseReason) {
     if reason == CloseReason::SlowSubscriber {
         let peer = peer.to_string();
         let text = format!("subscriber {peer} was disconnected: its queue was full");

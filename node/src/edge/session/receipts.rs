@@ -69,7 +69,7 @@ impl Receipts {
 impl Session<'_> {
     /// Whether the last data of a stopping node are on their way to the client's host.
     pub(super) fn is_arriving(&self) -> bool {
-        self.parted() && !self.handle.arrived.get()
+        self.half_closed() && !self.handle.arrived.get()
     }
 
     /// Checks whether they have arrived, or the host does not answer.
@@ -82,9 +82,9 @@ impl Session<'_> {
     pub(super) fn check_receipts(&mut self) {
         let acked = self.receipts.take_acked(self.pipe.acks(), self.pipe.sent());
         if let Some(number) = acked {
-            self.hub.tell(Input::ClientAcked(self.id, number));
+            self.hub.handle(Input::ClientAcked(self.id, number));
         } else if self.pipe.silence().is_some_and(|it| it >= HOST_TIMEOUT) {
-            self.hub.tell(Input::ClientSilent(self.id));
+            self.hub.handle(Input::ClientSilent(self.id));
         }
     }
 }

@@ -98,10 +98,10 @@ impl World {
         }
         if link.next_ping <= self.now {
             link.next_ping = self.now + PING_EVERY;
-            self.input(from, |router, now| router.handle_sign_of_life(to, now));
+            self.input(from, |router, now| router.handle_link_alive(to, now));
         }
         let next =
-            |router: &mut Router, _| router.take_again(to).or_else(|| router.take_message(to));
+            |router: &mut Router, _| router.take_resend(to).or_else(|| router.take_message(to));
         while link.messages.len() < ROOM
             && let Some(message) = self.input(from, next)
         {

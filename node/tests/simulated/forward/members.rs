@@ -56,7 +56,7 @@ fn publish_on(router: &mut Router, topic: &[u8], now: Time) {
 
 /// Whether the link has to send a published message.
 fn carries_messages(router: &mut Router) -> bool {
-    let again: Vec<_> = std::iter::from_fn(|| router.take_again(PEER)).collect();
+    let again: Vec<_> = std::iter::from_fn(|| router.take_resend(PEER)).collect();
     let new = std::iter::from_fn(|| router.take_message(PEER));
     let mut all = again.into_iter().chain(new);
     all.any(|message| matches!(*message, Carried::Core(Message::Deliver(_))))
@@ -74,7 +74,7 @@ fn a_member_whose_session_ended_gets_messages_again_when_it_answers_a_ping() {
         now = router.queries().next_deadline();
         router.handle_timeout(now);
     }
-    router.handle_sign_of_life(PEER, now);
+    router.handle_link_alive(PEER, now);
     publish(&mut router, now);
     assert!(carries_messages(&mut router));
 }
@@ -204,7 +204,7 @@ fn a_new_session_announces_the_paused_publishers_again() {
 
 /// The lists of waiting publishers that the link has to send, without empty ones.
 fn paused(router: &mut Router) -> Vec<Vec<u32>> {
-    while router.take_again(PEER).is_some() {}
+    while router.take_resend(PEER).is_some() {}
     let new = std::iter::from_fn(|| router.take_message(PEER));
     let paused = new.filter_map(|message| match &*message {
         Carried::Core(Message::Pause { publishers, .. }) => Some(publishers.clone()),

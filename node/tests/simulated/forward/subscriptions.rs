@@ -9,7 +9,7 @@ use super::linked::{CLIENT, PEER, linked};
 /// The announcements that the link sends now: the number of prefixes in each message, and the
 /// resulting version.
 fn carried(router: &mut Router) -> Vec<(usize, u64)> {
-    while router.take_again(PEER).is_some() {}
+    while router.take_resend(PEER).is_some() {}
     let messages = std::iter::from_fn(|| router.take_message(PEER));
     let prefixes = messages.filter_map(|message| match &*message {
         Carried::Core(Message::Greeting {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use zmesh_node::forward::{ClientId, Instance, Ring, Time};
-use zmesh_node::queues::message::{Back, Carried, Pushed, Registration, Standing};
+use zmesh_node::queues::message::{Carried, FailureKind, Pushed, Registration, Standing};
 use zmesh_node::queues::{Limits, Message, Queues, TaskId};
 use zmesh_partition::Partition;
 
@@ -93,7 +93,7 @@ fn failed(queue: &Bytes) -> Message {
         queue: queue.clone(),
         worker: (WORKERS, WORKER),
         tasks: vec![task(1)],
-        why: Back::Stuck,
+        why: FailureKind::Stuck,
         reason: Bytes::new(),
     }
 }
@@ -222,7 +222,7 @@ fn a_failure_reported_by_the_old_owner_causes_a_redelivery() {
         queue: queue.clone(),
         worker: (REPLICA, WORKER),
         tasks: vec![task(1)],
-        why: Back::Failed,
+        why: FailureKind::Failed,
         reason: Bytes::from_static(b"no"),
     };
     node.handle_message(OLD, failed, NOW);
@@ -246,7 +246,7 @@ fn acks_to_the_old_owner_reach_the_new_one() {
         queue,
         worker: (worker, WORKER),
         tasks: vec![task(2)],
-        why: Back::Stuck,
+        why: FailureKind::Stuck,
         reason: Bytes::new(),
     };
     for outcome in [done, failed] {
