@@ -5,5 +5,7 @@ mod listener;
 pub mod request;
 mod session;
 pub mod sniff;
+mod socket_types;
 
-pub(crate) use listener::{Port, listen, listen_for_workers};
+pub(crate) use listener::{listen, listen_for_workers};
+pub(crate) use socket_types::Port;

@@ -14,8 +14,7 @@ use crate::zmtp::excess::Excess;
 use crate::zmtp::frames::Span;
 use crate::zmtp::parts::Parts;
 
-/// The kind of a client. `answer` in `edge/listener.rs` accepts or refuses each socket type, and
-/// `kind` in `edge/session/lifecycle.rs` returns its kind.
+/// The kind of a client. `edge/socket_types.rs` assigns one to each socket type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientKind {
     /// It publishes: PUB, XPUB.

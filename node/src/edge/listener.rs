@@ -15,16 +15,17 @@ use tokio::task::spawn_local;
 
 use super::session;
 use super::sniff::{Protocol, SNIFF_BYTES, sniff};
+use super::socket_types::{Port, named_port};
 use crate::close::CloseReason;
 use crate::config::Right;
 use crate::guard::Guard;
 use crate::hub::{Hub, Phase, frame_limits};
 use crate::keys::PublicKey;
+use crate::listen;
 use crate::metrics::DENIED;
 use crate::zmtp::curve::cipher::Cipher;
 use crate::zmtp::greeting::{QUEUE, TOPIC};
 use crate::zmtp::handshake::{HandshakeError, Pending, Remote};
-use crate::{listen, queues, services};
 
 /// How often TCP checks whether the host of a silent client is still there.
 const KEEPALIVE: Duration = Duration::from_secs(10);
@@ -32,17 +33,6 @@ const KEEPALIVE: Duration = Duration::from_secs(10);
 /// How long a client with a refused key or permission stays connected, to slow its next attempt
 /// down.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
-
-/// The purpose of a port.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Port {
-    /// Clients of all kinds.
-    Clients,
-    /// REP sockets, as workers for this service.
-    Service(Bytes),
-    /// PULL sockets, as workers for this queue.
-    Queue(Bytes),
-}
 
 /// An accepted connection, by protocol.
 enum Opened {
@@ -170,11 +160,6 @@ async fn shake_hands(
     peer: SocketAddr,
     port: &Port,
 ) -> Result<Opened, CloseReason> {
-    let answer = match port {
-        Port::Clients => answer,
-        Port::Service(_) => answer_rep,
-        Port::Queue(_) => answer_pull,
-    };
     let guard = Arc::clone(&hub.guards.borrow());
     let accepts = |key: &PublicKey| guard.accepts_client(key);
     let policy = guard.for_clients(peer, &accepts);
@@ -187,7 +172,7 @@ async fn shake_hands(
             return Err(HandshakeError::Denied(reason));
         }
         let limits = Some(frame_limits(&hub.limits));
-        pending.accept(&mut stream, limits, answer).await
+        pending.accept(&mut stream, limits, port.acceptor()).await
     };
     let error = match tokio::time::timeout(hub.limits.handshake_timeout, shaken).await {
         Ok(Ok(shaken)) => {
@@ -247,25 +232,6 @@ fn log_refused(hub: &Hub, peer: SocketAddr, error: &HandshakeError) {
     }
 }
 
-/// The beginning of the user name with which a REP or PULL socket names its service or queue.
-const SERVES: &[u8] = b"serve:";
-const WORKS: &[u8] = b"work:";
-
-/// The rest of a user name after `start`.
-fn named<'a>(username: Option<&'a [u8]>, start: &[u8]) -> Option<&'a [u8]> {
-    username?.strip_prefix(start)
-}
-
-/// The port whose rules apply to a REP or PULL socket that has named its service or queue.
-fn named_port(remote: &Remote) -> Option<Port> {
-    let name = |start| named(remote.username.as_deref(), start).map(Bytes::copy_from_slice);
-    match remote.socket_type.as_str() {
-        "REP" => name(SERVES).map(Port::Service),
-        "PULL" => name(WORKS).map(Port::Queue),
-        _ => None,
-    }
-}
-
 /// The service or queue of a REP or PULL socket, if it has no permission for it.
 fn denied_work<'a>(hub: &Hub, remote: &Remote, port: &'a Port) -> Option<(Right, &'a Bytes)> {
     let (right, name) = match port {
@@ -287,82 +253,4 @@ async fn refuse_worker(hub: &Hub, peer: SocketAddr, right: Right, name: &Bytes) 
         tracing::warn!(%peer, reason, why, remedy, "a worker may not do this");
     }
     tokio::time::sleep(REFUSED_PAUSE).await;
-}
-
-/// The socket type that the node presents to a client.
-fn answer(client: &str, username: Option<&[u8]>) -> Result<&'static str, String> {
-    match client {
-        "PUB" | "XPUB" => Ok("XSUB"),
-        "SUB" | "XSUB" => Ok("XPUB"),
-        "REQ" | "DEALER" => Ok("ROUTER"),
-        "PUSH" => Ok("PULL"),
-        "REP" => match named(username, SERVES) {
-            Some(service) => services::wrong_worker_name(service).map_or(Ok("DEALER"), Err),
-            None => Err(
-                "a REP socket names its service with ZMQ_PLAIN_USERNAME serve:SERVICE, \
-                         or connects to the rep-port of the service"
-                    .into(),
-            ),
-        },
-        "PULL" => match named(username, WORKS) {
-            Some(queue) => queues::wrong_name(queue).map_or(Ok("PUSH"), Err),
-            None => Err(
-                "a PULL socket names its queue with ZMQ_PLAIN_USERNAME work:QUEUE, \
-                         or connects to the pull-port of the queue"
-                    .into(),
-            ),
-        },
-        _ => Err("zmesh takes PUB, XPUB, SUB, XSUB, REQ, DEALER and PUSH sockets".into()),
-    }
-}
-
-/// The socket type that the node presents on the port of a service, which only accepts REP sockets.
-fn answer_rep(worker: &str, username: Option<&[u8]>) -> Result<&'static str, String> {
-    match worker {
-        "REP" if named(username, SERVES).is_some() => answer(worker, username),
-        "REP" => Ok("DEALER"),
-        _ => Err("this port is for REP sockets; other clients use the client port".into()),
-    }
-}
-
-/// The socket type that the node presents on the port of a queue, which only accepts PULL sockets.
-fn answer_pull(worker: &str, username: Option<&[u8]>) -> Result<&'static str, String> {
-    match worker {
-        "PULL" if named(username, WORKS).is_some() => answer(worker, username),
-        "PULL" => Ok("PUSH"),
-        _ => Err("this port is for PULL sockets; other clients use the client port".into()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::metrics::SOCKET_TYPES;
-
-    #[test]
-    fn workers_may_not_use_reserved_names_on_any_port() {
-        for answer in [answer, answer_pull] {
-            assert!(answer("PULL", Some(b"work:thumbs")).is_ok());
-            assert!(answer("PULL", Some(b"work:$group.desk STOCK.")).is_err());
-        }
-        for answer in [answer, answer_rep] {
-            assert!(answer("REP", Some(b"serve:upper")).is_ok());
-            assert!(answer("REP", Some(b"serve:")).is_err());
-        }
-    }
-
-    #[test]
-    fn every_accepted_socket_type_has_a_metric_label() {
-        // ZeroMQ's own, and those of its drafts.
-        let all = [
-            "PAIR", "PUB", "SUB", "REQ", "REP", "DEALER", "ROUTER", "PULL", "PUSH", "XPUB", "XSUB",
-            "STREAM", "SERVER", "CLIENT", "RADIO", "DISH", "GATHER", "SCATTER", "DGRAM", "PEER",
-            "CHANNEL",
-        ];
-        for socket_type in all {
-            let ports = [answer, answer_rep, answer_pull];
-            let may = ports.iter().any(|answer| answer(socket_type, None).is_ok());
-            assert_eq!(SOCKET_TYPES.contains(&socket_type), may, "{socket_type}");
-        }
-    }
 }

@@ -19,10 +19,10 @@ use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use self::ahead::Ahead;
 use self::alive::{Absent, HELD_PONG_EVERY};
-use self::lifecycle::{kind, report_disconnected, subscribe_all};
+use self::lifecycle::{report_disconnected, subscribe_all};
 use self::receipts::Receipts;
-use super::listener::Port;
 use super::request::Request;
+use super::socket_types::{Port, kind};
 use crate::close::CloseReason;
 use crate::core::{ClientKind, ClientMessages, Input, Segment};
 use crate::forward::{Amount, ClientId, SubscribeError, is_name};
