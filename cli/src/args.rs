@@ -58,7 +58,7 @@ pub(crate) enum Verb {
     Members(ask::AskArgs),
     /// Show the share of each node in the ring
     Ring(ask::AskArgs),
-    /// Show the owner of a topic
+    /// Show the owner of a service, a queue, or a topic with one order or last values
     Owner(ask::OwnerArgs),
     /// Show the state of one node
     Status(ask::AskArgs),

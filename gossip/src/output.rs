@@ -24,7 +24,7 @@ pub enum Output {
     },
     /// Something in `members()` has changed since it was read last.
     MembersChanged,
-    /// The set of members that share the partitions has settled.
+    /// The set of members that share the partitions has changed and is stable.
     View {
         /// Equal sets of instances have equal hashes.
         hash: u64,

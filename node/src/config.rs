@@ -122,7 +122,8 @@ pub const MAX_RULES: usize = 256;
 /// What happens to a message for a subscriber whose queue is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QueuePolicy {
-    /// The new message is dropped and counted, as in ZeroMQ itself.
+    /// The new message is dropped and counted, as in ZeroMQ itself. If all queues together exceed
+    /// their budget, the oldest messages are dropped, too.
     DropNewest,
     /// The oldest waiting messages are dropped and counted. This suits readers of live values.
     DropOldest,

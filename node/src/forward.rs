@@ -1,5 +1,5 @@
 //! The forwarding core: it carries messages from the publishers' nodes to the subscribers' nodes,
-//! once, in order and without loss.
+//! once and in order. A slow subscriber can lose messages: see `slow`.
 //!
 //! [`Router`] is a pure state machine: pass one input (`handle_*` with the time), drain
 //! [`Router::poll_output`], then wait for the next input or [`Router::next_deadline`]. It uses no
@@ -46,7 +46,6 @@ mod orders;
 mod origin;
 mod outbox;
 mod outgoing;
-mod own;
 mod owner;
 mod partitions;
 mod parts;
@@ -65,6 +64,7 @@ mod slow;
 mod standby;
 mod stats;
 mod subscriptions;
+mod system;
 mod times;
 mod topics;
 mod topology;
@@ -84,7 +84,6 @@ pub use limits::Limits;
 pub use links::BadMessage;
 pub use message::{Message, Named};
 pub(crate) use orders::Orders;
-pub(crate) use own::{DENIED_TOPIC, Mark, asks_for, marked, plain, subject};
 pub(crate) use owner::for_each_message;
 pub use parts::Part;
 pub(crate) use prefixes::PrefixIndex;
@@ -96,6 +95,7 @@ pub(crate) use standby::is_name;
 pub use standby::{Claim, ClientState};
 pub use stats::{ClientStats, DropReason, DropStage, LaneStats, PeerStats, Stats};
 pub use subscriptions::SubscribeError;
+pub(crate) use system::{DENIED_TOPIC, Mark, asks_for, marked, plain, subject};
 pub use times::Times;
 pub use topics::TopicStats;
 pub use topology::{Peer, Ring, Topology};

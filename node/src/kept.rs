@@ -13,9 +13,9 @@
 
 mod claims;
 mod context;
+mod handoff;
 mod log;
 pub mod message;
-mod moving;
 mod pages;
 mod partitions;
 mod reader;
@@ -30,9 +30,9 @@ use foldhash::fast::FixedState;
 
 use self::claims::Claims;
 use self::context::Context;
+use self::handoff::Incoming;
 use self::log::{Added, Log};
 pub use self::message::{Fetch, Message, Record};
-use self::moving::Incoming;
 pub use self::partitions::PartitionSet;
 pub(crate) use self::reader::{FIRST_GET, Reader, TICK as READ_TICK};
 use self::replication::Replication;

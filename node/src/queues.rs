@@ -12,7 +12,7 @@
 //! - `Replicas`, at another node, stores the replica. If the owner dies, the `QueueOwner` of that
 //!   node continues with it.
 //! - `Workers`, at the worker's node, passes the task to the worker, and reports the outcome to the
-//!   owner.
+//!   owner. `registering` moves workers to a new owner.
 //!
 //! The roles only communicate with messages, also within a node. They share only the `Context`.
 
@@ -122,7 +122,8 @@ impl Queues {
         self.dispatch_local();
     }
 
-    /// The other nodes or the ring have changed.
+    /// The other nodes or the ring have changed. If an owner has died, its replicas are promoted,
+    /// and uncommitted tasks are sent to the next owner.
     pub fn handle_topology(&mut self, live: HashSet<Instance>, ring: Arc<Ring>, now: Time) {
         let context = self.context.at(now);
         self.owner.note_pause(context);
@@ -369,7 +370,7 @@ impl Queues {
                 tasks,
             } => owner.handle_push(context, from, queue, after, tasks),
             Message::PushAgain { queue } => self.pushes.handle_missing(context, from, &queue),
-            Message::Taken { queue, number } => self.pushes.handle_ack(context, &queue, number),
+            Message::Committed { queue, number } => self.pushes.handle_ack(context, &queue, number),
             Message::Replicate {
                 queue,
                 after,

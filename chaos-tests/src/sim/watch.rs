@@ -301,7 +301,7 @@ impl Watch {
     /// Planted bug: whether this message is lost, although the link stays up.
     pub fn drops_silently(&self, message: &Carried) -> bool {
         match message {
-            Carried::Core(Message::Taken { .. }) => {
+            Carried::Core(Message::Ack { .. }) => {
                 self.planted == Some(Planted::LostAcks) && self.calm
             }
             Carried::Core(Message::Begin { .. }) => self.planted == Some(Planted::LostBegin),

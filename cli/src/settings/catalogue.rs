@@ -254,7 +254,7 @@ pub(crate) const SETTINGS: [Setting; 36] = [
     Setting {
         name: "node-budget",
         value_name: "SIZE",
-        help: "The same for all publishers together",
+        help: "Maximum bytes in flight of all publishers together",
         heading: LIMITS,
         repeated: false,
         apply: |s, given| {

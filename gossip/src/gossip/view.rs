@@ -1,4 +1,4 @@
-//! The view: which members share the partitions, published once it has settled.
+//! The view: which members share the partitions, published once it is stable.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -35,7 +35,7 @@ impl View {
     }
 }
 
-/// Publishes the view if it has settled and differs from the last one.
+/// Publishes the view if it is stable and differs from the last one.
 pub(super) fn due(context: &mut Context) {
     if context.now < context.view.deadline(&context.config) {
         return;

@@ -21,12 +21,12 @@ use super::batch::{Batch, Header};
 use super::context::Context;
 use super::interest::MAX_PREFIX_BYTES;
 use super::links::BadMessage;
-use super::own;
 use super::owner::for_each_message;
 use super::peers::Standing;
 use super::queue::Segment;
 use super::received::Received;
 use super::receiver::push;
+use super::system;
 use super::track::{Stream, Track};
 use super::{ClientId, Instance};
 use crate::kept::{FIRST_GET, KEPT, PartitionSet, Reader};
@@ -353,7 +353,7 @@ pub(super) fn handle_page(
         context.clients.note_read(client, &prefix);
         let wants_ready = context.clients.get_mut(client);
         if wants_ready.is_some_and(|client| client.wants_ready()) {
-            context.notify_client(client, own::ready(&prefix));
+            context.notify_client(client, system::ready(&prefix));
         }
     } else {
         ask(context, client, Some(&prefix));

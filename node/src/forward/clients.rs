@@ -8,13 +8,13 @@ use super::budgets::{Budgets, Publishing};
 use super::groups::GROUP;
 use super::held::{Held, Memory};
 use super::lane::{Lane, LaneId, Pushed, Waiting};
-use super::own::{self, DROPPED_TOPIC, EVENT_TOPIC, OWN, READY_TOPIC};
 use super::peers::Slot;
 use super::prefixes::{PrefixIndex, SetId};
 use super::queue::{Popped, PushOptions, Queue, Segment};
 use super::receiver::Part;
 use super::rules::Rules;
 use super::slow::Episode;
+use super::system::{self, DROPPED_TOPIC, EVENT_TOPIC, READY_TOPIC, SYSTEM};
 use super::track::{Record, Track};
 use super::{ClientId, ClientStats, DropReason, LaneStats, Stats, Time};
 use crate::config::{QueueConfig, QueuePolicy, QueueRule};
@@ -186,7 +186,7 @@ impl Clients {
             // System topics stay: the node itself sends their messages.
             let all = client
                 .subscriptions
-                .extract_if(|prefix| !prefix.starts_with(OWN) && !prefix.starts_with(GROUP));
+                .extract_if(|prefix| !prefix.starts_with(SYSTEM) && !prefix.starts_with(GROUP));
             held.extend(all.map(|prefix| (*id, prefix)));
         }
         held.sort_unstable();
@@ -333,7 +333,7 @@ impl Clients {
                 stats.matched_messages += 1;
                 client.reported += messages;
                 let reason = DropReason::of_policy(self.rules.config(lane).policy);
-                own::dropped(messages, reason, client.reported, self.rules.prefix(lane))
+                system::dropped(messages, reason, client.reported, self.rules.prefix(lane))
             }
         };
         let messages = u64::from(segment.messages);
@@ -363,7 +363,7 @@ impl Clients {
     pub(crate) fn watchers_of(&self, topic: &[u8]) -> Vec<ClientId> {
         let asks = |client: &Client| {
             // The number of look-ups depends on the topic's length, not on the number of prefixes.
-            let mut prefixes = (OWN.len()..=topic.len()).map(|end| &topic[..end]);
+            let mut prefixes = (SYSTEM.len()..=topic.len()).map(|end| &topic[..end]);
             !client.event_prefixes.is_empty()
                 && prefixes.any(|prefix| client.event_prefixes.contains(prefix))
         };
@@ -471,11 +471,11 @@ impl Client {
             return false;
         }
         self.prefix_bytes += prefix.len();
-        if own::asks_for(EVENT_TOPIC, prefix) || prefix.starts_with(EVENT_TOPIC) {
+        if system::asks_for(EVENT_TOPIC, prefix) || prefix.starts_with(EVENT_TOPIC) {
             self.event_prefixes.insert(prefix.to_vec());
         }
-        self.ready_prefixes += u32::from(own::asks_for(READY_TOPIC, prefix));
-        if own::asks_for(DROPPED_TOPIC, prefix) {
+        self.ready_prefixes += u32::from(system::asks_for(READY_TOPIC, prefix));
+        if system::asks_for(DROPPED_TOPIC, prefix) {
             self.dropped_prefixes += 1;
             // Messages dropped before this subscription appear only in the total.
             self.reported = self.queue.dropped() - self.queue.unreported();
@@ -490,8 +490,8 @@ impl Client {
         }
         self.prefix_bytes -= prefix.len();
         self.event_prefixes.remove(prefix);
-        self.ready_prefixes -= u32::from(own::asks_for(READY_TOPIC, prefix));
-        self.dropped_prefixes -= u32::from(own::asks_for(DROPPED_TOPIC, prefix));
+        self.ready_prefixes -= u32::from(system::asks_for(READY_TOPIC, prefix));
+        self.dropped_prefixes -= u32::from(system::asks_for(DROPPED_TOPIC, prefix));
         true
     }
 }

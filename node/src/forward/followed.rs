@@ -189,7 +189,7 @@ impl Clients {
         self.clients.get(&id)?.track.as_deref()
     }
 
-    /// Like [`Clients::track`], to change it.
+    /// The state of a client with a name, to change it.
     pub(super) fn track_mut(&mut self, id: ClientId) -> Option<&mut Track> {
         self.clients.get_mut(&id)?.track.as_deref_mut()
     }

@@ -11,8 +11,8 @@ use bytes::Bytes;
 
 use super::Time;
 use super::acked::Receipt;
-use super::own::RESERVED;
 use super::prefixes::PrefixIndex;
+use super::system::RESERVED;
 use crate::zmtp::frames::Span;
 
 /// The prefix of groups' names, among subscriptions and work queues.

@@ -96,6 +96,7 @@ impl Lane {
         }
     }
 
+    /// Queues messages. If the lane is full, its policy decides which ones are dropped.
     pub(crate) fn push(&mut self, held: &Held, push: Push) -> Pushed {
         let mut dropped = Dropped::default();
         let mut blocked = false;

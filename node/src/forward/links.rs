@@ -149,7 +149,7 @@ impl Router {
             return None;
         }
         let (epoch, number) = self.receiver.received.up_to(peer);
-        Some(Message::Taken { epoch, number })
+        Some(Message::Ack { epoch, number })
     }
 
     /// A peer has acked a part of this node's session.
@@ -159,7 +159,7 @@ impl Router {
         reply: Message,
         now: Time,
     ) -> Result<(), BadMessage> {
-        let Message::Taken { epoch, number } = reply else {
+        let Message::Ack { epoch, number } = reply else {
             return Err(BadMessage::Direction);
         };
         let context = self.context.at(now);

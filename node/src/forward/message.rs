@@ -11,7 +11,7 @@ use super::interest::Change;
 use super::parts::Part;
 use super::standby::ClientState;
 
-/// A message between two nodes. All except [`Message::Begin`] and [`Message::Taken`] have sequence
+/// A message between two nodes. All except [`Message::Begin`] and [`Message::Ack`] have sequence
 /// numbers.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Message {
@@ -23,7 +23,7 @@ pub enum Message {
         next: u64,
     },
     /// Acks the peer's session up to a sequence number. It is sent back over the peer's link.
-    Taken {
+    Ack {
         /// The session's epoch.
         epoch: u64,
         /// The number.

@@ -14,10 +14,10 @@ use super::gather::{Gathered, Run};
 use super::groups::{Grouped, Groups};
 use super::in_flight::InFlight;
 use super::outbox::New;
-use super::own::{self, RESERVED};
 use super::owner::Owner;
 use super::queue::Segment;
 use super::receiver::Receiver;
+use super::system::{self, RESERVED};
 use super::trace::{Hop, NOBODY};
 use super::{ClientId, DIRECT, DropReason, Header, Instance};
 use crate::config::TopicOrder;
@@ -183,7 +183,7 @@ impl Origin {
         }
         context.nodes.trim();
         context.clients.index.trim();
-        let Segment { bytes, .. } = own::once(key, &topic, &rest);
+        let Segment { bytes, .. } = system::acked(key, &topic, &rest);
         let groups = self.groups.queues_of(&context.nodes, &topic);
         let awaited = Awaited::new(client, id, groups.len() as u32, context.now);
         self.in_flight.acked.charge(of_topic, bytes.len());
@@ -252,7 +252,7 @@ impl Origin {
         id: u64,
         topic: &[u8],
     ) {
-        let Segment { bytes, .. } = own::trace(id, topic);
+        let Segment { bytes, .. } = system::trace(id, topic);
         let partition = Self::stream_of(context, topic);
         let range = 0..bytes.len();
         if partition == DIRECT {

@@ -14,10 +14,10 @@ use super::context::{Context, SELF};
 use super::flight::{Flight, Source};
 use super::in_flight::InFlight;
 use super::links::BadMessage;
-use super::own::{Mark, marked, subject};
 use super::peers::Slot;
 use super::prefixes::SetId;
 use super::receiver::Receiver;
+use super::system::{Mark, marked, subject};
 use super::topics::Topics;
 use super::trace::Hop;
 use super::{DIRECT, DropReason, Header, Instance, Time};
@@ -113,7 +113,7 @@ impl Owner {
                 trace_served(context, id, run.set);
                 0
             }
-            ([run], Some(Mark::Once(_))) => count_receivers(context, run.set),
+            ([run], Some(Mark::Acked(_))) => count_receivers(context, run.set),
             _ => 0,
         };
         let flight = Rc::new(Flight::new(source, &header, receivers, context.now));

@@ -12,12 +12,12 @@ use super::context::Context;
 use super::delivered::Delivered;
 use super::lane::LaneId;
 use super::links::BadMessage;
-use super::own::{self, Mark, marked};
 use super::owner::{for_each_message, message_at};
 use super::prefixes::SetId;
 use super::queue::Segment;
 use super::received::Received;
 use super::room::{make_room, note_drop};
+use super::system::{self, Mark, marked};
 use super::trace::Hop;
 use super::{ClientId, DIRECT, Header, Instance, Time};
 use crate::kept::{KEPT, is_kept};
@@ -148,7 +148,7 @@ impl Receiver {
             full.extend(self.end_run(context, chunk));
             match mark {
                 Some(Mark::Trace(id)) => trace_delivered(context, id, set),
-                Some(Mark::Once(key)) => {
+                Some(Mark::Acked(key)) => {
                     if let Some(segment) = self.unmark(context, key, &chunk[span]) {
                         full.extend(put(context, set, kept, segment));
                     } else {
@@ -175,7 +175,7 @@ impl Receiver {
             return None;
         }
         match item_at(message, 0, context.limits.frames) {
-            Ok(Item::Message(span)) => Some(own::unmarked(message, &span)),
+            Ok(Item::Message(span)) => Some(system::unmarked(message, &span)),
             _ => None,
         }
     }

@@ -12,7 +12,6 @@ use super::context::{Context, PAUSE, TICK};
 use super::limits::Limits;
 use super::members::Members;
 use super::origin::{Acked, Origin, Waiting};
-use super::own::{self, EVENT_TOPIC};
 use super::owner::Owner;
 use super::queries::Queries;
 use super::queue::Segment;
@@ -20,6 +19,7 @@ use super::receiver::Receiver;
 use super::room::make_room;
 use super::standby::{self, RECHECK_AFTER, Standby};
 use super::subscriptions::Subscriptions;
+use super::system::{self, EVENT_TOPIC};
 use super::topology::{Ring, Topology};
 use super::{ClientId, DropReason, Instance, Receipt, SubscribeError, Time};
 use crate::config::{QueueConfig, QueueRule, TopicRule};
@@ -269,14 +269,14 @@ impl Router {
         now: Time,
     ) {
         let context = self.context.at(now);
-        context.notify_client(client, own::denied(prefix, allowed));
+        context.notify_client(client, system::denied(prefix, allowed));
     }
 
     /// Sends an event, such as `member.dead`, to the clients that subscribe to its topic.
     pub fn handle_event(&mut self, event: &str, json: &[u8], now: Time) {
         let context = self.context.at(now);
         let topic = [EVENT_TOPIC, event.as_bytes()].concat();
-        let segment = own::event(&topic, json);
+        let segment = system::event(&topic, json);
         for client in context.clients.watchers_of(&topic) {
             context.notify_client(client, segment.clone());
         }

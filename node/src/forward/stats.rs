@@ -6,7 +6,8 @@ use crate::config::QueuePolicy;
 /// Why a message was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DropReason {
-    /// A subscriber's queue was full, and its policy keeps the old messages.
+    /// A subscriber's queue was full, or all queues together were, and its policy is not
+    /// `drop-oldest`.
     QueueFull,
     /// A subscriber's queue was full, and its policy keeps the new messages.
     QueueOldest,

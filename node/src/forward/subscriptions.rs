@@ -8,8 +8,8 @@ use super::context::{Context, SELF};
 use super::groups::{ABSENCE, GROUP};
 use super::interest::{Change, Interest, MAX_PREFIX_BYTES};
 use super::limits::Limits;
-use super::own::{self, OWN};
 use super::standby::CLIENT;
+use super::system::{self, SYSTEM};
 use super::{ClientId, Time};
 use crate::output::{Inner, Output};
 
@@ -69,7 +69,7 @@ impl Subscriptions {
         // Topics never begin with the prefixes of groups and named clients. There are other ways to
         // join a group and to take a name.
         let is_nobodys = prefix.starts_with(GROUP) || prefix.starts_with(CLIENT);
-        if is_nobodys || context.clients.is_withdrawn() && !prefix.starts_with(OWN) {
+        if is_nobodys || context.clients.is_withdrawn() && !prefix.starts_with(SYSTEM) {
             return Ok(());
         }
         let Some(state) = context.clients.get_mut(client) else {
@@ -79,7 +79,7 @@ impl Subscriptions {
         if !state.subscribe(prefix) {
             return Ok(());
         }
-        if prefix.starts_with(OWN) {
+        if prefix.starts_with(SYSTEM) {
             if !wanted_ready {
                 self.notify_ready(context, client);
             }
@@ -235,7 +235,7 @@ impl Subscriptions {
             } else if context.catching_up.is_reading(ready.client, &ready.prefix) {
                 catching_up::start(context, ready.client, &ready.prefix);
             } else if client.is_some_and(|client| client.wants_ready()) {
-                context.notify_client(ready.client, own::ready(&ready.prefix));
+                context.notify_client(ready.client, system::ready(&ready.prefix));
             }
         }
     }
@@ -254,7 +254,7 @@ impl Subscriptions {
         });
         ready.sort_unstable();
         for prefix in ready {
-            context.notify_client(client, own::ready(&prefix));
+            context.notify_client(client, system::ready(&prefix));
         }
     }
 }

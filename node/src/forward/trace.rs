@@ -4,7 +4,7 @@
 //! put into the clients' queues.
 
 use super::outbox::Undone;
-use super::own::{Mark, marked};
+use super::system::{Mark, marked};
 use super::{ClientId, Instance};
 use crate::zmtp::frames::{FrameLimits, Item, item_at};
 

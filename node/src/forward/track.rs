@@ -334,7 +334,7 @@ mod tests {
     use super::super::budgets::Budgets;
     use super::super::clients::Clients;
     use super::super::lane::LaneId;
-    use super::super::own::event;
+    use super::super::system::event;
     use super::super::{ClientId, Stats};
     use super::*;
     use crate::config::{QueueConfig, QueuePolicy};

@@ -268,7 +268,7 @@ impl Driver {
                 Output::MembersChanged => self.publish_soon(PUBLISH_SOONEST),
                 Output::View { hash, ids } => {
                     let size = ids.len();
-                    tracing::debug!(hash = format_args!("{hash:016x}"), size, "view settled");
+                    tracing::debug!(hash = format_args!("{hash:016x}"), size, "view is stable");
                     self.view = ids;
                     self.publish_soon(Duration::ZERO);
                 }

@@ -212,7 +212,7 @@ impl Context {
             return Some(Message::Replicated { queue, seq });
         }
         let (queue, number) = take_ack(&mut self.committed, to)?;
-        Some(Message::Taken { queue, number })
+        Some(Message::Committed { queue, number })
     }
 
     /// Removes and returns all waiting messages for a node.

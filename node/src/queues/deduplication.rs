@@ -137,7 +137,7 @@ impl Deduplication {
 fn key(body: &[u8]) -> Option<u128> {
     let (_, first) = frames(body, 0..body.len()).next()?;
     match marked(body.get(first)?)? {
-        (Mark::Once(key), _) => Some(key),
+        (Mark::Acked(key), _) => Some(key),
         _ => None,
     }
 }

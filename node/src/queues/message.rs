@@ -196,7 +196,7 @@ pub enum Message {
         queue: Bytes,
     },
     /// Owner → pusher's node: its tasks up to this number are committed.
-    Taken {
+    Committed {
         /// The queue.
         #[bincode(with_serde)]
         queue: Bytes,

@@ -91,7 +91,7 @@ pub(super) struct Store {
     order: BTreeMap<Order, TaskId>,
     /// Ready tasks that no worker has had, and the others.
     fresh: BTreeMap<Order, TaskId>,
-    returned: BTreeMap<Order, TaskId>,
+    redelivered: BTreeMap<Order, TaskId>,
     later: BTreeSet<(Time, TaskId)>,
     dead: BTreeMap<Order, TaskId>,
     given: BTreeSet<(Time, TaskId)>,
@@ -117,11 +117,11 @@ impl Store {
 
     /// Tasks that wait for a worker.
     pub(super) fn ready(&self) -> usize {
-        self.fresh.len() + self.returned.len() + self.later.len()
+        self.fresh.len() + self.redelivered.len() + self.later.len()
     }
 
     pub(super) fn has_ready(&self) -> bool {
-        !self.fresh.is_empty() || !self.returned.is_empty()
+        !self.fresh.is_empty() || !self.redelivered.is_empty()
     }
 
     /// Makes failed tasks ready again when their pause is over.
@@ -224,7 +224,7 @@ impl Store {
         }
         let ready = match task.tried {
             None => &mut self.fresh,
-            Some(_) => &mut self.returned,
+            Some(_) => &mut self.redelivered,
         };
         match task.state {
             State::Uncommitted => {
@@ -300,8 +300,8 @@ impl Store {
     pub(super) fn next_ready(&self, max: usize) -> impl Iterator<Item = (TaskId, &Task)> {
         let fresh = self.fresh.first_key_value();
         let is_next = move |order| fresh.is_none_or(|(first, _)| order < first);
-        let returned = self.returned.iter().take(max);
-        let tasks = returned.take_while(move |(order, _)| is_next(*order));
+        let redelivered = self.redelivered.iter().take(max);
+        let tasks = redelivered.take_while(move |(order, _)| is_next(*order));
         let tasks = tasks.chain(fresh);
         tasks.filter_map(|(_, id)| Some((*id, self.tasks.get(id)?)))
     }

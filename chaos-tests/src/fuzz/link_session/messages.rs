@@ -67,15 +67,15 @@ pub(super) fn changes(script: &mut Script) -> Vec<(bool, Vec<u8>)> {
 /// An ack from a script, which may be wrong.
 pub(super) fn acceptor_message((epoch, sent): (u64, u64), script: &mut Script) -> Message {
     match script.below(8) {
-        0..=4 => Message::Taken {
+        0..=4 => Message::Ack {
             epoch,
             number: sent,
         },
-        5 => Message::Taken {
+        5 => Message::Ack {
             epoch,
             number: sent.saturating_sub(script.byte().into()),
         },
-        6 => Message::Taken {
+        6 => Message::Ack {
             epoch: script.number(),
             number: script.number(),
         },
@@ -101,7 +101,7 @@ pub(crate) fn messages() -> Vec<Message> {
     let batch = |origin| Batch::received(origin, headers.clone(), body.clone().into());
     vec![
         Message::Begin { epoch: 3, next: 9 },
-        Message::Taken {
+        Message::Ack {
             epoch: 3,
             number: 8,
         },

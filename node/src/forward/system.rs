@@ -10,7 +10,7 @@ use crate::zmtp::frames::{self, Item, Span};
 pub(crate) const RESERVED: &[u8] = b"$";
 
 /// The prefix of system topics, which each node publishes to its own clients.
-pub(crate) const OWN: &[u8] = b"$zmesh.";
+pub(crate) const SYSTEM: &[u8] = b"$zmesh.";
 
 /// Notifies a client that every member knows its subscription.
 pub(crate) const READY_TOPIC: &[u8] = b"$zmesh.ready";
@@ -29,10 +29,10 @@ pub(crate) const EVENT_TOPIC: &[u8] = b"$zmesh.event.";
 /// that it is forwarded like. Clients never send or receive it.
 const TRACE_TOPIC: &[u8] = b"$zmesh.trace ";
 
-/// An acked message begins with this, its deduplication key in [`ONCE_DIGITS`] hexadecimal digits,
+/// An acked message begins with this, its deduplication key in [`ACKED_DIGITS`] hexadecimal digits,
 /// a space, and its topic. Receivers remove all this before they deliver the message.
-const ONCE_TOPIC: &[u8] = b"$zmesh.once ";
-const ONCE_DIGITS: usize = 32;
+const ACKED_TOPIC: &[u8] = b"$zmesh.once ";
+const ACKED_DIGITS: usize = 32;
 
 /// Bytes before the topic in a trace message.
 const TRACE_BYTES: usize = TRACE_TOPIC.len() + 17;
@@ -52,13 +52,13 @@ pub(crate) enum Mark {
     /// A trace message: each node on its way reports it.
     Trace(u64),
     /// An acked message: receivers deduplicate it by this key.
-    Once(u128),
+    Acked(u128),
 }
 
 impl Mark {
     /// Whether it is the mark of an acked message.
     pub(crate) fn is_acked(self) -> bool {
-        matches!(self, Self::Once(_))
+        matches!(self, Self::Acked(_))
     }
 }
 
@@ -69,19 +69,19 @@ pub(crate) fn marked(topic: &[u8]) -> Option<(Mark, &[u8])> {
         return None;
     }
     let trace = traced(topic).map(|(id, topic)| (Mark::Trace(id), topic));
-    trace.or_else(|| once_of(topic).map(|(key, topic)| (Mark::Once(key), topic)))
+    trace.or_else(|| acked_of(topic).map(|(key, topic)| (Mark::Acked(key), topic)))
 }
 
-fn once_of(topic: &[u8]) -> Option<(u128, &[u8])> {
-    let rest = topic.strip_prefix(ONCE_TOPIC)?;
-    let (digits, subject) = rest.split_at_checked(ONCE_DIGITS + 1)?;
-    let digits = str::from_utf8(&digits[..ONCE_DIGITS]).ok()?;
+fn acked_of(topic: &[u8]) -> Option<(u128, &[u8])> {
+    let rest = topic.strip_prefix(ACKED_TOPIC)?;
+    let (digits, subject) = rest.split_at_checked(ACKED_DIGITS + 1)?;
+    let digits = str::from_utf8(&digits[..ACKED_DIGITS]).ok()?;
     Some((u128::from_str_radix(digits, 16).ok()?, subject))
 }
 
 /// An acked message, from its topic and its other frames with their headers.
-pub(crate) fn once(key: u128, topic: &[u8], rest: &[u8]) -> Segment {
-    let mut first = ONCE_TOPIC.to_vec();
+pub(crate) fn acked(key: u128, topic: &[u8], rest: &[u8]) -> Segment {
+    let mut first = ACKED_TOPIC.to_vec();
     first.extend_from_slice(format!("{key:032x} ").as_bytes());
     first.extend_from_slice(topic);
     with_rest(&first, rest)
@@ -141,7 +141,7 @@ pub(crate) fn event(topic: &[u8], json: &[u8]) -> Segment {
 /// Whether a subscription to this prefix asks for a system topic. It may be a part of the topic's
 /// name, but must begin with `$zmesh.`, so that a subscription to all topics does not match.
 pub(crate) fn asks_for(topic: &[u8], prefix: &[u8]) -> bool {
-    prefix.starts_with(OWN) && topic.starts_with(prefix)
+    prefix.starts_with(SYSTEM) && topic.starts_with(prefix)
 }
 
 /// A message that says that every member knows a subscription.
