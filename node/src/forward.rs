@@ -25,6 +25,7 @@ mod clients;
 mod compact;
 mod context;
 mod delivered;
+mod due;
 mod explain;
 mod flight;
 mod followed;

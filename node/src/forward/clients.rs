@@ -208,11 +208,11 @@ impl Clients {
         self.followed.remove(&id);
         self.publishing.leave_behind(&client);
         client.give_up(stats);
-        for prefix in &client.subscriptions {
-            self.index.remove(prefix, id.0);
-        }
         let mut prefixes: Vec<_> = client.subscriptions.into_iter().collect();
         prefixes.sort_unstable();
+        for prefix in &prefixes {
+            self.index.remove(prefix, id.0);
+        }
         prefixes
     }
 

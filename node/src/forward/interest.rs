@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
+use smallvec::SmallVec;
+
+use super::prefixes::Prefix;
 use super::{ClientId, Time};
 
 /// The longest prefix that a client may subscribe to.
@@ -14,12 +17,12 @@ pub(crate) type Change = (bool, Vec<u8>);
 /// The prefixes of this node, with a version that rises with each change.
 #[derive(Debug, Default)]
 pub(crate) struct Interest {
-    prefixes: BTreeMap<Box<[u8]>, Held>,
+    prefixes: BTreeMap<Prefix, Held>,
     bytes: usize,
     version: u64,
     /// Unconfirmed subscriptions, by the version that added their prefix. Each version changes one
     /// prefix.
-    waiting: BTreeMap<u64, Vec<Waiting>>,
+    waiting: BTreeMap<u64, SmallVec<[Waiting; 1]>>,
     /// The version that every member has acked.
     ready: u64,
     /// The last snapshot, and its version.

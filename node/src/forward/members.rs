@@ -341,9 +341,8 @@ fn take_greeting(
     prefixes: Rc<Vec<Vec<u8>>>,
 ) {
     let (peers, nodes) = (&mut context.peers, &mut context.nodes);
-    let fits = |prefix: &Vec<u8>| prefix.len() <= MAX_PREFIX_BYTES;
-    let prefixes = Rc::unwrap_or_clone(prefixes).into_iter();
-    peers.replace_interest(slot, prefixes.filter(fits).collect(), nodes);
+    let prefixes = prefixes.iter().filter(|it| it.len() <= MAX_PREFIX_BYTES);
+    peers.replace_interest(slot, prefixes.map(|it| it[..].into()).collect(), nodes);
     peers.index_interest(slot, nodes);
     let peer = peers.get_mut(slot);
     if matches!(peer.standing, Standing::Unknown(_)) && !record.is_empty() {

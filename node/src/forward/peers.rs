@@ -4,20 +4,21 @@
 //! There are two connections between two nodes. Each node sends its session over the one that it
 //! dialed, and acks the peer's session over the other.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use foldhash::fast::{FixedState, RandomState};
+use foldhash::fast::FixedState;
 
 use super::batch::Header;
+use super::due::Due;
 use super::flight::{Flight, Tally};
 use super::interest::Change;
 use super::message::Message;
 use super::outgoing::Outgoing;
 use super::parts::Joined;
-use super::prefixes::PrefixIndex;
+use super::prefixes::{Prefix, PrefixIndex};
 use super::session::{OnAck, Session};
 use super::{Amount, DropReason, Instance, PeerStats, Time};
 use crate::link::wire::Carried;
@@ -25,15 +26,11 @@ use crate::link::wire::Carried;
 /// If the link to a living owner is down for longer, its successor takes over.
 pub(crate) const LINK_TIMEOUT: Time = Time::from_secs(2);
 
-/// How many changes of subscriptions one message contains at most, so that the peer can process
-/// them without a pause.
-const CHANGES_AT_ONCE: usize = 4096;
-
 /// Index of a node in the peer table; 0 is this node itself.
 pub(crate) type Slot = u32;
 
-/// The subscriptions of a node.
-pub(crate) type Prefixes = HashSet<Vec<u8>, RandomState>;
+/// The subscriptions of a node. In this order, the index takes them several times as fast.
+pub(crate) type Prefixes = BTreeSet<Prefix>;
 
 /// The state of a process according to gossip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,20 +101,6 @@ pub(crate) struct PeerState {
     messages: u64,
     bytes: u64,
     sessions: u64,
-}
-
-/// State that must be sent to a peer. The messages are built when its link is ready for them.
-#[derive(Debug, Default)]
-pub(crate) struct Due {
-    /// Whether to send all subscriptions.
-    pub(crate) greeting: bool,
-    /// Changes of subscriptions, one for each version up to the current one.
-    changes: VecDeque<Change>,
-    /// The version of its greeting that needs an answer.
-    pub(crate) answer: Option<u64>,
-    pub(crate) done: Vec<(u16, u64, u32)>,
-    /// Whether to send the list of publishers that have to wait.
-    pub(crate) pause: bool,
 }
 
 impl Peers {
@@ -272,29 +255,11 @@ impl Peers {
                 index.remove(&prefix, slot);
             }
             if add {
-                peer.prefixes.insert(prefix);
+                peer.prefixes.insert(prefix[..].into());
             } else {
-                peer.prefixes.remove(&prefix);
+                peer.prefixes.remove(&prefix[..]);
             }
         }
-    }
-}
-
-impl Due {
-    /// Returns whether to send all subscriptions. This replaces all earlier changes.
-    pub(crate) fn take_greeting(&mut self) -> bool {
-        let is_due = std::mem::take(&mut self.greeting);
-        if is_due {
-            self.changes.clear();
-        }
-        is_due
-    }
-
-    /// The next changes, and the version after them.
-    pub(crate) fn take_changes(&mut self, version: u64) -> Option<(u64, Vec<Change>)> {
-        let count = self.changes.len().min(CHANGES_AT_ONCE);
-        let changes: Vec<Change> = self.changes.drain(..count).collect();
-        (count > 0).then(|| (version - self.changes.len() as u64, changes))
     }
 }
 
@@ -383,22 +348,6 @@ impl PeerState {
     /// Whether it has acked everything.
     pub(crate) fn has_taken_all(&self) -> bool {
         self.session.is_empty() && self.outgoing.is_empty()
-    }
-
-    /// Schedules a changed subscription for the peer. If more changes wait than there are
-    /// subscriptions, the peer gets all subscriptions instead. Returns whether this is the first
-    /// waiting change.
-    pub(crate) fn queue_change(&mut self, change: Change, subscriptions: usize) -> bool {
-        if self.due.greeting {
-            return false;
-        }
-        self.due.changes.push_back(change);
-        let waiting = self.due.changes.len();
-        if waiting > subscriptions.max(CHANGES_AT_ONCE) {
-            self.due.changes.clear();
-            self.due.greeting = true;
-        }
-        waiting == 1
     }
 
     /// The reason for dropped messages when there is no session.

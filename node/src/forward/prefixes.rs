@@ -1,20 +1,26 @@
-//! Finds the prefixes that match a topic: a radix trie with a memo in front.
+//! Finds the prefixes that match a topic: a sorted map with a memo in front.
 
-use std::collections::BTreeMap;
-use std::collections::HashMap;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Bound::{Included, Unbounded};
 use std::rc::Rc;
 
 use foldhash::fast::RandomState;
+use smallvec::SmallVec;
 
 /// How many entries the memo may have before it is cleared.
 const MEMO_LIMIT: usize = 65_536;
 
-/// Longer keys are looked up in the trie each time, so that the memo is bounded in bytes, too.
+/// Longer keys are looked up in the map each time, so that the memo is bounded in bytes, too.
 const MEMO_KEY_BYTES: usize = 256;
 
 /// How many ids the sets may have together before the memo is cleared: 16 MiB. Thousands of clients
 /// can match each of many topics. Finding them again takes less time than sending them a message.
 const MEMO_IDS: usize = 4 << 20;
+
+/// The bytes of a subscription. Every node stores those of all nodes, so short ones are stored
+/// inline: an allocation for each would double their memory and slow down every search.
+pub(crate) type Prefix = SmallVec<[u8; 24]>;
 
 /// The set of ids that a topic matched, valid until the next change of the index or
 /// [`PrefixIndex::trim`]. Equal sets have equal ids.
@@ -27,7 +33,8 @@ pub(crate) type Last<'a> = Option<(&'a [u8], SetId)>;
 /// Maps prefixes to ids (of nodes or of client connections).
 #[derive(Debug, Default)]
 pub(crate) struct PrefixIndex {
-    root: Node,
+    /// The ids of each prefix, ascending.
+    prefixes: BTreeMap<Prefix, SmallVec<[u32; 4]>>,
     /// How many (prefix, id) pairs there are of each prefix length.
     lengths: BTreeMap<usize, usize>,
     /// The greatest of these lengths.
@@ -42,18 +49,10 @@ pub(crate) struct PrefixIndex {
     changes: u64,
 }
 
-#[derive(Debug, Default)]
-struct Node {
-    label: Box<[u8]>,
-    ids: Vec<u32>,
-    /// Sorted by the first byte of the label.
-    children: Vec<Node>,
-}
-
 impl PrefixIndex {
     /// Adds a pair; `false` if it was there.
     pub(crate) fn insert(&mut self, prefix: &[u8], id: u32) -> bool {
-        let ids = &mut self.root.make(prefix).ids;
+        let ids = self.prefixes.entry(prefix.into()).or_default();
         let Err(at) = ids.binary_search(&id) else {
             return false;
         };
@@ -65,8 +64,15 @@ impl PrefixIndex {
 
     /// Removes a pair; `false` if it was not there.
     pub(crate) fn remove(&mut self, prefix: &[u8], id: u32) -> bool {
-        if !self.root.remove(prefix, id) {
+        let Entry::Occupied(mut ids) = self.prefixes.entry(prefix.into()) else {
             return false;
+        };
+        let Ok(index) = ids.get().binary_search(&id) else {
+            return false;
+        };
+        ids.get_mut().remove(index);
+        if ids.get().is_empty() {
+            ids.remove();
         }
         if let Some(count) = self.lengths.get_mut(&prefix.len()) {
             *count -= 1;
@@ -120,9 +126,9 @@ impl PrefixIndex {
 
     /// The prefixes that begin with these bytes, sorted.
     pub(crate) fn beginning_with(&self, bytes: &[u8]) -> Vec<Vec<u8>> {
-        let mut found = Vec::new();
-        self.root.list(&mut Vec::new(), bytes, &mut found);
-        found
+        let from = self.prefixes.range::<[u8], _>((Included(bytes), Unbounded));
+        let found = from.take_while(|(prefix, _)| prefix.starts_with(bytes));
+        found.map(|(prefix, _)| prefix.to_vec()).collect()
     }
 
     /// Clears a full memo. This invalidates every [`SetId`], so call it between batches.
@@ -134,8 +140,7 @@ impl PrefixIndex {
 
     #[cold]
     fn search(&mut self, key: &[u8]) -> SetId {
-        let mut ids = Vec::new();
-        self.root.collect(key, &mut ids);
+        let mut ids = self.collect(key);
         ids.sort_unstable();
         ids.dedup();
         let set = match self.ids_of_sets.get(&ids[..]) {
@@ -155,6 +160,24 @@ impl PrefixIndex {
         set
     }
 
+    /// The ids of all prefixes of a topic. The longest one sorts last, so the search begins at the
+    /// topic and goes backwards. Each step shortens the part of the topic that can still match.
+    fn collect(&self, topic: &[u8]) -> Vec<u32> {
+        let (mut found, mut rest) = (Vec::new(), Some(topic));
+        while let Some(key) = rest
+            && let mut before = self.prefixes.range::<[u8], _>((Unbounded, Included(key)))
+            && let Some((prefix, ids)) = before.next_back()
+        {
+            let mut length = Some(common_length(prefix, key));
+            if length == Some(prefix.len()) {
+                found.extend_from_slice(ids);
+                length = prefix.len().checked_sub(1);
+            }
+            rest = length.map(|length| &key[..length]);
+        }
+        found
+    }
+
     fn note_change(&mut self) {
         let longest = self.lengths.last_key_value();
         self.longest = longest.map_or(0, |(length, _)| *length);
@@ -167,114 +190,6 @@ impl PrefixIndex {
         self.sets.clear();
         self.ids_of_sets.clear();
         self.ids = 0;
-    }
-}
-
-impl Node {
-    fn child(&self, byte: u8) -> Result<usize, usize> {
-        self.children
-            .binary_search_by_key(&byte, |node| node.label[0])
-    }
-
-    /// The node of exactly this prefix, created if necessary.
-    fn make(&mut self, prefix: &[u8]) -> &mut Node {
-        let mut node = self;
-        let mut rest = prefix;
-        while let Some(&byte) = rest.first() {
-            let index = match node.child(byte) {
-                Ok(index) => index,
-                Err(index) => {
-                    let leaf = Node {
-                        label: rest.into(),
-                        ..Node::default()
-                    };
-                    node.children.insert(index, leaf);
-                    index
-                }
-            };
-            let child = &mut node.children[index];
-            let common = common_length(&child.label, rest);
-            if common < child.label.len() {
-                child.split(common);
-            }
-            rest = &rest[common..];
-            node = &mut node.children[index];
-        }
-        node
-    }
-
-    /// Inserts a node between this one and its parent, for the first `at` bytes of the label.
-    fn split(&mut self, at: usize) {
-        let upper = Node {
-            label: self.label[..at].into(),
-            ..Node::default()
-        };
-        let mut lower = std::mem::replace(self, upper);
-        lower.label = lower.label[at..].into();
-        self.children.push(lower);
-    }
-
-    fn remove(&mut self, prefix: &[u8], id: u32) -> bool {
-        let Some(&byte) = prefix.first() else {
-            let Ok(at) = self.ids.binary_search(&id) else {
-                return false;
-            };
-            self.ids.remove(at);
-            return true;
-        };
-        let Ok(index) = self.child(byte) else {
-            return false;
-        };
-        let child = &mut self.children[index];
-        let Some(rest) = prefix.strip_prefix(&*child.label) else {
-            return false;
-        };
-        let removed = child.remove(rest, id);
-        if removed && child.ids.is_empty() {
-            match child.children.len() {
-                0 => drop(self.children.remove(index)),
-                1 => child.join_only_child(),
-                _ => {}
-            }
-        }
-        removed
-    }
-
-    fn join_only_child(&mut self) {
-        if let Some(mut lower) = self.children.pop() {
-            lower.label = [&*self.label, &*lower.label].concat().into();
-            *self = lower;
-        }
-    }
-
-    /// Lists the prefixes at and below this node, which is at `path`, that begin with `bytes`.
-    fn list(&self, path: &mut Vec<u8>, bytes: &[u8], found: &mut Vec<Vec<u8>>) {
-        if !self.ids.is_empty() && path.starts_with(bytes) {
-            found.push(path.clone());
-        }
-        for child in &self.children {
-            let depth = path.len();
-            path.extend_from_slice(&child.label);
-            if path.starts_with(bytes) || bytes.starts_with(path) {
-                child.list(path, bytes, found);
-            }
-            path.truncate(depth);
-        }
-    }
-
-    fn collect(&self, topic: &[u8], ids: &mut Vec<u32>) {
-        let mut node = self;
-        let mut rest = topic;
-        loop {
-            ids.extend_from_slice(&node.ids);
-            let Some(&byte) = rest.first() else { return };
-            let Ok(index) = node.child(byte) else { return };
-            node = &node.children[index];
-            let Some(tail) = rest.strip_prefix(&*node.label) else {
-                return;
-            };
-            rest = tail;
-        }
     }
 }
 
@@ -353,7 +268,7 @@ mod tests {
             for (prefix, id) in std::mem::take(&mut model) {
                 index.remove(&prefix, id);
             }
-            prop_assert!(index.root.children.is_empty() && index.lengths.is_empty());
+            prop_assert!(index.prefixes.is_empty() && index.lengths.is_empty());
         }
     }
 }

@@ -6,8 +6,9 @@ use std::collections::{BTreeSet, VecDeque};
 use super::catching_up;
 use super::context::{Context, SELF};
 use super::groups::{ABSENCE, GROUP};
-use super::interest::{Change, Interest, MAX_PREFIX_BYTES};
+use super::interest::{Interest, MAX_PREFIX_BYTES};
 use super::limits::Limits;
+use super::prefixes::Prefix;
 use super::standby::CLIENT;
 use super::system::{self, SYSTEM};
 use super::{ClientId, Time};
@@ -134,7 +135,7 @@ impl Subscriptions {
     pub(super) fn hold(&mut self, context: &mut Context, client: ClientId, prefix: &[u8]) {
         if self.interest.hold(prefix, client, context.now) {
             context.nodes.insert(prefix, SELF);
-            self.notify_peers(context, (true, prefix.to_vec()));
+            self.notify_peers(context, (true, prefix.into()));
         }
         self.check_ready(context);
     }
@@ -196,13 +197,13 @@ impl Subscriptions {
     pub(super) fn release(&mut self, context: &mut Context, prefix: &[u8]) {
         if self.interest.release(prefix) {
             context.nodes.remove(prefix, SELF);
-            self.notify_peers(context, (false, prefix.to_vec()));
+            self.notify_peers(context, (false, prefix.into()));
         }
     }
 
-    fn notify_peers(&self, context: &mut Context, change: Change) {
+    fn notify_peers(&self, context: &mut Context, change: (bool, Prefix)) {
         for peer in context.peers.iter_mut().filter(|peer| !peer.ended) {
-            if peer.queue_change(change.clone(), self.interest.len()) {
+            if peer.due.queue_change(change.clone(), self.interest.len()) {
                 context.outputs.push_back(Output::Link(peer.instance));
             }
         }
