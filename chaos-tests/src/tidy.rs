@@ -78,6 +78,23 @@ pub fn functions(text: &str) -> Vec<(usize, usize)> {
     found
 }
 
+/// The type of each method in a text, without those of traits and of test modules.
+pub fn types_of_methods(text: &str) -> Vec<&str> {
+    let (mut found, mut current) = (Vec::new(), None);
+    for line in text.lines() {
+        if line.starts_with("impl") && !line.contains(" for ") {
+            // Lifetimes come before and after the name: `impl<'a> Link<'a> {`.
+            let mut words = line.split(|c: char| !c.is_alphanumeric());
+            current = words.find(|word| word.starts_with(char::is_uppercase) && word.len() > 1);
+        } else if line.starts_with('}') {
+            current = None;
+        } else if begins_function(line) {
+            found.extend(current);
+        }
+    }
+    found
+}
+
 fn begins_function(line: &str) -> bool {
     let mut rest = line.trim_start();
     for qualifier in [

@@ -5,13 +5,14 @@
 use chaos_tests::live::raw::frame;
 use chaos_tests::tidy::{
     Source, code, files, functions, gives_up, has_word, metric_names, own_dependencies, root,
-    test_modules,
+    test_modules, types_of_methods,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 const MAX_FILE_LINES: usize = 500;
 const MAX_FUNCTION_LINES: usize = 70;
+const MAX_METHODS: usize = 60;
 const MAX_COLUMNS: usize = 100;
 
 /// The permitted dependencies of each crate within this workspace.
@@ -143,6 +144,22 @@ fn functions_are_short() {
         }
     }
     expect_none(complaints);
+}
+
+#[test]
+fn types_have_few_methods() {
+    let sources = [files("node/src", ".rs"), files("gossip/src", ".rs")];
+    let mut counts: BTreeMap<(String, &str), usize> = BTreeMap::new();
+    for Source { path, text } in sources.iter().flatten() {
+        // The methods of a type can be in all files of a module. Other modules reuse its name.
+        let module: Vec<&str> = path.trim_end_matches(".rs").split('/').take(3).collect();
+        for name in types_of_methods(text) {
+            *counts.entry((module.join("/"), name)).or_default() += 1;
+        }
+    }
+    assert!(counts[&("node/src/core".into(), "Core")] > 20);
+    counts.retain(|_, count| *count > MAX_METHODS);
+    assert!(counts.is_empty(), "at most {MAX_METHODS}: {counts:?}");
 }
 
 #[test]
