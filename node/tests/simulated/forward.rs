@@ -6,7 +6,6 @@ mod budgets;
 mod clients;
 mod direct;
 mod linked;
-mod links;
 mod members;
 mod message;
 mod named;

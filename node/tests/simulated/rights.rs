@@ -1,15 +1,15 @@
 //! Clients with restricted permissions, at a single node.
 
-use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use zmesh_node::config::ClientRule;
-use zmesh_node::core::{ClientKind, ClientMessages, Core, Input, Output, Right, Segment};
-use zmesh_node::forward::{ClientId, Instance, Time, Topology};
+use zmesh_node::core::{ClientKind, Core, Input, Output, Right};
+use zmesh_node::forward::{ClientId, Time};
 
-use crate::support::{message, messages, ring, span, wide_limits};
+use crate::mesh::Mesh;
+use crate::support::wide_limits;
 
+const NODE: u64 = 1;
 /// The ring changed long before this time, so no queue waits for its former owner.
 const NOW: Time = Time::from_secs(60);
 /// A client with a rule, and one without.
@@ -18,7 +18,7 @@ const OTHER: ClientId = ClientId(2);
 
 type Parts = Vec<Vec<u8>>;
 
-struct Node(Core);
+struct Node(Mesh<Core>);
 
 fn list(prefixes: &[&str]) -> Option<Vec<String>> {
     Some(prefixes.iter().map(ToString::to_string).collect())
@@ -26,56 +26,43 @@ fn list(prefixes: &[&str]) -> Option<Vec<String>> {
 
 impl Node {
     fn new() -> Self {
-        let mut core = Core::new(Instance(1), wide_limits(), Time::ZERO);
-        let topology = Topology {
-            record: Bytes::new(),
-            peers: Vec::new(),
-            dead: HashSet::new(),
-            left: HashSet::new(),
-            ring: ring(&BTreeSet::from([1])),
-        };
-        core.handle(Input::Topology(topology), Time::ZERO);
-        core.handle(Input::Joined, Time::ZERO);
-        Self(core)
+        let mut mesh = Mesh::apart(1, Time::ZERO, |me| Core::new(me, wide_limits(), Time::ZERO));
+        mesh.update_view(NODE);
+        mesh.input(NODE, Input::Joined);
+        mesh.now = NOW;
+        Self(mesh)
     }
 
     /// Connects the client with a rule.
     fn open_limited(&mut self, kind: ClientKind, rule: ClientRule) {
         self.allow(rule);
-        self.0.handle(Input::ClientOpened(LIMITED, kind), NOW);
+        self.0.open(NODE, LIMITED, kind);
     }
 
     fn allow(&mut self, rule: ClientRule) {
         let rule = Some(Arc::new(rule));
-        self.0.handle(Input::ClientAllowed(LIMITED, rule), NOW);
+        self.0.input(NODE, Input::ClientAllowed(LIMITED, rule));
     }
 
     fn open(&mut self, kind: ClientKind) {
-        self.0.handle(Input::ClientOpened(OTHER, kind), NOW);
+        self.0.open(NODE, OTHER, kind);
     }
 
     /// Another client pushes a task.
     fn open_pusher(&mut self, queue: &[u8], task: &[u8]) {
         const PUSHER: ClientId = ClientId(3);
-        let opened = Input::ClientOpened(PUSHER, ClientKind::Pusher);
-        self.0.handle(opened, NOW);
+        self.0.open(NODE, PUSHER, ClientKind::Pusher);
         self.send(PUSHER, &[queue, task]);
     }
 
     fn send(&mut self, client: ClientId, parts: &[&[u8]]) {
-        let chunk = message(parts);
-        let messages = ClientMessages {
-            identity: b"client",
-            chunk: &chunk,
-            spans: &[span(&chunk)],
-        };
-        self.0.handle(Input::ClientSent(client, messages), NOW);
+        self.0.send_frames(NODE, client, parts);
     }
 
     /// The missing permissions that the core has reported.
     fn denied(&mut self) -> Vec<Right> {
-        let outputs = std::iter::from_fn(|| self.0.poll_output());
-        let denied = outputs.filter_map(|output| match output {
+        let outputs = self.0.outputs.drain(..);
+        let denied = outputs.filter_map(|(_, output)| match output {
             Output::Denied(LIMITED, right, _) => Some(right),
             _ => None,
         });
@@ -84,16 +71,8 @@ impl Node {
 
     /// The messages for a client.
     fn received(&mut self, client: ClientId) -> Vec<Parts> {
-        while self.0.poll_output().is_some() {}
-        let mut received = Vec::new();
-        while let Some(segment) = self.0.take_segment(client, NOW) {
-            received.extend(messages(segment.bytes()));
-            if let Segment::Tasks(bytes) = segment {
-                let written = Input::TasksWritten(client, bytes.len());
-                self.0.handle(written, NOW);
-            }
-        }
-        received
+        self.0.outputs.clear();
+        self.0.read(NODE, client)
     }
 }
 
@@ -184,7 +163,7 @@ fn a_subscription_changes_with_the_rule_and_its_client_is_notified() {
     node.open_limited(ClientKind::Subscriber, rule(&["A"]));
     node.open(ClientKind::Publisher);
     for prefix in [&b""[..], b"$zmesh.denied"] {
-        node.0.subscribe(LIMITED, prefix, NOW).expect("room");
+        node.0.subscribe(NODE, LIMITED, prefix);
     }
     let denied = |frames: &[&str]| {
         let frames = ["$zmesh.denied"].iter().chain(frames);
@@ -200,16 +179,16 @@ fn a_subscription_changes_with_the_rule_and_its_client_is_notified() {
     assert_eq!(topics(&mut node), [b"A"]);
     node.allow(rule(&["A", "B"]));
     assert_eq!(topics(&mut node), [b"A", b"B"]);
-    node.0.subscribe(LIMITED, b"B", NOW).expect("room");
+    node.0.subscribe(NODE, LIMITED, b"B");
     node.allow(rule(&["A"]));
     assert_eq!(node.denied(), [Right::Subscribe; 2]);
     assert_eq!(node.received(LIMITED), [denied(&["", "A"]), denied(&["B"])]);
     assert_eq!(topics(&mut node), [b"A"]);
     // "B" is still part of the subscription to "", while "A" is not part of any other.
     node.allow(rule(&["A", "B"]));
-    node.0.handle(Input::Unsubscribe(LIMITED, b"B"), NOW);
+    node.0.input(NODE, Input::Unsubscribe(LIMITED, b"B"));
     assert_eq!(topics(&mut node), [b"A", b"B"]);
-    node.0.handle(Input::Unsubscribe(LIMITED, b""), NOW);
+    node.0.input(NODE, Input::Unsubscribe(LIMITED, b""));
     assert_eq!(topics(&mut node), Vec::<Vec<u8>>::new());
 }
 

@@ -1,14 +1,15 @@
 //! Functions for messages, frames and rings.
 
 use std::cell::RefCell;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use zmesh_node::config::{QueueConfig, QueuePolicy};
-use zmesh_node::forward::{self, Instance, Ring};
+use zmesh_node::forward::{self, Instance, Peer, Ring, Topology};
+use zmesh_node::link::wire::{Carried, PROTOCOL};
 use zmesh_node::zmtp::frames::{FrameLimits, Item, Span, frames, item_at};
-use zmesh_node::{core, queues, services, zmtp};
+use zmesh_node::{core, kept, queues, services, zmtp};
 use zmesh_partition::{Member, Table};
 
 pub(crate) const FRAMES: FrameLimits = FrameLimits {
@@ -53,6 +54,23 @@ pub(crate) fn new_ring(nodes: &BTreeSet<u64>) -> Arc<Ring> {
     Arc::new(Ring::new(Table::new(&members), instances))
 }
 
+/// The view of a node in which these nodes are alive, and these the members of the ring.
+pub(crate) fn topology(me: u64, here: &BTreeSet<u64>, members: &BTreeSet<u64>) -> Topology {
+    let record = |node: u64| Bytes::copy_from_slice(&node.to_le_bytes());
+    let peers = here.iter().filter(|it| **it != me).map(|it| Peer {
+        instance: Instance(*it),
+        record: record(*it),
+        protocol: PROTOCOL,
+    });
+    Topology {
+        record: record(me),
+        peers: peers.collect(),
+        dead: HashSet::new(),
+        left: HashSet::new(),
+        ring: ring(members),
+    }
+}
+
 /// A message of these frames.
 pub(crate) fn message(parts: &[&[u8]]) -> Bytes {
     zmtp::frames::message(parts).into()
@@ -85,6 +103,17 @@ pub(crate) fn texts<'a>(bytes: &'a [u8], span: &Span) -> Vec<&'a str> {
         .collect()
 }
 
+/// Whether this is a request for kept messages.
+pub(crate) fn is_fetch(message: &Carried) -> bool {
+    matches!(message, Carried::Kept(kept::Message::Fetch(_)))
+}
+
+/// A message without effect. It replaces a dropped one, so that the session has no gap.
+pub(crate) fn nothing() -> Carried {
+    let records = Vec::new();
+    Carried::Core(forward::Message::Done { records })
+}
+
 /// Limits of a core that no test reaches.
 pub(crate) fn wide_limits() -> core::Limits {
     let router = forward::Limits {
@@ -102,6 +131,19 @@ pub(crate) fn wide_limits() -> core::Limits {
         router,
         queues: queues::Limits::default(),
         services: services::Limits::default(),
+    }
+}
+
+/// Rules that keep these limits, and change nothing.
+pub(crate) fn plain_rules(limits: &core::Limits) -> core::Rules<'static> {
+    core::Rules {
+        queue: limits.router.queue,
+        queue_budget: limits.router.queue_budget,
+        queue_rules: &[],
+        topics: &[],
+        kept_size: 1 << 20,
+        services: &[],
+        queues: &[],
     }
 }
 

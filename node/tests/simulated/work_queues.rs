@@ -9,8 +9,7 @@ mod room;
 mod scenarios;
 mod world;
 
-use std::collections::{BTreeSet, HashSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use zmesh_node::forward::{ClientId, Instance};
@@ -19,6 +18,7 @@ use zmesh_partition::Partition;
 
 use crate::each_seed;
 use crate::support::{self, messages, span};
+use net::Net;
 use world::{QUEUES, Scenario, World};
 
 /// Runs a seed. Returns the number of tasks, of tasks done twice, and of killed nodes.
@@ -154,33 +154,26 @@ fn an_owner_reports_queues_without_a_replica_and_without_workers() {
     let name = names.find(|name| owner(name) == Some(Instance(1)));
     let name = name.expect("some are the first node's");
     let second = |count| Duration::from_secs(count);
-    let mut nodes = [1, 2].map(|node| {
-        let mut queues = Queues::new(Instance(node), Limits::default());
-        let other = HashSet::from([Instance(3 - node)]);
-        queues.handle_topology(other, Arc::clone(&ring), second(0));
-        queues
-    });
-    let [first, other] = &mut nodes;
-    first.handle_pusher_opened(ClientId(1));
+    let mut net = Net::apart(2, second(0), |me| Queues::new(me, Limits::default()));
+    (1..=2).for_each(|node| net.view(node, &net.ids()));
+    net.at(1, |it, _| it.handle_pusher_opened(ClientId(1)));
     let task = support::message(&[name.as_bytes(), b"a task"]);
-    let wrong = first.handle_pushes(ClientId(1), &task, &[span(&task)], second(9));
-    assert_eq!(wrong, None);
-    first.handle_timeout(second(10));
-    first.handle_timeout(second(80));
-    let busiest = |queues: &Queues| queues.busiest(9).remove(0);
-    assert_eq!(busiest(first).unreplicated_since, Some(second(10)));
+    let push = |it: &mut Queues, _| it.handle_pushes(ClientId(1), &task, &[span(&task)], second(9));
+    assert_eq!(net.at(1, push), None);
+    net.at(1, |it, _| it.handle_timeout(second(10)));
+    net.at(1, |it, _| it.handle_timeout(second(80)));
+    let busiest = |net: &Net| net.nodes[&1].busiest(9).remove(0);
+    assert_eq!(busiest(&net).unreplicated_since, Some(second(10)));
     assert_eq!(
-        first.stats().unattended,
+        net.nodes[&1].stats().unattended,
         0,
         "it is not committed, and does not count as waiting for a worker"
     );
-    while let Some(message) = first.take_message(Instance(2)) {
-        other.handle_message(Instance(1), message, second(81));
-    }
-    while let Some(message) = other.take_message(Instance(1)) {
-        first.handle_message(Instance(2), message, second(81));
-    }
-    first.handle_timeout(second(82));
-    assert_eq!(busiest(first).unreplicated_since, None);
-    assert_eq!((first.stats().ready, first.stats().unattended), (1, 1));
+    net.now = second(81);
+    net.carry(1, 2);
+    net.carry(2, 1);
+    net.at(1, |it, _| it.handle_timeout(second(82)));
+    assert_eq!(busiest(&net).unreplicated_since, None);
+    let stats = net.nodes[&1].stats();
+    assert_eq!((stats.ready, stats.unattended), (1, 1));
 }

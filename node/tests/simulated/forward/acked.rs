@@ -2,27 +2,29 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
+use zmesh_node::core::Core;
 use zmesh_node::forward::{ClientId, Instance, Message, Named};
 use zmesh_node::link::wire::Carried;
 
 use super::message::{Stamp, TOPICS};
 use super::plan::Plan;
 use super::world::{A, C, World};
-use crate::support::span;
+use crate::support::{message, messages};
+
+/// The connection of the acked publishers at each node.
+pub(crate) const DEALER: ClientId = ClientId(1);
 
 /// A message of an acked publisher.
 struct Sent {
     stamp: Stamp,
-    topic: Bytes,
-    rest: Bytes,
+    frames: Vec<Vec<u8>>,
 }
 
 #[derive(Default)]
 pub(crate) struct Acked {
     sent: BTreeMap<u128, Sent>,
     /// Unanswered messages, with the number of times that each was sent.
-    unanswered: BTreeMap<(Instance, u128), u32>,
+    unanswered: BTreeMap<(u64, u128), u32>,
     /// Messages to be resent.
     again: Vec<u128>,
     /// Resent messages. They may arrive late.
@@ -39,29 +41,35 @@ impl World {
         let topic = key as usize % TOPICS.len();
         let mut bytes = Vec::new();
         let stamp = self.put_next(index, topic, &mut bytes);
-        let message = Bytes::from(bytes);
-        let span = span(&message);
-        let topic = Bytes::copy_from_slice(span.topic(&message));
-        let rest = message.slice(span.topic_end as usize..);
-        let publisher = &self.publishers[index];
-        let (client, node) = (publisher.client, publisher.node);
-        let sent = Sent { stamp, topic, rest };
-        self.acked.sent.insert(key, sent);
-        self.submit(client, node, key);
+        let frames = messages(&bytes).remove(0);
+        self.acked.sent.insert(key, Sent { stamp, frames });
+        self.submit(self.publishers[index].node, key);
     }
 
-    fn submit(&mut self, client: ClientId, node: Instance, key: u128) {
+    fn submit(&mut self, node: u64, key: u128) {
         *self.acked.unanswered.entry((node, key)).or_default() += 1;
-        let Sent { topic, rest, .. } = &self.acked.sent[&key];
-        let (topic, rest) = (topic.clone(), rest.clone());
-        let id = Bytes::from(key.to_string());
-        self.input(node, |router, now| {
-            router.handle_acked_publish(client, id, key, (&topic, &rest), now);
-        });
+        let id = key.to_string();
+        let mut frames = vec![&b"$zmesh.publish"[..], id.as_bytes()];
+        frames.extend(self.acked.sent[&key].frames.iter().map(Vec::as_slice));
+        self.mesh.send_chunk(node, DEALER, &message(&frames));
+        self.take_outputs();
+    }
+
+    pub(crate) fn read_answers(&mut self, node: u64) {
+        for answer in self.mesh.read(node, DEALER) {
+            match &answer.iter().map(Vec::as_slice).collect::<Vec<_>>()[..] {
+                [b"$zmesh.published", id, _] => self.note_answer(node, id, false),
+                [b"$zmesh.error", code @ (b"busy" | b"timeout"), _, id] => {
+                    self.acked.unconfirmed += 1;
+                    self.note_answer(node, id, *code == b"busy");
+                }
+                other => panic!("not an answer: {other:?}"),
+            }
+        }
     }
 
     /// Handles the answer to a published message. If it was `refused`, the publisher resends it.
-    pub(crate) fn note_answer(&mut self, node: Instance, id: &[u8], refused: bool) {
+    fn note_answer(&mut self, node: u64, id: &[u8], refused: bool) {
         let key: u128 = String::from_utf8_lossy(id).parse().expect("its own id");
         match self.acked.unanswered.get_mut(&(node, key)) {
             Some(times) if *times > 0 => *times -= 1,
@@ -83,7 +91,7 @@ impl World {
             let stamp = self.acked.sent[&key].stamp;
             self.acked.repeated.insert(stamp);
             let publisher = &self.publishers[key as usize % self.publishers.len()];
-            self.submit(publisher.client, publisher.node, key);
+            self.submit(publisher.node, key);
         }
     }
 
@@ -101,8 +109,6 @@ impl World {
 
 /// Another node reports a process from which it has received nothing for this time.
 fn name(world: &mut World, instance: Instance, silent_ms: u32) {
-    let now = world.now;
-    let node = world.process(A);
     let members = vec![Named {
         instance,
         record: vec![1],
@@ -114,8 +120,9 @@ fn name(world: &mut World, instance: Instance, silent_ms: u32) {
         members,
     };
     let answer = Carried::Core(answer);
-    node.router.handle_message(C, answer, now).unwrap();
-    assert!(node.router.queries().has_member(instance));
+    let take = |it: &mut Core, now| it.handle_message(Instance(C), answer, now);
+    world.mesh.at(A, take).unwrap();
+    assert!(world.router(A).has_member(instance));
 }
 
 /// While the process counts as a member, no subscription can become ready.
@@ -124,7 +131,7 @@ fn a_process_unknown_to_the_membership_counts_only_for_seconds() {
     let (mut world, replaced) = (World::new(&Plan::ordered()), Instance(99));
     name(&mut world, replaced, 0);
     world.seconds_later(8);
-    assert!(!world.process(A).router.queries().has_member(replaced));
+    assert!(!world.router(A).has_member(replaced));
 }
 
 /// Otherwise, nodes that start one after another would report this process to each other for ever.
@@ -133,5 +140,5 @@ fn a_process_counts_no_longer_for_a_node_that_joins_than_for_the_others() {
     let (mut world, silent) = (World::new(&Plan::ordered()), Instance(99));
     name(&mut world, silent, 18_000);
     world.seconds_later(3);
-    assert!(!world.process(A).router.queries().has_member(silent));
+    assert!(!world.router(A).has_member(silent));
 }

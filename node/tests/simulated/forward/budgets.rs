@@ -30,7 +30,7 @@ fn publishers_throttled_by_a_full_queue_do_not_affect_others() {
         }
         world.seconds_later(1);
     }
-    let throttled = |world: &mut World| world.process(A).router.queries().stats().throttled;
+    let throttled = |world: &mut World| world.router(A).stats().throttled;
     assert_eq!(throttled(&mut world), 20);
     world.open_publisher(A);
     for _ in 0..20 {
@@ -91,7 +91,7 @@ fn short_lived_publishers_are_throttled_when_a_subscriber_has_too_many_messages(
             world.seconds_later(1);
         }
         let client = world.subscribers[index].client;
-        let stats = world.process(B).router.queries().client_stats(client);
+        let stats = world.router(B).client_stats(client);
         assert!(stats.unwrap().queue_bytes < 4 * 3000 + 1000);
         world.publish_with_id(world.publishers.len() - 1);
         assert_eq!(world.acked.unconfirmed, 1, "there is no room");

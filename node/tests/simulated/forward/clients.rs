@@ -3,16 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
-use zmesh_node::forward::{ClientId, Instance};
+use zmesh_node::core::{ClientKind, Input};
+use zmesh_node::forward::ClientId;
 
 use super::message::{Got, READY, Stamp, TOPICS, read};
 use super::world::World;
-use crate::support::spans;
 
 pub(crate) struct Publisher {
     pub(crate) client: ClientId,
-    pub(crate) node: Instance,
+    pub(crate) node: u64,
     published: BTreeMap<usize, u64>,
     /// Whether it is throttled.
     pub(crate) waiting: bool,
@@ -20,7 +19,7 @@ pub(crate) struct Publisher {
 
 pub(crate) struct Subscriber {
     pub(crate) client: ClientId,
-    pub(crate) node: Instance,
+    pub(crate) node: u64,
     /// Its prefixes, and whether each subscription is ready.
     pub(crate) prefixes: BTreeMap<&'static str, bool>,
     /// Whether it can read.
@@ -36,6 +35,7 @@ pub(crate) struct Subscriber {
 impl World {
     /// Lets the subscribers read.
     pub(crate) fn move_clients(&mut self) {
+        self.take_outputs();
         self.repeat();
         for index in 0..self.subscribers.len() {
             while !self.subscribers[index].asleep && self.subscribers[index].awake {
@@ -45,9 +45,8 @@ impl World {
     }
 
     /// Connects a publisher to a node, and returns its index.
-    pub(crate) fn open_publisher(&mut self, node: Instance) -> usize {
-        let client = self.new_client();
-        self.input(node, |router, _| router.handle_client_opened(client));
+    pub(crate) fn open_publisher(&mut self, node: u64) -> usize {
+        let client = self.open(node, ClientKind::Publisher);
         self.publishers.push(Publisher {
             client,
             node,
@@ -58,13 +57,9 @@ impl World {
     }
 
     /// Connects a subscriber to a node, and returns its index.
-    pub(crate) fn open_subscriber(&mut self, node: Instance) -> usize {
-        let client = self.new_client();
-        self.input(node, |router, now| {
-            router.handle_client_opened(client);
-            let subscribed = router.handle_subscribe(client, READY.as_bytes(), now);
-            subscribed.expect("one subscription is not too many");
-        });
+    pub(crate) fn open_subscriber(&mut self, node: u64) -> usize {
+        let client = self.open(node, ClientKind::Subscriber);
+        self.mesh.subscribe(node, client, READY.as_bytes());
         self.subscribers.push(Subscriber {
             client,
             node,
@@ -82,25 +77,21 @@ impl World {
         let subscriber = &mut self.subscribers[index];
         subscriber.prefixes.insert(prefix, false);
         let (node, client) = (subscriber.node, subscriber.client);
-        let taken = self.input(node, |router, now| {
-            router.handle_subscribe(client, prefix.as_bytes(), now)
-        });
-        taken.expect("far from the limit");
+        self.mesh.subscribe(node, client, prefix.as_bytes());
     }
 
     pub(crate) fn unsubscribe(&mut self, index: usize, prefix: &'static str) {
         let subscriber = &mut self.subscribers[index];
         subscriber.prefixes.remove(prefix);
         let (node, client) = (subscriber.node, subscriber.client);
-        self.input(node, |router, _| {
-            router.handle_unsubscribe(client, prefix.as_bytes());
-        });
+        self.mesh
+            .input(node, Input::Unsubscribe(client, prefix.as_bytes()));
     }
 
     /// Whether a publisher may send. If not, it waits until it is resumed.
     fn may_send(&mut self, index: usize) -> bool {
         let Publisher { client, node, .. } = self.publishers[index];
-        let may_read = self.input(node, |router, _| router.may_read(client));
+        let may_read = self.mesh.at(node, |it, _| it.may_read(client));
         self.publishers[index].waiting = !may_read;
         may_read
     }
@@ -108,6 +99,7 @@ impl World {
     /// Publishes a message on this topic, if the publisher is not throttled. Returns whether it was
     /// sent.
     pub(crate) fn publish_on(&mut self, index: usize, topic: usize) -> bool {
+        self.take_outputs();
         let taken = !self.publishers[index].waiting && self.may_send(index);
         if taken {
             self.send(index, [topic]);
@@ -128,11 +120,7 @@ impl World {
             self.put_next(index, topic, &mut bytes);
         }
         let Publisher { client, node, .. } = self.publishers[index];
-        let chunk = Bytes::from(bytes);
-        let spans = spans(&chunk);
-        self.input(node, |router, now| {
-            router.handle_publish(client, &chunk, &spans, now);
-        });
+        self.mesh.send_chunk(node, client, &bytes.into());
     }
 
     /// Appends the next message of a publisher. All ready subscribers with a matching prefix must
@@ -159,12 +147,14 @@ impl World {
 
     fn read_segment(&mut self, index: usize) {
         let Subscriber { node, client, .. } = self.subscribers[index];
-        let Some(segment) = self.input(node, |router, now| router.take_segment(client, now)) else {
+        let segment = self.mesh.at(node, |it, now| it.take_segment(client, now));
+        self.take_outputs();
+        let Some(segment) = segment else {
             self.subscribers[index].awake = false;
             return;
         };
         let subscriber = &mut self.subscribers[index];
-        for got in read(&segment.bytes) {
+        for got in read(segment.bytes()) {
             match got {
                 Got::Ready(prefix) => {
                     if let Some(ready) = subscriber.prefixes.get_mut(&prefix[..]) {
@@ -193,10 +183,7 @@ impl World {
         }
         for subscriber in &self.subscribers {
             let client = subscriber.client;
-            let stats = self.processes[&subscriber.node]
-                .router
-                .queries()
-                .client_stats(client);
+            let stats = self.router(subscriber.node).client_stats(client);
             let waiting = stats.map_or(0, |stats| stats.queue_messages);
             if subscriber.awake || waiting > 0 {
                 return Some(format!("{waiting} messages wait for {client:?}"));

@@ -11,8 +11,8 @@ fn messages_between_two_nodes_do_not_wait_for_a_third() {
     let mut world = World::new(&Plan::direct());
     world.subscriber_to_all(B);
     world.publishers.retain(|publisher| publisher.node == A);
-    let until = world.now + Duration::from_secs(3600);
-    world.cut_off(C, &[A, B], until);
+    let until = world.mesh.now + Duration::from_secs(3600);
+    world.mesh.cut_off(C, &[A, B], until);
     world.publish_everything();
     assert!(world.missing(B) > 0);
     // In this time, the nodes cannot detect that another one is unreachable.
@@ -25,14 +25,15 @@ fn each_topic_reports_the_time_of_its_last_drop() {
     let mut world = World::new(&Plan::direct());
     world.subscriber_to_all(B);
     world.publishers.retain(|publisher| publisher.node == A);
-    let until = world.now + Duration::from_secs(3600);
-    world.cut_off(B, &[A], until);
+    let until = world.mesh.now + Duration::from_secs(3600);
+    world.mesh.cut_off(B, &[A], until);
     // A record with messages of all topics.
     world.publish_everything();
     world.seconds_later(25);
-    let now = world.now;
     for topic in TOPICS {
-        let explained = world.process(A).router.explain(topic.as_bytes(), now);
+        let explained = world
+            .mesh
+            .at(A, |it, now| it.explain(topic.as_bytes(), now));
         assert!(explained.last_drop.is_some(), "{topic}");
     }
 }

@@ -1,12 +1,9 @@
 //! A node with a client and a link to a peer, whose messages the test defines.
 
-use std::collections::HashSet;
-
-use bytes::Bytes;
-use zmesh_node::forward::{ClientId, Instance, Limits, Peer, Router, Time, Topology};
+use zmesh_node::forward::{ClientId, Instance, Limits, Router, Time, Topology};
 
 use super::plan::Plan;
-use crate::support::ring;
+use crate::support;
 
 pub(crate) const CLIENT: ClientId = ClientId(1);
 pub(crate) const PEER: Instance = Instance(2);
@@ -14,17 +11,8 @@ const ME: Instance = Instance(1);
 
 /// Both nodes are alive, and each owns half of the topics.
 pub(crate) fn topology() -> Topology {
-    Topology {
-        record: Bytes::new(),
-        peers: vec![Peer {
-            instance: PEER,
-            record: Bytes::new(),
-            protocol: zmesh_node::link::wire::PROTOCOL,
-        }],
-        dead: HashSet::new(),
-        left: HashSet::new(),
-        ring: ring(&[ME, PEER].map(|it| it.0).into()),
-    }
+    let both = [ME.0, PEER.0].into();
+    support::topology(ME.0, &both, &both)
 }
 
 /// A core with a linked peer, and with high limits.

@@ -5,15 +5,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use zmesh_node::config::TopicRule;
-use zmesh_node::forward::{ClientId, Instance, Router, Time};
+use zmesh_node::core::{ClientKind, Core, Input};
+use zmesh_node::forward::{ClientId, Time};
 
 use super::message::{Got, Stamp, TOPICS, read};
 use super::plan::Plan;
-use super::world::{A, B, C, NODES, World};
+use super::world::{A, B, C, World};
+use crate::support::{is_fetch, nothing};
 
 /// A program whose SUB socket is connected to several nodes.
 struct Program {
-    connections: BTreeMap<Instance, Connection>,
+    connections: BTreeMap<u64, Connection>,
     /// How often it received each message.
     received: BTreeMap<Stamp, u32>,
 }
@@ -28,7 +30,7 @@ struct Connection {
 
 impl Program {
     /// Connects to these nodes, and waits until one of them delivers.
-    fn connect(world: &mut World, nodes: &[Instance]) -> Self {
+    fn connect(world: &mut World, nodes: &[u64]) -> Self {
         let mut program = Self {
             connections: BTreeMap::new(),
             received: BTreeMap::new(),
@@ -41,15 +43,11 @@ impl Program {
         program
     }
 
-    fn connect_to(&mut self, world: &mut World, node: Instance) {
-        let client = world.new_client();
-        world.input(node, |router, now| {
-            router.handle_client_opened(client);
-            for prefix in ["", "$zmesh.client.desk"] {
-                let taken = router.handle_subscribe(client, prefix.as_bytes(), now);
-                taken.expect("far from the limit");
-            }
-        });
+    fn connect_to(&mut self, world: &mut World, node: u64) {
+        let client = world.open(node, ClientKind::Subscriber);
+        for prefix in ["", "$zmesh.client.desk"] {
+            world.mesh.subscribe(node, client, prefix.as_bytes());
+        }
         let connection = Connection {
             client,
             segments: 0,
@@ -60,8 +58,8 @@ impl Program {
 
     /// Lets the mesh run, and reads.
     fn run(&mut self, world: &mut World, time: Time) {
-        let until = world.now + time;
-        while world.now < until {
+        let until = world.mesh.now + time;
+        while world.mesh.now < until {
             world.step();
             self.read(world);
         }
@@ -70,30 +68,28 @@ impl Program {
     /// Reads everything that the nodes deliver, and acks it.
     fn read(&mut self, world: &mut World) {
         for (node, connection) in &mut self.connections {
-            if !connection.is_up || !world.processes.contains_key(node) {
+            if !connection.is_up || !world.mesh.nodes.contains_key(node) {
                 continue;
             }
             let client = connection.client;
-            let next = |router: &mut Router, now| router.take_segment(client, now);
-            while let Some(segment) = world.input(*node, next) {
+            let next = |it: &mut Core, now| it.take_segment(client, now);
+            while let Some(segment) = world.mesh.at(*node, next) {
                 connection.segments += 1;
-                for got in read(&segment.bytes) {
+                for got in read(segment.bytes()) {
                     let Got::Message(stamp) = got else { continue };
                     *self.received.entry(stamp).or_default() += 1;
                 }
-                let number = connection.segments;
-                world.input(*node, |router, now| {
-                    router.handle_client_acked(client, number, now);
-                });
+                let acked = Input::ClientAcked(client, connection.segments);
+                world.mesh.input(*node, acked);
             }
         }
     }
 
     /// The nodes that deliver.
-    fn delivering(&self, world: &World) -> Vec<Instance> {
-        let delivers = |(node, connection): &(&Instance, &Connection)| {
-            let process = world.processes.get(node);
-            let stats = process.and_then(|it| it.router.queries().client_stats(connection.client));
+    fn delivering(&self, world: &World) -> Vec<u64> {
+        let delivers = |(node, connection): &(&u64, &Connection)| {
+            let core = world.mesh.nodes.get(node);
+            let stats = core.and_then(|it| it.router().client_stats(connection.client));
             stats.and_then(|it| it.name) == Some((b"desk".to_vec(), true))
         };
         let connections = self.connections.iter().filter(delivers);
@@ -136,7 +132,7 @@ fn each_message_arrives_once() {
         program.run(&mut world, Duration::from_secs(1));
         assert_eq!(program.counts(), (count, 0));
         for node in [A, B] {
-            let stats = world.processes[&node].router.queries().stats();
+            let stats = world.router(node).stats();
             assert_eq!(stats.unaccounted(), [0; 3]);
             assert_eq!(
                 stats.queued_messages, 0,
@@ -171,10 +167,10 @@ fn a_node_that_was_cut_off_does_not_deliver_again() {
     let mut world = World::new(&Plan::direct());
     let mut program = Program::connect(&mut world, &[A, B]);
     let victim = program.delivering(&world)[0];
-    let others: Vec<Instance> = [A, B, C].into_iter().filter(|it| *it != victim).collect();
+    let others: Vec<u64> = [A, B, C].into_iter().filter(|it| *it != victim).collect();
     world.publishers.retain(|it| it.node == C);
-    let until = world.now + Duration::from_secs(8);
-    world.cut_off(victim, &others, until);
+    let until = world.mesh.now + Duration::from_secs(8);
+    world.mesh.cut_off(victim, &others, until);
     program.connections.get_mut(&victim).unwrap().is_up = false;
     let mut count = publish(&mut world);
     program.run(&mut world, Duration::from_secs(3));
@@ -183,7 +179,7 @@ fn a_node_that_was_cut_off_does_not_deliver_again() {
         (count, 0),
         "the other node has taken over"
     );
-    while world.now < until {
+    while world.mesh.now < until {
         count += publish(&mut world);
         program.run(&mut world, Duration::from_millis(100));
     }
@@ -204,7 +200,7 @@ fn a_node_that_stops_hands_over_without_a_duplicate() {
     let mut count = 0;
     for round in 0..100 {
         if round == 50 {
-            world.input(leaving, |router, _| router.handle_withdrawal());
+            world.mesh.input(leaving, Input::Withdrawal);
         }
         count += publish(&mut world);
         program.run(&mut world, Duration::from_millis(20));
@@ -213,7 +209,7 @@ fn a_node_that_stops_hands_over_without_a_duplicate() {
     assert_eq!(program.counts(), (count, 0));
     assert!(!program.delivering(&world).contains(&leaving));
     let client = program.connections[&leaving].client;
-    assert!(world.processes[&leaving].router.queries().is_free(client));
+    assert!(world.router(leaving).is_free(client));
 }
 
 #[test]
@@ -223,7 +219,7 @@ fn a_second_connection_with_the_same_name_replaces_the_first() {
     let node = program.delivering(&world)[0];
     let before = program.connections[&node].client;
     program.connect_to(&mut world, node);
-    world.input(node, |router, now| router.handle_client_closed(before, now));
+    world.mesh.input(node, Input::ClientClosed(before));
     let count = publish(&mut world);
     program.run(&mut world, Duration::from_secs(1));
     assert_eq!(program.counts(), (count, 0));
@@ -245,7 +241,7 @@ fn a_client_that_returns_at_once_gets_the_messages_in_the_queue_of_the_other_nod
         let count = publish(&mut world);
         world.seconds_later(1);
         let before = program.connections[&node].client;
-        world.input(node, |router, now| router.handle_client_closed(before, now));
+        world.mesh.input(node, Input::ClientClosed(before));
         program.connect_to(&mut world, node);
         program.run(&mut world, Duration::from_secs(5));
         assert_eq!(program.counts(), (count, 0));
@@ -258,11 +254,10 @@ fn a_message_that_the_delivering_node_never_got_does_not_block_the_queue_of_the_
     let mut program = Program::connect(&mut world, &[A, B]);
     let node = program.delivering(&world)[0];
     let client = program.connections[&node].client;
-    world.input(node, |router, _| router.handle_unsubscribe(client, b""));
+    world.mesh.input(node, Input::Unsubscribe(client, b""));
     publish_at_c(&mut world);
     program.run(&mut world, Duration::from_secs(1));
-    let again = |router: &mut Router, now| router.handle_subscribe(client, b"", now);
-    world.input(node, again).expect("far from the limit");
+    world.mesh.subscribe(node, client, b"");
     program.run(&mut world, Duration::from_secs(1));
     world.publishers.retain(|it| it.node != C);
     let mut count = 0;
@@ -272,7 +267,7 @@ fn a_message_that_the_delivering_node_never_got_does_not_block_the_queue_of_the_
     }
     assert_eq!(program.counts(), (count, 0));
     for node in [A, B] {
-        let stats = world.processes[&node].router.queries().stats();
+        let stats = world.router(node).stats();
         assert_eq!(stats.queued_messages, 0, "{node:?} releases its queue");
     }
 }
@@ -294,22 +289,21 @@ fn messages_of_a_node_that_has_gone_are_kept_for_a_client_that_reads_late() {
 
 #[test]
 fn a_node_that_stops_does_not_hand_over_while_the_client_reads_kept_messages() {
-    let mut world = World::new(&Plan::direct());
-    let kept = TopicRule {
+    let mut plan = Plan::direct();
+    plan.topics = vec![TopicRule {
         keep: 1,
         ..TopicRule::new("a")
+    }];
+    let mut world = World::new(&plan);
+    // No other owner answers, so the client does not read everything.
+    world.mesh.intercept = |_, _, message| {
+        if is_fetch(message) {
+            *message = nothing();
+        }
     };
-    for node in NODES {
-        let rules = std::slice::from_ref(&kept);
-        world.input(node, |router, _| {
-            router.handle_topic_rules(rules);
-            router.handle_keeping(true);
-        });
-    }
     let mut program = Program::connect(&mut world, &[A, B]);
     let leaving = program.delivering(&world)[0];
-    world.input(leaving, |router, _| router.handle_withdrawal());
-    // No owner answers here, so the client has not read everything.
+    world.mesh.input(leaving, Input::Withdrawal);
     program.run(&mut world, Duration::from_secs(5));
     assert_eq!(program.delivering(&world), [leaving]);
 }
@@ -324,7 +318,9 @@ fn a_node_that_is_replaced_delivers_what_the_other_one_never_had() {
     world.seconds_later(1);
     program.connect_to(&mut world, A);
     program.run(&mut world, Duration::from_secs(2));
-    world.cut_off(B, &[A, C], world.now + Duration::from_secs(4));
+    world
+        .mesh
+        .cut_off(B, &[A, C], world.mesh.now + Duration::from_secs(4));
     count += publish(&mut world);
     program.run(&mut world, Duration::from_secs(6));
     assert_eq!(program.delivering(&world), [A]);
@@ -341,7 +337,9 @@ fn a_node_that_lost_the_other_one_for_long_does_not_deliver_again() {
     let victim = program.delivering(&world)[0];
     let other = if victim == A { B } else { A };
     // Longer than their session lasts. Both still get all messages of C.
-    world.cut_off(victim, &[other], world.now + Duration::from_secs(30));
+    world
+        .mesh
+        .cut_off(victim, &[other], world.mesh.now + Duration::from_secs(30));
     program.connections.get_mut(&victim).unwrap().is_up = false;
     let mut count = 0;
     for _ in 0..32 {

@@ -1,9 +1,10 @@
 //! The settings of the nodes in a test.
 
 use zmesh_node::config::{QueueConfig, QueuePolicy, QueueRule, TopicOrder, TopicRule};
-use zmesh_node::forward::Limits;
+use zmesh_node::core::{self, Core, Input, Rules};
+use zmesh_node::forward::{Instance, Limits, Time};
 
-use crate::support::FRAMES;
+use crate::support::{FRAMES, plain_rules, wide_limits};
 
 /// The settings of all nodes.
 #[derive(Clone, Debug)]
@@ -12,12 +13,11 @@ pub(crate) struct Plan {
     pub(crate) rules: Vec<QueueRule>,
     pub(crate) connection_budget: usize,
     pub(crate) node_budget: usize,
-    /// Whether all topics have one order for all publishers, so that messages pass through owners.
-    is_ordered: bool,
+    pub(crate) topics: Vec<TopicRule>,
 }
 
 impl Plan {
-    /// High limits, and one order for each topic.
+    /// High limits, and one order for each topic, so that messages pass through owners.
     pub(crate) fn ordered() -> Self {
         Self {
             queue: QueueConfig {
@@ -27,24 +27,35 @@ impl Plan {
             rules: Vec::new(),
             connection_budget: 100,
             node_budget: 1 << 24,
-            is_ordered: true,
+            topics: vec![TopicRule {
+                order: TopicOrder::Topic,
+                ..TopicRule::new("")
+            }],
         }
     }
 
     /// High limits, and messages that go directly to the subscribers' nodes.
     pub(crate) fn direct() -> Self {
         Self {
-            is_ordered: false,
+            topics: Vec::new(),
             ..Self::ordered()
         }
     }
 
-    pub(crate) fn topic_rules(&self) -> Vec<TopicRule> {
-        let all = TopicRule {
-            order: TopicOrder::Topic,
-            ..TopicRule::new("")
+    /// A node with these settings.
+    pub(crate) fn start(&self, me: Instance, now: Time) -> Core {
+        let limits = core::Limits {
+            router: self.limits(),
+            ..wide_limits()
         };
-        self.is_ordered.then_some(all).into_iter().collect()
+        let rules = Rules {
+            queue_rules: &self.rules,
+            topics: &self.topics,
+            ..plain_rules(&limits)
+        };
+        let mut core = Core::new(me, limits, now);
+        core.handle(Input::Rules(rules), now);
+        core
     }
 
     pub(crate) fn limits(&self) -> Limits {

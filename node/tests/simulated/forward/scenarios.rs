@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use zmesh_node::config::QueuePolicy;
-use zmesh_node::forward::{BadMessage, DropReason, Instance, Message, Router};
+use zmesh_node::core::{Core, Input};
+use zmesh_node::forward::{BadMessage, DropReason, Instance, Message, Queries};
 use zmesh_node::link::wire::Carried;
 
 use super::message::TOPICS;
@@ -12,19 +13,19 @@ use super::plan::Plan;
 use super::world::{A, B, C, World, owner};
 
 /// Number of messages that a node has dropped for this reason.
-fn dropped(router: &Router, reason: DropReason) -> u64 {
-    router.queries().stats().dropped[reason as usize]
+fn dropped(router: Queries<'_>, reason: DropReason) -> u64 {
+    router.stats().dropped[reason as usize]
 }
 
 impl World {
     /// Number of messages that the subscribers at a node must still get.
-    pub(crate) fn missing(&self, node: Instance) -> usize {
+    pub(crate) fn missing(&self, node: u64) -> usize {
         let here = self.subscribers.iter().filter(|it| it.node == node);
         here.map(|subscriber| subscriber.missing.len()).sum()
     }
 
     /// Connects a subscriber to all topics, and waits until it is ready.
-    pub(crate) fn subscriber_to_all(&mut self, node: Instance) -> usize {
+    pub(crate) fn subscriber_to_all(&mut self, node: u64) -> usize {
         let index = self.open_subscriber(node);
         self.subscribe(index, "");
         assert!(self.run_until_idle());
@@ -36,13 +37,13 @@ impl World {
 fn an_owner_without_a_link_is_replaced() {
     let mut world = World::new(&Plan::ordered());
     world.subscriber_to_all(B);
-    let until = world.now + Duration::from_secs(3600);
+    let until = world.mesh.now + Duration::from_secs(3600);
     assert!(TOPICS.iter().any(|topic| owner(topic) == Some(C)));
-    world.cut((A, C), until);
+    world.mesh.cut((A, C), until);
     world.publish_everything();
     assert!(world.missing(B) > 0);
     world.seconds_later(4);
-    assert!(!world.links.contains_key(&(A, C)));
+    assert_eq!(world.mesh.is_idle((A, C)), None, "the link is down");
     assert_eq!(world.missing(B), 0);
 }
 
@@ -51,16 +52,16 @@ fn an_owner_without_a_link_is_replaced() {
 fn an_owner_reported_as_dead_is_replaced_immediately() {
     let mut world = World::new(&Plan::ordered());
     world.subscriber_to_all(B);
-    let until = world.now + Duration::from_secs(3600);
-    world.cut((A, C), until);
+    let until = world.mesh.now + Duration::from_secs(3600);
+    world.mesh.cut((A, C), until);
     world.publish_everything();
     assert!(world.missing(B) > 0);
-    world.misreport(A, C, until);
+    world.mesh.misreport_until(A, C, until);
     world.seconds_later(1);
     assert_eq!(world.missing(B), 0);
 }
 
-fn publisher_at(world: &World, node: Instance) -> usize {
+fn publisher_at(world: &World, node: u64) -> usize {
     let publisher = world.publishers.iter().position(|it| it.node == node);
     publisher.expect("each node has one")
 }
@@ -81,9 +82,9 @@ fn a_full_queue_throttles_publishers_until_the_subscriber_reads() {
         world.seconds_later(30);
         assert!(!world.publish_on(publisher, 0));
         assert!(world.publishers[publisher].waiting);
-        let before = world.process(A).router.queries().stats().throttled_time;
+        let before = world.router(A).stats().throttled_time;
         world.seconds_later(10);
-        let stats = world.process(A).router.queries().stats();
+        let stats = world.router(A).stats();
         assert_eq!(stats.throttled, 1);
         let throttled = (stats.throttled_time - before).as_secs_f64();
         assert!((throttled - 10.0).abs() < 1.0, "{throttled}");
@@ -92,7 +93,7 @@ fn a_full_queue_throttles_publishers_until_the_subscriber_reads() {
         assert!(world.run_until_idle(), "{:?}", world.pending_work());
         assert_eq!(world.missing(B), 0);
         assert_eq!(world.violations, [""; 0]);
-        let stats = world.process(A).router.queries().stats();
+        let stats = world.router(A).stats();
         assert_eq!(stats.throttled, 0);
         let counted: u64 = stats.done_times.counts().iter().sum();
         assert_eq!(counted, stats.done_messages);
@@ -103,14 +104,14 @@ fn a_full_queue_throttles_publishers_until_the_subscriber_reads() {
 fn a_publisher_is_notified_after_30_seconds_that_a_delivery_is_unconfirmed() {
     let mut world = World::new(&Plan::direct());
     world.subscriber_to_all(B);
-    world.loses_acks = true;
+    world.mesh.loses_acks = true;
     let publisher = publisher_at(&world, A);
     world.publish_with_id(publisher);
     world.seconds_later(29);
     assert_eq!(world.acked.answered, 0);
     world.seconds_later(2);
     assert_eq!((world.acked.answered, world.acked.unconfirmed), (1, 1));
-    world.loses_acks = false;
+    world.mesh.loses_acks = false;
     // The other node repeats its ack with the next message.
     world.publish_everything();
     assert!(world.run_until_idle(), "{:?}", world.pending_work());
@@ -124,8 +125,8 @@ fn a_publisher_is_notified_after_30_seconds_that_a_delivery_is_unconfirmed() {
 fn messages_that_a_silent_node_misses_are_not_acked() {
     let mut world = World::new(&Plan::ordered());
     world.subscriber_to_all(B);
-    let until = world.now + Duration::from_secs(3600);
-    world.cut_off(B, &[A, C], until);
+    let until = world.mesh.now + Duration::from_secs(3600);
+    world.mesh.cut_off(B, &[A, C], until);
     let publisher = publisher_at(&world, A);
     for _ in 0..5 {
         world.publish_with_id(publisher);
@@ -144,10 +145,10 @@ fn a_message_is_acked_when_all_live_nodes_have_it() {
     let mut world = World::new(&Plan::direct());
     world.subscriber_to_all(B);
     world.subscriber_to_all(C);
-    let until = world.now + Duration::from_secs(15);
-    world.cut_off(B, &[A, C], until);
+    let until = world.mesh.now + Duration::from_secs(15);
+    world.mesh.cut_off(B, &[A, C], until);
     for node in [A, C] {
-        world.misreport(node, B, until);
+        world.mesh.misreport_until(node, B, until);
     }
     let publisher = publisher_at(&world, A);
     world.publish_with_id(publisher);
@@ -163,13 +164,13 @@ fn a_message_is_acked_when_all_live_nodes_have_it() {
 fn a_node_that_acks_nothing_for_20_seconds_is_skipped_until_it_recovers() {
     let mut world = World::new(&Plan::ordered());
     let index = world.subscriber_to_all(B);
-    let until = world.now + Duration::from_secs(3600);
-    world.cut_off(B, &[A, C], until);
+    let until = world.mesh.now + Duration::from_secs(3600);
+    world.mesh.cut_off(B, &[A, C], until);
     world.publish_everything();
     world.seconds_later(25);
     assert!(world.passed_over > 0);
     for node in [A, C] {
-        let stats = world.process(node).router.queries().stats();
+        let stats = world.router(node).stats();
         let open = (stats.undone_bytes, stats.unacked_bytes);
         assert_eq!(open, (0, 0), "{node:?}");
     }
@@ -177,12 +178,11 @@ fn a_node_that_acks_nothing_for_20_seconds_is_skipped_until_it_recovers() {
     world.publish_everything();
     world.seconds_later(1);
     let missing = world.subscribers[index].missing.len() as u64;
-    let routers = world.processes.values().map(|process| &process.router);
-    let counted = |router: &Router| dropped(router, DropReason::PassedOver);
-    let counted: u64 = routers.map(counted).sum();
+    let counted = [A, B, C].map(|node| dropped(world.router(node), DropReason::PassedOver));
+    let counted: u64 = counted.iter().sum();
     assert!(missing > 0 && missing <= counted, "{missing} of {counted}");
     world.subscribers[index].missing.clear();
-    world.cuts.clear();
+    world.mesh.cuts.clear();
     assert!(world.run_until_idle());
     world.publish_everything();
     assert!(world.run_until_idle());
@@ -196,8 +196,8 @@ fn a_paused_node_does_not_end_its_sessions_with_others() {
     world.publish_everything();
     world.move_clients();
     assert!(world.missing(B) > 0);
-    world.now += Duration::from_secs(30);
-    world.pass_time(Duration::ZERO);
+    world.mesh.wait(Duration::from_secs(30));
+    world.take_outputs();
     assert_eq!(world.passed_over, 0);
     assert!(world.run_until_idle());
     assert_eq!(world.missing(B), 0);
@@ -208,13 +208,13 @@ fn a_paused_node_first_exchanges_pings_before_it_reads_from_publishers() {
     let mut world = World::new(&Plan::direct());
     world.subscriber_to_all(B);
     let publisher = publisher_at(&world, A);
-    world.now += Duration::from_secs(3);
+    world.mesh.now += Duration::from_secs(3);
     // Messages that were already read wait.
     world.publish_everything();
-    assert_eq!(world.process(A).router.queries().stats().taken_messages, 0);
+    assert_eq!(world.router(A).stats().taken_messages, 0);
     assert!(!world.publish_on(publisher, 0));
     assert!(world.run_until_idle(), "{:?}", world.pending_work());
-    assert!(world.process(A).router.queries().stats().taken_messages > 0);
+    assert!(world.router(A).stats().taken_messages > 0);
     assert!(world.publish_on(publisher, 0));
     assert!(world.run_until_idle());
     assert_eq!(world.missing(B), 0);
@@ -241,12 +241,12 @@ fn a_live_node_reported_as_dead_misses_nothing() {
     for is_cut_off in [false, true] {
         let mut world = World::new(&Plan::ordered());
         world.subscriber_to_all(B);
-        let until = world.now + Duration::from_secs(15);
+        let until = world.mesh.now + Duration::from_secs(15);
         for node in [A, C] {
-            world.misreport(node, B, until);
+            world.mesh.misreport_until(node, B, until);
         }
         if is_cut_off {
-            world.cut_off(B, &[A, C], until);
+            world.mesh.cut_off(B, &[A, C], until);
         }
         for _ in 0..3 {
             world.publish_everything();
@@ -268,8 +268,8 @@ fn a_hung_node_does_not_delay_messages_to_others() {
         let mut world = World::new(&plan);
         world.subscriber_to_all(B);
         world.subscriber_to_all(C);
-        let until = world.now + Duration::from_secs(15);
-        world.cut_off(B, &[A, C], until);
+        let until = world.mesh.now + Duration::from_secs(15);
+        world.mesh.cut_off(B, &[A, C], until);
         let publisher = publisher_at(&world, A);
         let topic = TOPICS.iter().position(|topic| owner(topic) == Some(C));
         let topic = topic.expect("each node owns a topic");
@@ -296,8 +296,8 @@ fn a_node_reported_as_dead_no_longer_throttles_publishers_when_memory_runs_out()
     (plan.connection_budget, plan.node_budget) = (1000, 8000);
     let mut world = World::new(&plan);
     world.subscriber_to_all(B);
-    let until = world.now + Duration::from_secs(3600);
-    world.cut_off(B, &[A], until);
+    let until = world.mesh.now + Duration::from_secs(3600);
+    world.mesh.cut_off(B, &[A], until);
     let publisher = publisher_at(&world, A);
     let fill = |world: &mut World| {
         for _ in 0..200 {
@@ -307,35 +307,32 @@ fn a_node_reported_as_dead_no_longer_throttles_publishers_when_memory_runs_out()
         world.publishers[publisher].waiting
     };
     assert!(fill(&mut world), "it may live");
-    world.misreport(A, B, until);
+    world.mesh.misreport_until(A, B, until);
     world.seconds_later(1);
     assert!(!fill(&mut world));
-    let router = &world.process(A).router;
-    assert!(dropped(router, DropReason::Unreachable) > 0);
+    assert!(dropped(world.router(A), DropReason::Unreachable) > 0);
 }
 
 #[test]
 fn a_link_begins_with_the_number_of_the_next_message() {
     let mut world = World::new(&Plan::ordered());
-    let now = world.now;
-    let router = &mut world.process(A).router;
-    router.handle_accepted(B, now);
+    world.mesh.input(A, Input::LinkAccepted(Instance(B)));
     let publishers = Vec::new();
     let message = Carried::Core(Message::Pause {
         publishers,
         is_full: false,
     });
-    let error = router.handle_message(B, message, now);
-    assert_eq!(error, Err(BadMessage::Unnumbered));
+    let take = |it: &mut Core, now| it.handle_message(Instance(B), message, now);
+    assert_eq!(world.mesh.at(A, take), Err(BadMessage::Unnumbered));
 }
 
 #[test]
 fn a_subscription_is_not_ready_until_all_possibly_live_members_know_it() {
     let mut world = World::new(&Plan::ordered());
     let index = world.open_subscriber(B);
-    let until = world.now + Duration::from_secs(10);
-    world.cut_off(B, &[C], until);
-    world.misreport(B, C, until);
+    let until = world.mesh.now + Duration::from_secs(10);
+    world.mesh.cut_off(B, &[C], until);
+    world.mesh.misreport_until(B, C, until);
     world.subscribe(index, "");
     world.seconds_later(8);
     assert!(!world.subscribers[index].prefixes[""]);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use zmesh_node::core::{ClientKind, Input};
 use zmesh_node::forward::{ClientId, Time};
 
-use super::reading::{DYING, Mesh, NEXT, READER, TICK, TOPICS};
+use super::reading::{DYING, NEXT, Nodes, READER, TICK, TOPICS};
 use crate::support::messages;
 
 /// How a program names itself.
@@ -20,7 +20,7 @@ struct Program {
 
 impl Program {
     /// Connects to a node, which closes an earlier connection with this name.
-    fn connect(&mut self, mesh: &mut Mesh, node: u64, client: u32) {
+    fn connect(&mut self, mesh: &mut Nodes, node: u64, client: u32) {
         let client = ClientId(client);
         mesh.open(node, client, ClientKind::Subscriber);
         for prefix in [NAME, b""] {
@@ -29,11 +29,11 @@ impl Program {
         if let Some((former, _)) = self.connections.insert(node, (client, 0)) {
             mesh.input(node, Input::ClientClosed(former));
         }
-        mesh.run_until_idle();
+        mesh.carry_all();
     }
 
     /// Reads and acks everything, and returns the last frames of the messages.
-    fn read(&mut self, mesh: &mut Mesh) -> Vec<String> {
+    fn read(&mut self, mesh: &mut Nodes) -> Vec<String> {
         let mut received = Vec::new();
         for (node, (client, segments)) in &mut self.connections {
             while let Some(core) = mesh.nodes.get_mut(node)
@@ -42,7 +42,7 @@ impl Program {
                 *segments += 1;
                 received.extend(messages(segment.bytes()));
                 mesh.input(*node, Input::ClientAcked(*client, *segments));
-                mesh.run_until_idle();
+                mesh.carry_all();
             }
         }
         let last = |it: Vec<Vec<u8>>| String::from_utf8_lossy(&it[it.len() - 1]).into_owned();
@@ -50,7 +50,7 @@ impl Program {
     }
 
     /// Lets time pass, and reads.
-    fn run(&mut self, mesh: &mut Mesh, seconds: u64) -> Vec<String> {
+    fn run(&mut self, mesh: &mut Nodes, seconds: u64) -> Vec<String> {
         let (mut received, until) = (Vec::new(), mesh.now + Time::from_secs(seconds));
         while mesh.now < until {
             mesh.pass(TICK);
@@ -61,9 +61,8 @@ impl Program {
 }
 
 /// A program that has read all values at `DYING`, which delivers.
-fn start() -> (Mesh, Program) {
-    let (mut mesh, mut program) = (Mesh::new(), Program::default());
-    mesh.answers = true;
+fn start() -> (Nodes, Program) {
+    let (mut mesh, mut program) = (Nodes::with_values(), Program::default());
     program.connect(&mut mesh, DYING, 10);
     assert_eq!(program.run(&mut mesh, 2), vec!["value"; TOPICS]);
     program.connect(&mut mesh, READER, 11);
@@ -72,11 +71,11 @@ fn start() -> (Mesh, Program) {
 }
 
 /// `DYING` crashes, and the others notice it.
-fn crash(mesh: &mut Mesh) {
+fn crash(mesh: &mut Nodes) {
     let rest = [READER, NEXT];
-    mesh.kill();
-    rest.iter().for_each(|it| mesh.view(*it, &rest, &rest));
-    mesh.run_until_idle();
+    mesh.crash(DYING);
+    rest.iter().for_each(|it| mesh.view_of(*it, &rest, &rest));
+    mesh.carry_all();
 }
 
 #[test]
@@ -110,7 +109,7 @@ fn a_program_that_restarts_reads_the_values_again() {
     let (former, _) = program.connections.remove(&DYING).expect("it is connected");
     program.connect(&mut mesh, READER, 12);
     mesh.publish(NEXT, "new", "");
-    mesh.run_until_idle();
+    mesh.carry_all();
     let core = mesh.nodes.get_mut(&DYING).expect("it lives");
     assert!(core.take_segment(former, mesh.now).is_some());
     assert_eq!(program.run(&mut mesh, 2), [""; 0]);
@@ -122,26 +121,24 @@ fn a_program_that_restarts_reads_the_values_again() {
 
 #[test]
 fn a_client_that_gives_up_its_name_reads_the_values() {
-    let (mut mesh, mut program) = (Mesh::new(), Program::default());
-    mesh.answers = true;
+    let (mut mesh, mut program) = (Nodes::with_values(), Program::default());
     program.connect(&mut mesh, DYING, 10);
     mesh.pass(Time::from_secs(2));
     program.connect(&mut mesh, READER, 11);
     program.connections.remove(&DYING);
     assert_eq!(program.run(&mut mesh, 2), [""; 0]);
     mesh.input(READER, Input::Unsubscribe(ClientId(11), NAME));
-    mesh.run_until_idle();
+    mesh.carry_all();
     assert_eq!(program.read(&mut mesh), vec!["value"; TOPICS]);
 }
 
 #[test]
 fn a_node_that_stops_while_a_client_reads_values_hands_over_without_a_loss() {
-    let (mut mesh, mut program) = (Mesh::new(), Program::default());
-    mesh.answers = true;
+    let (mut mesh, mut program) = (Nodes::with_values(), Program::default());
     // The node does not read all of this ahead.
     for topic in 0..TOPICS {
         mesh.publish(READER, &topic.to_string(), &"x".repeat(19 << 10));
-        mesh.run_until_idle();
+        mesh.carry_all();
     }
     program.connect(&mut mesh, DYING, 10);
     mesh.pass(Time::from_secs(2));
@@ -153,7 +150,7 @@ fn a_node_that_stops_while_a_client_reads_values_hands_over_without_a_loss() {
             mesh.publish(NEXT, &topic.to_string(), value);
         }
     }
-    mesh.run_until_idle();
+    mesh.carry_all();
     let received = program.run(&mut mesh, 5);
     let count = |value: &str| received.iter().filter(|it| *it == value).count();
     assert_eq!(count("first"), TOPICS);

@@ -5,7 +5,7 @@ use zmesh_node::kept::message::State;
 use zmesh_node::kept::{Fetch, Kept, Message, PartitionSet};
 use zmesh_partition::Partition;
 
-use super::{Mesh, ORIGIN, owners, published_by};
+use super::{ORIGIN, Owners, SECOND, owners, published_by};
 
 const ALL: [u64; 3] = [1, 2, 3];
 
@@ -17,25 +17,25 @@ fn others(node: u64) -> Vec<u64> {
 }
 
 /// A node stops, and the others consider it dead.
-fn pause(mesh: &mut Mesh, node: u64) {
+fn pause(mesh: &mut Owners, node: u64) {
     for other in others(node) {
         mesh.separated.extend([(node, other), (other, node)]);
         mesh.view(other, &others(node));
     }
-    mesh.wait();
+    mesh.pass(SECOND);
 }
 
 /// It continues. All nodes know this soon after.
-fn resume(mesh: &mut Mesh, node: u64) {
+fn resume(mesh: &mut Owners, node: u64) {
     mesh.separated.clear();
     ALL.iter().for_each(|it| mesh.view(*it, &ALL));
     assert!(others(node).len() == 2);
-    mesh.wait();
+    mesh.pass(SECOND);
 }
 
 #[test]
 fn many_late_messages_at_a_paused_owner_do_not_replace_newer_ones() {
-    let mut mesh = Mesh::new(3);
+    let mut mesh = Owners::new(3);
     let [owner, next] = owners(&ALL);
     mesh.publish(owner, ORIGIN, 1, "old");
     pause(&mut mesh, owner);
@@ -48,7 +48,7 @@ fn many_late_messages_at_a_paused_owner_do_not_replace_newer_ones() {
 
 #[test]
 fn a_restarted_node_can_become_the_owner_before_a_paused_one_returns() {
-    let mut mesh = Mesh::new(3);
+    let mut mesh = Owners::new(3);
     let [owner, next] = owners(&ALL);
     mesh.publish(owner, ORIGIN, 1, "old");
     // Each time, the owner gets a higher term.
@@ -56,14 +56,10 @@ fn a_restarted_node_can_become_the_owner_before_a_paused_one_returns() {
         pause(&mut mesh, owner);
         resume(&mut mesh, owner);
     }
-    let mut kept = Kept::new(Instance(next));
-    Mesh::keep(&mut kept);
-    mesh.nodes.insert(next, kept);
+    mesh.start(next);
     ALL.iter().for_each(|it| mesh.view(*it, &ALL));
-    let now = mesh.now;
-    let kept = mesh.nodes.get_mut(&next).expect("it lives");
-    kept.handle_joined(now);
-    mesh.wait();
+    mesh.at(next, Kept::handle_joined);
+    mesh.pass(SECOND);
     pause(&mut mesh, owner);
     mesh.publish(next, ORIGIN, 2, "new");
     resume(&mut mesh, owner);
@@ -72,14 +68,14 @@ fn a_restarted_node_can_become_the_owner_before_a_paused_one_returns() {
 
 #[test]
 fn a_refused_message_is_published_before_the_next_ones_however_late_they_are() {
-    let mut mesh = Mesh::new(3);
+    let mut mesh = Owners::new(3);
     let [owner, next] = owners(&ALL);
     let origin = others(owner).into_iter().find(|it| *it != next);
     let origin = Instance(origin.expect("there are three nodes"));
     mesh.publish(next, origin, 1, "1");
     pause(&mut mesh, owner);
-    mesh.wait();
-    mesh.wait();
+    mesh.pass(SECOND);
+    mesh.pass(SECOND);
     mesh.publish(next, origin, 2, "2");
     assert_eq!(mesh.published(), []);
     mesh.publish(next, origin, 1, "1");
@@ -89,7 +85,7 @@ fn a_refused_message_is_published_before_the_next_ones_however_late_they_are() {
 
 #[test]
 fn an_origin_continues_after_some_of_its_messages_were_lost_with_an_owner() {
-    let mut mesh = Mesh::new(3);
+    let mut mesh = Owners::new(3);
     let [owner, _] = owners(&ALL);
     mesh.publish(owner, ORIGIN, 1, "1");
     mesh.published();
@@ -102,7 +98,7 @@ fn an_origin_continues_after_some_of_its_messages_were_lost_with_an_owner() {
 
 #[test]
 fn a_topic_does_not_wait_for_ever_for_a_node_that_is_cut_off_from_its_owner() {
-    let mut mesh = Mesh::new(3);
+    let mut mesh = Owners::new(3);
     let [owner, next] = owners(&ALL);
     mesh.nodes.remove(&owner);
     let cut = others(owner).into_iter().find(|it| *it != next);
@@ -111,30 +107,26 @@ fn a_topic_does_not_wait_for_ever_for_a_node_that_is_cut_off_from_its_owner() {
     mesh.view(next, &others(owner));
     mesh.publish(next, ORIGIN, 1, "1");
     assert_eq!(mesh.published(), [], "the other node could be the owner");
-    (0..31).for_each(|_| mesh.wait());
+    (0..31).for_each(|_| mesh.pass(SECOND));
     assert_eq!(mesh.value(next).as_deref(), Some("1"));
     // The connection is back, so the other node gets the replica.
     mesh.separated.clear();
-    mesh.run_until_idle();
+    mesh.carry_all();
     mesh.publish(next, ORIGIN, 2, "2");
     mesh.nodes.remove(&next);
     mesh.view(cut, &[cut]);
-    mesh.wait();
+    mesh.pass(SECOND);
     assert_eq!(mesh.values(cut), ["1", "2"]);
 }
 
 #[test]
 fn a_claim_is_not_repeated_while_its_answer_arrives() {
-    let mut mesh = Mesh::new(2);
-    let mut kept = Kept::new(Instance(3));
-    Mesh::keep(&mut kept);
-    mesh.nodes.insert(3, kept);
+    let mut mesh = Owners::new(2);
+    mesh.start(3);
     mesh.separated.extend([(3, 1), (3, 2)]);
     mesh.view(3, &ALL);
-    let now = mesh.now;
-    let kept = mesh.nodes.get_mut(&3).expect("it lives");
-    kept.handle_joined(now);
-    let claims = |mesh: &mut Mesh| {
+    mesh.at(3, Kept::handle_joined);
+    let claims = |mesh: &mut Owners| {
         let kept = mesh.nodes.get_mut(&3).expect("it lives");
         let sent = std::iter::from_fn(|| kept.take_message(Instance(1)));
         sent.filter(|it| matches!(it, Message::Claim { .. }))
@@ -158,15 +150,13 @@ fn a_claim_is_not_repeated_while_its_answer_arrives() {
         assert_eq!(claims(&mut mesh), 0, "part {part}");
     }
     mesh.now += Time::from_secs(1);
-    let now = mesh.now;
-    let kept = mesh.nodes.get_mut(&3).expect("it lives");
-    kept.handle_timeout(now);
+    mesh.at(3, Kept::handle_timeout);
     assert_eq!(claims(&mut mesh), 1);
 }
 
 #[test]
 fn acks_of_a_replica_do_not_wait_behind_values() {
-    let mut mesh = Mesh::new(3);
+    let mut mesh = Owners::new(3);
     let [owner, replica] = owners(&ALL);
     mesh.publish(owner, ORIGIN, 1, "1");
     mesh.separated.insert((replica, owner));
@@ -189,15 +179,15 @@ fn acks_of_a_replica_do_not_wait_behind_values() {
 
 #[test]
 fn a_paused_owner_answers_readers_when_it_knows_the_newest_value() {
-    let mut mesh = Mesh::new(3);
+    let mut mesh = Owners::new(3);
     let [owner, next] = owners(&ALL);
     mesh.publish(owner, ORIGIN, 1, "old");
     let paused = mesh.nodes.remove(&owner).expect("it lives");
     others(owner)
         .iter()
         .for_each(|it| mesh.view(*it, &others(owner)));
-    mesh.wait();
-    mesh.wait();
+    mesh.pass(SECOND);
+    mesh.pass(SECOND);
     mesh.publish(next, ORIGIN, 2, "new");
     mesh.nodes.insert(owner, paused);
     let fetch = Fetch {
@@ -208,12 +198,12 @@ fn a_paused_owner_answers_readers_when_it_knows_the_newest_value() {
     let now = mesh.now;
     let kept = mesh.nodes.get_mut(&owner).expect("it lives");
     kept.handle_message(ORIGIN, Message::Fetch(fetch), now);
-    mesh.run_until_idle();
-    assert_eq!(mesh.pages, []);
+    mesh.carry_all();
+    assert_eq!(mesh.pages(), []);
     ALL.iter().for_each(|it| mesh.view(*it, &ALL));
-    (0..3).for_each(|_| mesh.wait());
-    let [page] = &mesh.pages[..] else {
-        panic!("not one page: {:?}", mesh.pages)
+    (0..3).for_each(|_| mesh.pass(SECOND));
+    let [page] = &mesh.pages()[..] else {
+        panic!("not one page: {:?}", mesh.pages())
     };
     assert!(page.batch.body.concat().ends_with(b"new"), "{page:?}");
 }

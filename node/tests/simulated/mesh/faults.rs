@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use rand::RngExt;
-use zmesh_node::forward::Instance;
+use zmesh_node::forward::{Instance, Time};
 
 use super::{Machine, Mesh};
 
@@ -17,9 +17,9 @@ impl<M: Machine> Mesh<M> {
     }
 
     /// Tells a node the current members. It keeps its mistakes about live ones.
-    fn update_view(&mut self, node: u64) {
+    pub(crate) fn update_view(&mut self, node: u64) {
         let mut here = self.ids();
-        here.retain(|it| !self.mistaken.contains(&(node, *it)));
+        here.retain(|it| !self.mistaken.contains_key(&(node, *it)));
         let members = here.difference(&self.leaving).copied().collect();
         self.view_of(node, &here, &members);
     }
@@ -35,7 +35,7 @@ impl<M: Machine> Mesh<M> {
     pub(crate) fn join(&mut self) {
         let node = self.next_node;
         self.next_node += 1;
-        self.nodes.insert(node, (self.start)(Instance(node)));
+        self.start(node);
         self.update_views();
         for other in self.ids().into_iter().filter(|it| *it != node) {
             self.link(node, other);
@@ -85,7 +85,7 @@ impl<M: Machine> Mesh<M> {
     pub(crate) fn mistake(&mut self) {
         let (node, other) = (self.some_node(), self.some_node());
         if node != other {
-            self.mistaken.insert((node, other));
+            self.mistaken.insert((node, other), Time::MAX);
             // The node closes its link.
             self.links.remove(&(node, other));
             self.update_views();
@@ -99,7 +99,7 @@ impl<M: Machine> Mesh<M> {
 
     /// Corrects all mistaken reports.
     pub(crate) fn correct(&mut self) {
-        for (node, other) in std::mem::take(&mut self.mistaken) {
+        for (node, other) in std::mem::take(&mut self.mistaken).into_keys() {
             self.update_views();
             if self.nodes.contains_key(&node) && self.nodes.contains_key(&other) {
                 self.link(node, other);
@@ -107,10 +107,25 @@ impl<M: Machine> Mesh<M> {
         }
     }
 
+    /// Makes a node report a live one as dead until this time. Their links stay.
+    pub(crate) fn misreport_until(&mut self, node: u64, other: u64, until: Time) {
+        self.mistaken.insert((node, other), until);
+        self.update_view(node);
+    }
+
+    /// Corrects the mistaken reports whose time is over.
+    pub(crate) fn correct_expired(&mut self) {
+        for ((node, other), until) in self.mistaken.clone() {
+            if until <= self.now {
+                self.mistaken.remove(&(node, other));
+                self.update_view(node);
+            }
+        }
+    }
+
     /// Makes a node report another one as dead for a moment. The other one may not notice this.
     pub(crate) fn misreport(&mut self, node: u64, other: u64) {
-        self.mistaken.insert((node, other));
-        self.update_view(node);
+        self.misreport_until(node, other, Time::MAX);
         self.links.remove(&(node, other));
         self.deliver_some(20);
         self.mistaken.remove(&(node, other));

@@ -1,52 +1,49 @@
 //! The interface between the simulated mesh and the cores.
 
-use std::collections::HashSet;
-use std::fmt::Debug;
-use std::sync::Arc;
-
 use bytes::Bytes;
 use zmesh_node::edge::command::Command;
-use zmesh_node::forward::{ClientId, Instance, Ring, Time};
-use zmesh_node::zmtp::frames::Span;
+use zmesh_node::forward::{ClientId, Instance, Time, Topology};
+use zmesh_node::output::Output;
 use zmesh_node::zmtp::parts::Parts;
-use zmesh_node::{queues, services};
+use zmesh_node::{kept, queues, services};
 
-/// A core, with the methods that all cores have.
+use crate::support::span;
+
+/// A whole core, or one of its parts.
 pub(crate) trait Machine {
     type Message;
-    type Output: Debug + PartialEq;
 
-    fn poll_output(&mut self) -> Option<Self::Output>;
-    /// The peer whose link has something to send, if the output reports this.
-    fn link_of(output: &Self::Output) -> Option<Instance>;
+    fn poll_output(&mut self) -> Option<Output>;
     fn next_deadline(&self) -> Option<Time>;
     fn handle_timeout(&mut self, now: Time);
-    fn handle_topology(&mut self, here: HashSet<Instance>, ring: Arc<Ring>, now: Time);
+    fn handle_topology(&mut self, topology: Topology, now: Time);
     /// Notes a new link. Messages of the previous one may be lost.
     fn handle_new_link(&mut self, peer: Instance, now: Time);
     fn take_message(&mut self, peer: Instance) -> Option<Self::Message>;
     fn handle_message(&mut self, peer: Instance, message: Self::Message, now: Time);
-    /// Handles a message of a DEALER socket.
-    fn handle_frames(&mut self, client: ClientId, chunk: &Bytes, span: &Span, now: Time);
-    fn take_segment(&mut self, client: ClientId) -> Option<Bytes>;
+
+    /// Only whole cores have sessions, with acks and pings.
+    fn take_ack(&mut self, _: Instance) -> Option<Self::Message> {
+        None
+    }
+    fn handle_ack(&mut self, _: Instance, _: Self::Message, _: Time) {}
+    fn handle_pong(&mut self, _: Instance, _: Time) {}
 }
 
-/// Implements the methods that have the same name in both cores. The braces contain the others.
+/// A core with clients.
+pub(crate) trait Edge: Machine {
+    fn handle_frames(&mut self, client: ClientId, chunk: &Bytes, now: Time);
+    fn take_bytes(&mut self, client: ClientId, now: Time) -> Option<Bytes>;
+}
+
+/// Implements the methods that have the same name in all parts. The braces contain the others.
 macro_rules! machine {
     ($module:ident::$core:ident { $($rest:item)* }) => {
         impl Machine for $module::$core {
             type Message = $module::Message;
-            type Output = $module::Output;
 
-            fn poll_output(&mut self) -> Option<Self::Output> {
+            fn poll_output(&mut self) -> Option<Output> {
                 Self::poll_output(self)
-            }
-
-            fn link_of(output: &Self::Output) -> Option<Instance> {
-                match output {
-                    $module::Output::Link(peer) => Some(*peer),
-                    _ => None,
-                }
             }
 
             fn next_deadline(&self) -> Option<Time> {
@@ -57,8 +54,9 @@ macro_rules! machine {
                 Self::handle_timeout(self, now);
             }
 
-            fn handle_topology(&mut self, here: HashSet<Instance>, ring: Arc<Ring>, now: Time) {
-                Self::handle_topology(self, here, ring, now);
+            fn handle_topology(&mut self, topology: Topology, now: Time) {
+                let here = topology.peers.iter().map(|it| it.instance).collect();
+                Self::handle_topology(self, here, topology.ring, now);
             }
 
             fn take_message(&mut self, peer: Instance) -> Option<Self::Message> {
@@ -69,23 +67,23 @@ macro_rules! machine {
                 Self::handle_message(self, peer, message, now);
             }
 
-            fn take_segment(&mut self, client: ClientId) -> Option<Bytes> {
-                Self::take_segment(self, client)
-            }
-
             $($rest)*
         }
     };
 }
 
 machine! {
+    kept::Kept {
+        fn handle_new_link(&mut self, peer: Instance, now: Time) {
+            self.handle_session(peer, now);
+        }
+    }
+}
+
+machine! {
     services::Services {
         fn handle_new_link(&mut self, peer: Instance, now: Time) {
             self.handle_link_up(peer, now);
-        }
-
-        fn handle_frames(&mut self, client: ClientId, chunk: &Bytes, span: &Span, now: Time) {
-            self.handle_client_message(client, chunk, span, now);
         }
     }
 }
@@ -96,10 +94,26 @@ machine! {
             self.handle_linked(peer);
             self.handle_link_up(peer, now);
         }
+    }
+}
 
-        fn handle_frames(&mut self, client: ClientId, chunk: &Bytes, span: &Span, now: Time) {
-            let command = Command::parse(&Parts::of(chunk, span)).expect("a command");
-            self.handle_command(client, command, now);
-        }
+impl Edge for services::Services {
+    fn handle_frames(&mut self, client: ClientId, chunk: &Bytes, now: Time) {
+        self.handle_client_message(client, chunk, &span(chunk), now);
+    }
+
+    fn take_bytes(&mut self, client: ClientId, _: Time) -> Option<Bytes> {
+        self.take_segment(client)
+    }
+}
+
+impl Edge for queues::Queues {
+    fn handle_frames(&mut self, client: ClientId, chunk: &Bytes, now: Time) {
+        let command = Command::parse(&Parts::of(chunk, &span(chunk))).expect("a command");
+        self.handle_command(client, command, now);
+    }
+
+    fn take_bytes(&mut self, client: ClientId, _: Time) -> Option<Bytes> {
+        self.take_segment(client)
     }
 }

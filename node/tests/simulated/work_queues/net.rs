@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use zmesh_node::forward::{ClientId, Time};
+use zmesh_node::forward::ClientId;
 use zmesh_node::queues::{Limits, Output, Queues};
 use zmesh_partition::Partition;
 
@@ -42,30 +42,6 @@ impl Net {
     pub(crate) fn kill(&mut self, node: u64) {
         self.end(node);
         self.carry_all();
-    }
-
-    /// Delivers all messages until there are none.
-    pub(crate) fn carry_all(&mut self) {
-        let ids = self.ids();
-        let pairs = ids
-            .iter()
-            .flat_map(|from| ids.iter().map(move |to| (*from, *to)));
-        let pairs: Vec<(u64, u64)> = pairs.filter(|(from, to)| from != to).collect();
-        for _ in 0..1000 {
-            let carried = pairs.iter().map(|(from, to)| self.carry(*from, *to));
-            if carried.sum::<usize>() == 0 {
-                return;
-            }
-        }
-        panic!("there are always new messages");
-    }
-
-    pub(crate) fn pass(&mut self, time: Time) {
-        let end = self.now + time;
-        while self.now < end {
-            self.wait(Duration::from_millis(100));
-            self.carry_all();
-        }
     }
 
     /// Sends a message from a DEALER socket to its node.
