@@ -42,7 +42,7 @@ fn no_fixed_seed_has_violations() {
 }
 
 /// Seeds that once had violations, with the cause.
-const FAILED_BEFORE: [(u64, &str); 17] = [
+const FAILED_BEFORE: [(u64, &str); 19] = [
     (90, "the owner of kept messages had lost some"),
     (
         208,
@@ -81,6 +81,11 @@ const FAILED_BEFORE: [(u64, &str); 17] = [
         90_000_406,
         "a new owner accepted tasks after their replica was gone",
     ),
+    (
+        91_000_442,
+        "an origin with unacked messages paused for 51 s",
+    ),
+    (91_000_803, "a node subscribed while an owner was cut off"),
     (300_000_054, "a new owner stored kept messages again"),
     (
         506_000_070,
@@ -167,6 +172,8 @@ fn bugs_in_a_calm_mesh_are_found() {
         (Planted::Duplicate, Kind::Duplicated),
         (Planted::Loss, Kind::Lost),
         (Planted::Swap, Kind::Reordered),
+        (Planted::SwapTopics, Kind::Reordered),
+        (Planted::LostReady, Kind::NotConverged),
         (Planted::Damage, Kind::Damaged),
         (Planted::OwnOrder, Kind::TopicOrder),
         (Planted::Miscount, Kind::Miscounted),

@@ -280,6 +280,7 @@ impl World {
             Fault::Stall => {
                 process.freeze(until);
                 self.net.note_paused(id, until);
+                self.watch.note_paused(id, self.now, until);
             }
             Fault::Slow => process.slowness = slowness,
             _ => {

@@ -111,6 +111,11 @@ pub struct Watch {
     passed_over: BTreeMap<(ProcessId, Instance), Vec<(Time, Time)>>,
     /// Periods in which a process sent messages without knowing the subscriptions of an instance.
     joined_without: BTreeMap<(ProcessId, Instance), Vec<(Time, Time)>>,
+    /// Periods in which a process did not know the newest subscriptions of an instance, because
+    /// that instance had ended its session with the process.
+    outdated: BTreeMap<(ProcessId, Instance), Vec<(Time, Time)>>,
+    /// Periods in which a process did not run, in order and without overlaps.
+    pauses: BTreeMap<ProcessId, Vec<(Time, Time)>>,
     /// When a process first received the greeting of an instance.
     met: BTreeMap<(ProcessId, Instance), Time>,
     /// When a process last received the greeting of an instance.
@@ -322,7 +327,11 @@ impl Watch {
         let (now, key) = (self.now, (process, peer));
         self.met.entry(key).or_insert(now);
         self.greeted_at.insert(key, now);
-        let times = [&mut self.joined_without, &mut self.passed_over];
+        let times = [
+            &mut self.joined_without,
+            &mut self.passed_over,
+            &mut self.outdated,
+        ];
         let times = times.into_iter().filter_map(|it| it.get_mut(&key));
         for (_, until) in times.flatten() {
             *until = now.min(*until);
@@ -346,10 +355,23 @@ impl Watch {
         let now = self.now;
         let times = self.passed_over.entry((process, peer)).or_default();
         times.push((now, Time::MAX));
+        if let Some(other) = self.process_of(peer) {
+            let times = self.outdated.entry((other, self.mine[&process].0));
+            times.or_default().push((now, Time::MAX));
+        }
         self.excuse_groups(process);
         if self.calm || self.is_orderly {
             let text = format!("{process:?} ended its session with {peer:?} without a fault");
             self.report(Kind::PassedOver, text);
+        }
+    }
+
+    /// Notes that a process does not run in this period.
+    pub fn note_paused(&mut self, process: ProcessId, from: Time, until: Time) {
+        let pauses = self.pauses.entry(process).or_default();
+        match pauses.last_mut() {
+            Some((_, end)) if *end >= from => *end = until.max(*end),
+            _ => pauses.push((from, until)),
         }
     }
 

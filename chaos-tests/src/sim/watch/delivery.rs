@@ -113,7 +113,7 @@ impl Watch {
         });
         let reader = self.readers.get_mut(&(process, client));
         if let Some(ready) = reader.and_then(|it| it.prefixes.get_mut(prefix)) {
-            *ready = true;
+            *ready = self.planted != Some(Planted::LostReady);
         }
     }
 
@@ -310,6 +310,9 @@ impl Watch {
             let first = excuses.first().map(|(stamp, _)| **stamp);
             *at_node = (here.saturating_sub(dropped), first).max(*at_node);
             if broken.len() as u64 > dropped {
+                for missed in &broken {
+                    self.trace(|| format!("{process:?} {client:?} missed {missed:?}"));
+                }
                 let (stamp, expected) = broken[0];
                 losses.push(format!(
                     "{process:?} {client:?} missed {} messages (its queue dropped {dropped}), \
@@ -375,7 +378,9 @@ impl Watch {
         let mut visits = self.visits(stamp, expected);
         let is_unknown = visits.any(|(visit, first, _)| {
             let met = self.met.get(&(visit, instance));
-            visit != process && met.is_none_or(|met| *met >= first)
+            let mut outdated = self.outdated.get(&(visit, instance)).into_iter().flatten();
+            let is_outdated = outdated.any(|(from, until)| (*from..=*until).contains(&first));
+            visit != process && (is_outdated || met.is_none_or(|met| *met >= first))
         });
         is_unknown
             || self.applied_on_route(
@@ -432,9 +437,22 @@ impl Watch {
     fn visits(&self, stamp: &Stamp, expected: &Expected) -> impl Iterator<Item = Visit> {
         let served = self.served.get(stamp).into_iter().flatten();
         let last = self.arrived.get(stamp).copied().unwrap_or(expected.at);
-        served
+        let visits = served
             .copied()
-            .chain([(expected.origin, expected.at, last)])
+            .chain([(expected.origin, expected.at, last)]);
+        visits.map(|(process, first, last)| (process, first, self.after_pauses(process, last)))
+    }
+
+    /// A node keeps its unacked messages while it is paused, so they can stay that much longer.
+    fn after_pauses(&self, process: ProcessId, last: Time) -> Time {
+        let pauses = self.pauses.get(&process).into_iter().flatten();
+        let later = pauses.filter(|(_, until)| *until > last);
+        later.fold(last, |end, (from, until)| {
+            match *from <= end + MAX_TRANSIT {
+                true => end + (*until - last.max(*from)),
+                false => end,
+            }
+        })
     }
 
     /// Checks the counters of an idle node: it has delivered, or dropped and counted, all messages

@@ -103,6 +103,10 @@ pub enum Planted {
     Loss,
     /// A subscriber gets two messages in the wrong order.
     Swap,
+    /// A subscriber gets two messages of one publisher on different topics in the wrong order.
+    SwapTopics,
+    /// A subscriber is never notified that its subscription is ready.
+    LostReady,
     /// A message is changed.
     Damage,
     /// Subscribers get the messages of two publishers in different orders.

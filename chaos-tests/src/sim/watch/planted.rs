@@ -14,7 +14,7 @@ impl Watch {
                 self.check(process, client, stamp)
             }
             Some(Planted::Damage) if stamp.number % 16 == 3 => return self.damaged(process, b"?"),
-            Some(Planted::Swap | Planted::OwnOrder) => {
+            Some(Planted::Swap | Planted::SwapTopics | Planted::OwnOrder) => {
                 let held = self.swap(process, client, stamp);
                 if let Some(stamp) = held {
                     self.check(process, client, stamp);
@@ -28,23 +28,26 @@ impl Watch {
 
     /// Planted bug: holds some messages back until the next one was delivered.
     fn swap(&mut self, process: ProcessId, client: ClientId, stamp: Stamp) -> Option<Stamp> {
-        let own = self.planted == Some(Planted::OwnOrder);
+        let planted = self.planted;
         let reader = self.readers.get_mut(&(process, client))?;
-        // Two publishers rarely publish to one topic in a row, so every message is tried.
-        let is_chosen = match own {
-            true => client.0.is_multiple_of(2),
-            false => stamp.number % 8 == 3,
+        let is_chosen = match planted {
+            Some(Planted::Swap) => stamp.number % 8 == 3,
+            // Pairs of messages that fit the other bugs are rare, so every message is tried.
+            _ => client.0.is_multiple_of(2),
         };
         if reader.swapped.is_none() && is_chosen {
             reader.swapped = Some(stamp);
             return None;
         }
-        let other_publisher = |held: &Stamp| held.publisher != stamp.publisher;
-        let fits = reader.swapped.is_some_and(|held| held.topic == stamp.topic)
-            && reader
-                .swapped
-                .as_ref()
-                .is_some_and(|held| !own || other_publisher(held));
+        let fits = reader.swapped.is_some_and(|held| {
+            let is_same_topic = held.topic == stamp.topic;
+            let is_same_publisher = held.publisher == stamp.publisher;
+            match planted {
+                Some(Planted::OwnOrder) => is_same_topic && !is_same_publisher,
+                Some(Planted::SwapTopics) => !is_same_topic && is_same_publisher,
+                _ => is_same_topic,
+            }
+        });
         let held = reader.swapped.take();
         if fits {
             self.check(process, client, stamp);
