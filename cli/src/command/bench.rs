@@ -2,7 +2,9 @@
 
 mod ends;
 mod latency;
+mod limits;
 mod nats;
+mod plan;
 mod queue;
 mod report;
 mod request;
@@ -22,9 +24,9 @@ use crate::address::Address;
 use crate::args::{Target, duration, size};
 use crate::exit::Outcome;
 use crate::output;
+use plan::{Path, Plan};
 use report::Report;
-use session::{Path, Plan};
-use started::Started;
+use started::{Layout, Started};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -35,13 +37,16 @@ Examples:
                                                              both in turn, and the ratio
   zmesh bench compare --start                                the same with three nodes that it
                                                              starts, and with NATS if installed
+  zmesh bench compare --start --subscribers 1000 --topic-per-subscriber
+                                                             each message goes to one of them
+  zmesh bench compare --start --nodes 11 --subscribers 10    one subscriber at each of ten nodes
   zmesh bench request --from 127.0.0.1:5555 --to 127.0.0.1:5575 --in-flight 1
                                                              requests, and those of a libzmq proxy
   zmesh bench queue --from 127.0.0.1:5555 --to 127.0.0.1:5575
                                                              tasks of a work queue
 
 Publishers and subscribers are libzmq sockets in threads of this program; a message is two frames,
-topic and payload.
+topic and payload. Messages a second count each message once, however many subscribers get it.
 Latency is measured from the time at which a message was due. Exit code 1 if a message was lost.";
 
 /// `zmesh bench`
@@ -56,15 +61,20 @@ pub(crate) struct BenchArgs {
     /// Node of the publishers, requesters or pushers [default: --node]
     #[arg(long, value_name = "HOST:PORT")]
     from: Option<Address>,
-    /// Node of the subscribers or workers [default: --node]
+    /// Node of the subscribers or workers; repeat it to spread the subscribers [default: --node]
     #[arg(long, value_name = "HOST:PORT")]
-    to: Option<Address>,
+    to: Vec<Address>,
     /// Connect subscribers and publishers directly, without a node
     #[arg(long, conflicts_with_all = ["from", "to"])]
     direct: bool,
     /// With compare: start three nodes for this, and three NATS servers if nats-server is installed
     #[arg(long, conflicts_with_all = ["from", "to"])]
     start: bool,
+    /// With --start: number of nodes. The publishers use one, the subscribers all others
+    /// [default: 3, with all subscribers at one]
+    #[arg(long, value_name = "N", requires = "start", conflicts_with_all = ["from", "to"])]
+    #[arg(value_parser = clap::value_parser!(u16).range(2..=MAX_NODES))]
+    nodes: Option<u16>,
     /// Size of the payload
     #[arg(long, default_value = "128", value_parser = size)]
     size: u64,
@@ -77,12 +87,15 @@ pub(crate) struct BenchArgs {
     in_flight: u64,
     /// Number of publishers
     #[arg(long, value_name = "N", default_value_t = 1)]
-    #[arg(value_parser = clap::value_parser!(u16).range(1..=64))]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=MAX_CLIENTS))]
     publishers: u16,
-    /// Number of subscribers; each gets every message
+    /// Number of subscribers; each gets every message, except with --topic-per-subscriber
     #[arg(long, value_name = "N", default_value_t = 1)]
-    #[arg(value_parser = clap::value_parser!(u16).range(1..=64))]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=MAX_CLIENTS))]
     subscribers: u16,
+    /// Give each subscriber a topic of its own; the publishers alternate between these topics
+    #[arg(long, conflicts_with = "topics")]
+    topic_per_subscriber: bool,
     /// Number of topics that the publishers alternate between
     #[arg(long, value_name = "N", default_value_t = 1)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=10_000))]
@@ -130,17 +143,15 @@ const MAX_RATE: u64 = 1_000_000;
 const MAX_COUNT: u64 = 100_000_000;
 /// Maximum payload: by default, nodes refuse larger messages.
 const MAX_SIZE: u64 = 64 << 20;
+/// Maximum number of publishers, and of subscribers. Each is a thread, with a histogram of 270 kB
+/// in a latency run.
+const MAX_CLIENTS: i64 = 2000;
+/// Maximum number of nodes to start, as for `zmesh dev`.
+const MAX_NODES: i64 = 64;
 
 pub(crate) fn run(args: &BenchArgs) -> Result<Outcome> {
     anyhow::ensure!(args.size <= MAX_SIZE, "--size must be at most 64MiB");
-    let plan = |path| Plan {
-        path,
-        size: args.size as usize,
-        publishers: args.publishers.into(),
-        subscribers: args.subscribers.into(),
-        topics: session::topics(&args.topic, args.topics.into()),
-        timeout: args.timeout,
-    };
+    let plan = |path| args.plan(path);
     if let Some(said) = other_patterns(args)? {
         output::print(&said)?;
         return Ok(Outcome::Done);
@@ -154,7 +165,7 @@ pub(crate) fn run(args: &BenchArgs) -> Result<Outcome> {
         Ok(plan(Path::Mesh { from, to }))
     };
     let (_started, paths) = match args.start {
-        true => Started::all()?,
+        true => Started::all(args.layout())?,
         false => Default::default(),
     };
     let plans = match (args.mode, args.direct) {
@@ -169,6 +180,7 @@ pub(crate) fn run(args: &BenchArgs) -> Result<Outcome> {
         (_, true) => vec![plan(Path::Direct)],
         (_, false) => vec![mesh()?],
     };
+    limits::check(&plans)?;
     for route in plans.iter().filter_map(route::describe) {
         eprintln!("route: {route}");
     }
@@ -189,13 +201,42 @@ pub(crate) fn run(args: &BenchArgs) -> Result<Outcome> {
 }
 
 impl BenchArgs {
-    /// The addresses to which the senders and the receivers connect.
-    fn ends(&self) -> Result<(SocketAddr, SocketAddr)> {
-        let reach = |end: &Option<Address>| {
-            let end = end.as_ref().unwrap_or(&self.target.node);
-            end.reach(self.timeout)
+    fn plan(&self, path: Path) -> Plan {
+        Plan {
+            path,
+            size: self.size as usize,
+            publishers: self.publishers.into(),
+            subscribers: self.subscribers.into(),
+            topics: match self.topic_per_subscriber {
+                true => plan::disjoint_topics(&self.topic, self.subscribers.into()),
+                false => plan::topics(&self.topic, self.topics.into()),
+            },
+            topic_per_subscriber: self.topic_per_subscriber,
+            timeout: self.timeout,
+        }
+    }
+
+    fn layout(&self) -> Layout {
+        self.nodes.map_or(Layout::THREE_NODES, |nodes| Layout {
+            nodes: nodes.into(),
+            receivers: self.subscribers.min(nodes - 1).into(),
+        })
+    }
+
+    /// The address to which the senders connect, and at least one for the receivers.
+    fn ends(&self) -> Result<(SocketAddr, Vec<SocketAddr>)> {
+        let nodes = self.to.len();
+        anyhow::ensure!(
+            nodes <= self.subscribers.into(),
+            "--to names {nodes} nodes, and each needs a subscriber: give --subscribers {nodes}"
+        );
+        let from = self.from.as_ref().unwrap_or(&self.target.node);
+        let to = match nodes {
+            0 => std::slice::from_ref(&self.target.node),
+            _ => &self.to,
         };
-        Ok((reach(&self.from)?, reach(&self.to)?))
+        let reach = |end: &Address| end.reach(self.timeout);
+        Ok((reach(from)?, to.iter().map(reach).collect::<Result<_>>()?))
     }
 
     fn count(&self) -> u64 {
@@ -216,7 +257,12 @@ fn other_patterns(args: &BenchArgs) -> Result<Option<String>> {
         !args.direct,
         "requests and tasks go through a node: leave --direct out"
     );
+    anyhow::ensure!(
+        args.to.len() <= 1,
+        "requests and tasks go to a worker at one node: give --to once"
+    );
     let (from, to) = args.ends()?;
+    let to = to[0];
     let (size, count, timeout) = (args.size as usize, args.count(), args.timeout);
     let said = match args.mode {
         Mode::Request => {

@@ -107,6 +107,40 @@ fn a_bench_through_the_mesh_loses_nothing() {
 }
 
 #[test]
+fn a_bench_spreads_its_subscribers_over_the_nodes() {
+    let mesh = Mesh::start(3);
+    let [from, second, third] = [0, 1, 2].map(|node| mesh.nodes[node].client.as_str());
+    let ends = ["bench", "--from", from, "--to", second, "--to", third];
+    let load = ["--subscribers", "70", "--topic-per-subscriber"];
+    let run = run(&[&ends[..], &load, &["--count", "1000", "--json"]].concat());
+    assert_eq!(run.code, Some(0), "{}", run.stderr);
+    assert!(
+        run.stderr.contains("node1 → node2, node3"),
+        "{}",
+        run.stderr
+    );
+    let report: Value = serde_json::from_str(&run.stdout).expect("JSON");
+    assert_eq!(report["throughput"][0]["runs"][0]["received"], 1000);
+    assert_eq!(report["setting"]["to"], second);
+    assert_eq!(report["setting"]["subscriber_nodes"][1], third);
+}
+
+#[test]
+fn a_bench_starts_as_many_nodes_as_asked() {
+    let start = "bench compare --start --nodes 4 --subscribers 5 --topic-per-subscriber";
+    let size = "--count 1001 --rate 100 --seconds 1 --runs 1 --json";
+    let run = run(&start.split(' ').chain(size.split(' ')).collect::<Vec<_>>());
+    assert_eq!(run.code, Some(0), "{}", run.stderr);
+    let route = "bench1 → bench2, bench3, bench4";
+    assert!(run.stderr.contains(route), "{}", run.stderr);
+    let report: Value = serde_json::from_str(&run.stdout).expect("JSON");
+    for path in 0..report["throughput"].as_array().expect("paths").len() {
+        assert_eq!(report["throughput"][path]["runs"][0]["received"], 1001);
+        assert_eq!(report["latency"][path]["runs"][0]["messages"], 100);
+    }
+}
+
+#[test]
 fn a_healthy_mesh_prints_its_table_and_logs_nothing() {
     let mut dev = Program::start(&["dev", "--port", "0"]);
     let mut lines = dev.stdout().map(|line| line.expect("text"));

@@ -89,7 +89,7 @@ impl Subscriber {
         Ok(Received::Probe(u64::from_le_bytes(number)))
     }
 
-    /// Whether a message comes within so many milliseconds.
+    /// Whether a message comes within so many milliseconds, which may be 0.
     pub(super) fn wait(&mut self, milliseconds: u16) -> Result<bool> {
         Ok(match self {
             Self::Zmq(socket, _) => socket.poll(zmq::POLLIN, milliseconds.into())? > 0,

@@ -13,7 +13,8 @@ use hdrhistogram::Histogram;
 use serde::Serialize;
 
 use super::ends::{Publisher, Received, Subscriber};
-use super::session::{Plan, SILENCE, Session};
+use super::plan::Plan;
+use super::session::{SILENCE, Session};
 use super::throughput::joined;
 
 /// Messages of this time are not counted: caches and buffers are cold.
@@ -45,7 +46,7 @@ pub(super) struct Latency {
 pub(super) fn run(plan: &Plan, rate: u64, seconds: u64) -> Result<Latency> {
     let Session {
         publishers,
-        subscribers,
+        mut subscribers,
     } = Session::open(plan)?;
     let warm_up = rate * WARM_UP.as_millis() as u64 / 1000;
     let pace = Pace {
@@ -66,15 +67,16 @@ pub(super) fn run(plan: &Plan, rate: u64, seconds: u64) -> Result<Latency> {
             .map(|(number, socket)| scope.spawn(move || pace.publish(plan, number, socket)))
             .collect();
         let receivers: Vec<_> = subscribers
-            .into_iter()
-            .map(|socket| scope.spawn(move || pace.subscribe(socket)))
+            .iter_mut()
+            .enumerate()
+            .map(|(number, socket)| scope.spawn(move || pace.subscribe(plan, number, socket)))
             .collect();
         let late: Result<Vec<_>> = senders.into_iter().map(joined).collect();
         let heard: Result<Vec<_>> = receivers.into_iter().map(joined).collect();
         anyhow::Ok((late?, heard?))
     })?;
     let all_late = merged(late)?;
-    let received: u64 = heard.iter().map(|(_, received)| received).sum();
+    let lost = plan.lost(pace.count, heard.iter().map(|(_, received)| *received));
     let all = merged(heard.into_iter().map(|(histogram, _)| histogram))?;
     let at = |quantile| all.value_at_quantile(quantile) as f64 / 1e3;
     Ok(Latency {
@@ -85,7 +87,7 @@ pub(super) fn run(plan: &Plan, rate: u64, seconds: u64) -> Result<Latency> {
         max_us: all.max() as f64 / 1e3,
         publisher_p99_us: all_late.value_at_quantile(0.99) as f64 / 1e3,
         messages: all.len(),
-        lost: (pace.count * plan.subscribers as u64).saturating_sub(received),
+        lost,
     })
 }
 
@@ -172,8 +174,13 @@ impl Pace {
 
     /// Receives until all messages have arrived or none has arrived for [`SILENCE`]. Returns the
     /// latencies and the number of messages.
-    fn subscribe(&self, mut socket: Subscriber) -> Result<(Histogram<u64>, u64)> {
-        let result = self.listen(&mut socket);
+    fn subscribe(
+        &self,
+        plan: &Plan,
+        number: usize,
+        socket: &mut Subscriber,
+    ) -> Result<(Histogram<u64>, u64)> {
+        let result = self.listen(plan, number, socket);
         if result.is_err() {
             self.broken.store(true, Relaxed);
         }
@@ -181,14 +188,21 @@ impl Pace {
         result
     }
 
-    fn listen(&self, socket: &mut Subscriber) -> Result<(Histogram<u64>, u64)> {
+    fn listen(
+        &self,
+        plan: &Plan,
+        number: usize,
+        socket: &mut Subscriber,
+    ) -> Result<(Histogram<u64>, u64)> {
         let mut times = histogram()?;
         let mut received = 0;
         let zero = self.begin();
         let counted_from = self.due_nanos(zero, self.warm_up);
-        let silence = SILENCE.as_nanos() as u64 + self.interval_nanos as u64;
+        let interval_nanos = self.interval_nanos * plan.subscriptions() as f64;
+        let silence = SILENCE.as_nanos() as u64 + interval_nanos as u64;
+        let expected = plan.expected(self.count, number);
         let mut last = zero;
-        while received < self.count {
+        while received < expected {
             match socket.receive()? {
                 Received::Message => {}
                 Received::Probe(_) => continue,
@@ -211,7 +225,7 @@ impl Pace {
 
 #[cfg(test)]
 mod tests {
-    use super::super::session::{Path, topics};
+    use super::super::plan::{Path, topics};
     use super::*;
 
     #[test]
@@ -222,6 +236,7 @@ mod tests {
             publishers: 2,
             subscribers: 2,
             topics: topics("t", 3),
+            topic_per_subscriber: false,
             timeout: Duration::from_secs(10),
         };
         let result = run(&plan, 1000, 1).expect("a run");

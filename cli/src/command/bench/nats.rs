@@ -73,7 +73,7 @@ impl Publisher {
     }
 }
 
-/// A client that subscribes to the first topic of a run and all topics that begin with it.
+/// A client that subscribes to a topic and all topics that begin with it.
 pub(super) struct Subscriber {
     stream: TcpStream,
     buffer: Vec<u8>,
@@ -111,10 +111,22 @@ impl Subscriber {
         }
     }
 
-    /// Whether data arrives within this time.
+    /// Whether a message begins to arrive within this time, which may be 0.
     pub(super) fn wait(&mut self, milliseconds: u16) -> Result<bool> {
-        if !self.rest.is_empty() {
-            return Ok(true);
+        while self.next_header()?.is_none() {
+            if !self.read_within(milliseconds)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn read_within(&mut self, milliseconds: u16) -> Result<bool> {
+        if milliseconds == 0 {
+            self.stream.set_nonblocking(true)?;
+            let came = self.read();
+            self.stream.set_nonblocking(false)?;
+            return came;
         }
         let before = self.stream.read_timeout()?;
         let patience = Duration::from_millis(milliseconds.into());
@@ -142,38 +154,47 @@ impl Subscriber {
         }
     }
 
-    /// The next message, if it has arrived completely.
-    fn next(&mut self) -> Result<Option<Received>> {
+    /// Skips to the first line of the next message, and answers pings on the way. Returns the
+    /// length of that line, if it has arrived completely.
+    fn next_header(&mut self) -> Result<Option<usize>> {
         loop {
             let rest = &self.buffer[self.rest.clone()];
             let Some(end) = rest.iter().position(|byte| *byte == b'\n') else {
                 return Ok(None);
             };
             let line = &rest[..end];
-            if !line.starts_with(b"MSG ") {
-                if line.starts_with(b"PING") {
-                    self.stream.write_all(PONG)?;
-                }
-                self.rest.start += end + 1;
-                continue;
+            if line.starts_with(b"MSG ") {
+                return Ok(Some(end));
             }
-            let mut words = line.trim_ascii_end().split(|byte| *byte == b' ');
-            words.next();
-            let is_probe = words.next().is_some_and(|subject| subject.ends_with(PROBE));
-            let length = words.next_back().and_then(number);
-            let length = length.ok_or(ErrorKind::InvalidData)?;
-            let start = self.rest.start + end + 1;
-            if self.rest.end < start + length + 2 {
-                return Ok(None);
+            if line.starts_with(b"PING") {
+                self.stream.write_all(PONG)?;
             }
-            self.payload = start..start + length;
-            self.rest.start = self.payload.end + 2;
-            let path = self.payload().first_chunk().copied();
-            return Ok(Some(match (is_probe, path) {
-                (true, Some(path)) => Received::Probe(u64::from_le_bytes(path)),
-                _ => Received::Message,
-            }));
+            self.rest.start += end + 1;
         }
+    }
+
+    /// The next message, if it has arrived completely.
+    fn next(&mut self) -> Result<Option<Received>> {
+        let Some(end) = self.next_header()? else {
+            return Ok(None);
+        };
+        let line = &self.buffer[self.rest.start..][..end];
+        let mut words = line.trim_ascii_end().split(|byte| *byte == b' ');
+        words.next();
+        let is_probe = words.next().is_some_and(|subject| subject.ends_with(PROBE));
+        let length = words.next_back().and_then(number);
+        let length = length.ok_or(ErrorKind::InvalidData)?;
+        let start = self.rest.start + end + 1;
+        if self.rest.end < start + length + 2 {
+            return Ok(None);
+        }
+        self.payload = start..start + length;
+        self.rest.start = self.payload.end + 2;
+        let path = self.payload().first_chunk().copied();
+        Ok(Some(match (is_probe, path) {
+            (true, Some(path)) => Received::Probe(u64::from_le_bytes(path)),
+            _ => Received::Message,
+        }))
     }
 }
 
@@ -207,6 +228,17 @@ mod tests {
             }
         }
         all
+    }
+
+    #[test]
+    fn the_greeting_of_a_server_is_no_message() {
+        let server = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let address = server.local_addr().expect("bound");
+        let mut client = Subscriber::connect(address, "t").expect("it listens");
+        let (mut stream, _) = server.accept().expect("it has connected");
+        stream.write_all(b"INFO {}\r\n").expect("the client reads");
+        while !client.read().expect("it is connected") {}
+        assert!(!client.wait(0).expect("it is connected"));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::BenchArgs;
 use super::latency::Latency;
-use super::session::{Path, Plan};
+use super::plan::{Path, Plan};
 use super::spread::Spread;
 use super::throughput::Throughput;
 use crate::output::{Align::*, Table, thousands};
@@ -82,20 +82,22 @@ impl Latencies {
 impl Report {
     /// An empty report of the runs to come.
     pub(super) fn new(args: &BenchArgs, plans: &[Plan]) -> Self {
-        let paths = || plans.iter().map(|plan| plan.path);
+        let paths = || plans.iter().map(|plan| plan.path.clone());
         let ends = paths().find_map(|path| match path {
-            Path::Mesh { from, to } => Some((from.to_string(), to.to_string())),
+            Path::Mesh { from, to } => Some((from, to)),
             Path::Direct | Path::Nats { .. } => None,
         });
         let (from, to) = ends.unzip();
         let setting = json!({
             "from": from,
-            "to": to,
+            "to": to.as_ref().and_then(|nodes| nodes.first()),
+        "subscriber_nodes": to,
             "size": args.size,
             "count": args.count(),
             "publishers": args.publishers,
             "subscribers": args.subscribers,
-            "topics": args.topics,
+            "topic_per_subscriber": args.topic_per_subscriber,
+        "topics": plans.first().map(|plan| plan.topics.len()),
             "topic": args.topic,
             "rate": args.rate,
             "seconds": args.seconds,
@@ -145,14 +147,14 @@ impl Report {
     }
 
     /// Ratios of the medians of the mesh to those of the others: messages a second, p50 latency.
-    fn ratios(&self) -> Vec<(Path, f64, f64)> {
+    fn ratios(&self) -> Vec<(&Path, f64, f64)> {
         let p50 = |path: &Latencies| path.spread(|run| run.p50_us).median;
         let to = |other: usize| {
             let (rate, late) = (self.throughput.get(other)?, self.latency.get(other)?);
             let is_measured = !rate.runs.is_empty() && !late.runs.is_empty();
             is_measured.then(|| {
                 let rates = self.throughput[1].speed().median / rate.speed().median;
-                (rate.path, rates, p50(&self.latency[1]) / p50(late))
+                (&rate.path, rates, p50(&self.latency[1]) / p50(late))
             })
         };
         match self.throughput.len() {
@@ -285,17 +287,17 @@ mod tests {
         let address = ([127, 0, 0, 1], 5555).into();
         let mesh = Path::Mesh {
             from: address,
-            to: address,
+            to: vec![address],
         };
         let nats = Path::Nats {
             from: address,
-            to: address,
+            to: vec![address],
         };
         let report = Report {
             throughput: vec![
                 throughput(Path::Direct, 1.0),
-                throughput(mesh, 2.0),
-                throughput(nats, 4.0),
+                throughput(mesh.clone(), 2.0),
+                throughput(nats.clone(), 4.0),
             ],
             latency: vec![
                 latency(Path::Direct, 40.0),

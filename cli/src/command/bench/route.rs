@@ -5,27 +5,28 @@ use std::net::SocketAddr;
 use serde::de::DeserializeOwned;
 use zmesh_node::report::{Explain, Node};
 
-use super::session::{Path, Plan};
+use super::plan::{Path, Plan};
 use crate::http::{self, Answer};
 use crate::output::printable;
 
-/// The path, such as `node1 → node3`, or `node1 → node2 (owner of bench) → node3` if the topic has
-/// one order for all publishers. `None` if no node answers over HTTP, as with the addresses of a
-/// zmq_proxy.
+/// The path, such as `node1 → node2, node3`, or `node1 → node2 (owner of bench) → node3` if the
+/// topic has one order for all publishers. `None` if no node answers over HTTP, as with the
+/// addresses of a zmq_proxy.
 pub(super) fn describe(plan: &Plan) -> Option<String> {
-    let Path::Mesh { from, to } = plan.path else {
+    let Path::Mesh { from, to } = &plan.path else {
         return None;
     };
     let topic = plan.topics[0].as_str();
-    let explain: Explain = ask(&from, "explain", &[("topic", topic)])?;
-    let from: Node = ask(&from, "node", &[])?;
-    let to: Node = ask(&to, "node", &[])?;
+    let explain: Explain = ask(from, "explain", &[("topic", topic)])?;
+    let from: Node = ask(from, "node", &[])?;
+    let name = |node| Some(ask::<Node>(node, "node", &[])?.name);
+    let to: Vec<String> = to.iter().map(name).collect::<Option<_>>()?;
     let is_ordered = explain.nodes.iter().any(|node| node.order == "topic");
     let owner = match is_ordered {
         true => format!(" → {} (owner of {topic})", printable(&explain.owner)),
         false => String::new(),
     };
-    Some(format!("{}{owner} → {}", from.name, to.name))
+    Some(format!("{}{owner} → {}", from.name, to.join(", ")))
 }
 
 fn ask<T: DeserializeOwned>(node: &SocketAddr, path: &str, query: &[(&str, &str)]) -> Option<T> {

@@ -1,62 +1,25 @@
 //! The sockets of a run, connected and subscribed.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
 use super::ends::{Publisher, RECEIVE_TIMEOUT_MS, Received, Subscriber};
+use super::limits::MAX_CONTEXTS;
 use super::nats;
+use super::plan::{Path, Plan};
 use crate::access;
 
 /// After this time without a message, the missing ones count as lost.
 pub(super) const SILENCE: Duration = Duration::from_secs(5);
 /// Pause between two rounds of probes.
 const ROUND_MS: u16 = 50;
+/// Connections that may wait for a publisher to accept them, unless it has more subscribers. This
+/// is libzmq's default.
+const BACKLOG: usize = 100;
 
-/// The path between publishers and subscribers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Path {
-    /// A TCP connection over loopback.
-    Direct,
-    /// One or two nodes of a mesh.
-    Mesh { from: SocketAddr, to: SocketAddr },
-    /// One or two NATS servers.
-    Nats { from: SocketAddr, to: SocketAddr },
-}
-
-impl fmt::Display for Path {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Direct => "direct",
-            Self::Mesh { .. } => "mesh",
-            Self::Nats { .. } => "NATS",
-        })
-    }
-}
-
-/// The parameters of a run.
-#[derive(Clone, Debug)]
-pub(super) struct Plan {
-    pub(super) path: Path,
-    /// Size of a payload in bytes.
-    pub(super) size: usize,
-    pub(super) publishers: usize,
-    pub(super) subscribers: usize,
-    /// The topics; all begin with the first.
-    pub(super) topics: Vec<String>,
-    /// Timeout for the connections and subscriptions.
-    pub(super) timeout: Duration,
-}
-
-/// The topics of a plan: the first as given, the others numbered.
-pub(super) fn topics(first: &str, count: usize) -> Vec<String> {
-    let others = (1..count).map(|number| format!("{first}.{number}"));
-    std::iter::once(first.to_string()).chain(others).collect()
-}
-
-/// The sockets. Each has its own context, and so its own I/O thread, like a separate program.
+/// The sockets.
 pub(super) struct Session {
     pub(super) publishers: Vec<Publisher>,
     pub(super) subscribers: Vec<Subscriber>,
@@ -64,12 +27,12 @@ pub(super) struct Session {
 
 impl Session {
     /// Connects all sockets, and waits until each subscriber has received a probe from each
-    /// publisher on each topic.
+    /// publisher on each of its topics.
     pub(super) fn open(plan: &Plan) -> Result<Self> {
-        let session = match plan.path {
+        let session = match &plan.path {
             Path::Direct => Self::connect_directly(plan),
-            Path::Mesh { from, to } => Self::connect(plan, from, to),
-            Path::Nats { from, to } => Self::connect_to_nats(plan, from, to),
+            Path::Mesh { from, to } => Self::connect(plan, *from, to),
+            Path::Nats { from, to } => Self::connect_to_nats(plan, *from, to),
         };
         let mut session = session.context("cannot connect the sockets")?;
         session.wait_for_paths(plan)?;
@@ -78,37 +41,37 @@ impl Session {
 
     fn connect_directly(plan: &Plan) -> Result<Self> {
         let (mut publishers, mut endpoints) = (Vec::new(), Vec::new());
-        for _ in 0..plan.publishers {
-            let socket = socket(zmq::PUB)?;
+        for socket in sockets(zmq::PUB, plan.publishers)? {
+            socket.set_backlog(plan.subscribers.max(BACKLOG).try_into()?)?;
             socket.bind("tcp://127.0.0.1:*")?;
             let endpoint = socket.get_last_endpoint()?;
             endpoints.push(endpoint.map_err(|_| anyhow::anyhow!("an endpoint without a name"))?);
             publishers.push(Publisher::Zmq(socket));
         }
+        let connect =
+            |_, socket: &zmq::Socket| Ok(endpoints.iter().try_for_each(|it| socket.connect(it))?);
         Ok(Self {
             publishers,
-            subscribers: subscribers(plan, &endpoints, None)?,
+            subscribers: subscribers(plan, connect)?,
         })
     }
 
-    fn connect(plan: &Plan, from: SocketAddr, to: SocketAddr) -> Result<Self> {
-        let publisher = |_| {
-            let socket = socket(zmq::PUB)?;
-            access::prepare(&socket)?;
-            socket.set_ipv6(from.is_ipv6())?;
-            socket.connect(&format!("tcp://{from}"))?;
-            anyhow::Ok(Publisher::Zmq(socket))
-        };
-        let publishers: Result<_> = (0..plan.publishers).map(publisher).collect();
+    fn connect(plan: &Plan, from: SocketAddr, to: &[SocketAddr]) -> Result<Self> {
+        let mut publishers = Vec::new();
+        for socket in sockets(zmq::PUB, plan.publishers)? {
+            connect_to_node(&socket, from)?;
+            publishers.push(Publisher::Zmq(socket));
+        }
+        let connect = |number, socket: &zmq::Socket| connect_to_node(socket, to[number % to.len()]);
         Ok(Self {
-            publishers: publishers?,
-            subscribers: subscribers(plan, &[format!("tcp://{to}")], Some(to))?,
+            publishers,
+            subscribers: subscribers(plan, connect)?,
         })
     }
 
-    fn connect_to_nats(plan: &Plan, from: SocketAddr, to: SocketAddr) -> Result<Self> {
+    fn connect_to_nats(plan: &Plan, from: SocketAddr, to: &[SocketAddr]) -> Result<Self> {
         let publishers = (0..plan.publishers).map(|_| nats::Publisher::connect(from));
-        let subscriber = |_| nats::Subscriber::connect(to, &plan.topics[0]);
+        let subscriber = |it| nats::Subscriber::connect(to[it % to.len()], plan.prefix(it));
         let subscribers = (0..plan.subscribers).map(subscriber);
         let publishers = publishers.map(|it| it.map(Publisher::Nats));
         let subscribers = subscribers.map(|it| it.map(Subscriber::Nats));
@@ -121,12 +84,16 @@ impl Session {
     /// Sends probes until one has arrived on every path.
     fn wait_for_paths(&mut self, plan: &Plan) -> Result<()> {
         let paths = plan.publishers * plan.topics.len();
-        let mut heard = vec![vec![false; paths]; plan.subscribers];
+        // As with messages, path `n` leads to the subscribers with subscription `n % step`.
+        let step = plan.subscriptions();
+        let mut heard = vec![vec![false; paths / step]; plan.subscribers];
         let deadline = Instant::now() + plan.timeout;
         loop {
-            let silent: Vec<usize> = (0..paths)
-                .filter(|path| heard.iter().any(|heard| !heard[*path]))
-                .collect();
+            let is_silent = |path: &usize| {
+                let mut subscribers = heard.iter().skip(path % step).step_by(step);
+                subscribers.any(|heard| !heard[path / step])
+            };
+            let silent: Vec<usize> = (0..paths).filter(is_silent).collect();
             if silent.is_empty() {
                 return Ok(());
             }
@@ -141,16 +108,22 @@ impl Session {
                 let (publisher, topic) = (path / plan.topics.len(), path % plan.topics.len());
                 self.publishers[publisher].probe(&plan.topics[topic], path as u64)?;
             }
-            self.listen(&mut heard)?;
+            self.listen(&mut heard, step)?;
         }
     }
 
     /// Receives probes until none arrives for a while.
-    fn listen(&mut self, heard: &mut [Vec<bool>]) -> Result<()> {
+    fn listen(&mut self, heard: &mut [Vec<bool>], step: usize) -> Result<()> {
+        let mut timeout_ms = ROUND_MS;
         for (subscriber, heard) in self.subscribers.iter_mut().zip(heard) {
-            while heard.contains(&false) && subscriber.wait(ROUND_MS)? {
+            while heard.contains(&false) {
+                if !subscriber.wait(timeout_ms)? {
+                    // The probes of the other subscribers have had the same time to arrive.
+                    timeout_ms = 0;
+                    break;
+                }
                 if let Received::Probe(path) = subscriber.receive()?
-                    && let Some(heard) = heard.get_mut(path as usize)
+                    && let Some(heard) = heard.get_mut(path as usize / step)
                 {
                     *heard = true;
                 }
@@ -160,29 +133,37 @@ impl Session {
     }
 }
 
-/// Connects to a node, or directly to publishers.
+/// The subscribers of a plan. `connect` gets the number and the socket of each.
 fn subscribers(
     plan: &Plan,
-    endpoints: &[String],
-    node: Option<SocketAddr>,
+    connect: impl Fn(usize, &zmq::Socket) -> Result<()>,
 ) -> Result<Vec<Subscriber>> {
-    let subscriber = |_| {
-        let socket = socket(zmq::SUB)?;
-        if let Some(node) = node {
-            access::prepare(&socket)?;
-            socket.set_ipv6(node.is_ipv6())?;
-        }
-        socket.set_subscribe(plan.topics[0].as_bytes())?;
-        for endpoint in endpoints {
-            socket.connect(endpoint)?;
-        }
+    let subscriber = |(number, socket): (usize, zmq::Socket)| {
+        socket.set_subscribe(plan.prefix(number).as_bytes())?;
+        connect(number, &socket)?;
         Ok(Subscriber::Zmq(socket, zmq::Message::new()))
     };
-    (0..plan.subscribers).map(subscriber).collect()
+    let sockets = sockets(zmq::SUB, plan.subscribers)?;
+    sockets.into_iter().enumerate().map(subscriber).collect()
 }
 
-fn socket(kind: zmq::SocketType) -> Result<zmq::Socket> {
-    let socket = zmq::Context::new().socket(kind)?;
+fn connect_to_node(socket: &zmq::Socket, node: SocketAddr) -> Result<()> {
+    access::prepare(socket)?;
+    socket.set_ipv6(node.is_ipv6())?;
+    Ok(socket.connect(&format!("tcp://{node}"))?)
+}
+
+/// Each socket has its own context, and so its own I/O thread, like a separate program. More than
+/// [`MAX_CONTEXTS`] sockets share the contexts.
+fn sockets(kind: zmq::SocketType, count: usize) -> Result<Vec<zmq::Socket>> {
+    let contexts = std::iter::repeat_with(zmq::Context::new);
+    let contexts: Vec<_> = contexts.take(count.min(MAX_CONTEXTS)).collect();
+    let in_turn = contexts.iter().cycle().take(count);
+    in_turn.map(|context| socket(context, kind)).collect()
+}
+
+fn socket(context: &zmq::Context, kind: zmq::SocketType) -> Result<zmq::Socket> {
+    let socket = context.socket(kind)?;
     // The sockets themselves must not drop messages, so that missing messages were lost on the
     // path.
     socket.set_sndhwm(0)?;
@@ -194,13 +175,8 @@ fn socket(kind: zmq::SocketType) -> Result<zmq::Socket> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::plan::topics;
     use super::*;
-
-    #[test]
-    fn every_topic_begins_with_the_first_and_differs() {
-        assert_eq!(topics("a", 1), ["a"]);
-        assert_eq!(topics("a", 3), ["a", "a.1", "a.2"]);
-    }
 
     #[test]
     fn a_path_that_carries_nothing_is_told() {
@@ -209,12 +185,13 @@ mod tests {
         let plan = Plan {
             path: Path::Mesh {
                 from: address,
-                to: address,
+                to: vec![address],
             },
             size: 1,
             publishers: 1,
             subscribers: 1,
             topics: topics("t", 2),
+            topic_per_subscriber: false,
             timeout: Duration::from_millis(200),
         };
         let error = Session::open(&plan)

@@ -1,5 +1,5 @@
-//! The nodes that `zmesh bench compare --start` compares: three zmesh nodes and, if nats-server is
-//! installed, three NATS servers. They are children of this program, because the kernel first
+//! The nodes that `zmesh bench compare --start` compares: zmesh nodes and, if nats-server is
+//! installed, as many NATS servers. They are children of this program, because the kernel first
 //! divides the processors between sessions: a process with its own session gets more than its
 //! share.
 
@@ -13,14 +13,33 @@ use anyhow::{Context, Result, bail};
 use serde::Deserialize;
 use zmesh_node::report::Node;
 
-use super::session;
+use super::plan;
 use crate::command::dev::{Ready, node_command};
 use crate::http::{self, Answer};
 
-const NODES: usize = 3;
 /// Timeout until the nodes have found each other.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const LOOK: Duration = Duration::from_millis(50);
+
+/// How many nodes there are, and where the clients connect. The publishers use the first node.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Layout {
+    pub(super) nodes: usize,
+    /// Number of nodes with subscribers. They are the last ones.
+    pub(super) receivers: usize,
+}
+
+impl Layout {
+    /// The smallest mesh with a node that is neither origin nor receiver.
+    pub(super) const THREE_NODES: Self = Self {
+        nodes: 3,
+        receivers: 1,
+    };
+
+    fn receivers_of<T>(self, nodes: &[T]) -> impl Iterator<Item = &T> {
+        nodes.iter().skip(self.nodes - self.receivers)
+    }
+}
 
 /// The child processes, which are killed when this is dropped.
 #[derive(Default)]
@@ -47,10 +66,10 @@ struct Ports {
 
 impl Started {
     /// Starts all nodes. Returns the addresses for publishers and subscribers.
-    pub(super) fn all() -> Result<(Self, Vec<session::Path>)> {
+    pub(super) fn all(layout: Layout) -> Result<(Self, Vec<plan::Path>)> {
         let mut started = Self::default();
-        let mut paths = vec![started.mesh()?];
-        match started.nats() {
+        let mut paths = vec![started.mesh(layout)?];
+        match started.nats(layout) {
             Ok(path) => paths.push(path),
             Err(error) if is_missing(&error) => eprintln!(
                 "NATS is left out: nats-server is not installed (Debian: apt install nats-server)"
@@ -60,9 +79,9 @@ impl Started {
         Ok((started, paths))
     }
 
-    fn mesh(&mut self) -> Result<session::Path> {
+    fn mesh(&mut self, layout: Layout) -> Result<plan::Path> {
         let mut nodes: Vec<Ready> = Vec::new();
-        for number in 1..=NODES {
+        for number in 1..=layout.nodes {
             let mut command = node_command()?;
             // So the node ends when this program ends, even if it is killed.
             command.args([
@@ -86,26 +105,27 @@ impl Started {
         }
         let deadline = Instant::now() + TIMEOUT;
         for node in &nodes {
-            wait_until(deadline, || sees_all(node))?;
+            wait_until(deadline, || sees_all(node, layout.nodes))?;
         }
-        Ok(session::Path::Mesh {
+        let to = layout.receivers_of(&nodes).map(|node| node.client.parse());
+        Ok(plan::Path::Mesh {
             from: nodes[0].client.parse()?,
-            to: nodes[NODES - 1].client.parse()?,
+            to: to.collect::<Result<_, _>>()?,
         })
     }
 
-    fn nats(&mut self) -> Result<session::Path> {
+    fn nats(&mut self, layout: Layout) -> Result<plan::Path> {
         let folder = std::env::temp_dir().join(format!("zmesh-bench-{}", super::unique()));
         std::fs::create_dir(&folder)?;
-        let started = self.nats_in(&folder);
+        let started = self.nats_in(&folder, layout);
         // The system cleans up the temporary files that remain.
         let _ = std::fs::remove_dir_all(&folder);
         started
     }
 
-    fn nats_in(&mut self, folder: &Path) -> Result<session::Path> {
+    fn nats_in(&mut self, folder: &Path, layout: Layout) -> Result<plan::Path> {
         let mut servers: Vec<Ports> = Vec::new();
-        for _ in 0..NODES {
+        for _ in 0..layout.nodes {
             let mut command = Command::new("nats-server");
             command.args(["-a", "127.0.0.1", "-p", "-1", "--cluster_name", "bench"]);
             command.args(["-cluster", "nats://127.0.0.1:-1", "--ports_file_dir"]);
@@ -127,9 +147,10 @@ impl Started {
             let address = server.nats.first().context("a server without an address")?;
             Ok(address.trim_start_matches("nats://").parse()?)
         };
-        Ok(session::Path::Nats {
+        let to = layout.receivers_of(&servers).map(address);
+        Ok(plan::Path::Nats {
             from: address(&servers[0])?,
-            to: address(&servers[NODES - 1])?,
+            to: to.collect::<Result<_>>()?,
         })
     }
 
@@ -146,7 +167,7 @@ fn is_missing(error: &anyhow::Error) -> bool {
 }
 
 /// Whether a node knows all nodes as members.
-fn sees_all(node: &Ready) -> bool {
+fn sees_all(node: &Ready, nodes: usize) -> bool {
     let Ok(address) = node.client.parse() else {
         return false;
     };
@@ -154,7 +175,7 @@ fn sees_all(node: &Ready) -> bool {
         Ok(Answer::Yes(body)) => serde_json::from_str::<Node>(&body).ok(),
         _ => None,
     };
-    seen.is_some_and(|node| node.view_size as usize == NODES)
+    seen.is_some_and(|node| node.view_size as usize == nodes)
 }
 
 fn wait_until(deadline: Instant, mut holds: impl FnMut() -> bool) -> Result<()> {

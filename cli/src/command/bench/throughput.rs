@@ -9,24 +9,28 @@ use anyhow::Result;
 use serde::Serialize;
 
 use super::ends::{Publisher, Received, Subscriber};
-use super::session::{Plan, SILENCE, Session};
+use super::plan::{Plan, share};
+use super::session::{SILENCE, Session};
 
 /// Maximum number of bytes in flight: far more than socket buffers hold and less than a node's
 /// queue for one subscriber, so that a run measures speed and not drops at a full queue.
 const WINDOW_BYTES: u64 = 32 << 20;
 /// Pause of a publisher while the window is full.
 const WINDOW_PAUSE: Duration = Duration::from_micros(100);
+/// More publishers than this share one [`WINDOW_PAUSE`]: each pauses that many times as long.
+/// Otherwise their wake-ups would take the processors from what is measured.
+const FEW_PUBLISHERS: usize = 64;
 
 /// The result of one run.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Throughput {
-    /// Number of messages sent; each goes to every subscriber.
+    /// Number of messages sent; each goes to every subscriber of its topic.
     pub(super) messages: u64,
-    /// Messages that the slowest subscriber received.
+    /// Messages that the slowest subscriber received; with a topic each, all subscribers together.
     pub(super) received: u64,
     /// Time from the first send to the last receive.
     pub(super) seconds: f64,
-    /// Payload that the slowest subscriber received, in 10⁶ bytes a second.
+    /// Payload of the received messages, in 10⁶ bytes a second.
     pub(super) megabytes_per_second: f64,
     /// Messages that did not arrive, summed over the subscribers.
     pub(super) lost: u64,
@@ -40,9 +44,10 @@ impl Throughput {
 
 /// Sends `count` messages, and waits until they have arrived.
 pub(super) fn run(plan: &Plan, count: u64) -> Result<Throughput> {
+    // The subscribers stay open until the end, so that closing them is not measured.
     let Session {
         publishers,
-        subscribers,
+        mut subscribers,
     } = Session::open(plan)?;
     let flow = Flow::new(plan, count);
     let (first, received) = thread::scope(|scope| {
@@ -51,11 +56,11 @@ pub(super) fn run(plan: &Plan, count: u64) -> Result<Throughput> {
             .enumerate()
             .map(|(number, socket)| {
                 let flow = &flow;
-                scope.spawn(move || flow.publish(plan, number, socket))
+                scope.spawn(move || flow.publish(number, socket))
             })
             .collect();
         let receivers: Vec<_> = subscribers
-            .into_iter()
+            .iter_mut()
             .enumerate()
             .map(|(number, socket)| {
                 let flow = &flow;
@@ -76,20 +81,14 @@ pub(super) fn run(plan: &Plan, count: u64) -> Result<Throughput> {
         .saturating_duration_since(first)
         .as_secs_f64()
         .max(f64::MIN_POSITIVE);
-    let slowest = received
-        .iter()
-        .map(|(received, _)| *received)
-        .min()
-        .unwrap_or(0);
+    let counts = || received.iter().map(|(received, _)| *received);
+    let delivered = plan.delivered(counts());
     Ok(Throughput {
         messages: count,
-        received: slowest,
+        received: delivered,
         seconds,
-        megabytes_per_second: slowest as f64 * plan.size as f64 / seconds / 1e6,
-        lost: received
-            .iter()
-            .map(|(received, _)| count.saturating_sub(*received))
-            .sum(),
+        megabytes_per_second: delivered as f64 * plan.size as f64 / seconds / 1e6,
+        lost: plan.lost(count, counts()),
     })
 }
 
@@ -101,12 +100,17 @@ pub(super) fn joined<T>(handle: thread::ScopedJoinHandle<'_, Result<T>>) -> Resu
 }
 
 /// The progress of each thread, which limits the messages in flight.
-struct Flow {
+struct Flow<'a> {
+    plan: &'a Plan,
     count: u64,
     /// Maximum number of messages in flight.
     window: u64,
-    /// Number of messages after which a thread reports its progress.
-    stride: u64,
+    /// Number of messages after which a publisher reports its progress.
+    send_stride: u64,
+    /// The same for a subscriber. What all have received but not reported must not fill the window.
+    receive_stride: u64,
+    /// Pause of a publisher while the window is full.
+    pause: Duration,
     sent: Vec<AtomicU64>,
     received: Vec<AtomicU64>,
     /// A subscriber has given up: nothing more will arrive.
@@ -114,16 +118,23 @@ struct Flow {
     start: Barrier,
 }
 
-impl Flow {
-    fn new(plan: &Plan, count: u64) -> Self {
+impl<'a> Flow<'a> {
+    fn new(plan: &'a Plan, count: u64) -> Self {
         let message_bytes = (plan.size + plan.topics[0].len() + 16) as u64;
         let parties = plan.publishers as u64;
         let window = (WINDOW_BYTES / message_bytes).max(2 * parties);
         let counters = |number| (0..number).map(|_| AtomicU64::new(0)).collect();
+        let stride = |threads: usize| (window / 4 / threads as u64).clamp(1, 256);
         Self {
+            plan,
             count,
             window,
-            stride: (window / 4 / parties).clamp(1, 256),
+            send_stride: stride(plan.publishers),
+            receive_stride: stride(plan.publishers.max(plan.subscriptions())),
+            pause: match plan.publishers {
+                ..=FEW_PUBLISHERS => WINDOW_PAUSE,
+                many => WINDOW_PAUSE * many as u32,
+            },
             sent: counters(plan.publishers),
             received: counters(plan.subscribers),
             broken: AtomicBool::new(false),
@@ -132,20 +143,23 @@ impl Flow {
     }
 
     /// Sends one publisher's share of the messages. Returns the time just before the first.
-    fn publish(&self, plan: &Plan, number: usize, mut socket: Publisher) -> Result<Instant> {
-        let (number_of, index) = (self.sent.len() as u64, number as u64);
-        let share = self.count / number_of + u64::from(index < self.count % number_of);
+    fn publish(&self, number: usize, mut socket: Publisher) -> Result<Instant> {
+        let plan = self.plan;
+        let share_of = |publisher| share(self.count, plan.publishers, publisher);
         let payload = vec![b'x'; plan.size];
-        let mut topics = plan.topics.iter().cycle();
+        // Each publisher continues the topics of the one before, as `Plan::expected` assumes.
+        let before: u64 = (0..number).map(share_of).sum();
+        let first_topic = before as usize % plan.topics.len();
+        let mut topics = plan.topics.iter().cycle().skip(first_topic);
         self.start.wait();
         let first = Instant::now();
-        let mut until_look = self.stride;
-        for sent in 1..=share {
+        let mut until_look = self.send_stride;
+        for sent in 1..=share_of(number) {
             let topic = topics.next().map_or("", String::as_str);
             socket.send(topic, &payload)?;
             until_look -= 1;
             if until_look == 0 {
-                until_look = self.stride;
+                until_look = self.send_stride;
                 self.sent[number].store(sent, Release);
                 socket.flush()?;
                 if !self.wait_for_room() {
@@ -164,44 +178,46 @@ impl Flow {
             if self.broken.load(Acquire) {
                 return false;
             }
-            thread::sleep(WINDOW_PAUSE);
+            thread::sleep(self.pause);
         }
         true
     }
 
     /// Keeps a publisher's socket open until everything has arrived.
     fn wait_for_all(&self) {
-        while self.slowest() < self.count && !self.broken.load(Acquire) {
-            thread::sleep(10 * WINDOW_PAUSE);
+        while self.delivered() < self.count && !self.broken.load(Acquire) {
+            thread::sleep(self.pause.max(10 * WINDOW_PAUSE));
         }
     }
 
     fn under_way(&self) -> u64 {
         let sent: u64 = self.sent.iter().map(|sent| sent.load(Acquire)).sum();
-        sent.saturating_sub(self.slowest())
+        sent.saturating_sub(self.delivered())
     }
 
-    fn slowest(&self) -> u64 {
-        self.received
-            .iter()
-            .map(|received| received.load(Acquire))
-            .min()
-            .unwrap_or(0)
+    fn delivered(&self) -> u64 {
+        let received = self.received.iter().map(|it| it.load(Acquire));
+        self.plan.delivered(received)
     }
 
     /// Receives until all messages have arrived or none has arrived for [`SILENCE`]. Returns their
     /// number and the time of the last.
-    fn subscribe(&self, number: usize, mut socket: Subscriber) -> Result<(u64, Instant)> {
+    fn subscribe(&self, number: usize, socket: &mut Subscriber) -> Result<(u64, Instant)> {
+        let expected = self.plan.expected(self.count, number);
         let mut received = 0;
-        let mut until_look = self.stride;
+        let mut until_look = self.receive_stride;
         self.start.wait();
         let mut last = Instant::now();
-        while received < self.count {
+        // The start of the current silence. `last` can be a whole stride older.
+        let mut silent_since = None;
+        while received < expected {
             match socket.receive() {
                 Ok(Received::Message) => received += 1,
                 Ok(Received::Probe(_)) => continue,
-                Ok(Received::Nothing) if last.elapsed() < SILENCE => continue,
                 Ok(Received::Nothing) => {
+                    if silent_since.get_or_insert_with(Instant::now).elapsed() < SILENCE {
+                        continue;
+                    }
                     self.broken.store(true, Release);
                     break;
                 }
@@ -210,9 +226,10 @@ impl Flow {
                     return Err(error);
                 }
             }
+            silent_since = None;
             until_look -= 1;
-            if until_look == 0 || received == self.count {
-                until_look = self.stride;
+            if until_look == 0 || received == expected {
+                until_look = self.receive_stride;
                 last = Instant::now();
                 self.received[number].store(received, Release);
             }
@@ -223,7 +240,7 @@ impl Flow {
 
 #[cfg(test)]
 mod tests {
-    use super::super::session::{Path, topics};
+    use super::super::plan::{Path, disjoint_topics, topics};
     use super::*;
 
     #[test]
@@ -234,11 +251,33 @@ mod tests {
             publishers: 3,
             subscribers: 2,
             topics: topics("t", 5),
+            topic_per_subscriber: false,
             timeout: Duration::from_secs(10),
         };
         let result = run(&plan, 10_000).expect("a run");
         assert_eq!((result.received, result.lost), (10_000, 0));
         assert!(result.messages_per_second() > 0.0);
+    }
+
+    fn with_a_topic_each(subscribers: usize, size: usize) -> Plan {
+        Plan {
+            path: Path::Direct,
+            size,
+            publishers: 3,
+            subscribers,
+            topics: disjoint_topics("t", subscribers),
+            topic_per_subscriber: true,
+            timeout: Duration::from_secs(10),
+        }
+    }
+
+    #[test]
+    fn each_message_arrives_at_the_subscriber_of_its_topic() {
+        // Fewer messages than subscribers, an uneven share, and more than the window holds.
+        for (count, size) in [(5, 0), (1001, 0), (200, 512 << 10)] {
+            let result = run(&with_a_topic_each(20, size), count).expect("a run");
+            assert_eq!((result.received, result.lost), (count, 0));
+        }
     }
 
     #[test]
@@ -261,6 +300,7 @@ mod tests {
             publishers: 1,
             subscribers: 1,
             topics: topics("t", 1),
+            topic_per_subscriber: false,
             timeout: Duration::from_secs(10),
         };
         assert_eq!(run(&plan, 6).expect("a run").lost, 0);
