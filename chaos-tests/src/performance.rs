@@ -14,8 +14,9 @@ use crate::live::options::zmesh;
 use crate::page;
 use crate::tidy::root;
 
-/// The loads of the first table: names, and flags of `zmesh bench`.
-const LOADS: [(&str, &str); 8] = [
+/// The loads of the first table: names, and flags of `zmesh bench`. A figure counts each message
+/// once, however many subscribers receive it.
+const LOADS: [(&str, &str); 11] = [
     ("16 B", "--size 16 --count 2000000"),
     ("128 B", "--size 128 --count 2000000"),
     ("1 KiB", "--size 1KiB --count 500000"),
@@ -35,6 +36,18 @@ const LOADS: [(&str, &str); 8] = [
     (
         "128 B, 16 publishers",
         "--size 128 --count 2000000 --publishers 16",
+    ),
+    (
+        "128 B, 100 publishers (rate of all together)",
+        "--size 128 --count 1000000 --publishers 100",
+    ),
+    (
+        "128 B, 1000 subscribers with one topic each (rate of all together)",
+        "--size 128 --count 200000 --subscribers 1000 --topic-per-subscriber",
+    ),
+    (
+        "128 B, 10 subscribers on 10 nodes (rate of each)",
+        "--size 128 --count 200000 --subscribers 10 --nodes 11",
     ),
 ];
 
