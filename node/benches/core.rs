@@ -1,13 +1,16 @@
 //! Measures the cores of two nodes without sockets: `cargo bench -p zmesh-node`.
 //!
 //! One node reads a message and encodes it. The other one decodes it and delivers it to its
-//! clients. To compare two versions of the code, use `--save-baseline` and `--baseline`.
+//! clients. The groups `publish` and `request` measure both nodes, `match` only the first, and
+//! `deliver` only the second. To compare two versions of the code, use `--save-baseline` and
+//! `--baseline`.
 
 use std::collections::{HashMap, HashSet};
 use std::hint::black_box;
 use std::ops::ControlFlow;
+use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
@@ -35,6 +38,12 @@ const LIMITS: FrameLimits = FrameLimits {
 struct Pair {
     nodes: [Core; 2],
     now: Time,
+}
+
+/// The time that each node took for one batch.
+struct Spent {
+    origin: Duration,
+    receiver: Duration,
 }
 
 fn instance(node: usize) -> Instance {
@@ -163,6 +172,47 @@ impl Pair {
             .sum()
     }
 
+    /// Two nodes with a publisher at the first, and these subscriptions at the second.
+    fn subscribed(subscriptions: impl Iterator<Item = (ClientId, String)>) -> Self {
+        let mut pair = Self::new();
+        pair.input(0, Input::ClientOpened(SENDER, ClientKind::Publisher));
+        let mut opened = HashSet::new();
+        for (client, prefix) in subscriptions {
+            if opened.insert(client) {
+                pair.input(1, Input::ClientOpened(client, ClientKind::Subscriber));
+            }
+            let taken = pair.nodes[1].subscribe(client, prefix.as_bytes(), pair.now);
+            taken.expect("there is room for subscriptions");
+        }
+        pair.exchange();
+        pair
+    }
+
+    /// Publishes a buffer that each of these subscribers gets completely. Returns the time that
+    /// each node took, without the encoding and decoding between them.
+    fn forward(&mut self, buffer: &[u8], subscribers: u32) -> Spent {
+        let start = Instant::now();
+        self.send(0, SENDER, buffer);
+        let mut turn = Turn::default();
+        let take = || self.nodes[0].take_message(instance(1), &mut turn);
+        let sent: Vec<Rc<Carried>> = std::iter::from_fn(take).collect();
+        let origin = start.elapsed();
+
+        let messages: Vec<Carried> = sent.iter().map(|message| arrived(message)).collect();
+        let start = Instant::now();
+        for message in messages {
+            let taken = self.nodes[1].handle_message(instance(0), message, self.now);
+            taken.expect("a peer has sent it");
+        }
+        let read: usize = (1..=subscribers).map(|it| self.read(1, ClientId(it))).sum();
+        let receiver = start.elapsed();
+
+        assert_eq!(read, buffer.len() * subscribers as usize);
+        self.exchange();
+        self.pass(Duration::from_millis(1));
+        Spent { origin, receiver }
+    }
+
     /// Simulates this period, with all timers.
     fn pass(&mut self, time: Time) {
         self.now += time;
@@ -257,11 +307,50 @@ fn requests(criterion: &mut Criterion) {
     });
 }
 
+/// The origin alone: it reads a batch, matches each topic, and makes the message for the link.
+fn matching(criterion: &mut Criterion) {
+    const PREFIXES: usize = 10_000;
+    let prefix = |number: usize| format!("topic.{:04}.", number % PREFIXES);
+    let topic = |number: usize| format!("{}{number:012}", prefix(number));
+    let mut group = criterion.benchmark_group("match");
+    group.throughput(Throughput::Elements(BATCH as u64));
+    // The first load repeats the topics of one batch. The second never repeats a topic.
+    for (name, topics) in [("cache hit", BATCH), ("cache miss", usize::MAX)] {
+        // The key of the cache is only as long as the longest prefix, so one is a whole topic.
+        let prefixes = (0..PREFIXES).map(prefix).chain([topic(0)]);
+        let mut pair = Pair::subscribed(prefixes.map(|prefix| (ClientId(1), prefix)));
+        let mut numbers = (0..topics).cycle();
+        let mut forward = || {
+            let topics = numbers.by_ref().take(BATCH).map(topic);
+            let messages = topics.flat_map(|topic| message(&[topic.as_bytes(), &[0; 16]]));
+            pair.forward(&messages.collect::<Vec<u8>>(), 1).origin
+        };
+        group.bench_function(format!("{PREFIXES} prefixes, {name}"), |bencher| {
+            bencher.iter_custom(|batches| (0..batches).map(|_| forward()).sum());
+        });
+    }
+}
+
+/// The receiver alone: it puts a batch into the queues of its subscribers, which read it.
+fn delivering(criterion: &mut Criterion) {
+    let mut group = criterion.benchmark_group("deliver");
+    group.throughput(Throughput::Elements(BATCH as u64));
+    let buffer = published(1);
+    for (name, subscribers) in [("1 subscriber", 1), ("16 subscribers", 16)] {
+        let subscriptions = (1..=subscribers).map(|it| (ClientId(it), "topic.".to_string()));
+        let mut pair = Pair::subscribed(subscriptions);
+        let mut forward = || pair.forward(&buffer, subscribers).receiver;
+        group.bench_function(name, |bencher| {
+            bencher.iter_custom(|batches| (0..batches).map(|_| forward()).sum());
+        });
+    }
+}
+
 criterion_group! {
     name = benches;
     config = Criterion::default()
         .warm_up_time(Duration::from_millis(500))
         .measurement_time(Duration::from_secs(2));
-    targets = publishing, requests
+    targets = publishing, requests, matching, delivering
 }
 criterion_main!(benches);
