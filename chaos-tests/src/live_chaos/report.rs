@@ -14,7 +14,7 @@ const HEAD: &str = "\
 ";
 
 const DETECTION_HEAD: &str = "
-| without load: time until all others declare the node dead | ms | times |
+| without load: time until all others declare the node dead | ms, p50 / p99 | runs |
 |---|---|---|
 ";
 
@@ -35,7 +35,7 @@ pub fn report(command: &str, rows: &[Row], what: impl Fn(&str) -> &'static str) 
     let mut text = format!(
         "`{command}`\n\nTimes are in milliseconds, p50 / p99 / max if there were several.\n\n\
          - **Messages** were received by subscribers, in all runs.\n\
-         - **Longest pause** is between two messages of one publisher on one topic, without \
+         - **Longest pause** is between two messages of one publisher on one topic, excluding \
          clients whose own node is stopped, restarted or cut off.\n\
          - **One view** is the time until all nodes agree again on who is a member.\n\
          - **Dropped** was counted by nodes that still ran at the end.\n\n{HEAD}"

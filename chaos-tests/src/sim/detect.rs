@@ -84,7 +84,7 @@ fn lossy(minutes: u64, progress: impl Fn(&str)) -> String {
     let suspicions = mesh.suspicions() - before;
     format!(
         "256 members lose 25 % of their packets for {minutes} minutes (`chaos-tests detect --lossy \
-         {minutes}`): members were suspected {suspicions} times, and living ones declared dead \
+         {minutes}`): members were suspected {suspicions} times, and live ones were declared dead \
          {deaths} times.\n"
     )
 }

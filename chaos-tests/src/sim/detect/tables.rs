@@ -155,7 +155,7 @@ const DETECTION: &str = "\
 
 Seconds until the survivors declare the member dead, p50 / p99 over all survivors. \"Never\" \
 counts survivors that did not do so within two minutes. Mistakes are live members that were \
-declared dead, counted at each member that did so, and the simulated node-hours.
+declared dead, counted at each member that did so. The hours are simulated node-hours.
 
 | members | packet loss | host lost | process killed | mistakes |
 | --- | --- | --- | --- | --- |
@@ -166,7 +166,7 @@ const STARVED: &str = "
 
 For a minute, some members alternate between a pause of 0.5 to 6 s and up to 0.1 s of work. Each \
 death is counted at each member that declared it. A member is declared dead if it is paused for \
-longer than about two seconds, and alive when it continues.
+longer than about two seconds. It is alive again when it continues.
 
 | members | paused members | healthy, declared dead | paused, declared dead |
 | --- | --- | --- | --- |
@@ -178,8 +178,8 @@ const TRAFFIC: &str = "
 - **Start**: time from the start of the last member until all have the same view. All start within \
 a second.
 - **Update**: time until every member knows a changed record, median / longest.
-- **Idle** and **churn**: bytes per second and member, of gossip packets (and of all data written \
-to sockets). With churn, a host is lost every 20 s and returns.
+- **Idle** and **churn**: bytes of gossip packets per second and member. The figure in brackets \
+counts all data written to sockets. With churn, a host is lost every 20 s and returns.
 
 | members | start, s | update, s | idle, B/s | churn, B/s |
 | --- | --- | --- | --- | --- |
@@ -190,7 +190,7 @@ const HEALS: &str = "
 
 A network partition splits the mesh into two halves. The table shows the seconds from its end \
 until all members have the same view, median / longest. Mistakes are members that their own half \
-declared dead because the other half had.
+declared dead, on a report from the other half.
 
 | members | cut for, s | cuts | one view | mistakes |
 | --- | --- | --- | --- | --- |
