@@ -6,6 +6,7 @@
 
 mod admission;
 mod outputs;
+mod turn;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -16,6 +17,7 @@ use std::time::SystemTime;
 
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
+pub(crate) use self::turn::ReadTurn;
 use crate::clock::uptime;
 use crate::close::CloseReason;
 use crate::config::{ClientRule, Config, Limits};
@@ -184,6 +186,8 @@ pub(crate) struct Hub {
     /// The value of [`uptime`] when the hub was created.
     start: Time,
     last_client: Cell<ClientId>,
+    /// How often the task of a client was woken.
+    woken_clients: Cell<u64>,
 }
 
 /// Handles to other parts of the node that the hub needs.
@@ -242,6 +246,7 @@ impl Hub {
             refused: RefCell::default(),
             start: uptime(),
             last_client: Cell::new(ClientId(0)),
+            woken_clients: Cell::default(),
         }
     }
 
@@ -357,6 +362,7 @@ impl Hub {
     }
 
     fn wake_client(&self, id: ClientId, close: bool) {
+        self.woken_clients.set(self.woken_clients.get() + 1);
         if let Some(client) = self.clients.borrow().get(&id) {
             client
                 .handle

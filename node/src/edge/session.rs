@@ -26,7 +26,7 @@ use super::socket_types::{Port, kind};
 use crate::close::CloseReason;
 use crate::core::{ClientKind, ClientMessages, Input, Segment};
 use crate::forward::{Amount, ClientId, SubscribeError, is_name};
-use crate::hub::{ClientInfo, DrainPhase, Handle, Hub, frame_limits};
+use crate::hub::{ClientInfo, DrainPhase, Handle, Hub, ReadTurn, frame_limits};
 use crate::zmtp::curve::cipher::Cipher;
 use crate::zmtp::frames::{FrameError, FrameLimits};
 use crate::zmtp::handshake::Remote;
@@ -40,9 +40,6 @@ const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How many writes one connection may do before others get their turn.
 const WRITES_PER_TURN: usize = 16;
-
-/// How many reads one connection may do before others get their turn.
-const READS_PER_TURN: usize = 4;
 
 struct Session<'a> {
     hub: &'a Hub,
@@ -316,7 +313,8 @@ impl Session<'_> {
     }
 
     async fn read(&mut self) -> Result<(), CloseReason> {
-        for _ in 0..READS_PER_TURN {
+        let mut turn = ReadTurn::begin(self.hub);
+        loop {
             if !self.may_read() {
                 return Ok(());
             }
@@ -337,9 +335,11 @@ impl Session<'_> {
                 (self.drained, self.has_subscribed) = (true, true);
                 return Ok(());
             }
+            if !turn.continues(self.hub) {
+                tokio::task::yield_now().await;
+                return Ok(());
+            }
         }
-        tokio::task::yield_now().await;
-        Ok(())
     }
 
     /// Finds the messages in the received data, and executes ZMTP commands.

@@ -246,6 +246,7 @@ impl Clients {
         };
         let (messages, bytes) = held.size();
         stats.matched_messages += messages;
+        stats.matched_bytes += bytes as u64;
         if client.closing {
             stats.drop(DropReason::SubscriberGone, messages, bytes);
             return Asked::Nothing;

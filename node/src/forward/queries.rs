@@ -41,6 +41,11 @@ impl<'a> Queries<'a> {
         }
     }
 
+    /// [`Stats::matched_bytes`], without the cost of [`Queries::stats`].
+    pub(crate) fn matched_bytes(self) -> u64 {
+        self.0.context.stats.matched_bytes
+    }
+
     /// The busiest topics that this node owns, the busiest first; at most 20.
     pub fn topics(self) -> Vec<TopicStats> {
         self.0.owner.topics.named()

@@ -105,6 +105,8 @@ pub struct Stats {
     pub forwarded_bytes: u64,
     /// Pairs of a message and an interested client of this node.
     pub matched_messages: u64,
+    /// Their bytes, without reports of dropped messages.
+    pub matched_bytes: u64,
     /// Messages handed to clients' sockets.
     pub delivered_messages: u64,
     /// Bytes of those.

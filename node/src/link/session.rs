@@ -15,7 +15,7 @@ use super::wire::{self, Carried, Head, Hello, MARGIN_BYTES, WireError};
 use crate::close::CloseReason;
 use crate::core::{Input, Turn};
 use crate::forward::{Amount, BadMessage, Instance};
-use crate::hub::{Handle, Hub, Side};
+use crate::hub::{Handle, Hub, ReadTurn, Side};
 use crate::zmtp::curve::cipher::Cipher;
 use crate::zmtp::frames::{FrameError, FrameLimits, WIDEST, command_parts};
 use crate::zmtp::handshake::HandshakeError;
@@ -28,9 +28,6 @@ const REPLY_BYTES: usize = 128 << 10;
 
 /// How many writes one link may do before others get their turn.
 const WRITES_PER_TURN: usize = 16;
-
-/// How many reads one link may do before others get their turn.
-const READS_PER_TURN: usize = 4;
 
 /// Limits for messages before the peer's hello was checked.
 const HELLO_LIMITS: FrameLimits = FrameLimits {
@@ -297,7 +294,8 @@ impl<'a> Link<'a> {
     }
 
     async fn read(&mut self, peer: Instance, side: Side, handle: &Handle) -> Result<(), LinkError> {
-        for _ in 0..READS_PER_TURN {
+        let mut turn = ReadTurn::begin(self.hub);
+        loop {
             let read = self.pipe.read(&mut self.hub.arena.borrow_mut())?;
             match read {
                 Read::Blocked => return Ok(()),
@@ -314,9 +312,11 @@ impl<'a> Link<'a> {
             if self.pipe.is_drained() {
                 return Ok(());
             }
+            if !turn.continues(self.hub) {
+                tokio::task::yield_now().await;
+                return Ok(());
+            }
         }
-        tokio::task::yield_now().await;
-        Ok(())
     }
 
     fn note_received(&mut self, handle: &Handle) {
