@@ -26,7 +26,7 @@ time:
 The dashboards are in [dashboards/grafana](../dashboards/grafana). This page is generated from the
 code and the dashboards: `cargo run -p chaos-tests -- metrics > docs/metrics.md`
 
-| metric | type | labels | meaning | boards |
+| metric | type | labels | meaning | dashboards |
 |---|---|---|---|---|
 ";
 

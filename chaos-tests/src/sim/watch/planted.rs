@@ -31,9 +31,9 @@ impl Watch {
         let planted = self.planted;
         let reader = self.readers.get_mut(&(process, client))?;
         let is_chosen = match planted {
-            Some(Planted::Swap) => stamp.number % 8 == 3,
-            // Pairs of messages that fit the other bugs are rare, so every message is tried.
-            _ => client.0.is_multiple_of(2),
+            // Two publishers rarely publish to one topic in a row, so every message is tried.
+            Some(Planted::OwnOrder) => client.0.is_multiple_of(2),
+            _ => stamp.number % 8 == 3,
         };
         if reader.swapped.is_none() && is_chosen {
             reader.swapped = Some(stamp);
