@@ -42,7 +42,7 @@ fn no_fixed_seed_has_violations() {
 }
 
 /// Seeds that once had violations, with the cause.
-const FAILED_BEFORE: [(u64, &str); 19] = [
+const FAILED_BEFORE: [(u64, &str); 20] = [
     (90, "the owner of kept messages had lost some"),
     (
         208,
@@ -86,6 +86,7 @@ const FAILED_BEFORE: [(u64, &str); 19] = [
         "an origin with unacked messages paused for 51 s",
     ),
     (91_000_803, "a node subscribed while an owner was cut off"),
+    (92_003_609, "a queue was forgotten before a part was acked"),
     (300_000_054, "a new owner stored kept messages again"),
     (
         506_000_070,

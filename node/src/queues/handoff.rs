@@ -263,7 +263,9 @@ impl QueueOwner {
 
     /// Forgets a queue that was handed off, once no worker's node reports its tasks here any more.
     pub(super) fn drop_moved(&mut self, context: &mut Context, queue: &Bytes) {
-        let owned = self.queues.get(queue).filter(|it| it.handoff.is_none());
+        // A former owner whose part is not committed yet would wait for the ack without end.
+        let is_finished = |it: &&OwnedQueue| it.handoff.is_none() && it.moved.is_empty();
+        let owned = self.queues.get(queue).filter(is_finished);
         let is_empty = owned.is_some_and(|it| it.store.len() == 0 && it.workers.is_empty());
         if is_empty && !context.owns(queue) {
             self.drop_queue(context, queue);
