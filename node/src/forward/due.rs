@@ -1,4 +1,4 @@
-//! What a peer has yet to be sent about subscriptions, members and publishers.
+//! Changes of subscriptions, and other messages that a peer still has to get.
 
 use std::collections::VecDeque;
 
