@@ -366,7 +366,7 @@ impl Kept {
         };
         for record in log.take_unpublished(number) {
             let (values, now) = (&mut self.values, self.context.now);
-            values.store(partition, &record.body, now);
+            values.store(partition, record, now);
             self.context
                 .outputs
                 .push_back(Output::Inner(Inner::Publish {

@@ -152,7 +152,7 @@ impl Kept {
         let records = log.flat_map(|log| log.take_unpublished(u64::MAX));
         let records: Vec<Record> = records.cloned().collect();
         for record in &records {
-            self.values.store(partition, &record.body, self.context.now);
+            self.values.store(partition, record, self.context.now);
         }
         records
     }
@@ -268,7 +268,7 @@ impl Kept {
             last_records,
         } = whole.end;
         let new = whole.records.iter().filter(|logged| logged.first > stored);
-        new.for_each(|logged| values.store(partition, &logged.record.body, now));
+        new.for_each(|logged| values.store(partition, &logged.record, now));
         let mut log = Log::of_state(whole.records, last, last_records);
         (log.owner, log.term) = (Some(from), term);
         (log.written, log.is_of_owner) = (term, was_owner);
@@ -284,14 +284,14 @@ impl Kept {
             let is_owned = self.owned.contains(partition);
             let log = self.logs.get_mut(&partition).filter(|_| !is_owned);
             let log = log.filter(|log| log.owner == Some(from));
-            let body = logged.record.body.clone();
+            let record = logged.record.clone();
             let is_next = log.is_some_and(|log| {
                 let is_next = log.append(logged);
                 log.note_stored();
                 is_next
             });
             if is_next {
-                self.values.store(partition, &body, self.context.now);
+                self.values.store(partition, &record, self.context.now);
                 self.busy.insert(partition);
             } else {
                 refused.insert(partition);

@@ -4,17 +4,37 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use crate::forward::Time;
+use crate::forward::{Instance, Time};
 use crate::zmtp::frames::{Item, Span, WIDEST, item_at};
 
 /// Estimated memory of a kept message and of a topic, without their bytes.
 const MESSAGE_BYTES: usize = 64;
 const TOPIC_BYTES: usize = 256;
 
+/// A message of a topic, or its deletion.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Entry {
+    /// The node that received it from the publisher.
+    pub(crate) origin: Instance,
+    /// Its sequence number in the origin's stream for the partition.
+    pub(crate) number: u64,
+    /// Orders the entries of a topic.
+    pub(crate) stamp: u64,
+    pub(crate) message: Bytes,
+}
+
+impl Entry {
+    /// Whether it deletes the value.
+    pub(crate) fn is_deletion(&self) -> bool {
+        let item = item_at(&self.message, 0, WIDEST);
+        matches!(item, Ok(Item::Message(span)) if deletes(&span, &self.message))
+    }
+}
+
 /// The last messages of a topic, oldest first.
 #[derive(Clone, Debug)]
 pub(super) struct Topic {
-    pub(super) messages: VecDeque<Bytes>,
+    pub(super) messages: VecDeque<Entry>,
     /// When the last one arrived.
     pub(super) touched: Time,
     /// An earlier value of `touched`, by which it is found when memory is needed.
@@ -33,7 +53,10 @@ impl Topic {
 
     /// Memory that it takes.
     pub(super) fn cost(&self, name: &[u8]) -> usize {
-        let messages = self.messages.iter().map(|it| it.len() + MESSAGE_BYTES);
+        let messages = self
+            .messages
+            .iter()
+            .map(|it| it.message.len() + MESSAGE_BYTES);
         messages.sum::<usize>() + TOPIC_BYTES + 2 * name.len()
     }
 }

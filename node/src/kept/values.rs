@@ -7,10 +7,10 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 use zmesh_partition::Partition;
 
-use super::message;
-use super::topic::{self, Topic};
+use super::message::{self, Record};
+use super::topic::{self, Entry, Topic};
 use crate::config::TopicRule;
-use crate::forward::{Orders, Time, for_each_message, marked, plain};
+use crate::forward::{Instance, Orders, Time, for_each_message, marked, plain};
 use crate::link::wire::Body;
 use crate::zmtp::frames::{Span, WIDEST};
 
@@ -95,7 +95,12 @@ impl Values {
     }
 
     /// Stores the last messages of each topic in a record.
-    pub(super) fn store(&mut self, partition: u16, record: &Bytes, now: Time) {
+    pub(super) fn store(&mut self, partition: u16, record: &Record, now: Time) {
+        let first = (record.origin, record.header.first);
+        self.store_from(partition, &record.body, first, now);
+    }
+
+    fn store_from(&mut self, partition: u16, record: &Bytes, mut id: (Instance, u64), now: Time) {
         let mut run = std::mem::take(&mut self.run);
         let whole = 0..record.len();
         let stored = for_each_message(record, whole, WIDEST, |span| {
@@ -103,43 +108,57 @@ impl Values {
                 .last()
                 .is_some_and(|last| topic::name_of(last, record) == topic::name_of(&span, record));
             if !is_same {
-                self.store_run(partition, record, &run, now);
+                self.store_run(partition, record, &run, id, now);
+                id.1 += run.len() as u64;
                 run.clear();
             }
             run.push(span);
         });
         debug_assert!(stored.is_ok(), "records contain whole messages");
-        self.store_run(partition, record, &run, now);
+        self.store_run(partition, record, &run, id, now);
         run.clear();
         self.run = run;
         self.make_room();
     }
 
     /// Stores neighbouring messages of one topic.
-    fn store_run(&mut self, partition: u16, record: &Bytes, run: &[Span], now: Time) {
+    fn store_run(
+        &mut self,
+        partition: u16,
+        record: &Bytes,
+        run: &[Span],
+        id: (Instance, u64),
+        now: Time,
+    ) {
         let Some(last) = run.last() else { return };
         if let Some((mark, _)) = marked(last.topic(record)) {
             // An acked message is kept without its mark. A trace message is not kept.
             if mark.is_acked() {
                 let message = plain(&record.slice(last.range()));
-                self.store(partition, &message, now);
+                self.store_from(partition, &message, id, now);
             }
             return;
         }
         let name = topic::name_of(last, record);
         let keep = self.keep(name);
         let first = run.iter().rposition(|it| topic::deletes(it, record));
-        let run = &run[first.map_or(0, |at| at + 1)..];
         if first.is_some() || keep == 0 {
             self.remove(partition, name);
         }
-        let run = &run[run.len().saturating_sub(keep)..];
-        if run.is_empty() {
+        if keep == 0 {
             return;
         }
+        let skipped = first.unwrap_or(0).max(run.len().saturating_sub(keep));
         let messages = run
             .iter()
-            .map(|it| Bytes::copy_from_slice(&record[it.range()]));
+            .zip(id.1..)
+            .skip(skipped)
+            .map(|(it, number)| Entry {
+                origin: id.0,
+                number,
+                stamp: clock(now).as_micros() as u64,
+                message: Bytes::copy_from_slice(&record[it.range()]),
+            });
         self.push(partition, name, messages, (keep, clock(now)));
     }
 
@@ -148,7 +167,7 @@ impl Values {
         &mut self,
         partition: u16,
         name: &[u8],
-        messages: impl Iterator<Item = Bytes>,
+        messages: impl Iterator<Item = Entry>,
         (keep, touched): (usize, Time),
     ) {
         let topics = self.partitions.entry(partition).or_default();
@@ -221,7 +240,11 @@ impl Values {
         let topics = self.partitions.get(&partition).into_iter().flatten();
         let exported = topics.map(|(_, topic)| message::Values {
             silent_ms: clock(now).saturating_sub(topic.touched).as_millis() as u64,
-            messages: topic.messages.iter().cloned().map(Body::from).collect(),
+            messages: topic
+                .messages
+                .iter()
+                .map(|it| Body::from(it.message.clone()))
+                .collect(),
         });
         exported.collect()
     }
@@ -240,7 +263,12 @@ impl Values {
         }
         let silent = Time::from_millis(values.silent_ms);
         let keep = self.keep(&name);
-        let messages = values.messages.iter().map(|it| Bytes::copy_from_slice(it));
+        let messages = values.messages.iter().map(|it| Entry {
+            origin: Instance(0),
+            number: 0,
+            stamp: 0,
+            message: Bytes::copy_from_slice(it),
+        });
         if keep > 0 {
             let touched = clock(now).saturating_sub(silent);
             self.push(partition, &name, messages, (keep, touched));
@@ -271,6 +299,17 @@ impl Values {
         prefix: &'a [u8],
         now: Time,
     ) -> impl Iterator<Item = &'a Bytes> {
+        let entries = self.entries(name, prefix, now);
+        entries.filter(|it| !it.is_deletion()).map(|it| &it.message)
+    }
+
+    /// The same with their ids, oldest first. The first one can be a deletion.
+    pub(super) fn entries<'a>(
+        &'a mut self,
+        name: &[u8],
+        prefix: &'a [u8],
+        now: Time,
+    ) -> impl Iterator<Item = &'a Entry> {
         let topics = self.partitions.get(&Partition::of_topic(name).get());
         let topic = topics.and_then(|topics| topics.get(name));
         let keep_for = self.rules.rule_of(name).and_then(|rule| rule.keep_for);
@@ -279,7 +318,7 @@ impl Values {
         };
         let messages = topic.filter(is_fresh).into_iter();
         let messages = messages.flat_map(|topic| &topic.messages);
-        messages.filter(move |message| topic::matches(message, prefix))
+        messages.filter(move |it| topic::matches(&it.message, prefix))
     }
 
     /// The names of a partition's topics.
