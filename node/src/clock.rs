@@ -1,7 +1,13 @@
 //! The clock of the cores and of gossip. It also runs while the machine is suspended, so that they
 //! notice this. [`std::time::Instant`] does so only on Windows.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// The time since 1970 according to the wall clock, which can jump.
+pub(crate) fn wall() -> Duration {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    since.unwrap_or_default()
+}
 
 /// The time since an arbitrary start.
 #[cfg(unix)]

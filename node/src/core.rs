@@ -10,11 +10,11 @@
 mod clients;
 mod input;
 mod links;
+mod mesh;
 mod output;
 mod rights;
 
-use std::collections::{HashMap, HashSet, VecDeque};
-use std::sync::Arc;
+use std::collections::{HashMap, VecDeque};
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
@@ -24,14 +24,12 @@ pub use self::input::{ClientMessages, Input, Rules};
 pub use self::links::Turn;
 use self::rights::Restricted;
 pub use crate::config::Right;
-use crate::forward::{self, ClientId, Instance, Queries, Router, SubscribeError, Time, Topology};
+use crate::forward::{self, ClientId, Instance, Queries, Router, SubscribeError, Time};
 use crate::kept::Kept;
+use crate::mesh::Mesh;
 pub use crate::output::Output;
 use crate::queues::{self, Queues};
 use crate::services::{self, Services};
-
-/// The first version of the link protocol with kept messages.
-const WITH_KEPT: u16 = 9;
 
 /// The limits of a core.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +45,7 @@ pub struct Limits {
 /// The core of a node: takes every input and passes it to the right part.
 #[derive(Debug)]
 pub struct Core {
+    mesh: Mesh,
     router: Router,
     services: Services,
     queues: Queues,
@@ -54,8 +53,6 @@ pub struct Core {
     clients: HashMap<ClientId, ClientKind, FixedState>,
     /// Clients with a permission rule.
     restricted: HashMap<ClientId, Restricted, FixedState>,
-    /// Nodes that are alive according to gossip.
-    here: HashSet<Instance>,
     /// Outputs that are not polled yet.
     outputs: VecDeque<Output>,
     /// The time of the last input.
@@ -66,16 +63,21 @@ impl Core {
     /// Creates a core that knows no other node.
     pub fn new(me: Instance, limits: Limits, now: Time) -> Self {
         Self {
+            mesh: Mesh::new(me),
             router: Router::new(me, limits.router, now),
             services: Services::new(me, limits.services),
             queues: Queues::new(me, limits.queues),
             kept: Kept::new(me),
             clients: HashMap::default(),
             restricted: HashMap::default(),
-            here: HashSet::new(),
             outputs: VecDeque::new(),
             now,
         }
+    }
+
+    /// The other nodes, as this one sees them.
+    pub fn mesh(&self) -> &Mesh {
+        &self.mesh
     }
 
     /// The publish/subscribe part, read-only.
@@ -100,8 +102,12 @@ impl Core {
 
     /// Handles an input.
     pub fn handle(&mut self, input: Input<'_>, now: Time) {
-        self.now = now;
+        self.enter(now);
+        if let Some((peer, event)) = input.link_event() {
+            self.take_link_event(peer, event);
+        }
         match input {
+            Input::Clock(wall) => self.kept.handle_clock(wall, now),
             Input::Topology(topology) => self.take_topology(topology),
             Input::Joined => {
                 self.kept.handle_joined(now);
@@ -132,6 +138,7 @@ impl Core {
             Input::LinkAccepted(peer) => self.router.handle_accepted(peer, now),
             Input::LinkClosed(peer) => self.router.handle_accepted_closed(peer),
             Input::LinkAlive(peer) => self.router.handle_link_alive(peer, now),
+            Input::LinkHeard(_) => {}
             Input::LinkWritten(peer) => self.router.handle_progress(peer, now),
             Input::LinkTook(peer, others) => self.router.handle_given(peer, others),
             Input::ClientOpened(client, kind) => self.open_client(client, kind),
@@ -156,14 +163,14 @@ impl Core {
         prefix: &[u8],
         now: Time,
     ) -> Result<(), SubscribeError> {
-        self.now = now;
+        self.enter(now);
         self.subscribe_allowed(client, prefix)
     }
 
     /// Gives the dead letters of a queue that this node owns to workers again. Returns their
     /// number.
     pub fn retry_dead(&mut self, queue: &Bytes, now: Time) -> usize {
-        self.now = now;
+        self.enter(now);
         self.queues.handle_retry(queue, now)
     }
 
@@ -177,7 +184,7 @@ impl Core {
         limit: usize,
         now: Time,
     ) -> (Vec<(Bytes, Vec<Bytes>)>, Option<Bytes>) {
-        self.now = now;
+        self.enter(now);
         self.kept.read(prefix, after, limit, now)
     }
 
@@ -209,6 +216,8 @@ impl Core {
 
     fn take_timeout(&mut self) {
         let now = self.now;
+        self.mesh.handle_timeout(now);
+        self.share_mesh();
         let is_due = |deadline: Option<Time>| deadline.is_some_and(|at| at <= now);
         if self.router.queries().next_deadline() <= now {
             self.router.handle_timeout(now);
@@ -222,36 +231,6 @@ impl Core {
         if is_due(self.services.next_deadline()) {
             self.services.handle_timeout(now);
         }
-    }
-
-    fn take_topology(&mut self, topology: Topology) {
-        let here: HashSet<Instance> = topology.peers.iter().map(|peer| peer.instance).collect();
-        // With a node of an earlier version, new messages are not kept.
-        let all_keep = topology.peers.iter().all(|it| it.protocol >= WITH_KEPT);
-        self.router.handle_keeping(all_keep);
-        self.services.handle_keeping(all_keep);
-        let returned = here.difference(&self.here).copied();
-        let returned: Vec<Instance> = returned
-            .filter(|it| self.router.queries().has_member(*it))
-            .collect();
-        let ring = Arc::clone(&topology.ring);
-        self.router.handle_topology(topology, self.now);
-        // Other nodes get these requests and tasks instead. If the nodes are alive after all, they
-        // must not get them late.
-        let gone = self.here.difference(&here);
-        gone.for_each(|it| self.router.forget_others(*it));
-        let (others, same) = (here.clone(), Arc::clone(&ring));
-        self.services.handle_topology(others, same, self.now);
-        self.queues
-            .handle_topology(here.clone(), Arc::clone(&ring), self.now);
-        let keeping = match all_keep {
-            true => here.clone(),
-            false => HashSet::new(),
-        };
-        self.kept.handle_topology(keeping, ring, self.now);
-        self.here = here;
-        // They got no requests and tasks while they were considered dead.
-        returned.into_iter().for_each(|it| self.begin_session(it));
     }
 
     fn take_rules(&mut self, rules: &Rules<'_>) {

@@ -229,6 +229,7 @@ async fn keep_time(hub: Rc<Hub>) {
         if hub.read(|core| core.router().next_deadline()) <= hub.now() {
             hub.gossip.link_activity(hub.link_activity());
         }
+        hub.handle(Input::Clock(crate::clock::wall()));
         hub.handle(Input::Timeout);
     }
 }

@@ -220,6 +220,7 @@ impl Hub {
             },
         };
         let mut core = Core::new(parts.me.instance, core_limits, Time::ZERO);
+        core.handle(Input::Clock(crate::clock::wall()), Time::ZERO);
         core.handle(Input::Rules(rules(config)), Time::ZERO);
         Self {
             core: RefCell::new(core),

@@ -242,6 +242,18 @@ impl Kept {
         self.review();
     }
 
+    /// The wall clock shows this time since 1970.
+    pub fn handle_clock(&mut self, _wall: Time, _now: Time) {}
+
+    /// The mesh has changed.
+    pub fn handle_mesh(&mut self, mesh: &crate::mesh::Mesh, now: Time) {
+        let keeping = match mesh.all_keep() {
+            true => mesh.live().clone(),
+            false => HashSet::new(),
+        };
+        self.handle_topology(keeping, Arc::clone(mesh.ring()), now);
+    }
+
     /// The other nodes or the ring have changed.
     pub fn handle_topology(&mut self, live: HashSet<Instance>, ring: Arc<Ring>, now: Time) {
         self.enter(now);

@@ -27,6 +27,7 @@ pub mod kept;
 pub mod keys;
 pub mod link;
 mod listen;
+pub mod mesh;
 pub mod metrics;
 mod mix;
 mod node;

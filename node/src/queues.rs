@@ -146,6 +146,11 @@ impl Queues {
         self.dispatch_local();
     }
 
+    /// The mesh has changed.
+    pub fn handle_mesh(&mut self, mesh: &crate::mesh::Mesh, now: Time) {
+        self.handle_topology(mesh.live().clone(), Arc::clone(mesh.ring()), now);
+    }
+
     /// The link to a node is up.
     pub fn handle_linked(&mut self, peer: Instance) {
         self.owner.replication.handle_linked(peer);

@@ -96,7 +96,7 @@ impl Core {
 
     /// The next messages to write to a client.
     pub fn take_segment(&mut self, client: ClientId, now: Time) -> Option<Segment> {
-        self.now = now;
+        self.enter(now);
         match self.clients.get(&client)? {
             ClientKind::Publisher | ClientKind::Subscriber | ClientKind::Pusher => {
                 let segment = self.router.take_segment(client, now)?;

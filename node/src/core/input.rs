@@ -1,12 +1,14 @@
 //! The inputs of a node's core.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::ClientKind;
 use crate::config::{ClientRule, QueueConfig, QueueRule, ServiceRule, TopicRule, WorkQueueRule};
 use crate::forward::{Amount, ClientId, Instance, Topology};
+use crate::mesh::LinkEvent;
 use crate::zmtp::excess::Excess;
 use crate::zmtp::frames::Span;
 
@@ -84,6 +86,26 @@ pub enum Input<'a> {
         /// Their bytes.
         bytes: usize,
     },
+
+    /// The wall clock, as the time since 1970. Pass it at the start, and with each timeout.
+    Clock(Duration),
+    /// Bytes have arrived on a link to or from the peer, if only a ping.
+    LinkHeard(Instance),
+}
+
+impl Input<'_> {
+    /// What it says about the links to a peer.
+    pub(super) fn link_event(&self) -> Option<(Instance, LinkEvent)> {
+        match *self {
+            Self::LinkUp(peer) => Some((peer, LinkEvent::Up)),
+            Self::LinkDown(peer) => Some((peer, LinkEvent::Down)),
+            Self::LinkRefused(peer) => Some((peer, LinkEvent::Refused)),
+            Self::LinkAccepted(peer) => Some((peer, LinkEvent::Accepted)),
+            Self::LinkClosed(peer) => Some((peer, LinkEvent::Closed)),
+            Self::LinkHeard(peer) => Some((peer, LinkEvent::Heard)),
+            _ => None,
+        }
+    }
 }
 
 /// Messages that a client has sent.

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use super::Core;
 use crate::forward::{BadMessage, Instance, Time};
 use crate::link::wire::Carried;
+use crate::mesh::LinkEvent;
 
 /// How many messages about requests, and about work queues, go before the published messages of a
 /// write.
@@ -64,7 +65,8 @@ impl Core {
         message: Carried,
         now: Time,
     ) -> Result<(), BadMessage> {
-        self.now = now;
+        self.enter(now);
+        self.take_link_event(peer, LinkEvent::Accepted);
         match self.router.handle_message(peer, message, now)? {
             Some(Carried::Request(message)) => self.services.handle_message(peer, message, now),
             Some(Carried::Queue(message)) => self.queues.handle_message(peer, message, now),
@@ -81,7 +83,7 @@ impl Core {
         message: Carried,
         now: Time,
     ) -> Result<(), BadMessage> {
-        self.now = now;
+        self.enter(now);
         match message {
             Carried::Core(message) => self.router.handle_reply(peer, message, now),
             Carried::Request(_) | Carried::Queue(_) | Carried::Kept(_) => {
@@ -92,7 +94,7 @@ impl Core {
 
     /// A session to a peer begins. Earlier messages may be lost.
     pub(super) fn begin_session(&mut self, peer: Instance) {
-        if self.here.contains(&peer) {
+        if self.mesh.live().contains(&peer) {
             self.services.handle_link_up(peer, self.now);
             self.queues.handle_link_up(peer, self.now);
             self.kept.handle_session(peer, self.now);

@@ -18,7 +18,7 @@ use crate::{kept, queues, services};
 pub use self::body::{Body, Frame};
 
 /// The newest version of the link protocol. Two nodes use the newest that both support.
-pub const PROTOCOL: u16 = 9;
+pub const PROTOCOL: u16 = 10;
 
 /// The oldest version that this node supports: that of the release before this one, from 8 on.
 pub const OLDEST: u16 = 8;

@@ -75,6 +75,7 @@ impl Machine for Core {
     }
 
     fn handle_pong(&mut self, peer: Instance, now: Time) {
+        self.handle(Input::LinkHeard(peer), now);
         self.handle(Input::LinkAlive(peer), now);
     }
 }

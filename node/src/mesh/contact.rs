@@ -1,0 +1,111 @@
+//! The contact to one other node: its links, and whether it answers.
+
+use super::{DOUBT, LinkEvent};
+use crate::forward::Time;
+
+/// A node is unreachable when one of the links to it has been down for this long.
+const UNREACHABLE_AFTER: Time = Time::from_secs(5);
+
+/// Links carry a ping every second. After this much silence, the other node may have declared this
+/// one dead and be about to continue without it.
+const SILENT_AFTER: Time = Time::from_secs(2);
+
+#[derive(Clone, Debug)]
+pub(super) struct Contact {
+    /// Whether the link that this node dials is up, and the one that the peer dials.
+    is_up: bool,
+    is_accepted: bool,
+    /// Since when one of them is down.
+    down_since: Option<Time>,
+    is_unreachable: bool,
+    /// When its last bytes arrived.
+    heard_at: Option<Time>,
+    is_silent: bool,
+    /// Gossip reports it as alive or dead. Otherwise it has left, or was replaced.
+    is_known: bool,
+    is_dead: bool,
+    /// Its address refuses connections.
+    is_refused: bool,
+    /// When the last cut ended.
+    returned_at: Option<Time>,
+}
+
+impl Contact {
+    pub(super) fn new(now: Time) -> Self {
+        Self {
+            is_up: false,
+            is_accepted: false,
+            down_since: Some(now),
+            is_unreachable: false,
+            heard_at: None,
+            is_silent: false,
+            is_known: false,
+            is_dead: false,
+            is_refused: false,
+            returned_at: None,
+        }
+    }
+
+    pub(super) fn is_needed(&self) -> bool {
+        self.is_known || self.is_up || self.is_accepted
+    }
+
+    pub(super) fn is_reachable(&self) -> bool {
+        !self.is_unreachable
+    }
+
+    pub(super) fn is_cut_off(&self) -> bool {
+        self.is_known && !self.is_refused && self.is_lost()
+    }
+
+    /// Whether it does not answer, or has only just returned.
+    pub(super) fn was_cut_off(&self, now: Time) -> bool {
+        self.is_lost() || self.returned_at.is_some_and(|at| now < at + DOUBT)
+    }
+
+    fn is_lost(&self) -> bool {
+        self.is_silent || self.is_dead
+    }
+
+    /// Notes what gossip reports. Returns whether an answer has changed, as the next methods do.
+    pub(super) fn set_standing(&mut self, is_known: bool, is_dead: bool, now: Time) -> bool {
+        self.change(now, |it| (it.is_known, it.is_dead) = (is_known, is_dead))
+    }
+
+    pub(super) fn handle(&mut self, event: LinkEvent, now: Time) -> bool {
+        self.change(now, |it| match event {
+            LinkEvent::Up => (it.is_up, it.is_refused) = (true, false),
+            LinkEvent::Down => it.is_up = false,
+            LinkEvent::Refused => it.is_refused = true,
+            LinkEvent::Accepted => it.is_accepted = true,
+            LinkEvent::Closed => it.is_accepted = false,
+            LinkEvent::Heard => it.heard_at = Some(now),
+        })
+    }
+
+    pub(super) fn check(&mut self, now: Time) -> bool {
+        self.change(now, |_| {})
+    }
+
+    /// This node did not run for this long, which is not the peer's fault.
+    pub(super) fn excuse(&mut self, paused: Time, now: Time) {
+        for since in self.heard_at.iter_mut().chain(&mut self.down_since) {
+            *since = (*since + paused).min(now);
+        }
+    }
+
+    fn change(&mut self, now: Time, change: impl FnOnce(&mut Self)) -> bool {
+        let answers = |it: &Self| (it.is_lost(), it.is_cut_off(), it.is_unreachable);
+        let (before, was_lost) = (answers(self), self.is_lost());
+        change(self);
+        let is_down = !self.is_up || !self.is_accepted;
+        self.down_since = is_down.then(|| self.down_since.unwrap_or(now));
+        let has_lasted = |since: Option<Time>, time| since.is_some_and(|it| now >= it + time);
+        self.is_unreachable = has_lasted(self.down_since, UNREACHABLE_AFTER);
+        self.is_silent = has_lasted(self.heard_at, SILENT_AFTER);
+        if was_lost && !self.is_lost() {
+            self.returned_at = Some(now);
+        }
+        answers(self) != before
+    }
+}
