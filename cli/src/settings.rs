@@ -13,7 +13,6 @@ mod service_links;
 mod services;
 mod tables;
 mod topics;
-pub(crate) mod units;
 mod work_queues;
 
 use std::ffi::OsString;
@@ -22,6 +21,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use zmesh_node::config::Config;
+pub(crate) use zmesh_node::config::units;
 
 use catalogue::{SETTINGS, Setting};
 use given::Given;

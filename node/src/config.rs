@@ -3,6 +3,7 @@
 mod checks;
 mod security;
 mod topics;
+pub mod units;
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;

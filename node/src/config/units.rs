@@ -22,20 +22,20 @@ const SIZE_UNITS: [(&str, u64); 12] = [
 const DURATION_UNITS: [(&str, u64); 4] = [("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
 
 /// Bytes of a size such as `4MiB`, `64k` (both powers of 1024), `10MB` (of 1000) or `4096`.
-pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
+pub fn parse_size(text: &str) -> Result<u64, String> {
     scaled(text, &SIZE_UNITS)
         .ok_or_else(|| "must be a size such as 4MiB, 64k or a number of bytes".into())
 }
 
 /// A duration such as `5s`, `250ms`, `2m` or `1h`. A number needs its unit.
-pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
     scaled(text, &DURATION_UNITS)
         .map(Duration::from_millis)
         .ok_or_else(|| "must be a duration with its unit, such as 250ms, 5s or 2m".into())
 }
 
 /// The shortest exact form of a number of bytes, such as `4MiB`.
-pub(crate) fn show_size(bytes: u64) -> String {
+pub fn show_size(bytes: u64) -> String {
     SIZE_UNITS[..3]
         .iter()
         .find(|(_, factor)| bytes >= *factor && bytes.is_multiple_of(*factor))
@@ -46,7 +46,7 @@ pub(crate) fn show_size(bytes: u64) -> String {
 }
 
 /// The shortest exact form of a duration in whole milliseconds, such as `5s`.
-pub(crate) fn show_duration(duration: Duration) -> String {
+pub fn show_duration(duration: Duration) -> String {
     let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     DURATION_UNITS
         .iter()
