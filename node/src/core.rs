@@ -13,6 +13,7 @@ mod links;
 mod mesh;
 mod output;
 mod rights;
+mod rules;
 
 use std::collections::{HashMap, VecDeque};
 
@@ -29,6 +30,7 @@ use crate::kept::Kept;
 use crate::mesh::Mesh;
 pub use crate::output::Output;
 use crate::queues::{self, Queues};
+use crate::rules::MeshRules;
 use crate::services::{self, Services};
 
 /// The limits of a core.
@@ -50,6 +52,7 @@ pub struct Core {
     services: Services,
     queues: Queues,
     kept: Kept,
+    rules: MeshRules,
     clients: HashMap<ClientId, ClientKind, FixedState>,
     /// Clients with a permission rule.
     restricted: HashMap<ClientId, Restricted, FixedState>,
@@ -68,6 +71,7 @@ impl Core {
             services: Services::new(me, limits.services),
             queues: Queues::new(me, limits.queues),
             kept: Kept::new(me),
+            rules: MeshRules::new(me),
             clients: HashMap::default(),
             restricted: HashMap::default(),
             outputs: VecDeque::new(),
@@ -100,6 +104,11 @@ impl Core {
         &self.kept
     }
 
+    /// The rules of all members, read-only.
+    pub fn rules(&self) -> &MeshRules {
+        &self.rules
+    }
+
     /// Handles an input.
     pub fn handle(&mut self, input: Input<'_>, now: Time) {
         self.enter(now);
@@ -108,7 +117,11 @@ impl Core {
         }
         match input {
             Input::Clock(wall) => self.kept.handle_clock(wall, now),
-            Input::Topology(topology) => self.take_topology(topology),
+            Input::Topology(topology) => {
+                self.rules.handle_record(&topology.record);
+                self.take_topology(topology);
+                self.review_rules();
+            }
             Input::Joined => {
                 self.kept.handle_joined(now);
                 self.router.handle_joined(now);
@@ -221,6 +234,7 @@ impl Core {
         let is_due = |deadline: Option<Time>| deadline.is_some_and(|at| at <= now);
         if self.router.queries().next_deadline() <= now {
             self.router.handle_timeout(now);
+            self.review_rules();
         }
         if is_due(self.queues.next_deadline()) {
             self.queues.handle_timeout(now);
@@ -231,17 +245,5 @@ impl Core {
         if is_due(self.services.next_deadline()) {
             self.services.handle_timeout(now);
         }
-    }
-
-    fn take_rules(&mut self, rules: &Rules<'_>) {
-        let router = &mut self.router;
-        router.handle_queue_budget(rules.queue_budget, self.now);
-        router.handle_queue_rules(rules.queue, rules.queue_rules, self.now);
-        router.handle_topic_rules(rules.topics);
-        self.kept
-            .handle_rules(rules.topics, rules.kept_size, self.now);
-        self.services.handle_rules(rules.services);
-        self.services.handle_topic_rules(rules.topics);
-        self.queues.handle_rules(rules.queues);
     }
 }

@@ -24,7 +24,7 @@ use crate::link::timing::JOIN_TIMEOUT;
 use crate::metrics::DATA_LAG;
 use crate::report::Event;
 use crate::view::View;
-use crate::{edge, link};
+use crate::{differing, edge, link};
 
 /// How many queries may wait for the data thread.
 const QUERIES: usize = 64;
@@ -148,6 +148,7 @@ async fn run(
     spawn_local(follow_view(Rc::clone(&hub), settings.view.clone()));
     spawn_local(keep_time(Rc::clone(&hub)));
     spawn_local(pass_events(Rc::clone(&hub), settings.events));
+    spawn_local(differing::report(Rc::clone(&hub)));
     spawn_local(join(Rc::clone(&hub), settings.view));
     loop {
         tokio::select! {

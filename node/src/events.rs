@@ -35,11 +35,13 @@ pub(crate) enum Kind {
     NodeReady,
     NodeReloaded,
     NodeLeaving,
+    SettingsDiffer,
+    SettingsAgree,
 }
 
 impl Kind {
     /// Every kind with its name: what follows `$zmesh.event.` in its topic.
-    pub(crate) const ALL: [(&'static str, Self); 15] = [
+    pub(crate) const ALL: [(&'static str, Self); 17] = [
         ("member.discovered", Self::MemberDiscovered),
         ("member.restarted", Self::MemberRestarted),
         ("member.suspected", Self::MemberSuspected),
@@ -55,6 +57,8 @@ impl Kind {
         ("node.ready", Self::NodeReady),
         ("node.reloaded", Self::NodeReloaded),
         ("node.leaving", Self::NodeLeaving),
+        ("settings.differ", Self::SettingsDiffer),
+        ("settings.agree", Self::SettingsAgree),
     ];
 
     fn name(self) -> &'static str {
@@ -65,7 +69,7 @@ impl Kind {
     fn is_warning(self) -> bool {
         matches!(
             self,
-            Self::MemberDead | Self::SlowFull | Self::SlowDisconnected
+            Self::MemberDead | Self::SlowFull | Self::SlowDisconnected | Self::SettingsDiffer
         )
     }
 }

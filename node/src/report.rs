@@ -1,6 +1,7 @@
 //! The JSON types of the HTTP API. Fields are added, but never renamed, because scripts rely on
 //! them.
 
+mod differences;
 mod mesh;
 mod queues;
 mod services;
@@ -10,6 +11,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use differences::{Difference, Differences, SettingValue};
 pub use mesh::{
     Event, Events, Explain, ExplainNode, Hop, LastDrop, Latency, Mesh, MeshNode, Overview, Reach,
     ReachAttempt, RequestStep, RequestTrace, Topic, Topics, Trace,

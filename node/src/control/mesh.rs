@@ -11,6 +11,7 @@ use axum::http::{Method, StatusCode, header};
 use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream;
+use serde::Serialize;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 
 use super::Shared;
@@ -50,6 +51,15 @@ impl Default for MeshCache {
             streams: Arc::new(Semaphore::new(STREAMS)),
         }
     }
+}
+
+/// The answer about the whole mesh.
+#[derive(Serialize)]
+struct MeshAnswer {
+    #[serde(flatten)]
+    mesh: report::Mesh,
+    #[serde(flatten)]
+    settings: report::Differences,
 }
 
 /// The state of the data thread at one moment.
@@ -156,8 +166,11 @@ async fn mesh_json(shared: &Shared) -> Option<Bytes> {
     {
         return Some(json.clone());
     }
-    let json = serde_json::to_vec(&gather(shared).await?).ok()?;
-    let json = Bytes::from(json);
+    let mesh = gather(shared).await?;
+    let ask = |hub: &Hub| hub.read(|core| core.rules().differences(hub.now()));
+    let differences = shared.data.ask(ask).await?;
+    let settings = report::Differences { differences };
+    let json = Bytes::from(serde_json::to_vec(&MeshAnswer { mesh, settings }).ok()?);
     *last = Some((Instant::now(), json.clone()));
     Some(json)
 }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::Core;
-use crate::forward::{BadMessage, Instance, Time};
+use crate::forward::{BadMessage, Instance, Message, Time};
 use crate::link::wire::Carried;
 use crate::mesh::LinkEvent;
 
@@ -24,6 +24,16 @@ impl Core {
     /// The next message for the link that this node dialed. After a break, unacked messages come
     /// first.
     pub fn take_message(&mut self, peer: Instance, turn: &mut Turn) -> Option<Rc<Carried>> {
+        if !self.router.queries().is_linked(peer) {
+            return None;
+        }
+        if let Some(again) = self.router.take_resend(peer) {
+            return Some(again);
+        }
+        // The peer must know the rules before it gets anything that they apply to.
+        if let Some(rules) = self.next_rules(peer) {
+            return self.router.number(peer, rules);
+        }
         let Self {
             router,
             services,
@@ -31,12 +41,6 @@ impl Core {
             kept,
             ..
         } = self;
-        if !router.queries().is_linked(peer) {
-            return None;
-        }
-        if let Some(again) = router.take_resend(peer) {
-            return Some(again);
-        }
         let mut request = || services.take_message(peer).map(Carried::Request);
         let mut task = || queues.take_message(peer).map(Carried::Queue);
         let mut kept = || kept.take_message(peer).map(Carried::Kept);
@@ -71,6 +75,7 @@ impl Core {
             Some(Carried::Request(message)) => self.services.handle_message(peer, message, now),
             Some(Carried::Queue(message)) => self.queues.handle_message(peer, message, now),
             Some(Carried::Kept(message)) => self.kept.handle_message(peer, message, now),
+            Some(Carried::Core(Message::Rules(members))) => self.take_member_rules(peer, members),
             _ => {}
         }
         Ok(())

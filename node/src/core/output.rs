@@ -29,7 +29,10 @@ impl Core {
     fn pass(&mut self, inner: Inner) {
         let (router, now) = (&mut self.router, self.now);
         match inner {
-            Inner::Began(peer) => self.begin_session(peer),
+            Inner::Began(peer) => {
+                self.rules.handle_session(peer);
+                self.begin_session(peer);
+            }
             Inner::Published {
                 client,
                 id,

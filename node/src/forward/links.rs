@@ -256,6 +256,7 @@ impl Router {
                 }
                 Ok(())
             }
+            Some(rules @ Message::Rules(_)) => return Ok(Some(Carried::Core(rules))),
             Some(Message::Clients(states)) => {
                 self.standby.handle_message(context, from, states);
                 Ok(())

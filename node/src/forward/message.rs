@@ -10,6 +10,7 @@ use super::catching_up::Page;
 use super::interest::Change;
 use super::parts::Part;
 use super::standby::ClientState;
+use crate::rules::MemberRules;
 
 /// A message between two nodes. All except [`Message::Begin`] and [`Message::Ack`] have sequence
 /// numbers.
@@ -79,6 +80,8 @@ pub enum Message {
     Clients(Vec<ClientState>),
     /// Kept messages for a new subscriber.
     Page(Page),
+    /// The rules of the sender, or of other members.
+    Rules(Vec<MemberRules>),
 }
 
 /// A member, as another one knows it.

@@ -8,6 +8,7 @@ mod mesh;
 mod queues;
 mod recorded;
 mod rights;
+mod rules;
 mod services;
 mod support;
 mod work_queues;
