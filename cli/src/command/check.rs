@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::ValueEnum;
 use serde::Serialize;
-use zmesh_node::report::{Drain, Mesh};
+use zmesh_node::report::{Differences, Drain, Mesh};
 
 use crate::address::Address;
 use crate::args::{Target, duration};
@@ -36,7 +36,8 @@ WARNING   more members than --members; a suspect member; a joining member; a sub
           is full, or dropped messages within the last minute; messages dropped during the check
           because of a client's fault or a queue's policy; tasks in a work queue without workers;
           new dead letters during the check; a work queue without a complete replica for a minute;
-          a drain that has used half of --drain-timeout
+          a drain that has used half of --drain-timeout; [[topic]] rules, [[work-queue]] rules or
+          kept-size that differ between members
 UNKNOWN   the address is not that of a zmesh node of this version, the arguments are invalid, or a
           key file cannot be read
 
@@ -180,12 +181,17 @@ fn snapshot(node: &Address) -> Result<Snapshot, Finding> {
             return Err(Finding::new("node", level, "", format!("{error:#}")));
         }
     };
-    let mesh: Mesh = http::read(node, &body)
-        .map_err(|error| Finding::new("node", Level::Unknown, "", format!("{error:#}")))?;
+    let unknown = |error| Finding::new("node", Level::Unknown, "", format!("{error:#}"));
+    let mesh: Mesh = http::read(node, &body).map_err(unknown)?;
+    let Differences { differences } = http::read(node, &body).map_err(unknown)?;
     let leaving = mesh.nodes.iter().filter_map(|it| it.overview.as_ref());
     let leaving = leaving.filter(|it| it.node.state == "leaving");
     let drains = leaving.filter_map(|it| drain(&it.node.client)).collect();
-    Ok(Snapshot { mesh, drains })
+    Ok(Snapshot {
+        mesh,
+        drains,
+        differences,
+    })
 }
 
 /// The progress of a node's drain, from the node itself.

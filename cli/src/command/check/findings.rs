@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
-use zmesh_node::report::{Drain, Mesh, Node, Overview};
+use zmesh_node::report::{Difference, Drain, Mesh, Node, Overview};
 
 use super::{Level, queues};
 use crate::output::{bytes, counted, thousands};
 
 /// All checks, in the order of the output.
-pub(super) const CHECKS: [&str; 11] = [
+pub(super) const CHECKS: [&str; 12] = [
     "node",
     "members",
     "views",
@@ -21,6 +21,7 @@ pub(super) const CHECKS: [&str; 11] = [
     "copies",
     "dead_tasks",
     "drains",
+    "settings",
 ];
 
 /// Drop reasons that neither a client nor a queue's policy causes.
@@ -34,6 +35,7 @@ pub(super) struct Snapshot {
     pub(super) mesh: Mesh,
     /// The drains of the nodes that are leaving.
     pub(super) drains: Vec<Drain>,
+    pub(super) differences: Vec<Difference>,
 }
 
 /// A problem.
@@ -97,6 +99,7 @@ fn now(snapshot: &Snapshot, members: Option<u32>) -> Vec<Finding> {
     }
     found.extend(mesh.queues.iter().flat_map(queues::problems_of));
     found.extend(snapshot.drains.iter().filter_map(hanging));
+    found.extend(snapshot.differences.iter().map(differing));
     found
 }
 
@@ -214,6 +217,20 @@ fn hanging(drain: &Drain) -> Option<Finding> {
     Some(Finding::new("drains", level, &drain.node, text))
 }
 
+/// The rule of an absent member is only mentioned: it also remains for a while after a rolling
+/// update has removed it.
+fn differing(difference: &Difference) -> Finding {
+    let level = match difference.ends_in_seconds {
+        Some(_) => Level::Ok,
+        None => Level::Warning,
+    };
+    let subject = match difference.prefix.as_ref().or(difference.queue.as_ref()) {
+        Some(name) => format!("{} of {name}", difference.setting),
+        None => difference.setting.clone(),
+    };
+    Finding::new("settings", level, subject, &difference.text)
+}
+
 /// Messages dropped between two snapshots, by reason. A counter that fell belongs to a new process.
 pub(super) fn dropped_between(first: &Mesh, second: &Mesh) -> BTreeMap<String, u64> {
     let mut dropped = BTreeMap::new();
@@ -290,8 +307,11 @@ mod tests {
             nodes: names.iter().map(node).collect(),
             ..Mesh::default()
         };
-        let drains = Vec::new();
-        Snapshot { mesh, drains }
+        Snapshot {
+            mesh,
+            drains: Vec::new(),
+            differences: Vec::new(),
+        }
     }
 
     fn overview(snapshot: &mut Snapshot, node: usize) -> &mut Overview {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use zmesh_node::report::Difference;
+
 use super::survey::Survey;
 use super::{Diagnosis, Finding};
 
@@ -23,7 +25,12 @@ pub(super) fn judge(survey: &Survey, diagnosis: &mut Diagnosis) {
     diagnosis.problems.extend(links(survey));
     diagnosis.notes.extend(members(survey));
     diagnosis.notes.extend(versions(survey));
-    diagnosis.notes.extend(settings(survey));
+    for difference in &survey.differences {
+        judge_difference(difference, diagnosis);
+    }
+    if survey.differences.is_empty() {
+        diagnosis.notes.extend(settings(survey));
+    }
     diagnosis.notes.extend(clocks(survey));
     diagnosis.notes.extend(refused(survey));
 }
@@ -93,6 +100,27 @@ fn versions(survey: &Survey) -> Option<Finding> {
     ))
 }
 
+fn judge_difference(difference: &Difference, diagnosis: &mut Diagnosis) {
+    let (list, remedy) = match (&difference.applies, difference.ends_in_seconds) {
+        (Some(_), None) => (
+            &mut diagnosis.problems,
+            "give all nodes the same [[topic]] rules, and reload them: a rule ends an hour after \
+             the last node that has it is gone",
+        ),
+        (Some(_), Some(_)) => (
+            &mut diagnosis.notes,
+            "if the rule should stay, add it to the other nodes before then, and reload them",
+        ),
+        (None, _) => (
+            &mut diagnosis.notes,
+            "each node applies its own value to what it stores: give all nodes the same one, and \
+             reload them",
+        ),
+    };
+    list.push(Finding::new(&difference.text, remedy));
+}
+
+/// Settings that the nodes do not tell each other, and those of earlier versions.
 fn settings(survey: &Survey) -> Option<Finding> {
     let hashes = survey.seen.iter().filter_map(|seen| {
         let metrics = seen.metrics.as_deref()?;
@@ -200,6 +228,7 @@ mod tests {
         };
         Survey {
             mesh,
+            differences: Vec::new(),
             reaches: Vec::new(),
             seen,
             other_nodes: Vec::new(),

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::thread;
 
 use anyhow::{Result, bail};
-use zmesh_node::report::{Mesh, Node, Reach};
+use zmesh_node::report::{Difference, Differences, Mesh, Node, Reach};
 
 use crate::address::Address;
 use crate::date;
@@ -21,6 +21,8 @@ const MANY: usize = 20;
 /// The collected data.
 pub(super) struct Survey {
     pub(super) mesh: Mesh,
+    /// The settings that differ between members.
+    pub(super) differences: Vec<Difference>,
     /// Each living member's attempts to reach the others, or why it did not answer.
     pub(super) reaches: Vec<(String, Result<Reach, String>)>,
     /// The living members as seen from this machine.
@@ -63,6 +65,7 @@ impl Survey {
             Answer::No(reason) => bail!("{node} has no answer: {}: try again", printable(&reason)),
         };
         let mesh: Mesh = http::read(node, &body)?;
+        let Differences { differences } = http::read(node, &body)?;
         let nodes: Vec<(String, Node)> = mesh.nodes.iter().map(|it| of_member(&mesh, it)).collect();
         if std::io::stderr().is_terminal() && nodes.len() > MANY {
             eprintln!("asking {} members", nodes.len());
@@ -75,6 +78,7 @@ impl Survey {
         let other_nodes = each(others, |address| (address.clone(), other_node(address)));
         Ok(Self {
             mesh,
+            differences,
             reaches,
             seen,
             other_nodes,

@@ -260,6 +260,7 @@ mod tests {
         Survey {
             mesh: Mesh::default(),
             reaches: reaches.collect(),
+            differences: Vec::new(),
             seen: Vec::new(),
             other_nodes: Vec::new(),
         }

@@ -13,18 +13,19 @@ const SEEN = {
 };
 
 const BAD = new Set(["member.dead", "member.suspected", "link.down", "slow.full"]);
-BAD.add("slow.disconnected");
+BAD.add("slow.disconnected").add("settings.differ");
 
 function key(event) {
   if (event.event === "owner.moved") {
     const { hash, cause } = event.fields ?? {};
     return JSON.stringify([event.event, hash, cause]);
   }
+  if (event.event === "settings.differ") return JSON.stringify([event.event, event.text]);
   return JSON.stringify([event.event, event.subject]);
 }
 
 /// Whether several nodes may report the same event.
-const shared = (event) => /^(member|link|owner)\./.test(event.event);
+const shared = (event) => /^(member|link|owner|settings)\./.test(event.event);
 
 function say({ event, subject, text, fields, nodes }) {
   const by = [...nodes].sort();

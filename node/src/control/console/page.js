@@ -36,6 +36,9 @@ const WORK_CHARTS = [
 /// From this part of their memory on, last values may soon be evicted.
 const KEPT_FULL = 0.9;
 
+/// More differing settings would push the rest of the page out of sight.
+const MOST_DIFFERENCES = 4;
+
 /// Charts in which anything above zero is bad.
 const BAD = new Set(["dropped", "failed"]);
 
@@ -158,7 +161,7 @@ export class Page {
     const many = (number, what) => `${number || "no"} ${what}${number === 1 ? "" : "s"}`;
     facts.push([!slow, "slow", many(slow, "slow subscriber")]);
     if (paused) facts.push([false, "paused", `${many(paused, "publisher")} throttled`]);
-    facts.push(...this.work.facts(this.mesh), ...this.keptFacts());
+    facts.push(...this.work.facts(this.mesh), ...this.keptFacts(), ...this.settingsFacts());
     for (const [good, name, said] of facts) this.fact(name, good, said);
     const told = new Set(facts.map(([, name]) => `fact-${name}`));
     for (const item of [...byId("health").children]) if (!told.has(item.id)) item.remove();
@@ -172,6 +175,14 @@ export class Page {
     if (!used.length) return [];
     const { name, part } = used.reduce((one, other) => (other.part > one.part ? other : one));
     return [[part < KEPT_FULL, "kept", `last values take ${percent(part)} of their memory at ${name}`]];
+  }
+
+  /// The settings that differ between members.
+  settingsFacts() {
+    const all = this.mesh.differences ?? [];
+    const texts = all.slice(0, MOST_DIFFERENCES).map((it) => it.text);
+    if (all.length > texts.length) texts.push("more settings differ: see zmesh doctor");
+    return texts.map((text, at) => [false, `settings-${at}`, text]);
   }
 
   fact(name, good, text) {
