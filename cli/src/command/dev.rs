@@ -2,8 +2,10 @@
 
 mod child;
 mod demo;
+mod flags;
 
 use std::net::TcpListener;
+use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
@@ -16,6 +18,7 @@ use crate::output::{Align::*, Printing, Table};
 use crate::{signals, stderr};
 use child::{Child, Event};
 pub(crate) use child::{Ready, node_command};
+use flags::{Flags, quoted};
 
 /// Timeout until the nodes have found each other.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -31,6 +34,7 @@ Examples:
   zmesh dev                      three nodes, clients connect to port 5555, 5565 or 5575
   zmesh dev --demo               with made-up stock quotes to look at
   zmesh dev --nodes 5 --port 0   five nodes on free ports
+  zmesh dev --config zmesh.toml  all nodes with the rules and limits in this file
   zmesh dev --key mesh.key_secret
                                  an encrypted mesh: `zmesh key mesh` makes the key
 
@@ -46,6 +50,10 @@ pub(crate) struct DevArgs {
     /// Client port of the first node. Each next node uses ports 10 higher. 0: free ports
     #[arg(long, default_value_t = 5555)]
     port: u16,
+    /// TOML file with settings for all nodes. Its name, addresses, seeds, log and drain-timeout are
+    /// ignored
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     /// Publish sample stock quotes at all nodes
     #[arg(long)]
     demo: bool,
@@ -59,6 +67,7 @@ pub(crate) struct DevArgs {
 
 pub(crate) fn run(args: &DevArgs) -> Result<Outcome> {
     stderr::start();
+    let flags = Flags::new(args)?;
     let ports = client_ports(args)?;
     let (events, inbox) = channel();
     let on_signal = events.clone();
@@ -66,6 +75,7 @@ pub(crate) fn run(args: &DevArgs) -> Result<Outcome> {
     signals::on_stop(move || drop(on_signal.send(Event::Stop)))?;
     let mut mesh = Mesh {
         children: Vec::new(),
+        flags,
         inbox,
     };
     let done = mesh.run(args, &ports, &events);
@@ -101,8 +111,7 @@ fn client_ports(args: &DevArgs) -> Result<Vec<u16>> {
 /// no key.
 fn key_flag(args: &DevArgs) -> String {
     let key = args.key.as_deref();
-    let quoted = key.and_then(|file| shlex::try_quote(file).ok());
-    quoted.map_or(String::new(), |file| format!(" --key {file}"))
+    key.map_or(String::new(), |file| format!(" --key {}", quoted(file)))
 }
 
 fn all_ready(children: &[Child]) -> bool {
@@ -125,6 +134,7 @@ fn all_agree(children: &[Child]) -> bool {
 /// The nodes and their events.
 struct Mesh {
     children: Vec<Child>,
+    flags: Flags,
     inbox: Receiver<Event>,
 }
 
@@ -133,7 +143,7 @@ impl Mesh {
     fn run(&mut self, args: &DevArgs, ports: &[u16], events: &Sender<Event>) -> Result<()> {
         // The first node starts without seeds; its gossip address is the seed of the others.
         self.children
-            .push(Child::start(0, ports[0], None, args, events)?);
+            .push(Child::start(0, ports[0], None, &self.flags, events)?);
         if !self.wait_until(all_ready)? {
             return Ok(());
         }
@@ -142,7 +152,7 @@ impl Mesh {
             .as_ref()
             .map(|ready| ready.gossip.clone());
         for (number, port) in ports.iter().enumerate().skip(1) {
-            let child = Child::start(number, *port, seed.as_deref(), args, events)?;
+            let child = Child::start(number, *port, seed.as_deref(), &self.flags, events)?;
             self.children.push(child);
         }
         if self.wait_until(all_ready)? && self.wait_until(all_agree)? {
@@ -197,10 +207,8 @@ impl Mesh {
                 Ok(Event::Ended(number)) => {
                     let child = &mut self.children[number];
                     stderr::print(&format!("{}; start it again with:", child.how_it_ended()));
-                    stderr::print(&format!(
-                        "  {}",
-                        child.command_line(&ready, &key_flag(args))
-                    ));
+                    let command = self.flags.command_line(&ready[number], &ready);
+                    stderr::print(&format!("  {command}"));
                     ensure!(!self.all_ended(), "all nodes have ended");
                 }
                 Ok(Event::Ready(..)) => {}
@@ -229,7 +237,7 @@ impl Mesh {
                 child.pid().to_string(),
             ]);
         }
-        let program = child::program();
+        let program = quoted(&child::program());
         let first = ready.first().map_or("", |ready| ready.client.as_str());
         let last = ready.last().map_or("", |ready| ready.client.as_str());
         let key = key_flag(args);

@@ -7,17 +7,15 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 
-use super::DevArgs;
+use super::flags::{Flags, ports_from};
 use crate::{output, stderr};
 
 /// Colours of the names, in turn.
 const COLOURS: [&str; 6] = ["36", "33", "35", "32", "34", "31"];
-/// A short drain timeout, so that the mesh also ends soon if a client does not read.
-const DRAIN_TIMEOUT: &str = "5s";
 /// Longer log lines are split.
 const MAX_LINE_BYTES: u64 = 64 * 1024;
 /// Variables that would give two nodes the same name or address.
-const OWN_VARIABLES: [&str; 9] = [
+pub(super) const OWN_VARIABLES: [&str; 9] = [
     "ZMESH_NAME",
     "ZMESH_PORT",
     "ZMESH_GOSSIP_PORT",
@@ -31,7 +29,7 @@ const OWN_VARIABLES: [&str; 9] = [
 
 /// Variables with keys. The mesh has no key unless `zmesh dev` is given one: a key that the shell
 /// sets for other commands would lock clients out.
-const SECURITY_VARIABLES: [&str; 6] = [
+pub(super) const SECURITY_VARIABLES: [&str; 6] = [
     "ZMESH_KEY",
     "ZMESH_CLIENTS",
     "ZMESH_CLIENT",
@@ -101,7 +99,7 @@ impl Child {
         number: usize,
         port: u16,
         seed: Option<&str>,
-        args: &DevArgs,
+        flags: &Flags,
         events: &Sender<Event>,
     ) -> Result<Self> {
         let name = format!("node{}", number + 1);
@@ -109,15 +107,8 @@ impl Child {
         for variable in SECURITY_VARIABLES {
             command.env_remove(variable);
         }
-        let port_text = port.to_string();
-        command.args(["--stop-with-stdin", "--name", &name, "--port", &port_text]);
-        command.args(["--log", &args.log, "--drain-timeout", DRAIN_TIMEOUT]);
-        if let Some(key) = &args.key {
-            command.args(["--key", key]);
-        }
-        if let Some(seed) = seed {
-            command.args(["--seed", seed]);
-        }
+        command.arg("--stop-with-stdin");
+        command.args(flags.of_node(&name, ports_from(port), seed.as_slice()));
         apart_from_terminal(&mut command);
         command
             .stdin(Stdio::piped())
@@ -170,25 +161,6 @@ impl Child {
     pub(super) fn wait_for_log(&self, deadline: Instant) {
         let left = deadline.saturating_duration_since(Instant::now());
         let _ = self.log_end.recv_timeout(left);
-    }
-
-    /// The command that starts the node again, without this program as its parent.
-    pub(super) fn command_line(&self, all: &[Ready], key: &str) -> String {
-        let port = self
-            .ready
-            .as_ref()
-            .and_then(|ready| ready.client.rsplit_once(':'));
-        let port = port.map_or("", |(_, port)| port);
-        // All others are seeds, because any of them may be down by then.
-        let seeds = all.iter().filter(|ready| ready.name != self.name);
-        let seeds: Vec<&str> = seeds.map(|ready| ready.gossip.as_str()).collect();
-        let seed = if seeds.is_empty() { "" } else { " --seed " };
-        format!(
-            "{} node --name {} --port {port}{key}{seed}{}",
-            program(),
-            self.name,
-            seeds.join(",")
-        )
     }
 
     /// Closes stdin, which stops the node.

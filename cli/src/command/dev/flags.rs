@@ -1,0 +1,169 @@
+//! The flags of the nodes of `zmesh dev`, and the command that starts an equal node by hand.
+
+use std::ffi::OsString;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use zmesh_node::Config;
+
+use super::DevArgs;
+use super::child::{OWN_VARIABLES, Ready, SECURITY_VARIABLES, program};
+use crate::settings::catalogue::SETTINGS;
+use crate::settings::{Settings, Sources};
+
+/// A short drain timeout, so that the mesh also ends soon if a client does not read.
+const DRAIN_TIMEOUT: &str = "5s";
+
+/// What all nodes have in common.
+pub(super) struct Flags {
+    common: Vec<String>,
+    /// The settings in the file, or the defaults.
+    file: Config,
+}
+
+impl Flags {
+    /// Fails if the configuration file is invalid.
+    pub(super) fn new(args: &DevArgs) -> Result<Self> {
+        let mut flags = Self {
+            common: Vec::new(),
+            file: Config::named(""),
+        };
+        if let Some(path) = &args.config {
+            flags.read(path, args)?;
+        }
+        if let Some(key) = &args.key {
+            flags.add("--key", key);
+        }
+        flags.add("--log", &args.log);
+        flags.add("--drain-timeout", DRAIN_TIMEOUT);
+        Ok(flags)
+    }
+
+    fn add(&mut self, flag: &str, value: &str) {
+        self.common.extend([flag.into(), value.into()]);
+    }
+
+    fn read(&mut self, path: &Path, args: &DevArgs) -> Result<()> {
+        let settings = Settings::without_files(&Sources {
+            file: Some(path.into()),
+            ..Sources::default()
+        })?;
+        ensure!(
+            settings.key_files.keys.is_empty() || args.key.is_some(),
+            "{} names a key, which this command needs, too: give it with --key FILE",
+            path.display()
+        );
+        // The node may be started again in another folder.
+        let path = std::path::absolute(path).context("cannot find the current folder")?;
+        let path = path
+            .to_str()
+            .context("the path of --config is not UTF-8 text: move the file")?;
+        self.add("--config", path);
+        // The file may be that of a real mesh, and this one stays on this machine.
+        let local = self.file.bind;
+        self.file = settings.node;
+        if self.file.bind != local {
+            self.add("--bind", &local.to_string());
+        }
+        if self.file.advertise.is_some() {
+            self.add("--advertise", &local.to_string());
+        }
+        Ok(())
+    }
+
+    /// The flags of one node. `ports` are those for clients, gossip and links.
+    pub(super) fn of_node(&self, name: &str, ports: [u16; 3], seeds: &[&str]) -> Vec<String> {
+        let mut flags = vec!["--name".into(), name.into()];
+        flags.extend(["--port".into(), ports[0].to_string()]);
+        let in_file = [self.file.gossip_port, self.file.link_port];
+        for (at, flag) in [(1, "--gossip-port"), (2, "--link-port")] {
+            if ports[at] != ports_from(ports[0])[at] || in_file[at - 1].is_some() {
+                flags.extend([flag.into(), ports[at].to_string()]);
+            }
+        }
+        // An empty list also replaces the file's seeds.
+        if !seeds.is_empty() || !self.file.seeds.is_empty() {
+            flags.extend(["--seed".into(), seeds.join(",")]);
+        }
+        flags.extend(self.common.iter().cloned());
+        flags
+    }
+
+    /// The command that starts a node again, without this program as its parent, quoted for the
+    /// shell. It works with and without this program's variables.
+    pub(super) fn command_line(&self, node: &Ready, all: &[Ready]) -> String {
+        let port = |address: &String| address.rsplit_once(':')?.1.parse().ok();
+        let ports = [&node.client, &node.gossip, &node.link].map(|it| port(it).unwrap_or(0));
+        // All others are seeds, because any of them may be down by then.
+        let seeds = all.iter().filter(|other| other.name != node.name);
+        let seeds: Vec<&str> = seeds.map(|other| &*other.gossip).collect();
+        let mut words = without_withheld_variables();
+        words.push("node".into());
+        words.extend(self.of_node(&node.name, ports, &seeds));
+        words.extend(inherited_settings());
+        let words: Vec<String> = words.iter().map(|it| quoted(it)).collect();
+        words.join(" ")
+    }
+}
+
+/// The three ports of a node with this client port.
+pub(super) fn ports_from(port: u16) -> [u16; 3] {
+    [0, 1, 2].map(|offset| {
+        if port == 0 {
+            0
+        } else {
+            port.saturating_add(offset)
+        }
+    })
+}
+
+/// A word for the shell.
+pub(super) fn quoted(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:,=".contains(c);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        return word.into();
+    }
+    let quoted = shlex::try_quote(word);
+    quoted
+        .expect("arguments and variables contain no NUL")
+        .into()
+}
+
+/// The variables that the nodes do not inherit.
+fn withheld() -> impl Iterator<Item = &'static str> {
+    OWN_VARIABLES.into_iter().chain(SECURITY_VARIABLES)
+}
+
+/// The value of a variable. An empty one counts as unset.
+fn variable(name: &str) -> Option<OsString> {
+    std::env::var_os(name).filter(|it| !it.is_empty())
+}
+
+/// The words that run this program without those variables, which the user's shell may set.
+fn without_withheld_variables() -> Vec<String> {
+    let set = withheld().filter(|name| cfg!(unix) && variable(name).is_some());
+    let mut words: Vec<String> = set.flat_map(|name| ["-u".into(), name.into()]).collect();
+    if !words.is_empty() {
+        words.insert(0, "env".into());
+    }
+    words.push(program());
+    words
+}
+
+/// The settings that the nodes inherit as variables, as flags: every shell accepts these.
+fn inherited_settings() -> Vec<String> {
+    let mut flags = Vec::new();
+    for setting in SETTINGS.iter().filter(|it| it.name != "drain-timeout") {
+        let name = setting.variable();
+        let Some(value) = variable(&name).filter(|_| withheld().all(|it| it != name)) else {
+            continue;
+        };
+        let value = value.to_string_lossy();
+        let values = match setting.repeated {
+            true => value.split(',').map(str::trim).collect(),
+            false => vec![&*value],
+        };
+        flags.extend(values.iter().map(|it| format!("--{}={it}", setting.name)));
+    }
+    flags
+}
