@@ -15,6 +15,7 @@ mod dead_hosts;
 mod deaths;
 mod descriptors;
 mod detection;
+mod differing_rules;
 mod drain;
 mod examples;
 mod foreign_pages;
