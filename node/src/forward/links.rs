@@ -6,6 +6,7 @@ use super::batch::Batch;
 use super::message::Message;
 use super::origin::Waiting;
 use super::parts::Joined;
+use super::peers::Slot;
 use super::router::Router;
 use super::session::OnAck;
 use super::{Amount, ClientId, Instance, Time};
@@ -216,13 +217,7 @@ impl Router {
         let received = &mut self.receiver.received;
         if let Carried::Core(Message::Begin { epoch, next }) = message {
             if received.begin(from, epoch, next)? {
-                let peer = context.peers.get_mut(slot);
-                peer.joined_parts = Joined::default();
-                // It has resumed its publishers when it ended the last session.
-                peer.due.pause = true;
-                context.outputs.push_back(Output::Link(from));
-                in_flight.give_again(from);
-                self.propagate();
+                self.handle_new_session(from, slot);
             }
             return Ok(None);
         }
@@ -268,6 +263,17 @@ impl Router {
         };
         self.propagate();
         handled.map(|()| None)
+    }
+
+    /// A peer has begun a new session to this node.
+    fn handle_new_session(&mut self, from: Instance, slot: Slot) {
+        let peer = self.context.peers.get_mut(slot);
+        peer.joined_parts = Joined::default();
+        // It has resumed its publishers when it ended the last session.
+        peer.due.pause = true;
+        self.context.outputs.push_back(Output::Link(from));
+        self.origin.in_flight.give_again(from);
+        self.propagate();
     }
 
     /// An origin has sent messages to this node, as the owner of their topics.
