@@ -64,6 +64,10 @@ fn values_survive_while_the_only_node_with_the_rule_restarts() {
     mesh.nodes[2].signal("TERM");
     assert_eq!(mesh.nodes[2].wait_end(), Some(0));
     mesh.nodes[0].logged("1 at n3 (absent), 0 at n1 n2; 1 applies for another 60 min");
+    let (code, line) = wait::until("the others to agree", || {
+        Some(run(&mesh.nodes[0], &["check"])).filter(|(code, _)| *code != Some(2))
+    });
+    assert!(code == Some(0) && line.contains("n3 (absent)"), "{line}");
     // This node only hears of the rule from the others.
     let newcomer = Node::start(mesh.next_options().seed(&mesh.nodes[0].gossip));
     assert_eq!(values(&newcomer), TOPICS);

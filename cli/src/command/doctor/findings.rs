@@ -28,7 +28,9 @@ pub(super) fn judge(survey: &Survey, diagnosis: &mut Diagnosis) {
     for difference in &survey.differences {
         judge_difference(difference, diagnosis);
     }
-    if survey.differences.is_empty() {
+    // The hashes of the settings only add something if no named difference explains them.
+    let mut differences = survey.differences.iter();
+    if differences.all(|it| it.ends_in_seconds.is_some()) {
         diagnosis.notes.extend(settings(survey));
     }
     diagnosis.notes.extend(clocks(survey));
