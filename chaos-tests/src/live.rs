@@ -27,6 +27,7 @@ pub mod service;
 pub mod site;
 pub mod socket;
 pub mod sooner;
+pub mod state;
 #[cfg(target_os = "linux")]
 pub mod terminal;
 pub mod token;

@@ -7,6 +7,7 @@ pub mod plans;
 pub mod report;
 pub mod runner;
 pub mod saturation;
+mod state;
 pub mod table;
 
 use clap::Args;

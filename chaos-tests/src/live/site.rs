@@ -103,6 +103,15 @@ impl Site {
     /// Starts the nodes, and waits until they have the same view. The folder receives logs, records
     /// and events.
     pub fn start(plan: Plan, folder: &Path) -> Self {
+        Self::start_each(plan, folder, |_, options| options)
+    }
+
+    /// Starts nodes whose options this function changes. It also gets the host of the node.
+    pub fn start_each(
+        plan: Plan,
+        folder: &Path,
+        change: impl Fn(usize, Options) -> Options,
+    ) -> Self {
         let mut site = Self {
             network: Network::new(plan.hosts),
             nodes: Vec::new(),
@@ -121,7 +130,7 @@ impl Site {
             plan,
         };
         for host in 0..site.plan.hosts {
-            let options = site.options(host);
+            let options = change(host, site.options(host));
             site.nodes.push(Node::spawn(options));
         }
         site.nodes.iter_mut().for_each(Node::wait_ready);
@@ -294,13 +303,24 @@ impl Site {
     /// # Panics
     /// If its exit code reports lost messages.
     pub fn leave(&mut self, host: usize) {
+        self.begin_leaving(host);
+        let code = self.wait_left(host);
+        assert_eq!(code, Some(0), "the exit code of n{}", host + 1);
+    }
+
+    /// Drains a node without waiting.
+    pub fn begin_leaving(&mut self, host: usize) {
         self.log_event(format!("SIGTERM to n{}", host + 1));
         self.end_calm();
         self.nodes[host].signal("TERM");
+    }
+
+    /// Waits until a draining node has ended, and returns its exit code.
+    pub fn wait_left(&mut self, host: usize) -> Option<i32> {
         let code = self.nodes[host].wait_end();
         self.down.insert(host);
         self.log_event(format!("n{} has left: {code:?}", host + 1));
-        assert_eq!(code, Some(0), "the exit code of n{}", host + 1);
+        code
     }
 
     /// Pauses a node with SIGSTOP for this time. Its clients have to wait.

@@ -6,11 +6,14 @@ use super::cases::{CASES, Case, SOME};
 use super::detection::FIGURES;
 use super::limits::exceeded;
 use super::report::report;
+use super::state;
 use super::table::{Row, figures, table};
 use crate::live::site::Site;
 use crate::live::site::outcome::Outcome;
+use crate::live::state::Outcome as StateOutcome;
 use crate::page;
 use anyhow::{Context, Result, bail, ensure};
+use serde::de::DeserializeOwned;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -24,71 +27,114 @@ pub fn run(args: &LiveArgs) -> Result<()> {
         return run_alone(args, folder);
     }
     if args.list {
-        for case in CASES.iter().chain(&FIGURES) {
-            println!("{:20} {}", case.name, case.what);
+        for (name, what) in all_names() {
+            println!("{name:20} {what}");
         }
         return Ok(());
     }
-    let cases = asked_for(args)?;
+    let (cases, state_cases) = asked_for(args)?;
+    let rows = run_message_cases(&cases, args);
+    let state_rows = run_state_cases(&state_cases, args);
+    if !rows.is_empty() {
+        println!("{}{}\n", table(&rows), figures(&rows));
+        let command: Vec<String> = std::env::args().collect();
+        write(args, "live", &report(&command.join(" "), &rows, what))?;
+    }
+    if !state_rows.is_empty() {
+        let text = state::table::table(&state_rows);
+        print!("{text}");
+        write(args, "state", &text)?;
+    }
+    let bad = rows.iter().filter(|row| !row.is_good()).count()
+        + state_rows.iter().filter(|row| !row.is_good()).count();
+    let all = rows.len() + state_rows.len();
+    ensure!(bad == 0, "{bad} of {all} runs have violations");
+    Ok(())
+}
+
+fn run_message_cases(cases: &[&Case], args: &LiveArgs) -> Vec<Row> {
+    let mut rows = Vec::new();
+    for case in cases {
+        for number in 1..=args.runs {
+            let name = case.name;
+            eprintln!("{name}, {number} of {}: {}", args.runs, case.what);
+            let outcome = run_apart(name, args, |outcome: &mut Outcome| {
+                if args.timed() {
+                    outcome.complaints.extend(exceeded(case.limits, outcome));
+                }
+                &outcome.complaints
+            });
+            let outcome = outcome.map_err(|error| format!("{error:#}"));
+            rows.push(Row { name, outcome });
+        }
+    }
+    rows
+}
+
+fn run_state_cases(cases: &[&'static state::Case], args: &LiveArgs) -> Vec<state::table::Row> {
     let mut rows = Vec::new();
     for case in cases {
         for number in 1..=args.runs {
             eprintln!("{}, {number} of {}: {}", case.name, args.runs, case.what);
-            let name = case.name;
-            let outcome = run_apart(case, args).map_err(|error| format!("{error:#}"));
-            rows.push(Row { name, outcome });
+            let outcome = run_apart(case.name, args, |it: &mut StateOutcome| &it.complaints);
+            let outcome = outcome.map_err(|error| format!("{error:#}"));
+            rows.push(state::table::Row { case, outcome });
         }
     }
-    println!("{}{}", table(&rows), figures(&rows));
-    if let Some(folder) = &args.out {
-        let command: Vec<String> = std::env::args().collect();
-        let text = report(&command.join(" "), &rows, what);
-        let file = folder.join("reliability.md");
-        page::put(&file, "live", &text).with_context(|| file.display().to_string())?;
-    }
-    let bad = rows.iter().filter(|row| !row.is_good()).count();
-    ensure!(bad == 0, "{bad} of {} runs have violations", rows.len());
-    Ok(())
+    rows
+}
+
+/// Replaces a generated part of reliability.md, if `--out` asks for it.
+fn write(args: &LiveArgs, part: &str, text: &str) -> Result<()> {
+    let Some(folder) = &args.out else {
+        return Ok(());
+    };
+    let file = folder.join("reliability.md");
+    page::put(&file, part, text).with_context(|| file.display().to_string())
+}
+
+/// The name and description of each fault and measurement.
+fn all_names() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let faults = CASES.iter().map(|it| (it.name, it.what));
+    let faults = faults.chain(state::CASES.iter().map(|it| (it.name, it.what)));
+    faults.chain(FIGURES.iter().map(|it| (it.name, it.what)))
 }
 
 fn what(name: &str) -> &'static str {
-    let mut all = CASES.iter().chain(&FIGURES);
-    all.find(|case| case.name == name).map_or("", |it| it.what)
+    all_names().find(|it| it.0 == name).map_or("", |it| it.1)
 }
 
-fn asked_for(args: &LiveArgs) -> Result<Vec<&'static Case>> {
-    let mut cases = Vec::new();
+/// The selected cases with a load of messages, and those with tasks and values.
+fn asked_for(args: &LiveArgs) -> Result<(Vec<&'static Case>, Vec<&'static state::Case>)> {
+    if args.faults.is_empty() {
+        return Ok((CASES.iter().collect(), state::CASES.iter().collect()));
+    }
+    let (mut cases, mut state_cases) = (Vec::new(), Vec::new());
     for name in &args.faults {
-        let all = CASES.iter().chain(&FIGURES);
-        let found: Vec<_> = all.filter(|case| case.name == name).collect();
         ensure!(
-            !found.is_empty(),
+            all_names().any(|it| it.0 == name),
             "there is no fault {name:?}: `--list` names them"
         );
-        cases.extend(found);
+        cases.extend(CASES.iter().chain(&FIGURES).filter(|it| it.name == name));
+        state_cases.extend(state::CASES.iter().filter(|it| it.name == name));
     }
-    Ok(if cases.is_empty() {
-        CASES.iter().collect()
-    } else {
-        cases
-    })
+    Ok((cases, state_cases))
 }
 
-/// Runs a fault in a new process. Logs and records are kept if there is a violation.
-fn run_apart(case: &Case, args: &LiveArgs) -> Result<Outcome> {
+/// Runs a fault in a new process. `judge` returns the violations in its result. Logs and records
+/// are kept if there is one.
+fn run_apart<T: DeserializeOwned>(
+    name: &str,
+    args: &LiveArgs,
+    judge: impl FnOnce(&mut T) -> &Vec<String>,
+) -> Result<T> {
     let program = std::env::current_exe().context("this program")?;
-    let folder = folder(&program, case.name);
+    let folder = folder(&program, name);
     // Remove the files of a previous run.
     let _ = fs::remove_dir_all(&folder);
     fs::create_dir_all(&folder).with_context(|| folder.display().to_string())?;
     let mut command = Command::new(&program);
-    command.args([
-        "live",
-        "--fault",
-        case.name,
-        "--rate",
-        &args.rate.to_string(),
-    ]);
+    command.args(["live", "--fault", name, "--rate", &args.rate.to_string()]);
     command
         .arg("--run-into")
         .arg(&folder)
@@ -99,28 +145,20 @@ fn run_apart(case: &Case, args: &LiveArgs) -> Result<Outcome> {
         eprint!("{events}");
     }
     let mut outcome = outcome_of(&output);
-    if let (true, Ok(outcome)) = (args.timed(), &mut outcome) {
-        outcome.complaints.extend(exceeded(case.limits, outcome));
-    }
-    let good = outcome.as_ref().is_ok_and(|it| it.complaints.is_empty());
-    if good {
-        fs::remove_dir_all(&folder).context("what it wrote down")?;
-        return outcome;
-    }
-    if let Ok(outcome) = &outcome {
-        outcome
-            .complaints
-            .iter()
-            .for_each(|it| eprintln!("{}: {it}", case.name));
-    } else {
-        eprintln!("{}", String::from_utf8_lossy(&output.stderr));
+    match outcome.as_mut().map(judge) {
+        Ok(complaints) if complaints.is_empty() => {
+            fs::remove_dir_all(&folder).context("what it wrote down")?;
+            return outcome;
+        }
+        Ok(complaints) => complaints.iter().for_each(|it| eprintln!("{name}: {it}")),
+        Err(_) => eprintln!("{}", String::from_utf8_lossy(&output.stderr)),
     }
     eprintln!("{events}logs and histories are in {}", folder.display());
     outcome
 }
 
 /// The result that a run has printed, or the reason of its failure.
-fn outcome_of(output: &std::process::Output) -> Result<Outcome> {
+fn outcome_of<T: DeserializeOwned>(output: &std::process::Output) -> Result<T> {
     if output.status.success() {
         return serde_json::from_slice(&output.stdout).context("what a run prints");
     }
@@ -134,7 +172,11 @@ fn outcome_of(output: &std::process::Output) -> Result<Outcome> {
 
 /// Runs a fault in this process, and prints the result.
 fn run_alone(args: &LiveArgs, folder: &Path) -> Result<()> {
-    for case in asked_for(args)? {
+    let (cases, state_cases) = asked_for(args)?;
+    for case in state_cases {
+        println!("{}", serde_json::to_string(&case.run(folder))?);
+    }
+    for case in cases {
         let outcome = run_case(case, args.rate, folder);
         println!("{}", serde_json::to_string(&outcome)?);
     }

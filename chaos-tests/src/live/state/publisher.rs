@@ -1,0 +1,126 @@
+//! A publisher that resends each message with the same id until it is acked.
+
+use crate::live::socket;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// The time until a message is resent. It is shorter than the detection of a paused node, so that
+/// this node receives several attempts.
+const RESEND_AFTER: Duration = Duration::from_millis(500);
+
+/// What a message is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// A group must receive it.
+    Group,
+    /// It changes or deletes the value of the topic with this number.
+    Value(usize),
+}
+
+struct Unacked {
+    purpose: Purpose,
+    topic: String,
+    body: String,
+    attempts: usize,
+    /// The time of the next attempt, or `None` while it only waits for an answer.
+    due: Option<Instant>,
+}
+
+/// One DEALER socket for each node, all with the same routing id.
+#[derive(Default)]
+pub(super) struct Publisher {
+    sockets: Vec<zmq::Socket>,
+    unacked: BTreeMap<usize, Unacked>,
+    next_id: usize,
+}
+
+impl Publisher {
+    /// Replaces its connections.
+    pub(super) fn connect(&mut self, context: &zmq::Context, endpoints: &[String]) {
+        self.sockets.clear();
+        for endpoint in endpoints {
+            let socket = socket::connect(context, zmq::DEALER, &[]);
+            socket.set_identity(b"writer").expect("the id is valid");
+            socket.connect(endpoint).expect("the endpoint is valid");
+            self.sockets.push(socket);
+        }
+    }
+
+    /// Publishes a message in the next turn.
+    pub(super) fn publish(&mut self, purpose: Purpose, topic: String, body: String) {
+        let message = Unacked {
+            purpose,
+            topic,
+            body,
+            attempts: 0,
+            due: Some(Instant::now()),
+        };
+        self.unacked.insert(self.next_id, message);
+        self.next_id += 1;
+    }
+
+    /// Sends the messages that are due, and returns those that were acked.
+    pub(super) fn turn(&mut self, now: Instant) -> Vec<Purpose> {
+        let answers: Vec<_> = self
+            .sockets
+            .iter()
+            .flat_map(super::clients::unread)
+            .collect();
+        let acked = answers.iter().filter_map(|it| self.handle_answer(it, now));
+        let acked = acked.collect();
+        for (id, message) in &mut self.unacked {
+            if message.due.is_some_and(|due| due <= now) {
+                let socket = &self.sockets[(id + message.attempts) % self.sockets.len()];
+                let (topic, body) = (&message.topic, &message.body);
+                super::clients::send(socket, &["$zmesh.publish", &id.to_string(), topic, body]);
+                message.attempts += 1;
+                // A single node is alive, so it answers in the end.
+                message.due = (self.sockets.len() > 1).then_some(now + RESEND_AFTER);
+            }
+        }
+        acked
+    }
+
+    /// A violation if messages still wait for their ack.
+    pub(super) fn unacked(&self) -> Option<String> {
+        let first = &self.unacked.values().next()?.topic;
+        let count = self.unacked.len();
+        Some(format!("{count} messages have no ack, such as {first}"))
+    }
+
+    fn handle_answer(&mut self, answer: &[String], now: Instant) -> Option<Purpose> {
+        let (id, receivers) = match answer {
+            [kind, id, receivers] if kind == "$zmesh.published" => (id, Some(receivers)),
+            [kind, _, _, id] if kind == "$zmesh.error" => (id, None),
+            _ => panic!("the publisher received {answer:?}"),
+        };
+        let id = id.parse().expect("an answer has the id of its message");
+        let message = self.unacked.get_mut(&id)?;
+        // A node that was declared dead may not know the group yet, and then reports no receiver.
+        if receivers.is_some_and(|it| it != "0" || message.purpose != Purpose::Group) {
+            return self.unacked.remove(&id).map(|it| it.purpose);
+        }
+        message.due = Some(now + RESEND_AFTER);
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_for_a_group_is_unacked_until_the_group_has_it() {
+        let mut publisher = Publisher::default();
+        publisher.publish(Purpose::Group, "orders".into(), "0".into());
+        let mut answer = |frames: &[&str]| {
+            let frames: Vec<String> = frames.iter().map(|it| it.to_string()).collect();
+            publisher.handle_answer(&frames, Instant::now());
+            publisher.unacked()
+        };
+        let unacked = Some("1 messages have no ack, such as orders".to_string());
+        assert_eq!(answer(&["$zmesh.error", "busy", "", "0"]), unacked);
+        assert_eq!(answer(&["$zmesh.published", "0", "0"]), unacked);
+        assert_eq!(answer(&["$zmesh.published", "0", "1"]), None);
+    }
+}
