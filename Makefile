@@ -30,7 +30,7 @@ test-image: build ## Build the image with Docker, and run the nodes of docker-co
 	packaging/test-image
 
 RATE ?= 20000
-test-upgrade: ## Upgrade a mesh from an older program, under load, RATE=20000 a second (needs root)
+test-upgrade: ## Upgrade a mesh from the last release, under load, RATE=20000 a second (needs root)
 	$(CARGO) build --locked --release -p zmesh -p chaos-tests
 	from=$$(packaging/build-older) && target/release/chaos-tests upgrade --from "$$from" --rate $(RATE)
 

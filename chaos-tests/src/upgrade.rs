@@ -1,9 +1,9 @@
-//! Upgrades a mesh node by node under load, and checks that its subscribers miss nothing.
+//! Upgrades a mesh node by node under load, and checks that no message, task or last value is lost.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, ensure};
 use clap::Args;
 use zmesh_node::report;
 
@@ -13,6 +13,7 @@ use crate::live::mesh::{new_cluster, settle, wait_subscribed};
 use crate::live::named::{Received, Subscriber};
 use crate::live::network::Network;
 use crate::live::options::{Options, program, zmesh};
+use crate::live::state::State;
 use crate::live::{Node, wait};
 
 /// Nodes of the mesh. Each has a publisher, and a subscriber that is also connected to the next.
@@ -41,43 +42,49 @@ struct Site {
     network: Network,
 }
 
-/// Upgrades each node of a mesh to the program that was built with this one, and prints what the
-/// subscribers received.
+/// How an older node ends.
+#[derive(Clone, Copy, Debug)]
+enum Stop {
+    /// As docs/operations.md says: the service manager sends SIGTERM.
+    Drain,
+    /// With `kill -9`.
+    Kill,
+}
+
+/// Upgrades each node of two meshes to the program that was built with this one, and prints what
+/// the clients received. The nodes of the first mesh drain, and those of the second are killed.
 ///
 /// # Errors
-/// If a subscriber misses a message.
+/// If a message, a task or a last value is lost.
 pub fn run(args: &UpgradeArgs) -> Result<()> {
+    let mut complaints = drain_each(args);
+    // A killed node loses the messages of its publishers, so this mesh has only tasks and values.
+    complaints.extend(Site::start(&args.from).upgrade_each(Stop::Kill));
+    ensure!(complaints.is_empty(), "{}", complaints.join("\n"));
+    Ok(())
+}
+
+/// Upgrades a mesh that also has publishers and subscribers. Returns the violations.
+fn drain_each(args: &UpgradeArgs) -> Vec<String> {
     let mut site = Site::start(&args.from);
+    site.subscribe();
     let began = Instant::now();
     site.publish(args.rate);
     site.flow(args.rate);
-    for node in 0..NODES {
-        let start = Instant::now();
-        site.upgrade(node);
-        let (name, seconds) = (
-            &site.nodes[node].options.name,
-            start.elapsed().as_secs_f32(),
-        );
-        println!("{name} upgraded in {seconds:.1} s");
-    }
+    let mut complaints = site.upgrade_each(Stop::Drain);
     site.flow(args.rate);
     let sent = site.finish();
     let seconds = began.elapsed().as_secs_f32();
     println!("{sent} messages published in {seconds:.0} s");
-    let mut lost = 0;
     for subscriber in &site.subscribers {
         let Received { messages, again } = subscriber.received();
-        let missing = sent - messages;
-        println!(
-            "{}: {missing} lost, {again} received twice",
-            subscriber.name
-        );
-        lost += missing;
+        let (name, missing) = (&subscriber.name, sent - messages);
+        println!("{name}: {missing} lost, {again} received twice");
+        if missing > 0 {
+            complaints.push(format!("{name} has missed {missing} messages"));
+        }
     }
-    if lost > 0 {
-        bail!("{lost} messages were lost");
-    }
-    Ok(())
+    complaints
 }
 
 impl Site {
@@ -91,21 +98,27 @@ impl Site {
                 options = options.seed(&format!("{address}:{}", CLIENT_PORT + 1));
             }
             options.program = Some(program.into());
+            options.flags = State::flags();
             options.on(network.host(host), [0, 1, 2].map(|it| CLIENT_PORT + it))
         };
         let mut nodes: Vec<Node> = (0..NODES).map(|it| Node::spawn(options(it))).collect();
         nodes.iter_mut().for_each(Node::wait_ready);
         settle(&nodes.iter().collect::<Vec<_>>());
-        let subscribers = (0..NODES).map(|host| {
-            let endpoints = [host, (host + 1) % NODES].map(|it| nodes[it].endpoint());
-            let namespace = &network.host(host).namespace;
-            Subscriber::start(format!("subscriber{}", host + 1), namespace, endpoints)
-        });
         Self {
             publishers: Vec::new(),
-            subscribers: subscribers.collect(),
+            subscribers: Vec::new(),
             nodes,
             network,
+        }
+    }
+
+    fn subscribe(&mut self) {
+        for host in 0..NODES {
+            let endpoints = [host, (host + 1) % NODES].map(|it| self.nodes[it].endpoint());
+            let namespace = &self.network.host(host).namespace;
+            let name = format!("subscriber{}", host + 1);
+            let subscriber = Subscriber::start(name, namespace, endpoints);
+            self.subscribers.push(subscriber);
         }
     }
 
@@ -114,7 +127,7 @@ impl Site {
         wait::until_true("all subscribers at two nodes", || {
             self.nodes.iter().all(|node| node.clients().len() == 2)
         });
-        wait_subscribed(&self.nodes.iter().collect::<Vec<_>>());
+        wait_subscribed(&self.all());
         for host in 0..NODES {
             let publish = Publish {
                 host,
@@ -141,12 +154,46 @@ impl Site {
         }
     }
 
-    /// Upgrades a node as docs/operations.md says: the service manager ends it with SIGTERM and
-    /// starts the new program. The next node is upgraded when `zmesh members` shows all as alive.
-    fn upgrade(&mut self, number: usize) {
+    /// Upgrades all nodes while tasks wait and values change, and checks these after each node.
+    /// Returns the violations.
+    fn upgrade_each(&mut self, stop: Stop) -> Vec<String> {
+        let mut state = State::start(&self.network, &self.nodes[0]);
+        state.check("before the upgrade", &self.all());
+        for number in 0..NODES {
+            // So the clients use an older node at first, and an upgraded one in the end.
+            state.move_to(&self.nodes[(number + 1) % NODES]);
+            state.flow();
+            let start = Instant::now();
+            self.upgrade(number, stop);
+            let seconds = start.elapsed().as_secs_f32();
+            let name = &self.nodes[number].options.name;
+            println!("{stop:?}: {name} upgraded in {seconds:.1} s");
+            state.flow();
+            state.check(&format!("after the upgrade of {name}"), &self.all());
+        }
+        let outcome = state.finish(&self.all());
+        println!(
+            "{stop:?}: {} tasks, {} messages for groups, {} changes and deletions of values",
+            outcome.tasks, outcome.group_messages, outcome.writes
+        );
+        let complaints = outcome.complaints.iter();
+        complaints.map(|it| format!("{stop:?}: {it}")).collect()
+    }
+
+    fn all(&self) -> Vec<&Node> {
+        self.nodes.iter().collect()
+    }
+
+    /// Ends a node and starts the new program. Returns when `zmesh members` shows all as alive.
+    fn upgrade(&mut self, number: usize, stop: Stop) {
         let node = &mut self.nodes[number];
-        node.signal("TERM");
-        assert_eq!(node.wait_end(), Some(0), "{} drains", node.options.name);
+        match stop {
+            Stop::Drain => {
+                node.signal("TERM");
+                assert_eq!(node.wait_end(), Some(0), "{} drains", node.options.name);
+            }
+            Stop::Kill => node.kill(),
+        }
         node.options.program = Some(program());
         node.restart();
         wait::until_true("all nodes to be alive", || self.are_alive(number));
