@@ -72,6 +72,7 @@ mod topology;
 mod trace;
 mod track;
 
+pub(crate) use acked::MISSED;
 pub use acked::{PublishError, Receipt, message_key};
 pub use batch::{Batch, DIRECT, Header};
 pub use catching_up::Page;

@@ -4,21 +4,29 @@
 //! [`Kept::poll_output`], then wait for the next input or [`Kept::next_deadline`].
 //!
 //! Origins send the messages of these topics to the owner of their partition. The owner gives each
-//! record a number in the partition's log (`log`) and sends it to a replica (`replication`). When
-//! the replica has acked it, the owner publishes it and stores its last messages (`values`). So a
-//! replica that becomes the owner can publish unfinished records again in the same order, and all
-//! subscribers end with the same last message.
+//! record a stamp and a number in the partition's log (`log`), and sends it to a replica
+//! (`replicas`). When the replica has acked it, the owner publishes it (`publishing`) and stores
+//! its last messages (`values`). So a replica that becomes the owner can publish unfinished records
+//! again in the same order, and all subscribers end with the same last message.
 //!
-//! A node that becomes the owner of a partition first claims it from all other nodes (`claims`).
+//! A node that becomes the owner of a partition first claims it from all other nodes (`handoff`).
+//! Copies are merged, never replaced (`copies`), and each one finds its way to the owner (`offers`).
 
 mod claims;
+mod contents;
 mod context;
+mod copies;
 mod handoff;
+mod ids;
 mod log;
 pub mod message;
+mod offers;
+mod older;
 mod pages;
 mod partitions;
+mod publishing;
 mod reader;
+mod replicas;
 mod replication;
 mod topic;
 mod values;
@@ -30,9 +38,11 @@ use foldhash::fast::FixedState;
 
 use self::claims::Claims;
 use self::context::Context;
-use self::handoff::Incoming;
-use self::log::{Added, Log};
+use self::copies::Incoming;
+use self::log::Log;
+use self::message::Stamped;
 pub use self::message::{Fetch, Message, Record};
+use self::offers::{GRACE, Offers};
 pub use self::partitions::PartitionSet;
 pub(crate) use self::reader::{FIRST_GET, Reader, TICK as READ_TICK};
 use self::replication::Replication;
@@ -40,6 +50,7 @@ pub(crate) use self::topic::stem;
 use self::values::Values;
 use crate::config::TopicRule;
 use crate::forward::{Instance, Ring, Time};
+use crate::mesh::{LinkEvent, Mesh};
 use crate::output::Inner;
 pub use crate::output::Output;
 
@@ -59,12 +70,6 @@ pub(crate) fn is_kept(partition: u16) -> bool {
 /// How often the state is checked.
 const TICK: Time = Time::from_millis(250);
 
-/// If this node has not run for this long, others can consider it dead and own its partitions.
-const PAUSE: Time = Time::from_secs(1);
-
-/// After such a pause, it learns this within this time. Until then, it may have old messages.
-const UNSURE: Time = Time::from_secs(2);
-
 /// Refused partitions are claimed again after this time, because other nodes can learn about a
 /// change a moment later.
 const CLAIM_PAUSE: Time = Time::from_millis(50);
@@ -78,12 +83,20 @@ pub struct Kept {
     context: Context,
     values: Values,
     logs: HashMap<u16, Log, FixedState>,
-    /// The partitions that this node owns, and since which terms.
+    /// The partitions that this node owns.
     owned: PartitionSet,
+    /// Those with values that it has not published yet. Subscribers wait for the replica's ack.
+    withheld: PartitionSet,
+    /// Partitions whose subscribers must catch up, once the replica has the merged copy.
+    unannounced: PartitionSet,
+    /// Since which term it owns a partition, or else the last term that it knows without a log.
     terms: HashMap<u16, u64, FixedState>,
     claims: Claims,
     incoming: Incoming,
+    offers: Offers,
     replication: Replication,
+    /// Replicas that have moved away from each node, until it is notified.
+    dismissed: BTreeMap<Instance, PartitionSet>,
     /// Partitions with unfinished records, or whose replica does not know yet that they are
     /// finished.
     busy: BTreeSet<u16>,
@@ -96,8 +109,6 @@ pub struct Kept {
     next_tick: Option<Time>,
     /// When refused partitions are claimed again.
     claim_at: Option<Time>,
-    /// Until when others may own its partitions without its knowledge.
-    unsure_until: Time,
     /// The slice of the partitions that is searched next.
     slice: u16,
 }
@@ -135,7 +146,10 @@ impl Kept {
             has_joined: false,
             next_tick: None,
             claim_at: None,
-            unsure_until: Time::ZERO,
+            withheld: PartitionSet::default(),
+            unannounced: PartitionSet::default(),
+            offers: Offers::default(),
+            dismissed: BTreeMap::new(),
             slice: 0,
         }
     }
@@ -143,7 +157,7 @@ impl Kept {
     /// Replaces the topic rules, and the memory that kept messages may take.
     pub fn handle_rules(&mut self, rules: &[TopicRule], bytes: usize, now: Time) {
         self.enter(now);
-        self.values.set_rules(rules, bytes);
+        self.values.set_rules(rules, bytes, now);
         if rules.iter().any(|rule| rule.keep > 0) {
             self.activate();
         }
@@ -151,15 +165,27 @@ impl Kept {
 
     /// The time of an input.
     fn enter(&mut self, now: Time) {
-        let pause = now.saturating_sub(self.context.now);
-        if self.is_active && pause >= PAUSE {
-            self.unsure_until = now + UNSURE;
+        // Without a core, nobody else feeds the mesh.
+        if let Some(deadline) = self.next_tick.filter(|at| *at < now) {
+            self.context.mesh.handle_deadline(deadline, now);
         }
         self.context.now = now;
     }
 
     /// The next output, oldest first. The driver must drain all outputs after each input.
     pub fn poll_output(&mut self) -> Option<Output> {
+        // Each input causes at most one message of these kinds for a node.
+        while let Some((node, mut partitions)) = self.dismissed.pop_first() {
+            let is_back = |it: &u16| {
+                let replica = self.logs.get(it).and_then(|log| log.replica);
+                replica.is_some_and(|it| it.node == node)
+            };
+            partitions.subtract(&partitions.iter().filter(is_back).collect());
+            if self.context.mesh.merges(node) {
+                self.context.send(node, Message::Dismissed(partitions));
+            }
+        }
+        self.offers.send_receipts(&mut self.context);
         self.context.outputs.pop_front()
     }
 
@@ -184,40 +210,40 @@ impl Kept {
     pub fn handle_message(&mut self, from: Instance, message: Message, now: Time) {
         self.enter(now);
         self.activate();
-        if self.context.unreachable.remove(&from) {
-            self.choose_replicas();
-        }
         match message {
-            Message::Begin { stream } => self.replication.handle_begin(from, stream),
-            Message::Replicate(records) => self.handle_replicate(from, records),
+            Message::Begin { stream } => {
+                self.replication.handle_begin(from, stream);
+                self.end_replicas(from, &PartitionSet::all(), now + GRACE);
+            }
+            Message::Replicate(records) => {
+                let unstamped = |logged| Stamped { stamp: 0, logged };
+                self.handle_append(from, records.into_iter().map(unstamped).collect());
+            }
+            Message::Append(records) => self.handle_append(from, records),
             Message::State(state) => self.handle_state(from, state),
+            Message::Merge(part) => self.handle_part(from, part, false),
+            Message::Merged(receipts) => self.handle_receipts(from, receipts),
+            Message::Dismissed(partitions) => {
+                self.end_replicas(from, &partitions, now);
+                self.send_offers();
+            }
             Message::Finished(records) => self.handle_replica_finished(from, records),
             Message::Replicated { stream, count } => {
-                let acked = self.replication.handle_ack(from, (stream, count), now);
-                for (partition, last) in acked {
-                    if self.owned.contains(partition) {
-                        self.publish(partition, last);
-                    }
+                let are_waiting = !self.claims.fetches.is_empty() && !self.withheld.is_empty();
+                self.handle_ack(from, (stream, count));
+                if are_waiting {
+                    self.check_claims();
                 }
             }
-            Message::Incomplete(partition) => {
-                let log = self.logs.get(&partition);
-                let is_replica = log.is_some_and(|log| log.replica == Some(from));
-                if is_replica && self.owned.contains(partition) {
-                    self.send_replica(partition, from);
-                }
-            }
+            Message::Incomplete(partition) => self.handle_incomplete(from, partition),
             Message::Superseded(partitions) => self.handle_superseded(from, partitions),
-            Message::Claim { term, partitions } => {
-                self.handle_claim(from, term, &partitions);
-            }
+            Message::Claim { term, partitions } => self.handle_claim(from, term, &partitions),
             Message::Claimed { term, refused } => {
                 self.claims.handle_answer(from, term, &refused, now);
                 self.check_claims();
             }
             Message::Elsewhere(partition) => {
-                let outputs = &mut self.context.outputs;
-                outputs.push_back(Output::Inner(Inner::Elsewhere(partition | KEPT)));
+                self.context.output(Inner::Elsewhere(partition | KEPT));
             }
             Message::Fetch(fetch) => self.handle_fetch(from, &fetch),
         }
@@ -228,7 +254,7 @@ impl Kept {
         if !std::mem::replace(&mut self.is_active, true) {
             self.next_tick = Some(self.context.now + TICK);
             // Their sessions began when nothing was kept yet.
-            for peer in self.context.live.clone() {
+            for peer in BTreeSet::from_iter(self.context.live.clone()) {
                 self.replicate_all(peer);
             }
             self.review();
@@ -243,28 +269,47 @@ impl Kept {
     }
 
     /// The wall clock shows this time since 1970.
-    pub fn handle_clock(&mut self, _wall: Time, _now: Time) {}
-
-    /// The mesh has changed.
-    pub fn handle_mesh(&mut self, mesh: &crate::mesh::Mesh, now: Time) {
-        let keeping = match mesh.all_keep() {
-            true => mesh.live().clone(),
-            false => HashSet::new(),
-        };
-        self.handle_topology(keeping, Arc::clone(mesh.ring()), now);
+    pub fn handle_clock(&mut self, wall: Time, now: Time) {
+        self.values.set_wall(wall, now);
     }
 
-    /// The other nodes or the ring have changed.
+    /// The other nodes or the ring have changed. This is for use without a core, and takes all live
+    /// nodes to be reachable.
     pub fn handle_topology(&mut self, live: HashSet<Instance>, ring: Arc<Ring>, now: Time) {
         self.enter(now);
-        let is_new = !live.is_subset(&self.context.live);
-        let was_alone = self.context.live.is_empty();
-        self.context.set_topology(live, ring);
+        let mut mesh = self.context.mesh.clone();
+        for peer in &live {
+            mesh.handle_link(*peer, LinkEvent::Up, now);
+            mesh.handle_link(*peer, LinkEvent::Accepted, now);
+        }
+        mesh.handle_members(live, ring, now);
+        self.handle_mesh(&mesh, now);
+    }
+
+    /// The mesh has changed.
+    pub fn handle_mesh(&mut self, mesh: &Mesh, now: Time) {
+        self.context.now = now;
+        let before = self.context.live.clone();
+        if self.context.set_mesh(mesh) {
+            self.handle_members(&before);
+        }
+        self.replicate_if(|desired, replica| desired != replica);
+        self.report_owned();
+        self.review();
+    }
+
+    /// The ring or the live nodes have changed. These were alive before.
+    fn handle_members(&mut self, before: &HashSet<Instance>) {
+        let (is_new, was_alone) = (!self.context.live.is_subset(before), before.is_empty());
         self.replication.retain_live(&mut self.context);
+        self.offers.retain_live(&self.context);
         let is_here =
             |node: &Instance| *node == self.context.me || self.context.live.contains(node);
         self.refused.retain(|(origin, _), _| is_here(origin));
         self.incoming.forget_gone(&mut self.context);
+        for partition in self.logs.keys() {
+            self.offers.check_at(*partition, self.context.now + GRACE);
+        }
         if is_new {
             // The new nodes can have messages of these partitions, too.
             self.claims.partitions = PartitionSet::default();
@@ -275,9 +320,6 @@ impl Kept {
                 self.owned = self.owned.and(&logs.collect());
             }
         }
-        self.choose_replicas();
-        self.report_owned();
-        self.review();
     }
 
     /// A session to a node begins. Earlier messages may be lost.
@@ -289,23 +331,6 @@ impl Kept {
         }
         self.replicate_all(peer);
         self.claims.ask_one(&mut self.context, peer);
-    }
-
-    /// Sends a node all partitions whose replica it has, in a new stream.
-    fn replicate_all(&mut self, peer: Instance) {
-        self.replication.begin(&mut self.context, peer);
-        let mut replicated: Vec<u16> = self.logs_at(peer).collect();
-        replicated.sort_unstable();
-        for partition in replicated {
-            self.send_replica(partition, peer);
-        }
-    }
-
-    /// The partitions of this node whose replica is at a node.
-    fn logs_at(&self, peer: Instance) -> impl Iterator<Item = u16> {
-        let logs = self.logs.iter();
-        let at = logs.filter(move |(_, log)| log.replica == Some(peer));
-        at.map(|(partition, _)| *partition)
     }
 
     /// An origin has sent messages to this node, as the owner of their partition.
@@ -329,75 +354,6 @@ impl Kept {
         }
     }
 
-    /// Notifies an origin that another node owns the partition of a record.
-    fn refuse(&mut self, record: &Record) {
-        let (origin, partition) = (record.origin, record.partition());
-        self.refused
-            .insert((origin, partition), record.header.first);
-        if origin == self.context.me {
-            let outputs = &mut self.context.outputs;
-            outputs.push_back(Output::Inner(Inner::Elsewhere(partition | KEPT)));
-        } else {
-            self.context.reply(origin, Message::Elsewhere(partition));
-        }
-    }
-
-    /// Adds a record to the log of a partition that this node owns.
-    fn add(&mut self, partition: u16, record: Record) {
-        let (origin, number) = (record.origin, record.header.last());
-        let context = &mut self.context;
-        let log = self.logs.entry(partition);
-        let log = log.or_insert_with(|| Log::with_replica(context.replica_of(partition)));
-        match log.add(record) {
-            Added::Unfinished => {}
-            Added::Finished(receivers) => {
-                let done = (partition | KEPT, number, receivers);
-                context
-                    .outputs
-                    .push_back(Output::Inner(Inner::Done(origin, done)));
-            }
-            Added::New => {
-                self.busy.insert(partition);
-                let last = log.last;
-                let Some(replica) = log.replica else {
-                    return self.publish(partition, last);
-                };
-                if let Some(entry) = log.unfinished.back() {
-                    context.replicate(replica, entry.logged.clone());
-                    let now = self.context.now;
-                    self.replication.note_sent(replica, (partition, last), now);
-                }
-            }
-        }
-    }
-
-    /// Publishes the records of a partition up to a number, and stores their last messages.
-    fn publish(&mut self, partition: u16, number: u64) {
-        let Some(log) = self.logs.get_mut(&partition) else {
-            return;
-        };
-        for record in log.take_unpublished(number) {
-            let (values, now) = (&mut self.values, self.context.now);
-            values.store(partition, record, now);
-            self.context
-                .outputs
-                .push_back(Output::Inner(Inner::Publish {
-                    origin: record.origin,
-                    header: record.header,
-                    body: record.body.0.clone(),
-                }));
-        }
-    }
-
-    /// All interested nodes have a record of an origin: its partition, its last number, and how
-    /// many nodes these are.
-    pub fn handle_finished(&mut self, origin: Instance, record: (u16, u64, u32)) {
-        let (partition, number, receivers) = record;
-        if let Some(log) = self.logs.get_mut(&(partition & !KEPT)) {
-            log.finish(origin, number, receivers);
-        }
-    }
-
     /// The deadline has passed.
     pub fn handle_timeout(&mut self, now: Time) {
         self.enter(now);
@@ -416,76 +372,48 @@ impl Kept {
         for peer in self.replication.stalled(&self.context) {
             self.replicate_all(peer);
         }
-        let unreachable = self.replication.unreachable(now);
-        if !unreachable.is_empty() {
-            self.context.unreachable.extend(unreachable);
-            self.choose_replicas();
-        }
         self.report_owned();
         self.claims.ask_again(&mut self.context);
         self.review();
+        self.send_offers();
+        self.values.expire_history(self.context.may_be_split(), now);
         self.slice = (self.slice + 1) % SLICES;
         let partitions = self.logs.keys().copied();
         let searched = partitions.filter(|partition| partition % SLICES == self.slice);
         for partition in searched.collect::<Vec<u16>>() {
             self.values.expire(partition, now);
-            self.forget_if_unneeded(partition);
             if let Some(log) = self.logs.get_mut(&partition) {
                 log.forget_origins(|origin| self.context.has_gone(origin));
             }
         }
     }
 
-    /// Tells replicas which records are finished, so that they do not publish them again.
-    fn report_finished(&mut self) {
-        let mut finished: HashMap<Instance, Vec<(u16, u64)>> = HashMap::new();
-        let Self {
-            busy, logs, owned, ..
-        } = self;
-        busy.retain(|partition| {
-            let Some(log) = logs.get_mut(partition) else {
-                return false;
-            };
-            log.compact();
-            if let Some(replica) = log.replica.filter(|_| owned.contains(*partition)) {
-                let up_to = (*partition, log.finished());
-                finished.entry(replica).or_default().push(up_to);
-            }
-            !log.unfinished.is_empty()
-        });
-        for (replica, records) in finished {
-            self.context.send(replica, Message::Finished(records));
-        }
-    }
-
-    /// Whether replicas have everything that this node owns.
+    /// Whether replicas have everything that this node owns. If the ring no longer has this node,
+    /// the new owners must also have confirmed all its copies.
     pub fn is_drained(&self) -> bool {
         let is_replicated = self.replication.is_complete() && !self.context.has_messages();
-        is_replicated && self.claims.held.is_empty() || self.context.live.is_empty()
+        let is_handed_off = self.claims.held.is_empty() && self.to_hand_off().next().is_none();
+        is_replicated && is_handed_off || self.context.live.is_empty()
     }
 
-    /// Topics whose last values a replica does not have yet.
+    /// The copies that this node must hand off before it stops. Older owners confirm none.
+    fn to_hand_off(&self) -> impl Iterator<Item = u16> {
+        let logs = self.context.mine.is_empty().then_some(&self.logs);
+        let partitions = logs.into_iter().flat_map(HashMap::keys).copied();
+        partitions.filter(|it| self.context.heir_of(*it).is_some())
+    }
+
+    /// Topics whose last values are not yet at two nodes that stay.
     pub fn topics_left(&self) -> usize {
-        let partitions = self.replication.unacked();
-        let topics = partitions.iter().map(|it| self.values.topics_in(it));
-        topics.sum()
+        let mut partitions = self.replication.unacked();
+        for partition in self.to_hand_off() {
+            partitions.insert(partition);
+        }
+        partitions.iter().map(|it| self.values.topics_in(it)).sum()
     }
 
     /// Its counters.
     pub fn stats(&self) -> Stats {
-        Stats {
-            topics: self.values.topics(),
-            messages: self.values.messages,
-            bytes: self.values.bytes,
-            limit: self.values.limit,
-            evicted: self.values.evicted,
-        }
-    }
-}
-
-impl Record {
-    /// Its partition.
-    fn partition(&self) -> u16 {
-        self.header.partition & !KEPT
+        self.values.stats()
     }
 }

@@ -55,13 +55,6 @@ pub(crate) enum Mark {
     Acked(u128),
 }
 
-impl Mark {
-    /// Whether it is the mark of an acked message.
-    pub(crate) fn is_acked(self) -> bool {
-        matches!(self, Self::Acked(_))
-    }
-}
-
 /// The mark and the topic of a marked message.
 #[inline]
 pub(crate) fn marked(topic: &[u8]) -> Option<(Mark, &[u8])> {

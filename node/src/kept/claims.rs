@@ -41,7 +41,7 @@ pub(super) struct Claims {
 impl Claims {
     /// Claims these partitions.
     pub(super) fn begin(&mut self, context: &mut Context, partitions: PartitionSet) {
-        self.term += 1;
+        self.term = self.term.saturating_add(1);
         self.current = self.term;
         self.partitions = partitions;
         self.refused = PartitionSet::default();

@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
-use zmesh_partition::{Partition, Table};
+use zmesh_partition::Partition;
 
-use super::message::{Logged, Message};
-use super::{Output, PartitionSet};
-use crate::forward::{Instance, Ring, Time};
+use super::message::{LastRecord, Message, Stamped};
+use super::{KEPT, Output, PartitionSet};
+use crate::forward::{Instance, Time};
+use crate::mesh::Mesh;
+use crate::output::Inner;
 
 /// How many records, and bytes of them, one message contains at most.
 const MOST_RECORDS: usize = 4096;
@@ -21,13 +23,13 @@ pub(super) struct Context {
     pub(super) me: Instance,
     /// The time of the current input.
     pub(super) now: Time,
-    /// The other nodes that are alive.
+    pub(super) mesh: Mesh,
+    /// The other nodes that are alive. There are none while one of them cannot keep messages.
     pub(super) live: HashSet<Instance>,
-    /// Live nodes that this one cannot reach. They get no replicas.
-    pub(super) unreachable: HashSet<Instance>,
+    /// Nodes that were alive, and may still be running without contact to this one.
+    lost: BTreeSet<Instance>,
     /// Since when other nodes have not been alive.
     gone: HashMap<Instance, Time>,
-    ring: Arc<Ring>,
     /// The partitions that the ring assigns to this node.
     pub(super) mine: PartitionSet,
     /// The partitions whose owner has gone. The next ring will have new owners for them.
@@ -46,9 +48,9 @@ impl Context {
             me,
             now: Time::ZERO,
             live: HashSet::new(),
-            unreachable: HashSet::new(),
+            mesh: Mesh::new(me),
+            lost: BTreeSet::new(),
             gone: HashMap::new(),
-            ring: Arc::new(Ring::new(Table::empty(), HashMap::new())),
             mine: PartitionSet::default(),
             orphaned: PartitionSet::default(),
             messages: BTreeMap::new(),
@@ -58,21 +60,27 @@ impl Context {
         }
     }
 
-    /// Replaces the live nodes and the ring.
-    pub(super) fn set_topology(&mut self, live: HashSet<Instance>, ring: Arc<Ring>) {
-        self.messages.retain(|node, _| live.contains(node));
-        self.urgent.retain(|node, _| live.contains(node));
-        self.unreachable.retain(|node| live.contains(node));
-        let is_same = self.live == live && Arc::ptr_eq(&self.ring, &ring);
-        (self.live, self.ring) = (live, ring);
+    /// Replaces the mesh. Returns whether the live nodes or the ring have changed.
+    pub(super) fn set_mesh(&mut self, mesh: &Mesh) -> bool {
+        let live = match mesh.all_keep() {
+            true => mesh.live().clone(),
+            false => HashSet::new(),
+        };
+        self.lost.extend(&self.live);
+        self.lost.retain(|node| mesh.is_cut_off_from(*node));
+        let is_same = self.live == live && Arc::ptr_eq(self.mesh.ring(), mesh.ring());
+        (self.live, self.mesh) = (live, mesh.clone());
+        if is_same {
+            return false;
+        }
+        self.messages.retain(|node, _| self.live.contains(node));
+        self.urgent.retain(|node, _| self.live.contains(node));
         let is_old = |since: &Time| self.now.saturating_sub(*since) >= 2 * MEMORY;
         self.gone
             .retain(|node, since| !self.live.contains(node) && !is_old(since));
-        if is_same {
-            return;
-        }
         (self.mine, self.orphaned) = Default::default();
-        let gone = BTreeSet::from_iter(self.ring.members().filter(|it| !self.live.contains(it)));
+        let members = mesh.ring().members();
+        let gone = BTreeSet::from_iter(members.filter(|it| !self.live.contains(it)));
         for partition in PartitionSet::all().iter() {
             match self.owner_of(partition) {
                 Some(owner) if owner == self.me => self.mine.insert(partition),
@@ -80,6 +88,12 @@ impl Context {
                 _ => false,
             };
         }
+        true
+    }
+
+    /// Whether the network may be split, so that other nodes own the same partitions.
+    pub(super) fn may_be_split(&self) -> bool {
+        !self.lost.is_empty()
     }
 
     /// Whether some of these partitions, which this node does not own, may soon be its own.
@@ -99,19 +113,30 @@ impl Context {
 
     /// The node to which the ring assigns a partition.
     pub(super) fn owner_of(&self, partition: u16) -> Option<Instance> {
-        self.ring.owner(Partition::new(partition)?)
+        self.mesh.owner_of(Partition::new(partition)?)
     }
 
-    /// The owner of a partition, followed by its successors.
-    pub(super) fn owners_of(&self, partition: u16) -> impl Iterator<Item = Instance> {
-        let partition = Partition::new(partition).into_iter();
-        partition.flat_map(|partition| self.ring.owners(partition))
+    /// The other node that is to get this node's copy of a partition, if it takes offers.
+    pub(super) fn heir_of(&self, partition: u16) -> Option<Instance> {
+        let owner = self.owner_of(partition);
+        owner.filter(|it| self.live.contains(it) && self.mesh.merges(*it))
     }
 
     /// The node that stores the replica of a partition of this node.
     pub(super) fn replica_of(&self, partition: u16) -> Option<Instance> {
-        let mut owners = self.owners_of(partition);
-        owners.find(|owner| self.live.contains(owner) && !self.unreachable.contains(owner))
+        let replica = self.mesh.replica_of(Partition::new(partition)?);
+        replica.filter(|it| self.live.contains(it))
+    }
+
+    /// Passes something to another part of the core.
+    pub(super) fn output(&mut self, inner: Inner) {
+        self.outputs.push_back(Output::Inner(inner));
+    }
+
+    /// Notifies an origin that a record is done: its last number, and how many nodes have it.
+    pub(super) fn report_done(&mut self, partition: u16, done: LastRecord) {
+        let record = (partition | KEPT, done.number, done.receivers);
+        self.output(Inner::Done(done.origin, record));
     }
 
     /// Sends a message, unless its node has gone.
@@ -138,18 +163,23 @@ impl Context {
     }
 
     /// Sends a record to a replica, together with its neighbours.
-    pub(super) fn replicate(&mut self, to: Instance, logged: Logged) {
-        let bytes = logged.record.body.len();
-        if let Some(open) = self.open.get_mut(&to)
-            && *open < MOST_BYTES
-            && let Some(Message::Replicate(records)) =
-                self.messages.get_mut(&to).and_then(VecDeque::back_mut)
-            && records.len() < MOST_RECORDS
-        {
+    pub(super) fn replicate(&mut self, to: Instance, record: Stamped) {
+        let bytes = record.logged.record.body.len();
+        if let Some(open) = self.open.get_mut(&to).filter(|it| **it < MOST_BYTES) {
             *open += bytes;
-            return records.push(logged);
+            match self.messages.get_mut(&to).and_then(VecDeque::back_mut) {
+                Some(Message::Append(all)) if all.len() < MOST_RECORDS => return all.push(record),
+                Some(Message::Replicate(all)) if all.len() < MOST_RECORDS => {
+                    return all.push(record.logged);
+                }
+                _ => {}
+            }
         }
-        self.send(to, Message::Replicate(vec![logged]));
+        let message = match self.mesh.merges(to) {
+            true => Message::Append(vec![record]),
+            false => Message::Replicate(vec![record.logged]),
+        };
+        self.send(to, message);
         self.open.insert(to, bytes);
     }
 
@@ -166,6 +196,14 @@ impl Context {
     /// Whether messages other than urgent ones wait for a node.
     pub(super) fn is_sending(&self, to: Instance) -> bool {
         self.messages.get(&to).is_some_and(|it| !it.is_empty())
+    }
+
+    /// The nodes that parts of copies wait for.
+    pub(super) fn awaiting_copies(&self) -> BTreeSet<Instance> {
+        let is_part = |it: &Message| matches!(it, Message::Merge(_));
+        let all = self.messages.iter();
+        let waiting = all.filter(|(_, messages)| messages.iter().any(is_part));
+        waiting.map(|(node, _)| *node).collect()
     }
 
     /// Drops all messages for a node, because a new session begins.

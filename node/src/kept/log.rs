@@ -5,27 +5,36 @@ use std::collections::{HashMap, VecDeque};
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
-use super::message::{LastRecord, Logged, Record};
-use crate::forward::{Instance, Time, compact};
+use super::message::{End, LastRecord, Logged, Record, Stamped};
+use super::replication::Replica;
+use crate::forward::{Instance, MISSED, compact};
 
 /// The records of a partition, and who sent them.
 #[derive(Debug, Default)]
 pub(super) struct Log {
     /// The number of the last message.
     pub(super) last: u64,
+    /// The values include the records up to this number.
+    pub(super) stored: u64,
     /// Records that some subscribers may not have yet, in order.
     pub(super) unfinished: VecDeque<Entry>,
     /// How many of `unfinished`, from the front, are published, or only stored in a replica.
-    pub(super) published: usize,
+    published: usize,
     /// The position in `unfinished` after the record that finished last. The next one is probably
     /// there, even if a slow subscriber has not received the first one.
     after_finished: usize,
     /// The last record of each origin, to recognise those that it sends again.
     last_records: HashMap<Instance, LastRecord, FixedState>,
-    /// The node that has the replica, if this node is the owner.
-    pub(super) replica: Option<Instance>,
-    /// The owner that this node accepts records from, if it has the replica.
+    /// How many nodes received the last finished record.
+    receivers: u32,
+    /// Skipped records that are done, until their origins are notified.
+    pub(super) done: Vec<LastRecord>,
+    /// The replica, if this node is the owner and another node stays.
+    pub(super) replica: Option<Replica>,
+    /// The owner, if it is another node.
     pub(super) owner: Option<Instance>,
+    /// Whether this node has that owner's replica, and so accepts its records.
+    pub(super) is_replica: bool,
     /// The term of the owner.
     pub(super) term: u64,
     /// The term in which the records were written. It is lower than `term` after another node has
@@ -34,16 +43,24 @@ pub(super) struct Log {
     /// Whether this is the state of the last owner, not of a replica. It takes precedence when the
     /// partition gets its next owner.
     pub(super) is_of_owner: bool,
-    /// Since when the replica has not been needed.
-    pub(super) idle_since: Option<Time>,
 }
 
 /// A record in the log.
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub(super) logged: Logged,
-    is_finished: bool,
+    /// The stamp of its first message.
+    pub(super) stamp: u64,
+    progress: Progress,
     age: Age,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Progress {
+    Unfinished,
+    Finished,
+    /// No subscriber gets it. It is done when all earlier records are finished.
+    Skipped,
 }
 
 /// How often [`Log::compact`] has seen a record. Most are finished before the second time, so they
@@ -67,12 +84,25 @@ pub(super) enum Added {
 }
 
 impl Entry {
-    fn new(logged: Logged) -> Self {
+    fn new(Stamped { stamp, logged }: Stamped) -> Self {
         Self {
             logged,
-            is_finished: false,
+            stamp,
+            progress: Progress::Unfinished,
             age: Age::New,
         }
+    }
+
+    pub(super) fn stamped(&self) -> Stamped {
+        Stamped {
+            stamp: self.stamp,
+            logged: self.logged.clone(),
+        }
+    }
+
+    /// Keeps it from being published.
+    pub(super) fn skip(&mut self) {
+        self.progress = Progress::Skipped;
     }
 
     /// The number of its last message in the log.
@@ -82,16 +112,8 @@ impl Entry {
 }
 
 impl Log {
-    /// An empty log of this node, as the owner. `replica` is the node with its replica.
-    pub(super) fn with_replica(replica: Option<Instance>) -> Self {
-        Self {
-            replica,
-            ..Self::default()
-        }
-    }
-
     /// Adds a record from an origin, unless it is already here.
-    pub(super) fn add(&mut self, record: Record) -> Added {
+    pub(super) fn add(&mut self, record: Record, stamp: u64) -> Added {
         let (origin, number) = (record.origin, record.header.last());
         if let Some(latest) = self.last_records.get(&origin)
             && number <= latest.number
@@ -104,12 +126,14 @@ impl Log {
             };
         }
         let first = self.last + 1;
-        self.append(Logged { first, record });
+        let logged = Logged { first, record };
+        self.append(Stamped { stamp, logged });
         Added::New
     }
 
     /// Adds a record at its position. Returns `false` if records before it are missing.
-    pub(super) fn append(&mut self, logged: Logged) -> bool {
+    pub(super) fn append(&mut self, stamped: Stamped) -> bool {
+        let logged = &stamped.logged;
         let Record { origin, header, .. } = logged.record;
         if logged.first != self.last + 1 {
             return false;
@@ -120,7 +144,7 @@ impl Log {
             receivers: self.last_records.get(&origin).map_or(0, |it| it.receivers),
         });
         self.last += u64::from(header.count);
-        self.unfinished.push_back(Entry::new(logged));
+        self.unfinished.push_back(Entry::new(stamped));
         true
     }
 
@@ -130,33 +154,39 @@ impl Log {
         (self.written, self.is_of_owner, self.last)
     }
 
-    /// Builds a log from the state that another node has sent.
-    pub(super) fn of_state(records: Vec<Logged>, last: u64, last_records: Vec<LastRecord>) -> Self {
+    /// Builds a log from the copy that another node has sent.
+    pub(super) fn of_copy(records: Vec<Stamped>, end: End) -> Self {
         let mut log = Self {
-            last,
+            last: end.last,
             unfinished: records.into_iter().map(Entry::new).collect(),
+            term: end.term,
+            written: end.term,
+            is_of_owner: end.was_owner,
             ..Self::default()
         };
-        log.published = log.unfinished.len();
-        last_records.into_iter().for_each(|it| log.note_last(it));
+        log.note_stored();
+        let last_records = end.last_records.into_iter();
+        last_records.for_each(|it| log.note_last(it));
         log
     }
 
-    /// All unfinished records, which a new owner publishes again.
-    pub(super) fn take_resend(&mut self) -> Vec<Entry> {
-        self.published = self.unfinished.len();
-        self.unfinished.iter().cloned().collect()
+    /// A new owner publishes all unfinished records again.
+    pub(super) fn rewind(&mut self) {
+        self.published = 0;
+        for entry in &mut self.unfinished {
+            entry.progress = Progress::Unfinished;
+        }
     }
 
     /// The values of all records are stored, although this node has not published them.
     pub(super) fn note_stored(&mut self) {
-        self.published = self.unfinished.len();
+        (self.published, self.stored) = (self.unfinished.len(), self.last);
     }
 
-    /// The number of the last published message.
-    pub(super) fn last_published(&self) -> u64 {
-        let next = self.unfinished.get(self.published);
-        next.map_or(self.last, |entry| entry.logged.first - 1)
+    /// The records that this node has not published.
+    pub(super) fn unpublished(&self) -> impl Iterator<Item = &Record> {
+        let waiting = self.unfinished.iter().skip(self.published);
+        waiting.map(|entry| &entry.logged.record)
     }
 
     fn note_last(&mut self, record: LastRecord) {
@@ -179,10 +209,8 @@ impl Log {
 
     /// The last published record of each origin.
     pub(super) fn published_of(&self) -> impl Iterator<Item = (Instance, u64)> {
-        let waiting = self.unfinished.iter().skip(self.published);
         let mut first: HashMap<Instance, u64, FixedState> = HashMap::default();
-        for entry in waiting {
-            let record = &entry.logged.record;
+        for record in self.unpublished() {
             first.entry(record.origin).or_insert(record.header.first);
         }
         self.last_records.values().map(move |latest| {
@@ -198,12 +226,14 @@ impl Log {
     }
 
     /// The next records to publish, up to this number.
-    pub(super) fn take_unpublished(&mut self, number: u64) -> impl Iterator<Item = &Record> {
+    pub(super) fn take_unpublished(&mut self, number: u64) -> impl Iterator<Item = &mut Entry> {
         let start = self.published;
         let waiting = self.unfinished.range(start..);
         self.published += waiting.take_while(|entry| entry.last() <= number).count();
-        let ready = self.unfinished.range(start..self.published);
-        ready.map(|entry| &entry.logged.record)
+        let next = self.unfinished.get(self.published);
+        let published = next.map_or(self.last, |entry| entry.logged.first - 1);
+        self.stored = self.stored.max(published);
+        self.unfinished.range_mut(start..self.published)
     }
 
     /// All subscribers have the record of an origin that ends with this number.
@@ -217,18 +247,32 @@ impl Log {
         let found = behind.map(|at| start + at);
         let found = found.or_else(|| self.unfinished.range(..start).position(is_it));
         let Some(at) = found else { return };
-        self.unfinished[at].is_finished = true;
+        self.unfinished[at].progress = Progress::Finished;
+        self.receivers = if receivers == MISSED { 0 } else { receivers };
         self.after_finished = at + 1;
         if let Some(latest) = self.last_records.get_mut(&origin) {
             latest.receivers = receivers;
         }
-        self.drop_while(|it| it.is_finished);
+        self.drop_finished();
+    }
+
+    /// Removes the finished and the skipped records from the front.
+    pub(super) fn drop_finished(&mut self) {
+        self.drop_while(|it| it.progress != Progress::Unfinished);
     }
 
     /// Removes records from the front.
     fn drop_while(&mut self, is_done: impl Fn(&Entry) -> bool) {
-        while self.unfinished.front().is_some_and(&is_done) {
-            self.unfinished.pop_front();
+        while self.unfinished.front().is_some_and(&is_done)
+            && let Some(entry) = self.unfinished.pop_front()
+        {
+            if entry.progress == Progress::Skipped {
+                self.done.push(LastRecord {
+                    origin: entry.logged.record.origin,
+                    number: entry.logged.record.header.last(),
+                    receivers: self.receivers,
+                });
+            }
             self.published = self.published.saturating_sub(1);
             self.after_finished = self.after_finished.saturating_sub(1);
         }
@@ -286,10 +330,10 @@ pub(super) mod tests {
     fn records_of_all_origins_are_numbered_in_one_order() {
         let mut log = Log::default();
         for (origin, first, count) in [(1, 1, 3), (2, 1, 1), (1, 4, 2)] {
-            assert_eq!(log.add(record(origin, first, count)), Added::New);
+            assert_eq!(log.add(record(origin, first, count), 1), Added::New);
         }
         let taken = log.take_unpublished(5);
-        let ends: Vec<u64> = taken.map(|record| record.header.last()).collect();
+        let ends: Vec<u64> = taken.map(|it| it.logged.record.header.last()).collect();
         assert_eq!((log.last, ends), (6, vec![3, 1]));
         assert_eq!(log.take_unpublished(6).count(), 1);
     }
@@ -297,11 +341,11 @@ pub(super) mod tests {
     #[test]
     fn a_record_that_comes_again_is_recognised() {
         let mut log = Log::default();
-        log.add(record(1, 1, 3));
-        log.add(record(1, 4, 1));
-        assert_eq!(log.add(record(1, 1, 3)), Added::Unfinished);
+        log.add(record(1, 1, 3), 1);
+        log.add(record(1, 4, 1), 1);
+        assert_eq!(log.add(record(1, 1, 3), 1), Added::Unfinished);
         log.finish(Instance(1), 3, 2);
-        assert_eq!(log.add(record(1, 1, 3)), Added::Finished(2));
+        assert_eq!(log.add(record(1, 1, 3), 1), Added::Finished(2));
         assert_eq!((log.finished(), log.unfinished.len()), (3, 1));
     }
 
@@ -309,7 +353,7 @@ pub(super) mod tests {
     fn records_finish_in_any_order() {
         let mut log = Log::default();
         (1..=3).for_each(|first| {
-            log.add(record(1, first, 1));
+            log.add(record(1, first, 1), 1);
         });
         assert_eq!(log.take_unpublished(3).count(), 3);
         log.finish(Instance(1), 2, 1);
@@ -317,7 +361,7 @@ pub(super) mod tests {
         log.finish(Instance(1), 1, 1);
         assert_eq!((log.finished(), log.published), (2, 1));
         for first in 4..=6 {
-            log.add(record(2, first, 1));
+            log.add(record(2, first, 1), 1);
         }
         for number in [5, 4, 6] {
             log.finish(Instance(2), number, 1);
@@ -330,9 +374,12 @@ pub(super) mod tests {
     #[test]
     fn a_replica_notices_a_gap() {
         let mut log = Log::default();
-        let logged = |first| Logged {
-            first,
-            record: record(1, first, 1),
+        let logged = |first| Stamped {
+            stamp: first,
+            logged: Logged {
+                first,
+                record: record(1, first, 1),
+            },
         };
         assert!(log.append(logged(1)) && !log.append(logged(3)));
     }

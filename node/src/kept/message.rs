@@ -2,9 +2,14 @@
 
 use bincode::{Decode, Encode};
 
+use super::KEPT;
+pub use super::contents::{Contents, FinishedIds, Key, StoredEntry, TopicEntries};
 use super::partitions::PartitionSet;
 use crate::forward::{Header, Instance};
 use crate::link::wire::{Body, Frame};
+
+/// No sequence number gets this high, so adding to one cannot overflow.
+const HIGHEST: u64 = u64::MAX / 2;
 
 /// Published messages of one publisher in one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -82,6 +87,46 @@ pub struct End {
     pub last_records: Vec<LastRecord>,
 }
 
+/// A record with its stamp. Its next messages have the next stamps.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[bincode(decode_context = "Frame")]
+pub struct Stamped {
+    /// The stamp of its first message.
+    pub stamp: u64,
+    /// The record.
+    pub logged: Logged,
+}
+
+/// A part of a node's copy of a partition.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[bincode(decode_context = "Frame")]
+pub struct Part {
+    /// The partition.
+    pub partition: u16,
+    /// Parts count from 0.
+    pub index: u32,
+    /// The number that the owner repeats in its receipt. Without one, the sender is the owner, and
+    /// the receiver is to store the replica.
+    pub offer: Option<u64>,
+    /// Entries and finished ids.
+    pub contents: Contents,
+    /// Records that some subscribers may not have yet, in the order of the log.
+    pub unfinished: Vec<Stamped>,
+    /// Set in the last part.
+    pub end: Option<End>,
+}
+
+/// Confirms that the owner and its replica have merged a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Receipt {
+    /// The partition.
+    pub partition: u16,
+    /// The number of the offer.
+    pub offer: u64,
+    /// Whether the receiver has the replica. Otherwise, it can forget its copy.
+    pub is_replica: bool,
+}
+
 /// A message from one node to another. The wire format numbers the variants in this order.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
@@ -128,6 +173,14 @@ pub enum Message {
     Elsewhere(u16),
     /// Subscriber's node → all nodes: asks for kept messages.
     Fetch(Fetch),
+    /// Owner → replica: records to store. Older nodes get [`Message::Replicate`].
+    Append(Vec<Stamped>),
+    /// Owner → replica, or any node → owner: a copy to merge. Older nodes get [`Message::State`].
+    Merge(Part),
+    /// Owner → nodes that have offered copies.
+    Merged(Vec<Receipt>),
+    /// Owner → former replica: another node gets the replicas of these partitions.
+    Dismissed(PartitionSet),
 }
 
 /// A request for the kept messages of topics with a prefix.
@@ -156,19 +209,54 @@ impl Message {
             | Self::State(_)
             | Self::Finished(_)
             | Self::Replicated { .. }
-            | Self::Claimed { .. } => false,
+            | Self::Claimed { .. }
+            | Self::Append(_)
+            | Self::Merge(_)
+            | Self::Merged(_)
+            | Self::Dismissed(_) => false,
         }
     }
 
     /// The bodies in the second frame, in order.
     pub fn bodies(&self) -> impl Iterator<Item = &Body> + Clone {
-        let (state, records) = match self {
-            Self::State(state) => (Some(state), &state.unfinished[..]),
-            Self::Replicate(records) => (None, &records[..]),
-            _ => (None, &[][..]),
+        let (values, logged): (&[Values], &[Logged]) = match self {
+            Self::State(state) => (&state.topics, &state.unfinished),
+            Self::Replicate(records) => (&[], records),
+            _ => (&[], &[]),
         };
-        let topics = state.into_iter().flat_map(|state| &state.topics);
-        let messages = topics.flat_map(|values| &values.messages);
-        messages.chain(records.iter().map(|logged| &logged.record.body))
+        let (topics, stamped): (&[TopicEntries], &[Stamped]) = match self {
+            Self::Merge(part) => (&part.contents.topics, &part.unfinished),
+            Self::Append(records) => (&[], records),
+            _ => (&[], &[]),
+        };
+        let messages = values.iter().flat_map(|it| &it.messages);
+        let entries = topics.iter().flat_map(|it| &it.entries);
+        let messages = messages.chain(entries.map(|it| &it.message));
+        let records = logged.iter().chain(stamped.iter().map(|it| &it.logged));
+        messages.chain(records.map(|it| &it.record.body))
+    }
+}
+
+impl Record {
+    /// Its partition.
+    pub(super) fn partition(&self) -> u16 {
+        self.header.partition & !KEPT
+    }
+}
+
+impl Logged {
+    /// Whether its numbers are consistent. Another node sent them, so they can be anything.
+    pub(super) fn is_sound(&self) -> bool {
+        let header = &self.record.header;
+        let is_number = |number| (1..=HIGHEST).contains(&number);
+        header.count > 0 && is_number(header.first) && is_number(self.first)
+    }
+}
+
+impl End {
+    /// Whether its numbers leave room to count on.
+    pub(super) fn is_sound(&self) -> bool {
+        let numbers = self.last_records.iter().map(|it| it.number);
+        numbers.chain([self.last]).all(|it| it <= HIGHEST)
     }
 }

@@ -71,12 +71,14 @@ impl Kept {
     /// A node asks for kept messages.
     pub fn handle_fetch(&mut self, from: Instance, fetch: &Fetch) {
         self.activate();
-        let wanted = fetch.partitions.and(&self.owned);
+        let mut wanted = fetch.partitions.and(&self.owned);
+        wanted.subtract(&self.withheld);
         let mut others = fetch.partitions.clone();
-        others.subtract(&self.owned);
+        others.subtract(&wanted);
         let may_get_others = self.context.may_get(&others);
         // An empty page would make the reader ask again and again.
-        let waits = wanted.is_empty() && may_get_others || self.context.now < self.unsure_until;
+        let is_unsure = self.context.mesh.was_isolated(self.context.now);
+        let waits = wanted.is_empty() && may_get_others || is_unsure;
         if waits && self.claims.fetches.len() < MOST_WAITING {
             return self.claims.fetches.push((from, fetch.clone()));
         }
@@ -162,10 +164,10 @@ impl Kept {
             messages: count,
             length: (builder.body.len() - start) as u32,
         });
-        if let Some(log) = self.logs.get(&partition) {
-            let published = log.published_of();
-            let heard = published.map(|(origin, number)| (partition, origin, number));
-            builder.heard.extend(heard);
-        }
+        let heard = self.heard_in(partition).into_iter();
+        let heard = heard.map(|(origin, number)| (partition, origin, number));
+        builder.heard.extend(heard);
     }
+
+    pub(super) fn announce_merged(&mut self, _partition: u16) {}
 }

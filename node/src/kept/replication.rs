@@ -11,14 +11,31 @@ use crate::forward::{Instance, Time};
 /// If a replica acks nothing for this long, its stream begins again.
 const TIMEOUT: Time = Time::from_secs(5);
 
-/// A replica that does not even take messages for this long is cut off from this node. Publishers
-/// cannot wait for it.
-const CUT_OFF: Time = Time::from_secs(10);
+/// A record or a copy that was sent to a replica.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Change {
+    pub(super) partition: u16,
+    /// The last number of the log after the change.
+    pub(super) last: u64,
+    /// The copy that it is, or that it continues. See [`Replica::copy`].
+    pub(super) copy: u64,
+}
+
+/// The replica of a partition, as its owner sees it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Replica {
+    pub(super) node: Instance,
+    /// The number of the last copy that was sent. An ack also counts refused changes, but each
+    /// refusal arrives first and leads to a new copy. So only the acks since that copy are valid.
+    pub(super) copy: u64,
+    /// Whether it has acked that copy.
+    pub(super) is_complete: bool,
+}
 
 /// What is replicated to other nodes, and from them.
 #[derive(Debug, Default)]
 pub(super) struct Replication {
-    /// The number of the last stream.
+    /// The number of the last stream or copy.
     last: u64,
     sending: BTreeMap<Instance, Sending>,
     receiving: BTreeMap<Instance, Receiving>,
@@ -31,8 +48,7 @@ struct Sending {
     stream: u64,
     /// How many changes were acked.
     acked: u64,
-    /// The partition of each unacked change, and its last number after the change.
-    unacked: VecDeque<(u16, u64)>,
+    unacked: VecDeque<Change>,
     /// When the replica last acked something or had everything, or the link took a message.
     progress_at: Time,
 }
@@ -41,6 +57,8 @@ struct Sending {
 struct Receiving {
     stream: u64,
     count: u64,
+    /// Partitions with refused changes, and without a copy since.
+    refused: BTreeSet<u16>,
 }
 
 impl Replication {
@@ -56,8 +74,22 @@ impl Replication {
         };
         self.sending.insert(to, sending);
         context.send(to, Message::Begin { stream });
-        if self.receiving.contains_key(&to) {
+        if let Some(receiving) = self.receiving.get(&to) {
+            receiving.repeat_refusals(context, to);
             self.schedule_ack(context, to);
+        }
+    }
+
+    /// Numbers a copy that is about to be sent to a replica.
+    pub(super) fn begin_copy(&mut self, context: &mut Context, node: Instance) -> Replica {
+        if !self.sending.contains_key(&node) {
+            self.begin(context, node);
+        }
+        self.last += 1;
+        Replica {
+            node,
+            copy: self.last,
+            is_complete: false,
         }
     }
 
@@ -68,6 +100,11 @@ impl Replication {
         self.sending.retain(|node, _| is_live(node));
         self.unacked.retain(is_live);
         self.receiving.retain(|node, _| !context.has_gone(*node));
+        for (node, receiving) in &self.receiving {
+            if !context.live.contains(node) {
+                receiving.repeat_refusals(context, *node);
+            }
+        }
     }
 
     /// Replicas that have everything on their way, but have not acked anything for a while, because
@@ -81,14 +118,6 @@ impl Replication {
         stalled.map(|(node, _)| *node).collect()
     }
 
-    /// Replicas that take nothing.
-    pub(super) fn unreachable(&self, now: Time) -> Vec<Instance> {
-        let is_cut_off = |it: &Sending| now.saturating_sub(it.progress_at) >= CUT_OFF;
-        let waiting = self.sending.iter().filter(|(_, it)| !it.unacked.is_empty());
-        let cut_off = waiting.filter(|(_, it)| is_cut_off(it));
-        cut_off.map(|(node, _)| *node).collect()
-    }
-
     /// The link to a replica has taken a message.
     pub(super) fn note_taken(&mut self, to: Instance, now: Time) {
         if let Some(sending) = self.sending.get_mut(&to) {
@@ -97,22 +126,22 @@ impl Replication {
     }
 
     /// A change was sent to a replica.
-    pub(super) fn note_sent(&mut self, to: Instance, (partition, last): (u16, u64), now: Time) {
+    pub(super) fn note_sent(&mut self, to: Instance, change: Change, now: Time) {
         if let Some(sending) = self.sending.get_mut(&to) {
             if sending.unacked.is_empty() {
                 sending.progress_at = now;
             }
-            sending.unacked.push_back((partition, last));
+            sending.unacked.push_back(change);
         }
     }
 
-    /// A replica has stored a number of changes. Returns the partitions that they were for.
+    /// A replica has stored a number of changes. Returns the new ones.
     pub(super) fn handle_ack(
         &mut self,
         from: Instance,
         (stream, count): (u64, u64),
         now: Time,
-    ) -> Vec<(u16, u64)> {
+    ) -> Vec<Change> {
         let Some(sending) = self.sending.get_mut(&from).filter(|it| it.stream == stream) else {
             return Vec::new();
         };
@@ -125,7 +154,20 @@ impl Replication {
 
     /// An owner begins a new stream.
     pub(super) fn handle_begin(&mut self, from: Instance, stream: u64) {
-        self.receiving.insert(from, Receiving { stream, count: 0 });
+        let receiving = Receiving {
+            stream,
+            ..Receiving::default()
+        };
+        self.receiving.insert(from, receiving);
+    }
+
+    /// Notes whether this node has refused an owner's last change of a partition.
+    pub(super) fn set_refused(&mut self, from: Instance, partition: u16, is_refused: bool) {
+        let refused = &mut self.receiving.entry(from).or_default().refused;
+        match is_refused {
+            true => refused.insert(partition),
+            false => refused.remove(&partition),
+        };
     }
 
     /// Changes from an owner are stored, or refused.
@@ -145,18 +187,27 @@ impl Replication {
         if !self.unacked.remove(&to) {
             return None;
         }
-        let Receiving { stream, count } = *self.receiving.get(&to)?;
+        let Receiving { stream, count, .. } = *self.receiving.get(&to)?;
         Some(Message::Replicated { stream, count })
     }
 
     /// The partitions with changes that a replica does not have yet.
     pub(super) fn unacked(&self) -> PartitionSet {
         let unacked = self.sending.values().flat_map(|it| &it.unacked);
-        unacked.map(|(partition, _)| *partition).collect()
+        unacked.map(|it| it.partition).collect()
     }
 
     /// Whether replicas have everything.
     pub(super) fn is_complete(&self) -> bool {
         self.sending.values().all(|it| it.unacked.is_empty())
+    }
+}
+
+impl Receiving {
+    /// Messages for the owner were dropped. Its next ack must not overtake the refusals among them.
+    fn repeat_refusals(&self, context: &mut Context, owner: Instance) {
+        for partition in &self.refused {
+            context.reply(owner, Message::Incomplete(*partition));
+        }
     }
 }

@@ -1,22 +1,32 @@
-//! The kept messages of all partitions that this node stores, and the memory that they take.
+//! The kept messages of all partitions that this node stores.
+//!
+//! A copy of a partition has the last entries of each topic, and the ids of all messages that it
+//! has seen. Those without an entry are finished. `merging` joins two copies, and `forgetting`
+//! keeps them within their limits.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+mod forgetting;
+mod index;
+mod keys;
+mod merging;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use zmesh_partition::Partition;
 
-use super::message::{self, Record};
+use self::index::{Index, Topics};
+use self::keys::{Attempt, Keys};
+use super::Stats;
+use super::ids::{Id, Ids};
+use super::message::Record;
 use super::topic::{self, Entry, Topic};
-use crate::config::TopicRule;
-use crate::forward::{Instance, Orders, Time, for_each_message, marked, plain};
-use crate::link::wire::Body;
-use crate::zmtp::frames::{Span, WIDEST};
-
-/// The order of topics by their silence is only renewed after this time, so that busy topics cost
-/// less.
-const PRECISION: Time = Time::from_secs(1);
+use crate::config::MAX_KEEP;
+use crate::forward::{Mark, Orders, Time, for_each_message, marked, plain};
+use crate::zmtp::frames::{Item, Span, WIDEST, item_at};
 
 /// Values from other nodes can be older than this node. So the times of topics begin long before
 /// its start.
@@ -26,257 +36,159 @@ fn clock(now: Time) -> Time {
     now + PAST
 }
 
-/// The topics of one partition, by name.
-type Topics = BTreeMap<Bytes, Topic>;
-
 /// The kept messages of a node.
 #[derive(Debug, Default)]
 pub(super) struct Values {
     rules: Orders,
-    /// Whether a rule has `keep-for`.
-    may_expire: bool,
-    partitions: HashMap<u16, Topics, FixedState>,
+    /// The memory that messages may take, once the rules are known.
+    limit: Option<usize>,
+    /// The wall clock, and the time at which it was read.
+    wall: (Time, Time),
+    copies: HashMap<u16, PartitionCopy, FixedState>,
+    index: Index,
+    keys: Keys,
+    /// The memory of the ids in all copies.
+    id_bytes: usize,
     /// Memory for neighbouring messages of one topic, empty between calls.
     run: Vec<Span>,
-    /// The names of all topics, to find those with a prefix quickly.
-    names: BTreeSet<Bytes>,
-    /// All topics by [`Topic::listed`].
-    by_silence: BTreeSet<(Time, Bytes)>,
-    pub(super) bytes: usize,
-    pub(super) messages: usize,
-    pub(super) limit: usize,
-    /// Topics that were removed to stay within the limit.
-    pub(super) evicted: u64,
+    /// Topics that lost their messages to stay within the limit.
+    evicted: u64,
+}
+
+/// What this node knows about one partition.
+#[derive(Debug, Default)]
+struct PartitionCopy {
+    topics: Topics,
+    /// The ids of the entries, and the finished ones.
+    seen: Ids,
+    /// What `seen` adds to [`Values::id_bytes`].
+    id_bytes: usize,
+    /// The highest stamp that was seen or given out.
+    latest: u64,
+    /// See the same fields of [`Contents`](super::message::Contents).
+    forgotten: u64,
+    converted: u64,
+    /// When another copy was last merged into it.
+    merged_at: Time,
+    /// When its ids were last checked for their age.
+    renewed_at: Time,
+}
+
+/// Neighbouring messages of one topic in a record.
+struct Run<'a> {
+    record: &'a Record,
+    spans: &'a [Span],
+    /// The number and the stamp of the first one.
+    number: u64,
+    stamp: u64,
+    /// Whether a merge may have brought them already.
+    may_be_seen: bool,
+    clock: Time,
+}
+
+/// How many entries of a topic are kept. Without a rule, all are, because it may be on its way.
+fn keep_of(rules: &mut Orders, name: &[u8]) -> usize {
+    let keep = rules.rule_of(name).map(|rule| rule.keep);
+    keep.filter(|keep| *keep > 0).unwrap_or(MAX_KEEP) as usize
+}
+
+/// The key and the topic of a record with an acked message. Such a record has no other message.
+fn key_of(record: &Record) -> Option<(u128, &[u8])> {
+    if record.header.count != 1 {
+        return None;
+    }
+    let Ok(Item::Message(span)) = item_at(&record.body, 0, WIDEST) else {
+        return None;
+    };
+    match marked(span.topic(&record.body))? {
+        (Mark::Acked(key), name) if span.frames == 1 => Some((key, topic::stem(name))),
+        (Mark::Acked(key), name) => Some((key, name)),
+        _ => None,
+    }
 }
 
 impl Values {
-    pub(super) fn set_rules(&mut self, rules: &[TopicRule], limit: usize) {
-        self.rules.set_rules(rules);
-        self.may_expire = rules.iter().any(|rule| rule.keep_for.is_some());
-        self.limit = limit;
-        let partitions: Vec<u16> = self.partitions.keys().copied().collect();
-        for partition in partitions {
-            self.update(partition, |rules, name, topic| {
-                let keep = rules.rule_of(name).map_or(0, |rule| rule.keep as usize);
-                let excess = topic.messages.len().saturating_sub(keep);
-                topic.messages.drain(..excess);
-            });
-        }
+    pub(super) fn set_wall(&mut self, wall: Time, now: Time) {
+        self.wall = (wall, now);
     }
 
-    /// How many messages of a topic are kept.
-    fn keep(&mut self, name: &[u8]) -> usize {
-        let rule = self.rules.rule_of(name);
-        rule.map_or(0, |rule| rule.keep as usize)
+    /// The wall clock as a stamp.
+    pub(super) fn wall(&self, now: Time) -> u64 {
+        let wall = self.wall.0.saturating_add(now.saturating_sub(self.wall.1));
+        u64::try_from(wall.as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// Changes the topics of a partition, and removes those without messages.
-    fn update(&mut self, partition: u16, mut change: impl FnMut(&mut Orders, &[u8], &mut Topic)) {
-        let Some(topics) = self.partitions.get_mut(&partition) else {
-            return;
+    /// The stamp for a new record: the wall clock, or higher if this node has seen a higher one.
+    pub(super) fn stamp(&mut self, record: &Record, now: Time) -> u64 {
+        let wall = self.wall(now);
+        let copy = self.copies.entry(record.partition()).or_default();
+        let stamp = wall.max(copy.latest.saturating_add(1));
+        copy.latest = stamp.saturating_add(record.header.count.into());
+        stamp
+    }
+
+    /// Stores the last messages of each topic in a record. Returns `false` if later ones are
+    /// already here, so that subscribers who get this record do not have the last values.
+    pub(super) fn store(&mut self, record: &Record, stamp: u64, now: Time) -> bool {
+        let (partition, header, body) = (record.partition(), record.header, &record.body);
+        let numbers = header.first..=header.last();
+        let copy = self.copies.entry(partition).or_default();
+        let mut spans = std::mem::take(&mut self.run);
+        let may_be_seen = copy.seen.contains_any(record.origin, numbers.clone());
+        let (mut index, mut is_last) = (0, true);
+        let mut store_run = |spans: &[Span]| {
+            let run = Run {
+                record,
+                spans,
+                number: header.first + index,
+                stamp: stamp.saturating_add(index),
+                may_be_seen,
+                clock: clock(now),
+            };
+            is_last &= copy.store(&run, &mut self.rules, &mut self.index, &mut self.keys);
+            index += spans.len() as u64;
         };
-        topics.retain(|name, topic| {
-            let (before, count) = (topic.cost(name), topic.messages.len());
-            change(&mut self.rules, name, topic);
-            self.messages -= count - topic.messages.len();
-            let stays = !topic.messages.is_empty();
-            self.bytes -= before;
-            if stays {
-                self.bytes += topic.cost(name);
-            } else {
-                self.names.remove(name);
-                self.by_silence.remove(&(topic.listed, name.clone()));
+        // If another node has sent broken bytes, the messages before them are stored.
+        let _ = for_each_message(body, 0..body.len(), WIDEST, |span| {
+            let name = topic::name_of(&span, body);
+            if (spans.last()).is_some_and(|last| topic::name_of(last, body) != name) {
+                store_run(&spans);
+                spans.clear();
             }
-            stays
+            spans.push(span);
         });
-        if topics.is_empty() {
-            self.partitions.remove(&partition);
+        store_run(&spans);
+        spans.clear();
+        self.run = spans;
+        copy.latest = copy.latest.max(stamp.saturating_add(index));
+        copy.seen.insert(record.origin, numbers, clock(now));
+        if copy.seen.cost() != copy.id_bytes {
+            self.count_ids(partition, now);
         }
+        self.make_room(now);
+        is_last
     }
 
-    /// Stores the last messages of each topic in a record.
-    pub(super) fn store(&mut self, partition: u16, record: &Record, now: Time) {
-        let first = (record.origin, record.header.first);
-        self.store_from(partition, &record.body, first, now);
-    }
-
-    fn store_from(&mut self, partition: u16, record: &Bytes, mut id: (Instance, u64), now: Time) {
-        let mut run = std::mem::take(&mut self.run);
-        let whole = 0..record.len();
-        let stored = for_each_message(record, whole, WIDEST, |span| {
-            let is_same = run
-                .last()
-                .is_some_and(|last| topic::name_of(last, record) == topic::name_of(&span, record));
-            if !is_same {
-                self.store_run(partition, record, &run, id, now);
-                id.1 += run.len() as u64;
-                run.clear();
-            }
-            run.push(span);
-        });
-        debug_assert!(stored.is_ok(), "records contain whole messages");
-        self.store_run(partition, record, &run, id, now);
-        run.clear();
-        self.run = run;
-        self.make_room();
-    }
-
-    /// Stores neighbouring messages of one topic.
-    fn store_run(
-        &mut self,
-        partition: u16,
-        record: &Bytes,
-        run: &[Span],
-        id: (Instance, u64),
-        now: Time,
-    ) {
-        let Some(last) = run.last() else { return };
-        if let Some((mark, _)) = marked(last.topic(record)) {
-            // An acked message is kept without its mark. A trace message is not kept.
-            if mark.is_acked() {
-                let message = plain(&record.slice(last.range()));
-                self.store_from(partition, &message, id, now);
-            }
-            return;
-        }
-        let name = topic::name_of(last, record);
-        let keep = self.keep(name);
-        let first = run.iter().rposition(|it| topic::deletes(it, record));
-        if first.is_some() || keep == 0 {
-            self.remove(partition, name);
-        }
-        if keep == 0 {
-            return;
-        }
-        let skipped = first.unwrap_or(0).max(run.len().saturating_sub(keep));
-        let messages = run
-            .iter()
-            .zip(id.1..)
-            .skip(skipped)
-            .map(|(it, number)| Entry {
-                origin: id.0,
-                number,
-                stamp: clock(now).as_micros() as u64,
-                message: Bytes::copy_from_slice(&record[it.range()]),
-            });
-        self.push(partition, name, messages, (keep, clock(now)));
-    }
-
-    /// Adds messages to a topic, which then has at most `keep`.
-    fn push(
-        &mut self,
-        partition: u16,
-        name: &[u8],
-        messages: impl Iterator<Item = Entry>,
-        (keep, touched): (usize, Time),
-    ) {
-        let topics = self.partitions.entry(partition).or_default();
-        if !topics.contains_key(name) {
-            let name = Bytes::copy_from_slice(name);
-            self.names.insert(name.clone());
-            self.by_silence.insert((touched, name.clone()));
-            let topic = Topic::new(touched);
-            self.bytes += topic.cost(&name);
-            topics.insert(name, topic);
-        }
-        let Some(topic) = topics.get_mut(name) else {
-            return;
+    /// Whether a stored record repeats an acked message that is no longer the last of its topic.
+    pub(super) fn is_outdated_resend(&self, record: &Record) -> bool {
+        let Some((key, name)) = key_of(record) else {
+            return false;
         };
-        if touched.saturating_sub(topic.listed) >= PRECISION {
-            let name = Bytes::copy_from_slice(name);
-            self.by_silence.remove(&(topic.listed, name.clone()));
-            self.by_silence.insert((touched, name));
-            topic.listed = touched;
-        }
-        let (bytes, count) = (topic.cost(name), topic.messages.len());
-        topic.messages.extend(messages);
-        let excess = topic.messages.len().saturating_sub(keep);
-        topic.messages.drain(..excess);
-        topic.touched = touched;
-        self.bytes = self.bytes + topic.cost(name) - bytes;
-        self.messages = self.messages + topic.messages.len() - count;
-    }
-
-    fn remove(&mut self, partition: u16, name: &[u8]) {
-        let topics = self.partitions.get_mut(&partition);
-        if let Some((name, topic)) = topics.and_then(|topics| topics.remove_entry(name)) {
-            self.bytes -= topic.cost(&name);
-            self.messages -= topic.messages.len();
-            self.names.remove(&name);
-            self.by_silence.remove(&(topic.listed, name));
-        }
-    }
-
-    /// Removes the topics that have been silent longest, if the limit is exceeded.
-    fn make_room(&mut self) {
-        while self.bytes > self.limit
-            && let Some((_, name)) = self.by_silence.pop_first()
-        {
-            self.remove(Partition::of_topic(&name).get(), &name);
-            self.evicted += 1;
-        }
-    }
-
-    /// Removes the topics of a partition that have been silent for too long.
-    pub(super) fn expire(&mut self, partition: u16, now: Time) {
-        if !self.may_expire {
-            return;
-        }
-        self.update(partition, |rules, name, topic| {
-            let keep_for = rules.rule_of(name).and_then(|rule| rule.keep_for);
-            if keep_for.is_some_and(|most| clock(now).saturating_sub(topic.touched) >= most) {
-                topic.messages.clear();
-            }
-        });
-    }
-
-    /// Removes a whole partition.
-    pub(super) fn forget(&mut self, partition: u16) {
-        self.update(partition, |_, _, topic| topic.messages.clear());
-    }
-
-    /// All topics of a partition, for another node.
-    pub(super) fn export(&self, partition: u16, now: Time) -> Vec<message::Values> {
-        let topics = self.partitions.get(&partition).into_iter().flatten();
-        let exported = topics.map(|(_, topic)| message::Values {
-            silent_ms: clock(now).saturating_sub(topic.touched).as_millis() as u64,
-            messages: topic
-                .messages
-                .iter()
-                .map(|it| Body::from(it.message.clone()))
-                .collect(),
-        });
-        exported.collect()
-    }
-
-    /// Adds a topic from another node.
-    pub(super) fn import(&mut self, partition: u16, values: message::Values, now: Time) {
-        let Some(last) = values.messages.last() else {
-            return;
+        let first = self.keys.get(record.partition(), key).map(|it| it.id);
+        let Some(first) = first.filter(|it| *it != (record.origin, record.header.first)) else {
+            return false;
         };
-        let mut name = Bytes::new();
-        let read = for_each_message(last, 0..last.len(), WIDEST, |span| {
-            name = Bytes::copy_from_slice(topic::name_of(&span, last));
-        });
-        if read.is_err() {
-            return;
-        }
-        let silent = Time::from_millis(values.silent_ms);
-        let keep = self.keep(&name);
-        let messages = values.messages.iter().map(|it| Entry {
-            origin: Instance(0),
-            number: 0,
-            stamp: 0,
-            message: Bytes::copy_from_slice(it),
-        });
-        if keep > 0 {
-            let touched = clock(now).saturating_sub(silent);
-            self.push(partition, &name, messages, (keep, touched));
-            self.make_room();
-        }
+        let last = self.topic(name).and_then(|it| it.entries().back());
+        last.is_none_or(|it| it.id() != first)
     }
 
-    /// The names of the topics whose messages can match a prefix, after this one, in order.
+    fn topic(&self, name: &[u8]) -> Option<&Topic> {
+        let copy = self.copies.get(&Partition::of_topic(name).get())?;
+        copy.topics.get(name)
+    }
+
+    /// The names of the topics whose messages can match a prefix, after this one, in order. Some
+    /// have no messages any more.
     pub(super) fn names<'a>(
         &'a self,
         prefix: &'a [u8],
@@ -288,7 +200,7 @@ impl Values {
             Bound::Unbounded => Bound::Included(stem),
             after => after,
         };
-        let names = self.names.range::<[u8], _>((from, Bound::Unbounded));
+        let names = self.index.names.range::<[u8], _>((from, Bound::Unbounded));
         names.take_while(move |name| name.starts_with(stem))
     }
 
@@ -310,57 +222,114 @@ impl Values {
         prefix: &'a [u8],
         now: Time,
     ) -> impl Iterator<Item = &'a Entry> {
-        let topics = self.partitions.get(&Partition::of_topic(name).get());
-        let topic = topics.and_then(|topics| topics.get(name));
+        let keep = keep_of(&mut self.rules, name);
         let keep_for = self.rules.rule_of(name).and_then(|rule| rule.keep_for);
-        let is_fresh = move |topic: &&Topic| {
-            keep_for.is_none_or(|most| clock(now).saturating_sub(topic.touched) < most)
-        };
-        let messages = topic.filter(is_fresh).into_iter();
-        let messages = messages.flat_map(|topic| &topic.messages);
-        messages.filter(move |it| topic::matches(&it.message, prefix))
+        let is_fresh = |topic: &&Topic| !has_expired(topic, keep_for, now);
+        let topic = self.topic(name).filter(is_fresh).into_iter();
+        let entries = topic.flat_map(move |topic| {
+            let entries = topic.entries();
+            entries.range(entries.len().saturating_sub(keep)..)
+        });
+        entries.filter(move |it| topic::matches(&it.message, prefix))
     }
 
     /// The names of a partition's topics.
     pub(super) fn names_in(&self, partition: u16) -> Vec<Bytes> {
-        let topics = self.partitions.get(&partition);
-        topics.map_or_else(Vec::new, |topics| topics.keys().cloned().collect())
+        let copy = self.copies.get(&partition);
+        copy.map_or_else(Vec::new, |it| it.topics.keys().cloned().collect())
     }
 
-    /// Number of a partition's topics.
+    /// The highest number of each origin that was stored in a partition.
+    pub(super) fn last_seen(&self, partition: u16) -> impl Iterator<Item = Id> {
+        let copy = self.copies.get(&partition).into_iter();
+        copy.flat_map(|it| it.seen.highest())
+    }
+
+    /// Number of a partition's topics, including deleted ones.
     pub(super) fn topics_in(&self, partition: u16) -> usize {
-        self.partitions.get(&partition).map_or(0, BTreeMap::len)
+        self.copies.get(&partition).map_or(0, |it| it.topics.len())
     }
 
-    /// Number of topics.
-    pub(super) fn topics(&self) -> usize {
-        self.names.len()
+    pub(super) fn stats(&self) -> Stats {
+        Stats {
+            topics: self.index.live.by_silence.len(),
+            messages: self.index.messages,
+            bytes: self.index.live.bytes,
+            limit: self.limit.unwrap_or_default(),
+            evicted: self.evicted,
+        }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// Whether the messages of a topic have been silent for too long. Deletions do not expire so.
+fn has_expired(topic: &Topic, keep_for: Option<Time>, now: Time) -> bool {
+    let silence = clock(now).saturating_sub(topic.touched);
+    topic.messages() > 0 && keep_for.is_some_and(|most| silence >= most)
+}
 
-    #[test]
-    fn a_value_does_not_stay_longer_because_it_moves_to_a_new_node() {
-        let rule = TopicRule {
-            keep: 1,
-            keep_for: Some(Time::from_secs(60)),
-            ..TopicRule::new("")
+impl PartitionCopy {
+    /// Stores a run. Returns `false` if its topic has a later message.
+    fn store(&mut self, run: &Run, rules: &mut Orders, index: &mut Index, keys: &mut Keys) -> bool {
+        let (record, body) = (run.record, &run.record.body);
+        let Some(last) = run.spans.last() else {
+            return true;
         };
-        let mut values = Values::default();
-        values.set_rules(&[rule], 1 << 20);
-        let name = b"a";
-        let partition = Partition::of_topic(name).get();
-        let message = Bytes::from_static(b"\x01\x01a\x00\x01x");
-        let moved = message::Values {
-            silent_ms: 50_000,
-            messages: vec![message.into()],
+        let key = match marked(last.topic(body)) {
+            None => return self.store_plain(run, body, rules, index),
+            Some((Mark::Trace(_), _)) => return true,
+            Some((Mark::Acked(key), _)) => key,
         };
-        // The node started ten seconds ago.
-        values.import(partition, moved, Time::from_secs(10));
-        let mut count = |at| values.read(name, name, Time::from_secs(at)).count();
-        assert_eq!([count(19), count(21)], [1, 0]);
+        let attempt = Attempt {
+            stamp: run.stamp,
+            id: (record.origin, run.number),
+            at: run.clock,
+        };
+        if !keys.admit(record.partition(), key, attempt) {
+            return true;
+        }
+        let message = plain(&body.slice(last.range()));
+        let Ok(Item::Message(span)) = item_at(&message, 0, WIDEST) else {
+            return true;
+        };
+        let spans = &[span];
+        self.store_plain(&Run { spans, ..*run }, &message, rules, index)
+    }
+
+    /// Stores a run of messages without marks, which are in `body`.
+    fn store_plain(
+        &mut self,
+        run: &Run,
+        body: &[u8],
+        rules: &mut Orders,
+        index: &mut Index,
+    ) -> bool {
+        let name = topic::name_of(&run.spans[0], body);
+        let keep = keep_of(rules, name);
+        let deletion = run.spans.iter().rposition(|it| topic::deletes(it, body));
+        let first = run.spans.len().saturating_sub(keep);
+        let (origin, seen) = (run.record.origin, &self.seen);
+        index.change(&mut self.topics, name, |topic| {
+            // Another node has chosen the partition, so it can be wrong.
+            if topic.is_void() && Partition::of_topic(name).get() != run.record.partition() {
+                return true;
+            }
+            for (at, span) in run.spans.iter().enumerate().skip(first) {
+                let number = run.number + at as u64;
+                if Some(at) < deletion || run.may_be_seen && seen.contains((origin, number)) {
+                    continue;
+                }
+                let entry = Entry {
+                    origin,
+                    number,
+                    stamp: run.stamp.saturating_add(at as u64),
+                    message: Bytes::copy_from_slice(&body[span.range()]),
+                };
+                if topic.add(entry, Some(at) == deletion, keep) {
+                    topic.touched = run.clock;
+                }
+            }
+            let last = (origin, run.number + run.spans.len() as u64 - 1);
+            topic.entries().back().is_some_and(|it| it.id() == last)
+        })
     }
 }

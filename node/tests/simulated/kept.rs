@@ -1,6 +1,8 @@
 //! The owner, the replica and new owners of kept messages.
 
+mod merging;
 mod named;
+mod older;
 mod reading;
 mod returning;
 

@@ -6,10 +6,11 @@ use bytes::Bytes;
 use zmesh_node::link::wire::{Carried, decode, decode_head, encode_carried};
 use zmesh_node::zmtp::frames::{FrameLimits, Item, Span, item_at};
 
-const RECORDED: [&str; 3] = [
+const RECORDED: [&str; 4] = [
     include_str!("recorded/links-8.txt"),
     include_str!("recorded/links-9.txt"),
     include_str!("recorded/links-10-rules.txt"),
+    include_str!("recorded/links-10-kept.txt"),
 ];
 
 const LIMITS: FrameLimits = FrameLimits {

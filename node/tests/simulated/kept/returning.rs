@@ -7,17 +7,17 @@ use zmesh_partition::Partition;
 
 use super::{ORIGIN, Owners, SECOND, owners, published_by};
 
-const ALL: [u64; 3] = [1, 2, 3];
+pub(super) const ALL: [u64; 3] = [1, 2, 3];
 
 /// The origins of other messages than those of `ORIGIN`.
-const OTHER: Instance = Instance(101);
+pub(super) const OTHER: Instance = Instance(101);
 
-fn others(node: u64) -> Vec<u64> {
+pub(super) fn others(node: u64) -> Vec<u64> {
     ALL.into_iter().filter(|it| *it != node).collect()
 }
 
 /// A node stops, and the others consider it dead.
-fn pause(mesh: &mut Owners, node: u64) {
+pub(super) fn pause(mesh: &mut Owners, node: u64) {
     for other in others(node) {
         mesh.separated.extend([(node, other), (other, node)]);
         mesh.view(other, &others(node));
@@ -26,7 +26,7 @@ fn pause(mesh: &mut Owners, node: u64) {
 }
 
 /// It continues. All nodes know this soon after.
-fn resume(mesh: &mut Owners, node: u64) {
+pub(super) fn resume(mesh: &mut Owners, node: u64) {
     mesh.separated.clear();
     ALL.iter().for_each(|it| mesh.view(*it, &ALL));
     assert!(others(node).len() == 2);
@@ -97,7 +97,7 @@ fn an_origin_continues_after_some_of_its_messages_were_lost_with_an_owner() {
 }
 
 #[test]
-fn a_topic_does_not_wait_for_ever_for_a_node_that_is_cut_off_from_its_owner() {
+fn an_owner_waits_for_its_only_peer_rather_than_publish_alone() {
     let mut mesh = Owners::new(3);
     let [owner, next] = owners(&ALL);
     mesh.nodes.remove(&owner);
@@ -108,10 +108,11 @@ fn a_topic_does_not_wait_for_ever_for_a_node_that_is_cut_off_from_its_owner() {
     mesh.publish(next, ORIGIN, 1, "1");
     assert_eq!(mesh.published(), [], "the other node could be the owner");
     (0..31).for_each(|_| mesh.pass(SECOND));
-    assert_eq!(mesh.value(next).as_deref(), Some("1"));
+    assert_eq!((mesh.published(), mesh.value(next)), (Vec::new(), None));
     // The connection is back, so the other node gets the replica.
     mesh.separated.clear();
     mesh.carry_all();
+    assert_eq!(mesh.published(), published_by(next, &["1"]));
     mesh.publish(next, ORIGIN, 2, "2");
     mesh.nodes.remove(&next);
     mesh.view(cut, &[cut]);
@@ -160,6 +161,7 @@ fn acks_of_a_replica_do_not_wait_behind_values() {
     let [owner, replica] = owners(&ALL);
     mesh.publish(owner, ORIGIN, 1, "1");
     mesh.separated.insert((replica, owner));
+    mesh.publish(owner, ORIGIN, 2, "2");
     let now = mesh.now;
     let kept = mesh.nodes.get_mut(&replica).expect("it lives");
     let partition = Partition::of_topic(b"a").get();
@@ -169,11 +171,9 @@ fn acks_of_a_replica_do_not_wait_behind_values() {
         partitions,
     };
     kept.handle_message(Instance(owner), claim, now);
-    mesh.publish(owner, ORIGIN, 2, "2");
-    let kept = mesh.nodes.get_mut(&replica).expect("it lives");
     let mut sent = std::iter::from_fn(|| kept.take_message(Instance(owner)));
     assert!(matches!(sent.next(), Some(Message::Replicated { .. })));
-    assert!(matches!(sent.next(), Some(Message::State(_))));
+    assert!(matches!(sent.next(), Some(Message::Merge(_))));
     assert_eq!(mesh.published(), published_by(owner, &["1"]));
 }
 
