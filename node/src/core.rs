@@ -139,14 +139,8 @@ impl Core {
                 self.queues.handle_withdrawal();
             }
             Input::Timeout => self.take_timeout(),
-            Input::LinkUp(peer) => {
-                self.queues.handle_linked(peer);
-                self.router.handle_link_up(peer, now);
-            }
-            Input::LinkDown(peer) => {
-                self.router.handle_link_down(peer, now);
-                self.queues.handle_link_down(peer, now);
-            }
+            Input::LinkUp(peer) => self.router.handle_link_up(peer, now),
+            Input::LinkDown(peer) => self.router.handle_link_down(peer, now),
             Input::LinkRefused(peer) => self.router.handle_refused(peer, now),
             Input::LinkAccepted(peer) => self.router.handle_accepted(peer, now),
             Input::LinkClosed(peer) => self.router.handle_accepted_closed(peer),

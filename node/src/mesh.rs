@@ -62,8 +62,8 @@ pub struct Mesh {
     me: Instance,
     ring: Arc<Ring>,
     live: HashSet<Instance>,
-    /// The link protocol of each live node that is older than this one.
-    older: BTreeMap<Instance, u16>,
+    /// The oldest link protocol among the live nodes.
+    oldest: u16,
     sites: Arc<Sites>,
     /// Live nodes, nodes that are reported dead, and nodes with a link.
     contacts: BTreeMap<Instance, Contact>,
@@ -78,7 +78,7 @@ impl Mesh {
             me,
             ring: Arc::new(Ring::new(Table::empty(), HashMap::new())),
             live: HashSet::new(),
-            older: BTreeMap::new(),
+            oldest: u16::MAX,
             sites: Arc::default(),
             contacts: BTreeMap::new(),
             pause: None,
@@ -89,31 +89,33 @@ impl Mesh {
     /// Gossip has a new view.
     pub fn handle_topology(&mut self, topology: &Topology, now: Time) {
         let peers = topology.peers.iter();
-        let older = peers.clone().filter(|it| it.protocol < WITH_MERGE);
-        let older = older.map(|it| (it.instance, it.protocol)).collect();
-        let sites = Sites::of(topology);
-        if older != self.older || sites != *self.sites {
-            (self.older, self.sites, self.is_changed) = (older, Arc::new(sites), true);
+        let oldest = peers.clone().map(|it| it.protocol).min();
+        let (oldest, sites) = (oldest.unwrap_or(u16::MAX), Sites::of(topology));
+        if oldest != self.oldest || sites != *self.sites {
+            (self.oldest, self.sites, self.is_changed) = (oldest, Arc::new(sites), true);
         }
-        let live = peers.map(|it| it.instance).collect();
+        let live = peers.map(|it| (it.instance, it.protocol)).collect();
         self.set_members(live, &topology.dead, Arc::clone(&topology.ring), now);
     }
 
     /// Like [`Mesh::handle_topology`], for nodes without zones or hosts. Missing ones have ended.
     pub fn handle_members(&mut self, live: HashSet<Instance>, ring: Arc<Ring>, now: Time) {
+        let live = live.into_iter().map(|it| (it, WITH_MERGE)).collect();
         self.set_members(live, &HashSet::new(), ring, now);
     }
 
     fn set_members(
         &mut self,
-        live: HashSet<Instance>,
+        protocols: BTreeMap<Instance, u16>,
         dead: &HashSet<Instance>,
         ring: Arc<Ring>,
         now: Time,
     ) {
+        let live: HashSet<Instance> = protocols.keys().copied().collect();
         self.is_changed |= live != self.live || !Arc::ptr_eq(&ring, &self.ring);
-        for peer in &live {
-            self.contacts.entry(*peer).or_insert(Contact::new(now));
+        for (peer, protocol) in protocols {
+            let contact = self.contacts.entry(peer).or_insert(Contact::new(now));
+            contact.merges = protocol >= WITH_MERGE;
         }
         for (peer, contact) in &mut self.contacts {
             let is_known = live.contains(peer) || dead.contains(peer);
@@ -132,7 +134,7 @@ impl Mesh {
         }
     }
 
-    /// Notices a pause. `deadline` is when this node wanted to run again. Call it before each input.
+    /// Notices a pause. `deadline` is when this node wanted to run. Call it before each input.
     pub fn handle_deadline(&mut self, deadline: Time, now: Time) {
         let resumed_at = self.pause.map_or(Time::ZERO, |it| it.resumed_at);
         let length = now.saturating_sub(deadline.max(resumed_at));
@@ -182,19 +184,19 @@ impl Mesh {
         self.is_live(node) && contact.is_none_or(Contact::is_reachable)
     }
 
-    /// Whether a node merges copies, and understands the messages for this.
+    /// Whether a node is known to merge copies, and to understand the messages for this.
     pub fn merges(&self, node: Instance) -> bool {
-        !self.older.contains_key(&node)
+        node == self.me || self.contacts.get(&node).is_some_and(|it| it.merges)
     }
 
     /// Whether all live nodes merge copies.
     pub fn all_merge(&self) -> bool {
-        self.older.is_empty()
+        self.oldest >= WITH_MERGE
     }
 
     /// Whether all live nodes support last values.
     pub fn all_keep(&self) -> bool {
-        self.older.values().all(|protocol| *protocol >= WITH_KEPT)
+        self.oldest >= WITH_KEPT
     }
 
     /// The node to which the ring assigns a partition.

@@ -14,17 +14,26 @@
 //! - `Workers`, at the worker's node, passes the task to the worker, and reports the outcome to the
 //!   owner. `registering` moves workers to a new owner.
 //!
+//! The owner and the replica each have a `copy` of a queue: its tasks and its finished ids. When two
+//! copies meet, they are merged (`merge`), never replaced.
+//!
 //! The roles only communicate with messages, also within a node. They share only the `Context`.
 
+mod commits;
 mod context;
+mod copy;
 mod deduplication;
+mod finished;
 mod groups;
 mod handoff;
 mod lanes;
 mod limits;
+mod merge;
 pub mod message;
+mod older;
 mod owned;
 mod owner;
+mod piece;
 mod pushed;
 mod pushes;
 mod redelivery;
@@ -35,15 +44,14 @@ mod replicas;
 mod replication;
 mod room;
 mod silent;
+mod standalone;
 mod stats;
 mod store;
-mod uncommitted;
 mod worker;
 mod worker_pool;
 mod workers;
 
-use std::collections::{BTreeSet, HashSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
@@ -54,13 +62,14 @@ pub use self::message::{Message, TaskId};
 use self::owner::QueueOwner;
 pub(crate) use self::pushed::wrong_name;
 use self::pushes::Pushes;
-use self::replicas::Replicas;
+use self::replicas::{ORPHANED_AFTER, Replicas};
 pub use self::stats::{Counts, DeadTask, QueueStats, Stats};
 use self::workers::Workers;
 use crate::config::WorkQueueRule;
 use crate::edge::command::Command;
 use crate::forward::groups::Grouped;
-use crate::forward::{ClientId, Instance, Ring, Time};
+use crate::forward::{ClientId, Instance, Time};
+use crate::mesh::Mesh;
 pub use crate::output::Output;
 use crate::zmtp::frames::Span;
 
@@ -70,10 +79,16 @@ pub const MAX_QUEUE_BYTES: usize = 255;
 /// The highest credit: how many tasks of one queue a worker can have at a time.
 pub const MAX_CREDIT: u32 = 10_000;
 
+/// How often all copies are searched for old ids.
+const EXPIRY: Time = Time::from_secs(1);
+
 /// The work queues of one node.
 #[derive(Debug)]
 pub struct Queues {
     context: Context,
+    next_expiry: Time,
+    /// Its own view of the mesh, unless [`Queues::handle_mesh`] provides one.
+    own_mesh: Option<Box<Mesh>>,
     pushes: Pushes,
     owner: QueueOwner,
     replicas: Replicas,
@@ -89,6 +104,8 @@ impl Queues {
             owner: QueueOwner::new(&limits),
             replicas: Replicas::default(),
             workers: Workers::default(),
+            next_expiry: Time::ZERO,
+            own_mesh: Some(Box::new(Mesh::new(me))),
         }
     }
 
@@ -107,37 +124,59 @@ impl Queues {
         self.context.next_tick
     }
 
+    /// Sets the time of an input.
+    fn enter(&mut self, now: Time) {
+        self.feed_mesh(now, |_| {});
+    }
+
     /// The deadline has passed.
     pub fn handle_timeout(&mut self, now: Time) {
-        let context = self.context.at(now);
-        self.owner.note_pause(context);
+        self.feed_mesh(now, |mesh| mesh.handle_timeout(now));
+        let context = &mut self.context;
         if context.next_tick.is_some_and(|at| at <= now) {
+            if now >= self.next_expiry {
+                self.next_expiry = now + EXPIRY;
+                let orphans = self.replicas.take_orphans(context, ORPHANED_AFTER);
+                self.owner.adopt(context, orphans);
+                let owned = self.owner.queues.values_mut().map(|it| &mut it.copy);
+                copy::forget_old(owned.chain(self.replicas.copies()).collect(), now);
+            }
             self.owner.check(context);
             self.workers.close_stuck(context);
             context.next_tick = None;
-            if !self.owner.is_empty() || self.workers.is_any_unwritten() {
+            let has_copies = !self.owner.is_empty() || !self.replicas.is_empty();
+            if has_copies || self.workers.is_any_unwritten() {
                 context.start_ticking();
             }
         }
         self.dispatch_local();
     }
 
-    /// The other nodes or the ring have changed. If an owner has died, its replicas are promoted,
-    /// and uncommitted tasks are sent to the next owner.
-    pub fn handle_topology(&mut self, live: HashSet<Instance>, ring: Arc<Ring>, now: Time) {
-        let context = self.context.at(now);
-        self.owner.note_pause(context);
-        let has_ring_changed = context.set_ring(ring);
-        if !has_ring_changed && context.live == live {
-            return;
+    /// The mesh has changed. If an owner has died, its replicas are promoted, and uncommitted tasks
+    /// are sent to the next owner.
+    pub fn handle_mesh(&mut self, mesh: &Mesh, now: Time) {
+        (self.own_mesh, self.context.now) = (None, now);
+        self.take_mesh(mesh);
+    }
+
+    fn take_mesh(&mut self, mesh: &Mesh) {
+        let context = &mut self.context;
+        let pause = mesh.pause().filter(|it| Some(*it) != context.mesh.pause());
+        let has_lost_node = !context.mesh.live().is_subset(mesh.live());
+        let has_ring_changed = context.set_mesh(mesh);
+        if let Some(pause) = pause {
+            self.owner.handle_pause(context, pause);
         }
-        context.set_live(live);
+        self.owner.mark_cut_off(context, pause.is_some());
+        self.workers.mark_cut_off(context);
         if has_ring_changed {
             self.owner.handle_ring(context);
         }
         self.workers.handle_nodes(context);
-        let orphans = self.replicas.take_orphans(context);
-        self.owner.handle_nodes(context, orphans);
+        if has_lost_node {
+            let orphans = self.replicas.take_orphans(context, Time::ZERO);
+            self.owner.adopt(context, orphans);
+        }
         self.pushes.handle_topology(context);
         if has_ring_changed {
             self.workers.handle_ring(context);
@@ -146,25 +185,10 @@ impl Queues {
         self.dispatch_local();
     }
 
-    /// The mesh has changed.
-    pub fn handle_mesh(&mut self, mesh: &crate::mesh::Mesh, now: Time) {
-        self.handle_topology(mesh.live().clone(), Arc::clone(mesh.ring()), now);
-    }
-
-    /// The link to a node is up.
-    pub fn handle_linked(&mut self, peer: Instance) {
-        self.owner.replication.handle_linked(peer);
-    }
-
-    /// The link to a node has ended.
-    pub fn handle_link_down(&mut self, peer: Instance, now: Time) {
-        self.owner.replication.handle_link_down(peer, now);
-    }
-
     /// A session to a node begins. Earlier messages may be lost.
     pub fn handle_link_up(&mut self, peer: Instance, now: Time) {
-        let context = self.context.at(now);
-        self.owner.note_pause(context);
+        self.enter(now);
+        let context = &mut self.context;
         for message in context.take_messages(peer) {
             // Outcomes and commits are only reported once. All other messages can be rebuilt from
             // the state.
@@ -188,10 +212,10 @@ impl Queues {
     }
 
     /// A message has arrived over the link from a node.
-    pub fn handle_message(&mut self, from: Instance, mut message: Message, now: Time) {
+    pub fn handle_message(&mut self, from: Instance, message: Message, now: Time) {
+        self.enter(now);
+        let mut message = older::upgrade(message);
         message.compact();
-        self.context.now = now;
-        self.owner.replication.note_message(from, now);
         self.dispatch(from, message);
         self.dispatch_local();
     }
@@ -214,7 +238,8 @@ impl Queues {
         spans: &[Span],
         now: Time,
     ) -> Option<String> {
-        let context = self.context.at(now);
+        self.enter(now);
+        let context = &mut self.context;
         let wrong = self.pushes.handle_tasks(context, client, chunk, spans);
         self.dispatch_local();
         wrong
@@ -237,7 +262,8 @@ impl Queues {
 
     /// Adds published messages to the queues of groups.
     pub fn handle_grouped(&mut self, messages: &[Grouped], now: Time) {
-        self.pushes.handle_grouped(self.context.at(now), messages);
+        self.enter(now);
+        self.pushes.handle_grouped(&mut self.context, messages);
         self.dispatch_local();
     }
 
@@ -251,27 +277,31 @@ impl Queues {
         sticky: bool,
         now: Time,
     ) {
-        let context = self.context.at(now);
+        self.enter(now);
+        let context = &mut self.context;
         self.workers.join(context, client, queue, credit, sticky);
         self.dispatch_local();
     }
 
     /// A client leaves a group.
     pub fn handle_member_left(&mut self, client: ClientId, queue: Bytes, now: Time) {
-        self.workers.unwork(self.context.at(now), client, queue);
+        self.enter(now);
+        self.workers.unwork(&mut self.context, client, queue);
         self.dispatch_local();
     }
 
     /// A PULL socket has connected. It is a worker for this queue.
     pub fn handle_puller_opened(&mut self, client: ClientId, queue: Bytes, now: Time) {
-        let context = self.context.at(now);
+        self.enter(now);
+        let context = &mut self.context;
         self.workers.work_silently(context, client, queue);
         self.dispatch_local();
     }
 
     /// A DEALER socket sends a command about queues.
     pub fn handle_command(&mut self, client: ClientId, command: Command, now: Time) {
-        let (context, workers) = (self.context.at(now), &mut self.workers);
+        self.enter(now);
+        let (context, workers) = (&mut self.context, &mut self.workers);
         match command {
             Command::Work { queue, credit } => workers.work(context, client, queue, credit),
             Command::Unwork { queue } => workers.unwork(context, client, queue),
@@ -287,7 +317,8 @@ impl Queues {
 
     /// A worker has disconnected.
     pub fn handle_client_closed(&mut self, client: ClientId, now: Time) {
-        self.workers.remove(self.context.at(now), client);
+        self.enter(now);
+        self.workers.remove(&mut self.context, client);
         self.dispatch_local();
     }
 
@@ -298,7 +329,8 @@ impl Queues {
 
     /// More bytes of a segment from [`Queues::take_segment`] have been written.
     pub fn handle_written(&mut self, client: ClientId, bytes: usize, now: Time) {
-        let context = self.context.at(now);
+        self.enter(now);
+        let context = &mut self.context;
         self.workers.handle_written(context, client, bytes);
         self.dispatch_local();
     }
@@ -325,8 +357,8 @@ impl Queues {
 
     /// Gives the dead letters of a queue to workers again. Returns their number.
     pub fn handle_retry(&mut self, queue: &Bytes, now: Time) -> usize {
-        let context = self.context.at(now);
-        self.owner.note_pause(context);
+        self.enter(now);
+        let context = &mut self.context;
         let count = self.owner.retry(context, queue);
         self.dispatch_local();
         count
@@ -334,7 +366,8 @@ impl Queues {
 
     /// The node is about to stop, so its workers get no more tasks.
     pub fn handle_leaving(&mut self, now: Time) {
-        self.workers.handle_leaving(self.context.at(now));
+        self.enter(now);
+        self.workers.handle_leaving(&mut self.context);
         self.dispatch_local();
     }
 
@@ -348,13 +381,13 @@ impl Queues {
         let context = &self.context;
         let is_idle = self.pushes.is_idle() && self.workers.are_idle();
         let is_idle = is_idle && self.owner.is_drained(context) && !context.has_messages();
-        is_idle || context.live.is_empty()
+        is_idle && self.replicas.are_released(context) || context.mesh.live().is_empty()
     }
 
     /// Tasks that would be lost if the node ended now and had no replica.
     pub fn tasks_left(&self) -> usize {
         let queues = self.owner.queues.values();
-        self.pushes.len() + queues.map(|owned| owned.store.len()).sum::<usize>()
+        self.pushes.len() + queues.map(|owned| owned.copy.store.len()).sum::<usize>()
     }
 
     /// Handles the messages between the roles of this node.
@@ -367,13 +400,12 @@ impl Queues {
 
     fn dispatch(&mut self, from: Instance, message: Message) {
         let (context, owner) = (&mut self.context, &mut self.owner);
-        owner.note_pause(context);
         match message {
-            Message::Push {
+            Message::Tasks {
                 queue,
                 after,
                 tasks,
-            } => owner.handle_push(context, from, queue, after, tasks),
+            } => owner.handle_push(context, from, (queue, after), tasks),
             Message::PushAgain { queue } => self.pushes.handle_missing(context, from, &queue),
             Message::Committed { queue, number } => self.pushes.handle_ack(context, &queue, number),
             Message::Replicate {
@@ -383,7 +415,7 @@ impl Queues {
                 change,
             } => self
                 .replicas
-                .handle_change(context, (from, queue), (after, seq), change),
+                .handle_change(context, (from, queue), (after, seq), &change),
             Message::Replicated { queue, seq } => owner.handle_ack(context, from, &queue, seq),
             Message::Replicas(queues) => self.replicas.handle_list(context, from, &queues),
             Message::Registrations(all) => owner.handle_registrations(context, from, all),
@@ -412,13 +444,18 @@ impl Queues {
                 why,
                 reason,
             } => owner.handle_failed(context, from, (&queue, worker), tasks, (why, reason)),
-            Message::Move { .. } => owner.handle_move(context, from, message),
-            Message::Moved { queue, seq } => owner.handle_moved(context, from, &queue, seq),
-            Message::Ids {
+            Message::Handoff {
                 queue,
-                moves,
-                tasks,
-            } => owner.handle_ids(context, (&queue, moves), tasks),
+                seq,
+                last,
+                piece,
+            } => owner.handle_part(context, from, (&queue, seq, last), piece),
+            Message::Moved { queue, seq } => owner.handle_moved(context, from, &queue, seq),
+            Message::Ids { queue, tasks, .. } => {
+                let ids = older::message_ids(tasks);
+                self.replicas.handle_ids(context, (from, queue), ids);
+            }
+            Message::Push { .. } | Message::Move { .. } => unreachable!("they are upgraded"),
             Message::Relayed(relayed) => self.workers.handle_relayed(context, from, relayed),
         }
     }

@@ -3,7 +3,7 @@
 use super::{DOUBT, LinkEvent};
 use crate::forward::Time;
 
-/// A node is unreachable when one of the links to it has been down for this long.
+/// A node is unreachable when one of its links has been down for this long, or both silent.
 const UNREACHABLE_AFTER: Time = Time::from_secs(5);
 
 /// Links carry a ping every second. After this much silence, the other node may have declared this
@@ -12,6 +12,8 @@ const SILENT_AFTER: Time = Time::from_secs(2);
 
 #[derive(Clone, Debug)]
 pub(super) struct Contact {
+    /// Its version of the link protocol merges copies.
+    pub(super) merges: bool,
     /// Whether the link that this node dials is up, and the one that the peer dials.
     is_up: bool,
     is_accepted: bool,
@@ -33,6 +35,7 @@ pub(super) struct Contact {
 impl Contact {
     pub(super) fn new(now: Time) -> Self {
         Self {
+            merges: false,
             is_up: false,
             is_accepted: false,
             down_since: Some(now),
@@ -101,7 +104,10 @@ impl Contact {
         let is_down = !self.is_up || !self.is_accepted;
         self.down_since = is_down.then(|| self.down_since.unwrap_or(now));
         let has_lasted = |since: Option<Time>, time| since.is_some_and(|it| now >= it + time);
-        self.is_unreachable = has_lasted(self.down_since, UNREACHABLE_AFTER);
+        let bad_since = [self.down_since, self.heard_at];
+        self.is_unreachable = bad_since
+            .iter()
+            .any(|it| has_lasted(*it, UNREACHABLE_AFTER));
         self.is_silent = has_lasted(self.heard_at, SILENT_AFTER);
         if was_lost && !self.is_lost() {
             self.returned_at = Some(now);

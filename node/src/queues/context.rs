@@ -1,14 +1,15 @@
 //! State that the roles share: the other nodes, and the messages for them. It makes no decisions.
 
-use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use zmesh_partition::{Partition, Table};
+use zmesh_partition::Partition;
 
-use super::{Limits, Message, Output};
+use super::{Limits, Message, Output, older};
 use crate::config::WorkQueueRule;
 use crate::forward::{Instance, Ring, Time};
+use crate::mesh::Mesh;
 
 /// How often the queues are checked.
 const TICK: Time = Time::from_millis(100);
@@ -28,11 +29,9 @@ pub(super) struct Context {
     pub(super) limits: Limits,
     /// The time of the current input.
     pub(super) now: Time,
-    /// The other nodes that are alive.
-    pub(super) live: HashSet<Instance>,
+    pub(super) mesh: Mesh,
     rules: HashMap<Bytes, WorkQueueRule>,
     default_rule: WorkQueueRule,
-    ring: Arc<Ring>,
     /// The rings before this one, and when each was replaced.
     former_rings: VecDeque<(Arc<Ring>, Time)>,
     /// The last queue that was looked up, and its owner.
@@ -46,8 +45,6 @@ pub(super) struct Context {
     pub(super) outputs: VecDeque<Output>,
     /// When the queues are checked next.
     pub(super) next_tick: Option<Time>,
-    /// When this node last continued after a pause.
-    pub(super) resumed_at: Time,
     /// The last sequence number. Changes, given tasks and parts of hand-offs share these numbers.
     pub(super) seq: u64,
 }
@@ -58,10 +55,9 @@ impl Context {
             me,
             limits,
             now: Time::ZERO,
-            live: HashSet::new(),
+            mesh: Mesh::new(me),
             rules: HashMap::new(),
             default_rule: WorkQueueRule::named(""),
-            ring: Arc::new(Ring::new(Table::empty(), HashMap::new())),
             former_rings: VecDeque::new(),
             last_owner: None,
             messages: BTreeMap::new(),
@@ -69,15 +65,8 @@ impl Context {
             committed: Acks::new(),
             outputs: VecDeque::new(),
             next_tick: None,
-            resumed_at: Time::ZERO,
             seq: 0,
         }
-    }
-
-    /// Sets the time of a new input.
-    pub(super) fn at(&mut self, now: Time) -> &mut Self {
-        self.now = now;
-        self
     }
 
     pub(super) fn set_rules(&mut self, rules: &[WorkQueueRule]) {
@@ -90,25 +79,18 @@ impl Context {
         self.rules.get(queue).unwrap_or(&self.default_rule)
     }
 
-    /// Replaces the list of live nodes. Messages for nodes that have gone are dropped.
-    pub(super) fn set_live(&mut self, live: HashSet<Instance>) {
-        self.messages.retain(|node, _| live.contains(node));
+    /// Replaces the mesh, and drops the messages for nodes that have gone. Returns whether the ring
+    /// has changed.
+    pub(super) fn set_mesh(&mut self, mesh: &Mesh) -> bool {
+        let live = mesh.live();
+        self.messages.retain(|node, _| mesh.is_live(*node));
         self.replicated.retain(|(node, _), _| live.contains(node));
-        self.committed.retain(|(node, _), _| live.contains(node));
-        self.live = live;
-    }
-
-    /// Whether a node is alive, or is this one.
-    pub(super) fn is_live(&self, node: Instance) -> bool {
-        node == self.me || self.live.contains(&node)
-    }
-
-    /// Replaces the ring. Returns whether it has changed.
-    pub(super) fn set_ring(&mut self, ring: Arc<Ring>) -> bool {
-        if Arc::ptr_eq(&self.ring, &ring) {
+        self.committed.retain(|(node, _), _| mesh.is_live(*node));
+        let (former, now) = (Arc::clone(self.mesh.ring()), self.now);
+        self.mesh = mesh.clone();
+        if Arc::ptr_eq(&former, mesh.ring()) {
             return false;
         }
-        let (former, now) = (std::mem::replace(&mut self.ring, ring), self.now);
         self.last_owner = None;
         self.former_rings
             .retain(|(_, until)| now < *until + HANDOFF_TIMEOUT);
@@ -126,13 +108,19 @@ impl Context {
         self.now < last.map_or(Time::ZERO, |(_, until)| *until) + 2 * HANDOFF_TIMEOUT
     }
 
-    /// The owner of a queue, followed by the nodes that can have its replica.
-    pub(super) fn owners_of(&self, queue: &[u8]) -> impl Iterator<Item = Instance> {
-        self.ring.owners(Partition::of_topic(queue))
+    /// Whether tasks from a node may have gone to others, too, while they waited during a pause or a
+    /// cut.
+    pub(super) fn is_in_doubt(&self, from: Instance) -> bool {
+        from != self.me && self.mesh.is_in_doubt(from, self.now)
     }
 
     pub(super) fn owner_of(&self, queue: &[u8]) -> Instance {
-        self.owners_of(queue).next().unwrap_or(self.me)
+        let owner = self.mesh.owner_of(Partition::of_topic(queue));
+        owner.unwrap_or(self.me)
+    }
+
+    pub(super) fn replica_of(&self, queue: &[u8]) -> Option<Instance> {
+        self.mesh.replica_of(Partition::of_topic(queue))
     }
 
     pub(super) fn owns(&self, queue: &[u8]) -> bool {
@@ -181,22 +169,26 @@ impl Context {
 
     /// Sends a message, unless its node has gone. In that case the next owner gets the whole state.
     pub(super) fn send(&mut self, to: Instance, message: Message) {
-        if self.is_live(to) {
+        if self.mesh.is_live(to) {
             self.wake_link(to);
-            self.messages.entry(to).or_default().push_back(message);
+            let waiting = self.messages.entry(to).or_default();
+            match self.mesh.merges(to) {
+                true => waiting.push_back(message),
+                false => waiting.extend(older::downgrade(message)),
+            }
         }
     }
 
     /// Notifies the driver that messages wait for a link, unless some already do.
     pub(super) fn wake_link(&mut self, to: Instance) {
-        if to != self.me && self.messages.get(&to).is_none_or(VecDeque::is_empty) {
+        if to != self.me && !self.is_sending(to) {
             self.outputs.push_back(Output::Link(to));
         }
     }
 
     /// Notifies a pusher's node that its tasks up to this number are committed.
     pub(super) fn ack_committed(&mut self, to: Instance, queue: Bytes, number: u64) {
-        if self.is_live(to) {
+        if self.mesh.is_live(to) {
             let last = self.committed.entry((to, queue)).or_default();
             *last = number.max(*last);
             self.wake_link(to);
@@ -218,6 +210,11 @@ impl Context {
     /// Removes and returns all waiting messages for a node.
     pub(super) fn take_messages(&mut self, to: Instance) -> VecDeque<Message> {
         self.messages.remove(&to).unwrap_or_default()
+    }
+
+    /// Whether messages wait for a node.
+    pub(super) fn is_sending(&self, to: Instance) -> bool {
+        self.messages.get(&to).is_some_and(|it| !it.is_empty())
     }
 
     pub(super) fn has_messages(&self) -> bool {

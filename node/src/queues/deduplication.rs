@@ -1,140 +1,41 @@
-//! Deduplication of acked messages for groups. A message that is published again with the same id,
-//! even through another node, creates no second task.
+//! Deduplication of acked messages for groups. The tasks that one message id has created count as
+//! one entry of the queue: a copy keeps one of them, and all are finished when any is done.
 //!
-//! When the owner of a queue commits a task, it decides which task had the id first, and drops the
-//! others. It notifies the node with the replica and the next owner. If these decided for
-//! themselves, they could drop the only remaining task.
+//! A task belongs to an id only if it is listed here, not because its body has this id. After two
+//! minutes, a publisher may use the id for another message.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap};
 
-use bytes::Bytes;
 use foldhash::fast::FixedState;
+use smallvec::SmallVec;
 
-use super::message::{FirstTask, TaskId};
-use super::owned::OwnedQueue;
-use super::store::State;
-use super::{Context, Message, QueueOwner};
-use crate::forward::groups::GROUP;
-use crate::forward::{Instance, Mark, REMEMBERED, Time, marked};
+use super::message::TaskId;
+use super::piece::MessageId;
+use crate::forward::{Mark, REMEMBERED, Time, marked};
 use crate::shrink::Shrink;
 use crate::zmtp::frames::frames;
 
-/// How many ids are remembered.
-const MAX_IDS: usize = 1_000_000;
+/// How many tasks one id lists. It gets another one only if the group lacks the first, as on the
+/// other side of a network partition.
+const MAX_TASKS: usize = 64;
 
-/// How many ids one message to another node contains at most.
-const BATCH: usize = 4096;
-
-/// The ids of recent messages, each with its first task.
+/// The ids of a group's recent messages, each with its tasks.
 #[derive(Debug, Default)]
 pub(super) struct Deduplication {
-    queues: BTreeMap<Bytes, Memory>,
-    /// The number of ids in all queues.
-    all: usize,
+    ids: HashMap<u128, Tasks, FixedState>,
+    keys: HashMap<TaskId, u128, FixedState>,
+    by_expiry: BTreeSet<(Time, u128)>,
 }
 
 #[derive(Debug, Default)]
-struct Memory {
-    first: HashMap<u128, TaskId, FixedState>,
-    /// Tasks that were dropped here because another one had their id first.
-    dropped: HashMap<u128, Vec<TaskId>, FixedState>,
-    /// When each id was first seen, oldest first.
-    order: VecDeque<(Time, u128)>,
+struct Tasks {
+    tasks: SmallVec<[TaskId; 1]>,
+    /// See [`MessageId::is_closed`].
+    is_closed: bool,
 }
 
-impl Memory {
-    fn forget_oldest(&mut self) {
-        if let Some((_, key)) = self.order.pop_front() {
-            self.first.remove(&key);
-            self.dropped.remove(&key);
-            self.order.shrink();
-            self.first.shrink();
-            self.dropped.shrink();
-        }
-    }
-}
-
-impl Deduplication {
-    /// Whether this task is the first one with its id in a queue.
-    fn is_first(&mut self, queue: &Bytes, (key, id): FirstTask, now: Time) -> bool {
-        if let Some(first) = self.first(queue, key) {
-            return first == id;
-        }
-        if self.all >= MAX_IDS {
-            self.make_room();
-        }
-        let memory = self.queues.entry(queue.clone()).or_default();
-        if self.all < MAX_IDS {
-            self.all += 1;
-            memory.first.insert(key, id);
-            memory.order.push_back((now, key));
-        }
-        true
-    }
-
-    /// The owner has decided which task is the first.
-    fn set_first(&mut self, queue: &Bytes, (key, id): FirstTask, now: Time) {
-        if !self.is_first(queue, (key, id), now)
-            && let Some(memory) = self.queues.get_mut(queue)
-        {
-            memory.first.insert(key, id);
-        }
-    }
-
-    /// The first task with an id.
-    fn first(&self, queue: &Bytes, key: u128) -> Option<TaskId> {
-        self.queues.get(queue)?.first.get(&key).copied()
-    }
-
-    /// A task was dropped because another one had its id first.
-    fn note_dropped(&mut self, queue: &Bytes, (key, id): FirstTask) {
-        if let Some(memory) = self.queues.get_mut(queue) {
-            memory.dropped.entry(key).or_default().push(id);
-        }
-    }
-
-    /// Whether a task was dropped here. A former owner may not know that, and report it as the
-    /// first. The task that was kept must not be dropped because of this.
-    fn has_dropped(&self, queue: &Bytes, (key, id): FirstTask) -> bool {
-        let dropped = self.queues.get(queue).and_then(|it| it.dropped.get(&key));
-        dropped.is_some_and(|dropped| dropped.contains(&id))
-    }
-
-    /// Forgets the oldest id of the queue with the most ids.
-    fn make_room(&mut self) {
-        let all = self.queues.values_mut();
-        if let Some(largest) = all.max_by_key(|memory| memory.order.len()) {
-            largest.forget_oldest();
-            self.all -= 1;
-        }
-    }
-
-    /// Forgets old ids.
-    pub(super) fn expire(&mut self, now: Time) {
-        let is_old = |at: Time| now.saturating_sub(at) >= REMEMBERED;
-        self.queues.retain(|_, memory| {
-            while memory.order.front().is_some_and(|(at, _)| is_old(*at)) {
-                memory.forget_oldest();
-                self.all -= 1;
-            }
-            !memory.order.is_empty()
-        });
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.queues.is_empty()
-    }
-
-    fn of(&self, queue: &Bytes) -> Vec<FirstTask> {
-        let memory = self.queues.get(queue);
-        let keys = memory.into_iter().flat_map(|it| &it.order);
-        keys.filter_map(|(_, key)| Some((*key, *memory?.first.get(key)?)))
-            .collect()
-    }
-}
-
-/// The deduplication key of a task's message, if it has one.
-fn key(body: &[u8]) -> Option<u128> {
+/// The deduplication key in the body of a group's message, if it has one.
+pub(super) fn key_in(body: &[u8]) -> Option<u128> {
     let (_, first) = frames(body, 0..body.len()).next()?;
     match marked(body.get(first)?)? {
         (Mark::Acked(key), _) => Some(key),
@@ -142,205 +43,110 @@ fn key(body: &[u8]) -> Option<u128> {
     }
 }
 
+impl MessageId {
+    /// The id of a message that has just arrived.
+    pub(super) fn new(key: u128, task: TaskId) -> Self {
+        Self {
+            key,
+            age_ms: 0,
+            is_closed: false,
+            tasks: vec![task],
+        }
+    }
+}
+
 impl Deduplication {
-    /// Drops newly committed tasks of a group if another task had their id first.
-    pub(super) fn drop_duplicates(
-        &mut self,
-        context: &mut Context,
-        owned: &mut OwnedQueue,
-        tasks: &[TaskId],
-    ) {
-        if !owned.name.starts_with(GROUP) {
-            // The bodies of pushers' tasks have no ids, whatever they look like.
-            return;
-        }
-        let (mut gone, mut first) = (Vec::new(), Vec::new());
-        for id in tasks {
-            let Some(key) = owned.store.get(*id).and_then(|task| key(&task.body)) else {
-                continue;
-            };
-            if self.is_first(&owned.name, (key, *id), context.now) {
-                first.push((key, *id));
-            } else {
-                owned.store.remove(*id);
-                self.note_dropped(&owned.name, (key, *id));
-                gone.push(*id);
+    pub(super) fn len(&self) -> usize {
+        self.ids.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.ids.is_empty()
+    }
+
+    /// The id that a task belongs to.
+    pub(super) fn key_of(&self, task: TaskId) -> Option<u128> {
+        self.keys.get(&task).copied()
+    }
+
+    /// The tasks of an id.
+    pub(super) fn tasks(&self, key: u128) -> &[TaskId] {
+        self.ids.get(&key).map_or(&[], |it| &it.tasks)
+    }
+
+    pub(super) fn is_closed(&self, key: u128) -> bool {
+        self.ids.get(&key).is_some_and(|it| it.is_closed)
+    }
+
+    /// Adds an id, or more tasks of a known one. Moving does not make an id younger.
+    pub(super) fn merge(&mut self, other: &MessageId, now: Time) {
+        let left = REMEMBERED.saturating_sub(Time::from_millis(other.age_ms.into()));
+        let id = self.ids.entry(other.key).or_insert_with(|| {
+            self.by_expiry.insert((now + left, other.key));
+            Tasks::default()
+        });
+        id.is_closed |= other.is_closed;
+        for task in &other.tasks {
+            if id.tasks.len() < MAX_TASKS && !self.keys.contains_key(task) {
+                self.keys.insert(*task, other.key);
+                id.tasks.push(*task);
             }
         }
-        replicate(context, owned, &first, gone);
     }
 
-    /// Sends another node the ids of a queue's tasks.
-    pub(super) fn send(&self, context: &mut Context, to: Instance, queue: &Bytes, moves: bool) {
-        send(context, to, queue, moves, &self.of(queue));
+    /// All ids, oldest first.
+    pub(super) fn export(&self, now: Time) -> impl Iterator<Item = MessageId> {
+        self.by_expiry.iter().map(move |(expires_at, key)| {
+            let age = REMEMBERED.saturating_sub(expires_at.saturating_sub(now));
+            MessageId {
+                key: *key,
+                age_ms: age.as_millis() as u32,
+                is_closed: self.is_closed(*key),
+                tasks: self.tasks(*key).to_vec(),
+            }
+        })
     }
-}
 
-impl QueueOwner {
-    /// Another node reports which tasks were first. If it hands off the queue (`moves`), its tasks
-    /// may be done. So they replace tasks with the same ids here, unless a worker has those.
-    pub(super) fn handle_ids(
-        &mut self,
-        context: &mut Context,
-        (queue, moves): (&Bytes, bool),
-        tasks: Vec<FirstTask>,
-    ) {
-        let (ids, mut owned) = (&mut self.deduplication, self.queues.get_mut(queue));
-        let gives_way = moves && context.owns(queue);
-        let (mut gone, mut first) = (Vec::new(), Vec::new());
-        for (key, id) in tasks {
-            // A replica follows its owner, which may have got the task from its origin again.
-            if owned.is_some() && ids.has_dropped(queue, (key, id)) {
-                continue;
-            }
-            let mine = ids.first(queue, key).filter(|mine| *mine != id);
-            if let (Some(owned), Some(mine)) = (&mut owned, mine) {
-                match owned.store.get(mine).map(|task| task.state) {
-                    _ if !gives_way => continue,
-                    // It is done, or a worker has it.
-                    None | Some(State::Given(..)) => continue,
-                    // It is dropped when it is committed.
-                    Some(State::Uncommitted) => {}
-                    Some(State::Ready | State::Later(_) | State::Dead) => {
-                        owned.store.remove(mine);
-                        ids.note_dropped(queue, (key, mine));
-                        gone.push(mine);
-                    }
-                }
-            }
-            ids.set_first(queue, (key, id), context.now);
-            first.push((key, id));
-        }
-        context.start_ticking();
-        if let Some(owned) = owned {
-            replicate(context, owned, &first, gone);
+    /// Forgets the ids whose time is over.
+    pub(super) fn expire(&mut self, now: Time) {
+        while self.by_expiry.first().is_some_and(|(at, _)| *at <= now) {
+            self.forget_oldest(1);
         }
     }
-}
 
-/// Tells the replica which tasks were first, and then which are gone. In the other order, a replica
-/// that continues between the two could drop the last task with an id.
-fn replicate(
-    context: &mut Context,
-    owned: &mut OwnedQueue,
-    first: &[FirstTask],
-    gone: Vec<TaskId>,
-) {
-    if let Some(feed) = owned.feed {
-        send(context, feed.to, &owned.name, false, first);
-    }
-    owned.replicate_gone(context, gone);
-}
-
-fn send(context: &mut Context, to: Instance, queue: &Bytes, moves: bool, tasks: &[FirstTask]) {
-    for tasks in tasks.chunks(BATCH) {
-        let message = Message::Ids {
-            queue: queue.clone(),
-            moves,
-            tasks: tasks.to_vec(),
-        };
-        context.send(to, message);
+    /// Forgets this many ids.
+    pub(super) fn forget_oldest(&mut self, count: usize) {
+        for (_, key) in std::iter::from_fn(|| self.by_expiry.pop_first()).take(count) {
+            for task in self.ids.remove(&key).unwrap_or_default().tasks {
+                self.keys.remove(&task);
+            }
+        }
+        self.ids.shrink();
+        self.keys.shrink();
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::message::Change;
-    use super::super::owned::Feed;
-    use super::super::{Limits, Queues};
     use super::*;
-    use crate::forward::groups::Grouped;
 
     fn task(number: u64) -> TaskId {
         TaskId { origin: 1, number }
     }
 
-    /// A message for a group that was published with an id.
-    fn with_id(queue: &Bytes, id: u128) -> Grouped {
-        let topic = format!("$zmesh.once {id:032x} A");
-        let mut body = vec![0, topic.len() as u8];
-        body.extend_from_slice(topic.as_bytes());
-        Grouped {
-            queue: queue.clone(),
-            body: body.into(),
-            receipt: None,
+    #[test]
+    fn an_id_stays_for_two_minutes_wherever_it_moves() {
+        let (mut first, mut second) = (Deduplication::default(), Deduplication::default());
+        let second_of = Time::from_secs;
+        first.merge(&MessageId::new(7, task(1)), second_of(1000));
+        first.merge(&MessageId::new(7, task(2)), second_of(1050));
+        for id in first.export(second_of(1100)) {
+            second.merge(&id, Time::ZERO);
         }
-    }
-
-    #[test]
-    fn the_first_task_of_an_id_is_the_only_one_for_two_minutes() {
-        let mut ids = Deduplication::default();
-        let queue = Bytes::from_static(b"$group.a ");
-        let (other, now) = (Bytes::from_static(b"$group.b "), Time::ZERO);
-        assert!(ids.is_first(&queue, (7, task(1)), now));
-        assert!(ids.is_first(&queue, (7, task(1)), now), "it comes again");
-        assert!(!ids.is_first(&queue, (7, task(2)), now));
-        assert!(ids.is_first(&other, (7, task(3)), now));
-        assert_eq!(ids.of(&queue), [(7, task(1))]);
-        ids.set_first(&queue, (7, task(2)), now);
-        assert!(
-            !ids.is_first(&queue, (7, task(1)), now),
-            "the owner decides"
-        );
-        ids.set_first(&queue, (7, task(1)), now);
-        ids.expire(REMEMBERED - Time::from_secs(1));
-        assert!(!ids.is_first(&queue, (7, task(2)), now));
-        ids.expire(REMEMBERED);
-        assert!(ids.queues.is_empty() && ids.all == 0);
-        assert!(ids.is_first(&queue, (7, task(2)), now));
-    }
-
-    #[test]
-    fn only_the_newest_ids_are_remembered_when_there_are_too_many() {
-        let mut ids = Deduplication::default();
-        let queue = Bytes::from_static(b"$group.a ");
-        for key in 0..=MAX_IDS as u64 {
-            assert!(ids.is_first(&queue, (key.into(), task(key)), Time::ZERO));
-        }
-        assert_eq!(ids.all, MAX_IDS);
-        assert!(ids.is_first(&queue, (0, task(u64::MAX)), Time::ZERO));
-        assert!(!ids.is_first(&queue, (2, task(u64::MAX)), Time::ZERO));
-    }
-
-    #[test]
-    fn one_of_two_tasks_with_the_same_id_stays_whatever_former_owners_report() {
-        let mut queues = Queues::new(Instance(1), Limits::default());
-        let (queue, now) = (Bytes::from_static(b"$group.g A"), Time::ZERO);
-        queues.handle_grouped(&[with_id(&queue, 7)], now);
-        let (mine, theirs) = (task(1), task(2));
-        let ids = |moves, first| Message::Ids {
-            queue: queue.clone(),
-            moves,
-            tasks: vec![(7, first)],
-        };
-        let first = |queues: &Queues| queues.owner.deduplication.first(&queue, 7);
-        queues.handle_message(Instance(2), ids(true, theirs), now);
-        assert_eq!(first(&queues), Some(theirs));
-        queues.handle_message(Instance(2), ids(true, mine), now);
-        assert_eq!(first(&queues), Some(theirs), "it is the last");
-        queues.owner.queues.remove(&queue);
-        queues.handle_message(Instance(2), ids(false, mine), now);
-        assert_eq!(first(&queues), Some(mine), "the owner decides");
-    }
-
-    #[test]
-    fn a_replica_learns_which_task_was_first_before_the_other_is_removed() {
-        let mut queues = Queues::new(Instance(1), Limits::default());
-        let (queue, replica) = (Bytes::from_static(b"$group.g A"), Instance(2));
-        queues.context.live.insert(replica);
-        queues.owner.open(&mut queues.context, &queue).feed = Some(Feed {
-            acked: u64::MAX,
-            ..Feed::new(replica, 0)
-        });
-        queues.handle_grouped(&vec![with_id(&queue, 7); 2], Time::ZERO);
-        let sent = std::iter::from_fn(|| queues.take_message(replica)).filter_map(|it| match it {
-            Message::Ids { tasks, .. } => Some(tasks[0].1.number),
-            Message::Replicate {
-                change: Change::Gone(tasks),
-                ..
-            } => Some(tasks[0].number),
-            _ => None,
-        });
-        assert_eq!(sent.collect::<Vec<_>>(), [1, 2]);
+        second.expire(second_of(19));
+        assert_eq!(second.tasks(7), [task(1), task(2)]);
+        assert_eq!(second.key_of(task(2)), Some(7));
+        second.expire(second_of(20));
+        assert!(second.is_empty() && second.key_of(task(2)).is_none());
     }
 }

@@ -6,11 +6,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::lanes::topic_of;
-use super::message::{Carried, batches};
+use super::message::{Standing, batches};
+use super::piece::{Entry, MessageId, Piece};
 use super::store::State;
 use super::{Context, QueueOwner, TaskId};
 use crate::forward::groups::{GROUP, name, parts};
 use crate::forward::{PrefixIndex, Time};
+use crate::mix::mix;
 
 /// How long a group without members keeps its messages.
 const ABANDONED_AFTER: Time = Time::from_secs(30);
@@ -22,45 +24,62 @@ impl QueueOwner {
             return;
         };
         let is_abandoned = context.now.saturating_sub(owned.attended_at) >= ABANDONED_AFTER;
-        if !queue.starts_with(GROUP) || !is_abandoned || owned.handoff.is_some() {
+        if !queue.starts_with(GROUP) || !is_abandoned || !context.owns(queue) {
             return;
         }
-        let tasks = owned.store.iter();
+        let tasks = owned.copy.store.iter();
         let committed =
             tasks.filter(|(_, task)| !matches!(task.state, State::Uncommitted | State::Dead));
         let gone: Vec<TaskId> = committed.map(|(id, _)| id).collect();
         if gone.is_empty() {
             return;
         }
-        let removed = gone
-            .iter()
-            .filter_map(|id| Some((*id, owned.store.remove(*id)?)));
-        let removed: Vec<Carried> = removed.map(|(id, task)| task.carried(id)).collect();
-        for (fallback, tasks) in self.by_fallback(queue, removed) {
-            let Some(fallback) = fallback else {
-                self.past.unclaimed += tasks.len() as u64;
-                continue;
-            };
-            if let Some(owned) = self.queues.get_mut(&fallback) {
-                for tasks in batches(tasks) {
-                    owned.add(context, tasks, Some((context.me, 0)));
-                }
+        for (fallback, tasks) in self.by_fallback(queue, &gone) {
+            match fallback {
+                Some(fallback) => self.move_tasks(context, (queue, &fallback), &tasks),
+                None => self.past.unclaimed += tasks.len() as u64,
             }
-            self.advance(context, &fallback);
         }
         // This comes last, so that there is always a replica of each message.
         if let Some(owned) = self.queues.get_mut(queue) {
-            owned.replicate_gone(context, gone);
+            owned.forget(context, &gone);
         }
+    }
+
+    /// Adds tasks to another queue of their group, which has the same owner and replica. They get
+    /// new ids, because that queue's finished ids may include the old numbers.
+    fn move_tasks(&mut self, context: &mut Context, (from, to): (&Bytes, &Bytes), ids: &[TaskId]) {
+        let copy = &self.queues[from].copy;
+        let tasks = ids
+            .iter()
+            .filter_map(|id| Some((*id, copy.store.get(*id)?)));
+        let mut pieces = Vec::new();
+        for tasks in batches(tasks, |(_, task)| task.body.len()) {
+            let mut piece = Piece::default();
+            for (id, task) in tasks {
+                self.last_moved += 1;
+                let (origin, number) = (mix(context.me.0), self.last_moved);
+                let new = TaskId { origin, number };
+                let key = copy.deduplication.key_of(id);
+                piece
+                    .message_ids
+                    .extend(key.map(|it| MessageId::new(it, new)));
+                let mut moved = task.carried(new);
+                if task.may_be_delivered() {
+                    moved.mark();
+                }
+                moved.standing = Standing::Ready;
+                piece.tasks.push(Entry::alone(moved));
+            }
+            pieces.push(piece);
+        }
+        self.merge(context, to, pieces);
+        self.advance(context, to);
     }
 
     /// Splits messages by the queue of the same group for the longest other prefix that matches
     /// them and has members.
-    fn by_fallback(
-        &self,
-        queue: &Bytes,
-        tasks: Vec<Carried>,
-    ) -> BTreeMap<Option<Bytes>, Vec<Carried>> {
+    fn by_fallback(&self, queue: &Bytes, tasks: &[TaskId]) -> BTreeMap<Option<Bytes>, Vec<TaskId>> {
         let all = name(parts(queue).unwrap_or_default().0, b"");
         let others = self.queues.range(all.clone()..);
         let others = others.take_while(|(name, _)| name.starts_with(&all));
@@ -71,14 +90,15 @@ impl QueueOwner {
         for (number, name) in (0..).zip(&others) {
             index.insert(&name[all.len()..], number);
         }
-        let mut by_fallback: BTreeMap<_, Vec<Carried>> = BTreeMap::new();
-        for task in tasks {
+        let mut by_fallback: BTreeMap<_, Vec<TaskId>> = BTreeMap::new();
+        let store = &self.queues[queue].copy.store;
+        for (id, task) in tasks.iter().filter_map(|id| Some((*id, store.get(*id)?))) {
             let found = index.find(topic_of(&task.body));
             // The last one is the longest, because they are sorted.
             let last = index.ids(found).last();
             let fallback = last.and_then(|number| others.get(*number as usize));
             let fallback = fallback.copied().cloned();
-            by_fallback.entry(fallback).or_default().push(task);
+            by_fallback.entry(fallback).or_default().push(id);
         }
         by_fallback
     }

@@ -120,7 +120,7 @@ impl OwnedQueue {
     /// Begins to give tasks by lane, if a worker asks for this.
     pub(super) fn round(&self) -> Option<Round> {
         let sticky = self.workers.is_any_sticky();
-        let lanes = self.store.lanes.as_ref().filter(|_| sticky)?;
+        let lanes = self.copy.store.lanes.as_ref().filter(|_| sticky)?;
         Some(Round {
             at: lanes.next,
             end: lanes.next,
@@ -131,13 +131,18 @@ impl OwnedQueue {
     /// The worker for a task of an idle lane: the same one until the pool changes or it has failed.
     fn choose(&mut self, lane: Lane, id: TaskId) -> Option<WorkerId> {
         let worker_ids = self.workers.iter().map(|(worker_id, _)| *worker_id);
-        let tried = self.store.get(id).map(Task::tried_by).unwrap_or_default();
+        let tried = self
+            .copy
+            .store
+            .get(id)
+            .map(Task::tried_by)
+            .unwrap_or_default();
         if !tried.is_empty() {
             let when = |worker_id| tried.iter().position(|it| *it == worker_id);
             let late = |worker_id: &WorkerId| self.workers.is_late(worker_id);
             return worker_ids.min_by_key(|it| (late(it), when(*it), rank(*it, lane)));
         }
-        let lanes = self.store.lanes.as_mut()?;
+        let lanes = self.copy.store.lanes.as_mut()?;
         if lanes.chosen_among != self.workers.version() {
             lanes.chosen_among = self.workers.version();
             lanes.chosen.clear();
@@ -153,7 +158,7 @@ impl OwnedQueue {
     /// The next task of a round, and its worker.
     pub(super) fn next_of(&mut self, round: &mut Round) -> Option<(TaskId, WorkerId)> {
         loop {
-            let lanes = self.store.lanes.as_ref()?;
+            let lanes = self.copy.store.lanes.as_ref()?;
             let found = lanes.first_from(round.at);
             let Some((lane, id)) = found.filter(|(lane, _)| !round.wrapped || *lane < round.end)
             else {
@@ -164,7 +169,7 @@ impl OwnedQueue {
                 continue;
             };
             round.at = lane;
-            let worker_id = match (lanes.holder(lane), self.store.get(id)) {
+            let worker_id = match (lanes.holder(lane), self.copy.store.get(id)) {
                 // Another worker should try it, once this one has no more messages of the topic.
                 (Some(Some(holder)), Some(task))
                     if task.tried_by().contains(&holder) && self.workers.len() > 1 =>
@@ -174,14 +179,14 @@ impl OwnedQueue {
                 (Some(holder), _) => holder,
                 (None, _) => self.choose(lane, id),
             };
-            let bytes = self.store.cost(id);
+            let bytes = self.copy.store.cost(id);
             let takes = |worker_id: &WorkerId| {
                 self.workers
                     .get(worker_id)
                     .is_some_and(|it| it.takes(bytes))
             };
             if let Some(worker_id) = worker_id.filter(takes) {
-                self.store.lanes.as_mut()?.next = (lane + 1) % LANES;
+                self.copy.store.lanes.as_mut()?.next = (lane + 1) % LANES;
                 return Some((id, worker_id));
             }
             round.at += 1;

@@ -4,6 +4,7 @@ use bincode::serde::Compat;
 use bincode::{Decode, Encode};
 use bytes::Bytes;
 
+pub use super::piece::{Entry, FinishedIds, MessageId, NewEntry, Piece};
 pub use super::relayed::{Named, Outcome, Relayed};
 use crate::forward::{ClientId, compact};
 use crate::id;
@@ -84,6 +85,13 @@ pub struct Carried {
     pub body: Body,
 }
 
+impl Carried {
+    /// Sets the redelivery flag.
+    pub(super) fn mark(&mut self) {
+        self.attempt |= AGAIN;
+    }
+}
+
 /// A task in messages from its pusher's node.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
@@ -156,11 +164,11 @@ pub enum FailureKind {
 pub enum Change {
     /// Starts the replica again from the beginning.
     Reset,
-    /// The last number from each pusher's node. The first such change makes a replica complete.
+    /// The replica is complete. Older nodes list the last number from each pusher's node.
     Seen(Vec<(u64, u64)>),
-    /// New tasks.
+    /// [`Change::Merge`] of older nodes.
     Add(Vec<Carried>),
-    /// Tasks that are done, or have moved to another owner.
+    /// Tasks that the owner has forgotten. Older nodes also list those that are done.
     Gone(Vec<TaskId>),
     /// The attempts of a task have changed.
     Attempt {
@@ -173,13 +181,17 @@ pub enum Change {
     },
     /// The replica is to be removed.
     Forget,
+    /// New tasks, finished ids or message ids.
+    Merge(Piece),
+    /// Tasks that are finished.
+    Done(Vec<TaskId>),
 }
 
 /// A message from one node to another. The wire format numbers the variants in this order.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub enum Message {
-    /// Pusher's node → owner: tasks in order.
+    /// [`Message::Tasks`] of older nodes.
     Push {
         /// The queue.
         #[bincode(with_serde)]
@@ -266,7 +278,7 @@ pub enum Message {
         #[bincode(with_serde)]
         reason: Bytes,
     },
-    /// Former owner → new owner: a part of the hand-off of a queue, in order.
+    /// [`Message::Handoff`] of older nodes.
     Move {
         /// The queue.
         #[bincode(with_serde)]
@@ -280,7 +292,7 @@ pub enum Message {
         /// The tasks.
         tasks: Vec<Carried>,
     },
-    /// New owner → former owner: a part is committed.
+    /// New owner → former owner: it and its replica have a part.
     Moved {
         /// The queue.
         #[bincode(with_serde)]
@@ -288,7 +300,7 @@ pub enum Message {
         /// The part.
         seq: u64,
     },
-    /// Owner → replica or new owner: ids of messages that a group has received.
+    /// Owner → replica or new owner: [`Piece::message_ids`] of older nodes.
     Ids {
         /// The queue.
         #[bincode(with_serde)]
@@ -302,35 +314,62 @@ pub enum Message {
     Replicas(Vec<Compat<Bytes>>),
     /// A worker's command that was sent to another node than the one it concerns.
     Relayed(Relayed),
+    /// Pusher's node → owner: tasks in order.
+    Tasks {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+        /// The number of the task before them, or 0 if they begin with the first uncommitted one.
+        after: u64,
+        /// The tasks.
+        tasks: Vec<NewEntry>,
+    },
+    /// Former owner → new owner: a part of the hand-off of a queue.
+    Handoff {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+        /// Increases with every part of any queue.
+        seq: u64,
+        /// Whether it is the last part.
+        last: bool,
+        /// Its content.
+        piece: Piece,
+    },
 }
 
 impl Message {
     /// The bodies of all tasks in order. They form the second frame.
     pub(crate) fn bodies(&self) -> impl Iterator<Item = &Body> + Clone {
-        let (pushed, carried): (&[Pushed], &[Carried]) = match self {
-            Self::Push { tasks, .. } => (tasks, &[]),
-            Self::Give { tasks, .. }
-            | Self::Move { tasks, .. }
-            | Self::Replicate {
-                change: Change::Add(tasks),
-                ..
-            } => (&[], tasks),
-            _ => (&[], &[]),
-        };
-        let pushed = pushed.iter().map(|it| &it.body);
-        pushed.chain(carried.iter().map(|it| &it.body))
+        let (mut pushed, mut carried): (&[Pushed], &[Carried]) = Default::default();
+        let (mut new, mut entries): (&[NewEntry], &[Entry]) = Default::default();
+        match self {
+            Self::Push { tasks, .. } => pushed = tasks,
+            Self::Tasks { tasks, .. } => new = tasks,
+            Self::Give { tasks, .. } | Self::Move { tasks, .. } => carried = tasks,
+            Self::Handoff { piece, .. } => entries = &piece.tasks,
+            Self::Replicate { change, .. } => match change {
+                Change::Add(tasks) => carried = tasks,
+                Change::Merge(piece) => entries = &piece.tasks,
+                _ => {}
+            },
+            _ => {}
+        }
+        let pushed = pushed.iter().chain(new.iter().map(|it| &it.task));
+        let carried = carried.iter().chain(entries.iter().map(|it| &it.task));
+        pushed.map(|it| &it.body).chain(carried.map(|it| &it.body))
     }
 
     /// Copies tasks that will wait here out of their buffer.
     pub(super) fn compact(&mut self) {
         let compact = |body: &mut Body| *body = compact(body).into();
         match self {
-            Self::Push { tasks, .. } => tasks.iter_mut().for_each(|it| compact(&mut it.body)),
-            Self::Move { tasks, .. }
+            Self::Tasks { tasks, .. } => tasks.iter_mut().for_each(|it| compact(&mut it.task.body)),
+            Self::Handoff { piece, .. }
             | Self::Replicate {
-                change: Change::Add(tasks),
+                change: Change::Merge(piece),
                 ..
-            } => tasks.iter_mut().for_each(|it| compact(&mut it.body)),
+            } => (piece.tasks.iter_mut()).for_each(|it| compact(&mut it.task.body)),
             _ => {}
         }
     }
@@ -340,11 +379,17 @@ impl Message {
 const BATCH_TASKS: usize = 512;
 const BATCH_BYTES: usize = 256 << 10;
 
+/// Ids without their tasks in one message.
+pub(super) const BATCH_IDS: usize = 16_384;
+
 /// Splits tasks into messages of moderate size, so that other messages can be sent in between.
-pub(super) fn batches(tasks: impl IntoIterator<Item = Carried>) -> Vec<Vec<Carried>> {
+pub(super) fn batches<T>(
+    tasks: impl IntoIterator<Item = T>,
+    bytes_of: impl Fn(&T) -> usize,
+) -> Vec<Vec<T>> {
     let (mut all, mut batch, mut bytes) = (Vec::new(), Vec::new(), 0);
     for task in tasks {
-        bytes += task.body.len();
+        bytes += bytes_of(&task);
         batch.push(task);
         if batch.len() >= BATCH_TASKS || bytes >= BATCH_BYTES {
             all.push(std::mem::take(&mut batch));
@@ -363,17 +408,8 @@ mod tests {
 
     #[test]
     fn tasks_go_in_messages_of_moderate_size() {
-        let task = |bytes: usize| Carried {
-            id: TaskId {
-                origin: 1,
-                number: 1,
-            },
-            attempt: 0,
-            standing: Standing::Ready,
-            body: Bytes::from(vec![0; bytes]).into(),
-        };
-        let cut = |count, bytes| {
-            let batches = batches(vec![task(bytes); count]);
+        let cut = |count, bytes: usize| {
+            let batches = batches(vec![bytes; count], |it| *it);
             batches.iter().map(Vec::len).collect::<Vec<_>>()
         };
         assert!(cut(0, 1).is_empty());

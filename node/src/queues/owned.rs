@@ -1,23 +1,23 @@
-//! One queue at its owner: commits its tasks, and gives them to workers.
+//! One queue at its owner: its state, and how it gives tasks to workers.
 
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
+use super::commits::Commits;
 use super::context::{Context, HANDOFF_TIMEOUT};
-use super::handoff::Handoff;
+use super::copy::QueueCopy;
+use super::handoff::{Handoff, Part};
 use super::lanes::{Lanes, Round};
-use super::message::{Carried, Change, Standing, TaskId, WorkerId, batches};
+use super::message::{Carried, TaskId, WorkerId, batches};
 use super::registrations::Leaving;
-use super::room::Room;
-use super::store::{State, Store};
-use super::uncommitted::{Subject, Uncommitted};
+use super::replication::Feed;
+use super::store::State;
 use super::worker_pool::WorkerPool;
 use super::{Counts, Message};
 use crate::forward::groups::GROUP;
 use crate::forward::{Instance, Time};
-use crate::shrink::Shrink;
 
 /// How long the next owner waits for workers' registrations after the death of an owner.
 const REGISTRATION_TIMEOUT: Time = Time::from_millis(500);
@@ -28,84 +28,30 @@ const OTHER_WORKER_TIMEOUT: Time = Time::from_secs(10);
 /// How many redelivered tasks are examined to find one for the free workers.
 const MAX_TRIED_TASKS: usize = 64;
 
-/// What an owner knows about a pusher's node.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Origin {
-    /// The last number that was received, and the last one that is committed.
-    pub(super) seen: u64,
-    pub(super) committed: u64,
-    /// The first and the last number that came directly from there, not from a former owner.
-    pub(super) direct: Option<(u64, u64)>,
-    /// The last number that a former owner had received, once it has handed off everything.
-    pub(super) handed_off: u64,
-    /// It was asked for all uncommitted tasks.
-    pub(super) is_asked: bool,
-}
-
-impl Origin {
-    /// Whether a task that is no longer here was here before.
-    pub(super) fn has_had(&self, number: u64) -> bool {
-        let direct = self.direct;
-        let is_direct = direct.is_some_and(|(first, last)| (first..=last).contains(&number));
-        is_direct || number <= self.handed_off
-    }
-}
-
-/// The changes that a replica gets.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Feed {
-    pub(super) to: Instance,
-    /// The first change, the last one, and the last one that was acked.
-    pub(super) first: u64,
-    pub(super) seq: u64,
-    pub(super) acked: u64,
-    /// The change with which the replica is complete.
-    pub(super) begun: u64,
-}
-
-impl Feed {
-    /// A feed whose first change follows this number.
-    pub(super) fn new(to: Instance, seq: u64) -> Self {
-        Self {
-            to,
-            first: seq + 1,
-            seq: 0,
-            acked: 0,
-            begun: 0,
-        }
-    }
-}
-
 #[derive(Debug, Default)]
 pub(super) struct OwnedQueue {
     pub(super) name: Bytes,
-    pub(super) store: Store,
-    /// By the instances of the pushers' nodes.
-    pub(super) origins: BTreeMap<u64, Origin>,
+    /// Only [`OwnedQueue::change`] adds or removes anything. Who has a task is not replicated.
+    pub(super) copy: QueueCopy,
+    pub(super) commits: Commits,
     pub(super) workers: WorkerPool,
     /// Workers that take no more tasks, but still have some or will take tasks again.
     pub(super) leaving: BTreeMap<WorkerId, Leaving>,
     pub(super) feed: Option<Feed>,
-    /// The node that had the replica before. It keeps its replica until the new one is complete.
-    pub(super) former_replica: Option<Instance>,
-    /// The last ack of the replica while changes were waiting, and when it came.
-    pub(super) replica_progress: Option<(u64, Time)>,
+    /// The nodes that had the replica before. They keep it until the new one is complete.
+    pub(super) former_replicas: BTreeSet<Instance>,
     /// Since when there is no complete replica, although there is another node.
     pub(super) unreplicated_since: Option<Time>,
-    /// Uncommitted tasks from pushers' nodes, in order.
-    pub(super) uncommitted: VecDeque<Uncommitted>,
-    /// Uncommitted tasks from former owners, in order.
-    pub(super) moved: VecDeque<Uncommitted>,
+    /// Unacked parts of hand-offs to this node, in order.
+    pub(super) parts: VecDeque<Part>,
     /// The former owner has handed off everything.
     pub(super) is_handed_off: bool,
-    /// Tasks that were done lately, which former owners may not know.
-    pub(super) recently_done: HashSet<TaskId, FixedState>,
-    /// Tasks that were failed lately and are not here. A former owner may still hand them off.
-    pub(super) recently_failed: HashSet<TaskId, FixedState>,
+    /// Tasks that workers have failed while the former owner's hand-off was on its way.
+    pub(super) failed_early: HashSet<TaskId, FixedState>,
     /// The hand-off to the next owner.
     pub(super) handoff: Option<Handoff>,
-    /// The owner that has received everything.
-    pub(super) moved_to: Option<Instance>,
+    /// It is no longer used, and stays only for its finished ids. Users do not see it.
+    pub(super) is_dormant: bool,
     pub(super) used_at: Time,
     /// When it last had a worker, or when it came here.
     pub(super) attended_at: Time,
@@ -118,159 +64,50 @@ impl OwnedQueue {
             attended_at: now,
             ..Self::default()
         };
-        owned.store.lanes = name.starts_with(GROUP).then(Lanes::default);
+        owned.copy.store.lanes = name.starts_with(GROUP).then(Lanes::default);
         owned.name = name;
         owned
     }
 
     /// Whether nothing in it waits for a time to pass, or for another node.
     pub(super) fn is_idle(&self) -> bool {
-        let waits = !self.uncommitted.is_empty() || !self.moved.is_empty();
-        let moves = self.handoff.is_some() || self.moved_to.is_some();
-        self.store.len() == 0 && !waits && !moves
+        let waits = self.commits.len() > 0 || !self.parts.is_empty();
+        self.copy.store.len() == 0 && !waits && self.handoff.is_none()
     }
 
-    /// Sends a change to the replica. Returns its sequence number.
-    pub(super) fn replicate(&mut self, context: &mut Context, change: Change) -> u64 {
-        let Some(feed) = &mut self.feed else {
-            return 0;
-        };
-        let seq = context.next_seq();
-        let message = Message::Replicate {
-            queue: self.name.clone(),
-            after: std::mem::replace(&mut feed.seq, seq),
-            seq,
-            change,
-        };
-        context.send(feed.to, message);
-        seq
-    }
-
-    /// Tells the replica which tasks are gone, if any.
-    pub(super) fn replicate_gone(&mut self, context: &mut Context, tasks: Vec<TaskId>) {
-        if !tasks.is_empty() {
-            self.replicate(context, Change::Gone(tasks));
-        }
-    }
-
-    /// The last number that was received from each pusher's node.
-    pub(super) fn seen(&self) -> Vec<(u64, u64)> {
-        let origins = self.origins.iter();
-        origins.map(|(of, origin)| (*of, origin.seen)).collect()
-    }
-
-    /// The changes so far make the replica complete.
-    pub(super) fn set_replica_begun(&mut self) {
-        if let Some(feed) = &mut self.feed {
-            feed.begun = feed.seq;
-        }
-    }
-
-    pub(super) fn is_replicated(&self) -> bool {
-        self.feed.is_some_and(|feed| feed.acked >= feed.begun)
-    }
-
-    /// The sequence number of the last change. A new task is committed when the replica has acked
-    /// it.
-    pub(super) fn last_change(&self) -> u64 {
-        self.feed.map_or(0, |feed| feed.seq)
-    }
-
-    /// Adds tasks from a pusher's node, or from a `part` of a former owner's hand-off.
-    pub(super) fn add(
-        &mut self,
-        context: &mut Context,
-        tasks: Vec<Carried>,
-        part: Option<(Instance, u64)>,
-    ) {
-        // A former owner removes its tasks once their part is accepted, also if they were here
-        // before. So the replica must ack a new change: it may no longer exist.
-        let seq = match tasks.is_empty() && part.is_none() {
-            true => self.last_change(),
-            false => self.replicate(context, Change::Add(tasks.clone())),
-        };
-        for task in tasks {
-            let (id, is_known) = (task.id, self.store.contains(task.id));
-            let class = u8::from(part.is_none());
-            let (attempt, body) = (task.attempt, task.body.0);
-            self.store.add(id, class, attempt, State::Uncommitted, body);
-            match part {
-                None if is_known => self.wait_for(Subject::Known(id), seq),
-                None => self.wait_for(Subject::Pushed(id), seq),
-                Some(_) if is_known => {}
-                Some(_) => self.wait_for(Subject::Moved(id, task.standing, false), seq),
-            }
-        }
-        if let Some((former, part)) = part {
-            self.wait_for(Subject::Part(former, part), seq);
-        }
-    }
-
-    /// Commits the replicated tasks, as far as there is room. Returns them.
-    pub(super) fn commit(&mut self, context: &mut Context, room: &mut Room) -> Vec<TaskId> {
-        let mut numbers: BTreeMap<u64, u64> = BTreeMap::new();
-        let mut note = |id: TaskId| {
-            let last = numbers.entry(id.origin).or_default();
-            *last = id.number.max(*last);
-        };
-        let (mut parts, mut tasks) = (Vec::new(), Vec::new());
-        while let Some(what) = self.next_committed(room) {
-            match what {
-                Subject::Part(former, seq) => parts.push((former, seq)),
-                Subject::Known(id) => note(id),
-                Subject::Pushed(id) => {
-                    note(id);
-                    room.take(self.store.cost(id));
-                    self.store.set(id, State::Ready);
-                    tasks.push(id);
-                }
-                Subject::Moved(id, standing, is_pushed) => {
-                    if is_pushed {
-                        note(id);
-                    }
-                    let state = match standing {
-                        Standing::Ready => State::Ready,
-                        Standing::Dead => State::Dead,
-                        Standing::Given => State::Given(None, context.now),
-                    };
-                    self.store.set(id, state);
-                    tasks.push(id);
-                }
-            }
-        }
-        self.uncommitted.shrink();
-        self.moved.shrink();
-        for (of, number) in numbers {
-            if let Some(origin) = self.origins.get_mut(&of) {
-                origin.committed = origin.committed.max(number);
-            }
-            context.ack_committed(Instance(of), self.name.clone(), number);
-        }
-        for (former, seq) in parts {
-            let queue = self.name.clone();
-            context.send(former, Message::Moved { queue, seq });
-        }
-        tasks
+    /// Panics if its parts contradict each other.
+    pub(super) fn assert_invariants(&self, context: &Context) {
+        let store = &self.copy.store;
+        store.assert_indexed();
+        let is_awaited = store.uncommitted() <= self.commits.len();
+        assert!(is_awaited, "each uncommitted task waits for its ack");
+        let replica = self.feed.map(|feed| feed.to);
+        assert_eq!(replica, context.replica_of(&self.name));
+        let next_owner = self.handoff.as_ref().map(|it| it.to);
+        assert!(next_owner.is_none_or(|it| it == context.owner_of(&self.name)));
+        assert!(!self.is_dormant || store.len() == 0 && self.workers.is_empty());
     }
 
     /// Gives tasks to workers.
     pub(super) fn give(&mut self, context: &mut Context) {
-        // After a hand-off, the next owner gives the tasks.
-        let is_elsewhere = self.handoff.is_some() || self.moved_to.is_some();
-        let is_idle = !self.store.has_ready() || self.workers.is_empty();
-        if is_elsewhere || is_idle || self.waits_for_others(context) {
+        let is_idle = !self.copy.store.has_ready() || self.workers.is_empty();
+        if is_idle || context.cached_owner_of(&self.name) != context.me {
+            return;
+        }
+        if self.waits_for_others(context) {
             return;
         }
         let mut given: BTreeMap<WorkerId, Vec<Carried>> = BTreeMap::new();
         let mut round = self.round();
         while let Some((id, worker_id)) = self.next(&mut round, context.now) {
             // Sequence numbers never repeat, so a worker that returns has only received lower ones.
-            let (number, bytes) = (context.next_seq(), self.store.cost(id));
+            let (number, bytes) = (context.next_seq(), self.copy.store.cost(id));
             self.workers
                 .change(&worker_id, |it| it.give(id, number, bytes));
-            self.store
+            self.copy
+                .store
                 .set(id, State::Given(Some(worker_id), context.now));
-            if let Some(task) = self.store.get(id) {
+            if let Some(task) = self.copy.store.get(id) {
                 self.counts.given += 1;
                 self.counts.again += u64::from(task.attempt > 0);
                 given.entry(worker_id).or_default().push(task.carried(id));
@@ -278,7 +115,7 @@ impl OwnedQueue {
         }
         for (worker_id, tasks) in given {
             let worker = self.workers.get(&worker_id);
-            for tasks in batches(tasks) {
+            for tasks in batches(tasks, |task| task.body.len()) {
                 let last = tasks.last().map(|task| task.id);
                 let seq = worker.zip(last).and_then(|(it, last)| it.number(last));
                 let message = Message::Give {
@@ -298,10 +135,11 @@ impl OwnedQueue {
         let Some((former, since)) = context.last_other_owner_of(&self.name) else {
             return false;
         };
-        let has_all = self.is_handed_off && self.moved.is_empty();
         // A node that has just started does not know who owned the queue before.
-        let is_live = former.map_or(!context.live.is_empty(), |it| context.live.contains(&it));
-        let timeout = match is_live && !has_all {
+        let is_live = former.map_or(!context.mesh.live().is_empty(), |it| {
+            context.mesh.live().contains(&it)
+        });
+        let timeout = match is_live && !self.is_handed_off {
             true => HANDOFF_TIMEOUT,
             false => REGISTRATION_TIMEOUT,
         };
@@ -313,7 +151,7 @@ impl OwnedQueue {
         if let Some(round) = round {
             return self.next_of(round);
         }
-        for (id, task) in self.store.next_ready(MAX_TRIED_TASKS) {
+        for (id, task) in self.copy.store.next_ready(MAX_TRIED_TASKS) {
             let tried = task.tried.as_deref();
             let waits = tried.is_some_and(|it| now < it.at + OTHER_WORKER_TIMEOUT);
             match self.workers.pick(task.cost(), task.tried_by(), waits) {

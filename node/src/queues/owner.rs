@@ -7,22 +7,19 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use bytes::Bytes;
 
-use super::deduplication::Deduplication;
-use super::message::{AGAIN, Carried, Pushed, Standing, TaskId};
+use super::message::TaskId;
 use super::owned::OwnedQueue;
+use super::piece::Piece;
 use super::replicas::Replica;
 use super::replication::Replication;
-use super::uncommitted::Subject;
-use super::{Context, Counts, Limits, Message};
+use super::{Context, Counts, Limits};
 use crate::forward::{Instance, Time};
+use crate::mesh::Pause;
 
-/// When an empty queue is forgotten. No node sends tasks again after so long.
-const FORGET_AFTER: Time = Time::from_secs(600);
-/// When an empty queue is forgotten if the node has many queues.
-const FORGET_AFTER_IF_MANY: Time = Time::from_secs(60);
-/// If the check of the queues is so late, this node has not run for a while. Other nodes declare it
-/// dead only after a longer time.
-const PAUSE: Time = Time::from_secs(1);
+/// When an empty queue becomes dormant.
+const DORMANT_AFTER: Time = Time::from_secs(600);
+/// When it does so if the node has many queues.
+const DORMANT_AFTER_IF_MANY: Time = Time::from_secs(60);
 /// Each check includes one in so many idle queues, because a node can have thousands of them.
 const IDLE_SHARE: usize = 10;
 
@@ -30,7 +27,10 @@ const IDLE_SHARE: usize = 10;
 pub(super) struct QueueOwner {
     pub(super) queues: BTreeMap<Bytes, OwnedQueue>,
     pub(super) replication: Replication,
-    pub(super) deduplication: Deduplication,
+    /// How many of the queues are dormant.
+    dormant: usize,
+    /// The last number of a task that has moved to another queue of its group.
+    pub(super) last_moved: u64,
     /// Bytes that tasks may still take, without those of tasks removed since the last check.
     pub(super) free_bytes: usize,
     /// Queues that were refused, and the nodes that have tasks or workers for them.
@@ -46,12 +46,28 @@ impl QueueOwner {
         Self {
             queues: BTreeMap::new(),
             replication: Replication::default(),
-            deduplication: Deduplication::default(),
+            dormant: 0,
+            last_moved: 0,
             free_bytes: limits.all_bytes,
             refused: BTreeMap::new(),
             past: Counts::default(),
             turn: 0,
         }
+    }
+
+    /// The queues that users see.
+    pub(super) fn active(&self) -> impl Iterator<Item = &OwnedQueue> {
+        self.queues.values().filter(|it| !it.is_dormant)
+    }
+
+    /// Their number.
+    pub(super) fn len(&self) -> usize {
+        self.queues.len() - self.dormant
+    }
+
+    /// One of them.
+    pub(super) fn get(&self, queue: &[u8]) -> Option<&OwnedQueue> {
+        self.queues.get(queue).filter(|it| !it.is_dormant)
     }
 
     /// The queue with this name, which is created if necessary.
@@ -60,103 +76,67 @@ impl QueueOwner {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
                 let owned = entry.insert(OwnedQueue::new(queue.clone(), context.now));
-                self.replication
-                    .choose_replica(context, &self.deduplication, owned);
+                self.replication.choose_replica(context, owned);
                 owned
             }
         };
+        if std::mem::take(&mut owned.is_dormant) {
+            self.dormant -= 1;
+            owned.attended_at = context.now;
+        }
         context.start_ticking();
         owned.used_at = context.now;
         owned
     }
 
-    /// A pusher's node sends tasks. `after` is the number of the task before them.
-    pub(super) fn handle_push(
+    /// Merges pieces of another copy into a queue. Old finished ids alone do not wake it.
+    pub(super) fn merge(
         &mut self,
         context: &mut Context,
-        from: Instance,
-        queue: Bytes,
-        after: u64,
-        tasks: Vec<Pushed>,
-    ) {
-        if !self.accepts(context, &queue, from) {
-            // The tasks stay at their pusher's node, which then stops reading from the pusher.
-            return;
+        queue: &Bytes,
+        pieces: impl IntoIterator<Item = Piece>,
+    ) -> &mut OwnedQueue {
+        let was_active = self.get(queue).is_some();
+        let owned = self.open(context, queue);
+        for piece in pieces {
+            owned.merge(context, piece);
         }
-        let owned = self.open(context, &queue);
-        let origin = owned.origins.entry(from.0).or_default();
-        if after > origin.seen {
-            // The tasks between were left to the pusher's node when the queue moved. It is asked
-            // for them once, since more messages may be on their way.
-            if !std::mem::replace(&mut origin.is_asked, true) {
-                context.send(from, Message::PushAgain { queue });
-            }
-            return;
-        }
-        origin.is_asked = false;
-        let (mut fresh, mut done, mut is_repeated) = (Vec::new(), Vec::new(), false);
-        for task in tasks {
-            let number = task.number;
-            if number <= origin.seen {
-                is_repeated |= number <= origin.committed;
-                continue;
-            }
-            origin.seen = number;
-            let id = TaskId {
-                origin: from.0,
-                number,
-            };
-            if owned.recently_done.contains(&id) {
-                // A former owner had it.
-                done.push(id);
-                continue;
-            }
-            let first = origin.direct.map_or(number, |(first, _)| first);
-            origin.direct = Some((first, number));
-            fresh.push(Carried {
-                id,
-                attempt: if task.again { AGAIN } else { 0 },
-                standing: Standing::Ready,
-                body: task.body,
-            });
-        }
-        if is_repeated {
-            // The ack was lost.
-            context.ack_committed(from, queue.clone(), origin.committed);
-        }
-        owned.add(context, fresh, None);
-        let seq = owned.last_change();
-        for id in done {
-            owned.wait_for(Subject::Known(id), seq);
-        }
-        self.advance(context, &queue);
+        let age = owned.copy.finished.age(context.now);
+        let is_old = age.is_some_and(|age| age >= DORMANT_AFTER_IF_MANY);
+        let is_dormant = !was_active && is_old && owned.copy.store.len() == 0;
+        self.dormant += usize::from(is_dormant);
+        let owned = self.queues.get_mut(queue).expect("it was just opened");
+        owned.is_dormant = is_dormant;
+        owned
     }
 
-    /// Commits the replicated tasks, as far as there is room, and gives tasks to workers.
+    /// Acks what the replica has, as far as there is room, and gives tasks to workers.
     pub(super) fn advance(&mut self, context: &mut Context, queue: &Bytes) {
         let mut room = self.room_of(context, queue);
         if let Some(owned) = self.queues.get_mut(queue) {
-            let tasks = owned.commit(context, &mut room);
+            owned.commit(context, &mut room);
             self.free_bytes = room.free;
-            self.deduplication.drop_duplicates(context, owned, &tasks);
+            owned.ack_parts(context);
             owned.give(context);
         }
     }
 
-    /// If this node has not run for a while, gives workers this time in addition, and marks all
-    /// tasks as redelivered. Other nodes may have declared it dead, and delivered the tasks from
-    /// the replica.
-    pub(super) fn note_pause(&mut self, context: &mut Context) {
-        let late = context.next_tick.map(|at| context.now.saturating_sub(at));
-        let Some(paused) = late.filter(|late| *late >= PAUSE) else {
-            return;
-        };
-        context.next_tick = Some(context.now);
-        context.resumed_at = context.now;
+    /// This node has not run for a while. If the whole machine was suspended, the workers have not
+    /// run either, so they get this time in addition.
+    pub(super) fn handle_pause(&mut self, context: &mut Context, pause: Pause) {
         for owned in self.queues.values_mut() {
-            owned.store.skip_pause(paused, context.now);
-            if !context.live.is_empty() {
-                owned.store.mark_all();
+            owned.copy.store.skip_pause(pause.length, context.now);
+            owned.attended_at = (owned.attended_at + pause.length).min(context.now);
+        }
+    }
+
+    /// Marks the tasks of queues whose replicas may have continued without this node.
+    pub(super) fn mark_cut_off(&mut self, context: &Context, was_paused: bool) {
+        for owned in self.queues.values_mut() {
+            let replicas = owned.feed.iter().map(|feed| &feed.to);
+            let mut replicas = replicas.chain(&owned.former_replicas);
+            if replicas.any(|node| was_paused || context.mesh.is_cut_off_from(*node)) {
+                owned.copy.store.mark_all();
             }
         }
     }
@@ -170,25 +150,22 @@ impl QueueOwner {
         }
     }
 
-    /// Nodes have joined or left. The orphans are replicas of dead owners.
-    pub(super) fn handle_nodes(&mut self, context: &mut Context, orphans: Vec<(Bytes, Replica)>) {
-        self.replication.handle_nodes(context);
+    /// Continues with the replicas of dead owners. [`QueueOwner::rebalance`] must follow.
+    pub(super) fn adopt(&mut self, context: &mut Context, orphans: Vec<(Bytes, Replica)>) {
         for (queue, replica) in orphans {
             self.promote(context, &queue, replica);
         }
-        for owned in self.queues.values_mut() {
-            owned.remove_lost_workers(context);
-        }
     }
 
-    /// Moves replicas and queues to the nodes where they belong after the ring or the nodes have
-    /// changed.
+    /// Moves replicas and queues to the nodes where they belong after the mesh has changed, and
+    /// removes the workers of nodes that have gone.
     pub(super) fn rebalance(&mut self, context: &mut Context) {
+        self.replication.handle_nodes(context);
         for queue in self.names() {
             if let Some(owned) = self.queues.get_mut(&queue) {
-                self.replication
-                    .choose_replica(context, &self.deduplication, owned);
-                owned.hand_off(context, &self.deduplication);
+                self.replication.choose_replica(context, owned);
+                owned.remove_lost_workers(context);
+                owned.hand_off(context);
             }
             self.advance(context, &queue);
         }
@@ -196,26 +173,16 @@ impl QueueOwner {
 
     /// There is a new link to a node. Messages on the old one may be lost.
     pub(super) fn handle_link_up(&mut self, context: &mut Context, peer: Instance) {
-        for owned in self.queues.values() {
-            if let Some(origin) = owned.origins.get(&peer.0) {
-                let queue = owned.name.clone();
-                context.ack_committed(peer, queue.clone(), origin.committed);
-                if origin.is_asked {
-                    context.send(peer, Message::PushAgain { queue });
-                }
-            }
-        }
         for owned in self.queues.values_mut() {
+            owned.commits.answer_again(context, peer, &owned.name);
             owned.expect_registrations(peer);
             if owned.is_moving_to(peer) {
                 owned.stop_handoff();
             }
-            let (replication, deduplication) = (&mut self.replication, &self.deduplication);
-            match owned.feed.is_some_and(|feed| feed.to == peer) {
-                true => replication.begin_replica(context, deduplication, owned),
-                false => replication.choose_replica(context, deduplication, owned),
+            if owned.feed.is_some_and(|feed| feed.to == peer) {
+                self.replication.begin_replica(context, owned);
             }
-            owned.hand_off(context, deduplication);
+            owned.hand_off(context);
         }
         self.replication.forget_again(context, peer);
         // This must come after the new replicas above, so that the peer only reports those that it
@@ -229,61 +196,60 @@ impl QueueOwner {
         let queues = self.queues.values_mut();
         for owned in queues.filter(|owned| owned.is_moving_to(peer)) {
             owned.stop_handoff();
-            owned.hand_off(context, &self.deduplication);
+            owned.hand_off(context);
         }
     }
 
-    /// Checks queues for late tasks and for tasks that belong to another owner, and forgets those
+    /// Checks queues for late tasks and for tasks that belong to another owner, and retires those
     /// that are no longer used.
     pub(super) fn check(&mut self, context: &mut Context) {
         for owned in self.queues.values_mut() {
             let since = owned.unreplicated_since.unwrap_or(context.now);
-            let is_missing = !context.live.is_empty() && !owned.is_replicated();
+            let is_missing = !context.mesh.live().is_empty() && !owned.is_replicated();
             owned.unreplicated_since = is_missing.then_some(since);
             if owned.has_workers() {
                 owned.attended_at = context.now;
             }
         }
-        self.deduplication.expire(context.now);
         self.check_room(context);
-        self.replace_unreachable(context);
         for queue in self.due(context) {
             if let Some(owned) = self.queues.get_mut(&queue) {
+                owned.assert_invariants(context);
                 if !context.has_ring_changed_lately() {
-                    // Unlike `clear`, this frees their memory.
-                    owned.recently_done = HashSet::default();
-                    owned.recently_failed = HashSet::default();
+                    // Unlike `clear`, this frees its memory.
+                    owned.failed_early = HashSet::default();
                 }
+                owned.commits.expire(context);
                 owned.redeliver_late(context);
-                owned.store.end_pauses(context.now);
+                owned.copy.store.end_pauses(context.now);
             }
             self.drop_abandoned(context, &queue);
             self.advance(context, &queue);
             if let Some(owned) = self.queues.get_mut(&queue) {
-                owned.hand_off(context, &self.deduplication);
+                owned.hand_off(context);
             }
             self.drop_moved(context, &queue);
             if !self.is_used(context, &queue) {
-                self.drop_queue(context, &queue);
+                self.retire(context, &queue);
             }
         }
+        self.limit_dormant(context);
         self.ask_refused(context);
     }
 
     /// Whether there is nothing to check.
     pub(super) fn is_empty(&self) -> bool {
-        self.queues.is_empty() && self.deduplication.is_empty()
+        self.queues.is_empty()
     }
 
     /// Whether everything is handed over, so that no other node needs this one as an owner.
     pub(super) fn is_drained(&self, context: &Context) -> bool {
-        let mut queues = self.queues.values();
-        let is_left = |owned: &OwnedQueue| {
+        let is_left = |owned: &OwnedQueue| match context.owns(&owned.name) {
+            true => owned.copy.store.len() == 0,
             // Workers' nodes may still report tasks of queues that were handed off.
-            let is_known = context.owns(&owned.name) || owned.workers.is_empty();
-            owned.store.len() == 0 && is_known
+            false => owned.has_moved() && owned.workers.is_empty(),
         };
-        self.replication.is_idle() && queues.all(is_left)
+        self.replication.is_idle() && self.queues.values().all(is_left)
     }
 
     /// The queues to check now.
@@ -302,41 +268,68 @@ impl QueueOwner {
     }
 
     fn is_used(&self, context: &Context, queue: &Bytes) -> bool {
-        let has_many_queues = self.queues.len() > context.limits.queues / 2;
-        let forget_after = match has_many_queues {
-            true => FORGET_AFTER_IF_MANY,
-            false => FORGET_AFTER,
+        let dormant_after = match self.len() > context.limits.queues / 2 {
+            true => DORMANT_AFTER_IF_MANY,
+            false => DORMANT_AFTER,
         };
         // Dead letters do not keep a queue while others wait for its slot.
-        let is_full = self.queues.len() + self.refused.len() > context.limits.queues;
-        self.queues.get(queue).is_some_and(|owned| {
-            let store = &owned.store;
+        let is_full = self.len() + self.refused.len() > context.limits.queues;
+        self.get(queue).is_some_and(|owned| {
+            let store = &owned.copy.store;
             let only_dead = is_full && owned.handoff.is_none() && store.len() == store.dead();
             let is_empty = (store.len() == 0 || only_dead) && owned.workers.is_empty();
-            !is_empty || context.now < owned.used_at + forget_after
+            !is_empty || context.now < owned.used_at + dormant_after
         })
     }
 
-    /// Removes a queue that was handed off or is no longer used.
+    /// Makes an unused queue dormant. It is removed when its ids have expired.
+    fn retire(&mut self, context: &mut Context, queue: &Bytes) {
+        let Some(owned) = self.queues.get_mut(queue) else {
+            return;
+        };
+        if !std::mem::replace(&mut owned.is_dormant, true) {
+            self.dormant += 1;
+            let dead: Vec<TaskId> = owned.copy.store.dead_tasks().map(|(id, _)| id).collect();
+            owned.forget(context, &dead);
+            self.past.add(std::mem::take(&mut owned.counts));
+            self.past.dead_dropped += dead.len() as u64;
+        }
+        if owned.copy.is_empty() && owned.is_idle() {
+            self.drop_queue(context, queue);
+        }
+    }
+
+    /// Removes the oldest dormant queues if there are more than the node may have active ones.
+    fn limit_dormant(&mut self, context: &mut Context) {
+        let Some(excess @ 1..) = self.dormant.checked_sub(context.limits.queues) else {
+            return;
+        };
+        let dormant = self
+            .queues
+            .values()
+            .filter(|it| it.is_dormant && it.is_idle());
+        let mut dormant: Vec<_> = dormant.map(|it| (it.used_at, it.name.clone())).collect();
+        dormant.sort_unstable();
+        for (_, queue) in dormant.into_iter().take(excess) {
+            self.drop_queue(context, &queue);
+        }
+    }
+
+    /// Removes a queue without tasks.
     pub(super) fn drop_queue(&mut self, context: &mut Context, queue: &Bytes) {
-        if let Some(owned) = self.queues.remove(queue) {
+        if let Some(mut owned) = self.queues.remove(queue) {
+            assert_eq!(owned.copy.store.len(), 0, "no task is dropped unnoticed");
+            self.dormant -= usize::from(owned.is_dormant);
             self.past.add(owned.counts);
-            self.past.dead_dropped += owned.store.dead() as u64;
-            // Nodes that kept a replica would continue with it when this node stops.
-            let replica = owned.feed.map(|feed| feed.to);
-            for node in replica.into_iter().chain(owned.former_replica) {
-                self.replication.forget(context, node, queue);
-            }
+            self.replication.release_all(context, &mut owned);
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::Limits;
-    use super::super::owned::Feed;
-    use super::super::replicas::FORGOTTEN;
-    use super::super::store::State;
+    use super::super::message::{Carried, Standing};
+    use super::super::piece;
     use super::*;
 
     #[test]
@@ -349,12 +342,17 @@ mod tests {
             owner.open(&mut context, &Bytes::from(vec![number]));
         }
         let busy = Bytes::from_static(&[7]);
-        let task = TaskId {
-            origin: 1,
-            number: 1,
+        let task = Carried {
+            id: TaskId {
+                origin: 1,
+                number: 1,
+            },
+            attempt: 0,
+            standing: Standing::Ready,
+            body: Bytes::new().into(),
         };
-        let store = &mut owner.open(&mut context, &busy).store;
-        store.add(task, 1, 0, State::Ready, Bytes::new());
+        let piece = Piece::of_tasks(vec![piece::Entry::alone(task)]);
+        owner.merge(&mut context, &busy, [piece]);
         let mut checks: BTreeMap<Bytes, usize> = BTreeMap::new();
         for queue in (0..IDLE_SHARE).flat_map(|_| owner.due(&context)) {
             *checks.entry(queue).or_default() += 1;
@@ -362,23 +360,5 @@ mod tests {
         assert_eq!(checks.remove(&busy), Some(IDLE_SHARE));
         assert_eq!(checks.len(), 2 * IDLE_SHARE - 1);
         assert!(checks.values().all(|count| *count == 1));
-    }
-
-    #[test]
-    fn no_replica_is_left_of_a_queue_that_is_elsewhere() {
-        let limits = Limits::default();
-        let mut context = Context::new(Instance(1), limits);
-        let (replica, former) = (Instance(2), Instance(3));
-        context.set_live([replica, former].into());
-        let (mut owner, queue) = (QueueOwner::new(&limits), Bytes::from_static(b"thumbs"));
-        let owned = owner.open(&mut context, &queue);
-        owned.feed = Some(Feed::new(replica, 0));
-        owned.former_replica = Some(former);
-        owner.drop_queue(&mut context, &queue);
-        for node in [replica, former] {
-            assert!(!owner.replication.is_idle());
-            owner.handle_ack(&mut context, node, &queue, FORGOTTEN);
-        }
-        assert!(owner.replication.is_idle());
     }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use bytes::Bytes;
 
 use super::message::Pushed;
+use super::piece::NewEntry;
 use super::{Context, Counts, Limits, Message, Output, pushed};
 use crate::forward::groups::Grouped;
 use crate::forward::{ClientId, Instance, Receipt, compact};
@@ -25,6 +26,9 @@ const BATCH_BYTES: usize = 256 << 10;
 pub(super) const MAX_GROUPED_TASKS: usize = 100_000;
 const MAX_GROUPED_BYTES: usize = 64 << 20;
 
+/// For how many queues without uncommitted tasks the last number is remembered.
+const MAX_IDLE_QUEUES: usize = 100_000;
+
 /// Memory that a task takes in addition to its bytes.
 const OVERHEAD_BYTES: usize = 64;
 
@@ -40,6 +44,8 @@ pub(super) enum Source {
 #[derive(Debug)]
 struct Push {
     source: Source,
+    /// See [`NewEntry::previous`].
+    previous: u64,
     task: Pushed,
 }
 
@@ -70,6 +76,10 @@ pub(super) struct Pushes {
     queues: BTreeMap<Bytes, Outgoing>,
     pushers: HashMap<ClientId, Pusher>,
     last: u64,
+    /// The number of the last task of each queue without uncommitted tasks.
+    idle: HashMap<Bytes, u64>,
+    /// No task stands for this number or a lower one of another task: see [`NewEntry::previous`].
+    floor: u64,
     tasks: usize,
     /// Number of acked messages.
     awaited: usize,
@@ -86,7 +96,7 @@ pub(super) struct Pushes {
 
 impl Outgoing {
     /// The next tasks that may be in flight, as many as fit into one message.
-    fn next_batch(&mut self) -> Vec<Pushed> {
+    fn next_batch(&mut self) -> Vec<NewEntry> {
         let (mut tasks, mut bytes) = (Vec::new(), 0);
         while self.sent < WINDOW_TASKS
             && self.sent_bytes < WINDOW_BYTES
@@ -97,7 +107,8 @@ impl Outgoing {
             self.sent += 1;
             self.sent_bytes += push.task.body.len();
             bytes += push.task.body.len();
-            tasks.push(push.task.clone());
+            let (previous, task) = (push.previous, push.task.clone());
+            tasks.push(NewEntry { previous, task });
         }
         tasks
     }
@@ -105,10 +116,10 @@ impl Outgoing {
     fn send(&mut self, context: &mut Context, queue: &Bytes) {
         loop {
             let tasks = self.next_batch();
-            let Some(last) = tasks.last().map(|task| task.number) else {
+            let Some(last) = tasks.last().map(|it| it.task.number) else {
                 return;
             };
-            let message = Message::Push {
+            let message = Message::Tasks {
                 queue: queue.clone(),
                 after: std::mem::replace(&mut self.last, last),
                 tasks,
@@ -242,6 +253,10 @@ impl Pushes {
 
     /// Adds a task. [`Pushes::send`] sends it.
     fn add(&mut self, context: &Context, source: Source, queue: Bytes, body: &Bytes) {
+        if !context.mesh.all_merge() {
+            // An older owner can move a task to another queue of its group, with the same number.
+            self.floor = self.last + 1;
+        }
         self.last += 1;
         let body = compact(body);
         let bytes = OVERHEAD_BYTES + body.len();
@@ -264,6 +279,10 @@ impl Pushes {
             again: false,
             body: body.into(),
         };
+        let newest = self.queues.get(&queue).and_then(|it| it.tasks.back());
+        let previous = newest.map(|it| it.task.number);
+        let previous = previous.or_else(|| self.idle.remove(&queue)).unwrap_or(0);
+        let previous = previous.max(self.floor).min(self.last - 1);
         let outgoing = self.queues.entry(queue);
         let outgoing = outgoing.or_insert_with_key(|queue| Outgoing {
             owner: context.owner_of(queue),
@@ -274,7 +293,11 @@ impl Pushes {
             last: 0,
         });
         outgoing.bytes += bytes;
-        outgoing.tasks.push_back(Push { source, task });
+        outgoing.tasks.push_back(Push {
+            source,
+            previous,
+            task,
+        });
     }
 
     /// Sends as many tasks to the owner as may be in flight.
@@ -291,6 +314,7 @@ impl Pushes {
         let Some(outgoing) = self.queues.get_mut(queue) else {
             return;
         };
+        let newest = outgoing.tasks.back().map_or(0, |it| it.task.number);
         let is_committed = |push: &Push| push.task.number <= number;
         while outgoing.tasks.front().is_some_and(is_committed)
             && let Some(push) = outgoing.tasks.pop_front()
@@ -326,13 +350,23 @@ impl Pushes {
             }
         }
         if outgoing.tasks.is_empty() {
-            self.queues.remove(queue);
+            self.note_idle(queue, newest);
         }
         if self.fullness(&limits) < fullness {
             let pushers = self.pushers.keys().copied();
             context.outputs.extend(pushers.map(Output::Client));
         }
         self.send(context, queue);
+    }
+
+    /// All tasks of a queue are committed. `newest` is the number of the last one.
+    fn note_idle(&mut self, queue: &Bytes, newest: u64) {
+        if self.idle.len() >= MAX_IDLE_QUEUES {
+            (self.idle, self.floor) = (HashMap::new(), self.last);
+        }
+        if let Some((queue, _)) = self.queues.remove_entry(queue) {
+            self.idle.insert(queue, newest);
+        }
     }
 
     /// A new session to a node begins. Tasks that were sent before may be lost.

@@ -5,9 +5,8 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 
-use super::message::{AGAIN, Change, FailureKind, Standing, TaskId, WorkerId, failures};
+use super::message::{AGAIN, Change, FailureKind, TaskId, WorkerId, failures};
 use super::owned::OwnedQueue;
-use super::registrations::MAX_RECENTLY_DONE;
 use super::store::State;
 use super::worker_pool::Worker;
 use super::{Context, Message, QueueOwner};
@@ -16,6 +15,9 @@ use crate::forward::{Instance, Time};
 /// How long a task pauses after its first failure. The pause doubles with each further one.
 const PAUSE: Time = Time::from_millis(100);
 const MAX_PAUSE: Time = Time::from_secs(10);
+
+/// How many failed tasks of one queue are remembered until the former owner hands them off.
+const MAX_FAILED_EARLY: usize = 100_000;
 
 impl OwnedQueue {
     /// A worker has not done a task. Makes it ready for other workers, unless one of them already
@@ -28,7 +30,8 @@ impl OwnedQueue {
         (why, reason): (FailureKind, &Bytes),
     ) {
         let now = context.now;
-        let Some((state, attempt)) = self.store.get(id).map(|it| (it.state, it.attempt)) else {
+        let Some((state, attempt)) = self.copy.store.get(id).map(|it| (it.state, it.attempt))
+        else {
             return;
         };
         let (attempt, dead) = match why {
@@ -47,19 +50,13 @@ impl OwnedQueue {
                     FailureKind::Failed => State::Later(now + pause.min(MAX_PAUSE)),
                     _ => State::Ready,
                 };
-                self.store.note_tried(id, from, reason, now);
-                self.store.set(id, state);
+                self.copy.store.note_tried(id, from, reason, now);
+                self.copy.store.set(id, state);
             }
-            State::Uncommitted => match self.given_before(id) {
-                Some(it) if dead => *it = Standing::Dead,
-                Some(it) => *it = Standing::Ready,
-                None => return,
-            },
             _ => return,
         }
-        self.store.set_attempt(id, attempt);
         self.counts.dead += u64::from(dead);
-        self.replicate(context, Change::Attempt { id, attempt, dead });
+        self.change(context, Change::Attempt { id, attempt, dead });
         if dead {
             let max_bytes = context.limits.dead_bytes;
             self.limit_dead_letters(context, max_bytes);
@@ -68,29 +65,20 @@ impl OwnedQueue {
 
     /// A task did not reach its worker, which had disconnected. So it does not count as delivered.
     fn take_back(&mut self, id: TaskId, from: WorkerId) {
-        match self.store.get(id).map(|task| task.state) {
-            Some(State::Given(Some(by), _)) if by == from => self.store.set(id, State::Ready),
-            Some(State::Uncommitted) => {
-                if let Some(it) = self.given_before(id) {
-                    *it = Standing::Ready;
-                }
-            }
-            _ => {}
+        if matches!(self.copy.store.state(id), Some(State::Given(Some(by), _)) if by == from) {
+            self.copy.store.set(id, State::Ready);
         }
     }
 
     /// Removes the oldest dead letters until the others have at most `max_bytes`.
     pub(super) fn limit_dead_letters(&mut self, context: &mut Context, max_bytes: usize) {
         let max = context.limits.dead_tasks;
-        let mut gone = Vec::new();
-        while (self.store.dead() > max || self.store.dead_bytes() > max_bytes)
-            && let Some(id) = self.store.first_dead()
+        while (self.copy.store.dead() > max || self.copy.store.dead_bytes() > max_bytes)
+            && let Some(id) = self.copy.store.first_dead()
         {
-            self.store.remove(id);
+            self.forget(context, &[id]);
             self.counts.dead_dropped += 1;
-            gone.push(id);
         }
-        self.replicate_gone(context, gone);
     }
 
     /// Redelivers tasks that workers have had for too long.
@@ -101,13 +89,13 @@ impl OwnedQueue {
         };
         // The first task of each late worker. It stays the same, since the worker keeps its tasks.
         let mut first = HashMap::new();
-        while let Some(id) = self.store.given_before(time)
-            && let Some(State::Given(by, _)) = self.store.get(id).map(|task| task.state)
+        while let Some(id) = self.copy.store.given_before(time)
+            && let Some(State::Given(by, _)) = self.copy.store.get(id).map(|task| task.state)
         {
             let worker = by.and_then(|by| self.workers.get(&by));
             if worker.is_some_and(|it| it.silent && it.number(id).is_some()) {
                 // Such a worker is disconnected by its node if it does not read.
-                self.store.set(id, State::Given(by, now));
+                self.copy.store.set(id, State::Given(by, now));
                 continue;
             }
             let why = by.map_or(FailureKind::Stuck, |by| {
@@ -155,11 +143,10 @@ impl QueueOwner {
             owned.workers.remove(&worker_id);
         }
         for id in tasks {
-            if context.has_ring_changed_lately()
-                && !owned.store.contains(id)
-                && owned.recently_failed.len() < MAX_RECENTLY_DONE
-            {
-                owned.recently_failed.insert(id);
+            let state = owned.copy.store.state(id);
+            let is_early = state.is_none_or(|it| it == State::Uncommitted);
+            if is_early && owned.failed_early.len() < MAX_FAILED_EARLY {
+                owned.failed_early.insert(id);
             }
             match why {
                 FailureKind::Unseen => owned.take_back(id, worker_id),
@@ -174,14 +161,12 @@ impl QueueOwner {
         let Some(owned) = self.queues.get_mut(queue) else {
             return 0;
         };
-        let dead: Vec<TaskId> = owned.store.dead_tasks().map(|(id, _)| id).collect();
+        let dead: Vec<TaskId> = owned.copy.store.dead_tasks().map(|(id, _)| id).collect();
         for id in &dead {
             // A group without members keeps them for a while, like new messages.
             owned.attended_at = context.now;
-            owned.store.set_attempt(*id, 1);
-            owned.store.set(*id, State::Ready);
             let (id, attempt, dead) = (*id, 1, false);
-            owned.replicate(context, Change::Attempt { id, attempt, dead });
+            owned.change(context, Change::Attempt { id, attempt, dead });
         }
         owned.give(context);
         dead.len()
@@ -190,6 +175,8 @@ impl QueueOwner {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::super::message::Registration;
     use super::super::{Limits, Queues};
     use super::*;
@@ -227,7 +214,7 @@ mod tests {
         );
         queues.handle_grouped(&[message(&queue)], second(0));
         let attempts = |queues: &Queues| {
-            let tasks = queues.owner.queues[&queue].store.iter();
+            let tasks = queues.owner.queues[&queue].copy.store.iter();
             tasks.map(|(_, task)| task.attempt).collect::<Vec<_>>()
         };
         assert_eq!(attempts(&queues), [0]);
@@ -241,7 +228,8 @@ mod tests {
     fn a_silent_worker_that_returns_does_not_keep_tasks_that_it_never_got() {
         let mut queues = Queues::new(Instance(1), Limits::default());
         let (queue, node, client) = (Bytes::from_static(b"$group.g A"), Instance(2), ClientId(7));
-        queues.context.live.insert(node);
+        let ring = Arc::clone(queues.context.mesh.ring());
+        queues.handle_topology([node].into(), ring, Time::ZERO);
         let busy = |queues: &Queues| {
             let workers = &queues.owner.queues[&queue].workers;
             workers.get(&(node, client)).map(|it| it.busy())

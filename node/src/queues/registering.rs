@@ -184,10 +184,11 @@ impl Workers {
     /// Nodes have joined or left. Finished tasks stay finished, so the new owners are notified of
     /// them.
     pub(super) fn handle_nodes(&mut self, context: &mut Context) {
-        self.changed.retain(|(owner, ..)| context.is_live(*owner));
-        self.relay.keep_nodes(&context.live);
+        self.changed
+            .retain(|(owner, ..)| context.mesh.is_live(*owner));
+        self.relay.keep_nodes(context.mesh.live());
         for ((owner, queue, client), tasks) in std::mem::take(&mut self.done) {
-            let owner = match context.is_live(owner) {
+            let owner = match context.mesh.is_live(owner) {
                 true => owner,
                 false => context.owner_of(&queue),
             };

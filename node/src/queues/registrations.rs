@@ -11,10 +11,6 @@ use super::worker_pool::Worker;
 use super::{Context, Message, QueueOwner};
 use crate::forward::Instance;
 
-/// How many finished tasks of one queue are remembered, because former owners may not know them.
-/// As many failed ones are remembered.
-pub(super) const MAX_RECENTLY_DONE: usize = 100_000;
-
 /// A worker that takes no more tasks.
 #[derive(Debug, Default)]
 pub(super) struct Leaving {
@@ -79,15 +75,15 @@ impl OwnedQueue {
             match before.is_link_new || number <= registration.heard {
                 true => lost.push(id),
                 // The task is still in flight.
-                false => worker.give(id, number, self.store.cost(id)),
+                false => worker.give(id, number, self.copy.store.cost(id)),
             }
         }
         lost.sort_unstable();
         let mut held: Vec<TaskId> = holding.into_iter().collect();
         held.sort_unstable();
         for id in held {
-            worker.give(id, before.number(id).unwrap_or(0), self.store.cost(id));
-            let Some(task) = self.store.get(id) else {
+            worker.give(id, before.number(id).unwrap_or(0), self.copy.store.cost(id));
+            let Some(task) = self.copy.store.get(id) else {
                 // A former owner may still hand it off.
                 continue;
             };
@@ -99,7 +95,7 @@ impl OwnedQueue {
                 _ => continue,
             };
             let by = (credit > 0 || is_owner).then_some(worker_id);
-            self.store.set(id, State::Given(by, since));
+            self.copy.store.set(id, State::Given(by, since));
         }
         if credit > 0 {
             self.workers.insert(worker_id, worker);
@@ -117,7 +113,7 @@ impl OwnedQueue {
 
     /// Removes the workers of nodes that have gone.
     pub(super) fn remove_lost_workers(&mut self, context: &mut Context) {
-        let is_gone = |(node, _): &WorkerId| !context.is_live(*node);
+        let is_gone = |(node, _): &WorkerId| !context.mesh.is_live(*node);
         let leaving: Vec<WorkerId> = self.leaving.keys().copied().filter(is_gone).collect();
         let workers = self.workers.iter().map(|(worker_id, _)| *worker_id);
         let workers: Vec<WorkerId> = workers.filter(is_gone).collect();
@@ -144,10 +140,10 @@ impl OwnedQueue {
         self.give(context);
     }
 
-    /// A task is done. Returns whether it was here.
-    fn end(&mut self, id: TaskId) -> bool {
-        let Some(state) = self.store.get(id).map(|task| task.state) else {
-            return false;
+    /// A task is done, so it no longer uses the credit of any worker.
+    fn release(&mut self, id: TaskId) {
+        let Some(state) = self.copy.store.get(id).map(|task| task.state) else {
+            return;
         };
         if let State::Given(Some(worker_id), _) = state {
             self.workers.change(&worker_id, |worker| worker.end(id));
@@ -158,13 +154,7 @@ impl OwnedQueue {
                 self.workers.change(&worker_id, |worker| worker.end(id));
             }
         }
-        if state == State::Uncommitted {
-            // It was given elsewhere.
-            self.now_committed(&HashSet::from([id]));
-        }
-        self.store.remove(id);
         self.counts.done += 1;
-        true
     }
 }
 
@@ -177,7 +167,7 @@ impl QueueOwner {
         registration: Registration,
     ) {
         let queue = registration.queue.clone();
-        let is_news = registration.credit > 0 || self.queues.contains_key(&queue);
+        let is_news = registration.credit > 0 || self.get(&queue).is_some();
         if is_news && self.accepts(context, &queue, node) {
             self.open(context, &queue)
                 .register(context, node, registration);
@@ -238,16 +228,8 @@ impl QueueOwner {
         }
         let owned = self.open(context, queue);
         owned.take_from_worker(&worker_id, &tasks);
-        let mut gone = Vec::new();
-        for id in tasks {
-            if context.has_ring_changed_lately() && owned.recently_done.len() < MAX_RECENTLY_DONE {
-                owned.recently_done.insert(id);
-            }
-            if owned.end(id) {
-                gone.push(id);
-            }
-        }
-        owned.replicate_gone(context, gone);
+        tasks.iter().for_each(|id| owned.release(*id));
+        owned.finish(context, tasks);
         self.advance(context, queue);
     }
 }

@@ -101,7 +101,7 @@ impl Relay {
     }
 
     fn send_to_all(&mut self, context: &mut Context, at: WorkerId, tasks: &[(Named, Outcome)]) {
-        let others = context.live.iter().filter(|node| **node != at.0);
+        let others = context.mesh.live().iter().filter(|node| **node != at.0);
         let mut others: Vec<Instance> = others.copied().collect();
         others.sort_unstable();
         for node in others {
@@ -180,7 +180,8 @@ impl Workers {
         // This may be the client's first command.
         let worker = self.clients.entry(client).or_default();
         let sibling = worker.siblings.last();
-        if let Some((node, worker)) = sibling.filter(|(node, _)| context.live.contains(node)) {
+        if let Some((node, worker)) = sibling.filter(|(node, _)| context.mesh.live().contains(node))
+        {
             self.relay
                 .send(context, (node, at, Some(worker)), vec![ended]);
         } else if let Some(holder) = self.holder(task) {

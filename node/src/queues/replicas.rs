@@ -1,14 +1,16 @@
 //! Replicas of other nodes' queues, from which a new owner continues if the old one dies.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 
 use bincode::serde::Compat;
 use bytes::Bytes;
 
 use super::Context;
-use super::message::{Carried, Change, Standing};
-use super::store::{State, Store};
-use crate::forward::Instance;
+use super::copy::{QueueCopy, pieces_of};
+use super::message::Change;
+use super::piece::Piece;
+use super::store::Store;
+use crate::forward::{Instance, Time};
 
 /// The ack of a node that has no replica. The owner then sends everything.
 pub(super) const NO_REPLICA: u64 = 0;
@@ -16,17 +18,23 @@ pub(super) const NO_REPLICA: u64 = 0;
 /// The ack of a node that has removed its replica on request.
 pub(super) const FORGOTTEN: u64 = u64::MAX;
 
+/// An owner that is considered dead can still send changes. If it stops for this long, it is dead
+/// after all.
+pub(super) const ORPHANED_AFTER: Time = Time::from_secs(2);
+
 /// The replica of one queue.
 #[derive(Debug, Default)]
 pub(super) struct Replica {
-    pub(super) store: Store,
-    /// The last number that the owner has received from each pusher's node. It is `None` until the
-    /// replica is complete: tasks that are missing may exist nowhere else and must be pushed again.
-    pub(super) seen: Option<HashMap<u64, u64>>,
-    /// The last change that is included.
+    copy: QueueCopy,
+    /// Whether the owner has sent all its tasks.
+    is_complete: bool,
+    /// The last change that is included, and when it came.
     seq: u64,
-    /// The complete replica before this one, until this one is complete. The owner may die before.
-    former: Option<Box<Self>>,
+    changed_at: Time,
+    /// The tasks of the last complete replica, until this one is complete. The owner may die before.
+    former: Option<Store>,
+    /// Whether the owner has got an ack for it, if only [`NO_REPLICA`].
+    is_reported: bool,
 }
 
 /// All replicas at this node, by owner and queue.
@@ -36,6 +44,22 @@ pub(super) struct Replicas {
 }
 
 impl Replicas {
+    pub(super) fn is_empty(&self) -> bool {
+        self.queues.is_empty()
+    }
+
+    pub(super) fn copies(&mut self) -> impl Iterator<Item = &mut QueueCopy> {
+        self.queues.values_mut().map(|it| &mut it.copy)
+    }
+
+    /// Whether no owner needs this node any more. An owner releases a replica when the next one is
+    /// complete. An older owner does not do so if no other node stays.
+    pub(super) fn are_released(&self, context: &Context) -> bool {
+        let mesh = &context.mesh;
+        let mut owners = self.queues.keys().map(|(owner, _)| *owner);
+        !owners.any(|owner| mesh.is_reachable(owner) && mesh.merges(owner))
+    }
+
     /// Sends all acks again, because the owner may have missed some with the old link.
     pub(super) fn handle_link_up(&self, context: &mut Context, peer: Instance) {
         let replicas = self.queues.iter().filter(|((owner, _), _)| *owner == peer);
@@ -63,100 +87,74 @@ impl Replicas {
         context.wake_link(from);
     }
 
+    /// An older owner sends message ids, which have no sequence number.
+    pub(super) fn handle_ids(&mut self, context: &mut Context, key: (Instance, Bytes), ids: Piece) {
+        let replica = self.queues.entry(key).or_default();
+        replica.apply(&Change::Merge(ids), context.now);
+        context.start_ticking();
+    }
+
     /// An owner sends a change, with the sequence number of the previous one.
     pub(super) fn handle_change(
         &mut self,
         context: &mut Context,
         key: (Instance, Bytes),
         (after, seq): (u64, u64),
-        change: Change,
+        change: &Change,
     ) {
         let owner = key.0;
-        if change == Change::Reset {
-            let former = self.queues.remove(&key).and_then(Replica::complete);
-            let replica = Replica {
-                former,
-                ..Replica::default()
-            };
-            self.queues.insert(key.clone(), replica);
-        }
-        let ack = if change == Change::Forget {
+        let ack = if matches!(change, Change::Forget) {
             self.queues.remove(&key);
             FORGOTTEN
-        } else if let Some(replica) = self.queues.get_mut(&key) {
-            if after != replica.seq {
+        } else {
+            let replica = self.queues.entry(key.clone()).or_default();
+            if matches!(change, Change::Reset) || after == replica.seq {
+                replica.apply(change, context.now);
+                replica.seq = seq;
+            } else if replica.seq != NO_REPLICA || replica.is_reported {
                 return;
             }
-            replica.apply(change);
-            replica.seq = seq;
-            seq
-        } else {
-            // This node considered the owner dead, and has continued with the replica.
-            self.queues.insert(key.clone(), Replica::default());
-            NO_REPLICA
+            // Without a replica, this node considered the owner dead, and has continued with it.
+            replica.is_reported = true;
+            replica.seq
         };
         context.replicated.insert(key, ack);
         context.wake_link(owner);
+        context.start_ticking();
     }
 
-    /// Removes and returns the replicas of owners that have gone. An incomplete one is followed by
-    /// the one before it, which may have older attempts and tasks that are done.
-    pub(super) fn take_orphans(&mut self, context: &Context) -> Vec<(Bytes, Replica)> {
-        let owners = self.queues.keys();
-        let orphans = owners.filter(|(owner, _)| !context.is_live(*owner));
-        let orphans: Vec<_> = orphans.cloned().collect();
-        let mut replicas = Vec::new();
-        for key in orphans {
-            let mut next = self.queues.remove(&key).map(Box::new);
-            while let Some(mut replica) = next {
-                next = replica.former.take();
-                replicas.push((key.1.clone(), *replica));
-            }
-        }
-        replicas
+    /// Removes and returns the replicas of owners that have gone, and have been quiet for this long.
+    pub(super) fn take_orphans(&mut self, context: &Context, quiet: Time) -> Vec<(Bytes, Replica)> {
+        let is_orphan = |(owner, _): &(Instance, Bytes), replica: &mut Replica| {
+            !context.mesh.is_live(*owner) && context.now >= replica.changed_at + quiet
+        };
+        let orphans = self.queues.iter_mut();
+        let orphans = orphans.filter_map(|(key, it)| is_orphan(key, it).then(|| key.clone()));
+        let orphans: Vec<(Instance, Bytes)> = orphans.collect();
+        let take = |key: (Instance, Bytes)| Some((key.1.clone(), self.queues.remove(&key)?));
+        orphans.into_iter().filter_map(take).collect()
     }
 }
 
 impl Replica {
-    /// The last complete replica: this one, or the one before.
-    fn complete(self) -> Option<Box<Self>> {
-        match self.seen {
-            Some(_) => Some(Box::new(self)),
-            None => self.former,
-        }
+    /// Everything that it has. The former tasks may include some that were handed off.
+    pub(super) fn into_pieces(self, now: Time) -> Vec<Piece> {
+        let mut pieces = self.copy.pieces(now);
+        pieces.extend(self.former.iter().flat_map(pieces_of));
+        pieces
     }
 
-    fn apply(&mut self, change: Change) {
+    fn apply(&mut self, change: &Change, now: Time) {
+        self.changed_at = now;
         match change {
-            Change::Reset | Change::Forget => {}
-            Change::Seen(seen) => {
-                self.seen.get_or_insert_default().extend(seen);
-                self.former = None;
+            Change::Reset => {
+                let tasks = std::mem::take(&mut self.copy.store);
+                if std::mem::take(&mut self.is_complete) {
+                    self.former = Some(tasks);
+                }
             }
-            Change::Add(tasks) => tasks.into_iter().for_each(|task| self.add(task)),
-            Change::Gone(tasks) => tasks.into_iter().for_each(|id| drop(self.store.remove(id))),
-            Change::Attempt { id, attempt, dead } => {
-                let state = if dead {
-                    State::Dead
-                } else {
-                    State::Uncommitted
-                };
-                self.store.set_attempt(id, attempt);
-                self.store.set(id, state);
-            }
+            Change::Seen(_) => (self.is_complete, self.former) = (true, None),
+            change => self.copy.apply(change, now),
         }
-    }
-
-    fn add(&mut self, task: Carried) {
-        if let Some(seen) = &mut self.seen {
-            let seen = seen.entry(task.id.origin).or_default();
-            *seen = (*seen).max(task.id.number);
-        }
-        let state = match task.standing {
-            Standing::Dead => State::Dead,
-            // Workers get no tasks from a replica.
-            Standing::Ready | Standing::Given => State::Uncommitted,
-        };
-        self.store.add(task.id, 0, task.attempt, state, task.body.0);
     }
 }

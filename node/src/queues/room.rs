@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::copy::fair_share;
 use super::store::Store;
 use super::{Context, Message, Output, QueueOwner};
 use crate::forward::Instance;
@@ -43,29 +44,19 @@ impl QueueOwner {
             tasks: rule.tasks.unwrap_or(limits.queue_tasks),
             bytes: rule.bytes.unwrap_or(limits.queue_bytes),
             free: self.free_bytes,
-            share: limits.all_bytes / self.queues.len().max(1),
+            share: limits.all_bytes / self.len().max(1),
         }
     }
 
     /// Counts the free bytes, and removes dead letters if there are too many.
     pub(super) fn check_room(&mut self, context: &mut Context) {
         let limits = context.limits;
-        let stores = self.queues.values().map(|owned| &owned.store);
+        let stores = self.queues.values().map(|owned| &owned.copy.store);
         let open: usize = stores.clone().map(|it| it.open().1).sum();
         let dead: usize = stores.clone().map(Store::dead_bytes).sum();
         self.free_bytes = limits.all_bytes.saturating_sub(open);
         if dead > limits.all_dead_bytes {
-            let mut sizes: Vec<usize> = stores.map(Store::dead_bytes).collect();
-            sizes.sort_unstable();
-            // Small queues leave the rest of their share to the others.
-            let (mut left, mut count) = (limits.all_dead_bytes, sizes.len());
-            for size in sizes {
-                if size > left / count {
-                    break;
-                }
-                (left, count) = (left - size, count - 1);
-            }
-            let share = left / count.max(1);
+            let share = fair_share(stores.map(Store::dead_bytes), limits.all_dead_bytes);
             for owned in self.queues.values_mut() {
                 owned.limit_dead_letters(context, share);
             }
@@ -75,7 +66,7 @@ impl QueueOwner {
     /// Whether the node accepts this queue. If not, it asks the sender again when there is room for
     /// another queue.
     pub(super) fn accepts(&mut self, context: &mut Context, queue: &Bytes, from: Instance) -> bool {
-        if self.queues.len() < context.limits.queues || self.queues.contains_key(queue) {
+        if self.len() < context.limits.queues || self.get(queue).is_some() {
             return true;
         }
         let refused = &mut self.refused;
@@ -94,7 +85,7 @@ impl QueueOwner {
     /// Asks for refused queues again, as far as there is room now.
     pub(super) fn ask_refused(&mut self, context: &mut Context) {
         let mut asked = BTreeSet::new();
-        for _ in self.queues.len()..context.limits.queues {
+        for _ in self.len()..context.limits.queues {
             let Some((queue, nodes)) = self.refused.pop_first() else {
                 break;
             };

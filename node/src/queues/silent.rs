@@ -84,7 +84,8 @@ impl Workers {
     /// Disconnects silent workers that have not read for nearly as long as a task may take.
     /// Unwritten tasks then go to other workers, so these workers must not get them, too.
     pub(super) fn close_stuck(&self, context: &mut Context) {
-        let (now, resumed_at) = (context.now, context.resumed_at);
+        let resumed_at = context.mesh.pause().map_or(Time::ZERO, |it| it.resumed_at);
+        let now = context.now;
         let stuck = self.clients.iter();
         let stuck = stuck.filter(|(_, worker)| worker.silent.is_stuck(now, resumed_at));
         let stuck = stuck.map(|(client, _)| Output::CloseClient(*client));

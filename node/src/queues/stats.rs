@@ -101,14 +101,14 @@ pub struct DeadTask {
 impl Queues {
     /// The queues that this node owns, sorted by name, `max` at most.
     pub fn list(&self, max: usize) -> Vec<QueueStats> {
-        let queues = self.owner.queues.values().take(max);
+        let queues = self.owner.active().take(max);
         queues.map(OwnedQueue::stats).collect()
     }
 
     /// At most `max` queues: first those without workers or replica, then those with the most
     /// tasks.
     pub fn busiest(&self, max: usize) -> Vec<QueueStats> {
-        let mut queues: Vec<&OwnedQueue> = self.owner.queues.values().collect();
+        let mut queues: Vec<&OwnedQueue> = self.owner.active().collect();
         queues.sort_by_cached_key(|owned| Reverse(owned.urgency()));
         queues
             .into_iter()
@@ -119,19 +119,19 @@ impl Queues {
 
     /// One queue.
     pub fn queue(&self, name: &[u8]) -> Option<QueueStats> {
-        self.owner.queues.get(name).map(OwnedQueue::stats)
+        self.owner.get(name).map(OwnedQueue::stats)
     }
 
     /// Counts of the messages that a client was given, and of those that wait for it.
     pub(crate) fn outbound_stats(&self, client: ClientId) -> OutboundStats {
         let worker = self.workers.clients.get(&client);
-        worker.map(|it| it.out.stats()).unwrap_or_default()
+        worker.map(|it| it.outbound_stats()).unwrap_or_default()
     }
 
     /// The dead letters of a queue, oldest first, `max` at most.
     pub fn dead_tasks(&self, name: &[u8], max: usize) -> Vec<DeadTask> {
-        let owned = self.owner.queues.get(name);
-        let tasks = owned.into_iter().flat_map(|it| it.store.dead_tasks());
+        let owned = self.owner.get(name);
+        let tasks = owned.into_iter().flat_map(|it| it.copy.store.dead_tasks());
         let describe = |(id, task): (TaskId, &Task)| DeadTask {
             id,
             attempts: failures(task.attempt),
@@ -147,20 +147,20 @@ impl Queues {
             taken: self.pushes.committed,
             uncommitted: self.pushes.len(),
             workers: self.workers.len(),
-            queues: self.owner.queues.len(),
+            queues: self.owner.len(),
             counts: self.owner.past,
             ..Stats::default()
         };
         stats.counts.add(self.pushes.counts);
-        for (queue, owned) in &self.owner.queues {
-            if queue.starts_with(GROUP) {
-                stats.of_groups += owned.store.ready() + owned.store.given();
+        for owned in self.owner.active() {
+            if owned.name.starts_with(GROUP) {
+                stats.of_groups += owned.copy.store.ready() + owned.copy.store.given();
             }
-            stats.ready += owned.store.ready();
+            stats.ready += owned.copy.store.ready();
             stats.unattended += owned.unattended();
-            stats.given += owned.store.given();
-            stats.dead += owned.store.dead();
-            stats.bytes += owned.store.bytes();
+            stats.given += owned.copy.store.given();
+            stats.dead += owned.copy.store.dead();
+            stats.bytes += owned.copy.store.bytes();
             stats.unreplicated += usize::from(!owned.is_replicated());
             stats.counts.add(owned.counts);
         }
@@ -184,14 +184,14 @@ impl OwnedQueue {
     /// Ready tasks, if there are no workers.
     fn unattended(&self) -> usize {
         match self.workers.is_empty() {
-            true => self.store.ready(),
+            true => self.copy.store.ready(),
             false => 0,
         }
     }
 
     fn urgency(&self) -> (usize, bool, usize) {
         let is_unreplicated = self.unreplicated_since.is_some();
-        (self.unattended(), is_unreplicated, self.store.len())
+        (self.unattended(), is_unreplicated, self.copy.store.len())
     }
 
     fn stats(&self) -> QueueStats {
@@ -199,11 +199,11 @@ impl OwnedQueue {
         let workers = workers.map(|((node, client), it)| (*node, *client, it.credit, it.busy()));
         QueueStats {
             name: self.name.clone(),
-            ready: self.store.ready(),
-            given: self.store.given(),
-            dead: self.store.dead(),
-            uncommitted: self.store.uncommitted(),
-            bytes: self.store.bytes(),
+            ready: self.copy.store.ready(),
+            given: self.copy.store.given(),
+            dead: self.copy.store.dead(),
+            uncommitted: self.copy.store.uncommitted(),
+            bytes: self.copy.store.bytes(),
             replica: self.feed.map(|feed| (feed.to, self.is_replicated())),
             unreplicated_since: self.unreplicated_since,
             workers: workers.collect(),

@@ -7,6 +7,7 @@ use foldhash::fast::FixedState;
 
 use super::lanes::{Lane, Lanes};
 use super::message::{AGAIN, Carried, Standing, TaskId, WorkerId};
+use super::piece::Entry;
 use crate::forward::{Time, compact};
 use crate::shrink::Shrink;
 
@@ -15,6 +16,10 @@ pub(super) const OVERHEAD_BYTES: usize = 128;
 
 /// A task's position in the queue. Tasks from a former owner come before those from pushers' nodes.
 pub(super) type Order = (u8, u64);
+
+/// The first part of an [`Order`].
+const MERGED: u8 = 0;
+const PUSHED: u8 = 1;
 
 /// The state of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +50,8 @@ const MAX_TRIED: usize = 8;
 #[derive(Debug)]
 pub(super) struct Task {
     pub(super) order: Order,
+    /// The first number that it stands for: see [`Entry::previous`].
+    pub(super) first: u64,
     pub(super) attempt: u8,
     pub(super) state: State,
     /// The workers that had it and have not done it, if any.
@@ -67,6 +74,18 @@ impl Task {
 
     pub(super) fn cost(&self) -> usize {
         OVERHEAD_BYTES + self.body.len()
+    }
+
+    /// Whether a worker has it, or may have had it.
+    pub(super) fn may_be_delivered(&self) -> bool {
+        self.attempt > 0 || matches!(self.state, State::Given(..))
+    }
+
+    pub(super) fn entry(&self, id: TaskId) -> Entry {
+        Entry {
+            previous: self.first.saturating_sub(1),
+            task: self.carried(id),
+        }
     }
 
     pub(super) fn carried(&self, id: TaskId) -> Carried {
@@ -100,8 +119,8 @@ pub(super) struct Store {
     bytes: usize,
     uncommitted_bytes: usize,
     dead_bytes: usize,
-    /// The last position of each class.
-    next: [u64; 2],
+    /// The last position that was used.
+    last: u64,
     /// Only for groups, whose members may want the messages of a topic together.
     pub(super) lanes: Option<Lanes>,
 }
@@ -184,28 +203,56 @@ impl Store {
         self.get(id).map_or(0, Task::cost)
     }
 
-    /// Adds a task behind those of its class (see [`Order`]). A known one stays as it is.
-    pub(super) fn add(&mut self, id: TaskId, class: u8, attempt: u8, state: State, body: Bytes) {
+    pub(super) fn state(&self, id: TaskId) -> Option<State> {
+        self.get(id).map(|task| task.state)
+    }
+
+    /// Adds a task at the end. A known one stays as it is.
+    pub(super) fn add(&mut self, entry: &Entry, state: State) {
+        let (id, body) = (entry.task.id, &entry.task.body.0);
         if self.contains(id) {
             return;
         }
-        let next = &mut self.next[usize::from(class.min(1))];
-        *next += 1;
-        let order = (class, *next);
+        self.last += 1;
+        let order = (PUSHED, self.last);
         let task = Task {
             order,
-            attempt,
+            first: entry.first(),
+            attempt: entry.task.attempt,
             state: State::Uncommitted,
             tried: None,
-            lane: self.lanes.as_ref().map_or(0, |_| Lanes::of(&body)),
-            body,
+            lane: self.lanes.as_ref().map_or(0, |_| Lanes::of(body)),
+            body: body.clone(),
         };
         self.bytes += task.cost();
         self.uncommitted += 1;
         self.uncommitted_bytes += task.cost();
         self.order.insert(order, id);
         self.tasks.insert(id, task);
+        if state != State::Uncommitted {
+            self.set(id, state);
+        }
+    }
+
+    /// Moves a task from another copy before those that were pushed here.
+    pub(super) fn move_forward(&mut self, id: TaskId) {
+        let Some(task) = self.get(id).filter(|task| task.order.0 == PUSHED) else {
+            return;
+        };
+        let (state, before) = (task.state, task.order);
+        self.set(id, State::Uncommitted);
+        self.last += 1;
+        let order = (MERGED, self.last);
+        self.order.remove(&before);
+        self.order.insert(order, id);
+        self.tasks.entry(id).and_modify(|task| task.order = order);
         self.set(id, state);
+    }
+
+    /// Panics unless each task is in the index of its state.
+    pub(super) fn assert_indexed(&self) {
+        let indexed = self.ready() + self.given() + self.dead() + self.uncommitted;
+        assert_eq!((indexed, self.order.len()), (self.len(), self.len()));
     }
 
     /// Marks all tasks as redelivered.

@@ -1,6 +1,6 @@
 //! A client of this node that is a worker: its credits, and the tasks that it has.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
@@ -9,7 +9,8 @@ use super::message::{Carried, Named, TaskId, mark};
 use super::silent::Silent;
 use crate::forward::groups::GROUP;
 use crate::forward::{Instance, Time, plain};
-use crate::outbound::Outbound;
+use crate::outbound::{Outbound, OutboundStats};
+use crate::shrink::Shrink;
 use crate::siblings::Siblings;
 
 /// Queues of one worker. Further ones are refused.
@@ -17,6 +18,9 @@ pub(super) const MAX_QUEUES: usize = 1000;
 
 /// How many owners of a queue are remembered.
 const MAX_OWNERS: usize = 8;
+
+/// How many bytes of waiting tasks are encoded for one write.
+const WRITE_BYTES: usize = 32 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Worker {
@@ -30,6 +34,10 @@ pub(super) struct Worker {
     /// For each queue, the last owners that gave it tasks, and the last sequence number from each.
     /// An owner that was declared dead by mistake returns, and must learn what has arrived.
     last_seqs: BTreeMap<Bytes, Vec<(Instance, u64)>>,
+    /// Tasks that are not encoded yet, so that they can still be marked, each with the owner that
+    /// gave it.
+    waiting: VecDeque<(Carried, Instance)>,
+    waiting_bytes: usize,
     pub(super) out: Outbound,
     /// Too many bytes wait for it, so it gets no tasks until it has read most of them.
     pub(super) is_backlogged: bool,
@@ -117,13 +125,61 @@ impl Worker {
         in_flight.is_some_and(|it| it.marks & mark != 0)
     }
 
-    /// Gives it a task. Returns whether the driver must be notified that there is something to
-    /// write.
-    pub(super) fn give(&mut self, queue: &Bytes, task: Carried, patience: Time, now: Time) -> bool {
-        let body = match queue.starts_with(GROUP) {
-            true => plain(&task.body),
-            false => task.body.0,
-        };
+    /// Bytes that wait for it.
+    pub(super) fn unread(&self) -> usize {
+        self.out.bytes() + self.waiting_bytes
+    }
+
+    pub(super) fn outbound_stats(&self) -> OutboundStats {
+        let mut stats = self.out.stats();
+        stats.waiting.messages += self.waiting.len() as u64;
+        stats.waiting.bytes += self.waiting_bytes as u64;
+        stats
+    }
+
+    /// The next bytes to write: whole messages.
+    pub(super) fn take_bytes(&mut self) -> Option<Bytes> {
+        self.encode(WRITE_BYTES);
+        let segment = self.out.pop()?;
+        self.silent.take(segment.len());
+        Some(segment)
+    }
+
+    /// Encodes waiting tasks until this many bytes are ready.
+    fn encode(&mut self, bytes: usize) {
+        while self.out.bytes() < bytes
+            && let Some((task, _)) = self.waiting.pop_front()
+        {
+            self.waiting_bytes -= task.body.len();
+            let id = task.id.shown(task.attempt);
+            self.out.push(&[id.as_bytes()], &task.body);
+        }
+        self.waiting.shrink();
+    }
+
+    /// Marks the waiting tasks from some owners.
+    pub(super) fn mark_waiting(&mut self, is_in_doubt: impl Fn(Instance) -> bool) {
+        for (task, _) in self.waiting.iter_mut().filter(|it| is_in_doubt(it.1)) {
+            task.mark();
+            if let Some(in_flight) = self.in_flight.get_mut(&task.id) {
+                in_flight.marks |= 1u128 << (mark(task.attempt) & 127);
+            }
+        }
+    }
+
+    /// An owner gives it a task. Returns whether the driver must be notified that there is
+    /// something to write.
+    pub(super) fn give(
+        &mut self,
+        (owner, queue): (Instance, &Bytes),
+        mut task: Carried,
+        patience: Time,
+        now: Time,
+    ) -> bool {
+        if queue.starts_with(GROUP) {
+            task.body = plain(&task.body).into();
+        }
+        let wakes = self.waiting.is_empty() && self.out.bytes() == 0;
         self.given += 1;
         let in_flight = self.in_flight.entry(task.id).or_insert_with(|| InFlight {
             queue: queue.clone(),
@@ -137,12 +193,14 @@ impl Worker {
         in_flight.marks |= 1u128 << (mark(task.attempt) & 127);
         (in_flight.at, in_flight.is_late) = (now, false);
         if self.silent.is_of(queue) {
-            let wakes = self.out.push::<&[u8]>(&[], &body);
+            self.encode(usize::MAX);
+            self.out.push::<&[u8]>(&[], &task.body);
             self.silent.give(task.id, self.out.bytes(), patience, now);
-            return wakes;
+        } else {
+            self.waiting_bytes += task.body.len();
+            self.waiting.push_back((task, owner));
         }
-        let id = task.id.shown(task.attempt);
-        self.out.push(&[id.as_bytes()], &body)
+        wakes
     }
 
     /// It no longer has a task. Returns the task's queue.

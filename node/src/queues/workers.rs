@@ -104,7 +104,7 @@ impl Workers {
             // may take tasks again later.
             worker.note_seq(&queue, from, seq);
             // A single task may have any size.
-            worker.is_backlogged |= worker.out.bytes() >= context.limits.client_bytes;
+            worker.is_backlogged |= worker.unread() >= context.limits.client_bytes;
         }
         let Some(worker) = worker.filter(|it| !it.is_backlogged && it.works_for(&queue)) else {
             let tasks = tasks.into_iter().map(|task| task.id).collect();
@@ -117,20 +117,32 @@ impl Workers {
             context.start_ticking();
         }
         let mut wakes = false;
-        for task in tasks {
-            wakes |= worker.give(&queue, task, patience, context.now);
+        let is_in_doubt = context.is_in_doubt(from);
+        for mut task in tasks {
+            if is_in_doubt {
+                task.mark();
+            }
+            wakes |= worker.give((from, &queue), task, patience, context.now);
         }
         if wakes {
             context.outputs.push_back(Output::Client(client));
         }
     }
 
+    /// Marks the unwritten tasks that others may have delivered, because this node was paused or
+    /// has lost contact to their owner.
+    pub(super) fn mark_cut_off(&mut self, context: &Context) {
+        let is_isolated = context.mesh.was_isolated(context.now);
+        for worker in self.clients.values_mut() {
+            worker.mark_waiting(|owner| is_isolated || context.mesh.is_cut_off_from(owner));
+        }
+    }
+
     /// The next bytes to write to a client: whole messages.
     pub(super) fn take_bytes(&mut self, context: &mut Context, client: ClientId) -> Option<Bytes> {
         let worker = self.clients.get_mut(&client)?;
-        let segment = worker.out.pop()?;
-        worker.silent.take(segment.len());
-        if worker.is_backlogged && worker.out.bytes() <= context.limits.client_bytes / 2 {
+        let segment = worker.take_bytes()?;
+        if worker.is_backlogged && worker.unread() <= context.limits.client_bytes / 2 {
             worker.is_backlogged = false;
             self.update_all(context, client);
         }
@@ -192,7 +204,7 @@ impl Workers {
         if worker.out.push(&frames, &last_frame(b"")) {
             context.outputs.push_back(Output::Client(client));
         }
-        if worker.out.bytes() >= context.limits.client_bytes {
+        if worker.unread() >= context.limits.client_bytes {
             context.outputs.push_back(Output::CloseClient(client));
         }
     }

@@ -5,6 +5,7 @@ mod forward;
 mod kept;
 mod many_subscribers;
 mod mesh;
+mod placement;
 mod queues;
 mod recorded;
 mod rights;

@@ -6,11 +6,12 @@ use bytes::Bytes;
 use zmesh_node::link::wire::{Carried, decode, decode_head, encode_carried};
 use zmesh_node::zmtp::frames::{FrameLimits, Item, Span, item_at};
 
-const RECORDED: [&str; 4] = [
+const RECORDED: [&str; 5] = [
     include_str!("recorded/links-8.txt"),
     include_str!("recorded/links-9.txt"),
     include_str!("recorded/links-10-rules.txt"),
     include_str!("recorded/links-10-kept.txt"),
+    include_str!("recorded/links-10-queues.txt"),
 ];
 
 const LIMITS: FrameLimits = FrameLimits {
@@ -90,7 +91,7 @@ fn every_variant_is_recorded() {
         let variant = number(&message, 1);
         let next = next.entry(kind).or_default();
         assert!(variant <= *next, "{variant} of {kind} comes too early");
-        *next = variant + 1;
+        *next = (*next).max(variant + 1);
     }
     assert_eq!(next.keys().copied().collect::<Vec<_>>(), [2, 3, 4, 5]);
     for (kind, variant) in next {

@@ -1,8 +1,11 @@
 //! Random pushers and workers. No committed task is lost, and a redelivery has a mark.
 
+mod cut_off;
+mod merged;
 mod moved;
 mod multihomed;
 mod net;
+mod older;
 mod paused;
 mod returns;
 mod room;

@@ -148,7 +148,7 @@ fn a_worker_registered_before_the_hand_off_arrives_has_its_task() {
 }
 
 #[test]
-fn new_tasks_wait_until_the_hand_off_is_committed() {
+fn new_tasks_wait_for_those_of_the_former_owner() {
     let mut node = Queues::new(ME, Limits::default());
     let here = HashSet::from([OLD, REPLICA]);
     let now = ring(&BTreeSet::from([ME.0, REPLICA.0]));
@@ -178,6 +178,7 @@ fn new_tasks_wait_until_the_hand_off_is_committed() {
     };
     node.handle_message(REPLICA, push, NOW);
     assert_eq!(commit_all(&mut node, &queue), (1, 0, 0, 0));
+    node.handle_timeout(NOW + Duration::from_millis(900));
     let part = Message::Move {
         queue: queue.clone(),
         seq: 1,
@@ -190,10 +191,7 @@ fn new_tasks_wait_until_the_hand_off_is_committed() {
             body: message(&[b"earlier"]).into(),
         }],
     };
-    node.handle_message(OLD, part, NOW);
-    node.handle_timeout(NOW + Duration::from_secs(1));
-    assert_eq!(commit_all(&mut node, &queue), (2, 0, 0, 0));
-    node.handle_timeout(NOW + Duration::from_secs(2));
+    node.handle_message(OLD, part, NOW + Duration::from_secs(1));
     let sent = std::iter::from_fn(|| node.take_message(REPLICA));
     let given = sent.filter_map(|it| match it {
         Message::Give { tasks, .. } => Some(tasks),

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use bytes::Bytes;
 use zmesh_node::forward::ClientId;
+use zmesh_node::forward::groups::Grouped;
 use zmesh_node::queues::{Limits, Output, Queues};
 use zmesh_partition::Partition;
 
@@ -67,6 +69,35 @@ impl Net {
         };
         let all = self.read(node, ClientId(client)).into_iter();
         all.map(|it| [text(it.first()), text(it.get(1))]).collect()
+    }
+
+    /// Publishes a message with an id for a group.
+    pub(crate) fn publish_once(&mut self, node: u64, group: &Bytes, id: u128) {
+        let topic = format!("$zmesh.once {id:032x} A{id}");
+        let grouped = Grouped {
+            queue: group.clone(),
+            body: message(&[topic.as_bytes()]),
+            receipt: None,
+        };
+        self.at(node, |it, now| it.handle_grouped(&[grouped], now));
+    }
+
+    /// Lets a worker do all tasks that it gets within five seconds. Returns their ids and bodies.
+    pub(crate) fn finish_all(&mut self, node: u64, client: u32) -> Vec<[String; 2]> {
+        let mut done = Vec::new();
+        for _ in 0..50 {
+            for task in self.receive(node, client) {
+                self.send(node, client, &["$zmesh.done", &task[0]]);
+                done.push(task);
+            }
+            self.pass(Duration::from_millis(100));
+        }
+        done
+    }
+
+    /// The number of tasks at all owners.
+    pub(crate) fn tasks(&self) -> usize {
+        self.nodes.values().map(Queues::tasks_left).sum()
     }
 
     /// Whether a node's core had this output.

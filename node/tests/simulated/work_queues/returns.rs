@@ -7,7 +7,7 @@ use bytes::Bytes;
 use zmesh_node::config::WorkQueueRule;
 use zmesh_node::forward::groups::{self, Grouped};
 use zmesh_node::forward::{ClientId, Instance};
-use zmesh_node::queues::message::Change;
+use zmesh_node::queues::message::{Change, Piece};
 use zmesh_node::queues::{Limits, Message, Output};
 
 use super::net::{Net, nodes, owners};
@@ -365,7 +365,7 @@ fn messages_that_go_to_members_with_another_prefix_always_have_a_replica() {
         while let Some(message) = net.at(owner, |it, _| it.take_message(Instance(replica))) {
             if let Message::Replicate { queue, change, .. } = &message {
                 match change {
-                    Change::Add(tasks) if *queue == group() => {
+                    Change::Merge(Piece { tasks, .. }) if *queue == group() => {
                         assert!(tasks.len() < 1000, "{} in one message", tasks.len());
                         added += tasks.len();
                     }

@@ -1,0 +1,102 @@
+//! Where replicas belong: in another zone, else on another host, else at any reachable node.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use zmesh_gossip::{Member, NodeId, State};
+use zmesh_node::forward::{Instance, Time};
+use zmesh_node::link::wire::PROTOCOL;
+use zmesh_node::mesh::{LinkEvent, Mesh};
+use zmesh_partition::Partition;
+
+use crate::support::topology;
+
+/// The mesh of the first of these nodes. Each has a zone and a host.
+fn mesh(sites: &[(&str, &str)], protocol: u16) -> Mesh {
+    let record = |node: u64| {
+        let (zone, host) = sites[node as usize - 1];
+        let (name, address) = (format!("n{node}"), format!("{host}:{node}"));
+        let member = Member {
+            id: NodeId([node as u8; 16]),
+            name,
+            epoch: 1,
+            nonce: node,
+            incarnation: 0,
+            state: State::Alive,
+            client: address.clone(),
+            gossip: address.clone(),
+            link: address,
+            zone: zone.into(),
+            weight: 1,
+            ready: true,
+            leaving: false,
+            accusers: BTreeSet::new(),
+            age: Time::ZERO,
+            versions: (8, protocol),
+            fields: BTreeMap::new(),
+        };
+        member.encode().into()
+    };
+    let all = (1..=sites.len() as u64).collect();
+    let mut topology = topology(1, &all, &all);
+    topology.record = record(1);
+    let mut mesh = Mesh::new(Instance(1));
+    for peer in &mut topology.peers {
+        (peer.record, peer.protocol) = (record(peer.instance.0), protocol);
+        mesh.handle_link(peer.instance, LinkEvent::Up, Time::ZERO);
+        mesh.handle_link(peer.instance, LinkEvent::Accepted, Time::ZERO);
+    }
+    mesh.handle_topology(&topology, Time::ZERO);
+    mesh
+}
+
+fn partitions() -> impl Iterator<Item = Partition> {
+    (0..500).filter_map(Partition::new)
+}
+
+/// The nodes that have some of the first node's replicas.
+fn replicas(mesh: &Mesh) -> Vec<u64> {
+    let replicas = partitions().filter_map(|it| mesh.replica_of(it));
+    Vec::from_iter(replicas.map(|it| it.0).collect::<BTreeSet<_>>())
+}
+
+const SITES: [(&str, &str); 7] = [
+    ("east", "a"),
+    ("east", "a"),
+    ("east", "a"),
+    ("east", "b"),
+    ("east", "[::1]"),
+    ("west", "c"),
+    ("", "d"),
+];
+
+#[test]
+fn a_replica_goes_to_another_zone_or_else_to_another_host() {
+    let cases: [(usize, &[u64]); 4] = [(7, &[6, 7]), (5, &[4, 5]), (3, &[2, 3]), (1, &[])];
+    for (count, expected) in cases {
+        assert_eq!(replicas(&mesh(&SITES[..count], PROTOCOL)), expected);
+    }
+}
+
+#[test]
+fn with_an_older_node_a_replica_stays_at_the_next_node_of_its_row() {
+    let mesh = mesh(&SITES, 9);
+    for partition in partitions() {
+        let next = mesh.ring().owners(partition).find(|it| it.0 != 1);
+        assert_eq!(mesh.replica_of(partition), next);
+    }
+}
+
+#[test]
+fn a_node_with_a_broken_link_loses_its_replicas_unless_no_other_is_reachable() {
+    let mut mesh = mesh(&SITES[..4], PROTOCOL);
+    let mut after = |node, event, seconds| {
+        mesh.handle_link(Instance(node), event, Time::from_secs(seconds));
+        mesh.handle_timeout(Time::from_secs(seconds + 4));
+        let before = replicas(&mesh);
+        mesh.handle_timeout(Time::from_secs(seconds + 5));
+        [before, replicas(&mesh)]
+    };
+    assert_eq!(after(4, LinkEvent::Closed, 0), [vec![4], vec![2, 3]]);
+    assert_eq!(after(3, LinkEvent::Down, 10), [vec![2, 3], vec![2]]);
+    assert_eq!(after(2, LinkEvent::Heard, 20), [vec![2], vec![4]]);
+}

@@ -1,0 +1,90 @@
+//! Whole cores that are paused or cut off. Others may have delivered their tasks in the meantime, so
+//! they mark all that they have not written to a worker.
+
+use std::time::Duration;
+
+use zmesh_node::core::{ClientKind, Core, Input};
+use zmesh_node::forward::{ClientId, Instance};
+
+use super::net::{nodes, owners};
+use crate::mesh::Mesh;
+use crate::support::wide_limits;
+
+const PUSHER: ClientId = ClientId(1);
+const WORKER: ClientId = ClientId(2);
+
+/// A mesh with three tasks, the owner of their queue, the node of its replica and the third node.
+fn with_tasks() -> (Mesh<Core>, [u64; 3]) {
+    let mut mesh = Mesh::of_seed(0, 3, |me| Core::new(me, wide_limits(), crate::mesh::START));
+    for node in mesh.ids() {
+        mesh.input(node, Input::Joined);
+        mesh.open(node, PUSHER, ClientKind::Pusher);
+        mesh.open(node, WORKER, ClientKind::Dealer);
+    }
+    mesh.pass(Duration::from_secs(5));
+    let roles = owners("jobs", &nodes(3));
+    (0..3).for_each(|_| mesh.send_frames(roles[2], PUSHER, &[b"jobs", b"a"]));
+    mesh.pass(Duration::from_secs(1));
+    (mesh, [roles[0], roles[1], roles[2]])
+}
+
+fn work(mesh: &mut Mesh<Core>, node: u64) {
+    mesh.send_frames(node, WORKER, &[b"$zmesh.work", b"jobs", b"10"]);
+}
+
+/// Whether each task that a worker reads has a mark.
+fn marks(mesh: &mut Mesh<Core>, node: u64) -> Vec<bool> {
+    mesh.pass(Duration::from_millis(100));
+    let tasks = mesh.read(node, WORKER).into_iter();
+    tasks.map(|task| task[0].contains(&b'.')).collect()
+}
+
+/// Lets three seconds pass, in which one node hears nothing from another. Gossip reports nothing.
+fn cut(mesh: &mut Mesh<Core>, ends: (u64, u64)) {
+    for _ in 0..30 {
+        for (node, other) in mesh.pairs().into_iter().filter(|it| *it != ends) {
+            mesh.input(node, Input::LinkHeard(Instance(other)));
+        }
+        mesh.wait(Duration::from_millis(100));
+    }
+}
+
+#[test]
+fn an_owner_marks_its_tasks_only_if_it_has_lost_contact_to_their_replica() {
+    for (role, is_marked) in [(1, true), (2, false)] {
+        let (mut mesh, roles) = with_tasks();
+        cut(&mut mesh, (roles[0], roles[role]));
+        work(&mut mesh, roles[0]);
+        assert_eq!(marks(&mut mesh, roles[0]), [is_marked; 3]);
+    }
+}
+
+#[test]
+fn an_owner_marks_nothing_if_the_process_of_the_replica_has_ended() {
+    let (mut mesh, [owner, next, _]) = with_tasks();
+    mesh.input(owner, Input::LinkRefused(Instance(next)));
+    mesh.end(next);
+    mesh.pass(Duration::from_secs(3));
+    work(&mut mesh, owner);
+    assert_eq!(marks(&mut mesh, owner), [false; 3]);
+}
+
+#[test]
+fn tasks_that_wait_for_a_worker_or_on_a_link_are_marked_after_a_pause_or_a_cut() {
+    for (is_paused, has_arrived) in [(true, true), (true, false), (false, true), (false, false)] {
+        let (mut mesh, [owner, _, other]) = with_tasks();
+        work(&mut mesh, other);
+        mesh.carry(other, owner);
+        if has_arrived {
+            mesh.carry_all();
+        }
+        match is_paused {
+            true => mesh.now += Duration::from_secs(3),
+            false => cut(&mut mesh, (other, owner)),
+        }
+        assert_eq!(marks(&mut mesh, other), [true; 3]);
+        mesh.pass(Duration::from_secs(3));
+        mesh.send_frames(other, PUSHER, &[b"jobs", b"b"]);
+        assert_eq!(marks(&mut mesh, other), [false], "a new task");
+    }
+}
