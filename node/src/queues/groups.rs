@@ -129,12 +129,13 @@ mod tests {
         queues.handle_member(ClientId(1), queue.clone(), Some(1), false, second(0));
         queues.handle_client_closed(ClientId(1), second(10));
         queues.handle_grouped(&vec![grouped(None); 5], second(10));
-        let ready = |queues: &mut Queues, now| {
-            queues.handle_timeout(second(now));
+        let ready = |queues: &mut Queues, from, now| {
+            // Longer steps would count as pauses of the node.
+            (from..=now).for_each(|at| queues.handle_timeout(second(at)));
             queues.stats().ready
         };
-        assert_eq!(ready(&mut queues, 29), 5);
-        assert_eq!(ready(&mut queues, 41), 0);
+        assert_eq!(ready(&mut queues, 11, 29), 5);
+        assert_eq!(ready(&mut queues, 30, 41), 0);
         assert_eq!(queues.stats().counts.unclaimed, 5);
     }
 
