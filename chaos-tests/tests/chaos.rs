@@ -49,6 +49,11 @@ fn a_short_partition_between_two_nodes_causes_no_loss() {
 }
 
 #[test]
+fn the_loss_of_a_zone_loses_no_task_and_no_value() {
+    keeps_its_promises_through("kill-zone");
+}
+
+#[test]
 fn unlimited_load_does_not_cause_false_deaths() {
     let _alone = MACHINE.write().unwrap_or_else(PoisonError::into_inner);
     run("saturated-10");
