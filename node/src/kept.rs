@@ -10,7 +10,7 @@
 //! again in the same order, and all subscribers end with the same last message.
 //!
 //! A node that becomes the owner of a partition first claims it from all other nodes (`handoff`).
-//! Copies are merged, never replaced (`copies`), and each one finds its way to the owner (`offers`).
+//! Copies are merged, never replaced (`copies`), and each one reaches the owner (`offers`).
 
 mod claims;
 mod contents;
@@ -77,12 +77,15 @@ const CLAIM_PAUSE: Time = Time::from_millis(50);
 /// In one check, this fraction of all partitions is searched for old topics.
 const SLICES: u16 = 64;
 
+/// The logs of the partitions of which this node has a copy.
+type Logs = HashMap<u16, Log, FixedState>;
+
 /// The kept messages of one node.
 #[derive(Debug)]
 pub struct Kept {
     context: Context,
     values: Values,
-    logs: HashMap<u16, Log, FixedState>,
+    logs: Logs,
     /// The partitions that this node owns.
     owned: PartitionSet,
     /// Those with values that it has not published yet. Subscribers wait for the replica's ack.
@@ -227,7 +230,7 @@ impl Kept {
                 self.end_replicas(from, &partitions, now);
                 self.send_offers();
             }
-            Message::Finished(records) => self.handle_replica_finished(from, records),
+            Message::Finished(records) => replicas::handle_finished(&mut self.logs, from, records),
             Message::Replicated { stream, count } => {
                 let are_waiting = !self.claims.fetches.is_empty() && !self.withheld.is_empty();
                 self.handle_ack(from, (stream, count));
@@ -368,7 +371,7 @@ impl Kept {
 
     fn check(&mut self) {
         let now = self.context.now;
-        self.report_finished();
+        replicas::report_finished(&mut self.busy, &mut self.logs, &mut self.context);
         for peer in self.replication.stalled(&self.context) {
             self.replicate_all(peer);
         }
@@ -392,21 +395,15 @@ impl Kept {
     /// the new owners must also have confirmed all its copies.
     pub fn is_drained(&self) -> bool {
         let is_replicated = self.replication.is_complete() && !self.context.has_messages();
-        let is_handed_off = self.claims.held.is_empty() && self.to_hand_off().next().is_none();
+        let is_handed_off =
+            self.claims.held.is_empty() && to_hand_off(&self.logs, &self.context).next().is_none();
         is_replicated && is_handed_off || self.context.live.is_empty()
-    }
-
-    /// The copies that this node must hand off before it stops. Older owners confirm none.
-    fn to_hand_off(&self) -> impl Iterator<Item = u16> {
-        let logs = self.context.mine.is_empty().then_some(&self.logs);
-        let partitions = logs.into_iter().flat_map(HashMap::keys).copied();
-        partitions.filter(|it| self.context.heir_of(*it).is_some())
     }
 
     /// Topics whose last values are not yet at two nodes that stay.
     pub fn topics_left(&self) -> usize {
         let mut partitions = self.replication.unacked();
-        for partition in self.to_hand_off() {
+        for partition in to_hand_off(&self.logs, &self.context) {
             partitions.insert(partition);
         }
         partitions.iter().map(|it| self.values.topics_in(it)).sum()
@@ -416,4 +413,11 @@ impl Kept {
     pub fn stats(&self) -> Stats {
         self.values.stats()
     }
+}
+
+/// The copies that this node must hand off before it stops. Older owners confirm none.
+fn to_hand_off(logs: &Logs, context: &Context) -> impl Iterator<Item = u16> {
+    let logs = context.mine.is_empty().then_some(logs);
+    let partitions = logs.into_iter().flat_map(HashMap::keys).copied();
+    partitions.filter(|it| context.heir_of(*it).is_some())
 }

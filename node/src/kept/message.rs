@@ -175,7 +175,7 @@ pub enum Message {
     Fetch(Fetch),
     /// Owner → replica: records to store. Older nodes get [`Message::Replicate`].
     Append(Vec<Stamped>),
-    /// Owner → replica, or any node → owner: a copy to merge. Older nodes get [`Message::State`].
+    /// Owner → replica, or any node → owner: a copy. Older nodes get [`Message::State`].
     Merge(Part),
     /// Owner → nodes that have offered copies.
     Merged(Vec<Receipt>),

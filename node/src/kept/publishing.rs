@@ -15,7 +15,8 @@ impl Kept {
     pub(super) fn route(&mut self, record: Record) {
         let partition = record.partition();
         if self.owned.contains(partition) {
-            if self.follows_a_gap(&record) {
+            let refused = self.refused.get(&(record.origin, partition));
+            if follows_a_gap(&record, self.logs.get(&partition), refused) {
                 return self.refuse(&record);
             }
             self.refused.remove(&(record.origin, partition));
@@ -26,19 +27,6 @@ impl Kept {
         } else {
             self.refuse(&record);
         }
-    }
-
-    /// Whether earlier records of the origin can be missing, because this node has refused them.
-    /// The origin then sends all records again that are not done, in order. So if it begins with
-    /// this one, the earlier ones are done, and went to another owner.
-    fn follows_a_gap(&self, record: &Record) -> bool {
-        let (origin, partition) = (record.origin, record.partition());
-        let refused = self.refused.get(&(origin, partition));
-        let known = self.logs.get(&partition);
-        let next = known.and_then(|log| log.next_of(origin));
-        let is_next = next.map_or(refused.is_none(), |next| record.header.first <= next);
-        let begins_again = refused.is_some_and(|last| record.header.first <= *last);
-        !is_next && !begins_again
     }
 
     /// Notifies an origin that another node owns the partition of a record.
@@ -144,4 +132,14 @@ impl Kept {
             }
         }
     }
+}
+
+/// Whether earlier records of the origin can be missing, because this node has refused them.
+/// The origin then sends all records again that are not done, in order. So if it begins with
+/// this one, the earlier ones are done, and went to another owner.
+fn follows_a_gap(record: &Record, known: Option<&Log>, refused: Option<&u64>) -> bool {
+    let next = known.and_then(|log| log.next_of(record.origin));
+    let is_next = next.map_or(refused.is_none(), |next| record.header.first <= next);
+    let begins_again = refused.is_some_and(|last| record.header.first <= *last);
+    !is_next && !begins_again
 }

@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::context::Context;
 use super::copies::Whole;
 use super::message::{Message, Stamped};
 use super::offers::GRACE;
 use super::replication::Change;
-use super::{Kept, PartitionSet};
+use super::{Kept, Logs, PartitionSet};
 use crate::forward::{Instance, Time};
 
 impl Kept {
@@ -80,25 +81,6 @@ impl Kept {
         let replica = self.logs.get(&partition).and_then(|log| log.replica);
         if replica.is_some_and(|it| it.node == from) {
             self.replicate(partition);
-        }
-    }
-
-    /// Tells replicas which records are finished, so that they do not publish them again.
-    pub(super) fn report_finished(&mut self) {
-        let mut finished: BTreeMap<Instance, Vec<(u16, u64)>> = BTreeMap::new();
-        self.busy.retain(|partition| {
-            let Some(log) = self.logs.get_mut(partition) else {
-                return false;
-            };
-            log.compact();
-            if let Some(replica) = log.replica {
-                let up_to = (*partition, log.finished());
-                finished.entry(replica.node).or_default().push(up_to);
-            }
-            !log.unfinished.is_empty()
-        });
-        for (replica, records) in finished {
-            self.context.send(replica, Message::Finished(records));
         }
     }
 
@@ -192,14 +174,33 @@ impl Kept {
         self.context.reply(from, refusal);
         self.replication.set_refused(from, partition, true);
     }
+}
 
-    /// An owner reports finished records.
-    pub(super) fn handle_replica_finished(&mut self, from: Instance, records: Vec<(u16, u64)>) {
-        for (partition, number) in records {
-            let log = self.logs.get_mut(&partition);
-            if let Some(log) = log.filter(|log| log.is_replica && log.owner == Some(from)) {
-                log.forget_finished(number);
-            }
+/// An owner reports finished records.
+pub(super) fn handle_finished(logs: &mut Logs, from: Instance, records: Vec<(u16, u64)>) {
+    for (partition, number) in records {
+        let log = logs.get_mut(&partition);
+        if let Some(log) = log.filter(|log| log.is_replica && log.owner == Some(from)) {
+            log.forget_finished(number);
         }
+    }
+}
+
+/// Tells replicas which records are finished, so that they do not publish them again.
+pub(super) fn report_finished(busy: &mut BTreeSet<u16>, logs: &mut Logs, context: &mut Context) {
+    let mut finished: BTreeMap<Instance, Vec<(u16, u64)>> = BTreeMap::new();
+    busy.retain(|partition| {
+        let Some(log) = logs.get_mut(partition) else {
+            return false;
+        };
+        log.compact();
+        if let Some(replica) = log.replica {
+            let up_to = (*partition, log.finished());
+            finished.entry(replica.node).or_default().push(up_to);
+        }
+        !log.unfinished.is_empty()
+    });
+    for (replica, records) in finished {
+        context.send(replica, Message::Finished(records));
     }
 }
