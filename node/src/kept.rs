@@ -44,9 +44,9 @@ use self::message::Stamped;
 pub use self::message::{Fetch, Message, Record};
 use self::offers::{GRACE, Offers};
 pub use self::partitions::PartitionSet;
-pub(crate) use self::reader::{FIRST_GET, Reader, TICK as READ_TICK};
+pub(crate) use self::reader::{FIRST_GET, FIRST_REFRESH, Reader, TICK as READ_TICK, is_refresh};
 use self::replication::Replication;
-pub(crate) use self::topic::stem;
+pub(crate) use self::topic::{deletes, name_of, stem};
 use self::values::Values;
 use crate::config::TopicRule;
 use crate::forward::{Instance, Ring, Time};
@@ -60,7 +60,7 @@ pub const KEPT: u16 = 1 << 14;
 
 /// The error for those who read other topics.
 pub(crate) const NOT_KEPT: &str = "no messages of these topics are kept: set `keep` for them in a \
-                                   [[topic]] rule of all nodes";
+                                   [[topic]] rule";
 
 /// Whether this is the number of a partition with that mark.
 pub(crate) fn is_kept(partition: u16) -> bool {

@@ -229,6 +229,11 @@ impl Mesh {
         self.contacts.get(&node).is_some_and(Contact::is_cut_off)
     }
 
+    /// Whether this node is cut off from any other.
+    pub fn is_split(&self) -> bool {
+        self.contacts.values().any(Contact::is_cut_off)
+    }
+
     /// Whether this node was paused so recently that others may have taken over from it.
     pub fn was_paused(&self, now: Time) -> bool {
         self.pause.is_some_and(|it| now < it.resumed_at + DOUBT)

@@ -113,6 +113,8 @@ pub enum Inner {
     /// Kept messages from a node, for a client's `$zmesh.get`. The node is no longer the owner of
     /// these partitions, if another one is.
     Got(Instance, Box<Page>, PartitionSet),
+    /// The values of a partition of this node have changed by a merge.
+    Merged(u16),
 }
 
 /// Outputs are moved several times for each message.

@@ -10,6 +10,7 @@ mod cluster;
 mod command_line;
 mod compose;
 mod console;
+mod current_values;
 mod dashboards;
 mod dead_hosts;
 mod deaths;

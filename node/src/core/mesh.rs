@@ -51,6 +51,7 @@ impl Core {
         let (mesh, now) = (&self.mesh, self.now);
         let (live, ring) = (mesh.live().clone(), Arc::clone(mesh.ring()));
         self.services.handle_topology(live, ring, now);
+        self.router.handle_mesh(mesh);
         self.queues.handle_mesh(mesh, now);
         self.kept.handle_mesh(mesh, now);
     }

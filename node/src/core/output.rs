@@ -51,6 +51,7 @@ impl Core {
             Inner::Kept(origin, record) => self.kept.handle_finished(origin, record),
             Inner::Done(origin, record) => router.report_done(origin, record, now),
             Inner::Elsewhere(partition) => router.handle_elsewhere(partition, now),
+            Inner::Merged(partition) => router.handle_merged(partition),
             Inner::Fetch(node, fetch) => self.kept.fetch(node, fetch, now),
             Inner::Page(to, page) => router.handle_page(to, *page, now),
             Inner::Got(from, page, stale) => {

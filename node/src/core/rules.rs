@@ -11,6 +11,7 @@ impl Core {
     /// This node's settings have changed.
     pub(super) fn take_rules(&mut self, rules: &Rules<'_>) {
         let router = &mut self.router;
+        router.handle_kept_size(rules.kept_size);
         router.handle_queue_budget(rules.queue_budget, self.now);
         router.handle_queue_rules(rules.queue, rules.queue_rules, self.now);
         self.services.handle_rules(rules.services);

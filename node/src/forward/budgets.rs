@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::ClientId;
-use super::clients::{Client, Clients};
+use super::client::Client;
+use super::clients::Clients;
 use super::peers::Slot;
 
 /// Memory that a record in flight takes in addition to its bytes, at its origin and its owner.

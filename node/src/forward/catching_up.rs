@@ -11,27 +11,27 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound::{Included, Unbounded};
-use std::ops::Range;
 
 use bincode::{Decode, Encode};
-use bytes::Bytes;
 use foldhash::fast::FixedState;
 
-use super::batch::{Batch, Header};
+use super::batch::Batch;
 use super::context::Context;
+use super::digest::Digest;
 use super::interest::MAX_PREFIX_BYTES;
 use super::links::BadMessage;
+use super::missed::{Key, for_each_key};
 use super::owner::for_each_message;
 use super::peers::Standing;
 use super::queue::Segment;
-use super::received::Received;
+use super::received::{Heard, Received};
 use super::receiver::push;
+use super::refresh::{self, PageTopics, Topic};
 use super::system;
 use super::track::{Stream, Track};
 use super::{ClientId, Instance};
 use crate::kept::{FIRST_GET, KEPT, PartitionSet, Reader};
 use crate::output::{Inner, Output};
-use crate::zmtp::frames::FrameError;
 
 /// The next page is read when fewer bytes than this wait for the client.
 const ROOM_BYTES: usize = 256 << 10;
@@ -62,6 +62,8 @@ struct Reading {
     /// Another node has delivered for the client, which may have read the kept messages there. So
     /// it gets all new ones: the kept ones include only the last of them.
     is_again: bool,
+    /// The version of the node's values when the owners were first asked.
+    version: u64,
 }
 
 /// The subscriptions of this node's clients that do not have all kept messages yet.
@@ -81,6 +83,7 @@ impl Reading {
             is_ready: false,
             left_out: PartitionSet::default(),
             is_again: false,
+            version: 0,
         }
     }
 
@@ -220,7 +223,11 @@ fn stand_by(context: &mut Context, client: ClientId) {
         return;
     };
     let track = context.clients.track(client);
+    let before = readings.len();
     readings.retain(|prefix, _| !track.is_some_and(|it| it.has_read(prefix)));
+    if readings.len() < before {
+        context.refresh.note_read_elsewhere(client);
+    }
     for (prefix, reading) in readings.iter_mut() {
         if reading.is_ready {
             reading.reader = Reader::new(prefix.clone(), PartitionSet::all());
@@ -228,8 +235,36 @@ fn stand_by(context: &mut Context, client: ClientId) {
         }
         reading.is_again = true;
     }
+    if let Some(state) = context.clients.get_mut(client) {
+        state.queue.missed.record_written();
+    }
     if readings.is_empty() {
         context.catching_up.clients.remove(&client);
+    }
+}
+
+/// This node takes over from a connection that may have belonged to another program. So it reads
+/// the kept messages that only the other connection has received.
+pub(super) fn read_again(context: &mut Context, client: ClientId) {
+    let Some(state) = context.clients.clients.get_mut(&client) else {
+        return;
+    };
+    let Some(track) = &mut state.track else {
+        return;
+    };
+    for prefix in &state.subscriptions {
+        if track.has_read(prefix) && !track.has_read_here(prefix) {
+            track.forget_read(prefix);
+            // What the other connection lacked is among them.
+            track.take_over_missed();
+            state.queue.missed.record_written();
+            let reading = Reading {
+                is_again: true,
+                ..Reading::new(prefix.clone())
+            };
+            let readings = context.catching_up.clients.entry(client).or_default();
+            readings.insert(prefix.clone(), reading);
+        }
     }
 }
 
@@ -240,7 +275,7 @@ pub(super) fn start(context: &mut Context, client: ClientId, prefix: &[u8]) {
     }
     let readings = context.catching_up.clients.get_mut(&client);
     if let Some(reading) = readings.and_then(|all| all.get_mut(prefix)) {
-        reading.is_ready = true;
+        (reading.is_ready, reading.version) = (true, context.refresh.latest.version());
         ask(context, client, Some(prefix));
     }
 }
@@ -329,67 +364,131 @@ pub(super) fn handle_page(
     let reader = &mut reading.reader;
     let read = reader.take(from, page, &stale, context.now);
     let is_complete = reader.pending.is_empty();
-    let heard = page.heard.iter().filter(|it| read.contains(it.0));
-    let heard = heard.map(|(partition, origin, last)| ((*origin, partition | KEPT), *last));
-    let heard: Vec<(Stream, u64)> = heard.collect();
-    for ((origin, partition), last) in &heard {
-        // A new owner may send the last messages again.
-        received.is_new_of(*origin, *partition, *last);
-    }
+    let (heard, version) = (Heard::of(page), reading.version);
+    let last = page.heard.iter().filter(|it| read.contains(it.0));
+    let last = last.map(|(partition, origin, last)| ((*origin, partition | KEPT), *last));
+    let last: Vec<(Stream, u64)> = last.collect();
+    context.clients.index.trim();
+    let queued = queued_values(context, client);
+    page.batch.for_each_record(|header, chunk, range| {
+        let partition = header.partition & !KEPT;
+        if read.contains(partition) {
+            let is_behind = received.is_ahead_of(&heard, partition);
+            let topics = PageTopics::new(partition, chunk, range, context.limits.frames)?;
+            for topic in topics.iter() {
+                refresh::note_first_read(context, (client, &prefix), &topic, is_behind);
+                deliver(context, (client, &prefix), &topic, &queued);
+            }
+        }
+        Ok(())
+    })?;
+    read.iter().for_each(|it| received.include(&heard, it));
     // After the withdrawal, only other nodes have the new messages of other subscriptions.
     if !context.clients.is_withdrawn()
         && let Some(track) = context.clients.track_mut(client)
     {
-        track.cover(&heard);
+        track.cover(&last);
     }
-    page.batch.for_each_record(|header, chunk, range| {
-        match read.contains(header.partition & !KEPT) {
-            true => deliver(context, client, &prefix, (chunk, header, range)),
-            false => Ok(()),
-        }
-    })?;
-    if is_complete {
-        context.catching_up.end(client, &prefix);
-        context.clients.note_read(client, &prefix);
-        let wants_ready = context.clients.get_mut(client);
-        if wants_ready.is_some_and(|client| client.wants_ready()) {
-            context.notify_client(client, system::ready(&prefix));
-        }
-    } else {
-        ask(context, client, Some(&prefix));
+    match is_complete {
+        true => finish(context, (client, &prefix), version),
+        false => ask(context, client, Some(&prefix)),
     }
     Ok(())
 }
 
-/// Puts kept messages into a client's queue, except those that it has through another subscription.
+/// A subscription has all kept messages. It began to read at this version of the node's values.
+fn finish(context: &mut Context, (client, prefix): (ClientId, &[u8]), version: u64) {
+    refresh::note_unread(context, (client, prefix), version);
+    context.catching_up.end(client, prefix);
+    context.clients.note_read(client, prefix);
+    let state = context.clients.get_mut(client);
+    if state.is_some_and(|it| it.wants_ready()) {
+        context.notify_client(client, system::ready(prefix));
+    }
+}
+
+/// The last message of each topic that waits for a named client. It gets new messages before it has
+/// read the kept ones, if another node has delivered.
+fn queued_values(context: &Context, client: ClientId) -> BTreeMap<Key, Digest> {
+    let mut queued = BTreeMap::new();
+    if let Some(client) = context.clients.clients.get(&client)
+        && let Some(track) = &client.track
+    {
+        for (_, held) in client.queue.positions().filter(|it| !track.will_skip(it.0)) {
+            for_each_key(held, |key, _, last| {
+                _ = queued.insert(key, Digest::of(last))
+            });
+        }
+    }
+    queued
+}
+
+/// Puts the kept messages of a topic into a client's queue, except those that it has already.
 fn deliver(
     context: &mut Context,
-    client: ClientId,
-    prefix: &[u8],
-    (chunk, header, range): (&Bytes, Header, Range<usize>),
-) -> Result<(), FrameError> {
-    let (partition, frames) = (header.partition & !KEPT, context.limits.frames);
+    (client, prefix): (ClientId, &[u8]),
+    topic: &Topic<'_>,
+    queued: &BTreeMap<Key, Digest>,
+) {
+    let Some(state) = context.clients.get_mut(client) else {
+        return;
+    };
+    let key = topic.key();
+    let has = queued
+        .get(&key)
+        .copied()
+        .or(state.queue.missed.written(key));
+    let first = has.and_then(|it| topic.find(it)).map_or(0, |at| at + 1);
     // If another node stands by for the client, these messages count as old as the next ones.
     context.clients.record = None;
-    for_each_message(chunk, range, frames, |span| {
-        let topic = span.topic(chunk);
-        let Some(state) = context.clients.get_mut(client) else {
-            return;
-        };
-        let subscriptions = &state.subscriptions;
-        let others = |it: &[u8]| it != prefix && subscriptions.contains(it);
-        let catching_up = &context.catching_up;
-        if !topic.starts_with(prefix) || catching_up.has_read(client, partition, topic, others) {
-            return;
+    for (at, span) in topic.spans.iter().enumerate().skip(first) {
+        let subject = span.topic(topic.chunk);
+        if !subject.starts_with(prefix) || has_read_other(context, (client, prefix), topic, at) {
+            continue;
         }
-        let set = context.clients.index.find(topic);
+        let set = context.clients.index.find(subject);
         let (_, lane) = context.clients.wanted_by(set);
         let segment = Segment {
-            bytes: chunk.slice(span.range()),
+            bytes: topic.chunk.slice(span.range()),
             messages: 1,
         };
-        push(context, &[client.0], lane, segment);
-    })
+        push(context, &[client.0], lane, Some(topic.partition), segment);
+    }
+}
+
+/// Whether a client has read a message of a topic with another subscription than this one.
+pub(super) fn has_read_other(
+    context: &Context,
+    (client, prefix): (ClientId, &[u8]),
+    topic: &Topic<'_>,
+    at: usize,
+) -> bool {
+    let others = |it: &[u8]| it != prefix && context.clients.subscribes(client, it);
+    let subject = topic.spans[at].topic(topic.chunk);
+    let catching_up = &context.catching_up;
+    catching_up.has_read(client, topic.partition, subject, others)
+}
+
+/// Whether a subscriber of a topic has read its partition.
+pub(super) fn has_read(context: &Context, client: ClientId, partition: u16, topic: &[u8]) -> bool {
+    let subscribes = |it: &[u8]| context.clients.subscribes(client, it);
+    let catching_up = &context.catching_up;
+    catching_up.has_read(client, partition, topic, subscribes)
+}
+
+/// Whether a subscriber of a topic has read all partitions, with another subscription than
+/// `except`.
+pub(super) fn has_read_all(
+    context: &Context,
+    client: ClientId,
+    topic: &[u8],
+    except: Option<&[u8]>,
+) -> bool {
+    let has_read = |prefix: &[u8]| {
+        let is_reading = except == Some(prefix) || context.catching_up.is_reading(client, prefix);
+        !is_reading && context.clients.subscribes(client, prefix)
+    };
+    except.is_none() && !context.catching_up.contains(client) || prefixes_of(topic).any(has_read)
 }
 
 /// The clients in a set that get a new message on a topic with kept messages.

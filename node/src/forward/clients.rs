@@ -5,17 +5,19 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use foldhash::fast::FixedState;
 
 use super::budgets::{Budgets, Publishing};
+use super::client::Client;
 use super::groups::GROUP;
 use super::held::{Held, Memory};
 use super::lane::{Lane, LaneId, Pushed, Waiting};
+use super::missed::Count;
 use super::peers::Slot;
 use super::prefixes::{PrefixIndex, SetId};
 use super::queue::{Popped, PushOptions, Queue, Segment};
 use super::receiver::Part;
 use super::rules::Rules;
 use super::slow::Episode;
-use super::system::{self, DROPPED_TOPIC, EVENT_TOPIC, READY_TOPIC, SYSTEM};
-use super::track::{Record, Track};
+use super::system::{self, SYSTEM};
+use super::track::Record;
 use super::{ClientId, ClientStats, DropReason, LaneStats, Stats, Time};
 use crate::config::{QueueConfig, QueuePolicy, QueueRule};
 
@@ -40,42 +42,10 @@ pub(crate) struct Clients {
     pub(super) record: Option<Record>,
     /// Memory of all queues, except those with the policy `block`.
     pub(super) memory: Memory,
+    missed: Count,
     pub(super) publishing: Publishing,
     /// Publishers that wait for subscribers, by the node of the subscribers.
     pub(super) held: BTreeMap<Slot, BTreeSet<ClientId>>,
-}
-
-#[derive(Debug)]
-pub(crate) struct Client {
-    pub(crate) queue: Queue,
-    /// Its prefixes. As in libzmq this is a set: a SUB socket that subscribes to one prefix several
-    /// times cancels it with one message.
-    pub(crate) subscriptions: HashSet<Vec<u8>>,
-    pub(crate) prefix_bytes: usize,
-    /// Number of subscriptions that match [`READY_TOPIC`].
-    ready_prefixes: u32,
-    /// Number of subscriptions that match [`DROPPED_TOPIC`].
-    dropped_prefixes: u32,
-    /// Subscriptions that match topics of events.
-    event_prefixes: BTreeSet<Vec<u8>>,
-    /// Set while it does not keep up.
-    pub(super) slow: Option<Episode>,
-    /// Set if it is connected to several nodes.
-    pub(super) track: Option<Box<Track>>,
-    /// When it last read from its queue, or when the queue was last empty.
-    pub(super) read_at: Time,
-    /// Number of dropped messages that `$zmesh.dropped` has reported or need not report, because
-    /// they were dropped before the client subscribed to it.
-    reported: u64,
-    /// Bytes of its published messages that are in flight.
-    pub(super) undone: usize,
-    /// It is not read until it is within its budget again.
-    pub(super) paused: bool,
-    closing: bool,
-    pub(super) taken: u64,
-    delivered: u64,
-    /// Segments taken out of its queue.
-    segments: u64,
 }
 
 /// What the caller of a push has to do.
@@ -90,6 +60,16 @@ pub(crate) enum Asked {
     Close,
 }
 
+/// Messages that were taken out of a queue.
+#[derive(Debug)]
+pub(crate) struct Taken {
+    pub(crate) segment: Segment,
+    /// The lane for which publishers no longer need to wait.
+    pub(crate) freed: Option<LaneId>,
+    /// The queue is empty now, and its subscriber has missed last values.
+    pub(crate) lacks_values: bool,
+}
+
 impl Clients {
     pub(crate) fn new(budgets: Budgets, queue: QueueConfig) -> Self {
         Self {
@@ -101,6 +81,7 @@ impl Clients {
             followed: BTreeSet::new(),
             record: None,
             memory: Memory::default(),
+            missed: Count::default(),
             publishing: Publishing::new(budgets),
             held: BTreeMap::new(),
         }
@@ -153,25 +134,8 @@ impl Clients {
 
     pub(crate) fn open(&mut self, id: ClientId) {
         assert!(id.0 <= LAST_CLIENT, "numbers above it are of rules");
-        let client = Client {
-            queue: Queue::new(self.rules.config(LaneId::default())),
-            subscriptions: HashSet::new(),
-            prefix_bytes: 0,
-            ready_prefixes: 0,
-            dropped_prefixes: 0,
-            event_prefixes: BTreeSet::new(),
-            slow: None,
-            track: None,
-            read_at: Time::ZERO,
-            reported: 0,
-            undone: 0,
-            paused: false,
-            closing: false,
-            taken: 0,
-            delivered: 0,
-            segments: 0,
-        };
-        self.clients.insert(id, client);
+        let queue = Queue::new(self.rules.config(LaneId::default()), &self.missed);
+        self.clients.insert(id, Client::new(queue));
     }
 
     /// Removes all subscriptions, and ignores new ones. Messages in the queues stay. Returns the
@@ -296,15 +260,31 @@ impl Clients {
         }
     }
 
-    /// Takes the next messages out of a client's queue. Where messages were dropped, it returns a
-    /// `$zmesh.dropped` message instead. The lane is set if publishers no longer need to wait for
-    /// it.
-    pub(crate) fn pop(
+    /// Puts a value that a client has missed into its queue. Returns whether to wake the client.
+    pub(super) fn refill(
         &mut self,
         id: ClientId,
+        held: &Held,
         stats: &mut Stats,
         now: Time,
-    ) -> Option<(Segment, Option<LaneId>)> {
+    ) -> bool {
+        let Some(client) = self.clients.get_mut(&id).filter(|it| !it.closing) else {
+            return false;
+        };
+        let (messages, bytes) = held.size();
+        stats.matched_messages += messages;
+        stats.matched_bytes += bytes as u64;
+        let was_empty = client.queue.is_empty();
+        if was_empty {
+            client.read_at = now;
+        }
+        client.queue.refill(held, now);
+        was_empty
+    }
+
+    /// Takes the next messages out of a client's queue. Where messages were dropped, it returns a
+    /// `$zmesh.dropped` message instead.
+    pub(crate) fn pop(&mut self, id: ClientId, stats: &mut Stats, now: Time) -> Option<Taken> {
         let client = self.clients.get_mut(&id)?;
         if let Some(track) = &client.track
             && !track.may_write(client.queue.first())
@@ -329,7 +309,10 @@ impl Clients {
             freed,
         } = popped?;
         let segment = match what {
-            Waiting::Messages(held) => held.take(),
+            Waiting::Messages(held) => {
+                client.queue.missed.note_written(&held);
+                held.take()
+            }
             Waiting::Gap(messages) => {
                 stats.matched_messages += 1;
                 client.reported += messages;
@@ -347,7 +330,11 @@ impl Clients {
             None => segment,
         };
         stats.elsewhere_messages += messages - u64::from(segment.messages);
-        Some((segment, freed.then_some(lane)))
+        Some(Taken {
+            segment,
+            freed: freed.then_some(lane),
+            lacks_values: client.queue.is_empty() && !client.queue.missed.is_empty(),
+        })
     }
 
     /// What happens if the part of a queue for this rule is full.
@@ -443,56 +430,5 @@ impl Clients {
             name: client.track.as_ref().map(|it| it.shown()),
             lanes,
         })
-    }
-}
-
-impl Client {
-    /// Drops the queue of a client that has gone or must be disconnected.
-    pub(super) fn give_up(&mut self, stats: &mut Stats) {
-        self.closing = true;
-        let config = self.queue.lanes()[0].config();
-        let queue = std::mem::replace(&mut self.queue, Queue::new(config));
-        let (messages, bytes) = (queue.messages(), queue.payload_bytes());
-        stats.drop(DropReason::SubscriberGone, messages, bytes);
-    }
-
-    /// Whether the client subscribes to `$zmesh.ready`.
-    pub(crate) fn wants_ready(&self) -> bool {
-        self.ready_prefixes > 0
-    }
-
-    /// Whether the client subscribes to `$zmesh.dropped`.
-    pub(crate) fn wants_dropped(&self) -> bool {
-        self.dropped_prefixes > 0
-    }
-
-    /// Adds a subscription. Returns `false` if the client had it already.
-    pub(crate) fn subscribe(&mut self, prefix: &[u8]) -> bool {
-        if !self.subscriptions.insert(prefix.to_vec()) {
-            return false;
-        }
-        self.prefix_bytes += prefix.len();
-        if system::asks_for(EVENT_TOPIC, prefix) || prefix.starts_with(EVENT_TOPIC) {
-            self.event_prefixes.insert(prefix.to_vec());
-        }
-        self.ready_prefixes += u32::from(system::asks_for(READY_TOPIC, prefix));
-        if system::asks_for(DROPPED_TOPIC, prefix) {
-            self.dropped_prefixes += 1;
-            // Messages dropped before this subscription appear only in the total.
-            self.reported = self.queue.dropped() - self.queue.unreported();
-        }
-        true
-    }
-
-    /// Removes a subscription. Returns `false` if the client did not have it.
-    pub(crate) fn unsubscribe(&mut self, prefix: &[u8]) -> bool {
-        if !self.subscriptions.remove(prefix) {
-            return false;
-        }
-        self.prefix_bytes -= prefix.len();
-        self.event_prefixes.remove(prefix);
-        self.ready_prefixes -= u32::from(system::asks_for(READY_TOPIC, prefix));
-        self.dropped_prefixes -= u32::from(system::asks_for(DROPPED_TOPIC, prefix));
-        true
     }
 }

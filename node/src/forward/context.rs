@@ -22,10 +22,12 @@ use super::partitions::Partitions;
 use super::peers::{Peers, Slot, Standing};
 use super::prefixes::PrefixIndex;
 use super::queue::Segment;
+use super::refresh::Refresh;
 use super::system::subject;
 use super::topology::Ring;
 use super::{ClientId, DropReason, Header, Instance, Stats, Time};
 use crate::kept::KEPT;
+use crate::mesh::Mesh;
 use crate::output::Output;
 
 /// How often time-outs are checked; all of them are seconds long.
@@ -59,6 +61,8 @@ pub(super) struct Context {
     /// The rules for topics.
     pub(super) orders: Orders,
     pub(super) catching_up: CatchingUp,
+    pub(super) refresh: Refresh,
+    pub(super) mesh: Mesh,
     /// Peers whose last batch still refers to the buffer that is being processed.
     open_batches: Vec<Slot>,
     pub(super) partitions: Partitions,
@@ -86,6 +90,8 @@ impl Context {
             clients: Clients::new(budgets, limits.queue),
             orders: Orders::default(),
             catching_up: CatchingUp::default(),
+            refresh: Refresh::default(),
+            mesh: Mesh::new(me),
             open_batches: Vec::new(),
             partitions: Partitions::default(),
             drops: HashMap::default(),

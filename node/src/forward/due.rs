@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use super::interest::Change;
 use super::prefixes::Prefix;
+use crate::kept::PartitionSet;
 use crate::shrink::Shrink;
 
 /// How many changes of subscriptions one message contains at most, so that the peer can process
@@ -22,9 +23,16 @@ pub(crate) struct Due {
     pub(crate) done: Vec<(u16, u64, u32)>,
     /// Whether to send the list of publishers that have to wait.
     pub(crate) pause: bool,
+    /// Partitions of this node whose values have changed by a merge.
+    pub(crate) merged: PartitionSet,
 }
 
 impl Due {
+    /// Whether subscriptions wait to be sent.
+    pub(crate) fn has_subscriptions(&self) -> bool {
+        self.greeting || !self.changes.is_empty()
+    }
+
     /// Schedules a changed subscription for the peer. If more changes wait than there are
     /// subscriptions, the peer gets all subscriptions instead. Returns whether this is the first
     /// waiting change.

@@ -108,13 +108,15 @@ impl Clients {
         let Some(client) = self.clients.get_mut(&id) else {
             return false;
         };
+        let before = client.track.as_ref().map(|it| it.received.version());
+        // The next positions must not hide dropped values from the other nodes.
+        client.report_missed();
         let Some(track) = &mut client.track else {
             return false;
         };
-        let before = track.received.version();
         track.handle_acked(number, now);
         track.confirm_read(client.queue.first());
-        track.received.version() != before
+        Some(track.received.version()) != before
     }
 
     /// Whether this node does not deliver a client's messages, or not yet.

@@ -40,6 +40,8 @@ struct Shared {
     bytes: RefCell<Bytes>,
     length: usize,
     messages: u32,
+    /// The partition, if the topics have kept messages.
+    kept: Cell<Option<u16>>,
     memory: Memory,
     /// Whether it was copied out of its buffer.
     is_compact: Cell<bool>,
@@ -53,12 +55,23 @@ impl Held {
             length: segment.bytes.len(),
             bytes: RefCell::new(segment.bytes),
             messages: segment.messages,
+            kept: Cell::new(None),
             memory: memory.clone(),
             is_compact: Cell::new(false),
             is_counted: Cell::new(false),
         }));
         held.count(is_counted);
         held
+    }
+
+    /// Sets the partition, if the topics have kept messages.
+    pub(crate) fn of(self, kept: Option<u16>) -> Self {
+        self.0.kept.set(kept);
+        self
+    }
+
+    pub(crate) fn kept(&self) -> Option<u16> {
+        self.0.kept.get()
     }
 
     pub(crate) fn segment(&self) -> Segment {

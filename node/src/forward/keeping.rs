@@ -6,13 +6,33 @@ use bytes::Bytes;
 
 use super::catching_up::Page;
 use super::flight::Source;
+use super::refresh;
 use super::router::Router;
 use super::{Header, Instance, Time};
+use crate::mesh::Mesh;
 
 impl Router {
     /// Whether all other nodes support kept messages. Otherwise, no messages are kept.
     pub fn handle_keeping(&mut self, is_supported: bool) {
-        self.context.orders.keeps = is_supported;
+        if self.context.orders.keeps != is_supported {
+            refresh::change_rules(&mut self.context, |it| it.orders.keeps = is_supported);
+        }
+    }
+
+    /// Sets the memory for the values that this node's subscribers have.
+    pub fn handle_kept_size(&mut self, bytes: usize) {
+        self.context.refresh.latest.limit = bytes;
+    }
+
+    /// The values of a partition of this node have changed by a merge. All nodes with subscribers
+    /// will read them again.
+    pub fn handle_merged(&mut self, partition: u16) {
+        self.context.refresh.note_merged(partition);
+    }
+
+    /// The knowledge of the other nodes has changed.
+    pub fn handle_mesh(&mut self, mesh: &Mesh) {
+        self.context.mesh.clone_from(mesh);
     }
 
     /// Sends messages that this node owns to all interested nodes. `Inner::Kept` follows when they

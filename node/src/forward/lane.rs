@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use super::held::Held;
+use super::missed::Missed;
 use super::{DropReason, Time};
 use crate::config::{QueueConfig, QueuePolicy};
 use crate::shrink::Shrink;
@@ -97,7 +98,7 @@ impl Lane {
     }
 
     /// Queues messages. If the lane is full, its policy decides which ones are dropped.
-    pub(crate) fn push(&mut self, held: &Held, push: Push) -> Pushed {
+    pub(super) fn push(&mut self, held: &Held, push: Push, missed: &mut Missed) -> Pushed {
         let mut dropped = Dropped::default();
         let mut blocked = false;
         if self.is_full() {
@@ -105,11 +106,12 @@ impl Lane {
             match self.config.policy {
                 QueuePolicy::DropNewest => {
                     self.refuse(held, push);
+                    missed.note_refused(held, push.at);
                     return Pushed::Refused;
                 }
                 QueuePolicy::Disconnect => return Pushed::Disconnect,
                 QueuePolicy::DropOldest => {
-                    dropped = self.drop_oldest(self.config.bytes - 1, push.reports_drops, push.now);
+                    dropped = self.drop_oldest(self.config.bytes - 1, push, missed);
                 }
                 QueuePolicy::Block => (blocked, self.is_blocking) = (true, true),
             }
@@ -118,6 +120,7 @@ impl Lane {
             held.compact();
         }
         self.add(push.at, Waiting::Messages(held.clone()), false);
+        missed.note_queued(held, push.at);
         if blocked {
             Pushed::Blocked
         } else {
@@ -241,8 +244,13 @@ impl Lane {
 
     /// The queued segments, without the gaps.
     pub(crate) fn held(&self) -> impl Iterator<Item = &Held> {
+        self.positions().map(|(_, held)| held)
+    }
+
+    /// The queued segments with their positions.
+    pub(crate) fn positions(&self) -> impl Iterator<Item = (u64, &Held)> {
         self.entries.iter().filter_map(|entry| match &entry.what {
-            Waiting::Messages(held) => Some(held),
+            Waiting::Messages(held) => Some((entry.at, held)),
             Waiting::Gap(_) => None,
         })
     }
@@ -259,8 +267,9 @@ impl Lane {
         }
     }
 
-    /// Drops the oldest messages, at least one, until at most `most` bytes are left.
-    pub(crate) fn drop_oldest(&mut self, most: usize, reports_drops: bool, now: Time) -> Dropped {
+    /// Drops the oldest messages, at least one, until at most `most` bytes are left. `push`
+    /// describes the end of the queue.
+    pub(super) fn drop_oldest(&mut self, most: usize, push: Push, missed: &mut Missed) -> Dropped {
         let mut dropped = Dropped::default();
         let mut gap = None;
         while (self.bytes > most || dropped.messages == 0)
@@ -270,6 +279,7 @@ impl Lane {
             let lost = match what {
                 Waiting::Gap(messages) => messages,
                 Waiting::Messages(oldest) => {
+                    missed.note_dropped(&oldest, at..push.at);
                     let (messages, bytes) = oldest.size();
                     dropped.messages += messages;
                     dropped.bytes += bytes;
@@ -278,10 +288,10 @@ impl Lane {
             };
             gap = Some((at, before + lost));
         }
-        if let Some((at, messages)) = gap.filter(|_| reports_drops) {
+        if let Some((at, messages)) = gap.filter(|_| push.reports_drops) {
             self.add(at, Waiting::Gap(messages), true);
         }
-        self.count(dropped.messages, dropped.bytes, now);
+        self.count(dropped.messages, dropped.bytes, push.now);
         dropped
     }
 

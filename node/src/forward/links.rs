@@ -234,6 +234,10 @@ impl Router {
             Some(Message::Publish(batch)) => self.handle_given_batch(batch.with_origin(from), now),
             Some(Message::Deliver(batch)) => self.receiver.handle_batch(context, &batch),
             Some(Message::Page(page)) => self.receiver.handle_page(context, from, &page),
+            Some(Message::Merged(partitions)) => {
+                context.refresh.doubt(partitions.iter());
+                Ok(())
+            }
             Some(Message::Done { records }) => {
                 for record in records {
                     in_flight.finish(context, record);

@@ -20,6 +20,7 @@ use super::joining::Joining;
 use super::links::BadMessage;
 use super::message::{Message, Named};
 use super::peers::{Slot, Standing};
+use super::refresh::takes_merged;
 use super::session::OnAck;
 use super::topology::Topology;
 use super::{DropReason, Instance, Time};
@@ -120,6 +121,7 @@ impl Members {
             .push_back(Output::Inner(Inner::Began(instance)));
         context.outputs.push_back(Output::Link(instance));
         in_flight.handle_session(instance);
+        context.refresh.handle_session(instance, &context.ring);
     }
 
     /// Ends the session to a process that is gone. A reported death may be wrong, so it only counts
@@ -231,6 +233,10 @@ impl Members {
             let count = due.done.len().min(MOST_DONE);
             let records = due.done.drain(..count).collect();
             return Some((Message::Done { records }, OnAck::Other));
+        }
+        if !due.merged.is_empty() && takes_merged(&context.mesh, instance) {
+            let partitions = std::mem::take(&mut due.merged);
+            return Some((Message::Merged(partitions), OnAck::Other));
         }
         let is_due = std::mem::take(&mut due.pause);
         is_due.then(|| (blocked.pause_for(instance), OnAck::Other))
@@ -355,6 +361,7 @@ fn take_greeting(
     peer.due.answer = Some(version);
     // It does not know this node's subscriptions.
     peer.due.greeting |= !knows;
+    context.refresh.handle_session(peer.instance, &context.ring);
     context.outputs.push_back(Output::Link(peer.instance));
 }
 

@@ -10,6 +10,7 @@ use super::catching_up::Page;
 use super::interest::Change;
 use super::parts::Part;
 use super::standby::ClientState;
+use crate::kept::PartitionSet;
 use crate::rules::MemberRules;
 
 /// A message between two nodes. All except [`Message::Begin`] and [`Message::Ack`] have sequence
@@ -82,6 +83,9 @@ pub enum Message {
     Page(Page),
     /// The rules of the sender, or of other members.
     Rules(Vec<MemberRules>),
+    /// The values of these partitions of the sender have changed by a merge. Subscribers may lack
+    /// them.
+    Merged(PartitionSet),
 }
 
 /// A member, as another one knows it.

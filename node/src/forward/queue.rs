@@ -9,7 +9,8 @@ use bytes::Bytes;
 use super::Time;
 use super::held::Held;
 use super::lane::{Dropped, Lane, LaneId, Push, Pushed, Waiting};
-use crate::config::QueueConfig;
+use super::missed::{Count, Missed};
+use crate::config::{QueueConfig, QueuePolicy};
 
 /// Neighbouring whole messages in a buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,12 +25,24 @@ pub struct Segment {
 /// buffers.
 const COPY_AFTER: usize = 64;
 
+/// Missed values are never dropped, or a subscriber that stays slow would never get them. Their
+/// sender limits them.
+const REFILLS: QueueConfig = QueueConfig {
+    bytes: usize::MAX,
+    policy: QueuePolicy::Block,
+};
+
 /// The queue of one subscriber.
 #[derive(Debug)]
 pub(crate) struct Queue {
     /// All lanes that were used so far, first the one without a rule. There is rarely more than
     /// one.
     lanes: Vec<Lane>,
+    /// Last values that it has missed, and gets now.
+    refills: Lane,
+    /// The position after the last of them.
+    refilled_until: u64,
+    pub(super) missed: Missed,
     /// Entries in all lanes.
     len: usize,
     next: u64,
@@ -60,9 +73,12 @@ pub(crate) struct Popped {
 
 impl Queue {
     /// Creates a queue with one lane, for topics without a rule.
-    pub(crate) fn new(config: QueueConfig) -> Self {
+    pub(super) fn new(config: QueueConfig, missed: &Count) -> Self {
         Self {
             lanes: vec![Lane::new(LaneId::default(), config)],
+            refills: Lane::new(LaneId::default(), REFILLS),
+            refilled_until: 0,
+            missed: Missed::new(missed),
             len: 0,
             next: 0,
             compacted: (0, 0),
@@ -91,28 +107,51 @@ impl Queue {
         config: QueueConfig,
         options: PushOptions,
     ) -> Pushed {
-        let push = Push {
+        let push = self.next_push(options.reports_drops, options.now);
+        self.next += 1;
+        let index = self.index_of(lane, config);
+        let lane = &mut self.lanes[index];
+        let before = lane.len();
+        let pushed = lane.push(held, push, &mut self.missed);
+        self.len = self.len - before + lane.len();
+        pushed
+    }
+
+    /// Queues a value that the subscriber has missed.
+    pub(crate) fn refill(&mut self, held: &Held, now: Time) {
+        let push = self.next_push(false, now);
+        self.refills.push(held, push, &mut self.missed);
+        (self.next, self.len) = (self.next + 1, self.len + 1);
+        self.refilled_until = self.next;
+    }
+
+    /// Bytes of the missed values that wait.
+    pub(crate) fn refill_bytes(&self) -> usize {
+        self.refills.bytes()
+    }
+
+    /// The position after the last missed value.
+    pub(crate) fn refilled_until(&self) -> u64 {
+        self.refilled_until
+    }
+
+    fn next_push(&self, reports_drops: bool, now: Time) -> Push {
+        Push {
             at: self.next,
             copy: self.len >= COPY_AFTER,
-            reports_drops: options.reports_drops,
-            now: options.now,
-        };
-        self.next += 1;
-        let lane = self.lane(lane, config);
-        let before = lane.len();
-        let pushed = lane.push(held, push);
-        let after = lane.len();
-        self.len = self.len - before + after;
-        pushed
+            reports_drops,
+            now,
+        }
     }
 
     /// Drops the older half of a lane, because all queues together take too much memory.
     pub(crate) fn halve(&mut self, lane: LaneId, reports_drops: bool, now: Time) -> Dropped {
+        let end = self.next_push(reports_drops, now);
         let Some(lane) = self.lanes.iter_mut().find(|it| it.id() == lane) else {
             return Dropped::default();
         };
         let before = lane.len();
-        let dropped = lane.drop_oldest(lane.bytes() / 2, reports_drops, now);
+        let dropped = lane.drop_oldest(lane.bytes() / 2, end, &mut self.missed);
         self.len = self.len - before + lane.len();
         dropped
     }
@@ -120,22 +159,24 @@ impl Queue {
     /// Copies entries that have waited since the last call out of their buffers.
     pub(crate) fn compact(&mut self) {
         let (last, before) = self.compacted;
-        self.lanes
-            .iter()
-            .for_each(|lane| lane.compact(before..last));
+        self.all().for_each(|lane| lane.compact(before..last));
         self.compacted = (self.next, last);
     }
 
     pub(crate) fn pop(&mut self) -> Option<Popped> {
         let lane = match &mut self.lanes[..] {
-            [only] => only,
+            [only] if self.refills.len() == 0 => only,
             lanes => lanes
                 .iter_mut()
+                .chain([&mut self.refills])
                 .min_by_key(|lane| lane.first().unwrap_or(u64::MAX))?,
         };
         let at = lane.first()?;
         let what = lane.pop()?;
         self.len -= 1;
+        if let Waiting::Messages(held) = &what {
+            self.missed.note_taken(held, at);
+        }
         Some(Popped {
             what,
             at,
@@ -152,7 +193,17 @@ impl Queue {
 
     /// The position of the first entry.
     pub(crate) fn first(&self) -> Option<u64> {
-        self.lanes.iter().filter_map(Lane::first).min()
+        self.all().filter_map(Lane::first).min()
+    }
+
+    /// The position of the first entry, or of the next one if there is none.
+    pub(crate) fn start(&self) -> u64 {
+        self.first().unwrap_or(self.next)
+    }
+
+    /// The waiting segments with their positions, lane by lane.
+    pub(crate) fn positions(&self) -> impl Iterator<Item = (u64, &Held)> {
+        self.all().flat_map(Lane::positions)
     }
 
     /// The position of the last push.
@@ -167,7 +218,7 @@ impl Queue {
 
     /// Whether there is an entry at this position.
     pub(crate) fn holds(&self, at: u64) -> bool {
-        self.lanes.iter().any(|lane| lane.holds(at))
+        self.all().any(|lane| lane.holds(at))
     }
 
     /// Entries in all lanes.
@@ -180,16 +231,16 @@ impl Queue {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.lanes.iter().map(Lane::bytes).sum()
+        self.all().map(Lane::bytes).sum()
     }
 
     /// Bytes of the messages alone.
     pub(crate) fn payload_bytes(&self) -> usize {
-        self.lanes.iter().map(Lane::payload_bytes).sum()
+        self.all().map(Lane::payload_bytes).sum()
     }
 
     pub(crate) fn messages(&self) -> u64 {
-        self.lanes.iter().map(Lane::messages).sum()
+        self.all().map(Lane::messages).sum()
     }
 
     /// Messages dropped because there was no room.
@@ -207,13 +258,17 @@ impl Queue {
         &self.lanes
     }
 
-    fn lane(&mut self, id: LaneId, config: QueueConfig) -> &mut Lane {
+    fn all(&self) -> impl Iterator<Item = &Lane> {
+        self.lanes.iter().chain([&self.refills])
+    }
+
+    fn index_of(&mut self, id: LaneId, config: QueueConfig) -> usize {
         let found = self.lanes.iter().position(|lane| lane.id() == id);
         let index = found.unwrap_or(self.lanes.len());
         if found.is_none() {
             self.lanes.push(Lane::new(id, config));
         }
-        &mut self.lanes[index]
+        index
     }
 }
 
@@ -222,7 +277,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::config::QueuePolicy::{self, Block, Disconnect, DropNewest, DropOldest};
+    use crate::config::QueuePolicy::{Block, Disconnect, DropNewest, DropOldest};
     use crate::forward::held::Memory;
     use crate::forward::lane::Dropped;
 
@@ -256,7 +311,7 @@ mod tests {
     }
 
     fn filled(policy: QueuePolicy) -> (Queue, Vec<Pushed>) {
-        let mut queue = Queue::new(room(policy));
+        let mut queue = Queue::new(room(policy), &Count::default());
         let pushed = push_all(&mut queue, &[0, 1, 2].map(|number| (number, A, policy)));
         (queue, pushed)
     }
@@ -279,7 +334,7 @@ mod tests {
             bytes: Bytes::from_owner(Arc::clone(&buffer)).slice(..100),
             messages: 1,
         };
-        let mut queue = Queue::new(room(Block));
+        let mut queue = Queue::new(room(Block), &Count::default());
         let held = Held::new(segment, &Memory::default(), true);
         queue.push(&held, A, room(Block), CALM);
         queue.compact();
@@ -338,7 +393,7 @@ mod tests {
 
     #[test]
     fn a_queue_without_drop_reports_has_no_gap_entries() {
-        let mut queue = Queue::new(room(DropNewest));
+        let mut queue = Queue::new(room(DropNewest), &Count::default());
         let quiet = PushOptions {
             reports_drops: false,
             ..CALM
@@ -369,7 +424,7 @@ mod tests {
 
     #[test]
     fn lanes_keep_one_order_and_take_no_room_from_each_other() {
-        let mut queue = Queue::new(room(Block));
+        let mut queue = Queue::new(room(Block), &Count::default());
         let flood = [
             (0, A, Block),
             (1, B, DropOldest),

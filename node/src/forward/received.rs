@@ -1,11 +1,12 @@
 //! Which messages this node has received from each process, so that it can skip duplicates.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use foldhash::fast::FixedState;
 
 use super::links::BadMessage;
-use super::{Instance, Time};
+use super::{Instance, Page, Time};
+use crate::kept::KEPT;
 
 /// How long a process is remembered after it has gone. If it was considered dead by mistake, or was
 /// cut off with unsent messages, it must not cause duplicates when it returns.
@@ -30,7 +31,39 @@ struct Process {
     gone_since: Option<Time>,
 }
 
+/// The last message of each origin that the owner of a partition has published.
+#[derive(Debug)]
+pub(crate) struct Heard(BTreeMap<(u16, Instance), u64>);
+
+impl Heard {
+    pub(crate) fn of(page: &Page) -> Self {
+        let heard = page.heard.iter();
+        Self(
+            heard
+                .map(|(of, origin, last)| ((*of, *origin), *last))
+                .collect(),
+        )
+    }
+}
+
 impl Received {
+    /// Whether this node has received a kept message that the owner of its partition lacks.
+    pub(crate) fn is_ahead_of(&self, heard: &Heard, partition: u16) -> bool {
+        self.processes.iter().any(|(origin, process)| {
+            let last = process.partitions.get(&(partition | KEPT));
+            last.is_some_and(|last| heard.0.get(&(partition, *origin)).unwrap_or(&0) < last)
+        })
+    }
+
+    /// This node has the values of a partition. The messages that they include count as received,
+    /// because a new owner may send the last ones again.
+    pub(crate) fn include(&mut self, heard: &Heard, partition: u16) {
+        let origins = (partition, Instance(0))..=(partition, Instance(u64::MAX));
+        for ((_, origin), last) in heard.0.range(origins) {
+            self.is_new_of(*origin, partition | KEPT, *last);
+        }
+    }
+
     /// A process has dialed a new link.
     pub(crate) fn link_up(&mut self, peer: Instance) {
         self.processes.entry(peer).or_default().next = None;

@@ -16,11 +16,12 @@ use super::owner::{for_each_message, message_at};
 use super::prefixes::SetId;
 use super::queue::Segment;
 use super::received::Received;
+use super::refresh;
 use super::room::{make_room, note_drop};
 use super::system::{self, Mark, marked};
 use super::trace::Hop;
 use super::{ClientId, DIRECT, Header, Instance, Time};
-use crate::kept::{KEPT, is_kept};
+use crate::kept::{KEPT, is_kept, is_refresh};
 use crate::output::Output;
 use crate::zmtp::frames::{FrameError, Item, item_at};
 
@@ -76,14 +77,17 @@ impl Receiver {
         delivered
     }
 
-    /// A node has sent kept messages for a new subscriber.
+    /// A node has sent kept messages.
     pub(super) fn handle_page(
         &mut self,
         context: &mut Context,
         from: Instance,
         page: &Page,
     ) -> Result<(), BadMessage> {
-        catching_up::handle_page(context, &mut self.received, from, page)
+        match is_refresh(page.id) {
+            true => refresh::handle_page(context, &mut self.received, from, page),
+            false => catching_up::handle_page(context, &mut self.received, from, page),
+        }
     }
 
     /// Puts messages into the queues of all interested clients.
@@ -224,6 +228,7 @@ impl Receiver {
             let is_here = |instance| instance == me || peers.find(instance).is_some();
             self.received.expire(is_here, context.now);
             context.clients.forget_old(is_here);
+            refresh::narrow(context);
             context.peers.expire(|it| self.received.remembers(it));
         }
     }
@@ -234,11 +239,14 @@ impl Receiver {
 fn put(context: &mut Context, set: SetId, kept: Option<u16>, segment: Segment) -> Vec<Part> {
     let (ids, lane) = context.clients.wanted_by(set);
     let ids = ids.to_vec();
+    if kept.is_some() && !ids.is_empty() {
+        context.refresh.latest.note_published(&segment.bytes);
+    }
     match kept {
         Some(partition) if context.catching_up.is_any_of(&ids) => {
             put_new(context, (&ids, lane), partition, &segment)
         }
-        _ => push(context, &ids, lane, segment),
+        _ => push(context, &ids, lane, kept, segment),
     }
 }
 
@@ -256,7 +264,7 @@ fn put_new(
             bytes: bytes.slice(span.range()),
             messages: 1,
         };
-        full.extend(push(context, &ids, lane, segment));
+        full.extend(push(context, &ids, lane, Some(partition), segment));
     });
     debug_assert!(read.is_ok(), "segments contain whole messages");
     full
@@ -267,6 +275,7 @@ pub(super) fn push(
     context: &mut Context,
     ids: &[u32],
     lane: LaneId,
+    kept: Option<u16>,
     segment: Segment,
 ) -> Vec<Part> {
     let mut full = Vec::new();
@@ -281,7 +290,7 @@ pub(super) fn push(
         ..
     } = context;
     let dropped: u64 = stats.dropped.iter().sum();
-    let held = clients.hold(segment, lane);
+    let held = clients.hold(segment, lane).of(kept);
     for id in ids.iter().copied().map(ClientId) {
         match clients.push(id, &held, lane, stats, *now) {
             Asked::Nothing => {}

@@ -16,6 +16,7 @@ use super::owner::Owner;
 use super::queries::Queries;
 use super::queue::Segment;
 use super::receiver::Receiver;
+use super::refresh;
 use super::room::make_room;
 use super::standby::{self, RECHECK_AFTER, Standby};
 use super::subscriptions::Subscriptions;
@@ -84,7 +85,7 @@ impl Router {
 
     /// Replaces the rules that say which topics have one order for all publishers.
     pub fn handle_topic_rules(&mut self, rules: &[TopicRule]) {
-        self.context.orders.set_rules(rules);
+        refresh::change_rules(&mut self.context, |it| it.orders.set_rules(rules));
     }
 
     /// The next output, oldest first. The driver drains all outputs after each input.
@@ -127,10 +128,12 @@ impl Router {
             members
                 .joining
                 .greet_again(context, &mut subscriptions.interest);
+            context.refresh.doubt_all();
         }
         members.joining.resume_if_due(now);
         subscriptions.release_absent(context, now);
         catching_up::retry(context);
+        refresh::handle_tick(context);
         in_flight.revise_all(context);
         in_flight.outbox.compact();
         for peer in context.peers.iter_mut() {
@@ -177,10 +180,11 @@ impl Router {
     /// Membership has changed.
     pub fn handle_topology(&mut self, topology: Topology, now: Time) {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
-        let is_same_ring = Arc::ptr_eq(&context.ring, &topology.ring);
+        let before = Arc::clone(&context.ring);
         self.members.handle_topology(context, in_flight, topology);
         self.standby.touch();
-        if !is_same_ring {
+        if !Arc::ptr_eq(&before, &context.ring) {
+            context.refresh.handle_ring(&before, &context.ring);
             catching_up::handle_ring(context);
         }
         self.propagate();
@@ -203,6 +207,7 @@ impl Router {
     pub fn handle_client_closed(&mut self, client: ClientId, now: Time) {
         let context = self.context.at(now);
         context.catching_up.forget(client);
+        context.refresh.forget(client);
         self.standby.close(context, &mut self.subscriptions, client);
         self.receiver.release(context, client);
         let prefixes = context.clients.close(client, &mut context.stats);
@@ -373,15 +378,18 @@ impl Router {
             }
             self.receiver.release(context, client);
         }
-        let (segment, freed) = context.clients.pop(client, &mut context.stats, now)?;
-        if let Some(lane) = freed {
+        let taken = context.clients.pop(client, &mut context.stats, now)?;
+        if let Some(lane) = taken.freed {
             let blocked = &mut self.receiver.blocked;
             blocked.unblock(context, |part| *part == (client, lane));
         }
         if was_full {
             catching_up::ask(context, client, None);
         }
-        Some(segment)
+        if taken.lacks_values {
+            refresh::handle_emptied(context, client);
+        }
+        Some(taken.segment)
     }
 
     /// A client's host has acked the first segments from [`Router::take_segment`], up to this

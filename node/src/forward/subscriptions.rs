@@ -9,6 +9,7 @@ use super::groups::{ABSENCE, GROUP};
 use super::interest::{Interest, MAX_PREFIX_BYTES};
 use super::limits::Limits;
 use super::prefixes::Prefix;
+use super::refresh;
 use super::standby::CLIENT;
 use super::system::{self, SYSTEM};
 use super::{ClientId, Time};
@@ -89,6 +90,10 @@ impl Subscriptions {
         context.clients.index.insert(prefix, client.0);
         if context.orders.may_keep(prefix) {
             context.catching_up.begin(client, prefix);
+            context.refresh.include(prefix);
+        } else {
+            // This node may learn of a rule later than the owners.
+            refresh::note_unread(context, (client, prefix), u64::MAX);
         }
         self.hold(context, client, prefix);
         Ok(())

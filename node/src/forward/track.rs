@@ -1,10 +1,13 @@
 //! Follows which messages a client has received, if it is connected to several nodes. Every node
 //! describes a message by its position in the stream of its origin, so that they can compare.
 
+mod marks;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bincode::{Decode, Encode};
 
+pub(crate) use self::marks::READ;
 use super::owner::message_at;
 use super::positions::Positions;
 use super::queue::Segment;
@@ -18,17 +21,6 @@ const WINDOW_BYTES: usize = 128 << 10;
 
 /// The messages that an origin numbers together: those of a partition, or [`super::DIRECT`].
 pub(crate) type Stream = (Instance, u16);
-
-/// Marks positions that belong to no real stream, see [`read_mark`].
-pub(crate) const READ: u16 = super::DIRECT - 1;
-
-/// The pseudo-stream in which a node reports that a client has received all kept messages of a
-/// subscription.
-fn read_mark(prefix: &[u8]) -> Stream {
-    let hash = blake3::hash(prefix);
-    let number = hash.as_bytes().first_chunk().copied();
-    (Instance(number.map_or(0, u64::from_le_bytes)), READ)
-}
 
 /// A position in a stream, as one client sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
@@ -66,6 +58,10 @@ pub(crate) struct Track {
     /// Subscriptions whose kept messages are all queued, but not all received, and the position of
     /// the queue after these messages.
     read: Vec<(Vec<u8>, u64)>,
+    /// Subscriptions whose kept messages this connection has received.
+    read_here: BTreeSet<Vec<u8>>,
+    /// This node knows which values the client lacks, and has reported that it lacks some.
+    is_behind: bool,
     /// No other node has the messages before this position of the queue.
     pub(crate) alone_until: u64,
     /// While this node stands by: the position of the latest message in the queue that the client
@@ -200,6 +196,19 @@ impl Track {
         is_reported && !self.is_only_here(Some(first))
     }
 
+    /// Whether the entry at this position of the queue will be left out, because the client has
+    /// received it.
+    pub(crate) fn will_skip(&self, at: u64) -> bool {
+        let found = self.waiting.binary_search_by_key(&at, |it| it.0).ok();
+        let found = found.and_then(|index| self.waiting.get(index));
+        found.is_some_and(|(_, stream, position)| self.received.get(*stream) >= *position)
+    }
+
+    /// Whether the client's host has acked the written messages before this position of the queue.
+    pub(crate) fn has_acked(&self, until: u64) -> bool {
+        self.sent.front().is_none_or(|it| it.at >= until)
+    }
+
     /// A segment from this position of the queue is written, without the messages at its beginning
     /// that the client has received.
     pub(crate) fn send(&mut self, at: u64, number: u64, segment: Segment, now: Time) -> Segment {
@@ -249,44 +258,6 @@ impl Track {
         let mut latest = self.waiting.iter().rev();
         let received = latest.find(|(_, of, position)| self.received.get(*of) >= *position);
         self.passed = received.map_or(0, |(at, ..)| *at);
-    }
-
-    /// All kept messages of a subscription are queued, before this position.
-    pub(crate) fn note_read(&mut self, prefix: &[u8], end: u64) {
-        self.read.push((prefix.to_vec(), end));
-    }
-
-    /// Finds the subscriptions whose kept messages the client has received. `first` is the position
-    /// of the queue's first entry.
-    pub(crate) fn confirm_read(&mut self, first: Option<u64>) {
-        let unacked = self.sent.front().map(|it| it.at);
-        let open = first.into_iter().chain(unacked).min();
-        let is_done = |end: &u64| open.is_none_or(|open| *end <= open);
-        for (prefix, _) in self.read.extract_if(.., |(_, end)| is_done(end)) {
-            let position = Position {
-                last: 1,
-                messages: 1,
-            };
-            self.received.confirm(read_mark(&prefix), position);
-        }
-    }
-
-    /// Takes the subscriptions whose kept messages the client may not receive from this node.
-    pub(crate) fn take_unread(&mut self) -> Vec<Vec<u8>> {
-        let unread = std::mem::take(&mut self.read).into_iter();
-        unread.map(|(prefix, _)| prefix).collect()
-    }
-
-    /// Whether the client has received all kept messages of a subscription.
-    pub(crate) fn has_read(&self, prefix: &[u8]) -> bool {
-        self.received.get(read_mark(prefix)) != Position::default()
-    }
-
-    /// The client has unsubscribed.
-    pub(crate) fn forget_read(&mut self, prefix: &[u8]) {
-        let mark = read_mark(prefix);
-        self.read.retain(|(it, _)| it != prefix);
-        self.received.forget(mark);
     }
 
     fn forget_before(&mut self, first: u64) {

@@ -61,6 +61,8 @@ impl Kept {
         if !log.unfinished.is_empty() {
             self.withheld.insert(partition);
         }
+        // A node that was alone sees no new owner, although the values come from another one.
+        self.unannounced.insert(partition);
         self.busy.insert(partition);
         self.replicate(partition);
     }

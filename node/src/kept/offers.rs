@@ -164,7 +164,7 @@ impl Kept {
         let rank = (end.term, end.was_owner, end.last);
         let takes_log = !is_owned && known.is_none_or(|log| log.rank() <= rank);
         let is_changed = self.merge(whole, takes_log);
-        if is_changed && (is_owned || !is_first) {
+        if is_changed && is_owned {
             self.unannounced.insert(partition);
         }
         if !is_owned {

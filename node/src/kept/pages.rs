@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use zmesh_partition::Partition;
 
 use super::message::Fetch;
-use super::{KEPT, Kept, Output, PartitionSet};
+use super::{KEPT, Kept, Output, PartitionSet, is_refresh};
 use crate::forward::{Batch, Header, Instance, Page, Time};
 use crate::output::Inner;
 
@@ -26,6 +26,7 @@ const FEW_TOPICS: usize = 1000;
 const MOST_WAITING: usize = 1000;
 
 /// Collects messages for a page.
+#[derive(Default)]
 struct Builder {
     headers: Vec<Header>,
     heard: Vec<(u16, Instance, u64)>,
@@ -82,7 +83,7 @@ impl Kept {
         if waits && self.claims.fetches.len() < MOST_WAITING {
             return self.claims.fetches.push((from, fetch.clone()));
         }
-        let (read, builder) = self.read_page(&fetch.prefix, &wanted);
+        let (read, builder) = self.read_page(fetch, &wanted);
         let Builder {
             headers,
             heard,
@@ -100,40 +101,35 @@ impl Kept {
             .push_back(Output::Inner(Inner::Page(from, Box::new(page))));
     }
 
-    /// Reads the messages of topics with a prefix in some of these partitions, as many as fit into
-    /// a page. Returns these partitions and the page.
-    fn read_page(&mut self, prefix: &[u8], wanted: &PartitionSet) -> (PartitionSet, Builder) {
-        let names = self.values.names(prefix, Bound::Unbounded);
+    /// The values of an owned partition have changed by a merge, or messages that another owner has
+    /// published have lost in it. Subscribers must compare their values with the current ones.
+    pub(super) fn announce_merged(&mut self, partition: u16) {
+        let merged = Output::Inner(Inner::Merged(partition));
+        self.context.outputs.push_back(merged);
+    }
+
+    /// Reads the requested messages in some of these partitions, as many as fit into a page.
+    /// Returns these partitions and the page.
+    fn read_page(&mut self, fetch: &Fetch, wanted: &PartitionSet) -> (PartitionSet, Builder) {
+        let names = self.values.names(&fetch.prefix, Bound::Unbounded);
         let names: Vec<Bytes> = names.take(FEW_TOPICS + 1).cloned().collect();
-        let mut builder = Builder {
-            headers: Vec::new(),
-            heard: Vec::new(),
-            body: BytesMut::new(),
+        let mut few = (names.len() <= FEW_TOPICS).then(|| by_partition(names));
+        let searched = match &few {
+            // A node that compares values must know how far an empty partition has come, too.
+            Some(found) if !is_refresh(fetch.id) => wanted.and(&found.keys().copied().collect()),
+            _ => wanted.clone(),
         };
-        let mut read = PartitionSet::default();
-        if names.len() <= FEW_TOPICS {
-            let mut found: BTreeMap<u16, Vec<Bytes>> = BTreeMap::new();
-            for name in names {
-                let partition = Partition::of_topic(&name).get();
-                found.entry(partition).or_default().push(name);
+        let (mut read, mut builder) = (wanted.clone(), Builder::default());
+        for partition in searched.iter() {
+            if builder.is_full() {
+                read.remove(partition);
+                continue;
             }
-            read = wanted.clone();
-            for (partition, names) in found {
-                if builder.body.len() >= PAGE_BYTES {
-                    read.remove(partition);
-                } else if wanted.contains(partition) {
-                    self.read_partition(&mut builder, partition, &names, prefix);
-                }
-            }
-        } else {
-            for partition in wanted.iter() {
-                if builder.body.len() >= PAGE_BYTES {
-                    break;
-                }
-                let names = self.values.names_in(partition);
-                self.read_partition(&mut builder, partition, &names, prefix);
-                read.insert(partition);
-            }
+            let names = match &mut few {
+                Some(found) => found.remove(&partition).unwrap_or_default(),
+                None => self.values.names_in(partition),
+            };
+            self.read_partition(&mut builder, partition, &names, fetch);
         }
         (read, builder)
     }
@@ -144,30 +140,46 @@ impl Kept {
         builder: &mut Builder,
         partition: u16,
         names: &[Bytes],
-        prefix: &[u8],
+        fetch: &Fetch,
     ) {
         let (start, mut count, now) = (builder.body.len(), 0, self.context.now);
+        let is_refresh = is_refresh(fetch.id);
         for name in names {
-            for message in self.values.read(name, prefix, now) {
-                builder.body.extend_from_slice(message);
+            let entries = self.values.entries(name, &fetch.prefix, now);
+            for entry in entries.filter(|it| is_refresh || !it.is_deletion()) {
+                builder.body.extend_from_slice(&entry.message);
                 count += 1;
             }
         }
-        if count == 0 {
-            return;
+        if count > 0 {
+            builder.headers.push(Header {
+                partition: partition | KEPT,
+                publisher: 0,
+                first: 1,
+                count,
+                messages: count,
+                length: (builder.body.len() - start) as u32,
+            });
         }
-        builder.headers.push(Header {
-            partition: partition | KEPT,
-            publisher: 0,
-            first: 1,
-            count,
-            messages: count,
-            length: (builder.body.len() - start) as u32,
-        });
-        let heard = self.heard_in(partition).into_iter();
-        let heard = heard.map(|(origin, number)| (partition, origin, number));
-        builder.heard.extend(heard);
+        if count > 0 || is_refresh {
+            let heard = self.heard_in(partition).into_iter();
+            let heard = heard.map(|(origin, number)| (partition, origin, number));
+            builder.heard.extend(heard);
+        }
     }
+}
 
-    pub(super) fn announce_merged(&mut self, _partition: u16) {}
+impl Builder {
+    fn is_full(&self) -> bool {
+        self.body.len() + size_of_val(&self.heard[..]) >= PAGE_BYTES
+    }
+}
+
+fn by_partition(names: Vec<Bytes>) -> BTreeMap<u16, Vec<Bytes>> {
+    let mut found: BTreeMap<u16, Vec<Bytes>> = BTreeMap::new();
+    for name in names {
+        let partition = Partition::of_topic(&name).get();
+        found.entry(partition).or_default().push(name);
+    }
+    found
 }

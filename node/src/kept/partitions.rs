@@ -102,12 +102,18 @@ impl PartitionSet {
     }
 }
 
+impl Extend<u16> for PartitionSet {
+    fn extend<I: IntoIterator<Item = u16>>(&mut self, partitions: I) {
+        for partition in partitions {
+            self.insert(partition);
+        }
+    }
+}
+
 impl FromIterator<u16> for PartitionSet {
     fn from_iter<I: IntoIterator<Item = u16>>(partitions: I) -> Self {
         let mut set = Self::default();
-        for partition in partitions {
-            set.insert(partition);
-        }
+        set.extend(partitions);
         set
     }
 }

@@ -14,6 +14,14 @@ const RETRY_AFTER: Time = Time::from_secs(2);
 /// The lowest id of a request for a client's `$zmesh.get`. Those for subscribers have lower ones.
 pub(crate) const FIRST_GET: u64 = 1 << 63;
 
+/// The lowest id of a request for values that subscribers may have missed.
+pub(crate) const FIRST_REFRESH: u64 = 1 << 62;
+
+/// Whether a request with this id is for such values. Its page includes deletions.
+pub(crate) fn is_refresh(id: u64) -> bool {
+    (FIRST_REFRESH..FIRST_GET).contains(&id)
+}
+
 /// The partitions that are still to be read, and the nodes to read them from.
 #[derive(Debug)]
 pub(crate) struct Reader {

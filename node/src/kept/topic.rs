@@ -166,7 +166,7 @@ impl Topic {
 
 /// The name that a message's value belongs to: its whole first frame, or in a message with one
 /// frame the part before the first space.
-pub(super) fn name_of<'a>(message: &Span, buffer: &'a [u8]) -> &'a [u8] {
+pub(crate) fn name_of<'a>(message: &Span, buffer: &'a [u8]) -> &'a [u8] {
     let topic = message.topic(buffer);
     match message.frames {
         1 => stem(topic),
@@ -181,7 +181,7 @@ pub(crate) fn stem(topic: &[u8]) -> &[u8] {
 }
 
 /// Whether a message has nothing after its topic, and so deletes the value.
-pub(super) fn deletes(message: &Span, buffer: &[u8]) -> bool {
+pub(crate) fn deletes(message: &Span, buffer: &[u8]) -> bool {
     if message.frames == 1 {
         let topic = message.topic(buffer);
         return topic.len() <= stem(topic).len() + 1;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Claim, ClientState, RECHECK_AFTER};
+use crate::forward::catching_up;
 use crate::forward::context::Context;
 use crate::forward::peers::PeerState;
 use crate::forward::track::READ;
@@ -204,6 +205,9 @@ impl Named {
         };
         let takes_over = is_vacant && self.may_claim(context, is_known);
         if takes_over {
+            if self.has_lost_connection(context) {
+                catching_up::read_again(context, self.client);
+            }
             self.claim = self.claim.next(Some(me));
             self.recheck_since = None;
             for other in self.others.values_mut() {
@@ -220,13 +224,29 @@ impl Named {
         let is_active = is_mine && self.recheck_since.is_none();
         let is_elsewhere = self.claim.node.is_some_and(|it| it != me);
         if let Some(track) = context.clients.track_mut(self.client) {
-            track.is_elsewhere = is_elsewhere;
+            track.set_elsewhere(is_elsewhere);
+            if is_mine && self.is_leaving && track.set_leaving(self.claim.term) {
+                self.report_to_all();
+            }
         }
         let begins = context.clients.set_active(self.client, is_active);
         if begins || !is_active && context.clients.is_only_here(self.client) {
             context.outputs.push_back(Output::Client(self.client));
         }
         takes_over
+    }
+
+    /// Whether nobody delivers because a connection has ended or hangs, rather than its node. That
+    /// connection may have belonged to another program with this name.
+    fn has_lost_connection(&self, context: &Context) -> bool {
+        let Some(node) = self.claim.node else {
+            return true;
+        };
+        let track = context.clients.track(self.client);
+        // Older nodes do not report that they are about to stop.
+        let stays =
+            context.mesh.merges(node) && track.is_some_and(|it| !it.was_leaving(self.claim.term));
+        stays && is_reachable(context, node)
     }
 
     /// Nobody delivers: whether this node takes over now. The one that the client has been

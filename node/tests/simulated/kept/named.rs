@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use zmesh_node::core::{ClientKind, Input};
-use zmesh_node::forward::{ClientId, Time};
+use zmesh_node::forward::{ClientId, Instance, Time};
 
-use super::reading::{DYING, NEXT, Nodes, READER, TICK, TOPICS};
-use crate::support::messages;
+use super::reading::{DYING, NEXT, Nodes, READER, TICK, TOPICS, keep_one};
+use crate::support::{is_fetch, messages, nothing, plain_rules, wide_limits};
 
 /// How a program names itself.
 const NAME: &[u8] = b"$zmesh.client.desk";
@@ -156,4 +156,70 @@ fn a_node_that_stops_while_a_client_reads_values_hands_over_without_a_loss() {
     assert_eq!(count("first"), TOPICS);
     assert!(count("last") >= TOPICS);
     assert!(mesh.nodes[&DYING].router().is_free(ClientId(10)));
+}
+
+#[test]
+fn a_program_that_succeeds_one_at_another_node_reads_the_values_once() {
+    for hangs in [false, true] {
+        let (mut mesh, mut program) = start();
+        let (former, _) = program.connections.remove(&DYING).expect("it is connected");
+        mesh.publish(NEXT, "0", "new");
+        mesh.carry_all();
+        let core = mesh.nodes.get_mut(&DYING).expect("it lives");
+        assert!(core.take_segment(former, mesh.now).is_some());
+        assert_eq!(program.run(&mut mesh, 1), [""; 0]);
+        match hangs {
+            true => mesh.input(DYING, Input::ClientSilent(former)),
+            false => mesh.input(DYING, Input::ClientClosed(former)),
+        }
+        let mut expected = vec!["value"; TOPICS];
+        expected[0] = "new";
+        assert_eq!(program.run(&mut mesh, 3), expected);
+    }
+}
+
+#[test]
+fn a_drain_repeats_no_value() {
+    let (mut mesh, mut program) = start();
+    let (all, rest) = ([READER, DYING, NEXT], [READER, NEXT]);
+    all.iter().for_each(|it| mesh.view_of(*it, &all[..], &rest));
+    mesh.input(DYING, Input::Withdrawal);
+    assert_eq!(program.run(&mut mesh, 3), [""; 0]);
+    mesh.publish(NEXT, "0", "new");
+    assert_eq!(program.run(&mut mesh, 1), ["new"]);
+    assert!(mesh.nodes[&DYING].router().is_free(ClientId(10)));
+}
+
+#[test]
+fn a_value_that_a_crashed_node_has_dropped_arrives_from_the_next() {
+    let (mut mesh, mut program) = start();
+    let limits = wide_limits();
+    let mut rules = plain_rules(&limits);
+    let topics = [keep_one()];
+    (rules.topics, rules.queue.bytes) = (&topics, 1);
+    mesh.input(DYING, Input::Rules(rules));
+    // Topics with one key share a stream, so the last message hides the dropped one.
+    mesh.publish(NEXT, "a 1", "first");
+    mesh.carry_all();
+    mesh.publish(NEXT, "a 2", "dropped");
+    mesh.carry_all();
+    mesh.intercept = |_, (from, _), message| {
+        if from == DYING && is_fetch(message) {
+            *message = nothing();
+        }
+    };
+    assert_eq!(program.read(&mut mesh), ["first"]);
+    mesh.publish(NEXT, "a 1", "last");
+    mesh.carry_all();
+    assert_eq!(program.read(&mut mesh), ["last"]);
+    crash(&mut mesh);
+    mesh.input(READER, Input::LinkRefused(Instance(DYING)));
+    mesh.input(NEXT, Input::LinkRefused(Instance(DYING)));
+    let mut received = Vec::new();
+    for _ in 0..20 {
+        mesh.wait(TICK);
+        mesh.carry_all();
+        received.extend(program.read(&mut mesh));
+    }
+    assert!(received.iter().any(|it| it == "dropped"), "{received:?}");
 }

@@ -16,7 +16,7 @@ pub(super) const DYING: u64 = 2;
 pub(super) const NEXT: u64 = 3;
 
 /// The clients at the reader's node.
-const PUBLISHER: ClientId = ClientId(1);
+pub(super) const PUBLISHER: ClientId = ClientId(1);
 const CLIENT: ClientId = ClientId(2);
 
 /// Enough for each node to own some of them.
@@ -31,16 +31,20 @@ pub(super) const TICK: Time = Time::from_millis(250);
 /// Three nodes whose links deliver everything at once.
 pub(super) type Nodes = Mesh<Core>;
 
-/// A node that keeps one message of each topic.
-pub(super) fn new_core(me: Instance) -> Core {
-    let limits = wide_limits();
-    let rule = TopicRule {
+/// The rule that keeps one message of each topic.
+pub(super) fn keep_one() -> TopicRule {
+    TopicRule {
         keep: 1,
         order: TopicOrder::Topic,
         ..TopicRule::new("")
-    };
+    }
+}
+
+/// A node with this rule.
+pub(super) fn new_core(me: Instance) -> Core {
+    let limits = wide_limits();
     let rules = Rules {
-        topics: &[rule],
+        topics: &[keep_one()],
         ..plain_rules(&limits)
     };
     let mut core = Core::new(me, limits, NOW);

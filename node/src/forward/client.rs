@@ -1,0 +1,130 @@
+//! One client of this node: its queue, its subscriptions and its counters.
+
+use std::collections::{BTreeSet, HashSet};
+
+use super::missed::Count;
+use super::queue::Queue;
+use super::slow::Episode;
+use super::system::{self, DROPPED_TOPIC, EVENT_TOPIC, READY_TOPIC};
+use super::track::Track;
+use super::{DropReason, Stats, Time};
+
+#[derive(Debug)]
+pub(crate) struct Client {
+    pub(crate) queue: Queue,
+    /// Its prefixes. As in libzmq this is a set: a SUB socket that subscribes to one prefix several
+    /// times cancels it with one message.
+    pub(crate) subscriptions: HashSet<Vec<u8>>,
+    pub(crate) prefix_bytes: usize,
+    /// Number of subscriptions that match [`READY_TOPIC`].
+    ready_prefixes: u32,
+    /// Number of subscriptions that match [`DROPPED_TOPIC`].
+    dropped_prefixes: u32,
+    /// Subscriptions that match topics of events.
+    pub(super) event_prefixes: BTreeSet<Vec<u8>>,
+    /// Set while it does not keep up.
+    pub(super) slow: Option<Episode>,
+    /// Set if it is connected to several nodes.
+    pub(super) track: Option<Box<Track>>,
+    /// When it last read from its queue, or when the queue was last empty.
+    pub(super) read_at: Time,
+    /// Number of dropped messages that `$zmesh.dropped` has reported or need not report, because
+    /// they were dropped before the client subscribed to it.
+    pub(super) reported: u64,
+    /// Bytes of its published messages that are in flight.
+    pub(super) undone: usize,
+    /// It is not read until it is within its budget again.
+    pub(super) paused: bool,
+    pub(super) closing: bool,
+    pub(super) taken: u64,
+    pub(super) delivered: u64,
+    /// Segments taken out of its queue.
+    pub(super) segments: u64,
+}
+
+impl Client {
+    pub(super) fn new(queue: Queue) -> Self {
+        Self {
+            queue,
+            subscriptions: HashSet::new(),
+            prefix_bytes: 0,
+            ready_prefixes: 0,
+            dropped_prefixes: 0,
+            event_prefixes: BTreeSet::new(),
+            slow: None,
+            track: None,
+            read_at: Time::ZERO,
+            reported: 0,
+            undone: 0,
+            paused: false,
+            closing: false,
+            taken: 0,
+            delivered: 0,
+            segments: 0,
+        }
+    }
+
+    /// Lets the other nodes of a named client know whether it lacks values that this node has
+    /// dropped. If another node has left it behind, it may lack any value.
+    pub(super) fn report_missed(&mut self) {
+        let Some(track) = self.track.as_mut().filter(|it| it.is_active) else {
+            return;
+        };
+        let queue = &mut self.queue;
+        if track.take_over_missed() {
+            queue.missed.add_all();
+        }
+        let is_sending = queue.refill_bytes() > 0 || !track.has_acked(queue.refilled_until());
+        track.set_behind(!queue.missed.is_empty() || is_sending);
+    }
+
+    /// Drops the queue of a client that has gone or must be disconnected.
+    pub(super) fn give_up(&mut self, stats: &mut Stats) {
+        self.closing = true;
+        let config = self.queue.lanes()[0].config();
+        let empty = Queue::new(config, &Count::default());
+        let queue = std::mem::replace(&mut self.queue, empty);
+        let (messages, bytes) = (queue.messages(), queue.payload_bytes());
+        stats.drop(DropReason::SubscriberGone, messages, bytes);
+    }
+
+    /// Whether the client subscribes to `$zmesh.ready`.
+    pub(crate) fn wants_ready(&self) -> bool {
+        self.ready_prefixes > 0
+    }
+
+    /// Whether the client subscribes to `$zmesh.dropped`.
+    pub(crate) fn wants_dropped(&self) -> bool {
+        self.dropped_prefixes > 0
+    }
+
+    /// Adds a subscription. Returns `false` if the client had it already.
+    pub(crate) fn subscribe(&mut self, prefix: &[u8]) -> bool {
+        if !self.subscriptions.insert(prefix.to_vec()) {
+            return false;
+        }
+        self.prefix_bytes += prefix.len();
+        if system::asks_for(EVENT_TOPIC, prefix) || prefix.starts_with(EVENT_TOPIC) {
+            self.event_prefixes.insert(prefix.to_vec());
+        }
+        self.ready_prefixes += u32::from(system::asks_for(READY_TOPIC, prefix));
+        if system::asks_for(DROPPED_TOPIC, prefix) {
+            self.dropped_prefixes += 1;
+            // Messages dropped before this subscription appear only in the total.
+            self.reported = self.queue.dropped() - self.queue.unreported();
+        }
+        true
+    }
+
+    /// Removes a subscription. Returns `false` if the client did not have it.
+    pub(crate) fn unsubscribe(&mut self, prefix: &[u8]) -> bool {
+        if !self.subscriptions.remove(prefix) {
+            return false;
+        }
+        self.prefix_bytes -= prefix.len();
+        self.event_prefixes.remove(prefix);
+        self.ready_prefixes -= u32::from(system::asks_for(READY_TOPIC, prefix));
+        self.dropped_prefixes -= u32::from(system::asks_for(DROPPED_TOPIC, prefix));
+        true
+    }
+}

@@ -1,0 +1,389 @@
+//! Compares an owner's values with those of the subscribers, and sends each what it lacks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::rc::Rc;
+
+use bytes::Bytes;
+
+use super::{ROOM_BYTES, ask, choose};
+use crate::forward::catching_up::{self, Page};
+use crate::forward::context::Context;
+use crate::forward::digest::Digest;
+use crate::forward::held::Held;
+use crate::forward::latest::Value;
+use crate::forward::links::BadMessage;
+use crate::forward::missed::Key;
+use crate::forward::owner::for_each_message;
+use crate::forward::queue::Segment;
+use crate::forward::received::{Heard, Received};
+use crate::forward::{ClientId, Instance};
+use crate::kept::{KEPT, PartitionSet, deletes, name_of};
+use crate::output::Output;
+use crate::zmtp::frames::{FrameError, FrameLimits, Span};
+
+/// The kept messages of one partition in a page.
+#[derive(Debug, Default)]
+pub(in crate::forward) struct PageTopics {
+    partition: u16,
+    chunk: Bytes,
+    spans: Vec<Span>,
+}
+
+/// The kept messages of one topic, oldest first. The first can be a deletion.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::forward) struct Topic<'a> {
+    pub(in crate::forward) partition: u16,
+    name: &'a [u8],
+    pub(in crate::forward) chunk: &'a Bytes,
+    pub(in crate::forward) spans: &'a [Span],
+}
+
+/// What is decided once for a whole page.
+#[derive(Debug, Default)]
+struct Pass {
+    /// Whether a subscriber had room when the page arrived.
+    has_room: BTreeMap<ClientId, bool>,
+    /// Subscribers that have got all they lacked of some partition.
+    served: BTreeSet<ClientId>,
+}
+
+impl PageTopics {
+    pub(in crate::forward) fn new(
+        partition: u16,
+        chunk: &Bytes,
+        range: Range<usize>,
+        limits: FrameLimits,
+    ) -> Result<Self, FrameError> {
+        let mut spans = Vec::new();
+        for_each_message(chunk, range, limits, |span| spans.push(span))?;
+        let chunk = chunk.clone();
+        Ok(Self {
+            partition,
+            chunk,
+            spans,
+        })
+    }
+
+    pub(in crate::forward) fn iter(&self) -> impl Iterator<Item = Topic<'_>> {
+        let name = |span: &Span| name_of(span, &self.chunk);
+        let topics = self.spans.chunk_by(move |a, b| name(a) == name(b));
+        topics.map(move |spans| Topic {
+            partition: self.partition,
+            name: name(&spans[0]),
+            chunk: &self.chunk,
+            spans,
+        })
+    }
+}
+
+impl Topic<'_> {
+    pub(in crate::forward) fn key(&self) -> Key {
+        (self.partition, Digest::of(self.name))
+    }
+
+    /// The position of the last message with this digest.
+    pub(in crate::forward) fn find(&self, digest: Digest) -> Option<usize> {
+        (0..self.spans.len()).rfind(|at| Digest::of(self.message(*at)) == digest)
+    }
+
+    fn message(&self, at: usize) -> &[u8] {
+        &self.chunk[self.spans[at].range()]
+    }
+
+    fn last(&self) -> usize {
+        self.spans.len() - 1
+    }
+
+    /// The current value, unless it is deleted.
+    fn value(&self) -> Option<Digest> {
+        let is_deleted = deletes(&self.spans[self.last()], self.chunk);
+        (!is_deleted).then(|| Digest::of(self.message(self.last())))
+    }
+
+    /// Whether all subscribers were given the current value.
+    fn is_known(&self, known: Option<&Value>) -> bool {
+        let is_at_all = known.is_none_or(|it| it.only_at.is_none());
+        is_at_all && known.map(|it| it.digest) == self.value()
+    }
+
+    /// The position of the first message that is new to a subscriber with this value. Without a
+    /// value, it needs no deletion.
+    fn first_after(&self, value: Option<Digest>) -> usize {
+        match value {
+            Some(value) => self.find(value).map_or(0, |at| at + 1),
+            None => usize::from(deletes(&self.spans[0], self.chunk)),
+        }
+    }
+
+    /// Whether a client subscribes to one of its messages, and will not read it with a new
+    /// subscription.
+    fn is_for(&self, context: &mut Context, at: usize, client: ClientId) -> bool {
+        let (span, ids) = (&self.spans[at], self.subscribers(context, at));
+        ids.binary_search(&client.0).is_ok()
+            && (deletes(span, self.chunk)
+                || catching_up::has_read(context, client, self.partition, span.topic(self.chunk)))
+    }
+
+    /// The subscribers of one of its messages.
+    fn subscribers<'a>(&self, context: &'a mut Context, at: usize) -> &'a [u32] {
+        let topic = self.spans[at].topic(self.chunk);
+        let set = context.clients.index.find(topic);
+        context.clients.wanted_by(set).0
+    }
+}
+
+/// An owner has answered a request of [`ask`].
+pub(in crate::forward) fn handle_page(
+    context: &mut Context,
+    received: &mut Received,
+    from: Instance,
+    page: &Page,
+) -> Result<(), BadMessage> {
+    let mut partitions = BTreeMap::new();
+    page.batch.for_each_record(|header, chunk, range| {
+        let partition = header.partition & !KEPT;
+        let topics = PageTopics::new(partition, chunk, range, context.limits.frames)?;
+        partitions.insert(partition, topics);
+        Ok(())
+    })?;
+    let requests = &mut context.refresh.requests;
+    let is_answer = requests.get(&from).is_some_and(|it| it.id == page.id);
+    let Some(request) = is_answer.then(|| requests.remove(&from)).flatten() else {
+        return Ok(());
+    };
+    let read = page.partitions.and(&request.partitions);
+    let unread = request.unsure.iter().filter(|it| !read.contains(*it));
+    context.refresh.doubt(unread);
+    context.clients.index.trim();
+    let (heard, now) = (Heard::of(page), context.now);
+    let (mut pass, mut trusted) = (Pass::default(), PartitionSet::default());
+    for partition in read.iter() {
+        let is_behind = received.is_ahead_of(&heard, partition);
+        let is_trusted = context.refresh.trust.trusts(partition, is_behind, now);
+        let topics = partitions.remove(&partition).unwrap_or_default();
+        let is_settled = pass.take_partition(context, partition, &topics, is_trusted);
+        let refresh = &mut context.refresh;
+        refresh.trust.note(partition, is_behind && !is_settled, now);
+        if is_trusted {
+            trusted.insert(partition);
+            received.include(&heard, partition);
+        } else if !is_settled || !refresh.trust.is_calm() {
+            refresh.deferred.insert(partition);
+        }
+    }
+    context.refresh.read_elsewhere.retain(|_, unknown| {
+        unknown.subtract(&trusted);
+        !unknown.is_empty()
+    });
+    for client in pass.served {
+        choose(context, client);
+    }
+    // Without progress, the owner would send the same page again.
+    if !read.is_empty() {
+        ask(context);
+    }
+    Ok(())
+}
+
+impl Pass {
+    /// Compares the topics of a partition. Returns `false` if the page must be trusted for that.
+    fn take_partition(
+        &mut self,
+        context: &mut Context,
+        partition: u16,
+        topics: &PageTopics,
+        is_trusted: bool,
+    ) -> bool {
+        let waiting = self.take_waiting(context, partition);
+        let mut is_settled = true;
+        for topic in topics.iter() {
+            let mut clients = waiting.clone();
+            if !topic.is_known(context.refresh.latest.get(topic.name)) {
+                if !is_trusted {
+                    is_settled &= topic.subscribers(context, topic.last()).is_empty();
+                    continue;
+                }
+                let lacking = pass_on(context, &topic, None).into_iter();
+                let others = lacking.filter(|it| waiting.binary_search(it).is_err());
+                clients.extend(others.filter(|it| self.has_room(context, *it)));
+            }
+            let whole = |it: ClientId| is_trusted && waiting.binary_search(&it).is_ok();
+            refill(context, &topic, &clients, whole);
+        }
+        for id in waiting {
+            let Some(queue) = context.clients.get_mut(id).map(|it| &mut it.queue) else {
+                continue;
+            };
+            let start = queue.start();
+            if is_trusted {
+                queue.missed.settle(partition, start);
+                self.served.insert(id);
+            }
+            is_settled &= !queue.missed.lacks(partition, start);
+        }
+        is_settled
+    }
+
+    /// The subscribers that wait for a partition and have room for it, in ascending order.
+    fn take_waiting(&mut self, context: &mut Context, partition: u16) -> Vec<ClientId> {
+        let all = context.refresh.waiting.iter();
+        let waiting = all.filter(|(_, it)| it.partitions.contains(partition));
+        let mut waiting: Vec<ClientId> = waiting.map(|(id, _)| *id).collect();
+        waiting.retain(|id| {
+            let has_room = self.has_room(context, *id);
+            let waiting = context.refresh.waiting.entry(*id).or_default();
+            match has_room {
+                true => _ = waiting.partitions.remove(partition),
+                false => waiting.was_full = true,
+            }
+            has_room
+        });
+        waiting
+    }
+
+    fn has_room(&mut self, context: &Context, id: ClientId) -> bool {
+        *self.has_room.entry(id).or_insert_with(|| {
+            let client = context.clients.clients.get(&id);
+            let has_room = client.is_some_and(|it| it.queue.refill_bytes() < ROOM_BYTES);
+            has_room && !context.clients.stands_by(id)
+        })
+    }
+}
+
+/// The owner's value of a topic is new to this node. Notes it as missed at the subscribers, and
+/// returns them. The `reader` gets it anyway.
+fn pass_on(context: &mut Context, topic: &Topic<'_>, reader: Option<ClientId>) -> Vec<ClientId> {
+    let known = context.refresh.latest.get(topic.name).cloned();
+    let ids = topic.subscribers(context, topic.last()).to_vec();
+    if ids.is_empty() {
+        return Vec::new();
+    }
+    context.refresh.latest.set(topic.name, topic.value());
+    let after_known = topic.first_after(known.as_ref().map(|it| it.digest));
+    let subject = topic.spans[topic.last()].topic(topic.chunk);
+    let (key, bytes) = (topic.key(), topic.message(topic.last()).len());
+    let lacks = |id: &ClientId| {
+        let has_known = known.as_ref().is_some_and(|it| it.is_at(id.0));
+        let first = match has_known {
+            true => after_known,
+            false => topic.first_after(None),
+        };
+        let elsewhere = context.refresh.read_elsewhere.get(id);
+        let has_value = first > topic.last()
+            || !has_known && elsewhere.is_some_and(|it| it.contains(topic.partition));
+        if has_value || !catching_up::has_read(context, *id, topic.partition, subject) {
+            return false;
+        }
+        let queue = context.clients.get_mut(*id).map(|it| &mut it.queue);
+        queue.is_some_and(|queue| {
+            let end = queue.end();
+            queue.missed.add(key, topic.message(first), bytes, end);
+            true
+        })
+    };
+    let ids = ids.into_iter().map(ClientId);
+    ids.filter(|id| reader != Some(*id)).filter(lacks).collect()
+}
+
+/// Queues the messages of a topic that these subscribers have missed. `takes_whole` says whether
+/// one gets the last message if it may have missed anything in the partition.
+fn refill(
+    context: &mut Context,
+    topic: &Topic<'_>,
+    clients: &[ClientId],
+    takes_whole: impl Fn(ClientId) -> bool,
+) {
+    if clients.is_empty() {
+        return;
+    }
+    let key = topic.key();
+    let mut shared: BTreeMap<usize, Held> = BTreeMap::new();
+    for id in clients.iter().copied() {
+        let Some(queue) = context.clients.get_mut(id).map(|it| &mut it.queue) else {
+            continue;
+        };
+        let start = queue.start();
+        let first = match queue.missed.take(key, start) {
+            // If it is no longer kept, all kept messages are newer.
+            Some(first) => topic.find(first).unwrap_or(0),
+            None if queue.missed.lacks_whole(topic.partition) && takes_whole(id) => topic.last(),
+            None => continue,
+        };
+        for at in first..topic.spans.len() {
+            if !topic.is_for(context, at, id) {
+                continue;
+            }
+            let held = shared.entry(at).or_insert_with(|| {
+                let bytes = topic.chunk.slice(topic.spans[at].range());
+                let segment = Segment { bytes, messages: 1 };
+                Held::new(segment, &context.clients.memory, false).of(Some(topic.partition))
+            });
+            let (stats, now) = (&mut context.stats, context.now);
+            if context.clients.refill(id, held, stats, now) {
+                context.outputs.push_back(Output::Client(id));
+            }
+        }
+    }
+}
+
+/// A new subscription to a prefix gets the kept messages of a topic. `is_behind` says that their
+/// owner lacks a message that this node has received.
+pub(in crate::forward) fn note_first_read(
+    context: &mut Context,
+    (client, prefix): (ClientId, &[u8]),
+    topic: &Topic<'_>,
+    is_behind: bool,
+) {
+    let latest = &mut context.refresh.latest;
+    let known = latest.get(topic.name).cloned();
+    if prefix.len() > topic.name.len() && known.is_some() {
+        // The prefix matches only some messages of the topic, and maybe not the last one.
+    } else if topic.is_known(known.as_ref()) {
+        latest.set(topic.name, topic.value());
+    } else if !is_behind {
+        let has_read = catching_up::has_read_other(context, (client, prefix), topic, topic.last());
+        pass_on(context, topic, (!has_read).then_some(client));
+    } else {
+        // The other subscribers must not go back to this value.
+        let only_at = known.as_ref().map(|it| it.only_at.as_deref());
+        let mut only_at = only_at.unwrap_or(Some(&[])).map(<[u32]>::to_vec);
+        let digest = known.as_ref().map(|it| it.digest).or(topic.value());
+        latest.set(topic.name, digest);
+        if let Some(ids) = &mut only_at {
+            ids.push(client.0);
+            ids.sort_unstable();
+            latest.restrict(topic.name, ids[..].into());
+        }
+        context.refresh.deferred.insert(topic.partition);
+        if digest != topic.value()
+            && let Some(queue) = context.clients.get_mut(client).map(|it| &mut it.queue)
+        {
+            // No kept message is empty, so it will get all of them.
+            let end = queue.end() + topic.spans.len() as u64;
+            queue.missed.add(topic.key(), b"", 0, end);
+        }
+    }
+}
+
+/// A new subscription has not got the values that were last set before this version.
+pub(in crate::forward) fn note_unread(
+    context: &mut Context,
+    (client, prefix): (ClientId, &[u8]),
+    version: u64,
+) {
+    let mut shared: BTreeSet<Rc<[u32]>> = BTreeSet::new();
+    for name in context.refresh.latest.unchanged_since(prefix, version) {
+        context.clients.index.trim();
+        let set = context.clients.index.find(&name);
+        let ids = context.clients.wanted_by(set).0.iter().copied();
+        let has_it = |id: &u32| {
+            let except = (*id == client.0).then_some(prefix);
+            catching_up::has_read_all(context, ClientId(*id), &name, except)
+        };
+        let ids: Rc<[u32]> = ids.filter(has_it).collect();
+        let ids = shared.get(&ids).cloned().unwrap_or(ids);
+        shared.insert(Rc::clone(&ids));
+        context.refresh.latest.restrict(&name, ids);
+    }
+}

@@ -1,0 +1,132 @@
+//! Subscribers whose node joins, or returns after a cut.
+
+use super::{ALL, HERE, Nodes, Settings, Subscriber, TOPICS, state};
+
+/// Longer than a session survives a cut.
+const LONG: u32 = 25;
+
+/// A mesh with values, and a subscriber that has read them.
+fn start() -> (Nodes, Subscriber) {
+    let mut mesh = Nodes::with_settings(Settings::keeping(1), 1, false);
+    mesh.set(2, 0..TOPICS + 1, "old");
+    mesh.set(2, TOPICS..TOPICS + 1, "");
+    let mut subscriber = Subscriber::new(&mut mesh, 10);
+    subscriber.run(&mut mesh, 1);
+    (mesh, subscriber)
+}
+
+#[test]
+fn a_subscriber_gets_the_values_when_its_node_joins() {
+    // Without `keep`, the node learns the rule from the others.
+    for keep in [1, 0] {
+        let mut mesh = Nodes::with_settings(Settings::keeping(keep), 1, true);
+        mesh.set(2, 0..TOPICS + 5, "old");
+        mesh.set(2, TOPICS..TOPICS + 5, "");
+        let mut all = Subscriber::new(&mut mesh, 10);
+        let mut one = Subscriber::of(&mut mesh, 11, "S.7");
+        all.run(&mut mesh, LONG);
+        all.check(&state(0..0, ""));
+        mesh.heal();
+        all.run(&mut mesh, 5);
+        one.run(&mut mesh, 1);
+        all.check(&state(0..TOPICS, "old"));
+        assert_eq!(all.received.len(), TOPICS, "no deletion");
+        one.check(&state(7..8, "old"));
+    }
+}
+
+#[test]
+fn changes_during_a_cut_arrive_once() {
+    for seconds in [5, LONG] {
+        let (mut mesh, mut subscriber) = start();
+        mesh.isolate();
+        subscriber.run(&mut mesh, 1);
+        mesh.set(2, 0..7, "new");
+        mesh.set(3, 7..14, "");
+        subscriber.run(&mut mesh, seconds);
+        mesh.heal();
+        subscriber.run(&mut mesh, 5);
+        let mut expected = state(14..TOPICS, "old");
+        expected.extend(state(0..7, "new"));
+        subscriber.check(&expected);
+        assert_eq!(subscriber.received.len(), TOPICS + 14);
+    }
+}
+
+#[test]
+fn the_later_value_of_two_sides_reaches_the_subscriber() {
+    let (mut mesh, mut subscriber) = start();
+    mesh.isolate();
+    subscriber.run(&mut mesh, LONG);
+    mesh.set(HERE, 0..10, "loses here");
+    mesh.set(2, 10..TOPICS, "loses there");
+    subscriber.run(&mut mesh, 1);
+    mesh.set(2, 0..10, "wins there");
+    mesh.set(HERE, 10..TOPICS, "wins here");
+    subscriber.run(&mut mesh, 1);
+    mesh.heal();
+    subscriber.run(&mut mesh, 5);
+    let mut expected = state(0..10, "wins there");
+    expected.extend(state(10..TOPICS, "wins here"));
+    subscriber.check(&expected);
+    assert_eq!(mesh.current(), expected);
+}
+
+#[test]
+fn a_value_that_loses_after_a_short_cut_does_not_stay() {
+    let (mut mesh, mut subscriber) = start();
+    mesh.isolate();
+    subscriber.run(&mut mesh, 1);
+    // These wait in the sessions to the subscriber's node.
+    mesh.set(2, 0..TOPICS, "loses");
+    subscriber.run(&mut mesh, 1);
+    mesh.set(HERE, 0..TOPICS, "wins");
+    subscriber.run(&mut mesh, 1);
+    mesh.heal();
+    subscriber.run(&mut mesh, 5);
+    assert_eq!(subscriber.state, state(0..TOPICS, "wins"));
+}
+
+#[test]
+fn a_subscriber_that_came_during_a_cut_gets_what_an_earlier_one_has() {
+    let (mut mesh, mut earlier) = start();
+    mesh.isolate();
+    earlier.run(&mut mesh, LONG);
+    mesh.set(2, 0..10, "");
+    let mut later = Subscriber::new(&mut mesh, 11);
+    later.run(&mut mesh, 1);
+    let had = later.state.clone();
+    assert!(had.len() < TOPICS, "its node has no copy of some values");
+    mesh.heal();
+    later.run(&mut mesh, 5);
+    earlier.run(&mut mesh, 1);
+    for subscriber in [&earlier, &later] {
+        subscriber.check(&state(10..TOPICS, "old"));
+    }
+    let mut deletions = later.received.iter().filter(|it| it.1.is_empty());
+    assert!(deletions.all(|(topic, _)| had.contains_key(topic)));
+}
+
+#[test]
+fn values_arrive_after_the_end_of_a_session_that_gossip_has_not_noticed() {
+    let (mut mesh, mut subscriber) = start();
+    mesh.cut((2, HERE), mesh.now + std::time::Duration::from_secs(40));
+    subscriber.run(&mut mesh, LONG);
+    mesh.set(3, 0..TOPICS, "new");
+    subscriber.run(&mut mesh, 5);
+    assert_ne!(subscriber.state, state(0..TOPICS, "new"));
+    subscriber.run(&mut mesh, 20);
+    subscriber.check(&state(0..TOPICS, "new"));
+}
+
+#[test]
+fn new_owners_repeat_no_value() {
+    let (mut mesh, mut subscriber) = start();
+    for members in [&ALL[..2], &ALL[1..], &ALL[..]] {
+        ALL.iter()
+            .for_each(|it| mesh.view_of(*it, &ALL[..], members));
+        subscriber.run(&mut mesh, 2);
+    }
+    subscriber.check(&state(0..TOPICS, "old"));
+    assert_eq!(subscriber.received.len(), TOPICS);
+}
