@@ -42,7 +42,7 @@ pub struct Config {
     pub seeds: Vec<String>,
     /// The weight on the ring: the share of the topics relative to other members, 1 to 16.
     pub weight: u8,
-    /// A label for where the node runs; shown, not used for placement.
+    /// A label for nodes that can fail together. Replicas go to another zone.
     pub zone: String,
     /// Limits of the client address.
     pub limits: Limits,

@@ -107,7 +107,7 @@ pub(crate) const SETTINGS: [Setting; 36] = [
     Setting {
         name: "zone",
         value_name: "LABEL",
-        help: "Label for the location of the node, shown to people",
+        help: "Label for nodes that can fail together: replicas go to another zone",
         heading: IDENTITY,
         repeated: false,
         apply: |s, given| given.word(0..=64).map(|zone| s.node.zone = zone),
