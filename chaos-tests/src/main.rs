@@ -53,6 +53,9 @@ struct Sim {
     /// Trace this message of the run. Violations contain these numbers
     #[arg(long, value_name = "PUBLISHER.TOPIC.NUMBER", requires = "seed")]
     follow: Option<Stamp>,
+    /// Print the faults of the run, the events of its nodes, and all acked values
+    #[arg(long, requires = "seed")]
+    trace: bool,
     /// Number of nodes at the start [default: depends on the seed]
     #[arg(long)]
     nodes: Option<usize>,
@@ -106,7 +109,7 @@ impl Sim {
 
     fn replay(&self, seed: u64) -> ExitCode {
         let mut plan = Plan::of_seed(seed, self.nodes);
-        plan.follow = self.follow;
+        (plan.follow, plan.is_traced) = (self.follow, self.trace);
         println!("{plan:#?}");
         let outcome = swarm::run(plan, &mut Tables::default());
         println!("{outcome:#?}");

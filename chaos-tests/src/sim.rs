@@ -6,11 +6,13 @@
 
 pub mod agenda;
 pub mod clients;
+pub mod combined;
 pub mod data;
 pub mod detect;
 pub mod dice;
 pub mod faults;
 pub mod gossiper;
+pub mod health;
 pub mod keys;
 pub mod links;
 pub mod network;
@@ -19,6 +21,7 @@ pub mod patterns;
 pub mod plan;
 pub mod process;
 pub mod search;
+pub mod site;
 pub mod stream;
 pub mod swarm;
 pub mod tables;

@@ -1,10 +1,14 @@
 //! Runs the simulation with fixed and new seeds, and tests each check with a planted bug.
 
+#[path = "simulation/state.rs"]
+mod state;
+
 use std::time::Duration;
 
 use chaos_tests::sim::keys::KeyPlan;
 use chaos_tests::sim::patterns::acked::AckedPlan;
 use chaos_tests::sim::patterns::groups::GroupPlan;
+use chaos_tests::sim::patterns::state::WritePlan;
 use chaos_tests::sim::patterns::tasks::TaskPlan;
 use chaos_tests::sim::patterns::values::ValuePlan;
 use chaos_tests::sim::plan::{Fault, Plan};
@@ -42,7 +46,7 @@ fn no_fixed_seed_has_violations() {
 }
 
 /// Seeds that once had violations, with the cause.
-const FAILED_BEFORE: [(u64, &str); 20] = [
+const FAILED_BEFORE: [(u64, &str); 21] = [
     (90, "the owner of kept messages had lost some"),
     (
         208,
@@ -86,6 +90,10 @@ const FAILED_BEFORE: [(u64, &str); 20] = [
         "an origin with unacked messages paused for 51 s",
     ),
     (91_000_803, "a node subscribed while an owner was cut off"),
+    (
+        92_001_476,
+        "a group's messages had moved to a shorter prefix",
+    ),
     (92_003_609, "a queue was forgotten before a part was acked"),
     (300_000_054, "a new owner stored kept messages again"),
     (
@@ -160,6 +168,7 @@ fn little_traffic(plan: &mut Plan) {
     plan.groups = GroupPlan::none();
     plan.values = ValuePlan::none();
     plan.acked = AckedPlan::none();
+    plan.writes = WritePlan::none();
     (plan.requests.requesters, plan.requests.workers) = (0, 0);
 }
 

@@ -29,7 +29,7 @@ const READY_TIMEOUT: Time = Time::from_secs(2);
 /// Default of `drain-timeout` in the node.
 pub const DRAIN_TIMEOUT: Time = Time::from_secs(30);
 /// Maximum delay of a new ring, because another thread computes it.
-const VIEW_DELAY: Time = Time::from_millis(10);
+pub const VIEW_DELAY: Time = Time::from_millis(10);
 
 /// The state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,6 +49,8 @@ pub struct Data {
     pub core: Core,
     /// The links.
     pub links: Links,
+    /// The wall clock at the start of the process.
+    started_at: Time,
     id: NodeId,
     /// The id of this process.
     pub me: Instance,
@@ -96,12 +98,15 @@ impl Data {
         me: Hello,
         guard: Arc<Guard>,
         plan: &Plan,
-        now: Time,
+        wall: Time,
     ) -> Self {
         let instance = Instance(me.instance);
+        let mut core = plan.core(instance, host, Time::ZERO);
+        core.handle(Input::Clock(wall), Time::ZERO);
         Self {
             process,
-            core: plan.core(instance, now),
+            core,
+            started_at: wall,
             id: NodeId(me.id),
             links: Links::new(process, host, me, guard),
             me: instance,
@@ -173,6 +178,7 @@ impl Data {
             gossiper.machine.handle_link_activity(link_activity, now);
         }
         if now >= self.core.next_deadline() {
+            self.core.handle(Input::Clock(self.started_at + now), now);
             self.core.handle(Input::Timeout, now);
         }
         self.links.run(&mut self.core, now, outside);

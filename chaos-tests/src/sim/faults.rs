@@ -13,7 +13,7 @@ use super::process::{Process, ProcessId};
 use super::watch::{Ended, Planted};
 use super::world::World;
 
-/// The end of a fault.
+/// The end of a fault, or its next step.
 #[derive(Clone, Debug)]
 pub enum Undo {
     /// These directions work again.
@@ -24,6 +24,10 @@ pub enum Undo {
     Restart(HostId, bool),
     /// The process runs at normal speed again.
     RestoreSpeed(ProcessId),
+    /// The node begins to drain.
+    Drain(ProcessId),
+    /// The process is killed.
+    Kill(ProcessId),
 }
 
 impl World {
@@ -73,7 +77,8 @@ impl World {
         for undo in undo.into_values() {
             let comes_back = self.dice.chance(0.5);
             match undo {
-                Undo::Restart(..) if !comes_back => {}
+                Undo::Restart(host, _) if !comes_back && !self.plan.site.needs(host) => {}
+                Undo::Drain(_) | Undo::Kill(_) => {}
                 undo => self.undo(undo),
             }
         }
@@ -116,6 +121,7 @@ impl World {
 
     fn undo(&mut self, undo: Undo) {
         self.note(&format!("{undo:?}"));
+        self.watch.trace(|| format!("{undo:?}"));
         match undo {
             Undo::Open(paths) => {
                 for (from, to) in paths {
@@ -133,6 +139,8 @@ impl World {
             Undo::Restart(host, lost_clock) => {
                 if self.free_hosts().contains(&host) {
                     self.restart(host, lost_clock);
+                } else if self.plan.site.needs(host) && self.is_draining(host) {
+                    self.schedule(Duration::from_secs(1), undo);
                 }
             }
             Undo::RestoreSpeed(process) => {
@@ -140,15 +148,29 @@ impl World {
                     process.slowness = Time::ZERO;
                 }
             }
+            Undo::Drain(id) => {
+                let ready = self.ready();
+                if ready.contains(&id) && ready.len() > 1 {
+                    self.leave(id);
+                }
+            }
+            Undo::Kill(id) => drop(self.crash(id, Fault::Kill)),
         }
+        self.observe();
+    }
+
+    fn is_draining(&self, host: HostId) -> bool {
+        let mut leaving = self.in_phase(Phase::Leaving).into_iter();
+        leaving.any(|id| self.processes[&id].host == host)
     }
 
     /// Starts the node of a host. Its clients connect when it is ready.
-    pub fn restart(&mut self, host: HostId, lost_clock: bool) {
+    pub fn restart(&mut self, host: HostId, lost_clock: bool) -> ProcessId {
         let id = self.start(host, lost_clock);
         if let Some(process) = self.processes.get_mut(&id) {
             process.programs_wait = true;
         }
+        id
     }
 
     /// Connects a random number of clients to a node.
@@ -168,6 +190,12 @@ impl World {
     fn later(&mut self, undo: Undo) {
         let longest = self.plan.longest_fault;
         let time = self.dice.time(Duration::from_millis(100), longest);
+        self.schedule(time, undo);
+    }
+
+    /// Schedules the end of a fault, or its next step.
+    pub(super) fn schedule(&mut self, time: Time, undo: Undo) {
+        self.watch.trace(|| format!("in {time:.3?}: {undo:?}"));
         let key = (self.now + time, self.fresh());
         self.undo.insert(key, undo);
     }
@@ -178,7 +206,7 @@ impl World {
         pairs.filter(|(from, to)| from != to).collect()
     }
 
-    fn some_process(&mut self) -> Option<ProcessId> {
+    pub(super) fn some_process(&mut self) -> Option<ProcessId> {
         let ids = self.ids();
         self.dice.pick(&ids)
     }
@@ -193,15 +221,27 @@ impl World {
         if self.try_inject(fault).is_some() {
             self.watch.counts.faults += 1;
             if fault.delays() {
-                self.watch.delayed_until = self.now + self.plan.longest_fault;
+                let until = self.now + self.plan.longest_fault;
+                self.watch.delayed_until = self.watch.delayed_until.max(until);
             }
+            if matches!(fault, Fault::Reset | Fault::ClockJump) {
+                self.watch.health.interrupt(self.now);
+            }
+            self.observe();
             self.note(&("fault", fault));
+            self.watch.trace(|| format!("fault: {fault:?}"));
         }
     }
 
     fn try_inject(&mut self, fault: Fault) -> Option<()> {
         match fault {
-            Fault::Kill | Fault::LoseHost => self.crash(fault),
+            Fault::Kill | Fault::LoseHost => {
+                let id = self.some_process()?;
+                self.crash(id, fault)
+            }
+            Fault::DrainDuringJoin | Fault::PauseThenKill | Fault::LoseZone => {
+                self.inject_combined(fault)
+            }
             Fault::Stall | Fault::Slow | Fault::ClockJump => self.inject_process_fault(fault),
             Fault::Reset => {
                 let open = self.net.open_connections();
@@ -240,27 +280,32 @@ impl World {
 
     /// Starts to drain a node. It may restart later.
     pub fn leave(&mut self, id: ProcessId) -> Option<()> {
+        self.watch.trace(|| format!("{id:?} drains"));
         let (mut outside, processes) = self.outside();
         let process = processes.get_mut(&id)?;
         let (now, host) = (process.clock(outside.now), process.host);
         let data = process.data.as_mut()?;
         data.leave(now, &mut process.gossiper, &mut outside);
         self.agenda.add(self.now, Event::Wake(id));
-        if self.dice.chance(0.7) {
+        if self.dice.chance(0.7) || self.plan.site.needs(host) {
             self.later(Undo::Restart(host, false));
         }
         Some(())
     }
 
-    fn crash(&mut self, fault: Fault) -> Option<()> {
-        let id = self.some_process().filter(|_| self.processes.len() > 1)?;
-        let host = self.processes.get(&id)?.host;
+    /// Kills a process or loses its host, unless it is the last one. It may restart later.
+    pub(super) fn crash(&mut self, id: ProcessId, fault: Fault) -> Option<()> {
+        let host = self
+            .processes
+            .get(&id)
+            .filter(|_| self.processes.len() > 1)?
+            .host;
         if fault == Fault::Kill {
             self.end(id, Ended::Crashed);
         } else {
             self.lose_host(id);
         }
-        if self.dice.chance(0.8) {
+        if self.dice.chance(0.8) || self.plan.site.needs(host) {
             let lost_clock = self.dice.chance(0.2);
             self.later(Undo::Restart(host, lost_clock));
         }
@@ -274,26 +319,34 @@ impl World {
         let slowness = self
             .dice
             .time(Duration::from_millis(20), Duration::from_millis(400));
-        let until = self.now + time;
         let process = self.processes.get_mut(&id)?;
         match fault {
-            Fault::Stall => {
-                process.freeze(until);
-                self.net.note_paused(id, until);
-                self.watch.note_paused(id, self.now, until);
+            Fault::Stall => return self.stall(id, time),
+            Fault::Slow => {
+                process.slowness = slowness;
+                self.later(Undo::RestoreSpeed(id));
             }
-            Fault::Slow => process.slowness = slowness,
             _ => {
                 process.jump(time);
                 // After a clock jump, many time-outs are due at once. They do not count as late.
                 process.freeze(self.now);
+                self.watch.excuse_silence(id, self.now);
+                self.watch.writes.note_clock(id, process.wall_ahead());
             }
         }
-        match fault {
-            Fault::Slow => self.later(Undo::RestoreSpeed(id)),
-            Fault::Stall => self.watch.excuse_silence(id, until),
-            _ => self.watch.excuse_silence(id, self.now),
-        }
+        self.agenda.add(self.now, Event::Wake(id));
+        Some(())
+    }
+
+    /// Pauses a process for this time.
+    pub(super) fn stall(&mut self, id: ProcessId, time: Time) -> Option<()> {
+        let until = self.now + time;
+        self.processes.get_mut(&id)?.freeze(until);
+        self.watch
+            .trace(|| format!("{id:?} is paused for {time:.3?}"));
+        self.net.note_paused(id, until);
+        self.watch.note_paused(id, self.now, until);
+        self.watch.excuse_silence(id, until);
         self.agenda.add(self.now, Event::Wake(id));
         Some(())
     }

@@ -296,7 +296,7 @@ impl Links {
                     if now - carrying.heard <= PING_EVERY {
                         core.handle(Input::LinkAlive(instance), now);
                     }
-                    carrying.ping(now, outside);
+                    carrying.ping(instance, core, now, outside);
                     carrying.write(instance, core, now, outside);
                 }
             }
@@ -354,7 +354,7 @@ impl Links {
             return self.drop_accepted(end, core, now, outside);
         }
         if now >= carrying.next_ping {
-            carrying.ping(now, outside);
+            carrying.ping(peer, core, now, outside);
         }
     }
 
@@ -378,7 +378,7 @@ impl Links {
         let accepted = self.accepted.get_mut(&end)?;
         accepted.carrying.stream.flush(outside);
         let items = match accepted.security {
-            Accepting::Done(_) => accepted.carrying.read(now, outside)?,
+            Accepting::Done(_) => accepted.carrying.read(accepted.peer, core, now, outside)?,
             _ => accepted.secure(&self.guard, outside)?,
         };
         for (chunk, span) in items {
@@ -393,9 +393,8 @@ impl Links {
                     if outside.watch.drops_silently(&message) {
                         continue;
                     }
-                    if let Carried::Core(message) = &mut message {
-                        outside.watch.message(self.process, peer, message);
-                    }
+                    let (watch, bytes) = (&mut outside.watch, &chunk[span.range()]);
+                    watch.carried(self.process, peer, &mut message, bytes);
                     let greets = matches!(message, Carried::Core(Message::Greeting { .. }));
                     let published = match &message {
                         Carried::Core(Message::Publish(batch)) => batch.body.clone(),

@@ -4,6 +4,7 @@ pub mod acked;
 pub mod groups;
 pub mod others;
 pub mod requests;
+pub mod state;
 pub mod tasks;
 pub mod values;
 
@@ -264,6 +265,7 @@ impl World {
         self.open_members(at);
         self.open_requests(at);
         self.open_values(at);
+        self.open_state_readers(at);
     }
 
     /// Disconnects a client, or connects some.

@@ -1,93 +1,29 @@
 //! All parameters of a run that the seed determines in advance.
 
+mod fault;
+
 use std::time::Duration;
 
 use zmesh_gossip::Config;
-use zmesh_node::config::{QueueConfig, QueuePolicy, QueueRule, TopicOrder, TopicRule};
+use zmesh_node::config::{QueueConfig, QueuePolicy, QueueRule};
 use zmesh_node::core::{self, Core, Input, Rules};
 use zmesh_node::forward::{Instance, Limits};
 
+pub use self::fault::Fault;
+use self::fault::draw_faults;
 use super::Time;
-use super::clients::{FRAMES, ORDERED};
+use super::clients::FRAMES;
 use super::dice::Dice;
 use super::keys::KeyPlan;
-use super::network::Path;
+use super::network::{HostId, Path};
 use super::patterns::acked::AckedPlan;
 use super::patterns::groups::GroupPlan;
 use super::patterns::requests::RequestPlan;
+use super::patterns::state::WritePlan;
 use super::patterns::tasks::TaskPlan;
-use super::patterns::values::{KEPT, ValuePlan};
+use super::patterns::values::ValuePlan;
+use super::site::Site;
 use super::watch::{Kind, Planted, Stamp};
-
-/// Kinds of faults. Each run has only some of them, because together they would hide each other's
-/// effects.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Fault {
-    /// A process is killed. Its host stays up.
-    Kill,
-    /// A host is lost without closing its connections.
-    LoseHost,
-    /// A process is paused (SIGSTOP, or a suspended virtual machine).
-    Stall,
-    /// A process runs slowly.
-    Slow,
-    /// A process's clock jumps ahead.
-    ClockJump,
-    /// A connection is reset.
-    Reset,
-    /// A pair of hosts cannot reach each other.
-    CutPair,
-    /// One direction between two hosts carries nothing.
-    CutOneWay,
-    /// A host is cut off from all others.
-    Isolate,
-    /// The hosts are split into two or three parts.
-    Split,
-    /// The hosts are split into two parts, but one host reaches both.
-    Bridge,
-    /// Some paths lose packets.
-    Lossy,
-    /// Some paths have a high latency and a low bandwidth.
-    FarAway,
-    /// A node joins.
-    Join,
-    /// A node leaves gracefully.
-    Leave,
-    /// A client connects, disconnects, or changes its subscriptions.
-    Churn,
-}
-
-impl Fault {
-    /// All kinds.
-    pub const ALL: [Self; 16] = [
-        Self::Kill,
-        Self::LoseHost,
-        Self::Stall,
-        Self::Slow,
-        Self::ClockJump,
-        Self::Reset,
-        Self::CutPair,
-        Self::CutOneWay,
-        Self::Isolate,
-        Self::Split,
-        Self::Bridge,
-        Self::Lossy,
-        Self::FarAway,
-        Self::Join,
-        Self::Leave,
-        Self::Churn,
-    ];
-
-    /// Whether messages between living nodes can arrive late.
-    pub fn delays(self) -> bool {
-        !matches!(self, Self::Kill | Self::LoseHost) && !self.is_orderly()
-    }
-
-    /// Whether it only lets nodes or clients join and leave gracefully.
-    fn is_orderly(self) -> bool {
-        matches!(self, Self::Join | Self::Leave | Self::Churn)
-    }
-}
 
 /// Above this, repeated clock jumps can add up to two minutes within one minute.
 const LONG_JUMP: Time = Duration::from_secs(8);
@@ -154,6 +90,10 @@ pub struct Plan {
     pub requests: RequestPlan,
     /// Parameters of topics with kept messages.
     pub values: ValuePlan,
+    /// Parameters of acked values.
+    pub writes: WritePlan,
+    /// How the hosts differ.
+    pub site: Site,
     /// The operator's changes of keys.
     pub keys: KeyPlan,
     /// A planted bug, to test the checks.
@@ -162,6 +102,8 @@ pub struct Plan {
     pub stop_at: Option<Kind>,
     /// A message to trace.
     pub follow: Option<Stamp>,
+    /// Whether faults, the events of the nodes and all acked values are printed.
+    pub is_traced: bool,
 }
 
 impl Plan {
@@ -228,10 +170,13 @@ impl Plan {
             groups: GroupPlan::none(),
             acked: AckedPlan::none(),
             values: ValuePlan::none(),
+            writes: WritePlan::none(),
+            site: Site::default(),
             keys: KeyPlan::draw(&mut Dice::new(seed ^ 0x0bad_cafe)),
             planted: None,
             stop_at: None,
             follow: None,
+            is_traced: false,
         }
         .with_groups()
     }
@@ -283,7 +228,40 @@ impl Plan {
         if has_room && self.nodes <= 20 && dice.chance(0.4) {
             self.values = ValuePlan::draw(dice);
         }
+        self.with_state()
+    }
+
+    /// Adds acked values, and the circumstances in which values and tasks are most at risk.
+    fn with_state(mut self) -> Self {
+        let dice = &mut Dice::new(self.seed ^ 0x57a7_e000);
+        if self.nodes > 20 {
+            return self;
+        }
+        if dice.chance(0.5) {
+            self.writes = WritePlan::draw(dice);
+        }
+        self.site = Site::draw(dice, self.hosts);
+        if dice.chance(0.3) {
+            self.tasks.make_backlog();
+            self.groups.make_backlog();
+        }
+        let may_crash = !self.is_orderly();
+        for (fault, share, is_possible) in [
+            (Fault::DrainDuringJoin, 0.25, true),
+            (Fault::PauseThenKill, 0.2, may_crash),
+            (Fault::LoseZone, 0.6, may_crash && self.site.zones > 0),
+        ] {
+            let mean = dice.time(Duration::from_secs(8), Duration::from_secs(40));
+            if dice.chance(share) && is_possible {
+                self.faults.push((fault, mean));
+            }
+        }
         self
+    }
+
+    /// Whether the run has tasks or acked values.
+    pub fn has_state(&self) -> bool {
+        self.tasks.pushers + self.groups.members + self.writes.writers > 0
     }
 
     /// Whether the policy `block` lets slow subscribers throttle publishers.
@@ -315,6 +293,8 @@ impl Plan {
             groups: GroupPlan::calm(),
             acked: AckedPlan::calm(),
             values: ValuePlan::calm(),
+            writes: WritePlan::calm(),
+            site: Site::default(),
             requests: RequestPlan::calm(),
             keys: KeyPlan::none(),
             ..Self::of_seed(seed, Some(nodes))
@@ -336,7 +316,8 @@ impl Plan {
     /// Whether faults can pause a node. Then other nodes stop reading from their publishers until
     /// it acks.
     pub fn stops_nodes(&self) -> bool {
-        let stops = |fault| matches!(fault, Fault::Stall | Fault::Slow | Fault::ClockJump);
+        use Fault::{ClockJump, PauseThenKill, Slow, Stall};
+        let stops = |fault| matches!(fault, Stall | Slow | ClockJump | PauseThenKill);
         self.faults.iter().any(|(fault, _)| stops(*fault))
     }
 
@@ -355,7 +336,7 @@ impl Plan {
     }
 
     /// The core of a new node.
-    pub fn core(&self, me: Instance, now: Time) -> Core {
+    pub fn core(&self, me: Instance, host: HostId, now: Time) -> Core {
         let router = self.limits();
         let limits = core::Limits {
             router,
@@ -366,17 +347,7 @@ impl Plan {
             queue: router.queue,
             queue_budget: router.queue_budget,
             queue_rules: &self.queue_rules,
-            topics: &[
-                TopicRule {
-                    order: TopicOrder::Topic,
-                    ..TopicRule::new(ORDERED)
-                },
-                TopicRule {
-                    order: TopicOrder::Topic,
-                    keep: self.values.keep,
-                    ..TopicRule::new(KEPT)
-                },
-            ],
+            topics: &self.site.topic_rules(host, self.values.keep),
             kept_size: 16 << 20,
             services: &self.requests.node_rules(self.planted),
             queues: &self.tasks.rules(),
@@ -406,21 +377,4 @@ impl Plan {
         path.jitter += self.latency.1;
         path
     }
-}
-
-/// Random kinds of faults, with the mean time between two faults of each kind.
-fn draw_faults(dice: &mut Dice) -> Vec<(Fault, Time)> {
-    let seconds = Duration::from_secs;
-    let share = dice.pick(&[0.15, 0.3, 0.5]).unwrap_or(0.3);
-    let mut faults = Vec::new();
-    for fault in Fault::ALL {
-        if dice.chance(share) {
-            faults.push((fault, dice.time(seconds(3), seconds(40))));
-        }
-    }
-    if dice.chance(0.1) {
-        // Without crashes, the checks are stricter.
-        faults.retain(|(fault, _)| fault.is_orderly());
-    }
-    faults
 }

@@ -13,9 +13,13 @@ use super::gossiper::Gossiper;
 use super::network::{HostId, Service};
 use super::outside::{Outside, address};
 use super::plan::Plan;
+use super::watch::Planted;
 
 /// The cluster of every simulated node.
 pub const CLUSTER: &str = "sim";
+
+/// Wall clock at the beginning, in milliseconds since 1970.
+pub const EPOCH: u64 = 1_700_000_000_000;
 
 /// The id of a process, unique in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -63,12 +67,16 @@ pub struct Process {
     born: Time,
     /// How far its clock is ahead of the world's time.
     ahead: Time,
+    /// How far its wall clock was ahead at the start.
+    skew: Time,
     /// The end of its current pause.
     pub frozen_until: Time,
     /// Security settings that it has not loaded yet.
     pub new_guard: Option<Arc<Guard>>,
     /// Whether its clients connect as soon as the node is ready.
     pub programs_wait: bool,
+    /// A process that drains as soon as this one is ready.
+    pub replaces: Option<ProcessId>,
     /// Maximum delay of each run, if the process is slow.
     pub slowness: Time,
     busy_until: Time,
@@ -95,6 +103,10 @@ impl Process {
     /// If the name or an address is invalid.
     pub fn new(start: Start, outside: &mut Outside<'_>) -> Self {
         let Start { id, name, host, .. } = start.clone();
+        let site = start.plan.as_ref().map(|plan| &plan.site);
+        let skew = site.map_or(Time::ZERO, |site| site.skew(host));
+        let has_zone = |_: &_| outside.watch.planted != Some(Planted::NoZones);
+        let zone = site.filter(has_zone).map(|site| site.zone_name(host));
         let me = Me {
             cluster: CLUSTER.into(),
             name: name.clone(),
@@ -103,7 +115,7 @@ impl Process {
             client: "10.9.9.9:5555".into(),
             gossip: address(host, Service::Gossip),
             link: address(host, Service::Link),
-            zone: String::new(),
+            zone: zone.unwrap_or_default(),
             weight: 1,
             versions: (PROTOCOL, PROTOCOL),
         };
@@ -116,7 +128,8 @@ impl Process {
             outside.net.listen(host, Service::Link, id);
             let instance = Instance(start.nonce);
             let hello = Hello::new(CLUSTER.into(), name.clone(), node.0, instance);
-            Data::new((id, host), hello, Arc::clone(&start.guard), &plan, now)
+            let wall = Time::from_millis(EPOCH) + outside.now + skew;
+            Data::new((id, host), hello, Arc::clone(&start.guard), &plan, wall)
         });
         let mut gossiper = Gossiper::new(machine, id, host, start.guard, now);
         gossiper.publishes = data.is_some();
@@ -129,8 +142,10 @@ impl Process {
             data,
             born: outside.now,
             ahead: Time::ZERO,
+            skew,
             frozen_until: Time::ZERO,
             programs_wait: false,
+            replaces: None,
             new_guard: None,
             slowness: Time::ZERO,
             busy_until: Time::ZERO,
@@ -143,7 +158,12 @@ impl Process {
         now.saturating_sub(self.born) + self.ahead
     }
 
-    /// Moves its clock forward.
+    /// How far its wall clock is ahead of the world's time.
+    pub fn wall_ahead(&self) -> Time {
+        self.skew + self.ahead
+    }
+
+    /// Moves its clocks forward.
     pub fn jump(&mut self, by: Time) {
         self.ahead += by;
     }

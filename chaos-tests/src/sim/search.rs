@@ -1,5 +1,6 @@
 //! Runs many seeds in parallel, and reports the violations.
 
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -46,7 +47,11 @@ pub fn check(seed: u64, nodes: Option<usize>, tables: &mut Tables) -> Result<Out
         Ok(outcome) if outcome.violations.is_empty() => return Ok(outcome),
         Ok(outcome) => {
             let (kind, text) = &outcome.violations[0];
-            format!("{kind:?} (of {}): {text}", outcome.violations.len())
+            let kinds: BTreeSet<_> = outcome.violations.iter().map(|(it, _)| it).collect();
+            format!(
+                "{} of {kinds:?}. {kind:?}: {text}",
+                outcome.violations.len()
+            )
         }
         Err(_) => "panicked".into(),
     };

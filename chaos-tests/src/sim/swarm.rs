@@ -78,6 +78,7 @@ impl World {
             self.open_programs(id);
         }
         self.open_acked_publishers();
+        self.open_writers();
         true
     }
 
@@ -135,6 +136,7 @@ impl World {
             self.check_at_rest();
             self.watch.check_topic_order();
             self.watch.check_values();
+            self.check_state();
         } else {
             let why = self.pending_work().unwrap_or_default();
             self.watch

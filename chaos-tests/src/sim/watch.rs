@@ -1,15 +1,19 @@
 //! The checks of a run. They observe members and messages, and report violations of the guarantees.
 
 mod acked;
+mod copies;
 mod delivery;
 mod groups;
+mod health;
 mod kinds;
 mod members;
 mod order;
 mod planted;
 mod requests;
+mod state;
 mod tasks;
 mod values;
+mod writes;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -29,12 +33,16 @@ use acked::Acked;
 pub use delivery::Ended;
 use delivery::Reader;
 use groups::Groups;
+pub use health::{Health, Reach, Sight};
 pub use kinds::{Counts, Kind, Planted};
 use members::Claim;
 use requests::Requests;
+pub use state::Snapshot;
+use state::State;
 pub use tasks::ClientAt;
 use tasks::Tasks;
 use values::Values;
+pub use writes::{WriteId, Writes};
 
 /// Identifies a message: its publisher, its topic and its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -88,11 +96,17 @@ pub struct Watch {
     calm: bool,
     /// The time of its recovery.
     calm_at: Time,
-    /// The message to trace. Each step of it is printed, with the events of the nodes.
+    /// The message to trace. Each step of it is printed.
     pub follow: Option<Stamp>,
+    /// Whether the events of the nodes are printed.
+    pub is_traced: bool,
     /// Each declared death: its time, the node that declared it, and the dead process. If this is
     /// recorded, the checks do nothing else, to save time in meshes of a thousand nodes.
     pub deaths: Option<Vec<(Time, ProcessId, Instance)>>,
+    /// Which nodes have reached each other.
+    pub health: Health,
+    /// The acked values and deletions.
+    pub writes: Writes,
     config: Option<Config>,
     /// The process of each instance, and whether it is running.
     instances: BTreeMap<Instance, (ProcessId, bool)>,
@@ -118,8 +132,6 @@ pub struct Watch {
     pauses: BTreeMap<ProcessId, Vec<(Time, Time)>>,
     /// When a process first received the greeting of an instance.
     met: BTreeMap<(ProcessId, Instance), Time>,
-    /// When a process last received the greeting of an instance.
-    greeted_at: BTreeMap<(ProcessId, Instance), Time>,
     readers: BTreeMap<(ProcessId, ClientId), Reader>,
     /// The node of each publisher.
     origins: BTreeMap<u32, ProcessId>,
@@ -139,6 +151,7 @@ pub struct Watch {
     acked: Acked,
     requests: Requests,
     values: Values,
+    state: State,
 }
 
 impl Watch {
@@ -175,7 +188,7 @@ impl Watch {
 
     /// Prints a line if a message is traced.
     pub fn trace(&self, what: impl FnOnce() -> String) {
-        if self.follow.is_some() {
+        if self.is_traced {
             println!("{:.4?} {}", self.now, what());
         }
     }
@@ -271,7 +284,7 @@ impl Watch {
     }
 
     /// Notes a message on a link that the peer dialed.
-    pub fn message(&mut self, process: ProcessId, peer: Instance, message: &mut Message) {
+    fn message(&mut self, process: ProcessId, peer: Instance, message: &mut Message) {
         match message {
             Message::Greeting { prefixes, .. } => {
                 self.trace(|| {
@@ -326,7 +339,6 @@ impl Watch {
     pub fn greeted(&mut self, process: ProcessId, peer: Instance) {
         let (now, key) = (self.now, (process, peer));
         self.met.entry(key).or_insert(now);
-        self.greeted_at.insert(key, now);
         let times = [
             &mut self.joined_without,
             &mut self.passed_over,
@@ -398,27 +410,28 @@ impl Watch {
         }
     }
 
-    /// Whether one of two processes has ended its session with the other, or does not know its
-    /// subscriptions, or has never received its greeting. The last case occurs because nodes
-    /// without a reachable seed form their own mesh.
+    /// Whether a node may not know the newest subscriptions of another one.
     fn is_apart(&self, one: ProcessId, other: ProcessId) -> bool {
-        let instance = self.mine[&other].0;
-        if one != other && !self.met.contains_key(&(one, instance)) {
-            return true;
-        }
-        // After the end of a session, the next greeting contains the subscriptions since then.
-        let ended = self.passed_over.get(&(other, self.mine[&one].0));
-        let ended = ended.and_then(|times| times.last());
-        let greeted_at = self.greeted_at.get(&(one, instance));
-        if ended.is_some_and(|(from, _)| greeted_at.is_none_or(|at| at <= from)) {
-            return true;
-        }
-        [(one, other), (other, one)].iter().any(|(by, of)| {
-            let key = (*by, self.mine[of].0);
-            let times = [&self.passed_over, &self.joined_without];
-            let times = times.iter().filter_map(|it| it.get(&key));
-            times.flatten().any(|(_, until)| *until == Time::MAX)
-        })
+        self.may_skip(one, other, Time::MAX)
+    }
+
+    /// Whether `origin` may send nothing for a subscription at `receiver` that is ready since this
+    /// time. It may have ended its session, or never have received a greeting, because nodes
+    /// without a reachable seed form their own mesh. If `receiver` has ended its own session,
+    /// `origin` misses only the subscriptions that became ready afterwards.
+    fn may_skip(&self, origin: ProcessId, receiver: ProcessId, ready_at: Time) -> bool {
+        let there = (origin, self.mine[&receiver].0);
+        let back = (receiver, self.mine[&origin].0);
+        let lasts = |times: Option<&Vec<(Time, Time)>>, before: Time| {
+            let mut times = times.into_iter().flatten();
+            times.any(|(from, until)| *until == Time::MAX && *from <= before)
+        };
+        origin != receiver && !self.met.contains_key(&there)
+            || lasts(self.passed_over.get(&there), Time::MAX)
+            || lasts(self.joined_without.get(&there), Time::MAX)
+            || lasts(self.joined_without.get(&back), Time::MAX)
+            || lasts(self.passed_over.get(&back), ready_at)
+            || lasts(self.outdated.get(&there), ready_at)
     }
 
     /// The process of an instance, which may have ended.

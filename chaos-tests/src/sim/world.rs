@@ -20,13 +20,10 @@ use super::network::{HostId, Network, Service};
 use super::outside::{Outside, address};
 use super::patterns::Program;
 use super::plan::Plan;
-use super::process::{Fate, Process, ProcessId, Start};
+use super::process::{EPOCH, Fate, Process, ProcessId, Start};
 use super::swarm::unreached;
 use super::tables::Tables;
 use super::watch::{Ended, Kind, Planted, Watch};
-
-/// Wall clock at the beginning, in milliseconds since 1970.
-const EPOCH: u64 = 1_700_000_000_000;
 
 /// Interval between two checks of a condition.
 const CHECK_INTERVAL: Time = Duration::from_millis(50);
@@ -75,6 +72,7 @@ impl World {
         tables.lacks_member = plan.planted == Some(Planted::WrongTable);
         let mut watch = Watch::new(plan.watched_config(), plan.planted);
         watch.follow = plan.follow;
+        watch.is_traced = plan.is_traced || plan.follow.is_some();
         watch.is_orderly = plan.is_orderly();
         watch.is_fair = !plan.may_block() && !plan.stops_nodes();
         let net = Network::new(plan.hosts, &plan.path(), plan.window);
@@ -152,6 +150,7 @@ impl World {
             let next_check = (self.now + CHECK_INTERVAL).min(end);
             while self.step(next_check) {}
             self.check_bounds();
+            self.observe_regularly();
             self.reconnect_programs();
             self.rotate_keys();
         }
@@ -190,6 +189,7 @@ impl World {
             plan: Some(self.plan.clone()),
         };
         self.note(&("start", id, host));
+        self.watch.trace(|| format!("{id:?} starts on {host:?}"));
         // In a large mesh, most events are heartbeats. Skipping them saves time.
         let large = self.plan.nodes > 20;
         let (mut outside, processes) = self.outside();
@@ -198,9 +198,13 @@ impl World {
             process.gossiper.quiet = Quiet::Lossless;
             data.links.quiet = true;
         }
-        let node = process.node;
+        let (node, ahead) = (process.node, process.wall_ahead());
         processes.insert(id, process);
         self.watch.began(id, Instance(nonce), node);
+        self.watch.writes.note_clock(id, ahead);
+        if !self.plan.site.topic_rules(host, 1).is_empty() {
+            self.watch.keeps_values(id);
+        }
         self.agenda.add(self.now, Event::Wake(id));
         id
     }
@@ -272,8 +276,10 @@ impl World {
             (Fate::Failed, _) => self.end(id, Ended::Crashed),
         }
         if opens {
+            self.observe();
             self.open_programs(id);
         }
+        self.drain_replaced(id);
     }
 
     /// Reports a drain that timed out, unless a fault can have delayed it.
@@ -334,12 +340,17 @@ impl World {
         if let Some(data) = &process.data {
             self.watch.queues_ended(id, data.core.queues());
         }
+        let is_abrupt = how == Ended::Crashed || Self::ends_abruptly(&process);
+        self.watch.copies_ended(id, is_abrupt);
         if let Some(data) = process.data.filter(|_| how == Ended::Departed) {
             let stats = data.core.router().stats();
             self.unreached_before += unreached(&stats);
             self.watch.check_counts(id, &stats, data.delivered());
         }
         self.watch.ended(id, how);
+        if !self.watch.health.loses_zone {
+            self.observe();
+        }
     }
 
     /// Number of processes that were ever started.

@@ -42,8 +42,11 @@ impl Carrying {
         }
     }
 
+    /// Reads what has arrived. The peer is unknown until its hello has been read.
     pub(super) fn read(
         &mut self,
+        peer: Option<Instance>,
+        core: &mut Core,
         now: Time,
         outside: &mut Outside<'_>,
     ) -> Option<Vec<(Bytes, Span)>> {
@@ -53,6 +56,9 @@ impl Carrying {
         if taken > 0 {
             (self.heard, self.received_at) = (now, now);
             self.unreplied += taken;
+            if let Some(peer) = peer {
+                core.handle(Input::LinkHeard(peer), now);
+            }
         }
         Some(items)
     }
@@ -96,7 +102,13 @@ impl Carrying {
         self.stream.flush(outside);
     }
 
-    pub(super) fn ping(&mut self, now: Time, outside: &mut Outside<'_>) {
+    pub(super) fn ping(
+        &mut self,
+        peer: Instance,
+        core: &mut Core,
+        now: Time,
+        outside: &mut Outside<'_>,
+    ) {
         self.next_ping = now + PING_EVERY;
         let ping = heartbeat::ping(SILENCE);
         let bytes = [ping.len() as u64, heartbeat::pong(&[]).len() as u64];
@@ -105,7 +117,7 @@ impl Carrying {
             && outside.exchange(self.stream.end, bytes, false)
         {
             (self.heard, self.received_at) = (now, now);
-            return;
+            return core.handle(Input::LinkHeard(peer), now);
         }
         if self.stream.has_room() {
             self.stream.queue(ping);

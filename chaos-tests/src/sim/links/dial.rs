@@ -1,9 +1,10 @@
 //! A link that this process dials, and dials again after a failure.
 
 use zmesh_node::core::{Core, Input};
+use zmesh_node::forward::Instance;
 use zmesh_node::guard::Guard;
 use zmesh_node::keys::PublicKey;
-use zmesh_node::link::timing::{FIRST_PAUSE, LAST_PAUSE, OPEN_TIMEOUT};
+use zmesh_node::link::timing::{FIRST_PAUSE, LAST_PAUSE, OPEN_TIMEOUT, PING_EVERY};
 use zmesh_node::link::wire::{self, Head, Hello};
 
 use super::carrying::{Carrying, messages};
@@ -117,7 +118,7 @@ impl Dial {
         let Wire::Up(carrying) = &mut self.wire else {
             return Some(());
         };
-        items.extend(carrying.read(now, outside)?);
+        items.extend(carrying.read(Some(instance), core, now, outside)?);
         for (chunk, span) in items {
             let message = wire::decode(&chunk, &span).ok()?;
             if !outside.watch.drops_silently(&message)
@@ -155,5 +156,15 @@ impl Dial {
             self.wire = Wire::Greeting(stream, since);
         }
         Some(())
+    }
+}
+
+impl super::Links {
+    /// Whether the link to a peer is up, and the peer has answered the last ping.
+    pub fn works(&self, peer: Instance, now: Time) -> bool {
+        self.dials.get(&peer).is_some_and(|dial| match &dial.wire {
+            Wire::Up(carrying) => now <= carrying.received_at + PING_EVERY * 3 / 2,
+            _ => false,
+        })
     }
 }

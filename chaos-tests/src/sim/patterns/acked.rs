@@ -302,7 +302,7 @@ impl World {
 
     /// Connects clients that have no node.
     pub(in crate::sim) fn reconnect_programs(&mut self) {
-        if self.plan.acked.publishers == 0 {
+        if self.plan.acked.publishers + self.plan.writes.writers == 0 {
             return;
         }
         self.check_published();

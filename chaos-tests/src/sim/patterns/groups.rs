@@ -98,6 +98,11 @@ impl GroupPlan {
             ..Self::calm()
         }
     }
+
+    /// Makes the members so slow that most messages wait until the faults are over.
+    pub fn make_backlog(&mut self) {
+        (self.credit, self.silent, self.work) = (1, 0.0, Duration::from_secs(1));
+    }
 }
 
 /// A member of groups.

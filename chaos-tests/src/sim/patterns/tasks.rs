@@ -80,6 +80,13 @@ impl TaskPlan {
         }
     }
 
+    /// Lets tasks wait until the faults are over. There are fewer, to be done in time.
+    pub fn make_backlog(&mut self) {
+        if !self.is_small {
+            (self.workers, self.push_every) = (0, self.push_every * 4);
+        }
+    }
+
     /// Limits of the cores.
     pub fn limits(&self) -> Limits {
         let mut limits = Limits::default();

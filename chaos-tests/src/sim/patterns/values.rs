@@ -13,6 +13,9 @@ pub const KEPT: &str = "v.";
 /// The topics. The first two share a partition.
 pub const VALUES: [&str; 6] = ["v.a 1", "v.a 2", "v.b", "v.c", "v.d", "v.e"];
 
+/// Time between two reads of a slow subscriber. A small queue overflows in it.
+const SLOW_PACE: Time = Duration::from_secs(20);
+
 /// The parameters of topics with kept messages in a run.
 #[derive(Clone, Debug)]
 pub struct ValuePlan {
@@ -129,6 +132,8 @@ impl Program for Writer {
 
 /// A subscriber of all topics with kept messages.
 pub struct Reader {
+    /// Time between two reads, or zero to read immediately.
+    pace: Time,
     read_at: Option<Time>,
 }
 
@@ -152,13 +157,17 @@ impl Program for Reader {
     }
 
     fn wake(&mut self, now: Time) {
-        self.read_at.get_or_insert(now);
+        self.read_at.get_or_insert(now + self.pace);
     }
 
     fn run(&mut self, node: &mut Node<'_, '_>) {
         self.read_at = None;
         let client = (node.process, node.client);
         for parts in node.receive() {
+            if let Some((topic, value)) = node.state_message(&parts) {
+                node.outside.watch.state_read(client, topic, value);
+                continue;
+            }
             let topic = VALUES.iter().position(|it| it.as_bytes() == parts[0]);
             let body = parts
                 .get(1)
@@ -173,7 +182,9 @@ impl Program for Reader {
         }
     }
 
-    fn wind_down(&mut self, _: Time) {}
+    fn wind_down(&mut self, now: Time) {
+        (self.pace, self.read_at) = (Time::ZERO, Some(now));
+    }
 
     fn send_final_round(&mut self, _: &mut Node<'_, '_>) {}
 }
@@ -196,6 +207,9 @@ impl World {
 
     /// Connects a subscriber of all topics with kept messages.
     pub(super) fn open_reader(&mut self, at: super::ProcessId) {
-        self.open_program(at, Box::new(Reader { read_at: None }));
+        let is_slow = self.plan.writes.writers > 0 && self.dice.chance(self.plan.slow_subscribers);
+        let pace = if is_slow { SLOW_PACE } else { Time::ZERO };
+        let read_at = None;
+        self.open_program(at, Box::new(Reader { pace, read_at }));
     }
 }

@@ -3,8 +3,8 @@
 //!
 //! A message is promised to a subscriber if the subscription was ready when the message was
 //! published, and if the publisher's node knew the subscriber's node. Three kinds of losses are
-//! permitted: the publisher's node crashed; one of the two nodes had ended its session with the
-//! other, because nothing was accepted for 20 s or memory ran out; or the message was dropped and
+//! permitted: the publisher's node crashed; a node had ended its session with the subscriber's
+//! node, or did not know the subscription because it was cut off; or the message was dropped and
 //! counted.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -37,13 +37,15 @@ pub(super) struct Expected {
     origin: ProcessId,
     /// Whether it was resent through a node that did not know this subscription.
     is_excused: bool,
+    /// Since when a matching subscription is ready.
+    ready_at: Time,
 }
 
 /// The state of a subscriber.
 #[derive(Debug, Default)]
 pub(super) struct Reader {
-    /// Its prefixes, and whether they are ready.
-    pub(super) prefixes: BTreeMap<Vec<u8>, bool>,
+    /// Its prefixes, and since when they are ready.
+    pub(super) prefixes: BTreeMap<Vec<u8>, Option<Time>>,
     /// Prefixes that it unsubscribed before they were ready.
     retired: BTreeSet<Vec<u8>>,
     pub(super) expected: BTreeMap<Stamp, Expected>,
@@ -55,6 +57,13 @@ pub(super) struct Reader {
     /// The received messages of each topic.
     pub(super) order: BTreeMap<u16, Vec<Stamp>>,
     pub(super) swapped: Option<Stamp>,
+}
+
+/// Since when one of these prefixes is ready and matches the topic of a message.
+fn ready_at(prefixes: &BTreeMap<Vec<u8>, Option<Time>>, stamp: &Stamp) -> Option<Time> {
+    let topic = TOPICS[usize::from(stamp.topic)].as_bytes();
+    let matching = prefixes.iter().filter(|(it, _)| topic.starts_with(it));
+    matching.filter_map(|(_, since)| *since).min()
 }
 
 /// A node that had a message, with the beginning and the earliest possible end of this period.
@@ -77,7 +86,7 @@ impl Watch {
         let prefix = prefix.as_bytes();
         let fits = !reader.prefixes.contains_key(prefix) && !reader.retired.contains(prefix);
         if fits {
-            reader.prefixes.insert(prefix.into(), false);
+            reader.prefixes.insert(prefix.into(), None);
         }
         fits
     }
@@ -90,15 +99,13 @@ impl Watch {
         };
         match reader.prefixes.remove(prefix.as_bytes()) {
             None => return false,
-            Some(true) => {}
-            Some(false) => drop(reader.retired.insert(prefix.into())),
+            Some(Some(_)) => {}
+            Some(None) => drop(reader.retired.insert(prefix.into())),
         }
         let prefixes = &reader.prefixes;
-        reader.expected.retain(|stamp, _| {
-            let topic = TOPICS[usize::from(stamp.topic)].as_bytes();
-            prefixes
-                .iter()
-                .any(|(it, ready)| *ready && topic.starts_with(it))
+        reader.expected.retain(|stamp, expected| {
+            let since = ready_at(prefixes, stamp);
+            since.inspect(|it| expected.ready_at = *it).is_some()
         });
         true
     }
@@ -113,7 +120,9 @@ impl Watch {
         });
         let reader = self.readers.get_mut(&(process, client));
         if let Some(ready) = reader.and_then(|it| it.prefixes.get_mut(prefix)) {
-            *ready = self.planted != Some(Planted::LostReady);
+            *ready = ready
+                .or(Some(self.now))
+                .filter(|_| self.planted != Some(Planted::LostReady));
         }
     }
 
@@ -136,7 +145,7 @@ impl Watch {
         let readers = self.readers.iter();
         let readers = readers.filter(|((at, client), _)| *at == process && !dropped(*client));
         let mut waits = readers.flat_map(|((_, client), reader)| {
-            let prefixes = reader.prefixes.iter().filter(|(_, ready)| !**ready);
+            let prefixes = reader.prefixes.iter().filter(|(_, ready)| ready.is_none());
             prefixes.map(move |(prefix, _)| (client, prefix))
         });
         let Some((client, prefix)) = waits.next() else {
@@ -171,13 +180,13 @@ impl Watch {
         if self.follow == Some(stamp) {
             self.trace(|| format!("{process:?} receives it from its publisher"));
         }
-        let topic = TOPICS[usize::from(stamp.topic)].as_bytes();
-        let expected = Expected {
-            at: now,
-            origin: process,
-            is_excused: false,
-        };
-        for client in self.promised(process, topic) {
+        for (client, ready_at) in self.promised(process, &stamp) {
+            let expected = Expected {
+                at: now,
+                origin: process,
+                is_excused: false,
+                ready_at,
+            };
             self.counts.promised += 1;
             if let Some(reader) = self.readers.get_mut(&client) {
                 reader.expected.insert(stamp, expected);
@@ -187,23 +196,21 @@ impl Watch {
     }
 
     /// The subscribers for which a message is promised if this node receives it now.
-    fn promised(&self, process: ProcessId, topic: &[u8]) -> BTreeSet<(ProcessId, ClientId)> {
-        let readers = self.readers.iter().filter(|((at, _), reader)| {
-            let mut prefixes = reader.prefixes.iter();
-            let is_wanted = prefixes.any(|(prefix, ready)| *ready && topic.starts_with(prefix));
-            is_wanted && !self.is_apart(process, *at)
+    fn promised(&self, process: ProcessId, stamp: &Stamp) -> BTreeMap<(ProcessId, ClientId), Time> {
+        let readers = self.readers.iter().filter_map(|(client, reader)| {
+            let since = ready_at(&reader.prefixes, stamp)?;
+            (!self.may_skip(process, client.0, since)).then_some((*client, since))
         });
-        readers.map(|(client, _)| *client).collect()
+        readers.collect()
     }
 
     /// Notes a resent message. This node must deliver it to the subscribers that still miss it.
     pub(super) fn promise_again(&mut self, process: ProcessId, stamp: Stamp) {
-        let topic = TOPICS[usize::from(stamp.topic)].as_bytes();
-        let promised = self.promised(process, topic);
+        let promised = self.promised(process, &stamp);
         for (client, reader) in &mut self.readers {
             if let Some(expected) = reader.expected.get_mut(&stamp) {
                 expected.origin = process;
-                expected.is_excused |= !promised.contains(client);
+                expected.is_excused |= !promised.contains_key(client);
             }
         }
         self.expect_in_groups(process, stamp);
@@ -376,19 +383,14 @@ impl Watch {
         // When two meshes join, the owner of a topic may know fewer nodes than the origin.
         let instance = self.mine[&process].0;
         let mut visits = self.visits(stamp, expected);
-        let is_unknown = visits.any(|(visit, first, _)| {
-            let met = self.met.get(&(visit, instance));
-            let mut outdated = self.outdated.get(&(visit, instance)).into_iter().flatten();
-            let is_outdated = outdated.any(|(from, until)| (*from..=*until).contains(&first));
-            visit != process && (is_outdated || met.is_none_or(|met| *met >= first))
+        let is_unknown = visits.any(|visit @ (there, first, _)| {
+            let met = self.met.get(&(there, instance));
+            let mut outdated = self.outdated.get(&(there, instance)).into_iter().flatten();
+            let is_outdated = outdated.any(|it| it.0 <= expected.ready_at && first <= it.1);
+            there != process && (is_outdated || met.is_none_or(|met| *met >= first))
+                || was(&self.passed_over, visit, instance)
         });
-        is_unknown
-            || self.applied_on_route(
-                &[&self.passed_over, &self.joined_without],
-                process,
-                stamp,
-                expected,
-            )
+        is_unknown || self.applied_on_route(&[&self.joined_without], process, stamp, expected)
     }
 
     /// Whether one of the two nodes reported the other as dead while it had a message. Then the

@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use foldhash::fast::FixedState;
-use zmesh_node::forward::ClientId;
 use zmesh_node::forward::groups::{Grouped, parts};
+use zmesh_node::forward::{ClientId, Instance};
 use zmesh_node::queues::TaskId;
 
 use super::tasks::{ClientAt, REBALANCE_TIME};
@@ -23,14 +23,16 @@ use crate::sim::process::ProcessId;
 /// What the checks know about groups.
 #[derive(Debug, Default)]
 pub(super) struct Groups {
-    /// The subscriptions of each member, as indexes of [`SHARES`], and whether they are ready.
-    pub(super) members: BTreeMap<ClientAt, BTreeMap<usize, bool>>,
+    /// The subscriptions of each member, as indexes of [`SHARES`], and since when they are ready.
+    pub(super) members: BTreeMap<ClientAt, BTreeMap<usize, Option<Time>>>,
     /// When members disconnected, with their subscriptions.
     pub(super) gone: Vec<(Time, usize)>,
     /// Messages that must enter a queue of a group, with the node that received them, and the time.
     pub(super) expected: BTreeMap<(Stamp, &'static str), (ProcessId, Time)>,
     /// The task of each message, for each group.
     pub(super) tags: HashMap<(Stamp, &'static str), u32, FixedState>,
+    /// The new ids of tasks that have moved to the queue of a shorter prefix.
+    pub(super) moved: BTreeMap<TaskId, u32>,
     /// If topics stay together: the tasks in flight at each member, by queue and topic.
     in_flight: BTreeMap<(usize, u16, ClientAt), BTreeSet<u32>>,
 }
@@ -38,6 +40,14 @@ pub(super) struct Groups {
 /// Whether this queue belongs to a group.
 pub(super) fn is_shared(queue: usize) -> bool {
     queue >= QUEUES.len()
+}
+
+/// Whether the tasks of a queue can be in another one. Without members, the messages of a group
+/// move to the queue of a shorter prefix.
+pub(super) fn may_move(from: usize, to: usize) -> bool {
+    let share = |queue: usize| SHARES.get(queue.checked_sub(QUEUES.len())?);
+    let shares = share(from).zip(share(to));
+    from == to || shares.is_some_and(|(a, b)| a.group == b.group && a.prefix.starts_with(b.prefix))
 }
 
 /// The index of the subscription with this name.
@@ -49,6 +59,14 @@ fn share_of(name: &[u8]) -> Option<usize> {
 }
 
 impl Groups {
+    /// The task of a message that matches two prefixes of one group.
+    fn movable(&self, stamp: Stamp) -> Option<u32> {
+        let topic = TOPICS[usize::from(stamp.topic)];
+        let matching = || SHARES.iter().filter(|it| topic.starts_with(it.prefix));
+        let share = matching().find(|a| matching().filter(|b| b.group == a.group).count() > 1)?;
+        self.tags.get(&(stamp, share.group)).copied()
+    }
+
     /// Notes the end of a process.
     pub(super) fn ended(&mut self, process: ProcessId) {
         self.members.retain(|(at, _), _| *at != process);
@@ -58,7 +76,7 @@ impl Groups {
     /// Describes a member that was not notified that its subscription is ready.
     pub(super) fn member_waits_for_ready(&self, process: ProcessId) -> Option<String> {
         let members = self.members.iter().filter(|((at, _), _)| *at == process);
-        let mut waits = members.filter(|(_, shares)| shares.values().any(|in_force| !in_force));
+        let mut waits = members.filter(|(_, shares)| shares.values().any(Option::is_none));
         let ((_, client), shares) = waits.next()?;
         Some(format!(
             "{client:?} was not notified that its groups are ready: {shares:?}"
@@ -71,7 +89,7 @@ impl Watch {
     pub fn joins(&mut self, process: ProcessId, client: ClientId, name: &[u8]) {
         if let Some(share) = share_of(name) {
             let shares = self.groups.members.entry((process, client)).or_default();
-            shares.entry(share).or_insert(false);
+            shares.entry(share).or_insert(None);
         }
     }
 
@@ -81,7 +99,7 @@ impl Watch {
         if let Some(share) = share_of(name)
             && let Some(in_force) = shares.and_then(|it| it.get_mut(&share))
         {
-            *in_force = true;
+            in_force.get_or_insert(self.now);
         }
     }
 
@@ -125,13 +143,11 @@ impl Watch {
     /// Whether a message that this node receives now matches a group.
     fn is_wanted(&self, process: ProcessId, stamp: Stamp, group: &str) -> bool {
         let topic = TOPICS[usize::from(stamp.topic)];
-        let members = self.groups.members.iter();
-        let mut reachable = members.filter(|((at, _), _)| !self.is_apart(process, *at));
-        reachable.any(|(_, shares)| {
-            let mut in_force = shares.iter().filter(|(_, it)| **it);
-            in_force.any(|(share, _)| {
+        self.groups.members.iter().any(|((at, _), shares)| {
+            shares.iter().any(|(share, since)| {
                 let share = &SHARES[*share];
-                share.group == group && topic.starts_with(share.prefix)
+                let matches = share.group == group && topic.starts_with(share.prefix);
+                matches && since.is_some_and(|since| !self.may_skip(process, *at, since))
             })
         })
     }
@@ -163,7 +179,7 @@ impl Watch {
                 // A message that its publisher resent is still one task.
                 self.tasks.pushed.entry(process).or_default().push(tag);
                 let task = &mut self.tasks.tasks[tag as usize];
-                (task.by, task.again) = (process, true);
+                (task.by, task.again, task.uncommitted_at) = (process, true, self.now);
                 task.is_elsewhere |= task.queue != QUEUES.len() + share;
             } else {
                 let topic = Some(stamp.topic).filter(|_| SHARES[share].sticky);
@@ -186,7 +202,12 @@ impl Watch {
         topic: &[u8],
         body: &[u8],
     ) -> Option<u32> {
-        let tag = self.tag_of(TaskId::parse(id)?)?;
+        let task = TaskId::parse(id)?;
+        let moved = || self.groups.movable(stamp(topic, body)?);
+        let tag = self.tag_of(task).or_else(moved)?;
+        if self.process_of(Instance(task.origin)).is_none() {
+            self.groups.moved.insert(task, tag);
+        }
         let share = self
             .tasks
             .tasks
@@ -225,7 +246,7 @@ impl Watch {
         if task.given > 0 {
             self.note_given(member, tag, true);
         } else {
-            task.given = 1;
+            (task.given, task.last) = (1, Some((member, self.now)));
         }
         Some(tag)
     }

@@ -76,6 +76,16 @@ pub enum Kind {
     OldValue,
     /// Two subscribers of a topic with kept messages ended with different last ones.
     OtherValue,
+    /// A get lacked an acked value or deletion.
+    ValueLost,
+    /// A reader did not end with the current values.
+    StaleValue,
+    /// A subscriber got an acked value or deletion twice.
+    RepeatedValue,
+    /// A new subscriber or a get saw a deletion.
+    ShownDeletion,
+    /// A finished task still existed after the nodes had met.
+    TaskReturned,
 }
 
 /// A planted bug, which a check must find.
@@ -167,6 +177,22 @@ pub enum Planted {
     OldValue,
     /// Some subscribers of topics with kept messages miss the last ones.
     MissedValue,
+    /// Deletions are acked, but have no effect.
+    LostDeletion,
+    /// A resent value counts as a new one.
+    RevivedValue,
+    /// Subscribers stay with the first value of each topic.
+    StaleSubscriber,
+    /// Subscribers get acked values twice.
+    RepeatedValue,
+    /// New subscribers get deletions.
+    ShownDeletion,
+    /// Nodes ignore some acks of workers.
+    LostFinish,
+    /// The first delivery of a task has a mark, and the second one has none.
+    EarlyMark,
+    /// Nodes do not know their zones.
+    NoZones,
 }
 
 /// Statistics of a run.

@@ -1,10 +1,10 @@
 //! Checks of work queues. Each task is done or becomes a dead letter in the end, redeliveries have
 //! a mark, and the tasks of one pusher arrive in order.
 //!
-//! Two kinds of losses are permitted, and both require that two nodes end at about the same time:
-//! the pusher's node ended before the task was committed, or the owner ended without a complete
-//! replica on a live node. The messages of groups are tasks as well, in queues with the names of
-//! the groups.
+//! A task may be lost if its pusher's node ended before it was committed. After that, two things
+//! must come together: its owner ended without a complete replica on a live node, and the faults
+//! left no time or no node for one. The messages of groups are tasks as well, in queues with the
+//! names of the groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,8 @@ use zmesh_node::forward::{ClientId, Instance};
 use zmesh_node::queues::message::FailureKind;
 use zmesh_node::queues::{Message, Queues, TaskId};
 
-use super::groups::is_shared;
+use super::copies::Acks;
+use super::groups::{is_shared, may_move};
 use super::{Kind, Planted, Watch};
 use crate::sim::Time;
 use crate::sim::patterns::queue_names;
@@ -47,8 +48,20 @@ pub(super) struct Task {
     pub(super) is_done: bool,
     /// Whether the pusher's node ended before the task was committed.
     pub(super) was_uncommitted: bool,
-    /// Whether the owner and the node with the replica ended at about the same time.
-    may_be_lost: bool,
+    /// The last time at which it was known to be uncommitted.
+    pub(super) uncommitted_at: Time,
+    /// Processes that may have accepted it as its owner.
+    pub(super) owners: Vec<ProcessId>,
+    /// Processes that have sent or received a copy of it.
+    pub(super) holders: Vec<ProcessId>,
+    /// Whether two of these died at about the same time, or one died that had it alone.
+    pub(super) is_exposed: bool,
+    /// Whether its owner ended without a complete replica on a live node.
+    was_unreplicated: bool,
+    /// Its last delivery.
+    pub(super) last: Option<(ClientAt, Time)>,
+    /// When a worker sent an ack that has reached the owner and the replica for certain.
+    pub(super) finished_at: Option<Time>,
     /// Whether the nodes that knew the task have ended, so that another owner may not recognize it.
     is_forgotten: bool,
     /// Whether it was sent more than once, so that it may arrive after later tasks.
@@ -71,6 +84,7 @@ pub(super) struct Tasks {
     last: BTreeMap<Stream, u32>,
     /// Messages of groups that were dropped by nodes that have ended. These losses are permitted.
     unclaimed: u64,
+    pub(super) acks: Acks,
     /// The last view of each node.
     views: BTreeMap<ProcessId, u64>,
     /// The time of the last event after which tasks may arrive out of order.
@@ -105,7 +119,13 @@ impl Watch {
             given: 0,
             is_done: false,
             was_uncommitted: false,
-            may_be_lost: false,
+            uncommitted_at: self.now,
+            owners: Vec::new(),
+            holders: Vec::new(),
+            is_exposed: false,
+            was_unreplicated: false,
+            last: None,
+            finished_at: None,
             is_forgotten: false,
             again: false,
             is_elsewhere: false,
@@ -117,7 +137,9 @@ impl Watch {
 
     /// The tag of the task with this id.
     pub(super) fn tag_of(&self, id: TaskId) -> Option<u32> {
-        let process = self.process_of(Instance(id.origin))?;
+        let Some(process) = self.process_of(Instance(id.origin)) else {
+            return self.groups.moved.get(&id).copied();
+        };
         let index = usize::try_from(id.number).ok()?.checked_sub(1)?;
         self.tasks.pushed.get(&process)?.get(index).copied()
     }
@@ -148,20 +170,26 @@ impl Watch {
         };
         // PULL sockets get no redelivery mark, so it cannot be checked.
         task.given += 1;
+        task.last = Some((worker, self.now));
         if task.given > 1 && calm.is_some_and(|since| task.at > since) {
             let text = format!("{worker:?} got task {tag} again, without a fault: {task:?}");
             self.report(Kind::Redelivered, text);
         }
+        self.check_unfinished(tag, || format!("{worker:?} got"));
         self.done(worker, tag);
         true
     }
 
     /// Checks the delivery of a task with or without a redelivery mark.
     pub(super) fn note_given(&mut self, worker: ClientAt, tag: u32, is_marked: bool) {
-        let Some(task) = self.tasks.tasks.get_mut(tag as usize) else {
-            return;
-        };
+        self.check_unfinished(tag, || format!("{worker:?} got"));
+        let task = &mut self.tasks.tasks[tag as usize];
         task.given += 1;
+        let earlier = task.last.replace((worker, self.now));
+        let is_marked = match self.planted {
+            Some(Planted::EarlyMark) => task.given != 2,
+            _ => is_marked,
+        };
         if is_marked && self.planted != Some(Planted::LostMark) {
             if self.calm && task.at > self.calm_at {
                 let text = format!("{worker:?} got task {tag} again, without a fault: {task:?}");
@@ -177,7 +205,8 @@ impl Watch {
         let is_late = self.delayed_until >= at && self.tasks.reordered_at >= at;
         let may_be_new =
             is_elsewhere || again && (is_forgotten || is_late || self.was_apart_since(at));
-        if self.tasks.tasks[tag as usize].unmarked > 1 && !may_be_new {
+        let is_known = earlier.is_some_and(|(worker, _)| self.could_know(tag, worker.0));
+        if (self.tasks.tasks[tag as usize].unmarked > 1 || is_known) && !may_be_new {
             let task = self.name_of(tag);
             let text = format!("{worker:?} got {task} again, without a redelivery mark");
             self.report(Kind::Unmarked, text);
@@ -186,7 +215,7 @@ impl Watch {
     }
 
     /// Describes a task, with its message if it belongs to a group.
-    fn name_of(&self, tag: u32) -> String {
+    pub(super) fn name_of(&self, tag: u32) -> String {
         let stamps = self.groups.tags.iter();
         let mut stamps = stamps.filter(|(_, it)| **it == tag);
         let stamp = stamps.next().map(|((stamp, _), _)| stamp);
@@ -237,6 +266,7 @@ impl Watch {
         if self.planted == Some(Planted::LostTask) && tag % 16 == 3 {
             return;
         }
+        self.note_ack(worker, tag);
         if let Some(task) = self.tasks.tasks.get_mut(tag as usize) {
             task.is_done = true;
         }
@@ -251,6 +281,7 @@ impl Watch {
     pub fn id_to_ack(&self, id: Bytes) -> Option<Bytes> {
         match self.planted {
             Some(Planted::MuteWorker) if self.calm => None,
+            Some(Planted::LostFinish) if id.ends_with(b"3") => None,
             Some(Planted::WrongId) => Some(Bytes::from_static(b"which?")),
             _ => Some(id),
         }
@@ -319,8 +350,8 @@ impl Watch {
         }
         for (queue, before, has_tasks) in lost {
             let tasks = self.tasks.tasks.iter_mut();
-            for task in tasks.filter(|task| task.queue == queue && task.at <= before) {
-                task.may_be_lost |= has_tasks;
+            for task in tasks.filter(|task| may_move(task.queue, queue) && task.at <= before) {
+                task.was_unreplicated |= has_tasks;
                 task.is_forgotten = true;
             }
         }
@@ -330,10 +361,14 @@ impl Watch {
     /// that live nodes have dropped, because their groups had no members for too long.
     pub fn check_tasks(&mut self, dead: &[TaskId], unclaimed: u64) {
         let dead: BTreeSet<u32> = dead.iter().filter_map(|id| self.tag_of(*id)).collect();
+        for tag in &dead {
+            self.check_unfinished(*tag, || "a dead letter is".into());
+        }
         let ended = |(tag, task): &(u32, &Task)| task.is_done || dead.contains(tag);
         let lost = (0..).zip(&self.tasks.tasks).filter(|it| !ended(it));
-        let (mut excused, mut lost): (Vec<_>, Vec<_>) =
-            lost.partition(|(_, task)| task.was_uncommitted || task.may_be_lost);
+        let (mut excused, mut lost): (Vec<_>, Vec<_>) = lost.partition(|(_, task)| {
+            task.was_uncommitted || task.was_unreplicated && task.is_exposed
+        });
         let may_be_unclaimed = |task: &Task| is_shared(task.queue) && task.at <= self.calm_at;
         let shared = lost.iter().filter(|(_, task)| may_be_unclaimed(task));
         if shared.count() as u64 <= unclaimed + self.tasks.unclaimed {

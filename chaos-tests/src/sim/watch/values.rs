@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::tasks::ClientAt;
 use super::{Kind, Planted, Watch};
+use crate::sim::Time;
 use crate::sim::patterns::values::VALUES;
 use crate::sim::process::ProcessId;
 
@@ -27,19 +28,29 @@ type Topics = [Received; VALUES.len()];
 #[derive(Clone, Debug, Default)]
 struct Received {
     last: Option<Value>,
+    read_at: Time,
     /// The last number of each publisher.
     numbers: BTreeMap<u32, u32>,
+}
+
+impl Values {
+    /// Counts a message for a subscriber of this process.
+    pub(super) fn note_delivered(&mut self, process: ProcessId) {
+        *self.delivered.entry(process).or_default() += 1;
+    }
 }
 
 impl Watch {
     /// A subscriber of all these topics has connected.
     pub fn reads_values(&mut self, reader: ClientAt) {
         self.values.readers.insert(reader, Topics::default());
+        self.state.subscribers.entry(reader).or_default().is_new = self.calm;
     }
 
     /// A subscriber has disconnected.
     pub fn values_reader_gone(&mut self, reader: ClientAt) {
         self.values.readers.remove(&reader);
+        self.state.subscribers.remove(&reader);
     }
 
     /// A publisher sends a message.
@@ -49,14 +60,19 @@ impl Watch {
 
     /// Checks a message that a subscriber receives.
     pub fn value_read(&mut self, reader: ClientAt, topic: usize, value: Value) {
-        *self.values.delivered.entry(reader.0).or_default() += 1;
+        self.values.note_delivered(reader.0);
         let Some(topics) = self.values.readers.get_mut(&reader) else {
             return;
         };
         let (received, [publisher, number]) = (&mut topics[topic], value);
         let last = received.numbers.insert(publisher, number);
         let is_repeated = self.planted == Some(Planted::OldValue) && number % 16 == 3;
-        let is_old = last.is_some_and(|last| last >= number) || is_repeated;
+        // After a network partition, the subscriber may have got a losing value in between.
+        let read_at = std::mem::replace(&mut received.read_at, self.now);
+        let is_restored = received.last != Some(value)
+            && (last == Some(number) || self.writes.do_clocks_differ())
+            && self.health.was_split(read_at, self.now);
+        let is_old = last.is_some_and(|last| last >= number) && !is_restored || is_repeated;
         if !(self.planted == Some(Planted::MissedValue) && reader.1.0.is_multiple_of(2)) {
             received.last = Some(value);
         }
@@ -72,6 +88,7 @@ impl Watch {
     /// A process has ended, with its subscribers.
     pub(super) fn values_readers_gone(&mut self, process: ProcessId) {
         self.values.readers.retain(|(at, _), _| *at != process);
+        self.state.subscribers.retain(|(at, _), _| *at != process);
     }
 
     /// Messages that the subscribers of a process have received.

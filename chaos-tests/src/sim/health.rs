@@ -1,0 +1,87 @@
+//! Shows the checks which nodes can really reach each other.
+
+use std::collections::BTreeMap;
+
+use zmesh_node::forward::Instance;
+
+use super::Time;
+use super::process::{Process, ProcessId};
+use super::watch::{Reach, Sight};
+use super::world::World;
+
+/// Time between two looks. Each fault and each end of a process causes another one.
+const INTERVAL: Time = Time::from_millis(200);
+
+impl World {
+    /// Looks at the mesh, if this is due.
+    pub(super) fn observe_regularly(&mut self) {
+        if self.now >= self.watch.health.observed_at() + INTERVAL {
+            self.observe();
+        }
+    }
+
+    /// Looks at the mesh. Only the checks of tasks and values need this.
+    pub(super) fn observe(&mut self) {
+        if !self.plan.has_state() {
+            return;
+        }
+        let ids = self.ids().into_iter();
+        let sights: BTreeMap<_, _> = ids.filter_map(|id| Some((id, self.sight(id)?))).collect();
+        for id in self.watch.health.observe(&sights, self.now) {
+            if let Some(data) = &self.processes[&id].data {
+                self.watch.note_alone(id, data.core.queues());
+            }
+        }
+        self.watch.confirm_finished();
+    }
+
+    fn sight(&mut self, id: ProcessId) -> Option<Sight> {
+        let process = self.processes.get(&id)?;
+        let data = process.data.as_ref()?;
+        let members = data.view.membership.members.iter().map(|it| &it.member);
+        let others = members.filter(|it| it.is_live() && it.nonce != data.me.0);
+        let others = others.filter_map(|it| self.watch.process_of(Instance(it.nonce)));
+        let normal = self.plan.path();
+        let mut is_impaired = process.slowness > Time::ZERO;
+        let mut reachable = Vec::new();
+        for other in self.processes.values().filter(|it| it.id != id) {
+            let is_normal = [(process, other), (other, process)].iter().all(|(a, b)| {
+                let path = self.net.path(a.host, b.host);
+                path.open && path.loss == normal.loss && path.latency == normal.latency
+            });
+            is_impaired |= !is_normal;
+            if is_normal && hears(process, other, self.now) && hears(other, process, self.now) {
+                reachable.push(other.id);
+            }
+        }
+        let reach = |other| match (reachable.contains(&other), self.processes.get(&other)) {
+            (true, _) => Reach::Works,
+            (false, Some(_)) => Reach::Fails,
+            (false, None) => Reach::Ended,
+        };
+        Some(Sight {
+            phase: data.phase,
+            zone: self.plan.site.zone_of(process.host),
+            view: data.view.ring_hash,
+            is_paused: process.frozen_until > self.now,
+            is_impaired,
+            peers: others.map(|other| (other, reach(other))).collect(),
+        })
+    }
+
+    /// Whether a node leaves without having handed everything off.
+    pub(super) fn ends_abruptly(process: &Process) -> bool {
+        process.data.as_ref().is_none_or(|data| {
+            let mut members = data.view.membership.members.iter().map(|it| &it.member);
+            let has_others = members.any(|it| it.is_live() && it.nonce != data.me.0);
+            data.overdue || !has_others
+        })
+    }
+}
+
+/// Whether a process runs at normal speed, and its link to another one works.
+fn hears(process: &Process, other: &Process, now: Time) -> bool {
+    let runs = process.frozen_until <= now && process.slowness == Time::ZERO;
+    let both = process.data.as_ref().zip(other.data.as_ref());
+    runs && both.is_some_and(|(data, other)| data.links.works(other.me, process.clock(now)))
+}

@@ -1,0 +1,384 @@
+//! Acked values: publishers that write and delete them, and readers that get them.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::{Node, Program, Socket};
+use crate::sim::Time;
+use crate::sim::dice::Dice;
+use crate::sim::watch::{Kind, Planted, Snapshot, WriteId};
+use crate::sim::world::World;
+
+/// The prefix of the topics. Two digits follow.
+pub const STATE: &str = "v.s";
+
+/// The number of topics.
+pub const STATES: usize = 24;
+
+/// A publisher resends a write only for this long, because nodes soon forget its id.
+const GIVE_UP: Time = Duration::from_secs(30);
+
+/// Maximum number of unacked writes of a publisher.
+const MOST_OPEN: usize = 10;
+
+/// Mean time between two gets of a reader.
+const GET_EVERY: Time = Duration::from_secs(5);
+
+/// The number of nodes at which new readers check the values in the end.
+const FINAL_READERS: usize = 3;
+
+/// Time in which they must have the values.
+const FINAL_READING: Time = Duration::from_secs(3);
+
+/// The name of a topic.
+pub fn topic_name(topic: usize) -> String {
+    format!("{STATE}{topic:02}")
+}
+
+/// The number of the topic with this name.
+pub fn topic_index(name: &[u8]) -> Option<usize> {
+    let digits = std::str::from_utf8(name.strip_prefix(STATE.as_bytes())?).ok()?;
+    digits.parse().ok().filter(|topic| *topic < STATES)
+}
+
+/// The parameters of acked values in a run.
+#[derive(Clone, Debug)]
+pub struct WritePlan {
+    /// Number of publishers in the mesh, or 0 if the run has no acked values.
+    pub writers: usize,
+    /// Mean time between two writes of a publisher.
+    pub every: Time,
+    /// Time without an answer after which a publisher resends.
+    pub timeout: Time,
+    /// Share of the writes that repeat an acked one, with its id.
+    pub repeats: f64,
+}
+
+impl WritePlan {
+    /// Random parameters.
+    pub fn draw(dice: &mut Dice) -> Self {
+        let ms = Duration::from_millis;
+        Self {
+            writers: dice.between(1, 4) as usize,
+            every: dice.time(ms(100), ms(1000)),
+            timeout: dice.time(ms(500), ms(8000)),
+            repeats: dice.pick(&[0.0, 0.2]).unwrap_or(0.0),
+        }
+    }
+
+    /// Parameters for runs without faults.
+    pub fn calm() -> Self {
+        Self {
+            writers: 2,
+            every: Duration::from_millis(100),
+            timeout: Duration::from_secs(5),
+            repeats: 0.3,
+        }
+    }
+
+    /// No acked values.
+    pub fn none() -> Self {
+        Self {
+            writers: 0,
+            ..Self::calm()
+        }
+    }
+}
+
+/// A write, as its publisher remembers it.
+#[derive(Clone, Copy, Debug)]
+struct Sent {
+    id: WriteId,
+    topic: usize,
+    deletes: bool,
+    at: Time,
+}
+
+/// A publisher that writes and deletes values with acks. It connects to another node when its own
+/// one is gone. It abandons one topic after the other, so that no later write hides a loss.
+struct Writer {
+    number: u32,
+    plan: WritePlan,
+    /// The beginning and the length of the phase with faults.
+    trouble: (Time, Time),
+    open: BTreeMap<WriteId, Sent>,
+    acked: VecDeque<Sent>,
+    next_at: Time,
+    resend_at: Time,
+    read_at: Option<Time>,
+    moves: bool,
+    quiet: bool,
+}
+
+impl Writer {
+    fn write(&mut self, node: &mut Node<'_, '_>) {
+        let (now, dice) = (node.outside.now, &mut node.outside.dice);
+        self.acked.retain(|it| now < it.at + GIVE_UP);
+        if !self.acked.is_empty() && dice.chance(self.plan.repeats) {
+            return self.send(self.acked[dice.below(self.acked.len())], true, node);
+        }
+        let progress = (now - self.trouble.0).div_duration_f64(self.trouble.1);
+        let first = (progress.min(1.0) * 0.8 * STATES as f64) as usize;
+        let (topic, deletes) = (first + dice.below(STATES - first), dice.chance(0.25));
+        let id = node.outside.watch.writes.add(topic, deletes, now);
+        let sent = Sent {
+            id,
+            topic,
+            deletes,
+            at: now,
+        };
+        if self.open.is_empty() {
+            self.resend_at = node.now + self.plan.timeout;
+        }
+        self.open.insert(id, sent);
+        self.send(sent, false, node);
+    }
+
+    fn resend(&mut self, node: &mut Node<'_, '_>) {
+        self.resend_at = node.now + self.plan.timeout;
+        self.open.retain(|_, it| node.outside.now < it.at + GIVE_UP);
+        for sent in self.open.values() {
+            if node.core.may_read(node.client) {
+                self.send(*sent, true, node);
+            }
+        }
+    }
+
+    fn send(&self, sent: Sent, is_resent: bool, node: &mut Node<'_, '_>) {
+        let watch = &mut node.outside.watch;
+        watch.sends_write((node.process, node.client), sent.id);
+        let is_stranger = is_resent && watch.planted == Some(Planted::RevivedValue);
+        let identity = format!("writer {} {is_stranger}", self.number);
+        let is_lost = sent.deletes && watch.planted == Some(Planted::LostDeletion);
+        let topic = if is_lost {
+            "x".into()
+        } else {
+            topic_name(sent.topic)
+        };
+        let id = sent.id.to_be_bytes();
+        let value = if sent.deletes { &[][..] } else { &id };
+        let frames = [&b"$zmesh.publish"[..], &id, topic.as_bytes(), value];
+        node.send_as(identity.as_bytes(), &frames);
+    }
+
+    fn read(&mut self, node: &mut Node<'_, '_>) {
+        for parts in node.receive() {
+            let (id, is_ack) = match &parts[..] {
+                [verb, id, _] if verb == "$zmesh.published" => (write_id(id), true),
+                [verb, _, _, id] if verb == "$zmesh.error" => (write_id(id), false),
+                _ => (None, false),
+            };
+            let (watch, now) = (&mut *node.outside.watch, node.outside.now);
+            let Some(id) = id else {
+                watch.refused(node.process, &format!("{parts:?}"));
+                continue;
+            };
+            let client = (node.process, node.client);
+            watch.writes.answered(id, client, is_ack, now);
+            if is_ack {
+                self.acked.extend(self.open.remove(&id));
+            }
+        }
+    }
+}
+
+fn write_id(bytes: &[u8]) -> Option<WriteId> {
+    bytes.try_into().ok().map(WriteId::from_be_bytes)
+}
+
+impl Program for Writer {
+    fn socket(&self) -> Socket {
+        Socket::Dealer
+    }
+
+    fn begin(&mut self, node: &mut Node<'_, '_>) {
+        (self.moves, self.read_at, self.next_at) = (false, None, node.now);
+        self.resend(node);
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        let next = Some(self.next_at).filter(|_| !self.quiet);
+        let again = Some(self.resend_at).filter(|_| !self.open.is_empty() && !self.moves);
+        [next, again, self.read_at].into_iter().flatten().min()
+    }
+
+    fn wake(&mut self, now: Time) {
+        self.read_at.get_or_insert(now);
+    }
+
+    fn run(&mut self, node: &mut Node<'_, '_>) {
+        if self.read_at.take().is_some() {
+            self.read(node);
+        }
+        if !self.open.is_empty() && self.resend_at <= node.now && !self.moves {
+            self.moves = node.outside.dice.chance(0.5);
+            if !self.moves {
+                self.resend(node);
+            }
+        }
+        if !self.quiet && self.next_at <= node.now {
+            self.next_at = node.now + node.outside.dice.wait(self.plan.every);
+            if self.open.len() < MOST_OPEN && node.core.may_read(node.client) {
+                self.write(node);
+            }
+        }
+    }
+
+    fn wind_down(&mut self, _: Time) {
+        self.quiet = true;
+        self.open.clear();
+    }
+
+    fn send_final_round(&mut self, _: &mut Node<'_, '_>) {}
+
+    fn switches_node(&self) -> bool {
+        self.moves
+    }
+
+    fn outlives_connection(&self) -> bool {
+        true
+    }
+}
+
+/// A DEALER socket that gets all values when it connects, and then from time to time.
+#[derive(Default)]
+struct Getter {
+    /// When the open get was sent, and its values so far.
+    open: Option<(Time, Snapshot)>,
+    next_at: Option<Time>,
+    read_at: Option<Time>,
+    quiet: bool,
+}
+
+impl Getter {
+    fn ask(&mut self, node: &mut Node<'_, '_>) {
+        (self.open, self.next_at) = (Some((node.outside.now, Snapshot::default())), None);
+        node.send(&[b"$zmesh.get", STATE.as_bytes()]);
+    }
+
+    fn take(&mut self, parts: &[Bytes], node: &mut Node<'_, '_>) -> Option<()> {
+        let (sent, values) = self.open.as_mut()?;
+        let reader = (node.process, node.client);
+        match parts {
+            [verb, message @ ..] if verb == "$zmesh.value" => {
+                let (topic, value) = node.state_message(message)?;
+                if value.is_none() {
+                    let text = format!("{reader:?} got a deletion of {}", topic_name(topic));
+                    node.outside.watch.report(Kind::ShownDeletion, text);
+                }
+                values[topic] = value;
+                return Some(());
+            }
+            [verb, ..] if verb == "$zmesh.end" => {
+                node.outside.watch.got_values(reader, *sent, *values);
+            }
+            [verb, ..] if verb == "$zmesh.error" => {}
+            _ => return None,
+        }
+        self.open = None;
+        self.next_at = Some(node.now + node.outside.dice.wait(GET_EVERY));
+        Some(())
+    }
+}
+
+impl Program for Getter {
+    fn socket(&self) -> Socket {
+        Socket::Dealer
+    }
+
+    fn begin(&mut self, node: &mut Node<'_, '_>) {
+        self.ask(node);
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        let next = self.next_at.filter(|_| !self.quiet);
+        next.into_iter().chain(self.read_at).min()
+    }
+
+    fn wake(&mut self, now: Time) {
+        self.read_at.get_or_insert(now);
+    }
+
+    fn run(&mut self, node: &mut Node<'_, '_>) {
+        self.read_at = None;
+        for parts in node.receive() {
+            if self.take(&parts, node).is_none() {
+                let text = format!("{parts:?}");
+                node.outside.watch.refused(node.process, &text);
+            }
+        }
+        if self.deadline().is_some_and(|at| at <= node.now) {
+            self.ask(node);
+        }
+    }
+
+    fn wind_down(&mut self, _: Time) {
+        self.quiet = true;
+    }
+
+    fn send_final_round(&mut self, _: &mut Node<'_, '_>) {}
+}
+
+impl Node<'_, '_> {
+    /// The topic and the value of a message that a publisher has written.
+    pub(super) fn state_message(&self, parts: &[Bytes]) -> Option<(usize, Option<WriteId>)> {
+        let [topic, value] = parts else { return None };
+        let topic = topic_index(topic)?;
+        if value.is_empty() {
+            return Some((topic, None));
+        }
+        let id = write_id(value).filter(|id| self.outside.watch.is_value_of(topic, *id))?;
+        Some((topic, Some(id)))
+    }
+}
+
+impl World {
+    /// Creates the publishers of acked values, which then connect to a node.
+    pub fn open_writers(&mut self) {
+        for number in 0..self.plan.writes.writers as u32 {
+            self.reconnecting.push(Box::new(Writer {
+                number,
+                plan: self.plan.writes.clone(),
+                trouble: (self.now, self.plan.trouble),
+                open: BTreeMap::new(),
+                acked: VecDeque::new(),
+                next_at: Time::ZERO,
+                resend_at: Time::MAX,
+                read_at: None,
+                moves: false,
+                quiet: false,
+            }));
+        }
+    }
+
+    /// Connects some readers of acked values to a node.
+    pub(super) fn open_state_readers(&mut self, at: super::ProcessId) {
+        if self.plan.writes.writers == 0 {
+            return;
+        }
+        if self.dice.chance(0.7) {
+            self.open_reader(at);
+        }
+        if self.dice.chance(0.3) {
+            self.open_program(at, Box::new(Getter::default()));
+        }
+    }
+
+    /// Lets new readers fetch the values, and compares all readers.
+    pub fn check_state(&mut self) {
+        if self.plan.writes.writers == 0 {
+            return;
+        }
+        let ready = self.ready();
+        for _ in 0..FINAL_READERS {
+            if let Some(at) = self.dice.pick(&ready) {
+                self.open_reader(at);
+                self.open_program(at, Box::new(Getter::default()));
+            }
+        }
+        self.run(FINAL_READING);
+        self.watch.check_state(FINAL_READERS);
+    }
+}

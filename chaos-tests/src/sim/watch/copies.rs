@@ -1,0 +1,164 @@
+//! Follows the copies of tasks and values, and checks that a finished task does not return.
+
+use std::collections::VecDeque;
+
+use zmesh_node::forward::{self, Instance};
+use zmesh_node::link::wire::Carried;
+use zmesh_node::queues::{Message, Queues};
+use zmesh_node::zmtp::frames::frames;
+
+use super::health::Exposure;
+use super::tasks::ClientAt;
+use super::{Kind, Watch};
+use crate::sim::Time;
+use crate::sim::clients::{spans, stamps};
+use crate::sim::patterns::groups::SHARES;
+use crate::sim::process::ProcessId;
+
+/// In a healthy mesh, a task reaches its worker within this time, and so does its ack the replica.
+const TRANSIT: Time = Time::from_secs(1);
+
+/// A task that is done within this time is still in flight at its worker.
+const PROMPT: Time = Time::from_millis(300);
+
+/// Acks of workers that may not have reached the owner and its replica yet: when each was sent,
+/// from which node, and for which task.
+pub(super) type Acks = VecDeque<(Time, ProcessId, u32)>;
+
+impl Watch {
+    /// Notes a message on a link that the peer dialed. `bytes` is its encoding.
+    pub fn carried(&mut self, at: ProcessId, peer: Instance, message: &mut Carried, bytes: &[u8]) {
+        let Some(from) = self.process_of(peer) else {
+            return;
+        };
+        let has_writes = !self.writes.all.is_empty();
+        match message {
+            Carried::Core(message) => {
+                if has_writes && matches!(message, forward::Message::Publish(_)) {
+                    self.writes.note_records(at, bytes, self.now);
+                }
+                self.message(at, peer, message);
+            }
+            Carried::Kept(_) if has_writes => self.writes.note_copies([from, at], bytes, self.now),
+            Carried::Queue(Message::Give { .. }) | Carried::Kept(_) | Carried::Request(_) => {}
+            Carried::Queue(Message::Push { .. } | Message::Tasks { .. }) => {
+                self.note_tasks(bytes, |it| &mut it.owners, &[at])
+            }
+            Carried::Queue(_) => self.note_tasks(bytes, |it| &mut it.holders, &[from, at]),
+        }
+    }
+
+    /// Adds processes to a list of each task in the body of a message.
+    fn note_tasks(
+        &mut self,
+        bytes: &[u8],
+        list: fn(&mut super::tasks::Task) -> &mut Vec<ProcessId>,
+        processes: &[ProcessId],
+    ) {
+        let mut parts = frames(bytes, 0..bytes.len()).map(|(_, range)| &bytes[range]);
+        let (Some(head), Some(body)) = (parts.next(), parts.next()) else {
+            return;
+        };
+        let names = |group: &&str| head.windows(group.len()).any(|it| it == group.as_bytes());
+        let tags: Vec<u32> = match SHARES.iter().map(|it| it.group).find(names) {
+            Some(group) => {
+                let tag = |stamp| self.groups.tags.get(&(stamp, group)).copied();
+                stamps(body).filter_map(tag).collect()
+            }
+            None => {
+                let tag =
+                    |span: &_| zmesh_node::zmtp::frames::Span::topic(span, body).first_chunk();
+                let spans = spans(body);
+                spans
+                    .iter()
+                    .filter_map(tag)
+                    .map(|it| u32::from_be_bytes(*it))
+                    .collect()
+            }
+        };
+        for tag in tags {
+            let Some(list) = self.tasks.tasks.get_mut(tag as usize).map(list) else {
+                continue;
+            };
+            for process in processes {
+                if !list.contains(process) {
+                    list.push(*process);
+                }
+            }
+        }
+    }
+
+    /// Notes that a node is alone from now on, so that it commits its tasks without a replica.
+    pub fn note_alone(&mut self, process: ProcessId, queues: &Queues) {
+        self.trace(|| format!("{process:?} is alone"));
+        let pushed = self.tasks.pushed.get(&process);
+        for number in queues.uncommitted() {
+            if let Some(tag) = pushed.and_then(|tags| tags.get(number as usize - 1)) {
+                self.tasks.tasks[*tag as usize].uncommitted_at = self.now;
+            }
+        }
+    }
+
+    /// Notes which tasks and values may be lost because a process ends.
+    pub fn copies_ended(&mut self, process: ProcessId, is_abrupt: bool) {
+        let exposure = self.health.ended(process, is_abrupt, self.now);
+        self.writes.ended(process, exposure.as_ref());
+        if let Some(exposure) = exposure {
+            self.trace(|| format!("copies may be lost: {exposure:?}"));
+            self.expose_tasks(&exposure);
+        }
+    }
+
+    fn expose_tasks(&mut self, exposure: &Exposure) {
+        let process = exposure.process;
+        let pushed = self.tasks.pushed.get(&process).into_iter().flatten();
+        for tag in pushed {
+            self.tasks.tasks[*tag as usize].owners.push(process);
+        }
+        for task in &mut self.tasks.tasks {
+            let is_new = |since| task.uncommitted_at + TRANSIT >= since;
+            let has_had = task.owners.contains(&process) || task.holders.contains(&process);
+            let was_alone = has_had && exposure.alone_since.is_some_and(is_new);
+            task.is_exposed |= was_alone || exposure.overlaps(|it| task.holders.contains(&it));
+        }
+    }
+
+    /// Notes that a worker acks a task.
+    pub(super) fn note_ack(&mut self, worker: ClientAt, tag: u32) {
+        let last = self.tasks.tasks.get(tag as usize).and_then(|it| it.last);
+        if last.is_some_and(|(to, at)| to == worker && self.now <= at + PROMPT) {
+            self.tasks.acks.push_back((self.now, worker.0, tag));
+        }
+    }
+
+    /// Notes the tasks that are finished for certain, because no fault was in the way of their ack.
+    pub fn confirm_finished(&mut self) {
+        while let Some(&(at, process, tag)) = self.tasks.acks.front()
+            && at + TRANSIT <= self.now
+        {
+            self.tasks.acks.pop_front();
+            if self.health.is_settled_since(process, at - PROMPT - TRANSIT) {
+                self.tasks.tasks[tag as usize].finished_at.get_or_insert(at);
+            }
+        }
+    }
+
+    /// Whether the owner of a task must expect that a worker at this node has had it, although that
+    /// delivery came from the replica. While the network is split, only an isolated owner must.
+    pub(super) fn could_know(&self, tag: u32, node: ProcessId) -> bool {
+        let task = &self.tasks.tasks[tag as usize];
+        let owner = task.holders.first().filter(|it| **it != node);
+        owner.is_some_and(|it| self.health.was_isolated_since(*it, task.at))
+            || !self.health.was_split(self.now, self.now)
+    }
+
+    /// Checks that a task which still exists is not finished, unless nodes have yet to meet.
+    pub(super) fn check_unfinished(&mut self, tag: u32, place: impl FnOnce() -> String) {
+        let task = &self.tasks.tasks[tag as usize];
+        let is_known = |at| !task.is_elsewhere && !self.health.was_exposed_since(at);
+        if task.finished_at.is_some_and(is_known) && self.health.was_whole(self.now, self.now) {
+            let text = format!("{} the finished {}", place(), self.name_of(tag));
+            self.report(Kind::TaskReturned, text);
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! The history of acked values and deletions, and which of them a topic may have.
+//!
+//! An acked write stays until a later one replaces it. Of two writes that did not know each other,
+//! the one with the later stamp counts as later. A write may be lost only if two nodes that had it
+//! died at about the same time, or if its node was alone and died before it merged.
+
+use std::collections::BTreeMap;
+
+use super::health::{Exposure, Health};
+use super::tasks::ClientAt;
+use crate::sim::Time;
+use crate::sim::patterns::state::{STATE, STATES, topic_index};
+use crate::sim::process::ProcessId;
+
+/// A stamp can differ this much from the wall clock, which a node reads only with its timeouts.
+const STAMP_ERROR: Time = Time::from_millis(500);
+
+/// In a whole mesh, a message without an answer has taken effect within this time, or never does.
+const TRANSIT: Time = Time::from_secs(15);
+
+/// The number of a write, which is also its id and its value.
+pub type WriteId = u32;
+
+#[derive(Debug)]
+pub(super) struct Write {
+    pub(super) topic: usize,
+    pub(super) deletes: bool,
+    sent: Time,
+    acked: Option<Time>,
+    attempts: Vec<Attempt>,
+    /// How far the slowest wall clock was ahead of the world's time while it was written.
+    slowest: Time,
+    pub(super) may_be_lost: bool,
+}
+
+#[derive(Debug)]
+struct Attempt {
+    by: ClientAt,
+    sent: Time,
+    is_answered: bool,
+    acked: Option<Time>,
+}
+
+/// All writes of a run.
+#[derive(Debug, Default)]
+pub struct Writes {
+    pub(super) all: Vec<Write>,
+    /// When each process last sent or received a copy of each topic.
+    copies: BTreeMap<ProcessId, [Time; STATES]>,
+    /// When each process last received a message of each topic from its origin.
+    records: BTreeMap<ProcessId, [Time; STATES]>,
+    /// How far the wall clock of each running process is ahead of the world's time.
+    clocks: BTreeMap<ProcessId, Time>,
+    /// The maximum of these, in the whole run.
+    fastest: Time,
+}
+
+impl Writes {
+    /// Notes how far the wall clock of a process is ahead of the world's time.
+    pub fn note_clock(&mut self, process: ProcessId, ahead: Time) {
+        self.clocks.entry(process).or_insert(ahead);
+        self.fastest = self.fastest.max(ahead);
+    }
+
+    /// Whether an earlier write can have a later stamp.
+    pub(super) fn do_clocks_differ(&self) -> bool {
+        self.fastest > Time::ZERO
+    }
+
+    fn slowest(&self) -> Time {
+        self.clocks.values().copied().min().unwrap_or_default()
+    }
+
+    /// Adds a write that is about to be sent.
+    pub fn add(&mut self, topic: usize, deletes: bool, now: Time) -> WriteId {
+        self.all.push(Write {
+            topic,
+            deletes,
+            sent: now,
+            acked: None,
+            attempts: Vec::new(),
+            slowest: self.slowest(),
+            may_be_lost: false,
+        });
+        self.all.len() as WriteId - 1
+    }
+
+    /// Notes that a write is sent. `is_kept` says whether its node can know a rule with `keep`.
+    pub(super) fn sent(&mut self, id: WriteId, by: ClientAt, is_kept: bool, now: Time) {
+        let write = &mut self.all[id as usize];
+        write.may_be_lost |= !is_kept && write.acked.is_none();
+        write.attempts.push(Attempt {
+            by,
+            sent: now,
+            is_answered: false,
+            acked: None,
+        });
+    }
+
+    /// Notes an ack or an error.
+    pub fn answered(&mut self, id: WriteId, by: ClientAt, is_ack: bool, now: Time) {
+        let slowest = self.slowest();
+        let write = &mut self.all[id as usize];
+        let mut attempts = write.attempts.iter_mut();
+        if let Some(attempt) = attempts.find(|it| it.by == by && !it.is_answered) {
+            (attempt.is_answered, attempt.acked) = (true, is_ack.then_some(now));
+        }
+        if is_ack && write.acked.is_none() {
+            (write.acked, write.slowest) = (Some(now), write.slowest.min(slowest));
+        }
+    }
+
+    /// Notes the topics in a message about kept messages, which these processes have now.
+    pub(super) fn note_copies(&mut self, holders: [ProcessId; 2], bytes: &[u8], now: Time) {
+        for topic in topics_in(bytes) {
+            for process in holders {
+                self.copies.entry(process).or_default()[topic] = now;
+            }
+        }
+    }
+
+    /// Notes the topics in a message from an origin to their owner.
+    pub(super) fn note_records(&mut self, owner: ProcessId, bytes: &[u8], now: Time) {
+        for topic in topics_in(bytes) {
+            self.records.entry(owner).or_default()[topic] = now;
+        }
+    }
+
+    /// Notes the end of a process, and which writes may be lost with it.
+    pub(super) fn ended(&mut self, process: ProcessId, exposure: Option<&Exposure>) {
+        self.clocks.remove(&process);
+        let Some(exposure) = exposure else { return };
+        for write in &mut self.all {
+            let is_in = |times: &BTreeMap<ProcessId, [Time; STATES]>, process| {
+                let times = times.get(&process);
+                times.is_some_and(|it| it[write.topic] >= write.sent)
+            };
+            let is_origin = write.attempts.iter().any(|it| it.by.0 == process);
+            let is_new = |since| write.acked.is_none_or(|at| at >= since);
+            let was_alone = exposure.alone_since.is_some_and(is_new)
+                && (is_origin || is_in(&self.records, process) || is_in(&self.copies, process));
+            write.may_be_lost |= was_alone || exposure.overlaps(|it| is_in(&self.copies, it));
+        }
+    }
+
+    /// The last time at which a write may get its stamp. A resend changes nothing, unless it
+    /// reaches a node that cannot know the id.
+    fn settled(&self, write: &Write, health: &Health) -> Time {
+        let unknown = write.attempts.iter().filter(|it| {
+            let until = it.acked.unwrap_or(it.sent + TRANSIT);
+            let is_resent = write.attempts.len() > 1;
+            let is_late = write.acked.is_some_and(|at| at < it.sent);
+            let from = if is_late { it.sent } else { write.sent };
+            is_resent && (write.may_be_lost || health.was_split(from, until))
+        });
+        let ends = unknown.map(|it| it.acked).chain([write.acked]);
+        let ends = ends.map(|at| at.unwrap_or(Time::MAX));
+        ends.max().unwrap_or(Time::MAX)
+    }
+
+    /// Whether `later` must replace `earlier`: its owner knew it, or had a later clock.
+    fn replaces(&self, later: &Write, earlier: &Write, health: &Health) -> bool {
+        let (settled, acked) = (self.settled(earlier, health), later.acked);
+        settled < later.sent
+            && (acked.is_some_and(|at| health.was_whole(earlier.sent, at))
+                || settled + self.fastest + STAMP_ERROR < later.sent + later.slowest)
+    }
+
+    /// A write that was acked before `then`, and that a topic with this value lacks.
+    pub(super) fn missing(
+        &self,
+        (topic, value): (usize, Option<WriteId>),
+        then: Time,
+        health: &Health,
+    ) -> Option<WriteId> {
+        let writes = || (0..).zip(&self.all).filter(|(_, it)| it.topic == topic);
+        let is_safe = |it: &Write| !it.may_be_lost && it.acked.is_some_and(|at| at < then);
+        let safe = || writes().filter(|(_, it)| is_safe(it)).map(|(id, _)| id);
+        let after = |earlier: &Write| {
+            let replaces = |id: &WriteId| self.replaces(&self.all[*id as usize], earlier, health);
+            safe().filter(replaces).last()
+        };
+        if let Some(id) = value {
+            return after(&self.all[id as usize]);
+        }
+        let mut deletions = writes().filter(|(_, it)| it.deletes);
+        let is_deleted = deletions.any(|(_, deletion)| after(deletion).is_none());
+        safe().last().filter(|_| !is_deleted)
+    }
+
+    /// A write, as text.
+    pub(super) fn describe(&self, id: Option<WriteId>) -> String {
+        let Some(id) = id else {
+            return "no value".into();
+        };
+        let write = &self.all[id as usize];
+        let attempts = write.attempts.iter().map(|it| {
+            let acked = it.acked.map(|at| format!(", acked at {at:.3?}"));
+            let (process, sent, acked) = (it.by.0, it.sent, acked.unwrap_or_default());
+            format!("sent to {process:?} at {sent:.3?}{acked}")
+        });
+        let kind = if write.deletes { "deletion" } else { "value" };
+        format!("{kind} {id} ({})", attempts.collect::<Vec<_>>().join("; "))
+    }
+}
+
+/// The topics that occur in these bytes. This does not depend on the format of the message.
+fn topics_in(bytes: &[u8]) -> impl Iterator<Item = usize> {
+    let names = bytes.windows(STATE.len() + 2);
+    names.filter(|it| it[0] == b'v').filter_map(topic_index)
+}
