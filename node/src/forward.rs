@@ -79,6 +79,7 @@ mod track;
 
 pub(crate) use acked::MISSED;
 pub use acked::{PublishError, Receipt, message_key};
+pub(crate) use batch::RESENT;
 pub use batch::{Batch, DIRECT, Header};
 pub use catching_up::Page;
 pub use clients::LAST_CLIENT;

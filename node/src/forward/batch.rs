@@ -22,6 +22,10 @@ const BATCH_RECORDS: usize = 4096;
 /// the origin read them.
 pub const DIRECT: u16 = u16::MAX;
 
+/// Set in [`Header::publisher`] by an owner if the record repeats an acked message that is the last
+/// value of its topic. No client has such a number.
+pub(crate) const RESENT: u32 = 1 << 31;
+
 /// Describes a record: neighbouring messages of one publisher and one stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Header {

@@ -59,6 +59,18 @@ impl Latest {
         });
     }
 
+    /// Whether all subscribers of its topic have this value, or no value if it is a deletion.
+    pub(super) fn is_known(&self, message: &[u8]) -> bool {
+        let mut is_known = false;
+        for_each_topic(message, |name, _, last| {
+            is_known = match self.get(name) {
+                Some(value) => value.only_at.is_none() && value.digest == Digest::of(message),
+                None => deletes(&last, message),
+            };
+        });
+        is_known
+    }
+
     /// All subscribers of a topic have this value, or none.
     pub(super) fn set(&mut self, name: &[u8], digest: Option<Digest>) {
         let Some(digest) = digest else {

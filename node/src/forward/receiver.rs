@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::batch::Batch;
+use super::batch::{Batch, RESENT};
 use super::blocked::Blocked;
 use super::catching_up::{self, Page, that_have_read};
 use super::clients::Asked;
@@ -106,8 +106,9 @@ impl Receiver {
         }
         context.clients.record = Some(((origin, partition), header.last()));
         let mut full = Vec::new();
+        let is_resent = header.publisher & RESENT != 0;
         for range in ranges {
-            self.deliver_range(context, kept, (chunk, range.clone()), &mut full)?;
+            self.deliver_range(context, kept, is_resent, (chunk, range.clone()), &mut full)?;
         }
         let run = self.local_run.as_ref();
         let clients = &context.clients;
@@ -118,7 +119,7 @@ impl Receiver {
             full.extend(self.end_run(context, chunk));
         }
         if !full.is_empty() {
-            let publisher = (origin, ClientId(header.publisher));
+            let publisher = (origin, ClientId(header.publisher & !RESENT));
             self.blocked.block(context, publisher, full);
         }
         Ok(())
@@ -128,6 +129,7 @@ impl Receiver {
         &mut self,
         context: &mut Context,
         kept: Option<u16>,
+        is_resent: bool,
         (chunk, range): (&Bytes, Range<usize>),
         full: &mut Vec<Part>,
     ) -> Result<(), FrameError> {
@@ -153,7 +155,10 @@ impl Receiver {
             match mark {
                 Some(Mark::Trace(id)) => trace_delivered(context, id, set),
                 Some(Mark::Acked(key)) => {
-                    if let Some(segment) = self.unmark(context, key, &chunk[span]) {
+                    // This node does not know the id of a value that it has read from a page.
+                    let segment = self.unmark(context, key, &chunk[span]);
+                    let is_read = |it: &Segment| context.refresh.latest.is_known(&it.bytes);
+                    if let Some(segment) = segment.filter(|it| !(is_resent && is_read(it))) {
                         full.extend(put(context, set, kept, segment));
                     } else {
                         context.clients.skip(set);

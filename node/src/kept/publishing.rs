@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use super::log::{Added, Log};
 use super::message::{LastRecord, Message, Record};
 use super::replication::Change;
+use super::values::FirstAttempt;
 use super::{KEPT, Kept};
-use crate::forward::Instance;
+use crate::forward::{Instance, RESENT};
 use crate::output::Inner;
 
 impl Kept {
@@ -86,14 +87,19 @@ impl Kept {
             if entry.logged.first > stored {
                 is_behind |= !self.values.store(record, entry.stamp, self.context.now);
             }
-            // A subscriber that has missed the first attempt would end with this old message.
-            if self.values.is_outdated_resend(record) {
-                entry.skip();
-                continue;
+            let mut header = record.header;
+            match self.values.first_attempt(record) {
+                // A subscriber that has missed the first attempt would end with this old message.
+                Some(FirstAttempt::Outdated) => {
+                    entry.skip();
+                    continue;
+                }
+                Some(FirstAttempt::Current) => header.publisher |= RESENT,
+                None => {}
             }
             self.context.output(Inner::Publish {
                 origin: record.origin,
-                header: record.header,
+                header,
                 body: record.body.0.clone(),
             });
         }

@@ -107,6 +107,15 @@ fn key_of(record: &Record) -> Option<(u128, &[u8])> {
     }
 }
 
+/// The first attempt of a message that was resent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FirstAttempt {
+    /// It is the last message of its topic.
+    Current,
+    /// A later message has followed it.
+    Outdated,
+}
+
 impl Values {
     pub(super) fn set_wall(&mut self, wall: Time, now: Time) {
         self.wall = (wall, now);
@@ -169,17 +178,16 @@ impl Values {
         is_last
     }
 
-    /// Whether a stored record repeats an acked message that is no longer the last of its topic.
-    pub(super) fn is_outdated_resend(&self, record: &Record) -> bool {
-        let Some((key, name)) = key_of(record) else {
-            return false;
-        };
+    /// What has become of the first attempt, if a stored record repeats an acked message.
+    pub(super) fn first_attempt(&self, record: &Record) -> Option<FirstAttempt> {
+        let (key, name) = key_of(record)?;
         let first = self.keys.get(record.partition(), key).map(|it| it.id);
-        let Some(first) = first.filter(|it| *it != (record.origin, record.header.first)) else {
-            return false;
-        };
+        let first = first.filter(|it| *it != (record.origin, record.header.first))?;
         let last = self.topic(name).and_then(|it| it.entries().back());
-        last.is_none_or(|it| it.id() != first)
+        Some(match last.is_some_and(|it| it.id() == first) {
+            true => FirstAttempt::Current,
+            false => FirstAttempt::Outdated,
+        })
     }
 
     fn topic(&self, name: &[u8]) -> Option<&Topic> {
