@@ -142,6 +142,9 @@ fn replicas_in_the_lost_zone_are_found() {
             failing_zones,
         ];
         changes.iter().for_each(|change| change(plan));
+        // A zone must be back before the next one fails.
+        plan.longest_fault = Duration::from_secs(1);
+        plan.trouble = Duration::from_secs(60);
     });
 }
 
