@@ -55,11 +55,7 @@ pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
         let page: Values = http::read(node, &body)?;
         after = page.next;
         all.silent.extend(page.silent);
-        if args.ask.json {
-            all.values.extend(page.values);
-        } else if !page.values.is_empty() {
-            output::print(&lines(&page.values))?;
-        }
+        all.values.extend(page.values);
         if after.is_none() {
             break;
         }
@@ -68,12 +64,15 @@ pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
     all.silent.dedup();
     if args.ask.json {
         output::print(&format!("{}\n", serde_json::to_string(&all)?))?;
+    } else if all.silent.is_empty() {
+        // A reader of these lines could not tell a part from the whole.
+        output::print(&lines(&all.values))?;
     }
     if all.silent.is_empty() {
         return Ok(Outcome::Done);
     }
     let silent = output::printable(&all.silent.join(", "));
-    eprintln!("some topics are missing, because these nodes did not answer: {silent}");
+    eprintln!("some topics are missing, because these nodes did not answer: {silent}; try again");
     Ok(Outcome::Negative)
 }
 

@@ -8,6 +8,7 @@ use axum::http::{Method, StatusCode};
 use axum::response::IntoResponse;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use zmesh_partition::PARTITIONS;
 
 use super::Shared;
 use super::api::{Answer, Asked, Stopping};
@@ -39,7 +40,7 @@ impl ValueQuery {
 #[derive(Serialize, Deserialize)]
 struct Part {
     values: report::Values,
-    /// The partitions that it owns.
+    /// The partitions whose current values it has.
     partitions: PartitionSet,
 }
 
@@ -67,16 +68,20 @@ pub(super) async fn values(State(shared): Asked, Query(query): Query<ValueQuery>
         let (mut answers, mut silent) = (vec![own.values], Vec::new());
         let mut moving = PartitionSet::all();
         moving.subtract(&own.partitions);
+        let mut owned = own.partitions.len();
         for (name, answer) in others {
             match answer {
                 Ok(part) => {
                     moving.subtract(&part.partitions);
+                    owned += part.partitions.len();
                     answers.push(part.values);
                 }
                 Err(_) => silent.push(name),
             }
         }
-        if moving.is_empty() || !silent.is_empty() {
+        // If two nodes own a partition, one of them may have old values.
+        let is_complete = moving.is_empty() && owned == usize::from(PARTITIONS);
+        if is_complete || !silent.is_empty() {
             return Ok(Json(merge(answers, silent, query.limit())).into_response());
         }
         if start.elapsed() >= TIMEOUT {
@@ -118,7 +123,7 @@ async fn here(shared: &Shared, query: &ValueQuery) -> Option<Part> {
     let ask = move |hub: &Hub| {
         hub.input(|core, now| {
             let read = core.read_values(&prefix, after.as_deref(), limit, now);
-            (read, core.kept().owned().clone())
+            (read, core.kept().readable())
         })
     };
     let ((topics, last), partitions) = shared.data.ask(ask).await?;

@@ -39,6 +39,17 @@ impl Kept {
         &self.owned
     }
 
+    /// The partitions whose current values this node has. After a pause or a cut, other nodes may
+    /// have newer ones.
+    pub fn readable(&self) -> PartitionSet {
+        if self.context.mesh.was_isolated(self.context.now) {
+            return PartitionSet::default();
+        }
+        let mut readable = self.owned.clone();
+        readable.subtract(&self.withheld);
+        readable
+    }
+
     /// The kept messages of the topics with a prefix that this node owns, by name: those after a
     /// name, and at most `limit` or some MiB. If there are more, also returns the last name that
     /// was read.
