@@ -65,9 +65,11 @@ pub struct Core {
 impl Core {
     /// Creates a core that knows no other node.
     pub fn new(me: Instance, limits: Limits, now: Time) -> Self {
+        let (mesh, mut router) = (Mesh::new(me), Router::new(me, limits.router, now));
+        router.handle_mesh(&mesh);
         Self {
-            mesh: Mesh::new(me),
-            router: Router::new(me, limits.router, now),
+            mesh,
+            router,
             services: Services::new(me, limits.services),
             queues: Queues::new(me, limits.queues),
             kept: Kept::new(me),

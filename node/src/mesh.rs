@@ -184,6 +184,19 @@ impl Mesh {
         self.is_live(node) && contact.is_none_or(Contact::is_reachable)
     }
 
+    /// Whether a node can get published messages: it is not reported dead, and the link to it has
+    /// not been down for long.
+    pub fn is_linked(&self, node: Instance) -> bool {
+        node == self.me || self.contacts.get(&node).is_some_and(Contact::is_linked)
+    }
+
+    /// The first live node in a partition's row, or else this one. A death is known a little before
+    /// the new ring.
+    pub fn live_owner_of(&self, partition: Partition) -> Instance {
+        let mut owners = self.ring.owners(partition);
+        owners.find(|it| self.is_live(*it)).unwrap_or(self.me)
+    }
+
     /// Whether a node is known to merge copies, and to understand the messages for this.
     pub fn merges(&self, node: Instance) -> bool {
         node == self.me || self.contacts.get(&node).is_some_and(|it| it.merges)

@@ -52,6 +52,7 @@ use self::workers::Workers;
 use crate::config::{ClientRule, ServiceRule, TopicRule};
 use crate::forward::{ClientId, Instance, Page, Ring, Time};
 use crate::kept::PartitionSet;
+use crate::mesh::Mesh;
 pub use crate::output::Output;
 use crate::zmtp::address::Address;
 use crate::zmtp::excess::Excess;
@@ -140,8 +141,15 @@ impl Services {
 
     /// The members or the ring have changed.
     pub fn handle_topology(&mut self, live: HashSet<Instance>, ring: Arc<Ring>, now: Time) {
+        let mut mesh = self.context.mesh.clone();
+        mesh.handle_members(live, ring, now);
+        self.handle_mesh(&mesh, now);
+    }
+
+    /// The knowledge of the other nodes has changed.
+    pub fn handle_mesh(&mut self, mesh: &Mesh, now: Time) {
         self.context.now = now;
-        let Some(gone) = self.context.set_topology(live, ring) else {
+        let Some(gone) = self.context.set_mesh(mesh) else {
             return;
         };
         // First the messages that were never sent, because their requests are not lost.

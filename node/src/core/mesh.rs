@@ -1,7 +1,6 @@
 //! Feeds the [`Mesh`](crate::mesh::Mesh), and passes its changes to the parts of the core.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 
 use super::Core;
 use crate::forward::{Instance, Time, Topology};
@@ -33,6 +32,7 @@ impl Core {
         let returned = returned.filter(|it| self.router.queries().has_member(*it));
         let mut returned: Vec<Instance> = returned.collect();
         returned.sort_unstable();
+        self.router.handle_mesh(&self.mesh);
         self.router.handle_topology(topology, self.now);
         // Other nodes get these requests and tasks instead. If the nodes are alive after all, they
         // must not get them late.
@@ -49,8 +49,7 @@ impl Core {
             return;
         }
         let (mesh, now) = (&self.mesh, self.now);
-        let (live, ring) = (mesh.live().clone(), Arc::clone(mesh.ring()));
-        self.services.handle_topology(live, ring, now);
+        self.services.handle_mesh(mesh, now);
         self.router.handle_mesh(mesh);
         self.queues.handle_mesh(mesh, now);
         self.kept.handle_mesh(mesh, now);

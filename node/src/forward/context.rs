@@ -33,8 +33,8 @@ use crate::output::Output;
 /// How often time-outs are checked; all of them are seconds long.
 pub(super) const TICK: Time = Time::from_millis(250);
 
-/// If this node did not run for this long, it greets all members before it reads publishers.
-pub(super) const PAUSE: Time = Time::from_secs(2);
+/// After a pause of this length, this node greets all members before it reads publishers.
+pub(super) const GREET_AFTER: Time = Time::from_secs(2);
 
 /// The slot of this node itself in `Context::nodes`.
 pub(super) const SELF: Slot = 0;
@@ -63,6 +63,8 @@ pub(super) struct Context {
     pub(super) catching_up: CatchingUp,
     pub(super) refresh: Refresh,
     pub(super) mesh: Mesh,
+    /// A core passes the mesh. A router on its own feeds it with its inputs.
+    pub(super) is_mesh_shared: bool,
     /// Peers whose last batch still refers to the buffer that is being processed.
     open_batches: Vec<Slot>,
     pub(super) partitions: Partitions,
@@ -92,6 +94,7 @@ impl Context {
             catching_up: CatchingUp::default(),
             refresh: Refresh::default(),
             mesh: Mesh::new(me),
+            is_mesh_shared: false,
             open_batches: Vec::new(),
             partitions: Partitions::default(),
             drops: HashMap::default(),
@@ -103,18 +106,31 @@ impl Context {
     /// Sets the time of a new input.
     pub(super) fn at(&mut self, now: Time) -> &mut Self {
         self.now = now;
+        let deadline = self.next_tick;
+        self.feed_mesh(|mesh| mesh.handle_deadline(deadline, now));
         self
+    }
+
+    /// Passes an input to the mesh, unless a core does so.
+    #[inline]
+    pub(super) fn feed_mesh(&mut self, input: impl FnOnce(&mut Mesh)) {
+        if !self.is_mesh_shared {
+            input(&mut self.mesh);
+        }
     }
 
     /// Whether this node did not run for a while, as after a suspend, and has not reacted yet.
     #[inline]
     pub(super) fn has_stood_still(&self) -> bool {
-        self.now.saturating_sub(self.next_tick) >= PAUSE
+        self.pause().is_some_and(|length| length >= GREET_AFTER)
     }
 
-    /// By how much the check of time-outs is late: for so long this node has not run.
-    pub(super) fn late(&self) -> Time {
-        self.now.saturating_sub(self.next_tick)
+    /// The length of a pause of this node since time-outs were last checked.
+    #[inline]
+    pub(super) fn pause(&self) -> Option<Time> {
+        let pause = self.mesh.pause();
+        let pause = pause.filter(|it| it.resumed_at + TICK > self.next_tick);
+        pause.map(|it| it.length)
     }
 
     /// The owner of a partition, or its first usable successor if the link to the owner has been
@@ -123,7 +139,7 @@ impl Context {
         let Some(partition) = Partition::new(partition & !KEPT) else {
             return self.me;
         };
-        let is_usable = |owner| owner == self.me || self.peers.is_usable(owner, self.now);
+        let is_usable = |owner| owner == self.me || self.peers.is_usable(owner, &self.mesh);
         let mut owners = self.ring.owners(partition);
         let first = owners.next().unwrap_or(self.me);
         if is_usable(first) {

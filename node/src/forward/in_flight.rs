@@ -99,8 +99,8 @@ impl InFlight {
 
     fn revise(&mut self, context: &mut Context, partition: u16) {
         let desired = context.owner_of(partition);
-        let (me, now, peers) = (context.me, context.now, &context.peers);
-        let gone = |target| target != me && !peers.is_usable(target, now);
+        let (me, now, peers, mesh) = (context.me, context.now, &context.peers, &context.mesh);
+        let gone = |target| target != me && !peers.is_usable(target, mesh);
         let waited = (now, &mut context.stats.move_times);
         let moved = self
             .outbox

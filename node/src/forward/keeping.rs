@@ -33,6 +33,7 @@ impl Router {
     /// The knowledge of the other nodes has changed.
     pub fn handle_mesh(&mut self, mesh: &Mesh) {
         self.context.mesh.clone_from(mesh);
+        self.context.is_mesh_shared = true;
     }
 
     /// Sends messages that this node owns to all interested nodes. `Inner::Kept` follows when they

@@ -11,6 +11,7 @@ use super::router::Router;
 use super::session::OnAck;
 use super::{Amount, ClientId, Instance, Time};
 use crate::link::wire::Carried;
+use crate::mesh::{LinkEvent, Mesh};
 use crate::output::Output;
 
 /// A peer broke the protocol: its link is closed.
@@ -33,6 +34,8 @@ pub enum BadMessage {
 impl Router {
     /// The link that this node dialed is up.
     pub fn handle_link_up(&mut self, peer: Instance, now: Time) {
+        let up = |mesh: &mut Mesh| mesh.handle_link(peer, LinkEvent::Up, now);
+        self.context.feed_mesh(up);
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         let slot = self.members.meet(context, in_flight, peer);
         context.peers.get_mut(slot).link_up(now);
@@ -45,8 +48,9 @@ impl Router {
     /// The link that this node dialed is down.
     pub fn handle_link_down(&mut self, peer: Instance, now: Time) {
         let context = self.context.at(now);
+        context.feed_mesh(|mesh| mesh.handle_link(peer, LinkEvent::Down, now));
         if let Some(slot) = context.peers.find(peer) {
-            context.peers.get_mut(slot).link_down(now);
+            context.peers.get_mut(slot).up = false;
             context.forget_if_unused(slot);
         }
     }

@@ -12,7 +12,6 @@ impl PeerState {
             &mut self.progress_at,
             &mut self.received_at,
             &mut self.taken_at,
-            &mut self.down_since,
         ] {
             *since = (*since + late).min(now);
         }

@@ -20,7 +20,6 @@ use super::joining::Joining;
 use super::links::BadMessage;
 use super::message::{Message, Named};
 use super::peers::{Slot, Standing};
-use super::refresh::takes_merged;
 use super::session::OnAck;
 use super::topology::Topology;
 use super::{DropReason, Instance, Time};
@@ -234,7 +233,7 @@ impl Members {
             let records = due.done.drain(..count).collect();
             return Some((Message::Done { records }, OnAck::Other));
         }
-        if !due.merged.is_empty() && takes_merged(&context.mesh, instance) {
+        if !due.merged.is_empty() && context.mesh.merges(instance) {
             let partitions = std::mem::take(&mut due.merged);
             return Some((Message::Merged(partitions), OnAck::Other));
         }

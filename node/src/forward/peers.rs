@@ -22,9 +22,7 @@ use super::prefixes::{Prefix, PrefixIndex};
 use super::session::{OnAck, Session};
 use super::{Amount, DropReason, Instance, PeerStats, Time};
 use crate::link::wire::Carried;
-
-/// If the link to a living owner is down for longer, its successor takes over.
-pub(crate) const LINK_TIMEOUT: Time = Time::from_secs(2);
+use crate::mesh::Mesh;
 
 /// Index of a node in the peer table; 0 is this node itself.
 pub(crate) type Slot = u32;
@@ -77,7 +75,6 @@ pub(crate) struct PeerState {
     pub(crate) acked_interest: Option<u64>,
 
     pub(crate) up: bool,
-    pub(crate) down_since: Time,
     pub(crate) session: Session,
     pub(crate) due: Due,
     pub(crate) outgoing: Outgoing,
@@ -190,15 +187,11 @@ impl Peers {
         }
     }
 
-    /// Whether an owner can get messages: it is not considered dead, and its link is up or has not
-    /// been down for long. If the decision was wrong, receivers skip the duplicates from the next
-    /// owner.
-    pub(crate) fn is_usable(&self, instance: Instance, now: Time) -> bool {
+    /// Whether an owner can get messages: it is linked, and has a session. If the decision was
+    /// wrong, receivers skip the duplicates from the next owner.
+    pub(crate) fn is_usable(&self, instance: Instance, mesh: &Mesh) -> bool {
         let peer = self.find(instance).and_then(|slot| self.get(slot));
-        peer.is_some_and(|peer| {
-            let is_down = !peer.up && now.saturating_sub(peer.down_since) >= LINK_TIMEOUT;
-            !peer.ended && peer.standing != Standing::Dead && !is_down
-        })
+        mesh.is_linked(instance) && peer.is_some_and(|it| !it.ended)
     }
 
     /// Adds a peer's prefixes to the index that messages are matched against.
@@ -279,7 +272,6 @@ impl PeerState {
             answered: None,
             acked_interest: None,
             up: false,
-            down_since: now,
             session: Session::new(0),
             due: Due::default(),
             outgoing: Outgoing::default(),
@@ -338,11 +330,6 @@ impl PeerState {
         self.sessions += 1;
         (self.progress_at, self.taken_at) = (now, now);
         self.session.link_up();
-    }
-
-    pub(crate) fn link_down(&mut self, now: Time) {
-        self.up = false;
-        self.down_since = now;
     }
 
     /// Whether it has acked everything.

@@ -24,7 +24,6 @@ use super::system::RESERVED;
 use super::topology::Ring;
 use super::{ClientId, Instance, Time};
 use crate::kept::{FIRST_REFRESH, Fetch, PartitionSet, stem};
-use crate::mesh::Mesh;
 use crate::output::{Inner, Output};
 
 /// About this many bytes of missed values wait for a subscriber at a time.
@@ -218,15 +217,10 @@ fn announce_merged(context: &mut Context) {
     context.refresh.doubt(merged.iter());
     for peer in context.peers.iter_mut().filter(|it| !it.ended) {
         peer.due.merged.extend(merged.iter());
-        if !peer.due.merged.is_empty() && takes_merged(&context.mesh, peer.instance) {
+        if !peer.due.merged.is_empty() && context.mesh.merges(peer.instance) {
             context.outputs.push_back(Output::Link(peer.instance));
         }
     }
-}
-
-/// Whether a node understands the announcement. The mesh only knows the versions of live nodes.
-pub(super) fn takes_merged(mesh: &Mesh, node: Instance) -> bool {
-    mesh.is_live(node) && mesh.merges(node)
 }
 
 /// Chooses the partitions that a subscriber gets next. Returns whether it waits for any.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use zmesh_partition::Table;
 
 use super::catching_up;
-use super::context::{Context, PAUSE, TICK};
+use super::context::{Context, TICK};
 use super::limits::Limits;
 use super::members::Members;
 use super::origin::{Acked, Origin, Waiting};
@@ -18,7 +18,7 @@ use super::queue::Segment;
 use super::receiver::Receiver;
 use super::refresh;
 use super::room::make_room;
-use super::standby::{self, RECHECK_AFTER, Standby};
+use super::standby::{self, Standby};
 use super::subscriptions::Subscriptions;
 use super::system::{self, EVENT_TOPIC};
 use super::topology::{Ring, Topology};
@@ -111,7 +111,10 @@ impl Router {
         } = self;
         let in_flight = &mut origin.in_flight;
         let late = now.saturating_sub(context.next_tick);
-        (context.now, context.next_tick) = (now, now + TICK);
+        let (was_paused, must_greet) =
+            (context.at(now).pause().is_some(), context.has_stood_still());
+        context.feed_mesh(|mesh| mesh.handle_timeout(now));
+        context.next_tick = now + TICK;
         for peer in context.peers.iter_mut() {
             peer.excuse(late, now);
         }
@@ -124,7 +127,7 @@ impl Router {
         context.outputs.extend(changes);
         in_flight.acked.give_up_late(context);
         members.check_sessions(context, in_flight);
-        if late >= PAUSE {
+        if must_greet {
             members
                 .joining
                 .greet_again(context, &mut subscriptions.interest);
@@ -143,7 +146,7 @@ impl Router {
             client.queue.compact();
         }
         receiver.expire(context);
-        standby.handle_tick(context.me, late, now);
+        standby.handle_tick(context.me, was_paused, now);
         self.propagate();
     }
 
@@ -180,6 +183,7 @@ impl Router {
     /// Membership has changed.
     pub fn handle_topology(&mut self, topology: Topology, now: Time) {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
+        context.feed_mesh(|mesh| mesh.handle_topology(&topology, now));
         let before = Arc::clone(&context.ring);
         self.members.handle_topology(context, in_flight, topology);
         self.standby.touch();
@@ -372,7 +376,7 @@ impl Router {
         let is_catching_up = context.catching_up.contains(client);
         let was_full = is_catching_up && !catching_up::has_room(context, client);
         if context.clients.followed.contains(&client) {
-            if context.late() >= RECHECK_AFTER {
+            if context.pause().is_some() {
                 // This node has just stood still: another one may have taken over.
                 return None;
             }

@@ -194,11 +194,11 @@ impl Standby {
         }
     }
 
-    /// Notifies the other nodes that this one is there. If it has not run for a while (`late`), it
-    /// may have been replaced.
-    pub(super) fn handle_tick(&mut self, me: Instance, late: Time, now: Time) {
+    /// Notifies the other nodes that this one is there. If it was paused, it may have been
+    /// replaced.
+    pub(super) fn handle_tick(&mut self, me: Instance, was_paused: bool, now: Time) {
         for named in self.clients.values_mut() {
-            if late >= RECHECK_AFTER {
+            if was_paused {
                 named.recheck(now);
             }
             if named.claim().node == Some(me) {

@@ -6,6 +6,9 @@ use crate::forward::Time;
 /// A node is unreachable when one of its links has been down for this long, or both silent.
 const UNREACHABLE_AFTER: Time = Time::from_secs(5);
 
+/// If this node cannot dial an owner for this long, published messages go to its successor.
+const UNLINKED_AFTER: Time = Time::from_secs(2);
+
 /// Links carry a ping every second. After this much silence, the other node may have declared this
 /// one dead and be about to continue without it.
 const SILENT_AFTER: Time = Time::from_secs(2);
@@ -20,6 +23,9 @@ pub(super) struct Contact {
     /// Since when one of them is down.
     down_since: Option<Time>,
     is_unreachable: bool,
+    /// Since when the link that this node dials is down.
+    dialing_since: Option<Time>,
+    is_unlinked: bool,
     /// When its last bytes arrived.
     heard_at: Option<Time>,
     is_silent: bool,
@@ -40,6 +46,8 @@ impl Contact {
             is_accepted: false,
             down_since: Some(now),
             is_unreachable: false,
+            dialing_since: Some(now),
+            is_unlinked: false,
             heard_at: None,
             is_silent: false,
             is_known: false,
@@ -55,6 +63,10 @@ impl Contact {
 
     pub(super) fn is_reachable(&self) -> bool {
         !self.is_unreachable
+    }
+
+    pub(super) fn is_linked(&self) -> bool {
+        !self.is_dead && !self.is_unlinked
     }
 
     pub(super) fn is_cut_off(&self) -> bool {
@@ -92,13 +104,25 @@ impl Contact {
 
     /// This node did not run for this long, which is not the peer's fault.
     pub(super) fn excuse(&mut self, paused: Time, now: Time) {
-        for since in self.heard_at.iter_mut().chain(&mut self.down_since) {
+        let times = [
+            &mut self.heard_at,
+            &mut self.down_since,
+            &mut self.dialing_since,
+        ];
+        for since in times.into_iter().flatten() {
             *since = (*since + paused).min(now);
         }
     }
 
     fn change(&mut self, now: Time, change: impl FnOnce(&mut Self)) -> bool {
-        let answers = |it: &Self| (it.is_lost(), it.is_cut_off(), it.is_unreachable);
+        let answers = |it: &Self| {
+            (
+                it.is_lost(),
+                it.is_cut_off(),
+                it.is_unreachable,
+                it.is_unlinked,
+            )
+        };
         let (before, was_lost) = (answers(self), self.is_lost());
         change(self);
         let is_down = !self.is_up || !self.is_accepted;
@@ -108,6 +132,8 @@ impl Contact {
         self.is_unreachable = bad_since
             .iter()
             .any(|it| has_lasted(*it, UNREACHABLE_AFTER));
+        self.dialing_since = (!self.is_up).then(|| self.dialing_since.unwrap_or(now));
+        self.is_unlinked = has_lasted(self.dialing_since, UNLINKED_AFTER);
         self.is_silent = has_lasted(self.heard_at, SILENT_AFTER);
         if was_lost && !self.is_lost() {
             self.returned_at = Some(now);

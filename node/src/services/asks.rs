@@ -182,7 +182,7 @@ impl Asks {
         ask.worker = node;
         // The owner may not know yet that the node has gone. But it can also be a new node, so this
         // is not an error.
-        if node.is_some_and(|it| it != context.me && !context.live.contains(&it)) {
+        if node.is_some_and(|it| it != context.me && !context.mesh.live().contains(&it)) {
             self.retry(context, number);
         }
     }

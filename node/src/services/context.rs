@@ -1,17 +1,18 @@
 //! State that the roles share: the other nodes, this node's clients, and the messages for both.
 
-use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
-use zmesh_partition::{Partition, Table};
+use zmesh_partition::Partition;
 
 use super::client::Client;
 use super::links::Links;
 use super::{Code, Message, Output, Relayed, RequestId, Step};
 use crate::config::ServiceRule;
-use crate::forward::{ClientId, Instance, Ring, Time};
+use crate::forward::{ClientId, Instance, Time};
+use crate::mesh::Mesh;
 use crate::siblings::WorkerId;
 use crate::zmtp::address::Address;
 
@@ -54,9 +55,7 @@ pub(super) struct Context {
     pub(super) limits: Limits,
     rules: HashMap<Bytes, ServiceRule>,
     default_rule: ServiceRule,
-    ring: Arc<Ring>,
-    /// The other nodes that are alive.
-    pub(super) live: HashSet<Instance>,
+    pub(super) mesh: Mesh,
     /// The last service that was looked up, and its owner. Many requests in a row are for one
     /// service.
     last_owner: Option<(Bytes, Instance)>,
@@ -81,8 +80,7 @@ impl Context {
             limits,
             rules: HashMap::new(),
             default_rule: ServiceRule::named(""),
-            ring: Arc::new(Ring::new(Table::empty(), HashMap::new())),
-            live: HashSet::new(),
+            mesh: Mesh::new(me),
             last_owner: None,
             owners_since: Time::ZERO,
             clients: HashMap::default(),
@@ -104,33 +102,25 @@ impl Context {
         self.rules.get(service).unwrap_or(&self.default_rule)
     }
 
-    /// Replaces the live nodes and the ring. Returns the nodes that have gone, or `None` if nothing
-    /// has changed.
-    pub(super) fn set_topology(
-        &mut self,
-        live: HashSet<Instance>,
-        ring: Arc<Ring>,
-    ) -> Option<BTreeSet<Instance>> {
-        let is_same_ring = Arc::ptr_eq(&self.ring, &ring);
-        if is_same_ring && self.live == live {
+    /// Replaces the mesh. Returns the nodes that have gone, or `None` if the live nodes and the
+    /// ring are the same.
+    pub(super) fn set_mesh(&mut self, mesh: &Mesh) -> Option<BTreeSet<Instance>> {
+        let before = std::mem::replace(&mut self.mesh, mesh.clone());
+        let is_same_ring = Arc::ptr_eq(before.ring(), mesh.ring());
+        if is_same_ring && before.live() == mesh.live() {
             return None;
         }
-        let gone: BTreeSet<Instance> = self.live.difference(&live).copied().collect();
+        let gone: BTreeSet<Instance> = before.live().difference(mesh.live()).copied().collect();
         if !is_same_ring || !gone.is_empty() {
-            self.ring = ring;
             self.owners_since = self.now;
         }
         self.last_owner = None;
-        self.live = live;
         Some(gone)
     }
 
-    /// The owner of a service, which knows its workers: the first live owner in the ring, because a
-    /// death is known a little before the new ring.
+    /// The owner of a service, which knows its workers.
     pub(super) fn owner_of(&self, service: &[u8]) -> Instance {
-        let mut owners = self.ring.owners(Partition::of_topic(service));
-        let is_live = |node: &Instance| *node == self.me || self.live.contains(node);
-        owners.find(is_live).unwrap_or(self.me)
+        self.mesh.live_owner_of(Partition::of_topic(service))
     }
 
     /// Like [`Context::owner_of`], but remembers the last result.
@@ -150,7 +140,7 @@ impl Context {
     pub(super) fn send(&mut self, to: Instance, message: Message) {
         if to == self.me {
             self.inbox.push_back(message);
-        } else if self.live.contains(&to) {
+        } else if self.mesh.live().contains(&to) {
             match self.is_full(to) {
                 true => self.send_to_full(to, message),
                 false => self.enqueue(to, message),

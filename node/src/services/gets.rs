@@ -179,7 +179,7 @@ impl Gets {
         if open.is_full() {
             return;
         }
-        let nodes = context.live.iter().copied().chain([context.me]);
+        let nodes = context.mesh.live().iter().copied().chain([context.me]);
         let mut last_id = FIRST_GET + self.asked;
         let asked = open.reader.ask(nodes, &mut last_id, context.now);
         self.asked += asked.len() as u64;
@@ -232,7 +232,13 @@ impl Gets {
     /// The members or the ring have changed. Asks the new owners at once for what the former ones
     /// did not send.
     pub(super) fn handle_topology(&mut self, context: &mut Context) {
-        let live = context.live.iter().copied().chain([context.me]).collect();
+        let live = context
+            .mesh
+            .live()
+            .iter()
+            .copied()
+            .chain([context.me])
+            .collect();
         for at in 0..self.open.len() {
             self.open[at].reader.handle_ring(&live);
             self.advance(context, at);

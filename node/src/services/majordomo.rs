@@ -154,7 +154,7 @@ impl Majordomo {
                 }
                 let stays = match is_ready {
                     true => !workers.is_leaving || workers.in_flight_of(client) > 0,
-                    false => !context.live.is_empty(),
+                    false => !context.mesh.live().is_empty(),
                 };
                 if !(is_dismissed || id.is_some() && stays) {
                     self.dismiss(context, workers, client, format);

@@ -343,7 +343,7 @@ impl Pools {
 
     /// Removes the workers and the requests of nodes that have gone.
     fn forget_gone(&mut self, context: &Context) {
-        let is_gone = |node: Instance| node != context.me && !context.live.contains(&node);
+        let is_gone = |node: Instance| node != context.me && !context.mesh.live().contains(&node);
         for pool in self.pools.values_mut() {
             pool.workers.keep_nodes(|node| !is_gone(node));
             pool.queue.retain(|request| {

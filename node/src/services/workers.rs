@@ -360,7 +360,7 @@ impl Workers {
 
     /// Nodes have gone, or services have other owners. Registers the workers with the new owners.
     pub(super) fn handle_topology(&mut self, context: &mut Context) {
-        let live = &context.live;
+        let live = context.mesh.live();
         self.free.0.retain(|(owner, ..), _| live.contains(owner));
         for (client, worker) in &mut self.workers {
             for (service, served) in &mut worker.services {

@@ -268,7 +268,7 @@ impl Named {
             other.has_answered && (is_before || waited >= PRECEDENCE)
         });
         let may = is_known && is_first && !self.is_silent || waited >= ANSWER_TIMEOUT;
-        may && !self.is_leaving && context.late() < RECHECK_AFTER
+        may && !self.is_leaving && context.pause().is_none()
     }
 
     /// Checks whether another node may have taken over without this one knowing.

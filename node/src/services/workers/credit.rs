@@ -22,7 +22,7 @@ impl FreeCredit {
         let owner = served.0;
         if owner == context.me {
             context.send(owner, message(served, 1));
-        } else if context.live.contains(&owner) {
+        } else if context.mesh.live().contains(&owner) {
             *self.0.entry(served).or_default() += 1;
             context.wake_link(owner);
         }

@@ -110,7 +110,7 @@ impl Workers {
         self.answered.note(at, id);
         let client = context.clients.get(&client);
         let sibling = client.and_then(|it| it.siblings.last());
-        match sibling.filter(|(node, _)| context.live.contains(node)) {
+        match sibling.filter(|(node, _)| context.mesh.live().contains(node)) {
             Some((node, worker)) => context.send(node, answered(at, Some(worker), vec![id])),
             None => report_all_answered(context, at, &[id]),
         }
@@ -156,7 +156,7 @@ impl Workers {
         service: &Bytes,
     ) {
         let mut siblings = context.siblings(client).into_iter();
-        if siblings.any(|(node, _)| !context.live.contains(&node)) {
+        if siblings.any(|(node, _)| !context.mesh.live().contains(&node)) {
             let worker = self.workers.get(&client);
             let in_flight = worker.into_iter().flat_map(|it| &it.in_flight);
             let is_late = |it: &InFlight| it.service == *service && it.until <= context.now;
@@ -187,7 +187,7 @@ fn note_sibling(context: &mut Context, client: ClientId, sibling: WorkerId) {
 }
 
 fn report_all_answered(context: &mut Context, at: WorkerId, requests: &[RequestId]) {
-    let others = context.live.iter().filter(|node| **node != at.0);
+    let others = context.mesh.live().iter().filter(|node| **node != at.0);
     for node in others.copied().collect::<BTreeSet<Instance>>() {
         context.send(node, answered(at, None, requests.to_vec()));
     }
