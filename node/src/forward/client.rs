@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use super::held::Held;
 use super::missed::Count;
 use super::queue::Queue;
 use super::slow::Episode;
@@ -62,6 +63,22 @@ impl Client {
             delivered: 0,
             segments: 0,
         }
+    }
+
+    /// Queues a value that it has missed. Returns whether its connection must be woken.
+    pub(super) fn refill(&mut self, held: &Held, stats: &mut Stats, now: Time) -> bool {
+        if self.closing {
+            return false;
+        }
+        let (messages, bytes) = held.size();
+        stats.matched_messages += messages;
+        stats.matched_bytes += bytes as u64;
+        let was_empty = self.queue.is_empty();
+        if was_empty {
+            self.read_at = now;
+        }
+        self.queue.refill(held, now);
+        was_empty
     }
 
     /// Lets the other nodes of a named client know whether it lacks values that this node has

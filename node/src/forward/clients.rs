@@ -260,28 +260,6 @@ impl Clients {
         }
     }
 
-    /// Puts a value that a client has missed into its queue. Returns whether to wake the client.
-    pub(super) fn refill(
-        &mut self,
-        id: ClientId,
-        held: &Held,
-        stats: &mut Stats,
-        now: Time,
-    ) -> bool {
-        let Some(client) = self.clients.get_mut(&id).filter(|it| !it.closing) else {
-            return false;
-        };
-        let (messages, bytes) = held.size();
-        stats.matched_messages += messages;
-        stats.matched_bytes += bytes as u64;
-        let was_empty = client.queue.is_empty();
-        if was_empty {
-            client.read_at = now;
-        }
-        client.queue.refill(held, now);
-        was_empty
-    }
-
     /// Takes the next messages out of a client's queue. Where messages were dropped, it returns a
     /// `$zmesh.dropped` message instead.
     pub(crate) fn pop(&mut self, id: ClientId, stats: &mut Stats, now: Time) -> Option<Taken> {

@@ -320,7 +320,8 @@ fn refill(
                 Held::new(segment, &context.clients.memory, false).of(Some(topic.partition))
             });
             let (stats, now) = (&mut context.stats, context.now);
-            if context.clients.refill(id, held, stats, now) {
+            let client = context.clients.get_mut(id);
+            if client.is_some_and(|it| it.refill(held, stats, now)) {
                 context.outputs.push_back(Output::Client(id));
             }
         }

@@ -198,3 +198,18 @@ fn a_node_that_becomes_the_owner_while_it_answers_has_more() {
     mesh.carry_all();
     assert_eq!(mesh.received(), TOPICS);
 }
+
+#[test]
+fn a_paused_owner_does_not_list_its_values_as_current() {
+    let mut mesh = Nodes::with_values();
+    mesh.pass(Time::from_secs(3));
+    let is_complete = |mesh: &Nodes| {
+        let kept = mesh.nodes[&READER].kept();
+        kept.readable() == *kept.owned()
+    };
+    assert!(is_complete(&mesh));
+    mesh.wait(Time::from_secs(3));
+    assert!(!is_complete(&mesh));
+    mesh.pass(Time::from_secs(3));
+    assert!(is_complete(&mesh));
+}
