@@ -387,7 +387,8 @@ impl Queues {
     /// Tasks that would be lost if the node ended now and had no replica.
     pub fn tasks_left(&self) -> usize {
         let queues = self.owner.queues.values();
-        self.pushes.len() + queues.map(|owned| owned.copy.store.len()).sum::<usize>()
+        let owned: usize = queues.map(|owned| owned.copy.store.len()).sum();
+        self.pushes.len() + owned + self.replicas.tasks_at_risk(&self.context)
     }
 
     /// Handles the messages between the roles of this node.

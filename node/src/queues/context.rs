@@ -20,6 +20,9 @@ pub(super) const HANDOFF_TIMEOUT: Time = Time::from_secs(2);
 /// How many former rings are remembered.
 const MAX_FORMER_RINGS: usize = 8;
 
+/// This many waiting messages show that a link is overloaded or down.
+const LONG_BACKLOG: usize = 1000;
+
 /// The highest number to ack, by node and queue.
 type Acks = BTreeMap<(Instance, Bytes), u64>;
 
@@ -213,8 +216,19 @@ impl Context {
     }
 
     /// Whether messages wait for a node.
-    pub(super) fn is_sending(&self, to: Instance) -> bool {
+    fn is_sending(&self, to: Instance) -> bool {
         self.messages.get(&to).is_some_and(|it| !it.is_empty())
+    }
+
+    /// Whether the link to a node has not taken all parts of hand-offs yet. A repetition would only
+    /// add to its backlog.
+    pub(super) fn is_handing_off(&self, to: Instance) -> bool {
+        let waiting = self.messages.get(&to).into_iter().flatten();
+        let is_part = |it: &Message| matches!(it, Message::Handoff { .. } | Message::Move { .. });
+        // A longer backlog is not searched, because each queue asks several times a second.
+        (0..)
+            .zip(waiting)
+            .any(|(at, it)| at >= LONG_BACKLOG || is_part(it))
     }
 
     pub(super) fn has_messages(&self) -> bool {

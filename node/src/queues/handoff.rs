@@ -73,7 +73,7 @@ impl OwnedQueue {
     pub(super) fn hand_off(&mut self, context: &mut Context) {
         let (to, now, mut patience) = (context.owner_of(&self.name), context.now, REPEAT_AFTER);
         if let Some(handoff) = self.handoff.as_mut().filter(|it| it.to == to) {
-            if context.is_sending(to) {
+            if context.is_handing_off(to) {
                 handoff.progress_at = now;
             }
             match handoff.parts.is_empty() {

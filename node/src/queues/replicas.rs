@@ -57,7 +57,14 @@ impl Replicas {
     pub(super) fn are_released(&self, context: &Context) -> bool {
         let mesh = &context.mesh;
         let mut owners = self.queues.keys().map(|(owner, _)| *owner);
-        !owners.any(|owner| mesh.is_reachable(owner) && mesh.merges(owner))
+        owners.all(|owner| mesh.is_live(owner) && !mesh.merges(owner))
+    }
+
+    /// The number of tasks whose owners cannot be reached, so that these may be their only copies.
+    pub(super) fn tasks_at_risk(&self, context: &Context) -> usize {
+        let replicas = self.queues.iter();
+        let at_risk = replicas.filter(|((owner, _), _)| !context.mesh.is_reachable(*owner));
+        at_risk.map(|(_, it)| it.copy.store.len()).sum()
     }
 
     /// Sends all acks again, because the owner may have missed some with the old link.

@@ -158,6 +158,24 @@ fn a_draining_node_keeps_its_replica_until_the_next_one_is_complete() {
 }
 
 #[test]
+fn a_draining_node_keeps_the_replica_of_an_owner_that_it_cannot_reach() {
+    let (mut net, [owner, next, other]) = with_tasks();
+    let (all, stay) = (net.ids(), without(&net, next));
+    net.nodes.remove(&owner);
+    net.at(next, |it, now| it.handle_link_down(Instance(owner), now));
+    net.view_of(next, &all, &stay);
+    net.pass(seconds(7));
+    let node = &net.nodes[&next];
+    assert!(!node.is_drained() && node.tasks_left() == 10);
+    for node in [next, other] {
+        net.view_of(node, &net.ids(), &BTreeSet::from([other]));
+    }
+    net.pass(seconds(1));
+    assert!(net.nodes[&next].is_drained());
+    assert_eq!(net.nodes[&other].tasks_left(), 10);
+}
+
+#[test]
 fn a_complete_replica_outlasts_two_incomplete_ones() {
     let mut net = Net::new(4, Limits::default());
     let (all, owner) = (net.ids(), owners("jobs", &nodes(4))[0]);
