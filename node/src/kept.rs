@@ -419,5 +419,5 @@ impl Kept {
 fn to_hand_off(logs: &Logs, context: &Context) -> impl Iterator<Item = u16> {
     let logs = context.mine.is_empty().then_some(logs);
     let partitions = logs.into_iter().flat_map(HashMap::keys).copied();
-    partitions.filter(|it| context.heir_of(*it).is_some())
+    partitions.filter(|it| context.heir_of(*it).is_some() || context.is_orphaned(*it))
 }

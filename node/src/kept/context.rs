@@ -122,6 +122,11 @@ impl Context {
         owner.filter(|it| self.live.contains(it) && self.mesh.merges(*it))
     }
 
+    /// Whether a partition's owner has gone, so that the next ring will name another one.
+    pub(super) fn is_orphaned(&self, partition: u16) -> bool {
+        self.orphaned.contains(partition)
+    }
+
     /// The node that stores the replica of a partition of this node.
     pub(super) fn replica_of(&self, partition: u16) -> Option<Instance> {
         let replica = self.mesh.replica_of(Partition::new(partition)?);

@@ -287,18 +287,21 @@ impl PartitionCopy {
             Some((Mark::Trace(_), _)) => return true,
             Some((Mark::Acked(key), _)) => key,
         };
+        let message = plain(&body.slice(last.range()));
+        let Ok(Item::Message(span)) = item_at(&message, 0, WIDEST) else {
+            return true;
+        };
+        let topic = self.topics.get(topic::name_of(&span, &message));
+        let before = topic.and_then(|it| it.entries().back());
         let attempt = Attempt {
             stamp: run.stamp,
             id: (record.origin, run.number),
+            follows: before.map_or(0, |it| it.stamp),
             at: run.clock,
         };
         if !keys.admit(record.partition(), key, attempt) {
             return true;
         }
-        let message = plain(&body.slice(last.range()));
-        let Ok(Item::Message(span)) = item_at(&message, 0, WIDEST) else {
-            return true;
-        };
         let spans = &[span];
         self.store_plain(&Run { spans, ..*run }, &message, rules, index)
     }

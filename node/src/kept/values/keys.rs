@@ -16,6 +16,8 @@ const MOST_KEYS: usize = 1_000_000;
 pub(super) struct Attempt {
     pub(super) stamp: u64,
     pub(super) id: Id,
+    /// The stamp of the topic's last message before it, or 0.
+    pub(super) follows: u64,
     /// When it was stored.
     pub(super) at: Time,
 }
@@ -36,7 +38,7 @@ pub(super) struct Noted {
     /// Whether the key now has this attempt, and did not before.
     pub(super) is_new: bool,
     /// The later one of two attempts for one message.
-    pub(super) duplicate: Option<Id>,
+    pub(super) duplicate: Option<Attempt>,
 }
 
 impl Keys {
@@ -63,7 +65,7 @@ impl Keys {
             }
             Some(known) => {
                 let is_first = rank(&attempt) < rank(known);
-                let later = if is_first { known.id } else { attempt.id };
+                let later = if is_first { *known } else { attempt };
                 (is_first, (known.id != attempt.id).then_some(later))
             }
         };

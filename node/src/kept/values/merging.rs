@@ -1,6 +1,8 @@
 //! Merges two copies of a partition: it unites their entries and their finished ids, and drops the
 //! finished entries. Of the others, each topic keeps those with the latest stamps.
 
+use std::collections::BTreeMap;
+
 use zmesh_partition::Partition;
 
 use super::keys::Attempt;
@@ -17,6 +19,8 @@ struct Merge<'a> {
     finished: &'a Ids,
     /// Later attempts of acked messages.
     duplicates: &'a Ids,
+    /// The stamp of each of them, and that of the message before it.
+    follows: &'a BTreeMap<u64, u64>,
     now: Time,
 }
 
@@ -58,6 +62,7 @@ impl Values {
             number: it.id.1,
             stamp: it.stamp,
             age_ms: age_ms(it.at, now),
+            follows: it.follows,
         });
         let mut keys: Vec<Key> = keys.collect();
         keys.sort_unstable_by_key(|it| (it.stamp, it.key));
@@ -78,13 +83,19 @@ impl Values {
         now: Time,
     ) -> bool {
         other.topics.retain(|it| is_sound(it, partition));
-        let (duplicates, mut is_new) = self.merge_keys(partition, &other.keys, now);
+        let (attempts, mut is_new) = self.merge_keys(partition, &other.keys, now);
+        let mut duplicates = Ids::default();
+        for (origin, number) in attempts.iter().map(|it| it.id) {
+            duplicates.insert(origin, number..=number, clock(now));
+        }
+        let follows = attempts.iter().map(|it| (it.stamp, it.follows)).collect();
         let finished = finished_of(&mut other.finished, now);
         let copy = self.copies.entry(partition).or_default();
         let mut merge = Merge {
             seen: &mut copy.seen,
             finished: &finished,
             duplicates: &duplicates,
+            follows: &follows,
             now,
         };
         // Their ids can also finish entries of topics that they do not have.
@@ -121,19 +132,18 @@ impl Values {
     }
 
     /// Returns the duplicates that the keys reveal, and whether any key is new.
-    fn merge_keys(&mut self, partition: u16, keys: &[Key], now: Time) -> (Ids, bool) {
-        let (mut duplicates, mut is_new) = (Ids::default(), false);
+    fn merge_keys(&mut self, partition: u16, keys: &[Key], now: Time) -> (Vec<Attempt>, bool) {
+        let (mut duplicates, mut is_new) = (Vec::new(), false);
         for it in keys {
             let attempt = Attempt {
                 stamp: it.stamp,
                 id: (it.origin, it.number),
+                follows: it.follows,
                 at: since(it.age_ms, now),
             };
             let noted = self.keys.note(partition, it.key, attempt);
             is_new |= noted.is_new;
-            if let Some((origin, number)) = noted.duplicate {
-                duplicates.insert(origin, number..=number, clock(now));
-            }
+            duplicates.extend(noted.duplicate);
         }
         (duplicates, is_new)
     }
@@ -169,6 +179,15 @@ impl Merge<'_> {
         self.finished.contains(entry.id()) || self.duplicates.contains(entry.id())
     }
 
+    /// The stamp of the message that a duplicate has overwritten, apart from other duplicates.
+    fn overwritten_by(&self, duplicate: &Entry) -> u64 {
+        let mut stamp = duplicate.stamp;
+        while let Some(before) = self.follows.get(&stamp).filter(|it| **it < stamp) {
+            stamp = *before;
+        }
+        if stamp < duplicate.stamp { stamp } else { 0 }
+    }
+
     /// Merges the entries of a topic. Returns whether this has changed it.
     fn topic(&mut self, topic: &mut Topic, other: &TopicEntries, keep: usize) -> bool {
         let ours: Vec<Entry> = topic.entries().iter().cloned().collect();
@@ -191,6 +210,15 @@ impl Merge<'_> {
             let rank = |it: &&Entry| (!self.duplicates.contains(it.id()), it.rank());
             let last = std::cmp::max_by_key(one, other, rank);
             united.push(Entry::stand_in(last.stamp, last.message.clone(), false));
+        }
+        // A duplicate may have overwritten a later message than all that stay. It then takes that
+        // message's place, because the topic must not go back to an older one.
+        let lasts = ours.last().into_iter().chain(theirs.last());
+        for last in lasts.filter(|it| self.duplicates.contains(it.id())) {
+            let stamp = self.overwritten_by(last);
+            if united.iter().all(|it| it.stamp < stamp) && stamp > 0 {
+                united.push(Entry::stand_in(stamp + 1, last.message.clone(), false));
+            }
         }
         // Another member's rule may keep more, and not have arrived yet.
         topic.set(united, keep.max(ours.len()).max(theirs.len()));

@@ -245,6 +245,37 @@ fn two_attempts_on_two_sides_of_a_split_count_as_the_first() {
 }
 
 #[test]
+fn a_topic_does_not_go_back_behind_a_value_that_a_second_attempt_has_overwritten() {
+    for alone in ALL {
+        let mut mesh = Owners::new(3);
+        mesh.split(&[&[alone], &others(alone)]);
+        let owner = owner_in(&others(alone));
+        mesh.publish_acked(owner, (ORIGIN, 1), 1, "");
+        mesh.publish_acked(owner, (ORIGIN, 2), 2, "older");
+        mesh.pass(SECOND);
+        mesh.publish_acked(alone, (OTHER, 1), 3, "newer");
+        mesh.pass(SECOND);
+        mesh.publish_acked(alone, (OTHER, 2), 1, "");
+        let owner = mesh.heal();
+        assert_eq!(mesh.value(owner), None, "node {alone}");
+    }
+}
+
+#[test]
+fn a_draining_node_keeps_its_replica_while_the_ring_names_the_dead_owner() {
+    let mut mesh = Owners::new(3);
+    let [owner, replica] = owners(&ALL);
+    mesh.publish(owner, ORIGIN, 1, "1");
+    mesh.nodes.remove(&owner);
+    for node in others(owner) {
+        mesh.view_of(node, &others(owner)[..], &others(replica)[..]);
+    }
+    (0..3).for_each(|_| mesh.pass(SECOND));
+    let node = &mesh.nodes[&replica];
+    assert!(!node.is_drained() && node.topics_left() == 1);
+}
+
+#[test]
 fn a_message_that_waited_at_a_paused_owner_does_not_return() {
     let mut mesh = Owners::new(3);
     let [owner, next] = owners(&ALL);
