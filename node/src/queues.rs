@@ -14,8 +14,8 @@
 //! - `Workers`, at the worker's node, passes the task to the worker, and reports the outcome to the
 //!   owner. `registering` moves workers to a new owner.
 //!
-//! The owner and the replica each have a `copy` of a queue: its tasks and its finished ids. When two
-//! copies meet, they are merged (`merge`), never replaced.
+//! The owner and the replica each have a `copy` of a queue: its tasks and its finished ids. When
+//! two copies meet, they are merged (`merge`), never replaced.
 //!
 //! The roles only communicate with messages, also within a node. They share only the `Context`.
 

@@ -119,12 +119,7 @@ impl Plan {
         let (seconds, ms) = (Duration::from_secs, Duration::from_millis);
         let (faults, small) = (draw_faults(dice), dice.chance(0.3));
         let policy = dice.pick(&QueuePolicy::ALL.map(|(_, policy)| policy));
-        let latency = [
-            (ms(0), ms(1)),
-            (ms(1), ms(2)),
-            (ms(5), ms(20)),
-            (ms(30), ms(50)),
-        ];
+        let latency = [(0, 1), (1, 2), (5, 20), (30, 50)].map(|(from, to)| (ms(from), ms(to)));
         let connection_budget = dice.pick(&[2000, 30_000, 1 << 22]).unwrap_or(30_000);
         let large = nodes > 20;
         let tasks = if large || dice.chance(0.4) {

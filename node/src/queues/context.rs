@@ -111,8 +111,8 @@ impl Context {
         self.now < last.map_or(Time::ZERO, |(_, until)| *until) + 2 * HANDOFF_TIMEOUT
     }
 
-    /// Whether tasks from a node may have gone to others, too, while they waited during a pause or a
-    /// cut.
+    /// Whether tasks from a node may have gone to others, too, while they waited during a pause or
+    /// a cut.
     pub(super) fn is_in_doubt(&self, from: Instance) -> bool {
         from != self.me && self.mesh.is_in_doubt(from, self.now)
     }

@@ -31,7 +31,7 @@ pub(super) struct Replica {
     /// The last change that is included, and when it came.
     seq: u64,
     changed_at: Time,
-    /// The tasks of the last complete replica, until this one is complete. The owner may die before.
+    /// The tasks of the last complete replica, in case the owner dies before this one is complete.
     former: Option<Store>,
     /// Whether the owner has got an ack for it, if only [`NO_REPLICA`].
     is_reported: bool,
@@ -130,7 +130,7 @@ impl Replicas {
         context.start_ticking();
     }
 
-    /// Removes and returns the replicas of owners that have gone, and have been quiet for this long.
+    /// Removes and returns the replicas of owners that have gone, and been quiet for this long.
     pub(super) fn take_orphans(&mut self, context: &Context, quiet: Time) -> Vec<(Bytes, Replica)> {
         let is_orphan = |(owner, _): &(Instance, Bytes), replica: &mut Replica| {
             !context.mesh.is_live(*owner) && context.now >= replica.changed_at + quiet

@@ -1,4 +1,4 @@
-//! Whole cores that are paused or cut off. Others may have delivered their tasks in the meantime, so
+//! Whole cores that are paused or cut off. Others may have delivered their tasks meanwhile, so
 //! they mark all that they have not written to a worker.
 
 use std::time::Duration;
