@@ -68,7 +68,9 @@ impl World {
             self.run(pause);
             self.start(HostId(host), false);
         }
-        if !self.run_until(START, |world| world.is_one_mesh().is_none()) {
+        // A node accepts clients only when it is ready.
+        let is_ready = |world: &Self| world.ready().len() == world.plan.nodes;
+        if !self.run_until(START, |it| it.is_one_mesh().is_none() && is_ready(it)) {
             let why = self.is_one_mesh().unwrap_or_default();
             self.watch
                 .report(Kind::NotConverged, format!("at the start: {why}"));

@@ -72,7 +72,7 @@ impl Watch {
         let is_repeated = match value {
             Some(id) => !subscriber.seen.insert(id) || self.planted == Some(Planted::RepeatedValue),
             None => {
-                subscriber.deletions[topic] += 1;
+                subscriber.deletions[topic] += usize::from(!is_restored);
                 let writes = self.writes.all.iter();
                 subscriber.deletions[topic]
                     > writes.filter(|it| it.topic == topic && it.deletes).count()
