@@ -173,19 +173,31 @@ impl Writes {
         then: Time,
         health: &Health,
     ) -> Option<WriteId> {
-        let writes = || (0..).zip(&self.all).filter(|(_, it)| it.topic == topic);
-        let is_safe = |it: &Write| !it.may_be_lost && it.acked.is_some_and(|at| at < then);
-        let safe = || writes().filter(|(_, it)| is_safe(it)).map(|(id, _)| id);
-        let after = |earlier: &Write| {
-            let replaces = |id: &WriteId| self.replaces(&self.all[*id as usize], earlier, health);
-            safe().filter(replaces).last()
+        let writes = || self.all.iter().zip(0..self.all.len() as WriteId);
+        let writes = || writes().filter(|(it, _)| it.topic == topic);
+        let after = |earlier: Option<&Write>| {
+            let found = writes().rfind(|(it, _)| {
+                it.acked.is_some_and(|at| at < then && !it.may_be_lost)
+                    && earlier.is_none_or(|earlier| self.replaces(it, earlier, health))
+                    && !writes().any(|(other, _)| self.may_displace(other, it, health))
+            });
+            found.map(|(_, id)| id)
         };
         if let Some(id) = value {
-            return after(&self.all[id as usize]);
+            return after(Some(&self.all[id as usize]));
         }
-        let mut deletions = writes().filter(|(_, it)| it.deletes);
-        let is_deleted = deletions.any(|(_, deletion)| after(deletion).is_none());
-        safe().last().filter(|_| !is_deleted)
+        let mut deletions = writes().filter(|(it, _)| it.deletes);
+        let is_deleted = deletions.any(|(deletion, _)| after(Some(deletion)).is_none());
+        after(None).filter(|_| !is_deleted)
+    }
+
+    /// Whether a write may have lost to the later stamp of a resend, on a side of a network
+    /// partition that did not know the resent id. The merge then drops the resend, too.
+    fn may_displace(&self, resent: &Write, write: &Write, health: &Health) -> bool {
+        resent.sent < write.sent
+            && resent.attempts.len() > 1
+            && self.settled(resent, health) > write.sent
+            && health.was_split(write.sent, write.acked.unwrap_or(write.sent))
     }
 
     /// A write, as text.
