@@ -142,9 +142,11 @@ fn replicas_in_the_lost_zone_are_found() {
             failing_zones,
         ];
         changes.iter().for_each(|change| change(plan));
+        // In this mesh, some queues have their owner and its successor in one zone.
+        (plan.nodes, plan.hosts) = (6, 6);
         // A zone must be back before the next one fails.
         plan.longest_fault = Duration::from_secs(1);
-        plan.trouble = Duration::from_secs(60);
+        plan.trouble = Duration::from_secs(30);
     });
 }
 
