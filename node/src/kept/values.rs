@@ -25,6 +25,7 @@ use super::ids::{Id, Ids};
 use super::message::Record;
 use super::topic::{self, Entry, Topic};
 use crate::config::MAX_KEEP;
+use crate::config::TopicRule;
 use crate::forward::{Mark, Orders, Time, for_each_message, marked, plain};
 use crate::zmtp::frames::{Item, Span, WIDEST, item_at};
 
@@ -88,7 +89,11 @@ struct Run<'a> {
 
 /// How many entries of a topic are kept. Without a rule, all are, because it may be on its way.
 fn keep_of(rules: &mut Orders, name: &[u8]) -> usize {
-    let keep = rules.rule_of(name).map(|rule| rule.keep);
+    keep_in(rules.rule_of(name))
+}
+
+fn keep_in(rule: Option<&TopicRule>) -> usize {
+    let keep = rule.map(|rule| rule.keep);
     keep.filter(|keep| *keep > 0).unwrap_or(MAX_KEEP) as usize
 }
 
@@ -315,7 +320,8 @@ impl PartitionCopy {
         index: &mut Index,
     ) -> bool {
         let name = topic::name_of(&run.spans[0], body);
-        let keep = keep_of(rules, name);
+        let rule = rules.rule_of(name);
+        let (keep, keep_for) = (keep_in(rule), rule.and_then(|it| it.keep_for));
         let deletion = run.spans.iter().rposition(|it| topic::deletes(it, body));
         let first = run.spans.len().saturating_sub(keep);
         let (origin, seen) = (run.record.origin, &self.seen);
@@ -323,6 +329,11 @@ impl PartitionCopy {
             // Another node has chosen the partition, so it can be wrong.
             if topic.is_void() && Partition::of_topic(name).get() != run.record.partition() {
                 return true;
+            }
+            // Expired messages wait for the next search. A new one must not bring them back.
+            let silence = run.clock.saturating_sub(topic.touched);
+            if keep_for.is_some_and(|most| silence >= most) && run.stamp > topic.stamp() {
+                topic.trim(0);
             }
             for (at, span) in run.spans.iter().enumerate().skip(first) {
                 let number = run.number + at as u64;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
+use zmesh_node::config::TopicRule;
 use zmesh_node::forward::{Instance, Time};
 use zmesh_node::kept::{Kept, Message, Output};
 use zmesh_node::output::Inner;
@@ -336,4 +337,21 @@ fn run(seed: u64) {
 #[test]
 fn after_any_views_the_owner_and_its_replica_have_the_only_copies_and_they_are_equal() {
     (0..12).for_each(run);
+}
+
+#[test]
+fn a_new_message_does_not_bring_expired_ones_back() {
+    let mut mesh = Owners::of(1, |kept| {
+        let rule = TopicRule {
+            keep: 2,
+            keep_for: Some(SECOND),
+            ..TopicRule::new("")
+        };
+        kept.handle_rules(&[rule], 1 << 20, super::NOW);
+    });
+    mesh.publish(1, ORIGIN, 1, "expired");
+    // No search for old topics runs in this time.
+    mesh.now += SECOND;
+    mesh.publish(1, ORIGIN, 2, "new");
+    assert_eq!(mesh.values(1), ["new"]);
 }
