@@ -138,8 +138,9 @@ impl QueueOwner {
         }
         let owned = self.open(context, queue);
         owned.take_from_worker(&worker_id, &tasks);
-        if why == FailureKind::Unseen {
-            // The worker's other tasks will be sent back, too.
+        if why == FailureKind::Unseen && from == worker_id.0 {
+            // The worker's other tasks will be sent back, too. A relayed report does not show this,
+            // because it can be older than the worker's registration.
             owned.workers.remove(&worker_id);
         }
         for id in tasks {

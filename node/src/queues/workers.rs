@@ -61,7 +61,12 @@ impl Workers {
         let key = self.changed.range(first..).next();
         let key = key.filter(|key| key.0 == to)?.clone();
         self.changed.remove(&key);
-        Some(Message::Registration(self.registration(key)))
+        let mut registration = self.registration(key);
+        if context.owner_of(&registration.queue) != to {
+            // The queue has moved since. A former owner that has workers cannot finish its drain.
+            registration.credit = 0;
+        }
+        Some(Message::Registration(registration))
     }
 
     pub(super) fn next_done(&self, owner: Instance) -> Option<Key> {

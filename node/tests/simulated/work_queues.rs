@@ -1,5 +1,6 @@
 //! Random pushers and workers. No committed task is lost, and a redelivery has a mark.
 
+mod credit;
 mod cut_off;
 mod merged;
 mod moved;
