@@ -46,7 +46,7 @@ pub(super) struct OwnedQueue {
     pub(super) parts: VecDeque<Part>,
     /// The former owner has handed off everything.
     pub(super) is_handed_off: bool,
-    /// Tasks that workers have failed while the former owner's hand-off was on its way.
+    /// Tasks that workers have failed while a hand-off was on its way.
     pub(super) failed_early: HashSet<TaskId, FixedState>,
     /// The hand-off to the next owner.
     pub(super) handoff: Option<Handoff>,

@@ -126,7 +126,9 @@ impl QueueOwner {
         tasks: Vec<TaskId>,
         (why, reason): (FailureKind, Bytes),
     ) {
-        if let Some(to) = self.next_owner(context, queue, (from, worker_id)) {
+        let is_news = |it: &OwnedQueue| tasks.iter().any(|id| !it.failed_early.contains(id));
+        let next = self.next_owner(context, queue, (from, worker_id), is_news);
+        if let Some(to) = next {
             let message = Message::Failed {
                 queue: queue.clone(),
                 worker: worker_id,
@@ -145,7 +147,7 @@ impl QueueOwner {
         }
         for id in tasks {
             let state = owned.copy.store.state(id);
-            let is_early = state.is_none_or(|it| it == State::Uncommitted);
+            let is_early = next.is_some() || state.is_none_or(|it| it == State::Uncommitted);
             if is_early && owned.failed_early.len() < MAX_FAILED_EARLY {
                 owned.failed_early.insert(id);
             }

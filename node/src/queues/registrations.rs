@@ -196,17 +196,18 @@ impl QueueOwner {
     }
 
     /// The next owner, if it must also learn the outcome of a task, because it may have the task
-    /// before the worker's node knows it. A report is not relayed back to the owner that it came
-    /// from.
+    /// before the worker's node knows it. A relayed report is not sent back, and is only passed on
+    /// if it `is_news` here. Otherwise it would circle among nodes whose rings differ.
     pub(super) fn next_owner(
         &self,
         context: &Context,
         queue: &Bytes,
         (from, worker_id): (Instance, WorkerId),
+        is_news: impl FnOnce(&OwnedQueue) -> bool,
     ) -> Option<Instance> {
-        let handoff = self.queues.get(queue).and_then(|it| it.handoff.as_ref());
-        let to = handoff.map_or_else(|| context.owner_of(queue), |it| it.to);
-        (to != context.me && (to != from || worker_id.0 == from)).then_some(to)
+        let to = Some(context.owner_of(queue)).filter(|to| *to != context.me)?;
+        let passes_on = || to != from && self.queues.get(queue).is_none_or(is_news);
+        (worker_id.0 == from || passes_on()).then_some(to)
     }
 
     /// A worker's node or a former owner reports that the worker has done some tasks.
@@ -218,7 +219,8 @@ impl QueueOwner {
         worker_id: WorkerId,
         tasks: Vec<TaskId>,
     ) {
-        if let Some(to) = self.next_owner(context, queue, (from, worker_id)) {
+        let is_news = |it: &OwnedQueue| tasks.iter().any(|id| !it.copy.finished.contains(*id));
+        if let Some(to) = self.next_owner(context, queue, (from, worker_id), is_news) {
             let message = Message::Done {
                 queue: queue.clone(),
                 worker: worker_id,

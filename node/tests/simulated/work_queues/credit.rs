@@ -164,20 +164,29 @@ impl Run {
     }
 }
 
+fn three_drain_at_once(seed: u64) {
+    let mut run = Run::new(seed);
+    (0..20).for_each(|_| run.step());
+    run.drain();
+    (0..20).for_each(|_| run.step());
+    // A message whose member is not known waits until its time is over.
+    for _ in 0..400 {
+        run.work(1.0);
+        run.net.pass(STEP);
+    }
+    let counts = (run.received.len() as u128, run.net.tasks());
+    assert_eq!(counts, (run.published, 0));
+    assert!(run.net.nodes.values().all(Queues::is_drained));
+}
+
 #[test]
 fn the_last_member_gets_all_messages_when_the_other_nodes_drain_at_once() {
-    each_seed(|seed| {
-        let mut run = Run::new(seed);
-        (0..20).for_each(|_| run.step());
-        run.drain();
-        (0..20).for_each(|_| run.step());
-        // A message whose member is not known waits until its time is over.
-        for _ in 0..400 {
-            run.work(1.0);
-            run.net.pass(STEP);
-        }
-        let counts = (run.received.len() as u128, run.net.tasks());
-        assert_eq!(counts, (run.published, 0));
-        assert!(run.net.nodes.values().all(Queues::is_drained));
-    });
+    each_seed(three_drain_at_once);
+}
+
+#[test]
+fn reports_do_not_circle_among_nodes_whose_rings_differ() {
+    [422, 951, 1169, 1481]
+        .into_iter()
+        .for_each(three_drain_at_once);
 }
