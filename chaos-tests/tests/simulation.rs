@@ -46,12 +46,14 @@ fn no_fixed_seed_has_violations() {
 }
 
 /// Seeds that once had violations, with the cause.
-const FAILED_BEFORE: [(u64, &str); 21] = [
+const FAILED_BEFORE: [(u64, &str); 24] = [
     (90, "the owner of kept messages had lost some"),
     (
         208,
         "a node had not received the groups since its last session",
     ),
+    (1013, "a resent value reached a subscriber that had read it"),
+    (1057, "a dropped resend had overwritten a later value"),
     (5294, "the last member of a group was at a node that left"),
     (20_000_987, "its node left, too"),
     (31_000_037, "the session with that node ended"),
@@ -95,6 +97,7 @@ const FAILED_BEFORE: [(u64, &str); 21] = [
         "a group's messages had moved to a shorter prefix",
     ),
     (92_003_609, "a queue was forgotten before a part was acked"),
+    (122_600_013, "a value was resent after its copies were lost"),
     (300_000_054, "a new owner stored kept messages again"),
     (
         506_000_070,

@@ -160,11 +160,13 @@ impl Dial {
 }
 
 impl super::Links {
-    /// Whether the link to a peer is up, and the peer has answered the last ping.
+    /// Whether both links to a peer are up, and have carried its last ping. After packet loss, one
+    /// direction of a connection can stall for seconds.
     pub fn works(&self, peer: Instance, now: Time) -> bool {
-        self.dials.get(&peer).is_some_and(|dial| match &dial.wire {
-            Wire::Up(carrying) => now <= carrying.received_at + PING_EVERY * 3 / 2,
-            _ => false,
-        })
+        let is_recent = |it: &Carrying| now <= it.received_at + PING_EVERY * 3 / 2;
+        let dialed = self.dials.get(&peer).map(|dial| &dial.wire);
+        let accepted = self.current.get(&peer).and_then(|it| self.accepted.get(it));
+        matches!(dialed, Some(Wire::Up(carrying)) if is_recent(carrying))
+            && accepted.is_some_and(|it| is_recent(&it.carrying))
     }
 }

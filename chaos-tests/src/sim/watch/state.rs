@@ -83,7 +83,9 @@ impl Watch {
             let text = format!("the new subscriber {reader:?} got a deletion of {}", name());
             self.report(Kind::ShownDeletion, text);
         }
-        if is_repeated && !is_restored {
+        // A resend counts as a new message at an owner that cannot know its id.
+        let is_new = value.is_some_and(|id| self.writes.may_be_stored_twice(id, &self.health));
+        if is_repeated && !is_restored && !is_new {
             let value = self.writes.describe(value);
             let text = format!("{reader:?} got {value} on {} twice", name());
             self.report(Kind::RepeatedValue, text);

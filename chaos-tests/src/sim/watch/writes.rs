@@ -41,6 +41,18 @@ struct Attempt {
     acked: Option<Time>,
 }
 
+impl Write {
+    /// The attempts that may reach an owner which cannot know of the other ones.
+    fn unrecognized(&self, health: &Health) -> impl Iterator<Item = &Attempt> {
+        self.attempts.iter().filter(|it| {
+            let until = it.acked.unwrap_or(it.sent + TRANSIT);
+            let is_late = self.acked.is_some_and(|at| at < it.sent);
+            let from = if is_late { it.sent } else { self.sent };
+            self.attempts.len() > 1 && (self.may_be_lost || health.was_split(from, until))
+        })
+    }
+}
+
 /// All writes of a run.
 #[derive(Debug, Default)]
 pub struct Writes {
@@ -143,16 +155,15 @@ impl Writes {
         }
     }
 
+    /// Whether two owners may each take an attempt of this write for the first one.
+    pub(super) fn may_be_stored_twice(&self, id: WriteId, health: &Health) -> bool {
+        self.all[id as usize].unrecognized(health).next().is_some()
+    }
+
     /// The last time at which a write may get its stamp. A resend changes nothing, unless it
     /// reaches a node that cannot know the id.
     fn settled(&self, write: &Write, health: &Health) -> Time {
-        let unknown = write.attempts.iter().filter(|it| {
-            let until = it.acked.unwrap_or(it.sent + TRANSIT);
-            let is_resent = write.attempts.len() > 1;
-            let is_late = write.acked.is_some_and(|at| at < it.sent);
-            let from = if is_late { it.sent } else { write.sent };
-            is_resent && (write.may_be_lost || health.was_split(from, until))
-        });
+        let unknown = write.unrecognized(health);
         let ends = unknown.map(|it| it.acked).chain([write.acked]);
         let ends = ends.map(|at| at.unwrap_or(Time::MAX));
         ends.max().unwrap_or(Time::MAX)
@@ -173,31 +184,19 @@ impl Writes {
         then: Time,
         health: &Health,
     ) -> Option<WriteId> {
-        let writes = || self.all.iter().zip(0..self.all.len() as WriteId);
-        let writes = || writes().filter(|(it, _)| it.topic == topic);
-        let after = |earlier: Option<&Write>| {
-            let found = writes().rfind(|(it, _)| {
-                it.acked.is_some_and(|at| at < then && !it.may_be_lost)
-                    && earlier.is_none_or(|earlier| self.replaces(it, earlier, health))
-                    && !writes().any(|(other, _)| self.may_displace(other, it, health))
-            });
-            found.map(|(_, id)| id)
+        let writes = || (0..).zip(&self.all).filter(|(_, it)| it.topic == topic);
+        let is_safe = |it: &Write| !it.may_be_lost && it.acked.is_some_and(|at| at < then);
+        let safe = || writes().filter(|(_, it)| is_safe(it)).map(|(id, _)| id);
+        let after = |earlier: &Write| {
+            let replaces = |id: &WriteId| self.replaces(&self.all[*id as usize], earlier, health);
+            safe().filter(replaces).last()
         };
         if let Some(id) = value {
-            return after(Some(&self.all[id as usize]));
+            return after(&self.all[id as usize]);
         }
-        let mut deletions = writes().filter(|(it, _)| it.deletes);
-        let is_deleted = deletions.any(|(deletion, _)| after(Some(deletion)).is_none());
-        after(None).filter(|_| !is_deleted)
-    }
-
-    /// Whether a write may have lost to the later stamp of a resend, on a side of a network
-    /// partition that did not know the resent id. The merge then drops the resend, too.
-    fn may_displace(&self, resent: &Write, write: &Write, health: &Health) -> bool {
-        resent.sent < write.sent
-            && resent.attempts.len() > 1
-            && self.settled(resent, health) > write.sent
-            && health.was_split(write.sent, write.acked.unwrap_or(write.sent))
+        let mut deletions = writes().filter(|(_, it)| it.deletes);
+        let is_deleted = deletions.any(|(_, deletion)| after(deletion).is_none());
+        safe().last().filter(|_| !is_deleted)
     }
 
     /// A write, as text.
