@@ -67,10 +67,12 @@ impl Watch {
         let (received, [publisher, number]) = (&mut topics[topic], value);
         let last = received.numbers.insert(publisher, number);
         let is_repeated = self.planted == Some(Planted::OldValue) && number % 16 == 3;
-        // After a network partition, the subscriber may have got a losing value in between.
+        // After a network partition, the subscriber may have got a losing value in between. It
+        // also returns to an older value if all copies of the newer ones are lost.
         let read_at = std::mem::replace(&mut received.read_at, self.now);
+        let may_go_back = self.writes.do_clocks_differ() || self.health.was_exposed_since(read_at);
         let is_restored = received.last != Some(value)
-            && (last == Some(number) || self.writes.do_clocks_differ())
+            && (last == Some(number) || may_go_back)
             && self.health.was_split(read_at, self.now);
         let is_old = last.is_some_and(|last| last >= number) && !is_restored || is_repeated;
         if !(self.planted == Some(Planted::MissedValue) && reader.1.0.is_multiple_of(2)) {
