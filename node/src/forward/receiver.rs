@@ -157,6 +157,10 @@ impl Receiver {
                 Some(Mark::Acked(key)) => {
                     // This node does not know the id of a value that it has read from a page.
                     let segment = self.unmark(context, key, &chunk[span]);
+                    if segment.is_none() && !is_resent {
+                        // The owner has taken a resend for a new value, so subscribers may lack it.
+                        context.refresh.doubt(kept.into_iter());
+                    }
                     let is_read = |it: &Segment| context.refresh.latest.is_known(&it.bytes);
                     if let Some(segment) = segment.filter(|it| !(is_resent && is_read(it))) {
                         full.extend(put(context, set, kept, segment));
