@@ -147,7 +147,7 @@ impl Core {
             Input::LinkAccepted(peer) => self.router.handle_accepted(peer, now),
             Input::LinkClosed(peer) => self.router.handle_accepted_closed(peer),
             Input::LinkAlive(peer) => self.router.handle_link_alive(peer, now),
-            Input::LinkHeard(_) => {}
+            Input::LinkHeard(_) | Input::LinkReceived(_) => {}
             Input::LinkWritten(peer) => self.router.handle_progress(peer, now),
             Input::LinkTook(peer, others) => self.router.handle_given(peer, others),
             Input::ClientOpened(client, kind) => self.open_client(client, kind),

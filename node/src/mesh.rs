@@ -45,6 +45,8 @@ pub enum LinkEvent {
     Closed,
     /// Bytes have arrived on one of the links.
     Heard,
+    /// Bytes have arrived on the link that the peer dialed, which carries its messages.
+    Received,
 }
 
 /// The last time that this node did not run.
@@ -257,6 +259,12 @@ impl Mesh {
     pub fn is_in_doubt(&self, node: Instance, now: Time) -> bool {
         let contact = self.contacts.get(&node);
         self.was_paused(now) || contact.is_some_and(|it| it.was_cut_off(now))
+    }
+
+    /// Whether the link from a node has just continued after a stall, so that its messages are old.
+    pub fn is_delayed(&self, node: Instance, now: Time) -> bool {
+        let contact = self.contacts.get(&node);
+        contact.is_some_and(|it| it.was_stalled(now))
     }
 
     /// Whether this node was paused, or cut off from all others, so recently that its copies may be

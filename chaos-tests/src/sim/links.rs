@@ -158,8 +158,9 @@ impl Links {
 
     /// Accepts the connection of another node.
     pub fn accept(&mut self, end: End, now: Time) {
+        let stream = Stream::new(end, LIMITS);
         let accepted = Accepted {
-            carrying: Carrying::new(Stream::new(end, LIMITS), self.quiet, now),
+            carrying: Carrying::new(stream, self.quiet, Input::LinkReceived, now),
             peer: None,
             security: match self.guard.is_closed() {
                 true => Accepting::Nothing,

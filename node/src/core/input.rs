@@ -89,8 +89,10 @@ pub enum Input<'a> {
 
     /// The wall clock, as the time since 1970. Pass it at the start, and with each timeout.
     Clock(Duration),
-    /// Bytes have arrived on a link to or from the peer, if only a ping.
+    /// Bytes have arrived on the link that this node dialed, if only a ping.
     LinkHeard(Instance),
+    /// Bytes have arrived on the link that the peer dialed, if only a ping.
+    LinkReceived(Instance),
 }
 
 impl Input<'_> {
@@ -103,6 +105,7 @@ impl Input<'_> {
             Self::LinkAccepted(peer) => Some((peer, LinkEvent::Accepted)),
             Self::LinkClosed(peer) => Some((peer, LinkEvent::Closed)),
             Self::LinkHeard(peer) => Some((peer, LinkEvent::Heard)),
+            Self::LinkReceived(peer) => Some((peer, LinkEvent::Received)),
             _ => None,
         }
     }

@@ -300,9 +300,9 @@ impl<'a> Link<'a> {
             match read {
                 Read::Blocked => return Ok(()),
                 Read::Closed => return Err(LinkError::Closed),
-                Read::More => self.note_received(peer, handle),
+                Read::More => self.note_received(peer, side, handle),
                 Read::Data(data) => {
-                    self.note_received(peer, handle);
+                    self.note_received(peer, side, handle);
                     self.unreplied += data.len();
                     self.scan(data)?;
                     handle.rtt.set(self.ponged);
@@ -319,10 +319,13 @@ impl<'a> Link<'a> {
         }
     }
 
-    fn note_received(&mut self, peer: Instance, handle: &Handle) {
+    fn note_received(&mut self, peer: Instance, side: Side, handle: &Handle) {
         self.received_at = Instant::now();
         handle.received_at.set(self.hub.now());
-        self.hub.handle(Input::LinkHeard(peer));
+        self.hub.handle(match side {
+            Side::Dialed => Input::LinkHeard(peer),
+            Side::Accepted => Input::LinkReceived(peer),
+        });
     }
 
     fn scan(&mut self, data: BytesMut) -> Result<(), LinkError> {

@@ -36,6 +36,10 @@ pub(super) struct Contact {
     is_refused: bool,
     /// When the last cut ended.
     returned_at: Option<Time>,
+    /// When the last bytes arrived on the link that it dials, and when that link last continued
+    /// after a stall.
+    received_at: Option<Time>,
+    continued_at: Option<Time>,
 }
 
 impl Contact {
@@ -54,6 +58,8 @@ impl Contact {
             is_dead: false,
             is_refused: false,
             returned_at: None,
+            received_at: None,
+            continued_at: None,
         }
     }
 
@@ -78,6 +84,10 @@ impl Contact {
         self.is_lost() || self.returned_at.is_some_and(|at| now < at + DOUBT)
     }
 
+    pub(super) fn was_stalled(&self, now: Time) -> bool {
+        self.continued_at.is_some_and(|at| now < at + DOUBT)
+    }
+
     fn is_lost(&self) -> bool {
         self.is_silent || self.is_dead
     }
@@ -95,6 +105,13 @@ impl Contact {
             LinkEvent::Accepted => it.is_accepted = true,
             LinkEvent::Closed => it.is_accepted = false,
             LinkEvent::Heard => it.heard_at = Some(now),
+            LinkEvent::Received => {
+                it.heard_at = Some(now);
+                let before = it.received_at.replace(now);
+                if before.is_some_and(|at| now >= at + SILENT_AFTER) {
+                    it.continued_at = Some(now);
+                }
+            }
         })
     }
 
@@ -121,6 +138,7 @@ impl Contact {
                 it.is_cut_off(),
                 it.is_unreachable,
                 it.is_unlinked,
+                it.continued_at,
             )
         };
         let (before, was_lost) = (answers(self), self.is_lost());

@@ -114,7 +114,8 @@ impl Context {
     /// Whether tasks from a node may have gone to others, too, while they waited during a pause or
     /// a cut.
     pub(super) fn is_in_doubt(&self, from: Instance) -> bool {
-        from != self.me && self.mesh.is_in_doubt(from, self.now)
+        let (mesh, now) = (&self.mesh, self.now);
+        from != self.me && (mesh.is_in_doubt(from, now) || mesh.is_delayed(from, now))
     }
 
     pub(super) fn owner_of(&self, queue: &[u8]) -> Instance {

@@ -26,12 +26,17 @@ pub(super) struct Carrying {
     pub(super) replied_at: Time,
     /// Whether pings that cannot fail are skipped.
     quiet: bool,
+    /// What the core is told when bytes arrive.
+    input: Arrival,
 }
 
+type Arrival = fn(Instance) -> Input<'static>;
+
 impl Carrying {
-    pub(super) fn new(stream: Stream, quiet: bool, now: Time) -> Self {
+    pub(super) fn new(stream: Stream, quiet: bool, input: Arrival, now: Time) -> Self {
         Self {
             quiet,
+            input,
             stream,
             heard: now,
             received_at: now,
@@ -57,7 +62,7 @@ impl Carrying {
             (self.heard, self.received_at) = (now, now);
             self.unreplied += taken;
             if let Some(peer) = peer {
-                core.handle(Input::LinkHeard(peer), now);
+                core.handle((self.input)(peer), now);
             }
         }
         Some(items)
@@ -117,7 +122,7 @@ impl Carrying {
             && outside.exchange(self.stream.end, bytes, false)
         {
             (self.heard, self.received_at) = (now, now);
-            return core.handle(Input::LinkHeard(peer), now);
+            return core.handle((self.input)(peer), now);
         }
         if self.stream.has_room() {
             self.stream.queue(ping);

@@ -110,7 +110,9 @@ impl Dial {
             }
             (self.pause, self.plain) = (FIRST_PAUSE, false);
             self.wire = match std::mem::replace(&mut self.wire, Wire::Pause(now)) {
-                Wire::Greeting(stream, _) => Wire::Up(Carrying::new(stream, quiet, now)),
+                Wire::Greeting(stream, _) => {
+                    Wire::Up(Carrying::new(stream, quiet, Input::LinkHeard, now))
+                }
                 other => other,
             };
             core.handle(Input::LinkUp(instance), now);
@@ -168,5 +170,11 @@ impl super::Links {
         let accepted = self.current.get(&peer).and_then(|it| self.accepted.get(it));
         matches!(dialed, Some(Wire::Up(carrying)) if is_recent(carrying))
             && accepted.is_some_and(|it| is_recent(&it.carrying))
+    }
+
+    /// Whether pings arrive on the link that a peer dialed. One direction can stall on its own.
+    pub fn receives(&self, peer: Instance, now: Time) -> bool {
+        let mut links = self.accepted.values().filter(|it| it.peer == Some(peer));
+        links.any(|it| now <= it.carrying.received_at + PING_EVERY * 3 / 2)
     }
 }

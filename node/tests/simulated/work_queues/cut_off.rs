@@ -88,3 +88,16 @@ fn tasks_that_wait_for_a_worker_or_on_a_link_are_marked_after_a_pause_or_a_cut()
         assert_eq!(marks(&mut mesh, other), [false], "a new task");
     }
 }
+
+#[test]
+fn tasks_are_marked_after_a_stall_of_the_link_that_carries_them() {
+    let (mut mesh, [owner, _, other]) = with_tasks();
+    mesh.input(other, Input::LinkReceived(Instance(owner)));
+    mesh.separated.insert((owner, other));
+    work(&mut mesh, other);
+    // The other link between the two nodes still answers pings.
+    mesh.pass(Duration::from_secs(3));
+    mesh.separated.clear();
+    mesh.input(other, Input::LinkReceived(Instance(owner)));
+    assert_eq!(marks(&mut mesh, other), [true; 3]);
+}
