@@ -1,5 +1,8 @@
 //! Subscribers whose node joins, or returns after a cut.
 
+use zmesh_node::core::ClientKind;
+use zmesh_node::forward::ClientId;
+
 use super::{ALL, HERE, Nodes, Settings, Subscriber, TOPICS, state};
 
 /// Longer than a session survives a cut.
@@ -129,4 +132,30 @@ fn new_owners_repeat_no_value() {
     }
     subscriber.check(&state(0..TOPICS, "old"));
     assert_eq!(subscriber.received.len(), TOPICS);
+}
+
+#[test]
+fn a_subscriber_follows_an_owner_that_takes_a_resend_for_a_new_value() {
+    let (mut mesh, mut subscriber) = start();
+    let publisher = ClientId(20);
+    mesh.open(HERE, publisher, ClientKind::Dealer);
+    let publish_acked = |mesh: &mut Nodes| {
+        for topic in (0..TOPICS).map(|it| format!("S.{it}")) {
+            let frames = ["$zmesh.publish", &topic, &topic, "acked"];
+            mesh.send_frames(HERE, publisher, &frames.map(str::as_bytes));
+        }
+        mesh.carry_all();
+    };
+    publish_acked(&mut mesh);
+    subscriber.run(&mut mesh, 1);
+    // This node has delivered all ids, but has no copy of some partitions.
+    ALL[1..].iter().for_each(|it| mesh.crash(*it));
+    mesh.view_of(HERE, &ALL[..1], &ALL[..1]);
+    subscriber.run(&mut mesh, 40);
+    mesh.set(HERE, 0..TOPICS, "new");
+    publish_acked(&mut mesh);
+    subscriber.run(&mut mesh, 15);
+    let current = mesh.current();
+    assert!(current.values().any(|it| it == "acked"), "{current:?}");
+    assert_eq!(subscriber.state, current);
 }
