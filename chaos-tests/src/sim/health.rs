@@ -79,11 +79,9 @@ impl World {
     }
 }
 
-/// Whether a process runs at normal speed, and hears another one on both links.
+/// Whether a process runs at normal speed, and its link to another one works.
 fn hears(process: &Process, other: &Process, now: Time) -> bool {
     let runs = process.frozen_until <= now && process.slowness == Time::ZERO;
     let both = process.data.as_ref().zip(other.data.as_ref());
-    let now = process.clock(now);
-    let links = both.map(|(data, other)| (&data.links, other.me));
-    runs && links.is_some_and(|(links, peer)| links.works(peer, now) && links.receives(peer, now))
+    runs && both.is_some_and(|(data, other)| data.links.works(other.me, process.clock(now)))
 }

@@ -171,10 +171,4 @@ impl super::Links {
         matches!(dialed, Some(Wire::Up(carrying)) if is_recent(carrying))
             && accepted.is_some_and(|it| is_recent(&it.carrying))
     }
-
-    /// Whether pings arrive on the link that a peer dialed. One direction can stall on its own.
-    pub fn receives(&self, peer: Instance, now: Time) -> bool {
-        let mut links = self.accepted.values().filter(|it| it.peer == Some(peer));
-        links.any(|it| now <= it.carrying.received_at + PING_EVERY * 3 / 2)
-    }
 }
