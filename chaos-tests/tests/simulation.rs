@@ -98,7 +98,6 @@ const FAILED_BEFORE: [(u64, &str); 24] = [
     ),
     (92_003_609, "a queue was forgotten before a part was acked"),
     (122_600_013, "a value was resent after its copies were lost"),
-    ("a node skipped a resend that its owner had stored",),
     (300_000_054, "a new owner stored kept messages again"),
     (
         506_000_070,
