@@ -168,7 +168,7 @@ impl Kept {
 
     /// The time of an input.
     fn enter(&mut self, now: Time) {
-        // Without a core, nobody else feeds the mesh.
+        // Without a core, this part feeds the mesh itself.
         if let Some(deadline) = self.next_tick.filter(|at| *at < now) {
             self.context.mesh.handle_deadline(deadline, now);
         }
