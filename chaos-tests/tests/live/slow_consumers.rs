@@ -266,7 +266,8 @@ fn a_full_queue_throttles_only_publishers_of_its_topics() {
     let orders: Vec<zmq::Socket> = (0..3)
         .map(|_| publisher(&context, node.endpoint()))
         .collect();
-    for (socket, number) in orders.iter().flat_map(|it| (0..300).map(move |n| (it, n))) {
+    // Each publisher alone exceeds the socket buffers, so none can finish.
+    for (number, socket) in (0..COUNT).flat_map(|n| orders.iter().map(move |it| (n, it))) {
         let frames = [&b"order.new"[..], &payload(number)];
         socket.send_multipart(frames, 0).unwrap();
     }
@@ -282,7 +283,8 @@ fn a_full_queue_throttles_only_publishers_of_its_topics() {
         let message = receive_data(&prices, TIMEOUT).expect("all prices come");
         assert_eq!(number(&message[1]), expected);
     }
-    assert!(held_back(), "orders wait still");
+    // They continue for a moment whenever the kernel enlarges a buffer.
+    wait::until_true("the orders to wait still", held_back);
 }
 
 #[test]
