@@ -11,6 +11,10 @@ use crate::forward::{Instance, Time};
 /// A question without an answer is repeated after this time, because sessions can end.
 const RETRY_AFTER: Time = Time::from_secs(1);
 
+/// While copies arrive, the answer may be behind them. But they can also be repeated offers, so the
+/// question is repeated after this time, which then doubles.
+const PATIENCE: Time = Time::from_secs(5);
+
 /// Nodes that are silent for this long are cut off from this one, although they are alive. The
 /// partitions cannot wait for them.
 const CUT_OFF: Time = Time::from_secs(20);
@@ -29,7 +33,8 @@ pub(super) struct Claims {
     waiting: BTreeSet<Instance>,
     asked_at: Time,
     /// When the last part of an answer arrived.
-    pub(super) received_at: Time,
+    received_at: Time,
+    patience: Time,
     refused: PartitionSet,
     /// Records for partitions that this node does not own yet, by origin, partition and number. An
     /// origin can send them several times.
@@ -46,7 +51,7 @@ impl Claims {
         self.partitions = partitions;
         self.refused = PartitionSet::default();
         self.waiting = context.live.iter().copied().collect();
-        self.received_at = context.now;
+        (self.received_at, self.patience) = (context.now, PATIENCE);
         self.ask(context);
     }
 
@@ -71,6 +76,16 @@ impl Claims {
         let last = self.asked_at.max(self.received_at);
         if context.now.saturating_sub(last) >= RETRY_AFTER {
             self.ask(context);
+        } else if context.now.saturating_sub(self.asked_at) >= self.patience {
+            self.patience = self.patience.saturating_mul(2);
+            self.ask(context);
+        }
+    }
+
+    /// A node has sent a part of its copy.
+    pub(super) fn note_part(&mut self, from: Instance, now: Time) {
+        if self.waiting.contains(&from) {
+            self.received_at = now;
         }
     }
 

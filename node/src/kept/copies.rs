@@ -68,7 +68,7 @@ impl Kept {
     pub(super) fn handle_part(&mut self, from: Instance, mut part: Part, is_converted: bool) {
         let (partition, offer, end) = (part.partition, part.offer, part.end.take());
         match offer {
-            Some(_) => self.claims.received_at = self.context.now,
+            Some(_) => self.claims.note_part(from, self.context.now),
             None => self.offers.note_part(from, self.context.now),
         }
         self.incoming.add(from, part);

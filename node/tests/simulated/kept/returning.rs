@@ -121,7 +121,7 @@ fn an_owner_waits_for_its_only_peer_rather_than_publish_alone() {
 }
 
 #[test]
-fn a_claim_is_not_repeated_while_its_answer_arrives() {
+fn a_claim_is_repeated_less_and_less_often_while_copies_arrive() {
     let mut mesh = Owners::new(2);
     mesh.start(3);
     mesh.separated.extend([(3, 1), (3, 2)]);
@@ -134,7 +134,7 @@ fn a_claim_is_not_repeated_while_its_answer_arrives() {
             .count()
     };
     assert!(claims(&mut mesh) > 0);
-    for part in 0..5 {
+    for part in 0..20 {
         mesh.now += Time::from_millis(900);
         let state = State {
             partition: 0,
@@ -148,7 +148,8 @@ fn a_claim_is_not_repeated_while_its_answer_arrives() {
         let kept = mesh.nodes.get_mut(&3).expect("it lives");
         kept.handle_message(Instance(1), Message::State(state), now);
         kept.handle_timeout(now);
-        assert_eq!(claims(&mut mesh), 0, "part {part}");
+        let expected = usize::from([5, 17].contains(&part));
+        assert_eq!(claims(&mut mesh), expected, "part {part}");
     }
     mesh.now += Time::from_secs(1);
     mesh.at(3, Kept::handle_timeout);
