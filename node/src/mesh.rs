@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use zmesh_partition::{Partition, Table};
 
-use self::contact::Contact;
+use self::contact::{Contact, SILENT_AFTER};
 use self::placement::Sites;
 use crate::forward::{Instance, Ring, Time, Topology};
 
@@ -70,6 +70,8 @@ pub struct Mesh {
     /// Live nodes, nodes that are reported dead, and nodes with a link.
     contacts: BTreeMap<Instance, Contact>,
     pause: Option<Pause>,
+    /// Until when copies count as out of reach.
+    lacks_until: Time,
     is_changed: bool,
 }
 
@@ -84,6 +86,7 @@ impl Mesh {
             sites: Arc::default(),
             contacts: BTreeMap::new(),
             pause: None,
+            lacks_until: Time::ZERO,
             is_changed: false,
         }
     }
@@ -98,6 +101,9 @@ impl Mesh {
         }
         let live = peers.map(|it| (it.instance, it.protocol)).collect();
         self.set_members(live, &topology.dead, Arc::clone(&topology.ring), now);
+        for (peer, contact) in &mut self.contacts {
+            contact.site = self.sites.of_peer(*peer).or(contact.site.take());
+        }
     }
 
     /// Like [`Mesh::handle_topology`], for nodes without zones or hosts. Missing ones have ended.
@@ -153,6 +159,12 @@ impl Mesh {
         for contact in self.contacts.values_mut() {
             self.is_changed |= contact.check(now);
         }
+        // Copies that return need a moment to reach their owners.
+        let until = match self.has_lost_pair(now) {
+            true => Time::MAX,
+            false => self.lacks_until.min(now + DOUBT),
+        };
+        self.is_changed |= std::mem::replace(&mut self.lacks_until, until) != until;
     }
 
     /// Whether an answer has changed since the last call.
@@ -263,8 +275,28 @@ impl Mesh {
 
     /// Whether the link from a node has just continued after a stall, so that its messages are old.
     pub fn is_delayed(&self, node: Instance, now: Time) -> bool {
-        let contact = self.contacts.get(&node);
-        contact.is_some_and(|it| it.was_stalled(now))
+        self.stall_of(node, now) >= Some(SILENT_AFTER)
+    }
+
+    /// For how long the link from a node has stalled, if it has just continued.
+    pub fn stall_of(&self, node: Instance, now: Time) -> Option<Time> {
+        self.contacts.get(&node)?.stall(now)
+    }
+
+    /// Whether both copies of a partition may be out of reach.
+    pub fn lacks_copies(&self, now: Time) -> bool {
+        now < self.lacks_until || self.has_lost_pair(now)
+    }
+
+    /// Whether two nodes that can have both copies went at about the same time, and one of them may
+    /// return.
+    fn has_lost_pair(&self, now: Time) -> bool {
+        let contacts = || self.contacts.iter();
+        let mut lost = contacts().filter(|(_, it)| it.may_return(now));
+        lost.any(|(node, one)| {
+            let mut others = contacts().filter(|it| it.0 != node && one.died_with(it.1));
+            others.any(|(_, other)| self.sites.may_share(&one.site, &other.site))
+        })
     }
 
     /// Whether this node was paused, or cut off from all others, so recently that its copies may be

@@ -85,7 +85,8 @@ pub(super) async fn values(State(shared): Asked, Query(query): Query<ValueQuery>
             return Ok(Json(merge(answers, silent, query.limit())).into_response());
         }
         if start.elapsed() >= TIMEOUT {
-            let text = "some topics are moving to another node: try again\n";
+            let text = "some topics are moving to another node, or their nodes are cut off: \
+                        try again\n";
             return Ok((StatusCode::SERVICE_UNAVAILABLE, text).into_response());
         }
         tokio::time::sleep(READ_TICK).await;

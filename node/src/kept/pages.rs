@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use zmesh_partition::Partition;
 
 use super::message::Fetch;
-use super::{KEPT, Kept, Output, PartitionSet, is_refresh};
+use super::{FIRST_GET, KEPT, Kept, Output, PartitionSet, is_refresh};
 use crate::forward::{Batch, Header, Instance, Page, Time};
 use crate::output::Inner;
 
@@ -40,9 +40,10 @@ impl Kept {
     }
 
     /// The partitions whose current values this node has. After a pause or a cut, other nodes may
-    /// have newer ones.
+    /// have newer ones, or the only ones.
     pub fn readable(&self) -> PartitionSet {
-        if self.context.mesh.was_isolated(self.context.now) {
+        let (mesh, now) = (&self.context.mesh, self.context.now);
+        if mesh.was_isolated(now) || mesh.lacks_copies(now) {
             return PartitionSet::default();
         }
         let mut readable = self.owned.clone();
@@ -83,6 +84,10 @@ impl Kept {
     /// A node asks for kept messages.
     pub fn handle_fetch(&mut self, from: Instance, fetch: &Fetch) {
         self.activate();
+        // A get must be complete or fail. A subscriber gets the missing values later.
+        if fetch.id >= FIRST_GET && self.context.mesh.lacks_copies(self.context.now) {
+            return;
+        }
         let mut wanted = fetch.partitions.and(&self.owned);
         wanted.subtract(&self.withheld);
         let mut others = fetch.partitions.clone();

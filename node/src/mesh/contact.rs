@@ -1,5 +1,8 @@
 //! The contact to one other node: its links, and whether it answers.
 
+use std::sync::Arc;
+
+use super::placement::Site;
 use super::{DOUBT, LinkEvent};
 use crate::forward::Time;
 
@@ -11,12 +14,23 @@ const UNLINKED_AFTER: Time = Time::from_secs(2);
 
 /// Links carry a ping every second. After this much silence, the other node may have declared this
 /// one dead and be about to continue without it.
-const SILENT_AFTER: Time = Time::from_secs(2);
+pub(super) const SILENT_AFTER: Time = Time::from_secs(2);
+
+/// A link that carries nothing for this long has stalled.
+const STALLED_AFTER: Time = Time::from_millis(1100);
+
+/// The copies of a dead node have new replicas within this time after the report of its death.
+const REPAIR: Time = Time::from_secs(3);
+
+/// A node that is reported dead and stays silent for this long counts as lost for good.
+const LOST_AFTER: Time = Time::from_secs(600);
 
 #[derive(Clone, Debug)]
 pub(super) struct Contact {
     /// Its version of the link protocol merges copies.
     pub(super) merges: bool,
+    /// Where it runs, if it has said so.
+    pub(super) site: Option<Arc<Site>>,
     /// Whether the link that this node dials is up, and the one that the peer dials.
     is_up: bool,
     is_accepted: bool,
@@ -31,21 +45,22 @@ pub(super) struct Contact {
     is_silent: bool,
     /// Gossip reports it as alive or dead. Otherwise it has left, or was replaced.
     is_known: bool,
-    is_dead: bool,
+    dead_since: Option<Time>,
     /// Its address refuses connections.
     is_refused: bool,
     /// When the last cut ended.
     returned_at: Option<Time>,
-    /// When the last bytes arrived on the link that it dials, and when that link last continued
-    /// after a stall.
+    /// When the last bytes arrived on the link that it dials, and the end and the length of
+    /// that link's last stall.
     received_at: Option<Time>,
-    continued_at: Option<Time>,
+    stall: Option<(Time, Time)>,
 }
 
 impl Contact {
     pub(super) fn new(now: Time) -> Self {
         Self {
             merges: false,
+            site: None,
             is_up: false,
             is_accepted: false,
             down_since: Some(now),
@@ -55,11 +70,11 @@ impl Contact {
             heard_at: None,
             is_silent: false,
             is_known: false,
-            is_dead: false,
+            dead_since: None,
             is_refused: false,
             returned_at: None,
             received_at: None,
-            continued_at: None,
+            stall: None,
         }
     }
 
@@ -72,7 +87,7 @@ impl Contact {
     }
 
     pub(super) fn is_linked(&self) -> bool {
-        !self.is_dead && !self.is_unlinked
+        self.dead_since.is_none() && !self.is_unlinked
     }
 
     pub(super) fn is_cut_off(&self) -> bool {
@@ -84,17 +99,34 @@ impl Contact {
         self.is_lost() || self.returned_at.is_some_and(|at| now < at + DOUBT)
     }
 
-    pub(super) fn was_stalled(&self, now: Time) -> bool {
-        self.continued_at.is_some_and(|at| now < at + DOUBT)
+    /// The length of a stall that has just ended.
+    pub(super) fn stall(&self, now: Time) -> Option<Time> {
+        let stall = self.stall.filter(|(end, _)| now < *end + DOUBT);
+        stall.map(|(_, length)| length)
+    }
+
+    /// Whether it is reported dead, but may be running with its copies.
+    pub(super) fn may_return(&self, now: Time) -> bool {
+        self.is_cut_off() && self.dead_since.is_some_and(|at| now < at + LOST_AFTER)
+    }
+
+    /// Whether both are reported dead, and neither could replace the copies of the other.
+    pub(super) fn died_with(&self, other: &Self) -> bool {
+        let is_soon = |one: &Self, other: &Self| {
+            let repaired_at = other.dead_since.map(|at| at + REPAIR);
+            repaired_at.is_some_and(|at| one.heard_at.is_some_and(|heard| heard < at))
+        };
+        is_soon(self, other) && is_soon(other, self)
     }
 
     fn is_lost(&self) -> bool {
-        self.is_silent || self.is_dead
+        self.is_silent || self.dead_since.is_some()
     }
 
     /// Notes what gossip reports. Returns whether an answer has changed, as the next methods do.
     pub(super) fn set_standing(&mut self, is_known: bool, is_dead: bool, now: Time) -> bool {
-        self.change(now, |it| (it.is_known, it.is_dead) = (is_known, is_dead))
+        let since = is_dead.then(|| self.dead_since.unwrap_or(now));
+        self.change(now, |it| (it.is_known, it.dead_since) = (is_known, since))
     }
 
     pub(super) fn handle(&mut self, event: LinkEvent, now: Time) -> bool {
@@ -107,9 +139,9 @@ impl Contact {
             LinkEvent::Heard => it.heard_at = Some(now),
             LinkEvent::Received => {
                 it.heard_at = Some(now);
-                let before = it.received_at.replace(now);
-                if before.is_some_and(|at| now >= at + SILENT_AFTER) {
-                    it.continued_at = Some(now);
+                let length = now.saturating_sub(it.received_at.replace(now).unwrap_or(now));
+                if length >= STALLED_AFTER {
+                    it.stall = Some((now, length.max(it.stall(now).unwrap_or_default())));
                 }
             }
         })
@@ -138,7 +170,8 @@ impl Contact {
                 it.is_cut_off(),
                 it.is_unreachable,
                 it.is_unlinked,
-                it.continued_at,
+                it.stall,
+                it.dead_since,
             )
         };
         let (before, was_lost) = (answers(self), self.is_lost());

@@ -1,6 +1,7 @@
 //! Places replicas as far from this node as possible, so that one fault does not take both copies.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use zmesh_gossip::Member;
 use zmesh_partition::Partition;
@@ -17,30 +18,72 @@ enum Distance {
     OtherZone,
 }
 
-/// Where the other nodes run, as seen from this one.
+/// Where a node runs.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Site {
+    zone: String,
+    host: String,
+}
+
+impl Site {
+    fn of(record: &[u8]) -> Option<Self> {
+        let member = Member::decode(record).ok()?;
+        let host = host(&member.link).into();
+        let zone = member.zone;
+        Some(Self { zone, host })
+    }
+
+    fn distance(&self, other: &Self) -> Distance {
+        if self.zone != other.zone {
+            Distance::OtherZone
+        } else if self.host != other.host {
+            Distance::OtherHost
+        } else {
+            Distance::SameHost
+        }
+    }
+}
+
+/// Where this node and the other live ones run.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Sites {
-    distances: BTreeMap<Instance, Distance>,
-    /// The greatest of them.
+    own: Site,
+    peers: BTreeMap<Instance, (Arc<Site>, Distance)>,
+    /// The greatest distance of a peer.
     greatest: Distance,
 }
 
 impl Sites {
     pub(super) fn of(topology: &Topology) -> Self {
-        let Ok(me) = Member::decode(&topology.record) else {
+        let Some(own) = Site::of(&topology.record) else {
             return Self::default();
         };
-        let peers = topology.peers.iter();
-        let distances = peers.filter_map(|peer| {
-            let other = Member::decode(&peer.record).ok()?;
-            Some((peer.instance, distance(&me, &other)))
+        let peers = topology.peers.iter().filter_map(|peer| {
+            let site = Site::of(&peer.record)?;
+            let distance = own.distance(&site);
+            Some((peer.instance, (Arc::new(site), distance)))
         });
-        let distances: BTreeMap<Instance, Distance> = distances.collect();
-        let greatest = distances.values().copied().max().unwrap_or_default();
+        let peers: BTreeMap<_, _> = peers.collect();
+        let greatest = peers.values().map(|it| it.1).max().unwrap_or_default();
         Self {
-            distances,
+            own,
+            peers,
             greatest,
         }
+    }
+
+    pub(super) fn of_peer(&self, peer: Instance) -> Option<Arc<Site>> {
+        self.peers.get(&peer).map(|(site, _)| Arc::clone(site))
+    }
+
+    /// Whether one of two nodes can have replicas of the other, because no live node is farther
+    /// from it.
+    pub(super) fn may_share(&self, one: &Option<Arc<Site>>, other: &Option<Arc<Site>>) -> bool {
+        let (Some(one), Some(other)) = (one, other) else {
+            return true;
+        };
+        let mut live = self.peers.values().map(|it| &*it.0).chain([&self.own]);
+        live.all(|it| one.distance(it) <= one.distance(other))
     }
 
     /// The usable member of the ring that is farthest from this node. Among equals, it is the first
@@ -52,7 +95,7 @@ impl Sites {
         partition: Partition,
         is_usable: &dyn Fn(Instance) -> bool,
     ) -> Option<Instance> {
-        let distance = |node: &Instance| self.distances.get(node).copied().unwrap_or_default();
+        let distance = |node: &Instance| self.peers.get(node).map(|it| it.1).unwrap_or_default();
         let first_at = |wanted: Distance| {
             let mut row = ring.owners(partition);
             row.find(|it| distance(it) == wanted && is_usable(*it))
@@ -63,16 +106,6 @@ impl Sites {
             let best = usable.max_by_key(|it| (distance(it), rank(it)))?;
             first_at(distance(&best)).or(Some(best))
         })
-    }
-}
-
-fn distance(one: &Member, other: &Member) -> Distance {
-    if one.zone != other.zone {
-        Distance::OtherZone
-    } else if host(&one.link) != host(&other.link) {
-        Distance::OtherHost
-    } else {
-        Distance::SameHost
     }
 }
 

@@ -122,7 +122,9 @@ impl Workers {
             context.start_ticking();
         }
         let mut wakes = false;
-        let is_in_doubt = context.is_in_doubt(from);
+        // If a stall has outlasted the time of a task, the owner has given it to another worker.
+        let is_late = context.mesh.stall_of(from, context.now) >= Some(patience);
+        let is_in_doubt = is_late || context.is_in_doubt(from);
         for mut task in tasks {
             if is_in_doubt {
                 task.mark();

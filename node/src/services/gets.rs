@@ -16,6 +16,12 @@ use crate::zmtp::frames::{WIDEST, frames, last_frame, message};
 /// A get fails if it makes no progress for this long.
 const TIMEOUT: Time = Time::from_secs(5);
 
+/// The errors of such a get.
+const LATE: &str = "some values have not arrived within 5 s, because a node has died or does not \
+                    answer: ask again";
+const CUT_OFF: &str = "several nodes are cut off, and may have both copies of some values: restore \
+                       the network or restart them. After ten minutes, these values count as lost";
+
 /// How many gets of all clients can be open: each can have a page of every node on its way.
 const MOST_OPEN: usize = 1000;
 
@@ -263,8 +269,10 @@ impl Gets {
                 continue;
             }
             let open = self.end(context, at);
-            let text = "some values have not arrived within 5 s, because a node has died or does \
-                        not answer: ask again";
+            let text = match context.mesh.lacks_copies(context.now) {
+                true => CUT_OFF,
+                false => LATE,
+            };
             context.write_error(open.client, &open.reply, (Code::Timeout, text), "");
         }
         let is_open = !self.open.is_empty();

@@ -3,12 +3,13 @@
 
 use std::time::Duration;
 
-use zmesh_node::core::{ClientKind, Core, Input};
+use zmesh_node::config::WorkQueueRule;
+use zmesh_node::core::{ClientKind, Core, Input, Rules};
 use zmesh_node::forward::{ClientId, Instance};
 
 use super::net::{nodes, owners};
 use crate::mesh::Mesh;
-use crate::support::wide_limits;
+use crate::support::{plain_rules, wide_limits};
 
 const PUSHER: ClientId = ClientId(1);
 const WORKER: ClientId = ClientId(2);
@@ -100,4 +101,27 @@ fn tasks_are_marked_after_a_stall_of_the_link_that_carries_them() {
     mesh.separated.clear();
     mesh.input(other, Input::LinkReceived(Instance(owner)));
     assert_eq!(marks(&mut mesh, other), [true; 3]);
+}
+
+#[test]
+fn a_short_stall_marks_tasks_if_it_outlasts_their_time() {
+    for (seconds, is_marked) in [(1, true), (30, false)] {
+        let (mut mesh, [owner, _, other]) = with_tasks();
+        let rule = WorkQueueRule {
+            time: Duration::from_secs(seconds),
+            ..WorkQueueRule::named("jobs")
+        };
+        let rules = Rules {
+            queues: &[rule],
+            ..plain_rules(&wide_limits())
+        };
+        mesh.input(other, Input::Rules(rules));
+        mesh.input(other, Input::LinkReceived(Instance(owner)));
+        mesh.separated.insert((owner, other));
+        work(&mut mesh, other);
+        mesh.pass(Duration::from_millis(1500));
+        mesh.separated.clear();
+        mesh.input(other, Input::LinkReceived(Instance(owner)));
+        assert_eq!(marks(&mut mesh, other), [is_marked; 3]);
+    }
 }
