@@ -47,6 +47,18 @@ pub(crate) struct Waiting {
 impl Interest {
     /// Adds a connection's subscription. Returns `true` if the other nodes must be notified.
     pub(crate) fn hold(&mut self, prefix: &[u8], client: ClientId, now: Time) -> bool {
+        let is_new = self.keep(prefix);
+        let since = self.prefixes[prefix].since;
+        self.waiting.entry(since).or_default().push(Waiting {
+            client,
+            prefix: prefix.into(),
+            since: now,
+        });
+        is_new
+    }
+
+    /// The same for a subscription without a connection.
+    pub(crate) fn keep(&mut self, prefix: &[u8]) -> bool {
         let version = self.version + 1;
         let held = self.prefixes.entry(prefix.into());
         let held = held.or_insert(Held {
@@ -54,16 +66,11 @@ impl Interest {
             since: version,
         });
         held.connections += 1;
-        let (since, new) = (held.since, held.connections == 1);
+        let new = held.connections == 1;
         if new {
             self.bytes += prefix.len();
             self.version = version;
         }
-        self.waiting.entry(since).or_default().push(Waiting {
-            client,
-            prefix: prefix.into(),
-            since: now,
-        });
         new
     }
 

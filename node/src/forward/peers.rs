@@ -14,6 +14,7 @@ use foldhash::fast::FixedState;
 use super::batch::Header;
 use super::due::Due;
 use super::flight::{Flight, Tally};
+use super::groups::GROUP;
 use super::interest::Change;
 use super::message::Message;
 use super::outgoing::Outgoing;
@@ -48,6 +49,8 @@ pub(crate) struct Peers {
     /// Includes forgotten processes, see [`Peers::forget`].
     slots: Vec<Option<PeerState>>,
     by_instance: HashMap<Instance, Slot, FixedState>,
+    /// The groups of processes that have gone, until this node has inherited them.
+    pub(crate) orphaned_groups: Vec<Vec<u8>>,
 }
 
 /// One peer.
@@ -106,6 +109,7 @@ impl Peers {
         Self {
             slots: vec![None],
             by_instance: HashMap::default(),
+            orphaned_groups: Vec::new(),
         }
     }
 
@@ -211,6 +215,9 @@ impl Peers {
             for prefix in &peer.prefixes {
                 index.remove(prefix, slot);
             }
+            let groups = peer.prefixes.iter().filter(|it| it.starts_with(GROUP));
+            let groups: Vec<Vec<u8>> = groups.map(|it| it.to_vec()).collect();
+            self.orphaned_groups.extend(groups);
         }
     }
 

@@ -161,6 +161,8 @@ impl Router {
             receiver,
             standby,
         } = self;
+        let groups = std::mem::take(&mut context.peers.orphaned_groups);
+        subscriptions.inherit_groups(context, groups);
         let ended = members.take_ended();
         if !ended.is_empty() {
             for node in ended {

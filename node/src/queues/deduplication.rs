@@ -32,6 +32,7 @@ struct Tasks {
     tasks: SmallVec<[TaskId; 1]>,
     /// See [`MessageId::is_closed`].
     is_closed: bool,
+    expires_at: Time,
 }
 
 /// The deduplication key in the body of a group's message, if it has one.
@@ -41,6 +42,11 @@ pub(super) fn key_in(body: &[u8]) -> Option<u128> {
         (Mark::Acked(key), _) => Some(key),
         _ => None,
     }
+}
+
+fn age_ms(expires_at: Time, now: Time) -> u32 {
+    let left = expires_at.saturating_sub(now);
+    REMEMBERED.saturating_sub(left).as_millis() as u32
 }
 
 impl MessageId {
@@ -81,9 +87,16 @@ impl Deduplication {
     /// Adds an id, or more tasks of a known one. Moving does not make an id younger.
     pub(super) fn merge(&mut self, other: &MessageId, now: Time) {
         let left = REMEMBERED.saturating_sub(Time::from_millis(other.age_ms.into()));
+        if left.is_zero() {
+            // The id may stand for another message by now.
+            return;
+        }
         let id = self.ids.entry(other.key).or_insert_with(|| {
             self.by_expiry.insert((now + left, other.key));
-            Tasks::default()
+            Tasks {
+                expires_at: now + left,
+                ..Tasks::default()
+            }
         });
         id.is_closed |= other.is_closed;
         for task in &other.tasks {
@@ -96,14 +109,22 @@ impl Deduplication {
 
     /// All ids, oldest first.
     pub(super) fn export(&self, now: Time) -> impl Iterator<Item = MessageId> {
-        self.by_expiry.iter().map(move |(expires_at, key)| {
-            let age = REMEMBERED.saturating_sub(expires_at.saturating_sub(now));
-            MessageId {
+        self.by_expiry
+            .iter()
+            .map(move |(expires_at, key)| MessageId {
                 key: *key,
-                age_ms: age.as_millis() as u32,
+                age_ms: age_ms(*expires_at, now),
                 is_closed: self.is_closed(*key),
                 tasks: self.tasks(*key).to_vec(),
-            }
+            })
+    }
+
+    /// The message id of a task that moves to another queue, where it is the task `new`.
+    pub(super) fn moved(&self, task: TaskId, new: TaskId, now: Time) -> Option<MessageId> {
+        let key = self.key_of(task)?;
+        Some(MessageId {
+            age_ms: age_ms(self.ids.get(&key)?.expires_at, now),
+            ..MessageId::new(key, new)
         })
     }
 
@@ -148,5 +169,17 @@ mod tests {
         assert_eq!(second.key_of(task(2)), Some(7));
         second.expire(second_of(20));
         assert!(second.is_empty() && second.key_of(task(2)).is_none());
+        let moved = first.moved(task(1), task(3), second_of(1100));
+        assert_eq!(moved.map(|it| it.age_ms), Some(100_000));
+    }
+
+    #[test]
+    fn an_expired_id_does_not_join_a_new_message_with_the_same_id() {
+        let (mut paused, mut owner) = (Deduplication::default(), Deduplication::default());
+        paused.merge(&MessageId::new(7, task(1)), Time::ZERO);
+        let now = REMEMBERED + Time::from_secs(5);
+        owner.merge(&MessageId::new(7, task(2)), now);
+        paused.export(now).for_each(|id| owner.merge(&id, now));
+        assert_eq!(owner.tasks(7), [task(2)]);
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::lanes::topic_of;
 use super::message::{Standing, batches};
-use super::piece::{Entry, MessageId, Piece};
+use super::piece::{Entry, Piece};
 use super::store::State;
 use super::{Context, QueueOwner, TaskId};
 use crate::forward::groups::{GROUP, name, parts};
@@ -23,26 +23,35 @@ impl QueueOwner {
         let Some(owned) = self.queues.get_mut(queue) else {
             return;
         };
-        let is_abandoned = context.now.saturating_sub(owned.attended_at) >= ABANDONED_AFTER;
+        let now = context.now;
+        let is_abandoned = now.saturating_sub(owned.attended_at) >= ABANDONED_AFTER;
         if !queue.starts_with(GROUP) || !is_abandoned || !context.owns(queue) {
             return;
         }
         let tasks = owned.copy.store.iter();
         let committed =
             tasks.filter(|(_, task)| !matches!(task.state, State::Uncommitted | State::Dead));
-        let gone: Vec<TaskId> = committed.map(|(id, _)| id).collect();
-        if gone.is_empty() {
+        let waiting: Vec<TaskId> = committed.map(|(id, _)| id).collect();
+        if waiting.is_empty() {
             return;
         }
-        for (fallback, tasks) in self.by_fallback(queue, &gone) {
+        // The members may be on the other side of a network partition.
+        let may_return = self.split_at.is_some_and(|at| now < at + ABANDONED_AFTER);
+        let mut gone = Vec::new();
+        for (fallback, tasks) in self.by_fallback(queue, &waiting) {
             match fallback {
                 Some(fallback) => self.move_tasks(context, (queue, &fallback), &tasks),
+                None if may_return => continue,
                 None => self.past.unclaimed += tasks.len() as u64,
             }
+            gone.extend(tasks);
         }
         // This comes last, so that there is always a replica of each message.
         if let Some(owned) = self.queues.get_mut(queue) {
             owned.forget(context, &gone);
+            if gone.len() < waiting.len() {
+                owned.attended_at = now;
+            }
         }
     }
 
@@ -60,10 +69,8 @@ impl QueueOwner {
                 self.last_moved += 1;
                 let (origin, number) = (mix(context.me.0), self.last_moved);
                 let new = TaskId { origin, number };
-                let key = copy.deduplication.key_of(id);
-                piece
-                    .message_ids
-                    .extend(key.map(|it| MessageId::new(it, new)));
+                let message_id = copy.deduplication.moved(id, new, context.now);
+                piece.message_ids.extend(message_id);
                 let mut moved = task.carried(new);
                 if task.may_be_delivered() {
                     moved.mark();

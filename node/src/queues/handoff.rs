@@ -158,7 +158,9 @@ impl QueueOwner {
             piece.mark();
         }
         let owned = self.merge(context, queue, [piece]);
-        owned.is_handed_off |= last;
+        if last {
+            (owned.is_handed_off, owned.arrived_at) = (true, Some(context.now));
+        }
         if seq != UNACKED {
             let (at, change) = (context.now, owned.last_change());
             owned.parts.push_back(Part {
@@ -213,6 +215,8 @@ impl QueueOwner {
         let mut pieces = replica.into_pieces(context.now);
         // The dead owner alone knew whether a worker has a task.
         pieces.iter_mut().for_each(Piece::mark);
-        self.merge(context, queue, pieces).set_replica_begun();
+        let owned = self.merge(context, queue, pieces);
+        owned.set_replica_begun();
+        owned.arrived_at = Some(context.now);
     }
 }

@@ -46,6 +46,8 @@ pub(super) struct OwnedQueue {
     pub(super) parts: VecDeque<Part>,
     /// The former owner has handed off everything.
     pub(super) is_handed_off: bool,
+    /// When a whole copy last arrived, from a former owner or from a replica.
+    pub(super) arrived_at: Option<Time>,
     /// Tasks that workers have failed while a hand-off was on its way.
     pub(super) failed_early: HashSet<TaskId, FixedState>,
     /// The hand-off to the next owner.
@@ -139,7 +141,13 @@ impl OwnedQueue {
         let is_live = former.map_or(!context.mesh.live().is_empty(), |it| {
             context.mesh.live().contains(&it)
         });
-        let timeout = match is_live && !self.is_handed_off {
+        // The replica of a dead owner can be at a third node.
+        let has_arrived = (self.arrived_at).is_some_and(|at| since < at + HANDOFF_TIMEOUT);
+        let is_awaited = match is_live {
+            true => !self.is_handed_off,
+            false => !has_arrived && !context.mesh.live().is_empty(),
+        };
+        let timeout = match is_awaited {
             true => HANDOFF_TIMEOUT,
             false => REGISTRATION_TIMEOUT,
         };

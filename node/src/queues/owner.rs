@@ -37,6 +37,8 @@ pub(super) struct QueueOwner {
     pub(super) refused: BTreeMap<Bytes, BTreeSet<Instance>>,
     /// Counts of queues that are no longer here.
     pub(super) past: Counts,
+    /// When this node was last cut off from another one.
+    pub(super) split_at: Option<Time>,
     /// Which idle queues are checked next, below [`IDLE_SHARE`].
     turn: usize,
 }
@@ -51,6 +53,7 @@ impl QueueOwner {
             free_bytes: limits.all_bytes,
             refused: BTreeMap::new(),
             past: Counts::default(),
+            split_at: None,
             turn: 0,
         }
     }
@@ -203,6 +206,9 @@ impl QueueOwner {
     /// Checks queues for late tasks and for tasks that belong to another owner, and retires those
     /// that are no longer used.
     pub(super) fn check(&mut self, context: &mut Context) {
+        if context.mesh.is_split() {
+            self.split_at = Some(context.now);
+        }
         for owned in self.queues.values_mut() {
             let since = owned.unreplicated_since.unwrap_or(context.now);
             let is_missing = !context.mesh.live().is_empty() && !owned.is_replicated();

@@ -151,8 +151,10 @@ impl QueueOwner {
             if is_early && owned.failed_early.len() < MAX_FAILED_EARLY {
                 owned.failed_early.insert(id);
             }
+            // If a former owner gave the task, it may have gone to other workers, too.
+            let is_inherited = matches!(state, Some(State::Given(None, _)));
             match why {
-                FailureKind::Unseen => owned.take_back(id, worker_id),
+                FailureKind::Unseen if !is_inherited => owned.take_back(id, worker_id),
                 _ => owned.redeliver(context, id, Some(worker_id), (why, &reason)),
             }
         }

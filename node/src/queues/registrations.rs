@@ -60,7 +60,7 @@ impl OwnedQueue {
         let (is_owner, now) = (context.owns(&self.name), context.now);
         let (worker_id, credit) = ((node, registration.worker), registration.credit);
         let holding: HashSet<TaskId> = registration.holding.into_iter().collect();
-        self.leaving.remove(&worker_id);
+        let had = self.leaving.remove(&worker_id).unwrap_or_default().tasks;
         if credit == 0 && is_owner && (registration.leaves || !holding.is_empty()) {
             let leaving = Leaving {
                 tasks: holding.clone(),
@@ -70,7 +70,7 @@ impl OwnedQueue {
         }
         let before = self.workers.remove(&worker_id).unwrap_or_default();
         let mut worker = Worker::new(credit, registration.sticky, registration.silent);
-        let mut lost = Vec::new();
+        let mut lost: Vec<TaskId> = had.difference(&holding).copied().collect();
         for (id, number) in before.tasks().filter(|(id, _)| !holding.contains(id)) {
             match before.is_link_new || number <= registration.heard {
                 true => lost.push(id),

@@ -2,6 +2,7 @@
 
 mod credit;
 mod cut_off;
+mod groups;
 mod merged;
 mod moved;
 mod multihomed;
