@@ -402,6 +402,10 @@ impl Kept {
 
     /// Topics whose last values are not yet at two nodes that stay.
     pub fn topics_left(&self) -> usize {
+        if self.context.live.is_empty() {
+            // The last node of a mesh has nobody to give them to. One that is cut off loses them.
+            return usize::from(self.context.may_be_split()) * self.values.stats().topics;
+        }
         let mut partitions = self.replication.unacked();
         for partition in to_hand_off(&self.logs, &self.context) {
             partitions.insert(partition);

@@ -58,8 +58,6 @@ struct Reading {
     /// Another node has delivered for the client, which may have read the kept messages there. So
     /// it gets all new ones: the kept ones include only the last of them.
     is_again: bool,
-    /// The version of the node's values when the owners were first asked.
-    version: u64,
 }
 
 /// The subscriptions of this node's clients that do not have all kept messages yet.
@@ -79,7 +77,6 @@ impl Reading {
             is_ready: false,
             left_out: PartitionSet::default(),
             is_again: false,
-            version: 0,
         }
     }
 
@@ -271,7 +268,7 @@ pub(super) fn start(context: &mut Context, client: ClientId, prefix: &[u8]) {
     }
     let readings = context.catching_up.clients.get_mut(&client);
     if let Some(reading) = readings.and_then(|all| all.get_mut(prefix)) {
-        (reading.is_ready, reading.version) = (true, context.refresh.latest.version());
+        reading.is_ready = true;
         ask(context, client, Some(prefix));
     }
 }
@@ -335,32 +332,27 @@ pub(super) fn has_read_other(
     topic: &Topic<'_>,
     at: usize,
 ) -> bool {
-    let others = |it: &[u8]| it != prefix && context.clients.subscribes(client, it);
     let subject = topic.spans[at].topic(topic.chunk);
-    let catching_up = &context.catching_up;
-    catching_up.has_read(client, topic.partition, subject, others)
+    has_read_except(context, client, (topic.partition, subject), Some(prefix))
 }
 
 /// Whether a subscriber of a topic has read its partition.
 pub(super) fn has_read(context: &Context, client: ClientId, partition: u16, topic: &[u8]) -> bool {
-    let subscribes = |it: &[u8]| context.clients.subscribes(client, it);
-    let catching_up = &context.catching_up;
-    catching_up.has_read(client, partition, topic, subscribes)
+    has_read_except(context, client, (partition, topic), None)
 }
 
-/// Whether a subscriber of a topic has read all partitions, with another subscription than
-/// `except`.
-pub(super) fn has_read_all(
+/// The same, with another subscription than `except`.
+pub(super) fn has_read_except(
     context: &Context,
     client: ClientId,
-    topic: &[u8],
+    (partition, topic): (u16, &[u8]),
     except: Option<&[u8]>,
 ) -> bool {
-    let has_read = |prefix: &[u8]| {
-        let is_reading = except == Some(prefix) || context.catching_up.is_reading(client, prefix);
-        !is_reading && context.clients.subscribes(client, prefix)
-    };
-    except.is_none() && !context.catching_up.contains(client) || prefixes_of(topic).any(has_read)
+    let subscribes = |it: &[u8]| Some(it) != except && context.clients.subscribes(client, it);
+    match context.catching_up.contains(client) {
+        true => (context.catching_up).has_read(client, partition, topic, subscribes),
+        false => except.is_none() || prefixes_of(topic).any(subscribes),
+    }
 }
 
 /// The clients in a set that get a new message on a topic with kept messages.

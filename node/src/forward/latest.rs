@@ -1,20 +1,25 @@
 //! The last value of each topic that this node has passed to its subscribers. Each of them has
 //! this value, unless its queue has noted it as [missed](super::missed).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound::{Included, Unbounded};
 use std::rc::Rc;
 
+use foldhash::fast::FixedState;
+
 use super::digest::{Digest, for_each_topic};
-use crate::kept::deletes;
+use crate::kept::{PartitionSet, deletes};
 
 /// Estimated memory of a topic, without its name.
 const TOPIC_BYTES: usize = 96;
 
+/// A partition, and the name of a topic in it.
+pub(super) type Name<'a> = (u16, &'a [u8]);
+
 /// The values of this node's subscribers. Deleted topics have none.
 #[derive(Debug, Default)]
 pub(super) struct Latest {
-    topics: BTreeMap<Box<[u8]>, Value>,
+    partitions: HashMap<u16, BTreeMap<Box<[u8]>, Value>, FixedState>,
     bytes: usize,
     /// The memory that they may take. A forgotten value can be sent again, and its deletion can be
     /// missed.
@@ -42,28 +47,24 @@ impl Value {
 }
 
 impl Latest {
-    pub(super) fn get(&self, name: &[u8]) -> Option<&Value> {
-        self.topics.get(name)
-    }
-
-    /// The current version, for [`Latest::unchanged_since`].
-    pub(super) fn version(&self) -> u64 {
-        self.version
+    pub(super) fn get(&self, (partition, name): Name<'_>) -> Option<&Value> {
+        self.partitions.get(&partition)?.get(name)
     }
 
     /// Published messages are passed to the subscribers.
-    pub(super) fn note_published(&mut self, messages: &[u8]) {
+    pub(super) fn note_published(&mut self, partition: u16, messages: &[u8]) {
         for_each_topic(messages, |name, _, last| {
             let is_value = !deletes(&last, messages);
-            self.set(name, is_value.then(|| Digest::of(&messages[last.range()])));
+            let digest = is_value.then(|| Digest::of(&messages[last.range()]));
+            self.set((partition, name), digest);
         });
     }
 
     /// Whether all subscribers of its topic have this value, or no value if it is a deletion.
-    pub(super) fn is_known(&self, message: &[u8]) -> bool {
+    pub(super) fn is_known(&self, partition: u16, message: &[u8]) -> bool {
         let mut is_known = false;
         for_each_topic(message, |name, _, last| {
-            is_known = match self.get(name) {
+            is_known = match self.get((partition, name)) {
                 Some(value) => value.only_at.is_none() && value.digest == Digest::of(message),
                 None => deletes(&last, message),
             };
@@ -72,9 +73,9 @@ impl Latest {
     }
 
     /// All subscribers of a topic have this value, or none.
-    pub(super) fn set(&mut self, name: &[u8], digest: Option<Digest>) {
+    pub(super) fn set(&mut self, (partition, name): Name<'_>, digest: Option<Digest>) {
         let Some(digest) = digest else {
-            return self.remove(name);
+            return self.remove((partition, name));
         };
         self.version += 1;
         let value = Value {
@@ -82,11 +83,12 @@ impl Latest {
             only_at: None,
             version: self.version,
         };
-        if let Some(known) = self.topics.get_mut(name) {
+        let topics = self.partitions.entry(partition).or_default();
+        if let Some(known) = topics.get_mut(name) {
             *known = value;
             return;
         }
-        self.topics.insert(name.into(), value);
+        topics.insert(name.into(), value);
         self.bytes += cost(name);
         while self.bytes > self.limit {
             self.forget_oldest();
@@ -94,41 +96,54 @@ impl Latest {
     }
 
     /// Only these subscribers have the value of a topic.
-    pub(super) fn restrict(&mut self, name: &[u8], clients: Rc<[u32]>) {
+    pub(super) fn restrict(&mut self, (partition, name): Name<'_>, clients: Rc<[u32]>) {
+        let topics = self.partitions.get_mut(&partition);
         if clients.is_empty() {
-            self.remove(name);
-        } else if let Some(value) = self.topics.get_mut(name) {
+            self.remove((partition, name));
+        } else if let Some(value) = topics.and_then(|it| it.get_mut(name)) {
             value.only_at = Some(clients);
         }
     }
 
-    /// The topics with a prefix that count as known to all their subscribers, and have not been
-    /// set after this version.
-    pub(super) fn unchanged_since(&self, prefix: &[u8], version: u64) -> Vec<Box<[u8]>> {
-        let topics = self.topics.range::<[u8], _>((Included(prefix), Unbounded));
-        let topics = topics.take_while(|(name, _)| name.starts_with(prefix));
-        let old = topics.filter(|(_, it)| it.version <= version && it.only_at.is_none());
-        old.map(|(name, _)| name.clone()).collect()
+    /// The topics with a prefix in these partitions.
+    pub(super) fn with_prefix<'a>(
+        &'a self,
+        partitions: &'a PartitionSet,
+        prefix: &'a [u8],
+    ) -> impl Iterator<Item = (Name<'a>, &'a Value)> {
+        let all = self.partitions.iter();
+        let wanted = all.filter(|(partition, _)| partitions.contains(**partition));
+        wanted.flat_map(move |(partition, topics)| {
+            let topics = topics.range::<[u8], _>((Included(prefix), Unbounded));
+            let topics = topics.take_while(move |(name, _)| name.starts_with(prefix));
+            topics.map(|(name, value)| ((*partition, &name[..]), value))
+        })
     }
 
     /// Forgets all topics.
     pub(super) fn clear(&mut self) {
-        (self.topics, self.bytes) = Default::default();
+        (self.partitions, self.bytes) = Default::default();
     }
 
-    fn remove(&mut self, name: &[u8]) {
-        if self.topics.remove(name).is_some() {
+    fn remove(&mut self, (partition, name): Name<'_>) {
+        let topics = self.partitions.get_mut(&partition);
+        if topics.is_some_and(|it| it.remove(name).is_some()) {
             self.bytes -= cost(name);
         }
     }
 
     /// Forgets the quarter of the topics that has been silent longest.
     fn forget_oldest(&mut self) {
-        let mut versions: Vec<u64> = self.topics.values().map(|it| it.version).collect();
+        let values = self.partitions.values().flat_map(BTreeMap::values);
+        let mut versions: Vec<u64> = values.map(|it| it.version).collect();
         let quarter = versions.len() / 4;
         let newest = *versions.select_nth_unstable(quarter).1;
-        self.topics.retain(|_, it| it.version > newest);
-        self.bytes = self.topics.keys().map(|name| cost(name)).sum();
+        self.partitions.retain(|_, topics| {
+            topics.retain(|_, it| it.version > newest);
+            !topics.is_empty()
+        });
+        let names = self.partitions.values().flat_map(BTreeMap::keys);
+        self.bytes = names.map(|name| cost(name)).sum();
     }
 }
 
@@ -148,10 +163,10 @@ mod tests {
         };
         let digest = Some(Digest::of(b"value"));
         for number in 0..1000_u16 {
-            latest.set(b"ok", digest);
-            latest.set(&number.to_le_bytes(), digest);
-            assert!(latest.topics.len() <= 100);
+            latest.set((0, b"ok"), digest);
+            latest.set((number % 7, &number.to_le_bytes()), digest);
+            assert!(latest.with_prefix(&PartitionSet::all(), b"").count() <= 100);
         }
-        assert!(latest.get(b"ok").is_some() && latest.get(&[0; 2]).is_none());
+        assert!(latest.get((0, b"ok")).is_some() && latest.get((0, &[0; 2])).is_none());
     }
 }

@@ -45,14 +45,22 @@ pub(super) struct Missed {
 /// The missed messages of a topic.
 #[derive(Clone, Copy, Debug)]
 struct Gap {
-    /// The first one.
-    first: Digest,
+    start: Start,
     /// The size of the last one, and its position in the queue.
     bytes: usize,
     at: u64,
     /// Later messages of the topic may wait before this position. If one of them is written, the
     /// subscriber needs nothing else.
     until: u64,
+}
+
+/// Where a gap begins.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Start {
+    /// At this message, which the queue has dropped.
+    At(Digest),
+    /// After this value, or no value. The subscriber has it, or it waits in the queue.
+    After(Option<Digest>),
 }
 
 impl Gap {
@@ -88,7 +96,9 @@ impl Missed {
     /// Messages were refused at this position, the end of the queue.
     pub(super) fn note_refused(&mut self, held: &Held, at: u64) {
         for_each_key(held, |key, first, last| {
-            self.add(key, first, last.len(), at)
+            let known = self.topics.get(&key).filter(|it| it.until == 0);
+            let start = known.map_or_else(|| Start::At(Digest::of(first)), |it| it.start);
+            self.open(key, start, last.len(), at);
         });
     }
 
@@ -96,15 +106,23 @@ impl Missed {
     pub(super) fn note_dropped(&mut self, held: &Held, queue: Range<u64>) {
         let (at, until) = (queue.start, queue.end);
         for_each_key(held, |key, first, last| {
-            let known = self.topics.get(&key);
-            if known.is_none_or(|it| it.at < at) {
-                let gap = Gap {
-                    first: known.map_or_else(|| Digest::of(first), |it| it.first),
-                    bytes: last.len(),
-                    at,
-                    until,
-                };
-                self.insert(key, gap);
+            let dropped = || Start::At(Digest::of(first));
+            match self.topics.get_mut(&key) {
+                Some(later) if later.at > at => {
+                    if let Start::After(_) = later.start {
+                        later.start = dropped();
+                    }
+                }
+                Some(same) if same.at == at => {}
+                earlier => {
+                    let gap = Gap {
+                        start: earlier.map_or_else(dropped, |it| it.start),
+                        bytes: last.len(),
+                        at,
+                        until,
+                    };
+                    self.insert(key, gap);
+                }
             }
         });
     }
@@ -121,12 +139,22 @@ impl Missed {
         }
     }
 
-    /// The subscriber lacks the messages of a topic from `first` on. They are newer than all in
-    /// its queue, which ends at this position.
-    pub(super) fn add(&mut self, key: Key, first: &[u8], bytes: usize, at: u64) {
-        let before = self.topics.get(&key).filter(|it| it.until == 0);
+    /// The `current` message of a topic differs from the `value` that was passed to the subscriber.
+    /// Its queue ends at this position.
+    pub(super) fn add(&mut self, key: Key, value: Option<Digest>, current: &[u8], at: u64) {
+        let start = match self.topics.get(&key) {
+            None => Start::After(value),
+            Some(known) if known.until == 0 => known.start,
+            // It is unknown whether that value waits or was dropped.
+            Some(_) => Start::At(Digest::of(current)),
+        };
+        self.open(key, start, current.len(), at);
+    }
+
+    /// Notes a gap after all messages in the queue.
+    fn open(&mut self, key: Key, start: Start, bytes: usize, at: u64) {
         let gap = Gap {
-            first: before.map_or_else(|| Digest::of(first), |it| it.first),
+            start,
             bytes,
             at,
             until: 0,
@@ -144,12 +172,12 @@ impl Missed {
         self.whole.contains(partition)
     }
 
-    /// Forgets a topic and returns its first missed message, unless a later one may wait in the
+    /// Forgets a topic and returns where its gap begins, unless a later message may wait in the
     /// queue, which begins at `start`.
-    pub(super) fn take(&mut self, key: Key, start: u64) -> Option<Digest> {
-        let first = self.topics.get(&key).filter(|it| it.is_open(start))?.first;
+    pub(super) fn take(&mut self, key: Key, start: u64) -> Option<Start> {
+        let gap = *self.topics.get(&key).filter(|it| it.is_open(start))?;
         self.remove(key);
-        Some(first)
+        Some(gap.start)
     }
 
     /// The subscriber has got all that the owner has of a partition. Other missed values have
@@ -287,7 +315,7 @@ mod tests {
         count.0.set(MOST_TOPICS - 1);
         let mut missed = Missed::new(&count);
         for partition in [3, 5] {
-            missed.add((partition, Digest::MIN), b"message", 7, 0);
+            missed.add((partition, Digest::MIN), None, b"message", 0);
         }
         assert_eq!([3, 5].map(|it| missed.lacks_whole(it)), [false, true]);
         assert_eq!(missed.next_partitions(0, 100), [3, 5].into_iter().collect());

@@ -120,6 +120,11 @@ impl<'a> Queries<'a> {
         prefixes.map(|(prefix, connections)| (prefix, connections, interest.is_ready(prefix)))
     }
 
+    /// Whether subscribers wait for an owner that lacks a message which this node has received.
+    pub fn awaits_values(self) -> bool {
+        self.0.context.refresh.is_waiting()
+    }
+
     /// Whether every linked member knows the current subscriptions of this node.
     pub fn is_interest_known(self) -> bool {
         let version = self.0.subscriptions.interest.version();

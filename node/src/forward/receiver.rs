@@ -161,7 +161,9 @@ impl Receiver {
                         // The owner has taken a resend for a new value, so subscribers may lack it.
                         context.refresh.doubt(kept.into_iter());
                     }
-                    let is_read = |it: &Segment| context.refresh.latest.is_known(&it.bytes);
+                    let latest = &context.refresh.latest;
+                    let is_read =
+                        |it: &Segment| kept.is_some_and(|of| latest.is_known(of, &it.bytes));
                     if let Some(segment) = segment.filter(|it| !(is_resent && is_read(it))) {
                         full.extend(put(context, set, kept, segment));
                     } else {
@@ -248,8 +250,8 @@ impl Receiver {
 fn put(context: &mut Context, set: SetId, kept: Option<u16>, segment: Segment) -> Vec<Part> {
     let (ids, lane) = context.clients.wanted_by(set);
     let ids = ids.to_vec();
-    if kept.is_some() && !ids.is_empty() {
-        context.refresh.latest.note_published(&segment.bytes);
+    if let Some(partition) = kept.filter(|_| !ids.is_empty()) {
+        (context.refresh.latest).note_published(partition, &segment.bytes);
     }
     match kept {
         Some(partition) if context.catching_up.is_any_of(&ids) => {

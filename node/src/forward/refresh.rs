@@ -10,13 +10,15 @@
 //! are never older than the messages before them.
 
 mod compare;
+mod first_read;
 mod trust;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use zmesh_partition::Partition;
 
-pub(super) use self::compare::{PageTopics, Topic, handle_page, note_first_read, note_unread};
+pub(super) use self::compare::{PageTopics, Topic, handle_page};
+pub(super) use self::first_read::{note_first_read, note_unread};
 use self::trust::Trust;
 use super::context::{Context, TICK};
 use super::latest::Latest;
@@ -110,6 +112,11 @@ impl Refresh {
     /// The values of a partition of this node have changed by a merge.
     pub(super) fn note_merged(&mut self, partition: u16) {
         self.merged.insert(partition);
+    }
+
+    /// Whether subscribers wait for an owner that lacks a message.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.trust.is_waiting()
     }
 
     /// A client has disconnected.

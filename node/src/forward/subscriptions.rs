@@ -13,6 +13,7 @@ use super::refresh;
 use super::standby::CLIENT;
 use super::system::{self, SYSTEM};
 use super::{ClientId, Time};
+use crate::kept::PartitionSet;
 use crate::output::{Inner, Output};
 
 /// Limits for the bytes of all prefixes of one client, and of all clients of a node, because every
@@ -93,7 +94,8 @@ impl Subscriptions {
             context.refresh.include(prefix);
         } else {
             // This node may learn of a rule later than the owners.
-            refresh::note_unread(context, (client, prefix), u64::MAX);
+            let (all, none) = (PartitionSet::all(), BTreeSet::new());
+            refresh::note_unread(context, (client, prefix), &all, &none);
         }
         self.hold(context, client, prefix);
         Ok(())
@@ -186,6 +188,24 @@ impl Subscriptions {
             }
         }
         self.interest.forget(client);
+    }
+
+    /// A node has gone. The members of its groups may reconnect elsewhere, so this node keeps their
+    /// subscriptions for a while.
+    pub(super) fn inherit_groups(&mut self, context: &mut Context, names: Vec<Vec<u8>>) {
+        if context.clients.is_withdrawn() {
+            return;
+        }
+        for name in names {
+            let has_room = self.interest.bytes() + name.len() <= NODE_PREFIX_BYTES;
+            if has_room && self.absent.len() < MOST_ABSENT {
+                if self.interest.keep(&name) {
+                    context.nodes.insert(&name, SELF);
+                    self.notify_peers(context, (true, name[..].into()));
+                }
+                self.absent.push_back((context.now + ABSENCE, name));
+            }
+        }
     }
 
     /// Removes the subscriptions of group members that have not returned in time.

@@ -1,6 +1,6 @@
 //! Puts the pages for a new subscription into its client's queue.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Page, ask, has_read_other};
 use crate::forward::context::Context;
@@ -49,7 +49,7 @@ pub(in crate::forward) fn handle_page(
     let reader = &mut reading.reader;
     let read = reader.take(from, page, &stale, context.now);
     let is_complete = reader.pending.is_empty();
-    let (heard, version) = (Heard::of(page), reading.version);
+    let (heard, mut got) = (Heard::of(page), BTreeSet::new());
     let last = page.heard.iter().filter(|it| read.contains(it.0));
     let last = last.map(|(partition, origin, last)| ((*origin, partition | KEPT), *last));
     let last: Vec<(Stream, u64)> = last.collect();
@@ -61,12 +61,14 @@ pub(in crate::forward) fn handle_page(
             let is_behind = received.is_ahead_of(&heard, partition);
             let topics = PageTopics::new(partition, chunk, range, context.limits.frames)?;
             for topic in topics.iter() {
-                refresh::note_first_read(context, (client, &prefix), &topic, is_behind);
                 deliver(context, (client, &prefix), &topic, &queued);
+                refresh::note_first_read(context, (client, &prefix), &topic, is_behind);
+                got.insert(topic.key());
             }
         }
         Ok(())
     })?;
+    refresh::note_unread(context, (client, &prefix), &read, &got);
     read.iter().for_each(|it| received.include(&heard, it));
     // After the withdrawal, only other nodes have the new messages of other subscriptions.
     if !context.clients.is_withdrawn()
@@ -75,15 +77,14 @@ pub(in crate::forward) fn handle_page(
         track.cover(&last);
     }
     match is_complete {
-        true => finish(context, (client, &prefix), version),
+        true => finish(context, (client, &prefix)),
         false => ask(context, client, Some(&prefix)),
     }
     Ok(())
 }
 
-/// A subscription has all kept messages. It began to read at this version of the node's values.
-fn finish(context: &mut Context, (client, prefix): (ClientId, &[u8]), version: u64) {
-    refresh::note_unread(context, (client, prefix), version);
+/// A subscription has all kept messages.
+fn finish(context: &mut Context, (client, prefix): (ClientId, &[u8])) {
     context.catching_up.end(client, prefix);
     context.clients.note_read(client, prefix);
     let state = context.clients.get_mut(client);

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::rc::Rc;
 
 use bytes::Bytes;
 
@@ -11,9 +10,9 @@ use crate::forward::catching_up::{self, Page};
 use crate::forward::context::Context;
 use crate::forward::digest::Digest;
 use crate::forward::held::Held;
-use crate::forward::latest::Value;
+use crate::forward::latest::{Name, Value};
 use crate::forward::links::BadMessage;
-use crate::forward::missed::Key;
+use crate::forward::missed::{Key, Start};
 use crate::forward::owner::for_each_message;
 use crate::forward::queue::Segment;
 use crate::forward::received::{Heard, Received};
@@ -82,37 +81,43 @@ impl Topic<'_> {
         (self.partition, Digest::of(self.name))
     }
 
+    pub(super) fn name(&self) -> Name<'_> {
+        (self.partition, self.name)
+    }
+
     /// The position of the last message with this digest.
     pub(in crate::forward) fn find(&self, digest: Digest) -> Option<usize> {
         (0..self.spans.len()).rfind(|at| Digest::of(self.message(*at)) == digest)
     }
 
-    fn message(&self, at: usize) -> &[u8] {
+    pub(super) fn message(&self, at: usize) -> &[u8] {
         &self.chunk[self.spans[at].range()]
     }
 
-    fn last(&self) -> usize {
+    pub(super) fn last(&self) -> usize {
         self.spans.len() - 1
     }
 
     /// The current value, unless it is deleted.
-    fn value(&self) -> Option<Digest> {
+    pub(super) fn value(&self) -> Option<Digest> {
         let is_deleted = deletes(&self.spans[self.last()], self.chunk);
         (!is_deleted).then(|| Digest::of(self.message(self.last())))
     }
 
     /// Whether all subscribers were given the current value.
-    fn is_known(&self, known: Option<&Value>) -> bool {
+    pub(super) fn is_known(&self, known: Option<&Value>) -> bool {
         let is_at_all = known.is_none_or(|it| it.only_at.is_none());
         is_at_all && known.map(|it| it.digest) == self.value()
     }
 
-    /// The position of the first message that is new to a subscriber with this value. Without a
-    /// value, it needs no deletion.
-    fn first_after(&self, value: Option<Digest>) -> usize {
-        match value {
-            Some(value) => self.find(value).map_or(0, |at| at + 1),
-            None => usize::from(deletes(&self.spans[0], self.chunk)),
+    /// The position of the first message that fills a gap. It is past the last one if none does.
+    fn first_of(&self, start: Start) -> usize {
+        match start {
+            // If it is no longer kept, all kept messages are newer.
+            Start::At(first) => self.find(first).unwrap_or(0),
+            // After a merge, earlier messages may be some that the subscriber has received.
+            Start::After(value @ Some(_)) => self.last() + usize::from(value == self.value()),
+            Start::After(None) => usize::from(deletes(&self.spans[0], self.chunk)),
         }
     }
 
@@ -199,7 +204,7 @@ impl Pass {
         let mut is_settled = true;
         for topic in topics.iter() {
             let mut clients = waiting.clone();
-            if !topic.is_known(context.refresh.latest.get(topic.name)) {
+            if !topic.is_known(context.refresh.latest.get(topic.name())) {
                 if !is_trusted {
                     is_settled &= topic.subscribers(context, topic.last()).is_empty();
                     continue;
@@ -253,32 +258,32 @@ impl Pass {
 
 /// The owner's value of a topic is new to this node. Notes it as missed at the subscribers, and
 /// returns them. The `reader` gets it anyway.
-fn pass_on(context: &mut Context, topic: &Topic<'_>, reader: Option<ClientId>) -> Vec<ClientId> {
-    let known = context.refresh.latest.get(topic.name).cloned();
+pub(super) fn pass_on(
+    context: &mut Context,
+    topic: &Topic<'_>,
+    reader: Option<ClientId>,
+) -> Vec<ClientId> {
+    let known = context.refresh.latest.get(topic.name()).cloned();
     let ids = topic.subscribers(context, topic.last()).to_vec();
     if ids.is_empty() {
         return Vec::new();
     }
-    context.refresh.latest.set(topic.name, topic.value());
-    let after_known = topic.first_after(known.as_ref().map(|it| it.digest));
+    let (key, value) = (topic.key(), topic.value());
+    context.refresh.latest.set(topic.name(), value);
     let subject = topic.spans[topic.last()].topic(topic.chunk);
-    let (key, bytes) = (topic.key(), topic.message(topic.last()).len());
     let lacks = |id: &ClientId| {
-        let has_known = known.as_ref().is_some_and(|it| it.is_at(id.0));
-        let first = match has_known {
-            true => after_known,
-            false => topic.first_after(None),
-        };
+        let has = known.as_ref().filter(|it| it.is_at(id.0));
+        let has = has.map(|it| it.digest);
         let elsewhere = context.refresh.read_elsewhere.get(id);
-        let has_value = first > topic.last()
-            || !has_known && elsewhere.is_some_and(|it| it.contains(topic.partition));
+        let has_value = has == value
+            || has.is_none() && elsewhere.is_some_and(|it| it.contains(topic.partition));
         if has_value || !catching_up::has_read(context, *id, topic.partition, subject) {
             return false;
         }
         let queue = context.clients.get_mut(*id).map(|it| &mut it.queue);
         queue.is_some_and(|queue| {
             let end = queue.end();
-            queue.missed.add(key, topic.message(first), bytes, end);
+            queue.missed.add(key, has, topic.message(topic.last()), end);
             true
         })
     };
@@ -305,8 +310,7 @@ fn refill(
         };
         let start = queue.start();
         let first = match queue.missed.take(key, start) {
-            // If it is no longer kept, all kept messages are newer.
-            Some(first) => topic.find(first).unwrap_or(0),
+            Some(start) => topic.first_of(start),
             None if queue.missed.lacks_whole(topic.partition) && takes_whole(id) => topic.last(),
             None => continue,
         };
@@ -325,66 +329,5 @@ fn refill(
                 context.outputs.push_back(Output::Client(id));
             }
         }
-    }
-}
-
-/// A new subscription to a prefix gets the kept messages of a topic. `is_behind` says that their
-/// owner lacks a message that this node has received.
-pub(in crate::forward) fn note_first_read(
-    context: &mut Context,
-    (client, prefix): (ClientId, &[u8]),
-    topic: &Topic<'_>,
-    is_behind: bool,
-) {
-    let latest = &mut context.refresh.latest;
-    let known = latest.get(topic.name).cloned();
-    if prefix.len() > topic.name.len() && known.is_some() {
-        // The prefix matches only some messages of the topic, and maybe not the last one.
-    } else if topic.is_known(known.as_ref()) {
-        latest.set(topic.name, topic.value());
-    } else if !is_behind {
-        let has_read = catching_up::has_read_other(context, (client, prefix), topic, topic.last());
-        pass_on(context, topic, (!has_read).then_some(client));
-    } else {
-        // The other subscribers must not go back to this value.
-        let only_at = known.as_ref().map(|it| it.only_at.as_deref());
-        let mut only_at = only_at.unwrap_or(Some(&[])).map(<[u32]>::to_vec);
-        let digest = known.as_ref().map(|it| it.digest).or(topic.value());
-        latest.set(topic.name, digest);
-        if let Some(ids) = &mut only_at {
-            ids.push(client.0);
-            ids.sort_unstable();
-            latest.restrict(topic.name, ids[..].into());
-        }
-        context.refresh.deferred.insert(topic.partition);
-        if digest != topic.value()
-            && let Some(queue) = context.clients.get_mut(client).map(|it| &mut it.queue)
-        {
-            // No kept message is empty, so it will get all of them.
-            let end = queue.end() + topic.spans.len() as u64;
-            queue.missed.add(topic.key(), b"", 0, end);
-        }
-    }
-}
-
-/// A new subscription has not got the values that were last set before this version.
-pub(in crate::forward) fn note_unread(
-    context: &mut Context,
-    (client, prefix): (ClientId, &[u8]),
-    version: u64,
-) {
-    let mut shared: BTreeSet<Rc<[u32]>> = BTreeSet::new();
-    for name in context.refresh.latest.unchanged_since(prefix, version) {
-        context.clients.index.trim();
-        let set = context.clients.index.find(&name);
-        let ids = context.clients.wanted_by(set).0.iter().copied();
-        let has_it = |id: &u32| {
-            let except = (*id == client.0).then_some(prefix);
-            catching_up::has_read_all(context, ClientId(*id), &name, except)
-        };
-        let ids: Rc<[u32]> = ids.filter(has_it).collect();
-        let ids = shared.get(&ids).cloned().unwrap_or(ids);
-        shared.insert(Rc::clone(&ids));
-        context.refresh.latest.restrict(&name, ids);
     }
 }

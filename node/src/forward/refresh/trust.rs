@@ -46,6 +46,11 @@ impl Trust {
         !self.is_unsettled
     }
 
+    /// Whether subscribers wait for an owner that is behind.
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.behind.is_empty()
+    }
+
     /// Whether to trust the page of a partition. `is_behind` says that its owner lacks a message
     /// that this node has received.
     pub(super) fn trusts(&self, partition: u16, is_behind: bool, now: Time) -> bool {

@@ -52,6 +52,8 @@ pub(super) struct Named {
     is_leaving: bool,
     /// This connection has replaced another one with the same name, less than [`FORMER`] ago.
     pub(super) has_replaced: bool,
+    /// Another connection with this name is older, so it may belong to another program.
+    is_younger: bool,
     others: BTreeMap<Instance, Other>,
 }
 
@@ -83,6 +85,7 @@ impl Named {
             is_silent: false,
             is_leaving: false,
             has_replaced: false,
+            is_younger: false,
             others: BTreeMap::new(),
         }
     }
@@ -205,7 +208,7 @@ impl Named {
         };
         let takes_over = is_vacant && self.may_claim(context, is_known);
         if takes_over {
-            if self.has_lost_connection(context) {
+            if self.may_succeed_another(context) {
                 catching_up::read_again(context, self.client);
             }
             self.claim = self.claim.next(Some(me));
@@ -236,9 +239,9 @@ impl Named {
         takes_over
     }
 
-    /// Whether nobody delivers because a connection has ended or hangs, rather than its node. That
-    /// connection may have belonged to another program with this name.
-    fn has_lost_connection(&self, context: &Context) -> bool {
+    /// Whether the connection that delivered may have belonged to another program with this name:
+    /// it has ended or hangs while its node runs, or its node has failed soon after this one began.
+    fn may_succeed_another(&self, context: &Context) -> bool {
         let Some(node) = self.claim.node else {
             return true;
         };
@@ -246,7 +249,8 @@ impl Named {
         // Older nodes do not report that they are about to stop.
         let stays =
             context.mesh.merges(node) && track.is_some_and(|it| !it.was_leaving(self.claim.term));
-        stays && is_reachable(context, node)
+        let is_new = self.is_younger && context.now.saturating_sub(self.since) < FORMER;
+        stays && (is_new || is_reachable(context, node))
     }
 
     /// Nobody delivers: whether this node takes over now. The one that the client has been
@@ -316,7 +320,9 @@ impl Named {
         let since = context.now.saturating_sub(connected);
         // A program that has restarted needs the kept messages again. The other node may still
         // have the connection of the former process.
-        let is_former = self.has_replaced && since + EQUAL < self.since;
+        let is_older = since + EQUAL < self.since;
+        let is_former = self.has_replaced && is_older;
+        self.is_younger |= is_older;
         if let Some(track) = context.clients.track_mut(self.client) {
             for (stream, position) in &state.received {
                 if !is_former || stream.1 != READ {

@@ -223,3 +223,13 @@ fn a_value_that_a_crashed_node_has_dropped_arrives_from_the_next() {
     }
     assert!(received.iter().any(|it| it == "dropped"), "{received:?}");
 }
+
+#[test]
+fn a_successor_that_stands_by_gets_the_values_when_the_other_node_crashes() {
+    let (mut mesh, mut program) = start();
+    crash(&mut mesh);
+    for node in [READER, NEXT] {
+        mesh.input(node, Input::LinkRefused(Instance(DYING)));
+    }
+    assert_eq!(program.run(&mut mesh, 5), vec!["value"; TOPICS]);
+}

@@ -1,7 +1,9 @@
 //! Subscribers whose node joins, or returns after a cut.
 
-use zmesh_node::core::ClientKind;
-use zmesh_node::forward::ClientId;
+use bytes::Bytes;
+use zmesh_node::core::{ClientKind, Input};
+use zmesh_node::forward::{Batch, ClientId, Instance, Message};
+use zmesh_node::link::wire::Carried;
 
 use super::{ALL, HERE, Nodes, Settings, Subscriber, TOPICS, state};
 
@@ -158,4 +160,53 @@ fn a_subscriber_follows_an_owner_that_takes_a_resend_for_a_new_value() {
     let current = mesh.current();
     assert!(current.values().any(|it| it == "acked"), "{current:?}");
     assert_eq!(subscriber.state, current);
+}
+
+#[test]
+fn a_subscriber_that_reads_from_an_owner_without_the_values_gets_them_later() {
+    let (mut mesh, mut earlier) = start();
+    mesh.intercept = |_, _, message| {
+        if let Carried::Core(Message::Page(page)) = message {
+            page.batch = Batch::received(page.batch.origin, Vec::new(), Bytes::new());
+            page.heard.clear();
+        }
+    };
+    let mut later = Subscriber::new(&mut mesh, 11);
+    mesh.intercept = |_, _, _| {};
+    while later.read_one(&mut mesh) {}
+    assert!(later.state.len() < TOPICS);
+    later.run(&mut mesh, 3);
+    earlier.run(&mut mesh, 1);
+    for subscriber in [&earlier, &later] {
+        subscriber.check(&state(0..TOPICS, "old"));
+    }
+}
+
+#[test]
+fn a_get_fails_while_both_copies_of_some_values_are_cut_off() {
+    let (mut mesh, _) = start();
+    let reader = ClientId(20);
+    let get = |mesh: &mut Nodes, node| {
+        mesh.send_frames(node, reader, &[b"$zmesh.get", b"S."]);
+        mesh.run(6);
+        let end = mesh.read(node, reader).pop().expect("an answer");
+        String::from_utf8_lossy(&end.join(&b' ')).into_owned()
+    };
+    (ALL.iter()).for_each(|it| mesh.open(*it, reader, ClientKind::Dealer));
+    (mesh.pairs().into_iter()).for_each(|(at, of)| mesh.input(at, Input::LinkHeard(Instance(of))));
+    mesh.isolate();
+    mesh.run(LONG);
+    assert!(get(&mut mesh, HERE).starts_with("$zmesh.error timeout several nodes are cut off"));
+    assert_eq!(mesh.nodes[&HERE].kept().readable(), Default::default());
+    assert_eq!(get(&mut mesh, 2), format!("$zmesh.end S. {TOPICS}"));
+    mesh.run(600);
+    assert!(get(&mut mesh, HERE).starts_with("$zmesh.end"));
+}
+
+#[test]
+fn a_node_that_is_cut_off_reports_its_values_as_left() {
+    let (mut mesh, _) = start();
+    assert_eq!(mesh.nodes[&HERE].kept().topics_left(), 0);
+    mesh.isolate();
+    assert!(mesh.nodes[&HERE].kept().topics_left() > 0);
 }
