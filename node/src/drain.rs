@@ -212,6 +212,8 @@ impl Drain {
         );
         gossip.set_leaving();
         let in_time = tokio::time::timeout(self.timeout(), self.take_steps(gossip)).await;
+        let is_alone = |hub: &Hub| hub.read(|core| core.mesh().live().is_empty());
+        let is_alone = self.data.ask(is_alone).await == Some(true);
         let Some(mut report) = self.report("leaving").await else {
             return Ok(());
         };
@@ -220,8 +222,9 @@ impl Drain {
             && report.requests == 0
             && report.topics == 0
             && report.clients.is_empty();
-        // Without another node, nobody can take the tasks, however long this one waits.
-        let drained = (in_time.is_ok() || nothing_left) && report.tasks == 0;
+        // Without another node, nobody can take tasks and values, however long this one waits.
+        let is_stranded = report.tasks > 0 || is_alone && report.topics > 0;
+        let drained = (in_time.is_ok() || nothing_left) && !is_stranded;
         report.state = if drained { "drained" } else { "cut_short" }.into();
         report.waits_for.clear();
         log_result(&report);

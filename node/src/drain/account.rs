@@ -166,6 +166,13 @@ pub(super) fn log_waiting(report: &report::Drain, gave_up: bool) {
 
 /// Why the drain failed, and how to avoid this.
 pub(super) fn failure_text(report: &report::Drain) -> String {
+    if report.seconds < report.timeout_seconds && report.tasks == 0 {
+        return format!(
+            "this node was cut off from all others: the last values of {} may be lost; restore \
+             the network before you stop a node",
+            counted(report.topics, "topic")
+        );
+    }
     if report.seconds < report.timeout_seconds {
         // It did not wait, because there was no other node.
         return format!(

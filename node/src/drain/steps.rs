@@ -85,8 +85,9 @@ impl Steps {
                     Step::Flush,
                     None,
                 ),
+                // A node that was alone may have met another one since the first step.
                 Step::Flush => (
-                    facts.sent_away && facts.is_drained,
+                    facts.sent_away && facts.is_drained && !facts.is_in_view,
                     Step::Over,
                     Some(Act::Leave),
                 ),
@@ -148,6 +149,11 @@ mod tests {
         facts.sent_away = true;
         assert_eq!(steps.advance(&facts, Time::ZERO), None);
         let later = WITHDRAWAL_TIMEOUT;
+        let has_met_another = Facts {
+            is_in_view: true,
+            ..facts
+        };
+        assert_eq!(steps.advance(&has_met_another, later), None);
         assert_eq!(steps.advance(&facts, later), Some(Act::Leave));
         assert_eq!(steps.advance(&facts, later), None);
         assert_eq!(steps.waits_for(), "");
