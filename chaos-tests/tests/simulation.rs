@@ -46,7 +46,7 @@ fn no_fixed_seed_has_violations() {
 }
 
 /// Seeds that once had violations, with the cause.
-const FAILED_BEFORE: [(u64, &str); 24] = [
+const FAILED_BEFORE: [(u64, &str); 29] = [
     (90, "the owner of kept messages had lost some"),
     (
         208,
@@ -98,6 +98,14 @@ const FAILED_BEFORE: [(u64, &str); 24] = [
     ),
     (92_003_609, "a queue was forgotten before a part was acked"),
     (122_600_013, "a value was resent after its copies were lost"),
+    (122_700_055, "a new subscriber got a value twice"),
+    (122_700_208, "repeated offers kept a lost claim open"),
+    (122_700_376, "catching up repeated earlier messages"),
+    (122_700_697, "a new subscriber read from an empty owner"),
+    (
+        122_701_997,
+        "a node met another one at the end of its drain",
+    ),
     (300_000_054, "a new owner stored kept messages again"),
     (
         506_000_070,

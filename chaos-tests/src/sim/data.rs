@@ -67,6 +67,8 @@ pub struct Data {
     pub withdrawn: bool,
     /// Whether it has announced that it leaves.
     gone: bool,
+    /// Whether it knew no other live member then.
+    pub has_left_alone: bool,
     /// Whether the drain timed out.
     pub overdue: bool,
     /// Clients that publish.
@@ -118,6 +120,7 @@ impl Data {
             leaving: None,
             withdrawn: false,
             gone: false,
+            has_left_alone: false,
             overdue: false,
             publishers: BTreeMap::new(),
             subscribers: BTreeMap::new(),
@@ -363,6 +366,8 @@ impl Data {
     }
 
     fn announce_leave(&mut self, now: Time, gossiper: &mut Gossiper) {
+        let mut members = self.view.membership.members.iter().map(|it| &it.member);
+        self.has_left_alone = !members.any(|it| it.is_live() && it.id != self.id);
         self.gone = true;
         gossiper.machine.leave(now);
     }

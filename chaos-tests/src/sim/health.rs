@@ -27,9 +27,12 @@ impl World {
         }
         let ids = self.ids().into_iter();
         let sights: BTreeMap<_, _> = ids.filter_map(|id| Some((id, self.sight(id)?))).collect();
-        for id in self.watch.health.observe(&sights, self.now) {
-            if let Some(data) = &self.processes[&id].data {
-                self.watch.note_alone(id, data.core.queues());
+        for alone in self.watch.health.observe(&sights, self.now) {
+            self.watch.trace(|| format!("{alone:?} is alone"));
+            for (id, process) in &self.processes {
+                if let Some(data) = &process.data {
+                    self.watch.note_uncommitted(*id, data.core.queues());
+                }
             }
         }
         self.watch.confirm_finished();
@@ -71,11 +74,8 @@ impl World {
 
     /// Whether a node leaves without having handed everything off.
     pub(super) fn ends_abruptly(process: &Process) -> bool {
-        process.data.as_ref().is_none_or(|data| {
-            let mut members = data.view.membership.members.iter().map(|it| &it.member);
-            let has_others = members.any(|it| it.is_live() && it.nonce != data.me.0);
-            data.overdue || !has_others
-        })
+        let data = process.data.as_ref();
+        data.is_none_or(|data| data.overdue || data.has_left_alone)
     }
 }
 

@@ -256,7 +256,7 @@ impl Plan {
 
     /// Whether the run has tasks or acked values.
     pub fn has_state(&self) -> bool {
-        self.tasks.pushers + self.groups.members + self.writes.writers > 0
+        self.tasks.pushers + self.groups.members + self.writes.writers + self.values.writers > 0
     }
 
     /// Whether the policy `block` lets slow subscribers throttle publishers.

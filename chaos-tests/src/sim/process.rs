@@ -158,6 +158,14 @@ impl Process {
         now.saturating_sub(self.born) + self.ahead
     }
 
+    /// Whether its node waits for values that only lost hosts can have.
+    pub fn awaits_lost_hosts(&self, now: Time) -> bool {
+        self.data.as_ref().is_some_and(|data| {
+            let (mesh, router) = (data.core.mesh(), data.core.router());
+            mesh.lacks_copies(self.clock(now)) || mesh.is_split() && router.awaits_values()
+        })
+    }
+
     /// How far its wall clock is ahead of the world's time.
     pub fn wall_ahead(&self) -> Time {
         self.skew + self.ahead

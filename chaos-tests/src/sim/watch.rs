@@ -216,7 +216,7 @@ impl Watch {
         }
         self.ended.insert(process, how);
         self.readers.retain(|(at, _), _| *at != process);
-        self.groups.ended(process);
+        self.groups.ended(process, self.now);
         self.acked.ended(process, self.now);
         self.values_readers_gone(process);
         self.alive.remove(&process);
@@ -240,6 +240,8 @@ impl Watch {
         for instance in self.alive.get(&process).into_iter().flatten() {
             self.met.entry((process, *instance)).or_insert(self.now);
         }
+        let knows = |other| self.met.contains_key(&(process, self.mine[&other].0));
+        self.health.note_joined(process, knows, self.now);
     }
 
     /// Checks the partition table that a process uses for a view.

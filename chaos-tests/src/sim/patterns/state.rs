@@ -32,6 +32,9 @@ const FINAL_READERS: usize = 3;
 /// Time in which they must have the values.
 const FINAL_READING: Time = Duration::from_secs(3);
 
+/// After this time, the nodes no longer wait for lost hosts.
+const LOST_FOR_GOOD: Time = Duration::from_secs(610);
+
 /// The name of a topic.
 pub fn topic_name(topic: usize) -> String {
     format!("{STATE}{topic:02}")
@@ -213,7 +216,8 @@ impl Program for Writer {
             self.read(node);
         }
         if !self.open.is_empty() && self.resend_at <= node.now && !self.moves {
-            self.moves = node.outside.dice.chance(0.5);
+            // Each new connection may exceed the node's budget by its reserve.
+            self.moves = node.outside.dice.chance(0.5) && node.core.may_read(node.client);
             if !self.moves {
                 self.resend(node);
             }
@@ -371,6 +375,11 @@ impl World {
         if self.plan.writes.writers == 0 {
             return;
         }
+        // Gets fail and subscribers wait until the values of lost hosts count as lost.
+        self.run_until(LOST_FOR_GOOD, |world| {
+            let mut processes = world.processes.values();
+            processes.all(|it| !it.awaits_lost_hosts(world.now))
+        });
         let ready = self.ready();
         for _ in 0..FINAL_READERS {
             if let Some(at) = self.dice.pick(&ready) {

@@ -88,9 +88,8 @@ impl Watch {
         }
     }
 
-    /// Notes that a node is alone from now on, so that it commits its tasks without a replica.
-    pub fn note_alone(&mut self, process: ProcessId, queues: &Queues) {
-        self.trace(|| format!("{process:?} is alone"));
+    /// Notes a node's uncommitted tasks. An owner that is alone commits them without a replica.
+    pub fn note_uncommitted(&mut self, process: ProcessId, queues: &Queues) {
         let pushed = self.tasks.pushed.get(&process);
         for number in queues.uncommitted() {
             if let Some(tag) = pushed.and_then(|tags| tags.get(number as usize - 1)) {

@@ -20,6 +20,9 @@ use crate::sim::patterns::groups::SHARES;
 use crate::sim::patterns::tasks::QUEUES;
 use crate::sim::process::ProcessId;
 
+/// The session to a process that has ended can last this long. Then other nodes inherit its groups.
+const SESSION: Time = Time::from_secs(25);
+
 /// What the checks know about groups.
 #[derive(Debug, Default)]
 pub(super) struct Groups {
@@ -68,7 +71,10 @@ impl Groups {
     }
 
     /// Notes the end of a process.
-    pub(super) fn ended(&mut self, process: ProcessId) {
+    pub(super) fn ended(&mut self, process: ProcessId, now: Time) {
+        let members = self.members.iter().filter(|((at, _), _)| *at == process);
+        let shares = members.flat_map(|(_, shares)| shares.keys());
+        self.gone.extend(shares.map(|it| (now + SESSION, *it)));
         self.members.retain(|(at, _), _| *at != process);
         self.in_flight.retain(|(_, _, (at, _)), _| *at != process);
     }

@@ -73,6 +73,7 @@ struct Gap {
 
 #[derive(Debug, Default)]
 struct Node {
+    is_ready: bool,
     is_leaving: bool,
     view: u64,
     /// Since when it reaches all members that it considers alive, and they have its view.
@@ -161,6 +162,7 @@ impl Health {
     fn follow_ways(&mut self, id: ProcessId, sights: &BTreeMap<ProcessId, Sight>) {
         let (sight, now) = (&sights[&id], self.now);
         let node = self.nodes.entry(id).or_default();
+        node.is_ready = sight.phase == Phase::Ready;
         node.is_leaving = sight.phase == Phase::Leaving;
         let mut is_steady = !sight.is_paused;
         for (other, reach) in &sight.peers {
@@ -219,6 +221,19 @@ impl Health {
                 until: Time::MAX,
                 is_split,
             }),
+        }
+    }
+
+    /// Notes that a node begins to serve. If it lacks a member, they may meet before the next look.
+    pub(super) fn note_joined(
+        &mut self,
+        id: ProcessId,
+        knows: impl Fn(ProcessId) -> bool,
+        now: Time,
+    ) {
+        let mut others = self.nodes.iter().filter(|(other, _)| **other != id);
+        if others.any(|(other, node)| node.is_ready && !knows(*other)) {
+            self.disturb(true, now);
         }
     }
 

@@ -28,7 +28,6 @@ pub(super) struct Subscriber {
     /// Whether it has connected after the last write.
     pub(super) is_new: bool,
     values: Snapshot,
-    read_at: [Time; STATES],
     seen: BTreeSet<WriteId>,
     deletions: [usize; STATES],
 }
@@ -63,9 +62,10 @@ impl Watch {
             return;
         };
         // After a network partition, the subscriber may have got a losing value in between.
+        let both = subscriber.values[topic].into_iter().chain(value);
+        let since = both.map(|id| self.writes.all[id as usize].sent).max();
         let is_restored = subscriber.values[topic] != value
-            && self.health.was_split(subscriber.read_at[topic], self.now);
-        subscriber.read_at[topic] = self.now;
+            && since.is_some_and(|since| self.health.was_split(since, self.now));
         if self.planted != Some(Planted::StaleSubscriber) || subscriber.values[topic].is_none() {
             subscriber.values[topic] = value;
         }

@@ -349,10 +349,13 @@ impl Watch {
             }
         }
         for (queue, before, has_tasks) in lost {
-            let tasks = self.tasks.tasks.iter_mut();
-            for task in tasks.filter(|task| may_move(task.queue, queue) && task.at <= before) {
-                task.was_unreplicated |= has_tasks;
-                task.is_forgotten = true;
+            let tasks = (0..).zip(&mut self.tasks.tasks);
+            for (tag, task) in tasks.filter(|it| may_move(it.1.queue, queue) && it.1.at <= before) {
+                let has_moved = || self.groups.moved.values().any(|it| *it == tag);
+                // A task that no member has got may have moved unseen.
+                task.was_unreplicated |=
+                    has_tasks && (task.queue == queue || task.given == 0 || has_moved());
+                task.is_forgotten |= task.queue == queue || has_moved();
             }
         }
     }

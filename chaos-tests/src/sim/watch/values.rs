@@ -16,6 +16,8 @@ type Value = [u32; 2];
 #[derive(Debug, Default)]
 pub(super) struct Values {
     readers: BTreeMap<ClientAt, Topics>,
+    /// When each message was sent.
+    sent: BTreeMap<(usize, Value), Time>,
     /// Topics that were published on since the mesh has recovered.
     written: [bool; VALUES.len()],
     /// Messages that the subscribers of each process have received.
@@ -28,7 +30,6 @@ type Topics = [Received; VALUES.len()];
 #[derive(Clone, Debug, Default)]
 struct Received {
     last: Option<Value>,
-    read_at: Time,
     /// The last number of each publisher.
     numbers: BTreeMap<u32, u32>,
 }
@@ -54,12 +55,14 @@ impl Watch {
     }
 
     /// A publisher sends a message.
-    pub fn value_written(&mut self, topic: usize) {
+    pub fn value_written(&mut self, topic: usize, value: Value) {
+        self.values.sent.insert((topic, value), self.now);
         self.values.written[topic] |= self.calm;
     }
 
     /// Checks a message that a subscriber receives.
     pub fn value_read(&mut self, reader: ClientAt, topic: usize, value: Value) {
+        self.trace(|| format!("{reader:?} gets {value:?} on {}", VALUES[topic]));
         self.values.note_delivered(reader.0);
         let Some(topics) = self.values.readers.get_mut(&reader) else {
             return;
@@ -67,13 +70,17 @@ impl Watch {
         let (received, [publisher, number]) = (&mut topics[topic], value);
         let last = received.numbers.insert(publisher, number);
         let is_repeated = self.planted == Some(Planted::OldValue) && number % 16 == 3;
-        // After a network partition, the subscriber may have got a losing value in between. It
-        // also returns to an older value if all copies of the newer ones are lost.
-        let read_at = std::mem::replace(&mut received.read_at, self.now);
-        let may_go_back = self.writes.do_clocks_differ() || self.health.was_exposed_since(read_at);
-        let is_restored = received.last != Some(value)
-            && (last == Some(number) || may_go_back)
-            && self.health.was_split(read_at, self.now);
+        // Two owners may have published concurrently, so that a losing value came in between. The
+        // winner is an earlier message of its publisher only by the clocks, or if copies were lost.
+        let sent = |it| self.values.sent.get(&(topic, it)).copied();
+        let is_restored = received.last.is_some_and(|loser| {
+            let since = sent(value).max(sent(loser)).unwrap_or(self.now);
+            let may_go_back =
+                self.writes.do_clocks_differ() || self.health.was_exposed_since(since);
+            loser != value
+                && (last == Some(number) || may_go_back)
+                && self.health.was_split(since, self.now)
+        });
         let is_old = last.is_some_and(|last| last >= number) && !is_restored || is_repeated;
         if !(self.planted == Some(Planted::MissedValue) && reader.1.0.is_multiple_of(2)) {
             received.last = Some(value);

@@ -25,7 +25,7 @@ pub type WriteId = u32;
 pub(super) struct Write {
     pub(super) topic: usize,
     pub(super) deletes: bool,
-    sent: Time,
+    pub(super) sent: Time,
     acked: Option<Time>,
     attempts: Vec<Attempt>,
     /// How far the slowest wall clock was ahead of the world's time while it was written.
