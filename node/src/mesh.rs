@@ -125,6 +125,14 @@ impl Mesh {
             let contact = self.contacts.entry(peer).or_insert(Contact::new(now));
             contact.merges = protocol >= WITH_MERGE;
         }
+        let replaced = self.contacts.iter();
+        let replaced = replaced.filter(|(it, _)| !live.contains(it) && !dead.contains(it));
+        for gone in replaced.map(|it| it.1.clone()).collect::<Vec<Contact>>() {
+            for it in self.contacts.values_mut() {
+                it.has_last_copies |=
+                    it.died_with(&gone) && self.sites.may_share(&it.site, &gone.site);
+            }
+        }
         for (peer, contact) in &mut self.contacts {
             let is_known = live.contains(peer) || dead.contains(peer);
             self.is_changed |= contact.set_standing(is_known, dead.contains(peer), now);
@@ -295,7 +303,8 @@ impl Mesh {
         let mut lost = contacts().filter(|(_, it)| it.may_return(now));
         lost.any(|(node, one)| {
             let mut others = contacts().filter(|it| it.0 != node && one.died_with(it.1));
-            others.any(|(_, other)| self.sites.may_share(&one.site, &other.site))
+            one.has_last_copies
+                || others.any(|(_, other)| self.sites.may_share(&one.site, &other.site))
         })
     }
 

@@ -203,6 +203,12 @@ impl Context {
         self.messages.get(&to).is_some_and(|it| !it.is_empty())
     }
 
+    /// Whether the answer to a node's claim still waits for its link.
+    pub(super) fn is_answering(&self, to: Instance, claim: u64) -> bool {
+        let mut waiting = self.messages.get(&to).into_iter().flatten();
+        waiting.any(|it| matches!(it, Message::Claimed { term, .. } if *term == claim))
+    }
+
     /// The nodes that parts of copies wait for.
     pub(super) fn awaiting_copies(&self) -> BTreeSet<Instance> {
         let is_part = |it: &Message| matches!(it, Message::Merge(_));

@@ -86,6 +86,9 @@ impl Kept {
 
     /// Another node claims partitions.
     pub(super) fn handle_claim(&mut self, from: Instance, term: u64, claimed: &PartitionSet) {
+        if self.context.is_answering(from, term) {
+            return;
+        }
         self.claims.term = self.claims.term.max(term);
         let mut refused = PartitionSet::default();
         let is_live = self.context.live.contains(&from);

@@ -99,6 +99,9 @@ impl Kept {
         if waits && self.claims.fetches.len() < MOST_WAITING {
             return self.claims.fetches.push((from, fetch.clone()));
         }
+        if is_unsure {
+            wanted = PartitionSet::default();
+        }
         let (read, builder) = self.read_page(fetch, &wanted);
         let Builder {
             headers,

@@ -46,6 +46,8 @@ pub(super) struct Contact {
     /// Gossip reports it as alive or dead. Otherwise it has left, or was replaced.
     is_known: bool,
     dead_since: Option<Time>,
+    /// A node that could have its replicas died with it, and has restarted without them.
+    pub(super) has_last_copies: bool,
     /// Its address refuses connections.
     is_refused: bool,
     /// When the last cut ended.
@@ -71,6 +73,7 @@ impl Contact {
             is_silent: false,
             is_known: false,
             dead_since: None,
+            has_last_copies: false,
             is_refused: false,
             returned_at: None,
             received_at: None,
@@ -125,6 +128,7 @@ impl Contact {
 
     /// Notes what gossip reports. Returns whether an answer has changed, as the next methods do.
     pub(super) fn set_standing(&mut self, is_known: bool, is_dead: bool, now: Time) -> bool {
+        self.has_last_copies &= is_dead;
         let since = is_dead.then(|| self.dead_since.unwrap_or(now));
         self.change(now, |it| (it.is_known, it.dead_since) = (is_known, since))
     }
@@ -153,6 +157,9 @@ impl Contact {
 
     /// This node did not run for this long, which is not the peer's fault.
     pub(super) fn excuse(&mut self, paused: Time, now: Time) {
+        if self.dead_since.is_some() {
+            return;
+        }
         let times = [
             &mut self.heard_at,
             &mut self.down_since,
