@@ -161,9 +161,7 @@ impl Receiver {
                         // The owner has taken a resend for a new value, so subscribers may lack it.
                         context.refresh.doubt(kept.into_iter());
                     }
-                    let latest = &context.refresh.latest;
-                    let is_read =
-                        |it: &Segment| kept.is_some_and(|of| latest.is_known(of, &it.bytes));
+                    let is_read = |it: &Segment| context.refresh.latest.is_known(&it.bytes);
                     if let Some(segment) = segment.filter(|it| !(is_resent && is_read(it))) {
                         full.extend(put(context, set, kept, segment));
                     } else {

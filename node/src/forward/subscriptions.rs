@@ -198,7 +198,8 @@ impl Subscriptions {
         }
         for name in names {
             let has_room = self.interest.bytes() + name.len() <= NODE_PREFIX_BYTES;
-            if has_room && self.absent.len() < MOST_ABSENT {
+            // The other half is for this node's own clients.
+            if has_room && self.absent.len() < MOST_ABSENT / 2 {
                 if self.interest.keep(&name) {
                     context.nodes.insert(&name, SELF);
                     self.notify_peers(context, (true, name[..].into()));

@@ -204,7 +204,7 @@ impl Pass {
         let mut is_settled = true;
         for topic in topics.iter() {
             let mut clients = waiting.clone();
-            if !topic.is_known(context.refresh.latest.get(topic.name())) {
+            if !topic.is_known(context.refresh.latest.get(topic.name)) {
                 if !is_trusted {
                     is_settled &= topic.subscribers(context, topic.last()).is_empty();
                     continue;
@@ -263,7 +263,7 @@ pub(super) fn pass_on(
     topic: &Topic<'_>,
     reader: Option<ClientId>,
 ) -> Vec<ClientId> {
-    let known = context.refresh.latest.get(topic.name()).cloned();
+    let known = context.refresh.latest.get(topic.name).cloned();
     let ids = topic.subscribers(context, topic.last()).to_vec();
     if ids.is_empty() {
         return Vec::new();

@@ -11,7 +11,7 @@ use crate::forward::ClientId;
 use crate::forward::catching_up;
 use crate::forward::context::Context;
 use crate::forward::digest::Digest;
-use crate::forward::latest::{Name, Value};
+use crate::forward::latest::Value;
 use crate::forward::missed::Key;
 use crate::kept::PartitionSet;
 
@@ -24,9 +24,9 @@ pub(in crate::forward) fn note_first_read(
     is_behind: bool,
 ) {
     let name = topic.name();
-    let known = context.refresh.latest.get(name).cloned();
+    let known = context.refresh.latest.get(name.1).cloned();
     // A longer prefix matches only some messages of the topic, and maybe not the last one.
-    if prefix.len() > name.1.len() && known.is_some() {
+    if of_names(prefix).len() > name.1.len() && known.is_some() {
         return;
     }
     if topic.is_known(known.as_ref()) {
@@ -44,15 +44,15 @@ pub(in crate::forward) fn note_first_read(
     }
     let others = known
         .as_ref()
-        .map(|it| holders(context, (client, prefix), name, it));
+        .map(|it| holders(context, (client, prefix), name.1, it));
     let others = others.unwrap_or_default();
     let latest = &mut context.refresh.latest;
     if others.is_empty() || known.map(|it| it.digest) == topic.value() {
         let ids: BTreeSet<u32> = others.iter().copied().chain([client.0]).collect();
         latest.set(name, topic.value());
-        latest.restrict(name, ids.into_iter().collect());
+        latest.restrict(name.1, ids.into_iter().collect());
     } else if let Some(client) = context.clients.get_mut(client) {
-        latest.restrict(name, others);
+        latest.restrict(name.1, others);
         let (message, end) = (topic.message(topic.last()), client.queue.end());
         (client.queue.missed).add(topic.key(), topic.value(), message, end);
     }
@@ -65,35 +65,47 @@ pub(in crate::forward) fn note_unread(
     partitions: &PartitionSet,
     got: &BTreeSet<Key>,
 ) {
-    let topics = context.refresh.latest.with_prefix(partitions, prefix);
-    let unread = topics.filter(|((partition, name), value)| {
-        value.is_at(client.0) && !got.contains(&(*partition, Digest::of(name)))
+    let start = of_names(prefix);
+    let topics = context.refresh.latest.with_prefix(start);
+    let unread = topics.filter(|(name, value)| {
+        partitions.contains(value.partition)
+            && (*name == start || name.starts_with(prefix))
+            && value.is_at(client.0)
+            && !got.contains(&(value.partition, Digest::of(name)))
     });
-    let unread = unread.map(|((partition, name), value)| (partition, name.to_vec(), value.clone()));
+    let unread = unread.map(|(name, value)| (name.to_vec(), value.clone()));
     // Most topics have the same subscribers.
     let mut shared: BTreeSet<Rc<[u32]>> = BTreeSet::new();
-    for (partition, name, value) in unread.collect::<Vec<_>>() {
-        let ids = holders(context, (client, prefix), (partition, &name), &value);
+    for (name, value) in unread.collect::<Vec<_>>() {
+        let ids = holders(context, (client, prefix), &name, &value);
         let ids = shared.get(&ids).cloned().unwrap_or(ids);
         shared.insert(Rc::clone(&ids));
-        context.refresh.latest.restrict((partition, &name), ids);
-        context.refresh.deferred.insert(partition);
+        context.refresh.latest.restrict(&name, ids);
+        context.refresh.deferred.insert(value.partition);
     }
+}
+
+/// The prefix of the names that a subscription matches. In a message with one frame, a space
+/// follows the name.
+fn of_names(prefix: &[u8]) -> &[u8] {
+    let name = prefix.strip_suffix(b" ");
+    name.filter(|it| !it.contains(&b' ')).unwrap_or(prefix)
 }
 
 /// The subscribers that have a value, given that this subscription has not got it.
 fn holders(
     context: &mut Context,
     (client, prefix): (ClientId, &[u8]),
-    (partition, name): Name<'_>,
+    name: &[u8],
     value: &Value,
 ) -> Rc<[u32]> {
+    let subject = [name, b" "].concat();
     context.clients.index.trim();
-    let set = context.clients.index.find(name);
+    let set = context.clients.index.find(&subject);
     let ids = context.clients.wanted_by(set).0.iter().copied();
     let has_it = |id: &u32| {
         let except = (*id == client.0).then_some(prefix);
-        let topic = (partition, name);
+        let topic = (value.partition, &subject[..]);
         value.is_at(*id) && catching_up::has_read_except(context, ClientId(*id), topic, except)
     };
     ids.filter(has_it).collect()

@@ -5,7 +5,8 @@ use zmesh_node::core::{ClientKind, Input};
 use zmesh_node::forward::{Batch, ClientId, Instance, Message};
 use zmesh_node::link::wire::Carried;
 
-use super::{ALL, HERE, Nodes, Settings, Subscriber, TOPICS, state};
+use super::{ALL, HERE, Nodes, PUBLISHER, Settings, Subscriber, TOPICS, state};
+use crate::support::topology;
 
 /// Longer than a session survives a cut.
 const LONG: u32 = 25;
@@ -199,6 +200,11 @@ fn a_get_fails_while_both_copies_of_some_values_are_cut_off() {
     assert!(get(&mut mesh, HERE).starts_with("$zmesh.error timeout several nodes are cut off"));
     assert_eq!(mesh.nodes[&HERE].kept().readable(), Default::default());
     assert_eq!(get(&mut mesh, 2), format!("$zmesh.end S. {TOPICS}"));
+    // One of the two restarts, so that gossip no longer reports its old process.
+    let mut topology = topology(HERE, &[HERE].into(), &[HERE].into());
+    topology.dead.insert(Instance(2));
+    mesh.input(HERE, Input::Topology(topology));
+    assert!(get(&mut mesh, HERE).starts_with("$zmesh.error timeout"));
     mesh.run(600);
     assert!(get(&mut mesh, HERE).starts_with("$zmesh.end"));
 }
@@ -209,4 +215,24 @@ fn a_node_that_is_cut_off_reports_its_values_as_left() {
     assert_eq!(mesh.nodes[&HERE].kept().topics_left(), 0);
     mesh.isolate();
     assert!(mesh.nodes[&HERE].kept().topics_left() > 0);
+}
+
+#[test]
+fn a_subscriber_of_one_topic_with_one_frame_gets_its_value_after_a_cut() {
+    let (mut mesh, _) = start();
+    for topic in 0..TOPICS {
+        mesh.send_frames(2, PUBLISHER, &[format!("S.x{topic} value").as_bytes()]);
+    }
+    mesh.run(1);
+    mesh.isolate();
+    mesh.run(LONG);
+    let client = ClientId(11);
+    mesh.open(HERE, client, ClientKind::Subscriber);
+    (0..TOPICS).for_each(|it| mesh.subscribe(HERE, client, format!("S.x{it} ").as_bytes()));
+    mesh.run(1);
+    let first = mesh.read(HERE, client).len();
+    assert!(first < TOPICS, "its node has no copy of some values");
+    mesh.heal();
+    mesh.run(5);
+    assert_eq!(first + mesh.read(HERE, client).len(), TOPICS);
 }
