@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound::{Included, Unbounded};
 
 use bincode::{Decode, Encode};
+use bytes::Bytes;
 use foldhash::fast::FixedState;
 
 pub(super) use self::arrival::handle_page;
@@ -45,6 +46,24 @@ pub struct Page {
     pub batch: Batch,
     /// The last published messages in these partitions: partition, origin, and number there.
     pub heard: Vec<(u16, Instance, u64)>,
+}
+
+impl Page {
+    /// Answers a get while both copies of some values may be out of reach. No other page has `more`
+    /// without a partition.
+    pub(crate) fn refusal(owner: Instance, id: u64) -> Self {
+        Self {
+            id,
+            partitions: PartitionSet::default(),
+            more: true,
+            batch: Batch::received(owner, Vec::new(), Bytes::new()),
+            heard: Vec::new(),
+        }
+    }
+
+    pub(crate) fn is_refusal(&self) -> bool {
+        self.more && self.partitions.is_empty()
+    }
 }
 
 /// A subscription that does not have all kept messages yet.

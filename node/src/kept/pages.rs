@@ -86,7 +86,8 @@ impl Kept {
         self.activate();
         // A get must be complete or fail. A subscriber gets the missing values later.
         if fetch.id >= FIRST_GET && self.context.mesh.lacks_copies(self.context.now) {
-            return;
+            let refusal = Box::new(Page::refusal(self.context.me, fetch.id));
+            return self.context.output(Inner::Page(from, refusal));
         }
         let mut wanted = fetch.partitions.and(&self.owned);
         wanted.subtract(&self.withheld);

@@ -16,7 +16,7 @@ use crate::zmtp::frames::{WIDEST, frames, last_frame, message};
 /// A get fails if it makes no progress for this long.
 const TIMEOUT: Time = Time::from_secs(5);
 
-/// The errors of such a get.
+/// Why a get fails.
 const LATE: &str = "some values have not arrived within 5 s, because a node has died or does not \
                     answer: ask again";
 const CUT_OFF: &str = "several nodes are cut off, and may have both copies of some values: restore \
@@ -207,6 +207,10 @@ impl Gets {
         let Some(at) = open.position(|it| it.reader.has_asked_for(from, page)) else {
             return;
         };
+        if page.is_refusal() {
+            // Other owners may not know this, and have sent less than they should.
+            return self.fail(context, at, CUT_OFF);
+        }
         let open = &mut self.open[at];
         let read = open.reader.take(from, page, stale, context.now);
         if !read.is_empty() {
@@ -218,6 +222,11 @@ impl Gets {
             true => self.end(context, at).finish(context),
             false => self.advance(context, at),
         }
+    }
+
+    fn fail(&mut self, context: &mut Context, at: usize, text: &str) {
+        let open = self.end(context, at);
+        context.write_error(open.client, &open.reply, (Code::Timeout, text), "");
     }
 
     fn end(&mut self, context: &mut Context, at: usize) -> Open {
@@ -265,15 +274,9 @@ impl Gets {
                 self.end(context, at).finish(context);
                 continue;
             }
-            if !is_late {
-                continue;
+            if is_late {
+                self.fail(context, at, LATE);
             }
-            let open = self.end(context, at);
-            let text = match context.mesh.lacks_copies(context.now) {
-                true => CUT_OFF,
-                false => LATE,
-            };
-            context.write_error(open.client, &open.reply, (Code::Timeout, text), "");
         }
         let is_open = !self.open.is_empty();
         self.next_tick = is_open.then_some(context.now + READ_TICK);

@@ -189,7 +189,7 @@ fn a_get_fails_while_both_copies_of_some_values_are_cut_off() {
     let reader = ClientId(20);
     let get = |mesh: &mut Nodes, node| {
         mesh.send_frames(node, reader, &[b"$zmesh.get", b"S."]);
-        mesh.run(6);
+        mesh.run(3);
         let end = mesh.read(node, reader).pop().expect("an answer");
         String::from_utf8_lossy(&end.join(&b' ')).into_owned()
     };
