@@ -46,7 +46,7 @@ fn no_fixed_seed_has_violations() {
 }
 
 /// Seeds that once had violations, with the cause.
-const FAILED_BEFORE: [(u64, &str); 29] = [
+const FAILED_BEFORE: [(u64, &str); 30] = [
     (90, "the owner of kept messages had lost some"),
     (
         208,
@@ -106,6 +106,7 @@ const FAILED_BEFORE: [(u64, &str); 29] = [
         122_701_997,
         "a node met another one at the end of its drain",
     ),
+    (122_800_798, "a crashed node was reported alive once more"),
     (300_000_054, "a new owner stored kept messages again"),
     (
         506_000_070,

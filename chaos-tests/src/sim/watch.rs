@@ -44,6 +44,9 @@ use tasks::Tasks;
 use values::Values;
 pub use writes::{WriteId, Writes};
 
+/// The session to a process that has ended can last this long.
+const SESSION: Time = Time::from_secs(25);
+
 /// Identifies a message: its publisher, its topic and its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Stamp {
@@ -374,7 +377,11 @@ impl Watch {
             times.or_default().push((now, Time::MAX));
         }
         self.excuse_groups(process);
-        if self.calm || self.is_orderly {
+        // A crashed process's last refutation can arrive late, so that it is found dead again.
+        let deaths = self.not_alive.get(&(process, peer));
+        let is_dead_again = !self.lives(peer)
+            && deaths.is_some_and(|it| matches!(it[..], [.., _, (at, _)] if now < at + SESSION));
+        if self.calm && !is_dead_again || self.is_orderly {
             let text = format!("{process:?} ended its session with {peer:?} without a fault");
             self.report(Kind::PassedOver, text);
         }

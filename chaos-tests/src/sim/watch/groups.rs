@@ -13,15 +13,12 @@ use zmesh_node::forward::{ClientId, Instance};
 use zmesh_node::queues::TaskId;
 
 use super::tasks::{ClientAt, REBALANCE_TIME};
-use super::{Kind, Planted, Stamp, Watch};
+use super::{Kind, Planted, SESSION, Stamp, Watch};
 use crate::sim::Time;
 use crate::sim::clients::{TOPICS, stamp, stamps};
 use crate::sim::patterns::groups::SHARES;
 use crate::sim::patterns::tasks::QUEUES;
 use crate::sim::process::ProcessId;
-
-/// The session to a process that has ended can last this long. Then other nodes inherit its groups.
-const SESSION: Time = Time::from_secs(25);
 
 /// What the checks know about groups.
 #[derive(Debug, Default)]
