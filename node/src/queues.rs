@@ -418,7 +418,10 @@ impl Queues {
                 .replicas
                 .handle_change(context, (from, queue), (after, seq), &change),
             Message::Replicated { queue, seq } => owner.handle_ack(context, from, &queue, seq),
-            Message::Replicas(queues) => self.replicas.handle_list(context, from, &queues),
+            Message::Replicas(queues) => {
+                let unlisted = self.replicas.handle_list(context, from, &queues);
+                owner.adopt(context, unlisted);
+            }
             Message::Registrations(all) => owner.handle_registrations(context, from, all),
             Message::Registration(one) => owner.handle_registration(context, from, one),
             Message::TellRegistrations => {

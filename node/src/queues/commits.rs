@@ -110,6 +110,17 @@ impl OwnedQueue {
         new.for_each(|it| it.1 = seq);
     }
 
+    /// Marks the unacked tasks of nodes that are cut off, which send them to the next owner.
+    pub(super) fn mark_unacked(&mut self, context: &Context) {
+        for (id, _) in &self.commits.unacked {
+            if context.mesh.is_cut_off_from(Instance(id.origin))
+                && let Some(task) = self.copy.store.get(*id)
+            {
+                self.copy.store.set_attempt(*id, task.attempt | AGAIN);
+            }
+        }
+    }
+
     /// Commits the tasks that the replica has, as far as there is room.
     pub(super) fn commit(&mut self, context: &mut Context, room: &mut Room) {
         let (acked, store) = (self.acked_change(), &mut self.copy.store);

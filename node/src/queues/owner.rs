@@ -133,13 +133,16 @@ impl QueueOwner {
         }
     }
 
-    /// Marks the tasks of queues whose replicas may have continued without this node.
+    /// Marks the tasks that a replica or a pusher's node may have passed on without this node.
     pub(super) fn mark_cut_off(&mut self, context: &Context, was_paused: bool) {
+        let was_away = was_paused || context.mesh.was_isolated(context.now);
         for owned in self.queues.values_mut() {
             let replicas = owned.feed.iter().map(|feed| &feed.to);
             let mut replicas = replicas.chain(&owned.former_replicas);
-            if replicas.any(|node| was_paused || context.mesh.is_cut_off_from(*node)) {
+            if replicas.any(|node| was_away || context.mesh.is_cut_off_from(*node)) {
                 owned.copy.store.mark_all();
+            } else if context.mesh.is_split() {
+                owned.mark_unacked(context);
             }
         }
     }
@@ -153,7 +156,7 @@ impl QueueOwner {
         }
     }
 
-    /// Continues with the replicas of dead owners. [`QueueOwner::rebalance`] must follow.
+    /// Continues with replicas that have no owner. The next check hands off those of other owners.
     pub(super) fn adopt(&mut self, context: &mut Context, orphans: Vec<(Bytes, Replica)>) {
         for (queue, replica) in orphans {
             self.promote(context, &queue, replica);

@@ -75,16 +75,18 @@ impl Replicas {
         context.wake_link(peer);
     }
 
-    /// An owner lists the replicas that belong here.
+    /// An owner lists the replicas that belong here. Returns its other ones, to be merged: it may
+    /// have considered this node dead, and have no other replica.
     pub(super) fn handle_list(
         &mut self,
         context: &mut Context,
         from: Instance,
         queues: &[Compat<Bytes>],
-    ) {
+    ) -> Vec<(Bytes, Replica)> {
         let listed: HashSet<&Bytes> = queues.iter().map(|it| &it.0).collect();
-        self.queues
-            .retain(|(owner, queue), _| *owner != from || listed.contains(queue));
+        let mut others = self.take(|(owner, queue), _| *owner == from && !listed.contains(queue));
+        // An older owner would take finished tasks for new ones.
+        others.retain(|_| context.mesh.merges(from));
         for Compat(queue) in queues {
             let key = (from, queue.clone());
             if !self.queues.contains_key(&key) {
@@ -92,6 +94,7 @@ impl Replicas {
             }
         }
         context.wake_link(from);
+        others
     }
 
     /// An older owner sends message ids, which have no sequence number.
@@ -132,14 +135,19 @@ impl Replicas {
 
     /// Removes and returns the replicas of owners that have gone, and been quiet for this long.
     pub(super) fn take_orphans(&mut self, context: &Context, quiet: Time) -> Vec<(Bytes, Replica)> {
-        let is_orphan = |(owner, _): &(Instance, Bytes), replica: &mut Replica| {
+        self.take(|(owner, _), replica| {
             !context.mesh.is_live(*owner) && context.now >= replica.changed_at + quiet
-        };
-        let orphans = self.queues.iter_mut();
-        let orphans = orphans.filter_map(|(key, it)| is_orphan(key, it).then(|| key.clone()));
-        let orphans: Vec<(Instance, Bytes)> = orphans.collect();
+        })
+    }
+
+    fn take(
+        &mut self,
+        is_due: impl Fn(&(Instance, Bytes), &Replica) -> bool,
+    ) -> Vec<(Bytes, Replica)> {
+        let due = self.queues.iter().filter(|(key, it)| is_due(key, it));
+        let due: Vec<(Instance, Bytes)> = due.map(|(key, _)| key.clone()).collect();
         let take = |key: (Instance, Bytes)| Some((key.1.clone(), self.queues.remove(&key)?));
-        orphans.into_iter().filter_map(take).collect()
+        due.into_iter().filter_map(take).collect()
     }
 }
 

@@ -284,3 +284,16 @@ fn the_finished_ids_of_interleaved_queues_are_one_range() {
     let ranges: Vec<_> = ranges.flatten().flat_map(|it| it.ranges).collect();
     assert_eq!(ranges, [(1, 99)]);
 }
+
+#[test]
+fn a_replica_that_its_owner_does_not_list_is_merged() {
+    let (mut net, [owner, replica, third]) = three("jobs");
+    (0..5).for_each(|_| net.push(third, 1, "jobs", b"a"));
+    net.pass(seconds(1));
+    net.at(replica, |it, now| {
+        it.handle_message(Instance(owner), Message::Replicas(Vec::new()), now)
+    });
+    net.kill(owner);
+    net.send(third, WORKER, &["$zmesh.work", "jobs", "10"]);
+    assert_eq!(net.finish_all(third, WORKER).len(), 5);
+}
