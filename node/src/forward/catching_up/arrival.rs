@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use zmesh_partition::Partition;
+
 use super::{Page, ask, has_read_other};
 use crate::forward::context::Context;
 use crate::forward::digest::Digest;
@@ -69,6 +71,10 @@ pub(in crate::forward) fn handle_page(
         Ok(())
     })?;
     refresh::note_unread(context, (client, &prefix), &read, &got);
+    // A former owner may not know yet that another one has newer values.
+    let owner = |it: &u16| Partition::new(*it).and_then(|it| context.ring.owner(it));
+    let moved = read.iter().filter(|it| owner(it) != Some(from));
+    context.refresh.doubt(moved);
     read.iter().for_each(|it| received.include(&heard, it));
     // After the withdrawal, only other nodes have the new messages of other subscriptions.
     if !context.clients.is_withdrawn()
