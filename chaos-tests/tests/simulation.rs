@@ -46,7 +46,7 @@ fn no_fixed_seed_has_violations() {
 }
 
 /// Seeds that once had violations, with the cause.
-const FAILED_BEFORE: [(u64, &str); 30] = [
+const FAILED_BEFORE: [(u64, &str); 34] = [
     (90, "the owner of kept messages had lost some"),
     (
         208,
@@ -107,6 +107,10 @@ const FAILED_BEFORE: [(u64, &str); 30] = [
         "a node met another one at the end of its drain",
     ),
     (122_800_798, "a crashed node was reported alive once more"),
+    (123_000_954, "a resend reached a node that had met no other"),
+    (123_001_692, "an isolated owner did not mark its tasks"),
+    (123_001_731, "a new subscriber read from a former owner"),
+    (123_001_809, "an owner's list deleted the only replica"),
     (300_000_054, "a new owner stored kept messages again"),
     (
         506_000_070,

@@ -419,6 +419,11 @@ impl Watch {
         }
     }
 
+    /// Whether a node knows of another one. Nodes without a reachable seed form their own mesh.
+    fn has_met(&self, one: ProcessId, other: ProcessId) -> bool {
+        one == other || self.met.contains_key(&(one, self.mine[&other].0))
+    }
+
     /// Whether a node may not know the newest subscriptions of another one.
     fn is_apart(&self, one: ProcessId, other: ProcessId) -> bool {
         self.may_skip(one, other, Time::MAX)

@@ -42,8 +42,7 @@ impl Watch {
     pub fn sends_write(&mut self, by: ClientAt, id: WriteId) {
         // A node without a reachable seed forms its own mesh, in which no member may have the rule.
         let mut keepers = self.state.keepers.iter();
-        let has_met = |it: &ProcessId| self.met.contains_key(&(by.0, self.mine[it].0));
-        let is_kept = keepers.any(|it| *it == by.0 || has_met(it));
+        let is_kept = keepers.any(|it| self.has_met(by.0, *it));
         self.trace(|| format!("{by:?} sends {}", self.writes.describe(Some(id))));
         self.writes.sent(id, by, is_kept, self.now);
     }

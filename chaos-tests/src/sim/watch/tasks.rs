@@ -203,8 +203,9 @@ impl Watch {
         // After a network partition, neither side knows the deliveries of the other. And a new
         // owner waits only a short time for what the old one knows.
         let is_late = self.delayed_until >= at && self.tasks.reordered_at >= at;
-        let may_be_new =
-            is_elsewhere || again && (is_forgotten || is_late || self.was_apart_since(at));
+        let is_apart = self.was_apart_since(at)
+            || earlier.is_some_and(|(other, _)| !self.has_met(worker.0, other.0));
+        let may_be_new = is_elsewhere || again && (is_forgotten || is_late || is_apart);
         let is_known = earlier.is_some_and(|(worker, _)| self.could_know(tag, worker.0));
         if (self.tasks.tasks[tag as usize].unmarked > 1 || is_known) && !may_be_new {
             let task = self.name_of(tag);
