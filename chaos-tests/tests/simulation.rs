@@ -157,15 +157,22 @@ fn finds(bugs: &[(Planted, Kind)], change: impl Fn(&mut Plan)) {
     let mut tables = Tables::default();
     let mut plan = Plan::calm(0, 4);
     change(&mut plan);
-    let violations = run(plan.clone(), &mut tables).violations;
-    assert_eq!(violations, [], "without a planted bug");
-    for &(planted, kind) in bugs {
-        plan.planted = Some(planted);
-        plan.stop_at = Some(kind);
+    let mut missed = bugs.to_vec();
+    // Some bugs show only if a fault hits the right node.
+    for seed in 0..4 {
+        (plan.seed, plan.planted, plan.stop_at) = (seed, None, None);
         let violations = run(plan.clone(), &mut tables).violations;
-        let found = violations.iter().any(|(found, _)| *found == kind);
-        assert!(found, "{planted:?} gave {violations:?}");
+        assert_eq!(violations, [], "seed {seed} without a planted bug");
+        missed.retain(|&(planted, kind)| {
+            (plan.planted, plan.stop_at) = (Some(planted), Some(kind));
+            let violations = run(plan.clone(), &mut tables).violations;
+            violations.iter().all(|(found, _)| *found != kind)
+        });
+        if missed.is_empty() {
+            return;
+        }
     }
+    panic!("not found: {missed:?}");
 }
 
 /// Adds a frequent fault.

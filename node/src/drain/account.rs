@@ -164,22 +164,26 @@ pub(super) fn log_waiting(report: &report::Drain, gave_up: bool) {
     }
 }
 
-/// Why the drain failed, and how to avoid this.
-pub(super) fn failure_text(report: &report::Drain) -> String {
-    if report.seconds < report.timeout_seconds && report.tasks == 0 {
+/// What a node has lost that did not wait, because there was no other node.
+fn alone_text(report: &report::Drain) -> String {
+    if report.tasks == 0 {
         return format!(
             "this node was cut off from all others: the last values of {} may be lost; restore \
              the network before you stop a node",
             counted(report.topics, "topic")
         );
     }
+    format!(
+        "no other node could take the remaining tasks: {} of work queues lost; start another node \
+         before you stop the last one",
+        counted(report.tasks, "task")
+    )
+}
+
+/// Why the drain failed, and how to avoid this.
+pub(super) fn failure_text(report: &report::Drain) -> String {
     if report.seconds < report.timeout_seconds {
-        // It did not wait, because there was no other node.
-        return format!(
-            "no other node could take the remaining tasks: {} of work queues lost; start \
-             another node before you stop the last one",
-            counted(report.tasks, "task")
-        );
+        return alone_text(report);
     }
     let amount = |it: Amount| format!("{} ({})", counted(it.messages, "message"), size(it.bytes));
     let names = |of: fn(&report::DrainNode) -> Amount| {
