@@ -202,12 +202,17 @@ impl Merge<'_> {
         united.retain(|it| !self.drops_ours(it));
         united.extend(theirs.iter().filter(|it| !drops_theirs(it)).cloned());
         // Two owners can order the same messages differently, so that each has finished the last
-        // one of the other. One of them must stay, and needs an id that is not finished.
+        // one of the other. Unless a later message stays, one of them must, with a new id.
         if let Some((one, other)) = ours.last().zip(theirs.last())
             && self.drops_ours(one)
             && drops_theirs(other)
+            && united
+                .iter()
+                .all(|it| it.stamp < one.stamp.min(other.stamp))
         {
-            let rank = |it: &&Entry| (!self.duplicates.contains(it.id()), it.rank());
+            // A second owner can give an origin's earlier message the later stamp.
+            let number = |it: &Entry| (one.origin == other.origin).then_some(it.number);
+            let rank = |it: &&Entry| (!self.duplicates.contains(it.id()), number(it), it.rank());
             let last = std::cmp::max_by_key(one, other, rank);
             united.push(Entry::stand_in(last.stamp, last.message.clone(), false));
         }

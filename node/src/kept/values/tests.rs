@@ -188,6 +188,22 @@ fn two_owners_that_order_the_same_messages_differently_keep_one() {
 }
 
 #[test]
+fn a_message_that_a_second_owner_stamps_again_does_not_replace_a_later_one() {
+    let (mut first, mut second) = (keeping(2), keeping(2));
+    write(&mut first, (1, 1), (TOPICS[0], "resent"), 1);
+    for (number, value) in [(1, "a"), (2, "b")] {
+        write(&mut first, (2, number), (TOPICS[0], value), 1 + number);
+    }
+    for (number, value) in [(1, "a"), (2, "b"), (3, "c")] {
+        write(&mut second, (2, number), (TOPICS[0], value), 1 + number);
+    }
+    write(&mut second, (1, 1), (TOPICS[0], "resent"), 9);
+    for copies in [[&first, &second], [&second, &first]] {
+        assert_eq!(read(&mut merged(2, copies.map(export))), ["c"]);
+    }
+}
+
+#[test]
 fn an_evicted_value_can_return_but_an_older_one_cannot() {
     let (mut values, mut stale) = (keeping(1), keeping(1));
     write(&mut stale, (1, 1), (TOPICS[0], "old"), 1);
