@@ -16,8 +16,8 @@ const UNLINKED_AFTER: Time = Time::from_secs(2);
 /// one dead and be about to continue without it.
 pub(super) const SILENT_AFTER: Time = Time::from_secs(2);
 
-/// A link that carries nothing for this long has stalled.
-const STALLED_AFTER: Time = Time::from_millis(1100);
+/// A link that carries nothing for this long has stalled: a ping is well overdue.
+const STALLED_AFTER: Time = Time::from_millis(1400);
 
 /// The copies of a dead node have new replicas within this time after the report of its death.
 const REPAIR: Time = Time::from_secs(3);

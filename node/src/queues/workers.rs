@@ -102,7 +102,8 @@ impl Workers {
         (queue, client): (Bytes, ClientId),
         (seq, tasks): (u64, Vec<Carried>),
     ) {
-        let patience = context.rule(&queue).time * 3 / 4;
+        let time = context.rule(&queue).time;
+        let patience = time * 3 / 4;
         let mut worker = self.clients.get_mut(&client);
         if let Some(worker) = &mut worker {
             // This is noted even if the worker takes no tasks: its registration may be lost, and it
@@ -123,7 +124,7 @@ impl Workers {
         }
         let mut wakes = false;
         // If a stall has outlasted the time of a task, the owner has given it to another worker.
-        let is_late = context.mesh.stall_of(from, context.now) >= Some(patience);
+        let is_late = context.mesh.stall_of(from, context.now) >= Some(time);
         let is_in_doubt = is_late || context.is_in_doubt(from);
         for mut task in tasks {
             if is_in_doubt {
