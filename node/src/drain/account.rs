@@ -164,7 +164,7 @@ pub(super) fn log_waiting(report: &report::Drain, gave_up: bool) {
     }
 }
 
-/// What a node has lost that did not wait, because there was no other node.
+/// The error of a drain that had no other node to hand off to.
 fn alone_text(report: &report::Drain) -> String {
     if report.tasks == 0 {
         return format!(
