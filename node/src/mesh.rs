@@ -10,6 +10,7 @@ mod placement;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
+use zmesh_gossip::Member;
 use zmesh_partition::{Partition, Table};
 
 use self::contact::{Contact, SILENT_AFTER};
@@ -70,6 +71,9 @@ pub struct Mesh {
     /// Live nodes, nodes that are reported dead, and nodes with a link.
     contacts: BTreeMap<Instance, Contact>,
     pause: Option<Pause>,
+    /// The record of this node, and when it last had to refute a suspicion.
+    record: Option<Arc<Member>>,
+    suspected_at: Option<Time>,
     /// Until when copies count as out of reach.
     lacks_until: Time,
     is_changed: bool,
@@ -86,6 +90,8 @@ impl Mesh {
             sites: Arc::default(),
             contacts: BTreeMap::new(),
             pause: None,
+            record: None,
+            suspected_at: None,
             lacks_until: Time::ZERO,
             is_changed: false,
         }
@@ -93,6 +99,7 @@ impl Mesh {
 
     /// Gossip has a new view.
     pub fn handle_topology(&mut self, topology: &Topology, now: Time) {
+        self.note_record(&topology.record, now);
         let peers = topology.peers.iter();
         let oldest = peers.clone().map(|it| it.protocol).min();
         let (oldest, sites) = (oldest.unwrap_or(u16::MAX), Sites::of(topology));
@@ -104,6 +111,18 @@ impl Mesh {
         for (peer, contact) in &mut self.contacts {
             contact.site = self.sites.of_peer(*peer).or(contact.site.take());
         }
+    }
+
+    /// A node raises its incarnation when it changes its record, and when it refutes a suspicion.
+    fn note_record(&mut self, record: &[u8], now: Time) {
+        let record = Member::decode(record).ok().map(Arc::new);
+        if let Some((old, new)) = self.record.as_ref().zip(record.as_ref())
+            && new.incarnation > old.incarnation
+            && (new.ready, new.leaving) == (old.ready, old.leaving)
+        {
+            (self.suspected_at, self.is_changed) = (Some(now), true);
+        }
+        self.record = record;
     }
 
     /// Like [`Mesh::handle_topology`], for nodes without zones or hosts. Missing ones have ended.
@@ -250,7 +269,10 @@ impl Mesh {
             // Older nodes expect the replica at the next node in the partition's row.
             false => self.ring.owners(partition).find(|it| is_usable(*it)),
         };
-        best(&is_reachable).or_else(|| best(&is_other))
+        // The ring follows the members with a delay. A node that was alone must not ack alone then.
+        let arriving = || self.sites.staying().filter(|_| self.all_merge());
+        let in_ring = best(&is_reachable).or_else(|| best(&is_other));
+        in_ring.or_else(arriving)
     }
 
     /// The last time that this node was paused.
@@ -314,5 +336,11 @@ impl Mesh {
         let mut peers = self.live.iter();
         let is_isolated = !self.live.is_empty() && peers.all(|it| self.is_in_doubt(*it, now));
         is_isolated || self.was_paused(now)
+    }
+
+    /// Whether others may have declared this node dead a moment ago. If only its own packets are
+    /// lost, a suspicion is the one sign of this.
+    pub fn may_be_replaced(&self, now: Time) -> bool {
+        self.was_isolated(now) || self.suspected_at.is_some_and(|at| now < at + DOUBT)
     }
 }

@@ -26,11 +26,9 @@ pub(super) struct Site {
 }
 
 impl Site {
-    fn of(record: &[u8]) -> Option<Self> {
-        let member = Member::decode(record).ok()?;
-        let host = host(&member.link).into();
-        let zone = member.zone;
-        Some(Self { zone, host })
+    fn of(member: &Member) -> Self {
+        let (zone, host) = (member.zone.clone(), host(&member.link).into());
+        Self { zone, host }
     }
 
     fn distance(&self, other: &Self) -> Distance {
@@ -51,25 +49,35 @@ pub(super) struct Sites {
     peers: BTreeMap<Instance, (Arc<Site>, Distance)>,
     /// The greatest distance of a peer.
     greatest: Distance,
+    /// The farthest peer that is in the ring or will be in the next one.
+    staying: Option<Instance>,
 }
 
 impl Sites {
     pub(super) fn of(topology: &Topology) -> Self {
-        let Some(own) = Site::of(&topology.record) else {
+        let Ok(own) = Member::decode(&topology.record).map(|it| Site::of(&it)) else {
             return Self::default();
         };
-        let peers = topology.peers.iter().filter_map(|peer| {
-            let site = Site::of(&peer.record)?;
-            let distance = own.distance(&site);
-            Some((peer.instance, (Arc::new(site), distance)))
-        });
-        let peers: BTreeMap<_, _> = peers.collect();
-        let greatest = peers.values().map(|it| it.1).max().unwrap_or_default();
+        let (mut peers, mut staying) = (BTreeMap::new(), None);
+        for peer in &topology.peers {
+            if let Ok(member) = Member::decode(&peer.record) {
+                let site = Site::of(&member);
+                let distance = own.distance(&site);
+                staying = staying.max(member.in_view().then_some((distance, peer.instance)));
+                peers.insert(peer.instance, (Arc::new(site), distance));
+            }
+        }
         Self {
             own,
+            greatest: peers.values().map(|it| it.1).max().unwrap_or_default(),
             peers,
-            greatest,
+            staying: staying.map(|(_, node)| node),
         }
+    }
+
+    /// A node that stays, whether or not the ring has it yet.
+    pub(super) fn staying(&self) -> Option<Instance> {
+        self.staying
     }
 
     pub(super) fn of_peer(&self, peer: Instance) -> Option<Arc<Site>> {

@@ -135,7 +135,7 @@ impl QueueOwner {
 
     /// Marks the tasks that a replica or a pusher's node may have passed on without this node.
     pub(super) fn mark_cut_off(&mut self, context: &Context, was_paused: bool) {
-        let was_away = was_paused || context.mesh.was_isolated(context.now);
+        let was_away = was_paused || context.mesh.may_be_replaced(context.now);
         for owned in self.queues.values_mut() {
             let replicas = owned.feed.iter().map(|feed| &feed.to);
             let mut replicas = replicas.chain(&owned.former_replicas);

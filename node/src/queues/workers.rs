@@ -140,9 +140,9 @@ impl Workers {
     /// Marks the unwritten tasks that others may have delivered, because this node was paused or
     /// has lost contact to their owner.
     pub(super) fn mark_cut_off(&mut self, context: &Context) {
-        let is_isolated = context.mesh.was_isolated(context.now);
+        let was_away = context.mesh.may_be_replaced(context.now);
         for worker in self.clients.values_mut() {
-            worker.mark_waiting(|owner| is_isolated || context.mesh.is_cut_off_from(owner));
+            worker.mark_waiting(|owner| was_away || context.mesh.is_cut_off_from(owner));
         }
     }
 

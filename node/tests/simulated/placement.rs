@@ -1,43 +1,31 @@
 //! Where replicas belong: in another zone, else on another host, else at any reachable node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use zmesh_gossip::{Member, NodeId, State};
+use zmesh_gossip::Member;
 use zmesh_node::forward::{Instance, Time};
 use zmesh_node::link::wire::PROTOCOL;
 use zmesh_node::mesh::{LinkEvent, Mesh};
 use zmesh_partition::Partition;
 
-use crate::support::topology;
+use crate::support::{member, topology};
 
 /// The mesh of the first of these nodes. Each has a zone and a host.
 fn mesh(sites: &[(&str, &str)], protocol: u16) -> Mesh {
+    with_ring(sites, protocol, sites.len() as u64, |_| {})
+}
+
+/// The same, with only the first nodes in the ring, and with changed records.
+fn with_ring(sites: &[(&str, &str)], protocol: u16, ring: u64, change: fn(&mut Member)) -> Mesh {
     let record = |node: u64| {
         let (zone, host) = sites[node as usize - 1];
-        let (name, address) = (format!("n{node}"), format!("{host}:{node}"));
-        let member = Member {
-            id: NodeId([node as u8; 16]),
-            name,
-            epoch: 1,
-            nonce: node,
-            incarnation: 0,
-            state: State::Alive,
-            client: address.clone(),
-            gossip: address.clone(),
-            link: address,
-            zone: zone.into(),
-            weight: 1,
-            ready: true,
-            leaving: false,
-            accusers: BTreeSet::new(),
-            age: Time::ZERO,
-            versions: (8, protocol),
-            fields: BTreeMap::new(),
-        };
+        let mut member = member(node);
+        (member.zone, member.link) = (zone.into(), format!("{host}:{node}"));
+        change(&mut member);
         member.encode().into()
     };
     let all = (1..=sites.len() as u64).collect();
-    let mut topology = topology(1, &all, &all);
+    let mut topology = topology(1, &all, &(1..=ring).collect());
     topology.record = record(1);
     let mut mesh = Mesh::new(Instance(1));
     for peer in &mut topology.peers {
@@ -99,4 +87,11 @@ fn a_node_with_a_broken_link_loses_its_replicas_unless_no_other_is_reachable() {
     assert_eq!(after(4, LinkEvent::Closed, 0), [vec![4], vec![2, 3]]);
     assert_eq!(after(3, LinkEvent::Down, 10), [vec![2, 3], vec![2]]);
     assert_eq!(after(2, LinkEvent::Heard, 20), [vec![2], vec![4]]);
+}
+
+#[test]
+fn a_node_that_was_alone_replicates_before_its_ring_has_the_others() {
+    assert_eq!(replicas(&with_ring(&SITES[..4], PROTOCOL, 1, |_| {})), [4]);
+    let leaving = with_ring(&SITES[..4], PROTOCOL, 1, |it| it.leaving = true);
+    assert_eq!(replicas(&leaving), [0; 0]);
 }

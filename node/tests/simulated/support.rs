@@ -154,3 +154,27 @@ pub(crate) fn span(chunk: &Bytes) -> Span {
         other => panic!("not a whole message: {other:?}"),
     }
 }
+
+/// The record of a node that is ready.
+pub(crate) fn member(node: u64) -> zmesh_gossip::Member {
+    let address = format!("host:{node}");
+    zmesh_gossip::Member {
+        id: zmesh_gossip::NodeId([node as u8; 16]),
+        name: format!("n{node}"),
+        epoch: 1,
+        nonce: node,
+        incarnation: 0,
+        state: zmesh_gossip::State::Alive,
+        client: address.clone(),
+        gossip: address.clone(),
+        link: address,
+        zone: String::new(),
+        weight: 1,
+        ready: true,
+        leaving: false,
+        accusers: BTreeSet::new(),
+        age: std::time::Duration::ZERO,
+        versions: (8, zmesh_node::link::wire::PROTOCOL),
+        fields: std::collections::BTreeMap::new(),
+    }
+}

@@ -9,7 +9,7 @@ use zmesh_node::forward::{ClientId, Instance};
 
 use super::net::{nodes, owners};
 use crate::mesh::Mesh;
-use crate::support::{plain_rules, wide_limits};
+use crate::support::{member, plain_rules, topology, wide_limits};
 
 const PUSHER: ClientId = ClientId(1);
 const WORKER: ClientId = ClientId(2);
@@ -57,6 +57,23 @@ fn an_owner_marks_its_tasks_only_if_it_has_lost_contact_to_their_replica() {
         cut(&mut mesh, (roles[0], roles[role]));
         work(&mut mesh, roles[0]);
         assert_eq!(marks(&mut mesh, roles[0]), [is_marked; 3]);
+    }
+}
+
+#[test]
+fn an_owner_marks_its_tasks_when_it_refutes_a_suspicion() {
+    for was_ready in [true, false] {
+        let (mut mesh, [owner, ..]) = with_tasks();
+        for (incarnation, ready) in [(1, was_ready), (2, true)] {
+            let mut record = member(owner);
+            (record.incarnation, record.ready) = (incarnation, ready);
+            let mut topology = topology(owner, &mesh.ids(), &mesh.ids());
+            topology.record = record.encode().into();
+            mesh.input(owner, Input::Topology(topology));
+        }
+        mesh.pass(Duration::from_secs(3));
+        work(&mut mesh, owner);
+        assert_eq!(marks(&mut mesh, owner), [was_ready; 3]);
     }
 }
 
