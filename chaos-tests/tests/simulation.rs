@@ -46,7 +46,7 @@ fn no_fixed_seed_has_violations() {
 }
 
 /// Seeds that once had violations, with the cause.
-const FAILED_BEFORE: [(u64, &str); 36] = [
+const FAILED_BEFORE: [(u64, &str); 37] = [
     (90, "the owner of kept messages had lost some"),
     (
         208,
@@ -113,6 +113,7 @@ const FAILED_BEFORE: [(u64, &str); 36] = [
     (123_001_809, "an owner's list deleted the only replica"),
     (123_101_332, "an owner missed its death in a one-way cut"),
     (123_300_588, "a node acked alone before its ring had grown"),
+    (123_400_969, "a second owner's stamp beat a later message"),
     (300_000_054, "a new owner stored kept messages again"),
     (
         506_000_070,

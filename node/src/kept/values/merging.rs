@@ -1,6 +1,7 @@
 //! Merges two copies of a partition: it unites their entries and their finished ids, and drops the
 //! finished entries. Of the others, each topic keeps those with the latest stamps.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use zmesh_partition::Partition;
@@ -179,6 +180,15 @@ impl Merge<'_> {
         self.finished.contains(entry.id()) || self.duplicates.contains(entry.id())
     }
 
+    /// Which of two entries stays if each has finished the other. The first owner's order counts:
+    /// the later stamps are those of a resend, and must not beat messages that came in between.
+    fn survivor<'a>(&self, one: &'a Entry, other: &'a Entry) -> &'a Entry {
+        let number = |it: &Entry| (one.origin == other.origin).then_some(it.number);
+        let is_first_attempt = |it: &Entry| !self.duplicates.contains(it.id());
+        let rank = |it: &&Entry| (is_first_attempt(it), number(it), Reverse(it.rank()));
+        std::cmp::max_by_key(one, other, rank)
+    }
+
     /// The stamp of the message that a duplicate has overwritten, apart from other duplicates.
     fn overwritten_by(&self, duplicate: &Entry) -> u64 {
         let mut stamp = duplicate.stamp;
@@ -210,10 +220,7 @@ impl Merge<'_> {
                 .iter()
                 .all(|it| it.stamp < one.stamp.min(other.stamp))
         {
-            // A second owner can give an origin's earlier message the later stamp.
-            let number = |it: &Entry| (one.origin == other.origin).then_some(it.number);
-            let rank = |it: &&Entry| (!self.duplicates.contains(it.id()), number(it), it.rank());
-            let last = std::cmp::max_by_key(one, other, rank);
+            let last = self.survivor(one, other);
             united.push(Entry::stand_in(last.stamp, last.message.clone(), false));
         }
         // A duplicate may have overwritten a later message than all that stay. It then takes that

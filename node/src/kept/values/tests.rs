@@ -183,8 +183,24 @@ fn two_owners_that_order_the_same_messages_differently_keep_one() {
     write(&mut other, (2, 1), (TOPICS[0], "y"), 3);
     write(&mut other, (1, 1), (TOPICS[0], "x"), 4);
     for copies in [[&one, &other, &one, &other], [&other, &one, &other, &one]] {
-        assert_eq!(read(&mut merged(1, copies.map(export))), ["x"]);
+        assert_eq!(read(&mut merged(1, copies.map(export))), ["y"]);
     }
+    let mut later = merged(1, [export(&one)]);
+    write(&mut later, (1, 2), (TOPICS[0], "z"), 3);
+    for copies in [[&one, &other, &later], [&later, &other, &one]] {
+        assert_eq!(read(&mut merged(1, copies.map(export))), ["z"]);
+    }
+}
+
+#[test]
+fn of_two_messages_of_one_origin_in_different_orders_the_second_stays() {
+    let (mut one, mut other) = (keeping(1), keeping(1));
+    write(&mut one, (1, 2), (TOPICS[0], "second"), 1);
+    write(&mut one, (1, 1), (TOPICS[0], "first"), 2);
+    write(&mut other, (1, 1), (TOPICS[0], "first"), 3);
+    write(&mut other, (1, 2), (TOPICS[0], "second"), 4);
+    let copies = [&one, &other].map(export);
+    assert_eq!(read(&mut merged(1, copies)), ["second"]);
 }
 
 #[test]
