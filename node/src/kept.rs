@@ -402,8 +402,8 @@ impl Kept {
 
     /// Topics whose last values are not yet at two nodes that stay.
     pub fn topics_left(&self) -> usize {
-        if self.context.live.is_empty() {
-            // The last node of a mesh has nobody to give them to. One that is cut off loses them.
+        if self.context.live.is_empty() || !self.context.mesh.has_successor() {
+            // The last nodes of a mesh have nobody to give them to. If cut off, they lose them.
             return usize::from(self.context.may_be_split()) * self.values.stats().topics;
         }
         let mut partitions = self.replication.unacked();

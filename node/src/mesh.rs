@@ -275,6 +275,11 @@ impl Mesh {
         in_ring.or_else(arriving)
     }
 
+    /// Whether another live node stays, so that it can take over from this one.
+    pub fn has_successor(&self) -> bool {
+        self.sites.staying().is_some() || self.ring.members().any(|it| self.live.contains(&it))
+    }
+
     /// The last time that this node was paused.
     pub fn pause(&self) -> Option<Pause> {
         self.pause

@@ -67,7 +67,7 @@ pub struct Data {
     pub withdrawn: bool,
     /// Whether it has announced that it leaves.
     gone: bool,
-    /// Whether it knew no other live member then.
+    /// Whether it knew no other live member then, or reported that it took last values with it.
     pub has_left_alone: bool,
     /// Whether the drain timed out.
     pub overdue: bool,
@@ -367,7 +367,8 @@ impl Data {
 
     fn announce_leave(&mut self, now: Time, gossiper: &mut Gossiper) {
         let mut members = self.view.membership.members.iter().map(|it| &it.member);
-        self.has_left_alone = !members.any(|it| it.is_live() && it.id != self.id);
+        let is_alone = !members.any(|it| it.is_live() && it.id != self.id);
+        self.has_left_alone = is_alone || self.core.kept().topics_left() > 0;
         self.gone = true;
         gossiper.machine.leave(now);
     }

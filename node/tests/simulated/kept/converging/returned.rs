@@ -218,6 +218,14 @@ fn a_node_that_is_cut_off_reports_its_values_as_left() {
 }
 
 #[test]
+fn a_cut_off_node_reports_its_values_as_left_if_its_only_peer_leaves_too() {
+    let (mut mesh, _) = start();
+    mesh.cut_off(HERE, &ALL[2..], std::time::Duration::MAX);
+    mesh.view_of(HERE, &ALL[..2], &[]);
+    assert!(mesh.nodes[&HERE].kept().topics_left() > 0);
+}
+
+#[test]
 fn a_subscriber_of_one_topic_with_one_frame_gets_its_value_after_a_cut() {
     let (mut mesh, _) = start();
     for topic in 0..TOPICS {
