@@ -13,6 +13,7 @@ mod name_conflict;
 mod probe;
 mod receive;
 mod reconnect;
+mod strangers;
 pub(crate) mod suspicion;
 mod sync;
 mod targets;
@@ -35,6 +36,7 @@ use self::leave::Leave;
 use self::name_conflict::NameConflict;
 use self::probe::Probes;
 use self::reconnect::Reconnects;
+use self::strangers::Strangers;
 use self::sync::AntiEntropy;
 use self::unconfirmed::UnconfirmedDeaths;
 use crate::clock::Clock;
@@ -120,6 +122,7 @@ pub struct Gossip {
     clock: Clock,
     join: Join,
     admission: Admission,
+    strangers: Strangers,
     conflict: NameConflict,
     probes: Probes,
     indirect: IndirectProbes,
@@ -150,6 +153,7 @@ impl Gossip {
             clock: Clock::new(now),
             join: Join::new(&context, seeds)?,
             admission: Admission::default(),
+            strangers: Strangers::default(),
             conflict: NameConflict::default(),
             probes: Probes::new(&mut context),
             indirect: IndirectProbes::default(),
@@ -304,6 +308,11 @@ impl Gossip {
     /// The record of one node.
     pub fn member(&self, id: NodeId) -> Option<&Member> {
         self.context.table.get(id).map(|entry| &entry.member)
+    }
+
+    /// The seeds, if none of them has ever let this node in. Its own address does not count.
+    pub fn silent_seeds(&self) -> Vec<String> {
+        self.join.silent_seeds()
     }
 
     /// The hash of the view as it was last published, 0 before the first.

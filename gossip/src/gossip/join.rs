@@ -23,6 +23,8 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time between two look-ups of a seed's name while a member that has answered there is alive. The
 /// name can have other addresses, and behind them a part of the mesh that has never met this one.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a node whose only seed is itself waits for others to contact it.
+const OWN_SEED_PATIENCE: Duration = Duration::from_secs(2);
 /// Time between two questions to an older process with this node's name.
 const OLDER_RETRY: Duration = Duration::from_millis(200);
 
@@ -41,6 +43,8 @@ struct Seed {
     next_lookup: Duration,
     /// The address belongs to this process.
     is_me: bool,
+    /// This process is one of the nodes behind it.
+    has_me: bool,
     /// The received parts of its member table.
     parts: BTreeSet<u16>,
 }
@@ -83,7 +87,7 @@ impl Join {
         let patience = if seeds.is_empty() {
             Duration::ZERO
         } else if seeds.iter().any(|seed| seed.is_unresolved) {
-            LOOKUP_TIMEOUT
+            LOOKUP_TIMEOUT.max(config.join_patience)
         } else {
             config.join_patience
         };
@@ -174,10 +178,31 @@ impl Join {
 
     /// A seed's address belongs to this process, so it is never contacted again. A name is, because
     /// it can get more addresses later: in Kubernetes, one name can stand for all nodes.
-    pub(super) fn is_me(&mut self, via: &str) {
+    pub(super) fn is_me(&mut self, context: &Context, via: &str) {
         if let Some(seed) = self.seed(via) {
-            seed.is_me = seed.is_one;
+            (seed.is_me, seed.has_me) = (seed.is_one, true);
         }
+        if let Phase::Asking { until } = &mut self.phase
+            && self.seeds.iter().all(|seed| seed.is_me)
+        {
+            *until = (*until).min(context.now + OWN_SEED_PATIENCE);
+        }
+    }
+
+    pub(super) fn has_seeds(&self) -> bool {
+        self.given > 0
+    }
+
+    pub(super) fn is_seed(&self, address: &str) -> bool {
+        self.seeds.iter().any(|seed| seed.address == address)
+    }
+
+    /// The given seeds except this node, unless one of them has let it in.
+    pub(super) fn silent_seeds(&self) -> Vec<String> {
+        let given = &self.seeds[..self.given];
+        let is_alone = given.iter().all(|seed| seed.host.is_none());
+        let silent = given.iter().filter(|seed| is_alone && !seed.has_me);
+        silent.map(|seed| seed.address.clone()).collect()
     }
 
     /// Another node has contacted this one. Until a seed has answered, it is asked like a seed,
@@ -290,6 +315,7 @@ impl Seed {
             host: None,
             next_lookup: now,
             is_me: false,
+            has_me: false,
             parts: BTreeSet::new(),
         }
     }

@@ -50,7 +50,9 @@ impl NameConflict {
                     context.emit(&header.address, Body::Stop { nonce, client }, Vec::new());
                 }
             }
-            _ => self.answer(context, header),
+            Body::Twin { .. } => self.answer(context, header),
+            // A node of another mesh can have this name, too.
+            _ => {}
         }
     }
 
@@ -83,6 +85,14 @@ impl NameConflict {
             client: String::from(client),
         });
     }
+}
+
+/// The record of a live process elsewhere with the name of this node, if this node has already
+/// announced itself.
+pub(super) fn rival_in<'a>(context: &Context, records: &'a [Member]) -> Option<&'a Member> {
+    let me = context.me();
+    let own = records.iter().find(|it| it.id == me.id);
+    own.filter(|it| context.announced && it.is_live() && it.gossip != me.gossip)
 }
 
 /// Asks another process with this node's name which of the two is younger.

@@ -7,7 +7,7 @@ use core::cmp::Ordering;
 use core::time::Duration;
 
 use super::context::Context;
-use super::{Gossip, admission, suspicion, sync, unconfirmed};
+use super::{Gossip, admission, name_conflict, suspicion, sync, unconfirmed};
 use crate::codec::{DecodeError, decode};
 use crate::id::NodeId;
 use crate::member::{Claim, Member, State};
@@ -45,7 +45,7 @@ impl Gossip {
                 partitions,
             } => {
                 if (header.from, header.nonce) == (context.id, context.nonce) {
-                    self.join.is_me(&via);
+                    self.join.is_me(context, &via);
                 } else if let Some(reason) =
                     admission::objection(context, packet.version, &cluster, partitions)
                 {
@@ -54,6 +54,7 @@ impl Gossip {
                     self.conflict.answer(context, header);
                 } else if self.leave.is_none() {
                     admission::accept(context, &header.address, &via);
+                    self.strangers.introduce(context, header.nonce);
                     self.join.contacted(context, &header.address);
                 }
             }
@@ -64,11 +65,39 @@ impl Gossip {
             _ if packet.version != PROTOCOL_VERSION || header.cluster != context.cluster_hash => {
                 context.stats.foreign += 1;
             }
-            body if header.from == context.id => self.conflict.receive(context, header, &body),
-            body => match &mut self.leave {
-                Some(leave) => leave.receive(context, header, &body),
-                None => self.receive_member(header, body, packet.records),
+            _ if header.from == context.id => self.conflict.receive(context, header, &packet.body),
+            _ => match &mut self.leave {
+                Some(leave) => leave.receive(context, header, &packet.body),
+                None => self.receive_other(packet),
             },
+        }
+    }
+
+    /// Handles a packet of another node with the same cluster name.
+    fn receive_other(&mut self, packet: Packet) {
+        let (header, context) = (&packet.header, &mut self.context);
+        if let Body::JoinAck { via, .. } = &packet.body
+            && self.join.is_seed(via)
+        {
+            if let Some(rival) = name_conflict::rival_in(context, &packet.records) {
+                // A node that has started alone would replace it at once.
+                return name_conflict::ask(context, &rival.gossip);
+            }
+            self.strangers.introduce(context, header.nonce);
+        }
+        let has_seeds = self.join.has_seeds();
+        if self.strangers.admit(context, &packet, has_seeds) {
+            return self.receive_member(&packet.header, packet.body, packet.records);
+        }
+        // A stranger learns nothing and teaches nothing, except that a member is no longer there.
+        match packet.body {
+            Body::Ping { seq, .. } if context.announced => {
+                context.emit(&header.address, Body::WrongTarget { seq }, Vec::new());
+            }
+            Body::Ack { .. } | Body::WrongTarget { .. } => {
+                self.answer(header, packet.body, &BTreeMap::new());
+            }
+            _ => {}
         }
     }
 

@@ -44,3 +44,19 @@ fn all_nodes_together_ping_a_dead_member_once_a_second_and_later_less_often() {
         }
     }
 }
+
+#[test]
+fn a_node_of_another_mesh_at_the_address_of_a_dead_member_is_not_joined() {
+    // Two meshes can use the same names.
+    for name in ["other", "n1"] {
+        let mut net = Network::started(43, 2);
+        net.kill(1);
+        net.run(secs(10));
+        net.start(2, &[]);
+        net.start_as(name, &host(1), 1_800_000_000_000, &[&host(2)]);
+        net.run(secs(120));
+        assert_eq!(net.node(0).view.len(), 1, "{}", net.describe());
+        assert_eq!(net.node(2).view.len(), 2, "{}", net.describe());
+        assert_eq!(net.node(2).state_of("n0"), None);
+    }
+}

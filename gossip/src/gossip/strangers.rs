@@ -1,0 +1,50 @@
+//! Keeps other meshes out. Their packets arrive when this node has the former address of one of
+//! their members, and its answers could make the two meshes one.
+
+use alloc::collections::BTreeSet;
+
+use super::context::Context;
+use crate::packet::{Body, Packet};
+
+/// The processes without a record that have shown that they mean this node.
+#[derive(Debug, Default)]
+pub(super) struct Strangers {
+    introduced: BTreeSet<u64>,
+}
+
+impl Strangers {
+    /// A process has joined through this node, or is one of its seeds.
+    pub(super) fn introduce(&mut self, context: &Context, nonce: u64) {
+        // Their records arrive within a second, so old entries are not needed.
+        if self.introduced.len() >= context.config.max_members {
+            self.introduced.clear();
+        }
+        self.introduced.insert(nonce);
+    }
+
+    /// Whether a packet comes from this node's mesh. Names do not show this, because two meshes can
+    /// have the same ones. Only a node that has found no mesh through seeds accepts the mesh of an
+    /// earlier process with its name.
+    pub(super) fn admit(&mut self, context: &Context, packet: &Packet, has_seeds: bool) -> bool {
+        let header = &packet.header;
+        let known = context.table.get(header.from).map(|entry| &entry.member);
+        if known.is_some_and(|it| it.nonce == header.nonce) {
+            return true;
+        }
+        let is_free = !has_seeds || !context.table.has_others();
+        let is_meant = match packet.body {
+            Body::Ping { target, nonce, .. } => {
+                target == context.id && (nonce == context.nonce || is_free)
+            }
+            // A restarted member has accepted this node's ping.
+            Body::WrongTarget { .. } => {
+                known.is_some_and(|it| it.gossip == header.address) && !packet.records.is_empty()
+            }
+            _ => false,
+        };
+        if is_meant {
+            self.introduce(context, header.nonce);
+        }
+        self.introduced.contains(&header.nonce)
+    }
+}
