@@ -5,7 +5,7 @@ CARGO ?= cargo
 # Debian has `tc` and `nft` in folders that only root searches by default.
 export PATH := $(PATH):/usr/sbin:/sbin
 
-.PHONY: help setup build fmt lint check test live chaos soak sim detect fuzz console performance \
+.PHONY: help setup build fmt lint check test live chaos soak test-memory sim detect fuzz console performance \
 	deb test-deb test-chart test-image test-upgrade windows dist test-dist
 
 help: ## Show this list
@@ -96,6 +96,10 @@ MINUTES ?= 30
 soak: ## 200 clients of all kinds on three nodes that are paused in turn, for MINUTES=30
 	$(CARGO) build --locked --release -p zmesh -p chaos-tests
 	target/release/chaos-tests soak --minutes $(MINUTES)
+
+test-memory: ## Overload three nodes with 512 MiB each for ten minutes, beside healthy clients
+	$(CARGO) build --locked --release -p zmesh -p chaos-tests
+	target/release/chaos-tests overload
 
 SEEDS ?= 1000
 sim: ## Simulate whole meshes with faults, SEEDS=1000 of them, from a first seed nobody has run

@@ -6,6 +6,7 @@ pub mod console;
 pub mod fuzz;
 pub mod live;
 pub mod live_chaos;
+pub mod overload;
 pub mod page;
 pub mod performance;
 pub mod sim;

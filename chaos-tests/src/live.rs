@@ -21,6 +21,7 @@ pub mod prometheus;
 pub mod proxy;
 pub mod raw;
 pub mod recorder;
+pub mod relay;
 pub mod running;
 pub mod server;
 pub mod service;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use chaos_tests::boards::{metrics_page, read_all};
 use chaos_tests::console::Console;
 use chaos_tests::live_chaos::{self, LiveArgs};
+use chaos_tests::overload::{self, OverloadArgs};
 use chaos_tests::performance::{self, PerformanceArgs};
 use chaos_tests::sim::plan::Plan;
 use chaos_tests::sim::search::{Search, search};
@@ -33,6 +34,8 @@ enum Verb {
     Live(LiveArgs),
     /// Run clients of all kinds on three real nodes, and pause each node in turn
     Soak(SoakArgs),
+    /// Overload three real nodes with little memory, beside healthy clients
+    Overload(OverloadArgs),
     /// Upgrade a mesh node by node under load, from an older program to this one
     Upgrade(UpgradeArgs),
     /// Measure failure detection in virtual time, for docs/reliability.md
@@ -78,6 +81,7 @@ fn main() -> ExitCode {
         Verb::Sim(sim) => sim.run(),
         Verb::Live(live) => ended(live_chaos::run(&live)),
         Verb::Soak(soak) => ended(soak::run(&soak)),
+        Verb::Overload(args) => ended(overload::run(&args)),
         Verb::Upgrade(args) => ended(upgrade::run(&args)),
         Verb::Detect(detect) => detect.run(),
         Verb::Console(console) => {

@@ -1,6 +1,8 @@
 //! The `HOST:PORT` of a node, and attempts to connect to it.
 
 use std::fmt;
+use std::io::ErrorKind::{TimedOut, WouldBlock};
+use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::str::FromStr;
 use std::time::{Duration, Instant};
@@ -70,6 +72,7 @@ impl Address {
         let mut is_reported = false;
         loop {
             let error = match self.try_connect() {
+                Ok(stream) if is_other_port(stream.peer_addr()?) => return Err(self.wrong_port()),
                 Ok(stream) => return Ok(stream),
                 Err(error) => error,
             };
@@ -123,6 +126,20 @@ impl Address {
         self.try_connect().is_ok()
     }
 
+    /// Whether this is a port of a node, but not its client port.
+    pub(crate) fn is_other_port(&self) -> bool {
+        let address = self.try_connect().and_then(|it| it.peer_addr());
+        address.is_ok_and(is_other_port)
+    }
+
+    /// The error for a port of a node that is not its client port.
+    pub(crate) fn wrong_port(&self) -> anyhow::Error {
+        anyhow::anyhow!(
+            "what answers at {self} is no zmesh client address: is it the gossip or the link port? \
+             By default, these are the two after the client port"
+        )
+    }
+
     /// The error for a node that cannot be reached.
     pub(crate) fn unreachable_error(&self, reason: &dyn fmt::Display) -> anyhow::Error {
         anyhow::anyhow!(
@@ -141,6 +158,21 @@ impl Address {
         }
         Err(last)
     }
+}
+
+/// Whether this is a node's port for gossip, links or workers, where a ZeroMQ socket would try
+/// forever. Only these answer HTTP with a ZMTP signature, and then close the connection.
+fn is_other_port(address: SocketAddr) -> bool {
+    let ask = || -> std::io::Result<bool> {
+        let mut stream = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.write_all(b"GET /livez HTTP/1.0\r\n\r\n")?;
+        let mut answer = Vec::new();
+        let read = stream.take(1024).read_to_end(&mut answer);
+        let is_open = read.is_err_and(|it| matches!(it.kind(), WouldBlock | TimedOut));
+        Ok(!is_open && answer.first() == Some(&0xFF))
+    };
+    ask().unwrap_or(false)
 }
 
 #[cfg(test)]

@@ -92,11 +92,9 @@ fn agent() -> ureq::Agent {
 
 fn answer(node: &Address, called: Called, may_be_missing: bool) -> Result<Answer> {
     let mut response = called.map_err(|error| match error {
+        ureq::Error::Io(error) if is_cut(&error) && node.is_other_port() => node.wrong_port(),
         ureq::Error::Io(error) => node.unreachable_error(&error),
-        ureq::Error::Protocol(_) => anyhow::anyhow!(
-            "what answers at {node} is no zmesh client address: is it the gossip or the link port? \
-             These are mostly the two after it"
-        ),
+        ureq::Error::Protocol(_) => node.wrong_port(),
         error => node.unreachable_error(&error),
     })?;
     let status = response.status();
@@ -116,6 +114,12 @@ fn answer(node: &Address, called: Called, may_be_missing: bool) -> Result<Answer
             "{node} answers with HTTP status {status}: is it a zmesh node of the same version?"
         ),
     }
+}
+
+/// Whether the connection was open, and has ended without an answer.
+fn is_cut(error: &std::io::Error) -> bool {
+    use std::io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof)
 }
 
 /// The node's reason, shortened to fit on a line.

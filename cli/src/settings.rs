@@ -5,7 +5,9 @@ pub(crate) mod catalogue;
 mod environment;
 mod file;
 pub(crate) mod given;
+mod memory;
 mod named;
+
 pub(crate) mod print;
 mod rules;
 pub(crate) mod security;
@@ -13,6 +15,7 @@ mod service_links;
 mod services;
 mod tables;
 mod topics;
+mod warnings;
 mod work_queues;
 
 use std::ffi::OsString;
@@ -70,9 +73,17 @@ pub(crate) struct Sources {
     pub(crate) file: Option<PathBuf>,
     /// All variables of the process.
     pub(crate) variables: Vec<(OsString, OsString)>,
+    /// The memory that the system allows the node.
+    pub(crate) memory: Option<usize>,
 }
 
 impl Sources {
+    /// Adds the limit of memory of this process.
+    pub(crate) fn in_this_process(self) -> Self {
+        let memory = memory::limit();
+        Self { memory, ..self }
+    }
+
     /// A warning about variables that look like settings but are not.
     pub(crate) fn warning(&self) -> Option<String> {
         let ignored = environment::ignored(&self.variables);
@@ -123,34 +134,43 @@ impl Settings {
             .chain(variables.settings)
             .chain(flags(&sources.flags)?);
         let host_name = || host_name(Path::new("/proc/sys/kernel/hostname"));
-        Self::of(given, host_name)
+        Self::of(given, sources.memory, host_name)
     }
 
     /// Reads the files with keys and passwords.
     pub(crate) fn read_files(&mut self) -> Result<()> {
         let security = &mut self.node.security;
         self.key_files.read_into(security)?;
-        security::check_rules(security, self.key_files.clients.as_deref())
+        security::check_rules(security, self.key_files.clients.as_deref())?;
+        let warnings = warnings::of(&self.node);
+        warnings.iter().for_each(|text| crate::logging::warn(text));
+        Ok(())
     }
 
     /// The settings from a file with this text, on a host with this name.
     pub(crate) fn of_file(text: &str, host: &str) -> Result<Self> {
-        Self::of(file::parse("settings.toml", text)?, || Ok(host.into()))
+        Self::of(
+            file::parse("settings.toml", text)?,
+            None,
+            || Ok(host.into()),
+        )
     }
 
     fn of(
         given: impl IntoIterator<Item = Origin>,
+        memory: Option<usize>,
         host_name: impl FnOnce() -> Result<String>,
     ) -> Result<Self> {
-        let mut settings = Self::defaults();
-        for origin in given {
-            let Origin {
-                setting,
-                given,
-                location,
-            } = origin;
-            (setting.apply)(&mut settings, &given)
-                .map_err(|refusal| anyhow::anyhow!("{location}: {refusal}"))?;
+        let given: Vec<Origin> = given.into_iter().collect();
+        let mut settings = Self::defaults().with(&given)?;
+        if let Some(bytes) = settings.node.memory_limit.or(memory) {
+            // Only the defaults follow the memory.
+            let connection = settings.node.limits.connection_budget_bytes;
+            let mut fitted = Self::defaults();
+            fitted.node.fit_to_memory(bytes);
+            let node = &mut fitted.node.limits.node_budget_bytes;
+            *node = connection.max(*node);
+            settings = fitted.with(&given)?;
         }
         if settings.node.name.is_empty() {
             settings.node.name = host_name()?;
@@ -159,6 +179,14 @@ impl Settings {
         settings.check_addresses()?;
         settings.check_budgets()?;
         Ok(settings)
+    }
+
+    fn with(mut self, given: &[Origin]) -> Result<Self> {
+        for origin in given {
+            (origin.setting.apply)(&mut self, &origin.given)
+                .map_err(|refusal| anyhow::anyhow!("{}: {refusal}", origin.location))?;
+        }
+        Ok(self)
     }
 
     /// The settings as a TOML file, which results in the same settings.

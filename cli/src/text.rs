@@ -59,6 +59,13 @@ fn line_after(text: &[u8]) -> usize {
     1 + text.iter().filter(|byte| **byte == b'\n').count()
 }
 
+/// Prints a hint if a prefix looks like a pattern.
+pub(crate) fn hint_at_wildcard(prefix: &str) {
+    if let Some(hint) = zmesh_node::text::wildcard_hint(prefix.as_bytes()) {
+        eprintln!("{hint}");
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

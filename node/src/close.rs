@@ -37,6 +37,8 @@ pub(crate) enum CloseReason {
     BadMessage,
     NoPacket,
     Leaving,
+    IncompleteMessage,
+    WrongPort,
 }
 
 /// Reasons that can occur on every port.
@@ -61,7 +63,9 @@ impl CloseReason {
     /// What an operator can do about it; empty if there is nothing to do.
     pub(crate) fn remedy(self) -> &'static str {
         match self {
-            Self::OldZmtp => "upgrade the client's ZeroMQ library to 4.0 or later",
+            Self::OldZmtp => {
+                "upgrade the client's ZeroMQ library: libzmq 4.0 or NetMQ 4.0.1 at least"
+            }
             Self::Mechanism => {
                 "for CURVE, give this node a key (--key); or turn the client's security off"
             }
@@ -78,16 +82,15 @@ impl CloseReason {
                  SIGHUP"
             }
             Self::Denied => "see [[client]] in the settings: what the client may do",
-            Self::BadHandshake => {
-                "the client breaks the protocol, or something changes its bytes: with --log debug \
-                 this node says how"
-            }
+            Self::BadHandshake => "the client breaks the protocol, or something changes its bytes",
             Self::HandshakeTimeout => "if the client is only slow, raise --handshake-timeout",
             Self::UnsupportedSocketType => {
                 "connect a PUB, XPUB, SUB, XSUB, REQ, DEALER or PUSH socket; REP and PULL sockets \
                  say what they are for with ZMQ_PLAIN_USERNAME serve:NAME or work:NAME"
             }
-            Self::TooManyConnections => "raise --max-connections",
+            Self::TooManyConnections => {
+                "raise --max-connections; a client with a [[client]] rule gets half of them at most"
+            }
             Self::TooManySubscriptions => "raise --max-subscriptions, or subscribe to less",
             Self::PrefixTooLong => "subscribe to a shorter prefix",
             Self::SlowSubscriber => "choose another --queue-policy, or read faster",
@@ -97,6 +100,14 @@ impl CloseReason {
             }
             Self::HostUnreachable => {
                 "look for the subscriber's host: it answers nothing, and publishers waited for it"
+            }
+            Self::IncompleteMessage => {
+                "others waited for the memory of its incomplete message: look for a hung client or \
+                 a bad network, send smaller messages, or give the node more memory"
+            }
+            Self::WrongPort => {
+                "the --seed of that node must be the --gossip-port of this one, by default its \
+                 client port + 1"
             }
             _ => "",
         }
@@ -114,6 +125,8 @@ impl CloseReason {
             Self::Denied,
             Self::BadHttp,
             Self::Leaving,
+            Self::IncompleteMessage,
+            Self::WrongPort,
         ];
         EVERYWHERE.into_iter().chain(own)
     }
@@ -167,6 +180,8 @@ impl CloseReason {
             Self::BadMessage => "bad_message",
             Self::NoPacket => "no_packet",
             Self::Leaving => "leaving",
+            Self::IncompleteMessage => "incomplete_message",
+            Self::WrongPort => "wrong_port",
         }
     }
 

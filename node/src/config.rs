@@ -1,6 +1,7 @@
 //! The configuration of a node: every setting, its default, and the trade-off behind it.
 
 mod checks;
+mod limits;
 mod security;
 mod topics;
 pub mod units;
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 pub(crate) use self::checks::bracketed;
 use self::checks::{NAME_RULE, check_table, is_host_and_port, is_name, own_address, require};
+pub use self::limits::Limits;
 pub(crate) use self::security::SHOWN_BYTES;
 pub use self::security::{ANY_CLIENT, ClientRule, PlainClients, Right, Security};
 pub use self::topics::{MAX_KEEP, TopicOrder, TopicRule};
@@ -35,17 +37,25 @@ pub struct Config {
     pub link_port: Option<u16>,
     /// The host that other nodes connect to; the bound address if unset.
     pub advertise: Option<String>,
+    /// The ports for clients, gossip and links that others connect to, if a port mapping leads from
+    /// them to the bound ones.
+    pub advertise_ports: Option<[u16; 3]>,
     /// Further names of this node, besides `name` and `advertise`. Web pages under any other name
-    /// may only read.
+    /// may only read, and only with the password.
     pub http_hosts: Vec<String>,
     /// Gossip addresses `host:port` of nodes to join through. The node keeps trying them.
     pub seeds: Vec<String>,
+    /// How long the node waits for its seeds before it starts alone. A node that is alone serves
+    /// clients, but their messages do not reach the mesh.
+    pub join_timeout: Duration,
     /// The weight on the ring: the share of the topics relative to other members, 1 to 16.
     pub weight: u8,
     /// A label for nodes that can fail together. Replicas go to another zone.
     pub zone: String,
     /// Limits of the client address.
     pub limits: Limits,
+    /// The memory that the process may use. [`Config::fit_to_memory`] sets it.
+    pub memory_limit: Option<usize>,
     /// The limit and policy of subscribers' queues.
     pub queue: QueueConfig,
     /// Queue rules: topics with their own part of each queue, which has its own limit and policy.
@@ -62,36 +72,6 @@ pub struct Config {
     /// but stopping can take longer. A service manager must wait longer than this before it kills
     /// the process.
     pub drain_timeout: Duration,
-}
-
-/// Limits that keep one client from harming the node or its other clients.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Limits {
-    /// Largest message (all frames with their headers) taken from a client or a link, in bytes.
-    pub max_message_bytes: usize,
-    /// The maximum number of frames in one message.
-    pub max_frames: usize,
-    /// The maximum number of client connections, including HTTP.
-    pub max_connections: usize,
-    /// The maximum number of subscriptions of one client connection.
-    pub max_subscriptions: usize,
-    /// How long a client's handshake may take.
-    pub handshake_timeout: Duration,
-    /// How many bytes of one publisher may be in flight before the node stops reading from it.
-    pub connection_budget_bytes: usize,
-    /// How many bytes of all publishers together may be in flight before the node stops reading
-    /// from them.
-    pub node_budget_bytes: usize,
-    /// How much memory the queues of all subscribers may take together. Beyond this, subscribers
-    /// that do not read lose messages. A message in several queues counts once. Queues with the
-    /// policy `block` do not count.
-    pub queue_budget_bytes: usize,
-    /// How much memory messages that are kept for new subscribers may take. Beyond this, the topics
-    /// that have been silent longest lose theirs.
-    pub kept_bytes: usize,
-    /// How many bytes the tasks of all work queues of a node may take, plus 128 for each task,
-    /// before pushers have to wait. Each queue may still have an equal share.
-    pub tasks_budget_bytes: usize,
 }
 
 /// A subscriber's queue.
@@ -121,7 +101,7 @@ pub struct QueueRule {
 pub const MAX_RULES: usize = 256;
 
 /// What happens to a message for a subscriber whose queue is full.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, bincode::Encode, bincode::Decode)]
 pub enum QueuePolicy {
     /// The new message is dropped and counted, as in ZeroMQ itself. If all queues together exceed
     /// their budget, the oldest messages are dropped, too.
@@ -263,11 +243,14 @@ impl Config {
             gossip_port: None,
             link_port: None,
             advertise: None,
+            advertise_ports: None,
             http_hosts: Vec::new(),
             seeds: Vec::new(),
+            join_timeout: Duration::from_secs(2),
             weight: 1,
             zone: String::new(),
             limits: Limits::default(),
+            memory_limit: None,
             queue: QueueConfig::default(),
             queue_rules: Vec::new(),
             topic_rules: Vec::new(),
@@ -281,9 +264,10 @@ impl Config {
 
 impl Config {
     /// A hash of the settings that should be equal on all nodes of a mesh. The drain timeout is not
-    /// included, because each host can have its own.
+    /// included, because each host can have its own. Nor are budgets that follow the memory.
     pub(crate) fn digest(&self) -> u64 {
-        let queues = (&self.queue, &self.queue_rules, &self.topic_rules);
+        let Self { limits, queue, .. } = self.unfitted();
+        let queues = (queue, &self.queue_rules, &self.topic_rules);
         let mut services = self.service_rules.clone();
         let mut work_queues = self.work_queue_rules.clone();
         // Ports can differ between hosts. A rule that only sets a port does not count either.
@@ -294,28 +278,11 @@ impl Config {
         services.retain(|rule| *rule != ServiceRule::named(&rule.name));
         work_queues.retain(|rule| *rule != WorkQueueRule::named(&rule.name));
         let rules = (services, work_queues);
-        let common = (&self.cluster, &self.limits, queues, rules);
+        let common = (&self.cluster, limits, queues, rules);
         let hash = blake3::hash(format!("{common:?}").as_bytes());
         let mut first = [0; 8];
         first.copy_from_slice(&hash.as_bytes()[..8]);
         u64::from_be_bytes(first)
-    }
-}
-
-impl Default for Limits {
-    fn default() -> Self {
-        Self {
-            max_message_bytes: 64 << 20,
-            max_frames: 1024,
-            max_connections: 10_000,
-            max_subscriptions: 100_000,
-            handshake_timeout: Duration::from_secs(5),
-            connection_budget_bytes: 4 << 20,
-            node_budget_bytes: 256 << 20,
-            queue_budget_bytes: 1 << 30,
-            kept_bytes: 256 << 20,
-            tasks_budget_bytes: 1 << 30,
-        }
     }
 }
 

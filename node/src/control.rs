@@ -25,7 +25,7 @@ mod work;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use zmesh_gossip::NodeId;
 
 use crate::data::DataHandle;
@@ -33,13 +33,15 @@ use crate::drain::Drain;
 use crate::events::{Events, Kind};
 use crate::forward::Time;
 use crate::guard::Guard;
-use crate::hub::{HttpConnection, Phase};
+use crate::hub::Phase;
 use crate::metrics::Metrics;
 use crate::view::{Membership, View};
 
 use self::moved::report_view_change;
 
-pub(crate) use http::serve;
+pub(crate) use http::{
+    HEADER_BYTES, HEADER_TIMEOUT, HttpReceiver, HttpSender, http_channel, serve,
+};
 pub(crate) use link_totals::LinkTotals;
 pub(crate) use mesh::MeshCache;
 
@@ -63,7 +65,7 @@ pub(crate) struct Shared {
     pub(crate) mesh: MeshCache,
     /// Locked while an answer to `/metrics` is built.
     pub(crate) link_totals: Mutex<LinkTotals>,
-    /// Further names of this node, under which web pages may do more than read.
+    /// Further names of this node, under which web pages may use it.
     pub(crate) http_hosts: Mutex<Vec<String>>,
     /// Decides who may connect. Changes when the settings are reloaded.
     pub(crate) guard: watch::Sender<Arc<Guard>>,
@@ -113,12 +115,4 @@ pub(crate) async fn follow_membership(
             return;
         }
     }
-}
-
-/// How many HTTP connections may wait for the control thread.
-pub(crate) const HTTP_BACKLOG: usize = 256;
-
-/// Creates the channel for HTTP connections from the client address.
-pub(crate) fn http_channel() -> (mpsc::Sender<HttpConnection>, mpsc::Receiver<HttpConnection>) {
-    mpsc::channel(HTTP_BACKLOG)
 }

@@ -129,6 +129,8 @@ impl Core {
                 self.router.handle_joined(now);
             }
             Input::Rules(rules) => self.take_rules(&rules),
+            Input::ClientRules(rules) => self.take_client_rules(rules),
+            Input::Busy(is_busy) => self.router.slow_links().set_busy(is_busy),
             Input::Event { name, json } => self.router.handle_event(name, json, now),
             Input::Trace { id, topic } => self.router.handle_trace(id, topic, now),
             Input::Leaving => {
@@ -151,6 +153,8 @@ impl Core {
             Input::LinkWritten(peer) => self.router.handle_progress(peer, now),
             Input::LinkTook(peer, others) => self.router.handle_given(peer, others),
             Input::ClientOpened(client, kind) => self.open_client(client, kind),
+            Input::ClientLossy(client) => self.router.slow_links().set_lossy(client, true),
+            Input::ClientAcksLate(client) => self.router.handle_late_acks(client),
             Input::ClientClosed(client) => self.close_client(client),
             Input::ClientSent(client, messages) => self.take_messages(client, &messages),
             Input::ClientExceeded(client, excess, text) => self.take_excess(client, excess, text),

@@ -38,6 +38,9 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// If the node does not become ready within this time, it repeats the command to the gossip thread.
 const READY_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The data thread is busy if it works for this fraction of the time.
+const BUSY: f64 = 0.8;
+
 type Query = Box<dyn FnOnce(&Hub) + Send>;
 
 /// The running data thread.
@@ -164,6 +167,10 @@ async fn run(
 /// Passes each view to the core, and keeps a link to every live member.
 async fn follow_view(hub: Rc<Hub>, mut views: watch::Receiver<Arc<View>>) {
     let mut dialing: HashMap<Instance, (Target, JoinHandle<()>)> = HashMap::new();
+    // A link carries this node's record, which would replace a running node with the same name.
+    if views.wait_for(|it| it.membership.joined).await.is_err() {
+        return;
+    }
     loop {
         let view = Arc::clone(&views.borrow_and_update());
         let topology = view.topology(NodeId(hub.me.id));
@@ -218,6 +225,8 @@ fn targets(view: &View, hub: &Hub) -> HashMap<Instance, Target> {
 /// spreads it, so that other nodes notice a data thread that hangs. Gossip also learns which peers'
 /// links have received data.
 async fn keep_time(hub: Rc<Hub>) {
+    let runtime = tokio::runtime::Handle::current().metrics();
+    let mut measured = (Instant::now(), Duration::ZERO);
     loop {
         let due = Instant::now() + hub.next_alarm().saturating_sub(hub.now());
         tokio::select! {
@@ -229,6 +238,9 @@ async fn keep_time(hub: Rc<Hub>) {
         // This is too expensive for each deadline of a request.
         if hub.read(|core| core.router().next_deadline()) <= hub.now() {
             hub.gossip.link_activity(hub.link_activity());
+            let now = (Instant::now(), runtime.worker_total_busy_duration(0));
+            let (at, busy) = std::mem::replace(&mut measured, now);
+            hub.handle(Input::Busy(now.1 - busy >= (now.0 - at).mul_f64(BUSY)));
         }
         hub.handle(Input::Clock(crate::clock::wall()));
         hub.handle(Input::Timeout);

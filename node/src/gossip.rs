@@ -15,7 +15,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use zmesh_gossip::{Config, InvalidMember, Me, NodeId};
+use zmesh_gossip::{Config, Gossip as Machine, InvalidMember, Me, NodeId};
 
 use self::commands::Command;
 pub(crate) use self::commands::GossipCommands;
@@ -41,8 +41,11 @@ pub(crate) struct Settings {
     pub(crate) port: u16,
     /// The host that others connect to, with IPv6 addresses in brackets.
     pub(crate) host: String,
-    /// Gossip addresses to join through.
+    /// The port that they connect to, if it is not the bound one.
+    pub(crate) advertised_port: Option<u16>,
+    /// Gossip addresses to join through, and how long to wait for them.
     pub(crate) seeds: Vec<String>,
+    pub(crate) join_timeout: Duration,
     /// Its weight on the ring.
     pub(crate) weight: u8,
     /// A label for where the node runs.
@@ -115,7 +118,8 @@ pub(crate) fn start(settings: Settings) -> Result<Gossip, StartError> {
         port: settings.port,
         reason,
     })?;
-    let address = format!("{}:{}", settings.host, listener.local_addr()?.port());
+    let (host, port) = (settings.host, listener.local_addr()?.port());
+    let address = format!("{host}:{}", settings.advertised_port.unwrap_or(port));
     let me = Me {
         cluster: settings.cluster,
         name: settings.name,
@@ -138,11 +142,10 @@ pub(crate) fn start(settings: Settings) -> Result<Gossip, StartError> {
     let seeds = settings.seeds.join(",");
     let config = Config {
         partitions: settings.partitions,
+        join_patience: settings.join_timeout,
         ..Config::local()
     };
-    let seed = rand::random();
-    let machine = zmesh_gossip::Gossip::new(config, me, settings.seeds, seed, Duration::ZERO)?;
-
+    let machine = Machine::new(config, me, settings.seeds, rand::random(), Duration::ZERO)?;
     let context = zmq::Context::new();
     let (wake_in, wake_out) = socket::wake_pair(&context)?;
     let (commands, received) = GossipCommands::new(wake_in);

@@ -140,8 +140,14 @@ impl Guard {
         }
         let name = key.and_then(|key| self.client_name(key));
         let own = self.rules.iter().find(|rule| name == Some(&rule.name));
-        let any = || self.rules.iter().find(|rule| rule.name == ANY_CLIENT);
-        own.or_else(any).cloned()
+        own.cloned().or_else(|| {
+            let any = self.rules.iter().find(|rule| rule.name == ANY_CLIENT)?;
+            // Each name has its own share of the limits, and its own message ids.
+            Some(name.map_or(Arc::clone(any), |name| {
+                let (name, any) = (name.into(), ClientRule::clone(any));
+                Arc::new(ClientRule { name, ..any })
+            }))
+        })
     }
 
     /// Whether a client at this address needs no encryption.

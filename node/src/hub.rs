@@ -6,6 +6,7 @@
 
 mod admission;
 mod outputs;
+pub(crate) mod settings;
 mod turn;
 
 use std::cell::{Cell, RefCell};
@@ -15,23 +16,24 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 
+pub(crate) use self::settings::frame_limits;
 pub(crate) use self::turn::ReadTurn;
 use crate::clock::uptime;
 use crate::close::CloseReason;
 use crate::config::{ClientRule, Config, Limits};
-use crate::core::{self, ClientKind, Core, Input, Right, Rules};
+use crate::control::HttpSender;
+use crate::core::{ClientKind, Core, Input, Right};
+use crate::edge::Incomplete;
 use crate::events::Events;
-use crate::forward::{self, Amount, ClientId, Hop, Instance, LAST_CLIENT, Stats, Time};
+use crate::forward::{Amount, ClientId, Hop, Instance, LAST_CLIENT, Stats, Time};
 use crate::gossip::GossipCommands;
 use crate::guard::Guards;
 use crate::keys::PublicKey;
 use crate::metrics::Metrics;
 use crate::pending::Pending;
-use crate::zmtp::frames::{FrameLimits, WIDEST};
 use crate::zmtp::intake::Arena;
-use crate::{queues, services};
 
 /// How many stages of trace messages are remembered.
 const HOPS: usize = 1024;
@@ -39,9 +41,10 @@ const HOPS: usize = 1024;
 /// How often the log repeats the same reason for closed connections.
 const LOG_AGAIN: Time = Time::from_secs(10);
 
-/// How many HTTP connections are accepted beyond `max-connections`. Without them, the health checks
-/// of a full node would fail, and Kubernetes would restart it.
+/// How many HTTP connections are accepted beyond `max-connections`, so that a full node can be
+/// observed, and how many connections may wait for this.
 const HTTP_PERMITS: usize = 64;
+const MOST_EXCESS: usize = 512;
 
 /// One of the two connections between two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -137,9 +140,6 @@ impl Phase {
     }
 }
 
-/// An HTTP connection, with its permit among the connections of the client address.
-pub(crate) type HttpConnection = (std::net::TcpStream, OwnedSemaphorePermit);
-
 /// This process.
 #[derive(Clone, Debug)]
 pub(crate) struct Me {
@@ -158,12 +158,14 @@ pub(crate) struct Hub {
     pub(crate) gossip: GossipCommands,
     pub(crate) guards: Guards,
     /// Passes on HTTP connections from the client address.
-    pub(crate) http: mpsc::Sender<HttpConnection>,
+    pub(crate) http: HttpSender,
     /// Clients are accepted while the phase is `Ready`.
     pub(crate) phase: watch::Receiver<Phase>,
     pub(crate) arena: RefCell<Arena>,
-    /// Bytes that were read ahead from paused clients.
+    /// Bytes that were read ahead from paused clients, and their limit.
     pub(crate) ahead: Cell<usize>,
+    pub(crate) most_ahead: usize,
+    pub(crate) incomplete: Incomplete,
     pub(crate) clients: RefCell<BTreeMap<ClientId, ClientInfo>>,
     /// Permits for connections on the client address, whatever their protocol.
     pub(crate) permits: Arc<Semaphore>,
@@ -171,6 +173,8 @@ pub(crate) struct Hub {
     pub(crate) http_permits: Arc<Semaphore>,
     /// Connections on the client address without a finished handshake.
     pub(crate) pending: Pending,
+    /// Connections beyond `max-connections` that may turn out to be HTTP.
+    pub(crate) excess: Pending,
     pub(crate) drain_phase: Cell<DrainPhase>,
     core: RefCell<Core>,
     /// The deadline that the timer task waits for. `due` wakes it if there is an earlier one.
@@ -197,37 +201,21 @@ pub(crate) struct Parts {
     pub(crate) events: Events,
     pub(crate) gossip: GossipCommands,
     pub(crate) guards: Guards,
-    pub(crate) http: mpsc::Sender<HttpConnection>,
+    pub(crate) http: HttpSender,
     pub(crate) phase: watch::Receiver<Phase>,
 }
 
 impl Hub {
     pub(crate) fn new(config: &Config, parts: Parts) -> Self {
-        let limits = config.limits.clone();
-        let core_limits = core::Limits {
-            router: forward::Limits {
-                frames: WIDEST,
-                connection_budget: limits.connection_budget_bytes,
-                node_budget: limits.node_budget_bytes,
-                subscriptions: limits.max_subscriptions,
-                queue: config.queue,
-                queue_budget: limits.queue_budget_bytes,
-            },
-            services: services::Limits::default(),
-            queues: queues::Limits {
-                all_bytes: limits.tasks_budget_bytes,
-                ..queues::Limits::default()
-            },
-        };
-        let mut core = Core::new(parts.me.instance, core_limits, Time::ZERO);
+        let mut core = Core::new(parts.me.instance, settings::limits(config), Time::ZERO);
         core.handle(Input::Clock(crate::clock::wall()), Time::ZERO);
-        core.handle(Input::Rules(rules(config)), Time::ZERO);
+        settings::apply(config, &mut core, Time::ZERO);
         Self {
             core: RefCell::new(core),
             alarm: Cell::new(Time::ZERO),
             due: Notify::new(),
             me: parts.me,
-            limits,
+            limits: config.limits.clone(),
             metrics: parts.metrics,
             events: parts.events,
             hops: RefCell::default(),
@@ -237,10 +225,13 @@ impl Hub {
             phase: parts.phase,
             arena: RefCell::default(),
             ahead: Cell::default(),
+            most_ahead: config.fitted(settings::AHEAD_BYTES, 32),
+            incomplete: Incomplete::new(config.fitted(settings::INCOMPLETE_BYTES, 64)),
             clients: RefCell::default(),
             permits: Arc::new(Semaphore::new(config.limits.max_connections)),
             http_permits: Arc::new(Semaphore::new(HTTP_PERMITS)),
             pending: Pending::new(config.limits.max_connections / 2),
+            excess: Pending::new(MOST_EXCESS),
             drain_phase: Cell::new(DrainPhase::Running),
             links: RefCell::default(),
             logged_at: RefCell::default(),
@@ -451,27 +442,6 @@ fn unused_after<T>(ClientId(mut id): ClientId, clients: &BTreeMap<ClientId, T>) 
         if !clients.contains_key(&ClientId(id)) {
             return ClientId(id);
         }
-    }
-}
-
-/// The settings of the core that can change while it runs.
-pub(crate) fn rules(config: &Config) -> Rules<'_> {
-    Rules {
-        queue: config.queue,
-        queue_budget: config.limits.queue_budget_bytes,
-        queue_rules: &config.queue_rules,
-        topics: &config.topic_rules,
-        kept_size: config.limits.kept_bytes,
-        services: &config.service_rules,
-        queues: &config.work_queue_rules,
-    }
-}
-
-/// Limits of one message on a client connection.
-pub(crate) fn frame_limits(limits: &Limits) -> FrameLimits {
-    FrameLimits {
-        message_bytes: limits.max_message_bytes,
-        frames: limits.max_frames,
     }
 }
 

@@ -166,6 +166,11 @@ impl Kept {
         }
     }
 
+    /// Replaces the topics of restricted clients.
+    pub(crate) fn handle_shares(&mut self, shares: crate::scope::Shares) {
+        self.values.set_shares(shares);
+    }
+
     /// The time of an input.
     fn enter(&mut self, now: Time) {
         // Without a core, this part feeds the mesh itself.

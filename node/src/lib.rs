@@ -39,6 +39,7 @@ pub mod queues;
 mod reload;
 pub mod report;
 pub mod rules;
+pub mod scope;
 pub mod services;
 mod shortage;
 mod shrink;

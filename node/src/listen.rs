@@ -1,6 +1,9 @@
 //! Binds the ports of a node, and accepts connections on them.
 
-use std::io;
+use std::io::{
+    self,
+    ErrorKind::{ConnectionAborted, ConnectionReset},
+};
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::time::Duration;
 
@@ -43,8 +46,8 @@ pub(crate) async fn accept(
     loop {
         match listener.accept().await {
             Ok(accepted) => return accepted,
-            // The client has disconnected before it was accepted.
-            Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
+            // The client has disconnected before it was accepted. Windows reports a reset.
+            Err(error) if matches!(error.kind(), ConnectionAborted | ConnectionReset) => {}
             Err(error) => {
                 shortage::report(metrics, port, &error);
                 tokio::time::sleep(ACCEPT_PAUSE).await;

@@ -1,5 +1,6 @@
 //! Starts and stops a node: its listeners, its threads, and the channels between them.
 
+mod memory;
 mod ports;
 
 use std::io;
@@ -14,9 +15,10 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use zmesh_partition::PARTITIONS;
 
+use self::memory::log_memory;
 use self::ports::{bind, bind_workers, log_access};
 use crate::config::{Config, ConfigError};
-use crate::control::{self, MeshCache, Shared};
+use crate::control::{self, HttpReceiver, HttpSender, MeshCache, Shared};
 use crate::data::{self, DataThread};
 use crate::drain::{Drain, StopHandle};
 use crate::edge::Port;
@@ -24,7 +26,7 @@ use crate::events::{Events, Kind};
 use crate::forward::Instance;
 use crate::gossip::{self, Gossip};
 use crate::guard::Guard;
-use crate::hub::{HttpConnection, Me, Parts, Phase};
+use crate::hub::{Me, Parts, Phase};
 use crate::link::wire;
 use crate::metrics::Metrics;
 use crate::reload::{self, Asked, ReloadHandle};
@@ -73,6 +75,7 @@ pub struct Fatal(String);
 pub struct Node {
     name: String,
     client: String,
+    client_port: u16,
     gossip: String,
     link: String,
     status: Arc<Latch>,
@@ -90,8 +93,10 @@ pub fn start(config: Config, dropped_log_lines: fn() -> u64) -> Result<Node, Sta
     let links = bind("links", "--link-port", &config, link_port)?;
     let workers = bind_workers(&config)?;
     let host = config.advertised_host()?;
-    let client = format!("{host}:{}", clients.local_addr()?.port());
-    let link = format!("{host}:{}", links.local_addr()?.port());
+    let (client_port, ports) = (clients.local_addr()?.port(), config.advertise_ports);
+    let link_port = links.local_addr()?.port();
+    let client = format!("{host}:{}", ports.map_or(client_port, |it| it[0]));
+    let link = format!("{host}:{}", ports.map_or(link_port, |it| it[2]));
     let version = env!("CARGO_PKG_VERSION");
     let metrics = Metrics::new(&config.cluster, &config.name, version)?;
     let (events, for_clients) = Events::new(&config.name, metrics.clone());
@@ -104,7 +109,9 @@ pub fn start(config: Config, dropped_log_lines: fn() -> u64) -> Result<Node, Sta
         bind: config.bind,
         port: config.gossip_port.or(config.port_after(1)).unwrap_or(0),
         host,
+        advertised_port: ports.map(|it| it[1]),
         seeds: config.seeds.clone(),
+        join_timeout: config.join_timeout,
         zone: config.zone.clone(),
         weight: config.weight,
         client: client.clone(),
@@ -114,7 +121,7 @@ pub fn start(config: Config, dropped_log_lines: fn() -> u64) -> Result<Node, Sta
         events: events.clone(),
     })?;
     log_access(&config);
-    let address = gossip.address().to_string();
+    log_memory(&config);
     let status = Arc::new(Latch::default());
     let (stop, stopped) = StopHandle::new();
     let (reload, reloads) = ReloadHandle::new();
@@ -133,21 +140,16 @@ pub fn start(config: Config, dropped_log_lines: fn() -> u64) -> Result<Node, Sta
         reloads,
         dropped_log_lines,
     };
-    let (name, client, link) = (
-        started.config.name.clone(),
-        started.client.clone(),
-        started.link.clone(),
-    );
-    let control = spawn_control(started, Arc::clone(&status), stop.clone())?;
     Ok(Node {
-        name,
-        client,
-        gossip: address,
-        link,
+        name: started.config.name.clone(),
+        client: started.client.clone(),
+        client_port,
+        gossip: started.gossip.address().to_string(),
+        link: started.link.clone(),
+        control: spawn_control(started, Arc::clone(&status), stop.clone())?,
         status,
         stop,
         reload,
-        control,
     })
 }
 
@@ -160,6 +162,11 @@ impl Node {
     /// The advertised `host:port` for clients and HTTP.
     pub fn client(&self) -> &str {
         &self.client
+    }
+
+    /// The bound port for clients and HTTP.
+    pub fn client_port(&self) -> u16 {
+        self.client_port
     }
 
     /// The advertised `host:port` of the gossip socket.
@@ -314,7 +321,7 @@ fn run_control(
 struct Channels {
     phase: Arc<watch::Sender<Phase>>,
     views: watch::Sender<Arc<View>>,
-    http: mpsc::Receiver<HttpConnection>,
+    http: HttpReceiver,
     stopped: mpsc::Receiver<()>,
     reloads: mpsc::Receiver<Asked>,
 }
@@ -345,7 +352,7 @@ fn parts(
     config: &Config,
     gossip: &Gossip,
     (events, guard): (&Events, &watch::Sender<Arc<Guard>>),
-    http: mpsc::Sender<HttpConnection>,
+    http: HttpSender,
     phase: watch::Receiver<Phase>,
 ) -> Parts {
     let me = gossip.me();

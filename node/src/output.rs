@@ -27,6 +27,8 @@ pub enum Output {
     SubscriptionReady(Time),
     /// A node has accepted nothing for too long. Its messages are dropped until it is alive again.
     PassedOver(Instance),
+    /// Messages for a node are dropped, because the link to it is too slow.
+    SlowLink(Instance),
     /// A node did not send its subscriptions in time. Messages that match them are dropped until it
     /// does.
     JoinedWithout(Instance),

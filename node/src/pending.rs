@@ -39,6 +39,7 @@ impl Pending {
     ) -> Result<T, CloseReason> {
         let slot = self.enter();
         tokio::select! {
+            biased;
             done = part => done,
             () = slot.own.notified() => Err(CloseReason::TooManyConnections),
         }

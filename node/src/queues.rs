@@ -42,6 +42,7 @@ mod registrations;
 mod relayed;
 mod replicas;
 mod replication;
+mod restricted;
 mod room;
 mod silent;
 mod standalone;
@@ -57,7 +58,6 @@ use bytes::Bytes;
 
 use self::context::Context;
 pub use self::limits::Limits;
-use self::message::Outcome;
 pub use self::message::{Message, TaskId};
 use self::owner::QueueOwner;
 pub(crate) use self::pushed::wrong_name;
@@ -300,19 +300,7 @@ impl Queues {
 
     /// A DEALER socket sends a command about queues.
     pub fn handle_command(&mut self, client: ClientId, command: Command, now: Time) {
-        self.enter(now);
-        let (context, workers) = (&mut self.context, &mut self.workers);
-        match command {
-            Command::Work { queue, credit } => workers.work(context, client, queue, credit),
-            Command::Unwork { queue } => workers.unwork(context, client, queue),
-            Command::Done { id } => workers.end_named(context, client, &id, Outcome::Done),
-            Command::Failed { id, reason } => {
-                workers.end_named(context, client, &id, Outcome::Failed(reason));
-            }
-            // Other commands are not about queues.
-            _ => {}
-        }
-        self.dispatch_local();
+        self.handle_scoped(client, None, command, now);
     }
 
     /// A worker has disconnected.

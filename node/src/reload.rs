@@ -7,9 +7,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::config::Config;
 use crate::control::Shared;
-use crate::core::Input;
 use crate::events::Kind;
-use crate::hub::rules;
+use crate::hub::settings;
 use crate::metrics::CONFIG_RELOADS;
 
 /// How many reloads may wait.
@@ -95,7 +94,7 @@ async fn take_over(shared: &Shared, config: Config, changes: String) {
     let _ = shared
         .data
         .ask(move |hub| {
-            hub.handle(Input::Rules(rules(&config)));
+            hub.input(|core, now| settings::apply(&config, core, now));
             hub.check_connections();
         })
         .await;

@@ -152,6 +152,9 @@ pub struct Node {
     pub closed_connections: BTreeMap<String, u64>,
     /// Bytes received from publishers that some interested node has not acked yet.
     pub undone_bytes: u64,
+    /// Its seeds, if none of them has ever let it in.
+    #[serde(default)]
+    pub silent_seeds: Vec<String>,
 }
 
 /// `GET /api/v1/connections`.

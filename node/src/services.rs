@@ -49,11 +49,12 @@ pub(crate) use self::verbs::{NO_PROXY, wrong_worker_name};
 use self::verbs::{Request, Sender, Verb, Wrong};
 pub use self::workers::Relayed;
 use self::workers::Workers;
-use crate::config::{ClientRule, ServiceRule, TopicRule};
+use crate::config::{ClientRule, Right, ServiceRule, TopicRule};
 use crate::forward::{ClientId, Instance, Page, Ring, Time};
 use crate::kept::PartitionSet;
 use crate::mesh::Mesh;
 pub use crate::output::Output;
+use crate::scope::Scope;
 use crate::zmtp::address::Address;
 use crate::zmtp::excess::Excess;
 use crate::zmtp::frames::{Span, last_frame};
@@ -228,6 +229,12 @@ impl Services {
             } => asks.set_worker(context, number, attempt, Some(Instance(node))),
             Message::Answer { number, body } => asks.end(context, number, Ok(body.0)),
             Message::Part { number, body } => asks.write_part(context, number, &body),
+            Message::AnswerWithin {
+                scope,
+                number,
+                is_last,
+                body,
+            } => asks.answer_within(context, &scope, number, (body.0, is_last)),
             Message::Fail {
                 number,
                 attempt,
@@ -278,7 +285,8 @@ impl Services {
     /// Replaces the permissions of a client. Without a rule, everything is allowed.
     pub(crate) fn handle_client_rule(&mut self, client: ClientId, rule: Option<Arc<ClientRule>>) {
         if let Some(state) = self.context.clients.get_mut(&client) {
-            state.rule = rule;
+            let scope = rule.as_ref().and_then(|it| Scope::of(it, Right::Serve));
+            (state.rule, state.scope) = (rule, scope.map(Arc::new));
         }
     }
 

@@ -53,6 +53,20 @@ fn escaped(text: &[u8]) -> Option<u8> {
     u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()
 }
 
+/// A hint if a prefix ends like a pattern of NATS or MQTT.
+pub fn wildcard_hint(prefix: &[u8]) -> Option<String> {
+    let [start @ .., b'*' | b'>' | b'#'] = prefix else {
+        return None;
+    };
+    let shown = |bytes: &[u8]| of(&bytes[..bytes.len().min(100)]);
+    Some(format!(
+        "there are no wildcards, so \"{}\" matches only names that begin with exactly these \
+         characters. The prefix \"{}\" matches all that continue it",
+        shown(prefix),
+        shown(start)
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::collection;

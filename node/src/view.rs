@@ -34,6 +34,8 @@ pub struct Membership {
     pub joined: bool,
     /// Counters.
     pub stats: Stats,
+    /// The seeds, if none of them has ever let this node in.
+    pub silent_seeds: Vec<String>,
 }
 
 /// A snapshot of the membership and the ring.

@@ -28,6 +28,8 @@ pub struct Options {
     pub log_file: Option<PathBuf>,
     /// Additional flags.
     pub flags: Vec<String>,
+    /// A command that prepares the process, and then executes the program.
+    pub wrapper: Vec<String>,
 }
 
 /// The tested program: `ZMESH_PROGRAM`, or the one that was built with the test.
@@ -107,6 +109,7 @@ impl Options {
             namespace: None,
             log_file: None,
             flags: Vec::new(),
+            wrapper: Vec::new(),
         }
     }
 
@@ -124,6 +127,13 @@ impl Options {
         self
     }
 
+    /// Sets the wrapper.
+    #[must_use]
+    pub fn wrapped(mut self, wrapper: &[&str]) -> Self {
+        self.wrapper = wrapper.iter().map(ToString::to_string).collect();
+        self
+    }
+
     /// Runs a function whose sockets open in the namespace of the node.
     pub fn inside<T: Send>(&self, action: impl FnOnce() -> T + Send) -> T {
         match &self.namespace {
@@ -133,10 +143,10 @@ impl Options {
     }
 
     pub(super) fn command(&self) -> Command {
-        let mut command = match &self.program {
-            Some(program) => command(program),
-            None => zmesh(),
-        };
+        let mut words: Vec<PathBuf> = self.wrapper.iter().map(PathBuf::from).collect();
+        words.push(self.program.clone().unwrap_or_else(program));
+        let mut command = command(&words[0]);
+        command.args(&words[1..]);
         command.args(["node", "--name", &self.name, "--cluster", &self.cluster]);
         command.args(["--bind", &self.bind]);
         for (flag, port) in ["--port", "--gossip-port", "--link-port"]

@@ -272,6 +272,9 @@ impl Data {
             ring,
             ring_hash,
         });
+        if !self.view.membership.joined {
+            return;
+        }
         let topology = self.view.topology(self.id);
         outside
             .watch
@@ -459,6 +462,7 @@ impl Data {
             Output::Denied(..)
             | Output::SubscriptionReady(_)
             | Output::Slow(..)
+            | Output::SlowLink(_)
             | Output::Hop(..)
             | Output::Failed { .. }
             | Output::TooManyQueues(_)

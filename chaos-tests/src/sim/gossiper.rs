@@ -382,6 +382,7 @@ impl Gossiper {
             view_hash: self.machine.view_hash(),
             joined: self.joined,
             stats: self.machine.stats(),
+            silent_seeds: self.machine.silent_seeds(),
         }));
     }
 }

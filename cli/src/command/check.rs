@@ -29,9 +29,10 @@ Examples:
 
 It checks twice, --interval apart. It reports what it finds both times, and drops in between.
 
-CRITICAL  the node does not respond or is not ready; fewer members than --members, or without this
-          flag, a dead member; views differ; a member does not respond to the node; a link is down;
-          messages were lost between nodes during the check; a drain has exceeded --drain-timeout
+CRITICAL  the node does not respond, is not ready, or is alone although it has seeds; fewer members
+          than --members, or without this flag, a dead member; views differ; a member does not
+          respond to the node; a link is down; messages were lost between nodes during the check; a
+          drain has exceeded --drain-timeout
 WARNING   more members than --members; a suspect member; a joining member; a subscriber whose queue
           is full, or dropped messages within the last minute; messages dropped during the check
           because of a client's fault or a queue's policy; tasks in a work queue without workers;

@@ -36,6 +36,7 @@ pub(crate) struct GetArgs {
 }
 
 pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
+    crate::text::hint_at_wildcard(&args.prefix);
     if access::is_client() {
         return read_as_client(args);
     }

@@ -137,6 +137,7 @@ impl NodeArgs {
             flags: self.flags.clone(),
             file: self.file.clone(),
             variables,
+            memory: None,
         }
     }
 }
@@ -145,7 +146,11 @@ pub(crate) fn run(args: &NodeArgs) -> Result<Outcome> {
     // This comes first, because until then a SIGHUP would end the process.
     let hangups = signals::Hangups::listen()?;
     stderr::start();
-    let sources = args.sources(std::env::vars_os().collect());
+    let mut sources = args.sources(std::env::vars_os().collect());
+    if !args.print_config {
+        // A printed file may be used on another host.
+        sources = sources.in_this_process();
+    }
     let mut settings = Settings::without_files(&sources)?;
     let warning = sources.warning();
     if args.print_config {
@@ -164,7 +169,7 @@ pub(crate) fn run(args: &NodeArgs) -> Result<Outcome> {
     settings.read_files()?;
     let node = zmesh_node::start(settings.node.clone(), stderr::dropped)?;
     stop_on_request(&node, args.stop_with_stdin)?;
-    let token = Arc::new(LocalToken::new(settings.node.bind, port(&node)));
+    let token = Arc::new(LocalToken::new(settings.node.bind, node.client_port()));
     token.update(&settings.node.security);
     let (shared_token, reload) = (Arc::clone(&token), node.reload_handle());
     let reloader = Reloader::new(sources, settings, filter, shared_token, reload);
@@ -186,13 +191,6 @@ pub(crate) fn run(args: &NodeArgs) -> Result<Outcome> {
     token.remove();
     ended?;
     Ok(Outcome::Done)
-}
-
-/// The client port, which the system may have chosen.
-fn port(node: &Node) -> u16 {
-    let port = node.client().rsplit(':').next();
-    let port = port.and_then(|port| port.parse().ok());
-    port.expect("an address ends with its port")
 }
 
 /// Ends the process if any thread panics. Otherwise the node would still own topics, but not serve

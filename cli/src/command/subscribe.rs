@@ -70,6 +70,9 @@ pub(crate) struct SubArgs {
 }
 
 pub(crate) fn run(args: &SubArgs) -> Result<Outcome> {
+    args.prefix
+        .iter()
+        .for_each(|it| crate::text::hint_at_wildcard(it));
     if let Some(group) = &args.group {
         return group::run(args, group);
     }

@@ -63,7 +63,7 @@ const LIMITS: &str = "Limits";
 const LOGGING: &str = "Logging";
 
 /// Every setting, in the order of the help text and of `--print-config`.
-pub(crate) const SETTINGS: [Setting; 36] = [
+pub(crate) const SETTINGS: [Setting; 38] = [
     Setting {
         name: "name",
         value_name: "NAME",
@@ -90,6 +90,19 @@ pub(crate) const SETTINGS: [Setting; 36] = [
         repeated: true,
         apply: |s, given| given.addresses().map(|seeds| s.node.seeds = seeds),
         show: |s| Some(Shown::List(s.node.seeds.clone())),
+    },
+    Setting {
+        name: "join-timeout",
+        value_name: "DURATION",
+        help: "How long to wait for a seed before the node starts alone",
+        heading: IDENTITY,
+        repeated: false,
+        apply: |s, given| {
+            given
+                .duration(Duration::from_millis(100)..=Duration::from_secs(366 * 24 * 3600))
+                .map(|duration| s.node.join_timeout = duration)
+        },
+        show: |s| text(&units::show_duration(s.node.join_timeout)),
     },
     Setting {
         name: "weight",
@@ -151,12 +164,20 @@ pub(crate) const SETTINGS: [Setting; 36] = [
     },
     Setting {
         name: "advertise",
-        value_name: "HOST",
-        help: "Host under which other nodes reach this one (default: the bound address)",
+        value_name: "HOST[:PORT]",
+        help: "Host under which others reach this node, and its mapped ports (default: as bound)",
         heading: ADDRESSES,
         repeated: false,
-        apply: |s, given| given.host().map(|host| s.node.advertise = Some(host)),
-        show: |s| s.node.advertise.as_deref().and_then(text),
+        apply: |s, given| {
+            let (host, ports) = given.advertised()?;
+            (s.node.advertise, s.node.advertise_ports) = (Some(host), ports);
+            Ok(())
+        },
+        show: |s| match (s.node.advertise.as_deref()?, s.node.advertise_ports) {
+            (host, None) => text(host),
+            (host, Some([a, b, c])) if host.contains(':') => text(&format!("[{host}]:{a},{b},{c}")),
+            (host, Some([a, b, c])) => text(&format!("{host}:{a},{b},{c}")),
+        },
     },
     Setting {
         name: "http-host",
@@ -173,6 +194,19 @@ pub(crate) const SETTINGS: [Setting; 36] = [
     security::PLAIN_CLIENTS,
     security::PLAIN_NODES,
     security::HTTP_TOKEN,
+    Setting {
+        name: "memory-limit",
+        value_name: "SIZE",
+        help: "Memory that the default budgets must fit into (default: cgroup and ulimit)",
+        heading: LIMITS,
+        repeated: false,
+        apply: |s, given| {
+            given
+                .size(64 * MIB..=1024 * 1024 * GIB)
+                .map(|bytes| s.node.memory_limit = Some(bytes))
+        },
+        show: |s| s.node.memory_limit.and_then(size),
+    },
     Setting {
         name: "max-message",
         value_name: "SIZE",

@@ -154,6 +154,29 @@ impl Given {
         }
     }
 
+    /// A host, and the ports for clients, gossip and links if they are given. Two follow a single
+    /// one.
+    pub(crate) fn advertised(&self) -> Result<(String, Option<[u16; 3]>), Refusal> {
+        let with_ports = || {
+            let text = self.text().ok()?;
+            let mut parts = text.split(',').map(str::trim);
+            let (host, client) = split_address(parts.next()?)?;
+            let port = |it: &str| it.parse().ok().filter(|port| *port > 0);
+            let ports = match parts.map(port).collect::<Option<Vec<u16>>>()?[..] {
+                [] => [client, client.checked_add(1)?, client.checked_add(2)?],
+                [gossip, link] => [client, gossip, link],
+                _ => return None,
+            };
+            let is_distinct = (0..3).all(|at| ports[at] != ports[(at + 1) % 3]);
+            let host = Self::Text(host.into()).host().ok()?;
+            is_distinct.then_some((host, Some(ports)))
+        };
+        let host = self.host().ok().map(|host| (host, None));
+        host.or_else(with_ports).ok_or_else(|| {
+            "must be HOST, HOST:PORT or HOST:PORT,GOSSIPPORT,LINKPORT, with different ports".into()
+        })
+    }
+
     /// Texts that were repeated, in a list, or separated by commas; `None` for anything else.
     fn each(&self) -> Option<Vec<String>> {
         let all = match self {
@@ -198,13 +221,16 @@ impl Given {
         }
     }
 
-    /// Addresses `host:port`.
+    /// Addresses `host:port`, which may begin with `tcp://`.
     pub(crate) fn addresses(&self) -> Result<Vec<String>, Refusal> {
-        let Some(each) = self.each() else {
+        let Some(mut each) = self.each() else {
             return Err("must be a list of addresses such as [\"10.0.0.1:5556\"]".into());
         };
         if each.len() > MOST {
             return Err(format!("must be at most {MOST} addresses"));
+        }
+        for text in &mut each {
+            *text = text.strip_prefix("tcp://").unwrap_or(text).into();
         }
         match each.iter().find(|text| split_address(text).is_none()) {
             None => Ok(each),
@@ -310,7 +336,7 @@ mod tests {
     #[test]
     fn addresses_come_repeated_in_a_list_or_between_commas() {
         let both = vec!["a:1".to_string(), "[::1]:2".to_string()];
-        assert_eq!(text("a:1, [::1]:2").addresses(), Ok(both.clone()));
+        assert_eq!(text("tcp://a:1, [::1]:2").addresses(), Ok(both.clone()));
         assert_eq!(Given::List(both.clone()).addresses(), Ok(both));
         for wrong in [
             "a",
@@ -318,7 +344,7 @@ mod tests {
             "a:99999",
             "::1:5556",
             ":5556",
-            "tcp://a:5556",
+            "udp://a:5556",
             "a b:1",
         ] {
             assert!(text(wrong).addresses().is_err(), "{wrong}");

@@ -24,6 +24,7 @@ fn load(
             .iter()
             .map(|(name, value)| (name.into(), value.into()))
             .collect(),
+        memory: None,
     })
 }
 
@@ -58,7 +59,8 @@ fn every_setting_can_be_given_by_file_variable_and_flag() {
             "bind" => "::1",
             "seed" => "10.0.0.1:5556",
             "advertise" | "http-host" => "node1.example",
-            "handshake-timeout" | "drain-timeout" => "7s",
+            name if name.ends_with("timeout") => "7s",
+            "memory-limit" => "1.5GiB",
             "queue" => "STOCK.=drop-oldest:2MiB,FX=block",
             "topic" => "=topic,FX=publisher",
             "queue-policy" => "block",
@@ -451,7 +453,7 @@ fn a_wrong_rule_for_services_is_refused_with_its_line_and_what_is_allowed() {
         ),
         (
             "A:deadline=2",
-            "deadline of A must be a duration with its unit, such as 250ms, 5s or 2m",
+            "deadline of A must be a duration with its unit, such as 250ms, 5s, 1m30s or 7d",
         ),
         (
             "A:x=2",

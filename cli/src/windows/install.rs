@@ -144,10 +144,6 @@ fn configure(service: &Service, settings: &Settings) {
     let description = "Node of a zmesh message mesh for ZeroMQ programs";
     warn("set the description", service.set_description(description));
     warn(
-        "start it after other services",
-        service.set_delayed_auto_start(true),
-    );
-    warn(
         "restart it after a crash",
         service.update_failure_actions(failures),
     );

@@ -17,7 +17,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 const ACCESS_DENIED: i32 = 5;
 const ALREADY_RUNNING: i32 = 1056;
 const DOES_NOT_EXIST: i32 = 1060;
-/// It is stopping already, or still starting.
+/// It is stopping already.
 const NOT_NOW: i32 = 1061;
 const NOT_RUNNING: i32 = 1062;
 const MARKED_FOR_DELETION: i32 = 1072;
@@ -50,6 +50,8 @@ pub(super) fn stop(name: &str) -> Result<Outcome> {
 
 /// Stops a service through an open handle, and waits until it has ended.
 pub(super) fn end(name: &str, service: &Service) -> Result<()> {
+    // A service that starts accepts no stop.
+    wait(name, service, ServiceState::StartPending)?;
     match service.stop() {
         Err(error) if code(&error) == Some(NOT_RUNNING) => return Ok(()),
         Err(error) if code(&error) != Some(NOT_NOW) => return Err(explain(name, &error)),

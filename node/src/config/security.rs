@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::ConfigError;
-use crate::forward::{DENIED_TOPIC, asks_for};
+use crate::forward::{DENIED_TOPIC, asks_for, is_name};
 use crate::keys::{KeyPair, PublicKey};
 
 /// Decides who may connect. Without a key, everybody may, and nothing is encrypted.
@@ -135,7 +135,8 @@ impl ClientRule {
         work: None,
     };
 
-    fn prefixes(&self, right: Right) -> Option<&[String]> {
+    /// The allowed prefixes of a right; `None` if all names are allowed.
+    pub fn prefixes(&self, right: Right) -> Option<&[String]> {
         let prefixes = match right {
             Right::Publish => &self.publish,
             Right::Subscribe => &self.subscribe,
@@ -167,6 +168,8 @@ impl ClientRule {
         let all = self.prefixes(Right::Subscribe).unwrap_or_default().iter();
         let narrower = all.map(String::as_bytes).filter(|it| it.starts_with(asked));
         let narrower = narrower.filter(|it| !it.starts_with(b"$") || asked.starts_with(b"$"));
+        // A client only takes a name that it asks for.
+        let narrower = narrower.filter(|it| !is_name(it));
         let mut narrower: Vec<Vec<u8>> = narrower.map(<[u8]>::to_vec).collect();
         if asks_for(DENIED_TOPIC, asked) {
             narrower.push(DENIED_TOPIC.to_vec());

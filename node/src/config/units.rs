@@ -18,20 +18,36 @@ const SIZE_UNITS: [(&str, u64); 12] = [
     ("", 1),
 ];
 
-/// Suffixes of durations in milliseconds, longest first for printing.
-const DURATION_UNITS: [(&str, u64); 4] = [("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
+/// Suffixes of durations in milliseconds, longest first. Days are not printed, because earlier
+/// versions could not read them.
+const DURATION_UNITS: [(&str, u64); 5] = [
+    ("d", 86_400_000),
+    ("h", 3_600_000),
+    ("m", 60_000),
+    ("s", 1_000),
+    ("ms", 1),
+];
 
-/// Bytes of a size such as `4MiB`, `64k` (both powers of 1024), `10MB` (of 1000) or `4096`.
+/// Bytes of a size such as `1.5GiB`, `64k` (both powers of 1024), `10MB` (of 1000) or `4096`.
 pub fn parse_size(text: &str) -> Result<u64, String> {
     scaled(text, &SIZE_UNITS)
         .ok_or_else(|| "must be a size such as 4MiB, 64k or a number of bytes".into())
 }
 
-/// A duration such as `5s`, `250ms`, `2m` or `1h`. A number needs its unit.
+/// A duration such as `250ms`, `1.5s`, `1m30s` or `7d`. A number needs its unit.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    scaled(text, &DURATION_UNITS)
-        .map(Duration::from_millis)
-        .ok_or_else(|| "must be a duration with its unit, such as 250ms, 5s or 2m".into())
+    let (mut rest, mut sum) = (text.trim(), Some(0));
+    loop {
+        let unit = rest.find(char::is_alphabetic).unwrap_or(rest.len());
+        let next = rest[unit..].find(|c: char| c.is_ascii_digit());
+        let (part, later) = rest.split_at(next.map_or(rest.len(), |it| unit + it));
+        let both = sum.zip(scaled(part, &DURATION_UNITS));
+        (rest, sum) = (later, both.and_then(|(sum, part)| part.checked_add(sum)));
+        if rest.is_empty() {
+            let refusal = "must be a duration with its unit, such as 250ms, 5s, 1m30s or 7d";
+            return sum.map(Duration::from_millis).ok_or_else(|| refusal.into());
+        }
+    }
 }
 
 /// The shortest exact form of a number of bytes, such as `4MiB`.
@@ -48,7 +64,7 @@ pub fn show_size(bytes: u64) -> String {
 /// The shortest exact form of a duration in whole milliseconds, such as `5s`.
 pub fn show_duration(duration: Duration) -> String {
     let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    DURATION_UNITS
+    DURATION_UNITS[1..]
         .iter()
         .find(|(_, factor)| millis >= *factor && millis.is_multiple_of(*factor))
         .map_or_else(
@@ -57,18 +73,21 @@ pub fn show_duration(duration: Duration) -> String {
         )
 }
 
-/// A whole number times the factor of its unit, whatever the case of the unit.
+/// A number times the factor of its unit, whatever the case of the unit. The result is rounded
+/// down, so the smallest unit has no fractions.
 fn scaled(text: &str, units: &[(&str, u64)]) -> Option<u64> {
     let text = text.trim();
-    let digits = text
-        .find(|c: char| !c.is_ascii_digit())
-        .unwrap_or(text.len());
-    let number: u64 = text[..digits].parse().ok()?;
-    let unit = text[digits..].trim_start();
-    let (_, factor) = units
-        .iter()
-        .find(|(name, _)| name.eq_ignore_ascii_case(unit))?;
-    number.checked_mul(*factor)
+    let end = text.find(|c: char| !c.is_ascii_digit() && c != '.');
+    let (number, unit) = text.split_at(end.unwrap_or(text.len()));
+    let unit = unit.trim_start();
+    let (_, factor) = units.iter().find(|it| it.0.eq_ignore_ascii_case(unit))?;
+    let Some((whole, fraction)) = number.split_once('.').filter(|_| *factor > 1) else {
+        return number.parse::<u64>().ok()?.checked_mul(*factor);
+    };
+    let scale = 10u64.checked_pow(u32::try_from(fraction.len()).ok()?)?;
+    let part = fraction.parse::<u64>().ok()?.checked_mul(*factor)? / scale;
+    let whole = whole.parse::<u64>().ok()?.checked_mul(*factor)?;
+    whole.checked_add(part)
 }
 
 #[cfg(test)]
@@ -86,6 +105,7 @@ mod tests {
             ("4M", 4 << 20),
             ("10MB", 10_000_000),
             ("2GiB", 2 << 30),
+            ("1.5GiB", 3 << 29),
             ("7b", 7),
         ] {
             assert_eq!(parse_size(text), Ok(bytes), "{text}");
@@ -98,7 +118,9 @@ mod tests {
             "",
             "MiB",
             "-1",
-            "1.5MiB",
+            "1.5",
+            "1.MiB",
+            "1.2.3MiB",
             "4 MiBs",
             "99999999999999999999",
             "20000000000GiB",
@@ -112,7 +134,23 @@ mod tests {
         assert_eq!(parse_duration("250ms"), Ok(Duration::from_millis(250)));
         assert_eq!(parse_duration("5s"), Ok(Duration::from_secs(5)));
         assert_eq!(parse_duration("2m"), Ok(Duration::from_secs(120)));
-        for text in ["5", "", "s", "-5s", "5 parsecs", "99999999999999999h"] {
+        for (text, seconds) in [
+            ("7d", 604_800),
+            ("1m30s", 90),
+            ("1h 30m", 5400),
+            ("1.5m", 90),
+        ] {
+            assert_eq!(parse_duration(text), Ok(Duration::from_secs(seconds)));
+        }
+        for text in [
+            "5",
+            "1m30",
+            "",
+            "s",
+            "-5s",
+            "5 parsecs",
+            "99999999999999999h",
+        ] {
             assert!(parse_duration(text).is_err(), "{text}");
         }
     }

@@ -175,6 +175,7 @@ pub(super) fn describe_node(
             .map(|(n, count)| (n.into(), count))
             .collect(),
         undone_bytes: stats.undone_bytes as u64,
+        silent_seeds: view.membership.silent_seeds.clone(),
     }
 }
 

@@ -17,11 +17,20 @@ use tokio::task::JoinSet;
 
 use super::Shared;
 use super::api::Asked;
+use crate::view::Known;
 use crate::zmtp::handshake::{self, HandshakeError, Keys};
 use crate::zmtp::tunnel;
 
 /// How long another node may take to answer.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The longest round trip that extends this time.
+const LONGEST_ROUND_TRIP: Duration = Duration::from_millis(2200);
+
+/// The time for an encrypted connection and one request to a member, in addition to a timeout.
+pub(super) fn travel_time(known: &Known) -> Duration {
+    5 * known.rtt.unwrap_or_default().min(LONGEST_ROUND_TRIP)
+}
 
 /// The maximum size of another node's answer.
 const ANSWER_BYTES: usize = 64 << 20;
@@ -37,6 +46,7 @@ pub(super) struct Other {
     pub(super) client: String,
     /// How to send an encrypted request, if the mesh has a key.
     secret: Option<Secret>,
+    timeout: Duration,
 }
 
 /// Address and secrets for encrypted requests to another node.
@@ -53,12 +63,13 @@ impl Shared {
     /// The other living members, sorted by name.
     pub(super) fn others(&self) -> Vec<Other> {
         let view = Arc::clone(&self.view.borrow());
-        let members = view.membership.members.iter().map(|known| &known.member);
-        let others = members.filter(|member| member.is_live() && member.id != self.id);
+        let members = view.membership.members.iter().map(|it| (it, &it.member));
+        let others = members.filter(|(_, member)| member.is_live() && member.id != self.id);
         let token = self.guard.borrow().http_tokens().into_iter().next();
         let known = token.zip(self.guard.borrow().to_nodes());
         let mut others: Vec<Other> = others
-            .map(|member| Other {
+            .map(|(observed, member)| Other {
+                timeout: TIMEOUT + travel_time(observed),
                 name: member.name.clone(),
                 client: member.client.clone(),
                 secret: known.clone().map(|(token, keys)| Secret {
@@ -101,7 +112,7 @@ async fn ask_for<T: DeserializeOwned>(
     path: &str,
 ) -> Result<T, String> {
     let address = &other.client;
-    let (status, body) = ask(address, other.secret.as_ref(), method, path).await?;
+    let (status, body) = ask(address, other.secret.as_ref(), method, path, other.timeout).await?;
     if status != StatusCode::OK {
         return Err(format!("{address} answers with HTTP status {status}"));
     }
@@ -115,13 +126,14 @@ pub(super) async fn ask(
     secret: Option<&Secret>,
     method: Method,
     path: &str,
+    timeout: Duration,
 ) -> Result<(StatusCode, Vec<u8>), String> {
-    match tokio::time::timeout(TIMEOUT, exchange(address, secret, method, path)).await {
+    match tokio::time::timeout(timeout, exchange(address, secret, method, path)).await {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(error)) => Err(format!("{address}: {error}")),
         Err(_) => Err(format!(
             "{address} does not answer within {} s",
-            TIMEOUT.as_secs()
+            timeout.as_secs()
         )),
     }
 }
@@ -186,7 +198,7 @@ pub(super) async fn pass_on(State(shared): Asked, request: Request, next: Next) 
         return (StatusCode::NOT_FOUND, text).into_response();
     };
     let (secret, method) = (other.secret.as_ref(), request.method().clone());
-    match ask(&other.client, secret, method, &rest).await {
+    match ask(&other.client, secret, method, &rest, other.timeout).await {
         Ok((status, body)) => {
             let kind = if body.starts_with(b"{") {
                 "application/json"

@@ -27,10 +27,14 @@ enum Foreign {
     Host(String),
 }
 
-/// Refuses requests of foreign pages, unless they only read. This is the first check, because the
-/// target of a forwarded request only sees this node as its sender.
+/// Refuses requests of foreign pages. This is the first check, because the target of a forwarded
+/// request only sees this node as its sender.
 pub(super) async fn refuse_foreign(State(shared): Asked, request: Request, next: Next) -> Response {
-    if request.method().is_safe() {
+    let is_safe = request.method().is_safe();
+    // A browser has no password for a foreign name.
+    let has_password = || !shared.guard.borrow().takes_plain_nodes();
+    let is_probe = matches!(request.uri().path(), "/livez" | "/readyz");
+    if is_safe && (is_probe || has_password() || !is_browser(request.headers())) {
         return next.run(request).await;
     }
     let result = {
@@ -38,7 +42,11 @@ pub(super) async fn refuse_foreign(State(shared): Asked, request: Request, next:
         let hosts = hosts.unwrap_or_else(PoisonError::into_inner);
         let own = [&shared.name, host_of(&shared.client)];
         let names = own.into_iter().chain(hosts.iter().map(String::as_str));
-        check(request.headers(), names)
+        match is_safe {
+            // The browser does not let a page read the answers of other sites.
+            true => check_host(request.headers(), names),
+            false => check(request.headers(), names),
+        }
     };
     let verb = match request.uri().path().rsplit('/').next().unwrap_or_default() {
         "reach" => "doctor",
@@ -48,6 +56,10 @@ pub(super) async fn refuse_foreign(State(shared): Asked, request: Request, next:
     let text = match result {
         Ok(()) => return next.run(request).await,
         Err(Foreign::Page) => format!("asked by a page of another site; use `zmesh {verb}`\n"),
+        Err(Foreign::Host(host)) if is_safe => format!(
+            "asked by a browser under the name {host}, which is not known to be this node's: use \
+             the node's IP address, or start the node with --http-host {host}\n"
+        ),
         Err(Foreign::Host(host)) => format!(
             "asked by a web page under the name {host}, which is not known to be this node's: use \
              the node's IP address, start the node with --http-host {host}, or use `zmesh {verb}`\n"
@@ -58,7 +70,7 @@ pub(super) async fn refuse_foreign(State(shared): Asked, request: Request, next:
 
 /// Checks that the request comes from no browser, or from a page of this node, which has these
 /// names.
-fn check<'a>(headers: &HeaderMap, mut names: impl Iterator<Item = &'a str>) -> Result<(), Foreign> {
+fn check<'a>(headers: &HeaderMap, names: impl Iterator<Item = &'a str>) -> Result<(), Foreign> {
     let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or(""));
     let (origin, site) = (text(header::ORIGIN), text(SEC_FETCH_SITE));
     if origin.is_none() && site.is_none() {
@@ -70,7 +82,29 @@ fn check<'a>(headers: &HeaderMap, mut names: impl Iterator<Item = &'a str>) -> R
     if is_other || matches!(site, Some("cross-site" | "same-site")) {
         return Err(Foreign::Page);
     }
-    let host = host_of(address);
+    check_host(headers, names)
+}
+
+/// Whether a browser may have sent a request. Over plain HTTP, a page that reads its own site sends
+/// no `Origin`. It can change `User-Agent`, but cannot remove `Accept-Language`.
+fn is_browser(headers: &HeaderMap) -> bool {
+    let agent = headers
+        .get(header::USER_AGENT)
+        .and_then(|it| it.to_str().ok());
+    // Node.js sends a language, too, but with a header that browsers only send with their site.
+    let has_language =
+        headers.contains_key(header::ACCEPT_LANGUAGE) && !headers.contains_key("sec-fetch-mode");
+    let has_site = headers.contains_key(header::ORIGIN) || headers.contains_key(SEC_FETCH_SITE);
+    has_site || has_language || agent.is_some_and(|it| it.contains("Gecko"))
+}
+
+/// Checks that the request uses an address, or one of these names.
+fn check_host<'a>(
+    headers: &HeaderMap,
+    mut names: impl Iterator<Item = &'a str>,
+) -> Result<(), Foreign> {
+    let address = headers.get(header::HOST).and_then(|it| it.to_str().ok());
+    let host = host_of(address.unwrap_or_default());
     let is_address = host.parse::<IpAddr>().is_ok();
     match is_address || is_same(host, "localhost") || names.any(|name| is_same(host, name)) {
         true => Ok(()),
@@ -143,5 +177,23 @@ mod tests {
             // No browser asks.
             assert_eq!(checked(other, None, None), Ok(()));
         }
+    }
+
+    #[test]
+    fn programs_are_not_taken_for_browsers() {
+        let is_browser = |all: &[(&'static str, &str)]| {
+            let mut headers = HeaderMap::new();
+            for (name, value) in all {
+                headers.insert(HeaderName::from_static(name), value.parse().unwrap());
+            }
+            is_browser(&headers)
+        };
+        let agent = |name| ("user-agent", name);
+        assert!(is_browser(&[agent("Mozilla/5.0 (X11) Gecko/20100101")]));
+        assert!(is_browser(&[agent("curl/8"), ("accept-language", "*")]));
+        assert!(!is_browser(&[agent("Prometheus/3.0")]));
+        assert!(!is_browser(&[agent("Mozilla/5.0 WindowsPowerShell/5.1")]));
+        let node = [("accept-language", "*"), ("sec-fetch-mode", "cors")];
+        assert!(!is_browser(&node));
     }
 }

@@ -18,28 +18,59 @@ use tokio::time::Instant;
 
 use super::{Shared, api};
 use crate::close::CloseReason;
-use crate::hub::HttpConnection;
 
 /// How many HTTP connections are served at the same time. Others wait.
 const CONNECTIONS: usize = 256;
 
-/// If others wait, the oldest connection is closed after this time. Otherwise, strangers could keep
-/// a health check waiting until it fails.
+/// How many may wait.
+const BACKLOG: usize = 256;
+
+/// If others wait, the oldest connection is closed after this time. Otherwise, idle connections
+/// and streams could keep them waiting until they give up.
 const LEAST_TIME: Duration = Duration::from_millis(500);
 
 /// How long a request's header may take to arrive.
-const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum size of a request's header.
-const HEADER_BYTES: usize = 16 << 10;
+pub(crate) const HEADER_BYTES: usize = 16 << 10;
 
 /// How long a connection may live. No request takes as long.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(300);
 
+/// An HTTP connection, with its permit among the connections of the client address.
+type Connection = (std::net::TcpStream, OwnedSemaphorePermit);
+
+/// Passes HTTP connections to the control thread.
+#[derive(Clone, Debug)]
+pub(crate) struct HttpSender {
+    /// Connections whose request for `/livez` or `/readyz` has arrived.
+    pub(crate) probes: mpsc::Sender<std::net::TcpStream>,
+    pub(crate) others: mpsc::Sender<Connection>,
+}
+
+/// The other end.
+pub(crate) struct HttpReceiver {
+    probes: mpsc::Receiver<std::net::TcpStream>,
+    others: mpsc::Receiver<Connection>,
+}
+
+pub(crate) fn http_channel() -> (HttpSender, HttpReceiver) {
+    let (probes, others) = (mpsc::channel(BACKLOG), mpsc::channel(BACKLOG));
+    let receiver = HttpReceiver {
+        probes: probes.1,
+        others: others.1,
+    };
+    let (probes, others) = (probes.0, others.0);
+    (HttpSender { probes, others }, receiver)
+}
+
 /// Serves until no more connections can arrive, or the node has stopped and every answer is sent.
-pub(crate) async fn serve(shared: Arc<Shared>, mut connections: mpsc::Receiver<HttpConnection>) {
-    let metrics = shared.metrics.clone();
+pub(crate) async fn serve(shared: Arc<Shared>, receiver: HttpReceiver) {
+    let (metrics, mut connections) = (shared.metrics.clone(), receiver.others);
     let router = api::router(Arc::clone(&shared));
+    let probes = serve_probes(Arc::clone(&shared), router.clone(), receiver.probes);
+    tokio::spawn(probes);
     let permits = Arc::new(Semaphore::new(CONNECTIONS));
     let mut served = VecDeque::new();
     loop {
@@ -55,12 +86,13 @@ pub(crate) async fn serve(shared: Arc<Shared>, mut connections: mpsc::Receiver<H
             break;
         };
         let (router, metrics, shared) = (router.clone(), metrics.clone(), Arc::clone(&shared));
+        let peer = stream.peer_addr().ok().map(tracing::field::display);
         let task = tokio::spawn(async move {
-            let served = connection(stream, router, &shared);
+            let served = connection(stream, router, &shared, true);
             let served = tokio::time::timeout(CONNECTION_TIMEOUT, served);
             if let Ok(Err(error)) = served.await {
                 metrics.connection_closed(CloseReason::BadHttp);
-                tracing::info!(error, "HTTP connection closed");
+                tracing::info!(peer, error, "HTTP connection closed");
             }
             drop((permit, connected));
         });
@@ -69,6 +101,24 @@ pub(crate) async fn serve(shared: Arc<Shared>, mut connections: mpsc::Receiver<H
     drop(connections);
     // The semaphore is never closed. This waits until all connections have ended.
     let _ = permits.acquire_many(CONNECTIONS as u32).await;
+}
+
+/// Answers health probes without a slot. Each connection is closed after its first request.
+async fn serve_probes(
+    shared: Arc<Shared>,
+    router: Router,
+    mut probes: mpsc::Receiver<std::net::TcpStream>,
+) {
+    while let Some(stream) = probes.recv().await {
+        let (router, shared) = (router.clone(), Arc::clone(&shared));
+        tokio::spawn(async move {
+            let served = connection(stream, router, &shared, false);
+            if let Ok(Err(error)) = tokio::time::timeout(HEADER_TIMEOUT, served).await {
+                shared.metrics.connection_closed(CloseReason::BadHttp);
+                tracing::debug!(error, "HTTP connection closed");
+            }
+        });
+    }
 }
 
 /// Waits for a permit for another connection.
@@ -94,11 +144,13 @@ async fn connection(
     stream: std::net::TcpStream,
     router: Router,
     shared: &Shared,
+    keeps_alive: bool,
 ) -> Result<(), String> {
     let stream = TcpStream::from_std(stream).map_err(|error| error.to_string())?;
     let mut builder = auto::Builder::new(hyper_util::rt::TokioExecutor::new()).http1_only();
     builder
         .http1()
+        .keep_alive(keeps_alive)
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_TIMEOUT)
         .max_buf_size(HEADER_BYTES);

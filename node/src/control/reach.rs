@@ -12,7 +12,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use super::api::Asked;
-use super::elsewhere::ask;
+use super::elsewhere::{ask, travel_time};
 use crate::report::{Reach, ReachAttempt};
 use crate::zmtp::handshake::{self, Keys};
 
@@ -25,11 +25,12 @@ const AT_A_TIME: usize = 256;
 /// Tries every address of every other living member.
 pub(super) async fn reach(State(shared): Asked) -> Response {
     let view = Arc::clone(&shared.view.borrow());
-    let members = view.membership.members.iter().map(|known| &known.member);
+    let members = view.membership.members.iter().map(|it| (it, &it.member));
     let permits = Arc::new(Semaphore::new(AT_A_TIME));
     let keys = shared.guard.borrow().to_nodes();
     let mut attempts = JoinSet::new();
-    for member in members.filter(|member| member.is_live() && member.id != shared.id) {
+    for (known, member) in members.filter(|(_, member)| member.is_live() && member.id != shared.id)
+    {
         let ports = [
             ("client", &member.client),
             ("gossip", &member.gossip),
@@ -38,7 +39,8 @@ pub(super) async fn reach(State(shared): Asked) -> Response {
         for (port, address) in ports {
             let (peer, address) = (member.name.clone(), address.clone());
             let permits = Arc::clone(&permits);
-            attempts.spawn(attempt(peer, port, address, keys.clone(), permits));
+            let timeout = TIMEOUT + travel_time(known);
+            attempts.spawn(attempt(peer, port, address, keys.clone(), permits, timeout));
         }
     }
     let mut attempts = attempts.join_all().await;
@@ -53,10 +55,11 @@ async fn attempt(
     address: String,
     keys: Option<Keys>,
     permits: Arc<Semaphore>,
+    timeout: Duration,
 ) -> ReachAttempt {
     let begun = Instant::now();
     let mut has_permit = false;
-    let tried = tokio::time::timeout(TIMEOUT, async {
+    let tried = tokio::time::timeout(timeout, async {
         let _permit = permits.acquire_owned().await;
         has_permit = true;
         greet(port, &address, keys).await
@@ -64,7 +67,7 @@ async fn attempt(
     let error = match tried.await {
         Ok(Ok(())) => None,
         Ok(Err(error)) => Some(error),
-        Err(_) if has_permit => Some(format!("no answer within {} ms", TIMEOUT.as_millis())),
+        Err(_) if has_permit => Some(format!("no answer within {} ms", timeout.as_millis())),
         Err(_) => Some(format!(
             "not tried: {AT_A_TIME} other addresses were silent"
         )),
@@ -81,7 +84,7 @@ async fn attempt(
 /// Checks that a zmesh node answers at an address.
 async fn greet(port: &str, address: &str, keys: Option<Keys>) -> Result<(), String> {
     if port == "client" {
-        let (status, _) = ask(address, None, Method::GET, "/livez").await?;
+        let (status, _) = ask(address, None, Method::GET, "/livez", Duration::MAX).await?;
         return if status.is_success() {
             Ok(())
         } else {

@@ -80,7 +80,10 @@ impl Core {
                 let has_tasks = self.queues.in_flight_of(client) > 0;
                 (has_tasks || self.services.may_read(client)) && self.router.may_read_dealer(client)
             }
-            Some(ClientKind::Pusher) => self.queues.may_read(client),
+            Some(ClientKind::Pusher) => {
+                let is_restricted = self.restricted.contains_key(&client);
+                self.queues.may_read(client) && (!is_restricted || self.queues.has_share(client))
+            }
             _ => true,
         }
     }
@@ -126,6 +129,8 @@ impl Core {
             ClientKind::Rep(service) => self.services.handle_rep_opened(client, service, self.now),
         }
         let rule = self.restricted.get(&client).map(|it| Arc::clone(&it.rule));
+        let name = rule.as_ref().map(|it| it.name.as_str());
+        self.router.handle_share(client, name);
         self.services.handle_client_rule(client, rule);
     }
 
@@ -194,7 +199,7 @@ impl Core {
         match command {
             Ok(Command::Publish { id, topic, rest }) => {
                 let publisher = [messages.identity, &address.bytes()].concat();
-                let key = forward::message_key(&publisher, &id);
+                let key = self.message_key(client, &publisher, &id);
                 let (id, parts) = (address.join(&id), (&topic[..], &rest[..]));
                 self.router
                     .handle_acked_publish(client, id, key, parts, now);
@@ -212,7 +217,10 @@ impl Core {
                 self.router.handle_unsubscribe(client, &name);
                 self.queues.handle_member_left(client, name, now);
             }
-            Ok(command) => self.queues.handle_command(client, command, now),
+            Ok(command) => {
+                let scope = self.restricted.get(&client).and_then(|it| it.scope.clone());
+                self.queues.handle_scoped(client, scope, command, now);
+            }
         }
     }
 

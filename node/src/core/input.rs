@@ -93,6 +93,14 @@ pub enum Input<'a> {
     LinkHeard(Instance),
     /// Bytes have arrived on the link that the peer dialed, if only a ping.
     LinkReceived(Instance),
+    /// Whether the driver is hardly ever idle. Without this input, no link counts as slow.
+    Busy(bool),
+    /// The rules of all restricted clients.
+    ClientRules(&'a [ClientRule]),
+    /// The publisher drops messages when it is not read, as a PUB socket does.
+    ClientLossy(ClientId),
+    /// [`Input::ClientAcked`] comes late for this client, so the core must not wait for it.
+    ClientAcksLate(ClientId),
 }
 
 impl Input<'_> {

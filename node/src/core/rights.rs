@@ -10,7 +10,10 @@ use super::{Core, Output};
 use crate::config::{ClientRule, Right, SHOWN_BYTES};
 use crate::edge::command::Command;
 use crate::forward::groups::parts;
-use crate::forward::{ClientId, DENIED_TOPIC, MAX_PREFIX_BYTES, SubscribeError, asks_for};
+use crate::forward::{
+    ClientId, DENIED_TOPIC, MAX_PREFIX_BYTES, SubscribeError, asks_for, message_key,
+};
+use crate::scope::{Scope, Shares};
 use crate::zmtp::address::Address;
 use crate::zmtp::frames::Span;
 
@@ -22,6 +25,8 @@ const MOST_REFUSED: usize = 100;
 #[derive(Debug)]
 pub(super) struct Restricted {
     pub(super) rule: Arc<ClientRule>,
+    /// The queues and groups whose tasks it may finish.
+    pub(super) scope: Option<Arc<Scope>>,
     /// The subscriptions that it asked for. Only the permitted parts of them are active.
     asked: BTreeSet<Vec<u8>>,
     asked_bytes: usize,
@@ -48,6 +53,29 @@ impl Restricted {
 }
 
 impl Core {
+    /// Limits the room that the names of restricted clients take at their owners.
+    pub(super) fn take_client_rules(&mut self, rules: &[ClientRule]) {
+        let rights = [Right::Push, Right::Work, Right::Subscribe];
+        self.queues.handle_shares(Shares::of(rules, &rights));
+        self.kept
+            .handle_shares(Shares::of(rules, &[Right::Publish]));
+    }
+
+    /// The deduplication key of an acked message. A restricted client has ids of its own, so that
+    /// it cannot suppress the messages of others.
+    pub(super) fn message_key(&self, client: ClientId, publisher: &[u8], id: &[u8]) -> u128 {
+        let key = message_key(publisher, id);
+        let Some(restricted) = self.restricted.get(&client) else {
+            return key;
+        };
+        let mut hasher = blake3::Hasher::new_derive_key("zmesh v1 ids of a client");
+        hasher.update(&key.to_be_bytes());
+        hasher.update(restricted.rule.name.as_bytes());
+        let mut own = [0; 16];
+        hasher.finalize_xof().fill(&mut own);
+        u128::from_be_bytes(own)
+    }
+
     /// Replaces the permissions of a client, and adapts its subscriptions. Without a rule,
     /// everything is allowed.
     pub(super) fn restrict(&mut self, client: ClientId, rule: Option<Arc<ClientRule>>) {
@@ -61,6 +89,8 @@ impl Core {
             Some(rule) => asked.iter().flat_map(|it| rule.narrowed(it)).collect(),
         };
         self.services.handle_client_rule(client, rule.clone());
+        let name = rule.as_ref().map(|it| it.name.as_str());
+        self.router.handle_share(client, name);
         if let Some(rule) = rule {
             let shrinks = |asked: &&Vec<u8>| {
                 let before = match &old {
@@ -79,6 +109,7 @@ impl Core {
             let refused = missing.filter(|it| shrunk.contains(it) || unreported.contains(it));
             let restricted = Restricted {
                 refused: refused.take(MOST_REFUSED).cloned().collect(),
+                scope: Scope::of(&rule, Right::Work).map(Arc::new),
                 rule,
                 asked_bytes: asked.iter().map(Vec::len).sum(),
                 asked,
@@ -200,34 +231,46 @@ impl Core {
         address: &Address,
         command: &Command,
     ) -> bool {
-        if !self.restricted.contains_key(&client) {
+        let Some(Restricted { rule, scope, .. }) = self.restricted.get(&client) else {
             return true;
-        }
+        };
         let (right, name, id) = match command {
             Command::Publish { id, topic, .. } => (Right::Publish, topic.clone(), id.clone()),
-            Command::Work { queue, .. } => (Right::Work, queue.clone(), Bytes::new()),
-            Command::Join { name, .. } => {
+            Command::Work { queue, .. } | Command::Unwork { queue } => {
+                (Right::Work, queue.clone(), Bytes::new())
+            }
+            Command::Join { name, .. } | Command::Leave { name } => {
                 let prefix = parts(name).map_or(&name[..], |(_, prefix)| prefix);
                 let prefix = Bytes::copy_from_slice(prefix);
                 (Right::Subscribe, prefix, Bytes::new())
             }
-            // Members of groups report these, too.
+            // Members of groups report these, too. Other nodes check their own tasks.
             Command::Done { id } | Command::Failed { id, .. } => {
-                let rule = self.restricted.get(&client).map(|it| &it.rule);
-                let some = |right| rule.is_none_or(|it| it.allows_some(right));
-                if some(Right::Work) || some(Right::Subscribe) {
-                    return true;
+                let may = match self.queues.queue_of(client, id) {
+                    Some(queue) => scope.as_ref().is_none_or(|it| it.allows(queue)),
+                    None => rule.allows_some(Right::Work) || rule.allows_some(Right::Subscribe),
+                };
+                if !may {
+                    self.note_denied(client, Right::Work, id);
+                    self.send_denial(client, address, Right::Work.denial(id), b"");
                 }
-                (Right::Work, id.clone(), Bytes::new())
+                return may;
             }
-            _ => return true,
+            // These go to the services, which check them.
+            Command::Request { .. }
+            | Command::Get { .. }
+            | Command::Serve { .. }
+            | Command::Unserve { .. } => return true,
         };
         let may = self.may(client, right, &name);
         if !may {
-            let text = right.denial(&name);
-            let frames = [&b"$zmesh.error"[..], b"denied", text.as_bytes(), &id];
-            self.services.send_to_client(client, address, &frames);
+            self.send_denial(client, address, right.denial(&name), &id);
         }
         may
+    }
+
+    fn send_denial(&mut self, client: ClientId, address: &Address, text: String, id: &[u8]) {
+        let frames = [&b"$zmesh.error"[..], b"denied", text.as_bytes(), id];
+        self.services.send_to_client(client, address, &frames);
     }
 }

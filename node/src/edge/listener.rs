@@ -10,9 +10,9 @@ use bytes::Bytes;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::sync::mpsc::error::TrySendError;
 use tokio::task::spawn_local;
 
+use super::http::{self, Purpose};
 use super::session;
 use super::sniff::{Protocol, SNIFF_BYTES, sniff};
 use super::socket_types::{Port, named_port};
@@ -34,10 +34,13 @@ const KEEPALIVE: Duration = Duration::from_secs(10);
 /// down.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 
-/// An accepted connection, by protocol.
-enum Opened {
-    Zmtp(TcpStream, Box<(Remote, Option<Cipher>)>),
-    Http(std::net::TcpStream),
+/// A client after its handshake.
+pub(super) struct Shaken {
+    pub(super) stream: TcpStream,
+    pub(super) cipher: Option<Cipher>,
+    pub(super) remote: Remote,
+    /// Whether its socket drops messages if the node does not read it.
+    pub(super) is_lossy: bool,
 }
 
 /// Accepts clients until the node stops.
@@ -57,85 +60,32 @@ async fn accept(hub: Rc<Hub>, listener: TcpListener, port: Port) {
     };
     loop {
         let (stream, peer) = listen::accept(&listener, listener_name, &hub.metrics).await;
-        let permit = Arc::clone(&hub.permits).try_acquire_owned();
-        // `open` closes the connection if it is not HTTP.
-        match permit.or_else(|_| Arc::clone(&hub.http_permits).try_acquire_owned()) {
-            Ok(permit) => {
-                let served = serve(Rc::clone(&hub), stream, peer, permit, port.clone());
-                drop(spawn_local(served));
+        let permit = Arc::clone(&hub.permits).try_acquire_owned().ok();
+        let (hub, port) = (Rc::clone(&hub), port.clone());
+        drop(spawn_local(async move {
+            if let Err(reason) = serve(&hub, stream, peer, permit, port).await {
+                closed(&hub, peer, reason);
             }
-            Err(_) => closed(&hub, peer, CloseReason::TooManyConnections),
-        }
+        }));
     }
 }
 
+/// Serves a connection. Without a permit, it can only be HTTP.
 async fn serve(
-    hub: Rc<Hub>,
-    stream: TcpStream,
-    peer: SocketAddr,
-    permit: OwnedSemaphorePermit,
-    port: Port,
-) {
-    let http_only = Arc::ptr_eq(permit.semaphore(), &hub.http_permits);
-    match open(&hub, stream, peer, &port, http_only).await {
-        Ok(Opened::Zmtp(stream, shaken)) => {
-            let (remote, cipher) = *shaken;
-            let port = named_port(&remote).unwrap_or(port);
-            // The settings may have changed during the handshake.
-            let refusal = hub.refusal(peer, remote.key.as_ref(), remote.server_key.as_ref());
-            if let Some(reason) = refusal {
-                return closed(&hub, peer, reason);
-            }
-            if let Some((right, name)) = denied_work(&hub, &remote, &port) {
-                refuse_worker(&hub, peer, right, name).await;
-                return closed(&hub, peer, CloseReason::Denied);
-            }
-            let reason = session::run(&hub, (stream, cipher), peer, remote, port).await;
-            closed(&hub, peer, reason);
-        }
-        Ok(Opened::Http(stream)) => match hub.http.try_send((stream, permit)) {
-            Ok(()) => {}
-            Err(TrySendError::Full(_)) => closed(&hub, peer, CloseReason::TooManyConnections),
-            Err(TrySendError::Closed(_)) => closed(&hub, peer, CloseReason::Leaving),
-        },
-        Err(reason) => closed(&hub, peer, reason),
-    }
-}
-
-fn closed(hub: &Hub, peer: SocketAddr, reason: CloseReason) {
-    hub.metrics.connection_closed(reason);
-    let (name, remedy) = (reason.name(), reason.remedy());
-    if reason.is_ordinary() || !hub.should_log(name) {
-        tracing::debug!(%peer, reason = name, remedy, "connection closed");
-    } else {
-        tracing::info!(%peer, reason = name, remedy, "connection closed");
-    }
-}
-
-async fn open(
     hub: &Hub,
     stream: TcpStream,
     peer: SocketAddr,
-    port: &Port,
-    http_only: bool,
-) -> Result<Opened, CloseReason> {
-    stream.set_nodelay(true)?;
-    let keepalive = TcpKeepalive::new()
-        .with_time(KEEPALIVE)
-        .with_interval(KEEPALIVE);
-    SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
-    let timeout = hub.limits.handshake_timeout;
-    let spoken = hub.pending.within(async {
-        let peeked = tokio::time::timeout(timeout, peek(&stream));
-        peeked.await.map_err(|_| CloseReason::HandshakeTimeout)?
-    });
-    let spoken = spoken.await?;
-    if spoken == Protocol::Http && *port == Port::Clients {
-        return Ok(Opened::Http(stream.into_std()?));
+    permit: Option<OwnedSemaphorePermit>,
+    port: Port,
+) -> Result<(), CloseReason> {
+    let pending = match permit {
+        Some(_) => &hub.pending,
+        None => &hub.excess,
+    };
+    if let Some(purpose) = pending.within(detect(hub, &stream, &port)).await? {
+        return http::hand_over(hub, stream, purpose, permit);
     }
-    if http_only {
-        return Err(CloseReason::TooManyConnections);
-    }
+    let _permit = permit.ok_or(CloseReason::TooManyConnections)?;
     let mut phase = hub.phase.clone();
     match phase.wait_for(|phase| *phase != Phase::Joining).await {
         Ok(phase) if *phase == Phase::Ready => {}
@@ -144,8 +94,52 @@ async fn open(
         Ok(_) => return Err(CloseReason::Leaving),
         Err(_) => return Err(CloseReason::Io),
     }
-    let shaken = shake_hands(hub, stream, peer, port);
-    hub.pending.within(shaken).await
+    let shaken = hub.pending.within(shake_hands(hub, stream, peer, &port));
+    let shaken = shaken.await?;
+    let remote = &shaken.remote;
+    let port = named_port(remote).unwrap_or(port);
+    // The settings may have changed during the handshake.
+    let refusal = hub.refusal(peer, remote.key.as_ref(), remote.server_key.as_ref());
+    if let Some(reason) = refusal.or_else(|| hub.over_share(remote.key.as_ref())) {
+        return Err(reason);
+    }
+    if let Some((right, name)) = denied_work(hub, remote, &port) {
+        refuse_worker(hub, peer, right, name).await;
+        return Err(CloseReason::Denied);
+    }
+    Err(session::run(hub, shaken, peer, port).await)
+}
+
+fn closed(hub: &Hub, peer: SocketAddr, reason: CloseReason) {
+    hub.metrics.connection_closed(reason);
+    let (name, remedy) = (reason.name(), reason.remedy());
+    let is_news = || hub.should_log_refusal(peer.ip(), reason) | hub.should_log(name);
+    if reason.is_ordinary() || !is_news() {
+        tracing::debug!(%peer, reason = name, remedy, "connection closed");
+    } else if reason == CloseReason::WrongPort {
+        tracing::warn!(%peer, reason = name, remedy, "a node sends gossip to the client port");
+    } else {
+        tracing::info!(%peer, reason = name, remedy, "connection closed");
+    }
+}
+
+/// Waits for the first bytes. Returns what an HTTP connection asks for, or `None` for ZMTP.
+async fn detect(
+    hub: &Hub,
+    stream: &TcpStream,
+    port: &Port,
+) -> Result<Option<Purpose>, CloseReason> {
+    stream.set_nodelay(true)?;
+    let keepalive = TcpKeepalive::new()
+        .with_time(KEEPALIVE)
+        .with_interval(KEEPALIVE);
+    SockRef::from(stream).set_tcp_keepalive(&keepalive)?;
+    let peeked = tokio::time::timeout(hub.limits.handshake_timeout, peek(stream));
+    let spoken = peeked.await.map_err(|_| CloseReason::HandshakeTimeout)??;
+    match spoken == Protocol::Http && *port == Port::Clients {
+        true => http::await_request(stream).await.map(Some),
+        false => Ok(None),
+    }
 }
 
 async fn peek(stream: &TcpStream) -> Result<Protocol, CloseReason> {
@@ -159,7 +153,7 @@ async fn shake_hands(
     mut stream: TcpStream,
     peer: SocketAddr,
     port: &Port,
-) -> Result<Opened, CloseReason> {
+) -> Result<Shaken, CloseReason> {
     let guard = Arc::clone(&hub.guards.borrow());
     let accepts = |key: &PublicKey| guard.accepts_client(key);
     let policy = guard.for_clients(peer, &accepts);
@@ -172,12 +166,20 @@ async fn shake_hands(
             return Err(HandshakeError::Denied(reason));
         }
         let limits = Some(frame_limits(&hub.limits));
-        pending.accept(&mut stream, limits, port.acceptor()).await
+        // `zmesh pub` names its topic. It waits for the node, like an XPUB socket.
+        let waits = pending.property(TOPIC).is_some();
+        let shaken = pending.accept(&mut stream, limits, port.acceptor()).await?;
+        Ok((shaken, waits))
     };
     let error = match tokio::time::timeout(hub.limits.handshake_timeout, shaken).await {
-        Ok(Ok(shaken)) => {
-            guard.note_use(shaken.0.server_key.as_ref());
-            return Ok(Opened::Zmtp(stream, Box::new(shaken)));
+        Ok(Ok(((remote, cipher), waits))) => {
+            guard.note_use(remote.server_key.as_ref());
+            return Ok(Shaken {
+                stream,
+                cipher,
+                is_lossy: remote.socket_type == "PUB" && !waits,
+                remote,
+            });
         }
         Ok(Err(error)) => error,
         Err(_) => return Err(CloseReason::HandshakeTimeout),
@@ -204,31 +206,21 @@ fn denied(guard: &Guard, pending: &Pending) -> Option<(Right, Vec<u8>)> {
     })
 }
 
-/// Logs why a client was refused: once for a while for each refused socket type, and for each
-/// address if it is about keys or permissions.
+/// Logs why a client was refused, once in a while for each address and reason.
 fn log_refused(hub: &Hub, peer: SocketAddr, error: &HandshakeError) {
-    if error.is_about_keys() || matches!(error, HandshakeError::Denied(_)) {
-        let reason = CloseReason::from(error);
-        if hub.should_log_refusal(peer.ip(), reason) {
-            let (name, remedy) = (reason.name(), reason.remedy());
-            tracing::warn!(%peer, reason = name, %error, remedy, "client refused");
-        }
-        return;
-    }
-    let socket_type = match error {
-        HandshakeError::SocketType(socket_type, _) => match socket_type.as_str() {
-            "PULL" => "PULL",
-            "REP" => "REP",
-            "ROUTER" => "ROUTER",
-            "PAIR" => "PAIR",
-            _ => "another",
-        },
-        _ => "",
+    let reason = CloseReason::from(error);
+    // One host can have sockets of several wrong types.
+    let is_other_type = match error {
+        HandshakeError::SocketType(socket_type, _) => ["PULL", "REP", "ROUTER", "PAIR"]
+            .into_iter()
+            .any(|it| it == socket_type && hub.should_log(it)),
+        _ => false,
     };
-    if !socket_type.is_empty() && hub.should_log(socket_type) {
-        tracing::warn!(%error, "client refused");
+    if !reason.is_ordinary() && (hub.should_log_refusal(peer.ip(), reason) || is_other_type) {
+        let (name, remedy) = (reason.name(), reason.remedy());
+        tracing::warn!(%peer, reason = name, %error, remedy, "client refused");
     } else {
-        tracing::debug!(%error, "client refused");
+        tracing::debug!(%peer, %error, "client refused");
     }
 }
 

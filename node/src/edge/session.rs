@@ -5,38 +5,38 @@ mod ahead;
 mod alive;
 mod excess;
 mod lifecycle;
+mod reading;
 mod receipts;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
-use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use self::ahead::Ahead;
 use self::alive::{Absent, HELD_PONG_EVERY};
 use self::lifecycle::{report_disconnected, subscribe_all};
 use self::receipts::Receipts;
-use super::request::Request;
+use super::incomplete::Hold;
+use super::listener::Shaken;
 use super::socket_types::{Port, kind};
 use crate::close::CloseReason;
-use crate::core::{ClientKind, ClientMessages, Input, Segment};
-use crate::forward::{Amount, ClientId, SubscribeError, is_name};
-use crate::hub::{ClientInfo, DrainPhase, Handle, Hub, ReadTurn, frame_limits};
-use crate::zmtp::curve::cipher::Cipher;
-use crate::zmtp::frames::{FrameError, FrameLimits};
-use crate::zmtp::handshake::Remote;
+use crate::core::{ClientKind, Input, Segment};
+use crate::forward::{Amount, ClientId};
+use crate::hub::{ClientInfo, DrainPhase, Handle, Hub, frame_limits};
+use crate::zmtp::frames::FrameLimits;
 use crate::zmtp::heartbeat;
-use crate::zmtp::intake::{Read, Scanned};
+use crate::zmtp::intake::Scanned;
 use crate::zmtp::pipe::Pipe;
 
 /// How long a publisher may continue to send after the node has half-closed the connection. ZeroMQ
 /// closes its side at once.
 const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How often a client with a large incomplete message is checked for progress.
+const PROGRESS_EVERY: Duration = Duration::from_millis(500);
 
 /// How many writes one connection may do before others get their turn.
 const WRITES_PER_TURN: usize = 16;
@@ -44,6 +44,7 @@ const WRITES_PER_TURN: usize = 16;
 struct Session<'a> {
     hub: &'a Hub,
     id: ClientId,
+    peer: SocketAddr,
     handle: Rc<Handle>,
     pipe: Pipe,
     limits: FrameLimits,
@@ -54,6 +55,9 @@ struct Session<'a> {
     /// Whether it sends PINGs itself, and closes the connection if they are not answered.
     sends_pings: bool,
     ahead: Ahead<'a>,
+    hold: Hold<'a>,
+    /// The written bytes at the last check that found more of them, and its time.
+    idle_since: (u64, Instant),
     pulse: heartbeat::Pulse,
     /// Bytes that had been written when the last PING was due.
     written_by_tick: u64,
@@ -77,48 +81,15 @@ struct Session<'a> {
 }
 
 /// Serves a client until its connection ends. Returns the reason.
-pub(super) async fn run(
-    hub: &Hub,
-    (stream, cipher): (TcpStream, Option<Cipher>),
-    peer: SocketAddr,
-    remote: Remote,
-    port: Port,
-) -> CloseReason {
-    let id = hub.next_client();
-    let handle = Rc::new(Handle::default());
-    let kind = kind(&remote.socket_type, port);
+pub(super) async fn run(hub: &Hub, shaken: Shaken, peer: SocketAddr, port: Port) -> CloseReason {
+    let remote = shaken.remote;
     tracing::debug!(%peer, socket_type = remote.socket_type, "client connected");
     hub.metrics.connection_opened(&remote.socket_type);
-    let mut session = Session {
-        hub,
-        id,
-        handle: Rc::clone(&handle),
-        pipe: Pipe::lenient(stream, cipher, frame_limits(&hub.limits)),
-        limits: frame_limits(&hub.limits),
-        scanned: Scanned::default(),
-        kind: kind.clone(),
-        answers_pings: remote.answers_pings,
-        sends_pings: false,
-        ahead: Ahead::new(hub, remote.answers_pings),
-        pulse: heartbeat::Pulse::default(),
-        written_by_tick: 0,
-        absent: None,
-        drained: true,
-        unwritten: VecDeque::new(),
-        receipts: Receipts::default(),
-        has_subscribed: kind != ClientKind::Subscriber,
-        identity: match remote.identity.is_empty() {
-            true => format!("{:016x} {}", hub.me.instance.0, id.0).into_bytes(),
-            false => remote.identity,
-        },
-        tasks: VecDeque::new(),
-        close_at: None,
-    };
     let info = ClientInfo {
-        handle,
+        handle: Rc::default(),
         peer,
+        kind: kind(&remote.socket_type, port),
         socket_type: remote.socket_type,
-        kind,
         zmtp_minor: remote.minor,
         since: hub.now(),
         rule: hub.guards.borrow().rule(remote.key.as_ref()),
@@ -126,8 +97,16 @@ pub(super) async fn run(
         server_key: remote.server_key,
         denied: BTreeMap::new(),
     };
-    hub.clients.borrow_mut().insert(id, info);
+    let pipe = Pipe::lenient(shaken.stream, shaken.cipher, frame_limits(&hub.limits));
+    let mut session = Session::new(hub, &info, pipe, remote.answers_pings);
+    if !remote.identity.is_empty() {
+        session.identity = remote.identity;
+    }
+    hub.clients.borrow_mut().insert(session.id, info);
     session.enter();
+    if shaken.is_lossy {
+        hub.handle(Input::ClientLossy(session.id));
+    }
     if session.kind == ClientKind::Publisher {
         session.pipe.queue(subscribe_all(remote.minor));
     }
@@ -145,7 +124,36 @@ pub(super) async fn run(
     reason
 }
 
-impl Session<'_> {
+impl<'a> Session<'a> {
+    fn new(hub: &'a Hub, info: &ClientInfo, pipe: Pipe, answers_pings: bool) -> Self {
+        let id = hub.next_client();
+        Self {
+            hub,
+            id,
+            peer: info.peer,
+            handle: Rc::clone(&info.handle),
+            pipe,
+            limits: frame_limits(&hub.limits),
+            scanned: Scanned::default(),
+            kind: info.kind.clone(),
+            answers_pings,
+            sends_pings: false,
+            ahead: Ahead::new(hub, answers_pings),
+            hold: Hold::new(&hub.incomplete, info.rule.is_some()),
+            idle_since: (0, Instant::now()),
+            pulse: heartbeat::Pulse::default(),
+            written_by_tick: 0,
+            absent: None,
+            drained: true,
+            unwritten: VecDeque::new(),
+            receipts: Receipts::default(),
+            has_subscribed: info.kind != ClientKind::Subscriber,
+            identity: format!("{:016x} {}", hub.me.instance.0, id.0).into_bytes(),
+            tasks: VecDeque::new(),
+            close_at: None,
+        }
+    }
+
     /// Why the core closed the connection.
     fn asked_to_close(&self) -> CloseReason {
         let refused = self.handle.refused.get();
@@ -158,9 +166,12 @@ impl Session<'_> {
         let mut held = interval(HELD_PONG_EVERY);
         let mut receipts = interval(receipts::CHECK_EVERY);
         let mut arrival = interval(receipts::ARRIVAL_EVERY);
-        let mut writes = 0;
+        let mut progress = interval(PROGRESS_EVERY);
+        let (hub, mut writes) = (self.hub, 0);
         loop {
-            let may_read = self.may_read();
+            let fits = self.hold.may_grow()?;
+            let is_within_budget = self.may_read();
+            let may_read = is_within_budget && fits;
             self.fill();
             if self.write()? && self.fill() {
                 writes += 1;
@@ -169,13 +180,13 @@ impl Session<'_> {
                 }
                 continue;
             }
-            if may_read && self.take_ahead()? {
+            if is_within_budget && self.take_ahead()? {
                 tokio::task::yield_now().await;
                 continue;
             }
             self.half_close(may_read)?;
             let handle = Rc::clone(&self.handle);
-            let reads_ahead = !may_read && self.ahead.is_reading();
+            let reads_ahead = !may_read && fits && self.ahead.is_reading();
             tokio::select! {
                 ready = self.pipe.ready(may_read || reads_ahead) => {
                     let ready = ready?;
@@ -188,6 +199,8 @@ impl Session<'_> {
                     }
                 }
                 () = handle.wake.notified() => {}
+                () = hub.incomplete.freed.notified(), if self.hold.is_waiting() => {}
+                _ = progress.tick(), if self.hold.is_large() => self.hold.check(may_read)?,
                 _ = check.tick() => self.keep_alive(may_read)?,
                 _ = held.tick(), if !may_read => self.answer_held(),
                 _ = receipts.tick(), if self.receipts.is_waiting() => self.check_receipts(),
@@ -250,7 +263,7 @@ impl Session<'_> {
             self.unwritten.pop_front();
             left.messages -= u64::from(messages);
             left.bytes -= bytes as u64;
-            self.receipts.push(self.pipe.sent());
+            self.receipts.push(self.pipe.sent(), || self.hub.now());
         }
         self.handle.unwritten.set(left);
         self.end_written_tasks();
@@ -310,111 +323,6 @@ impl Session<'_> {
             }
         });
         any
-    }
-
-    async fn read(&mut self) -> Result<(), CloseReason> {
-        let mut turn = ReadTurn::begin(self.hub);
-        loop {
-            if !self.may_read() {
-                return Ok(());
-            }
-            let read = self.pipe.read(&mut self.hub.arena.borrow_mut())?;
-            self.drained = matches!(read, Read::Blocked);
-            match read {
-                Read::Blocked => return Ok(()),
-                Read::Closed => return Err(CloseReason::PeerClosed),
-                Read::More => self.pulse.heard(),
-                Read::Data(data) => {
-                    self.pulse.heard();
-                    self.scan(data)?;
-                    let scanned = std::mem::take(&mut self.scanned);
-                    self.take(scanned)?;
-                }
-            }
-            if self.pipe.is_drained() {
-                (self.drained, self.has_subscribed) = (true, true);
-                return Ok(());
-            }
-            if !turn.continues(self.hub) {
-                tokio::task::yield_now().await;
-                return Ok(());
-            }
-        }
-    }
-
-    /// Finds the messages in the received data, and executes ZMTP commands.
-    fn scan(&mut self, data: BytesMut) -> Result<(), CloseReason> {
-        let mut requests = Vec::new();
-        let Self {
-            pipe,
-            scanned,
-            limits,
-            ..
-        } = self;
-        pipe.scan::<FrameError>(data, *limits, scanned, |body| {
-            requests.extend(Request::of_command(body));
-            ControlFlow::Continue(())
-        })?;
-        for request in requests {
-            self.handle_request(request)?;
-        }
-        Ok(())
-    }
-
-    fn take(&mut self, scanned: Scanned) -> Result<(), CloseReason> {
-        let (spans, chunk) = (scanned.spans, scanned.chunk);
-        if self.return_absent(!spans.is_empty() || !scanned.excess.is_empty()) {
-            self.scanned.spans = spans;
-            return Ok(());
-        }
-        let received = &self.handle.received_messages;
-        received.set(received.get() + spans.len() as u64);
-        if self.kind == ClientKind::Subscriber {
-            for span in &spans {
-                for request in Request::of_message(&chunk, span) {
-                    self.handle_request(request)?;
-                }
-            }
-        } else if !spans.is_empty() {
-            let messages = ClientMessages {
-                identity: &self.identity,
-                chunk: &chunk,
-                spans: &spans,
-            };
-            self.hub.handle(Input::ClientSent(self.id, messages));
-        }
-        for excess in &scanned.excess {
-            self.refuse_excess(excess);
-        }
-        // The list of positions is reused; the bytes are not kept.
-        self.scanned.spans = spans;
-        Ok(())
-    }
-
-    fn handle_request(&mut self, request: Request) -> Result<(), CloseReason> {
-        match request {
-            Request::Subscribe(prefix) => self.subscribe(&prefix)?,
-            Request::Cancel(prefix) => {
-                self.hub.handle(Input::Unsubscribe(self.id, &prefix));
-            }
-            Request::Ping(data) => {
-                self.sends_pings = true;
-                self.ahead.end();
-                // A client that does not read its PONGs gets no more of them.
-                if self.pipe.has_room() && !self.half_closed() && !self.pipe.peer_has_ended() {
-                    self.pipe.queue(Bytes::from(heartbeat::pong(&data)));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn subscribe(&mut self, prefix: &[u8]) -> Result<(), SubscribeError> {
-        if is_name(prefix) {
-            self.receipts.begin();
-        }
-        self.hub
-            .input(|core, now| core.subscribe(self.id, prefix, now))
     }
 }
 

@@ -73,6 +73,11 @@ impl Publishing {
         if !is_known && !self.full.is_empty() {
             return false;
         }
+        if client.share.is_some() && self.undone >= node / 2 {
+            // Restricted clients leave half of the budget to the others.
+            let is_flooded = !is_known && self.left_behind >= node / 2;
+            return client.undone < (self.reserve() / RESERVE).max(1) && !is_flooded;
+        }
         if self.undone < node {
             return client.undone < connection;
         }

@@ -41,6 +41,10 @@ pub(crate) struct Client {
     pub(super) delivered: u64,
     /// Segments taken out of its queue.
     pub(super) segments: u64,
+    /// Its acks come too late to limit what is written to it.
+    pub(super) acks_late: bool,
+    /// Its name, if a rule restricts it. All its connections have one share of common limits.
+    pub(super) share: Option<Box<str>>,
 }
 
 impl Client {
@@ -62,6 +66,8 @@ impl Client {
             taken: 0,
             delivered: 0,
             segments: 0,
+            acks_late: false,
+            share: None,
         }
     }
 

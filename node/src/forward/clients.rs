@@ -32,7 +32,7 @@ pub(crate) struct Clients {
     /// clients. So the memo of a topic includes its rule, and messages under different rules are
     /// never in one run.
     pub(crate) index: PrefixIndex,
-    rules: Rules,
+    pub(super) rules: Rules,
     /// Subscribers that do not keep up.
     pub(super) slow: BTreeSet<ClientId>,
     withdrawn: bool,
@@ -265,7 +265,7 @@ impl Clients {
     pub(crate) fn pop(&mut self, id: ClientId, stats: &mut Stats, now: Time) -> Option<Taken> {
         let client = self.clients.get_mut(&id)?;
         if let Some(track) = &client.track
-            && !track.may_write(client.queue.first())
+            && !track.may_write(client.queue.first(), client.acks_late)
         {
             return None;
         }

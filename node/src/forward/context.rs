@@ -3,17 +3,17 @@
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::ops::Range;
-use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use zmesh_partition::Partition;
 
+use super::batches::Addition;
 use super::budgets::Budgets;
 use super::catching_up::CatchingUp;
 use super::clients::{Asked, Clients};
-use super::flight::Flight;
+use super::flight::Tally;
 use super::lane::LaneId;
 use super::limits::Limits;
 use super::orders::Orders;
@@ -23,9 +23,10 @@ use super::peers::{Peers, Slot, Standing};
 use super::prefixes::PrefixIndex;
 use super::queue::Segment;
 use super::refresh::Refresh;
+use super::slow_links::SlowLinks;
 use super::system::subject;
 use super::topology::Ring;
-use super::{ClientId, DropReason, Header, Instance, Stats, Time};
+use super::{ClientId, DropReason, Instance, Stats, Time};
 use crate::kept::KEPT;
 use crate::mesh::Mesh;
 use crate::output::Output;
@@ -62,6 +63,7 @@ pub(super) struct Context {
     pub(super) orders: Orders,
     pub(super) catching_up: CatchingUp,
     pub(super) refresh: Refresh,
+    pub(super) slow_links: SlowLinks,
     pub(super) mesh: Mesh,
     /// A core passes the mesh. A router on its own feeds it with its inputs.
     pub(super) is_mesh_shared: bool,
@@ -93,6 +95,7 @@ impl Context {
             orders: Orders::default(),
             catching_up: CatchingUp::default(),
             refresh: Refresh::default(),
+            slow_links: SlowLinks::default(),
             mesh: Mesh::new(me),
             is_mesh_shared: false,
             open_batches: Vec::new(),
@@ -148,16 +151,14 @@ impl Context {
         owners.find(|owner| is_usable(*owner)).unwrap_or(first)
     }
 
-    /// Queues messages for a peer. Their batch stays open until [`Context::close_batches`]. Without
-    /// a flight, the peer is the owner that will match them.
+    /// Queues messages for a peer. Their batch stays open until [`Context::close_batches`].
     pub(super) fn send(
         &mut self,
         slot: Slot,
-        flight: Option<&Rc<Flight>>,
-        origin: Instance,
-        header: Header,
+        addition: Addition<'_>,
         messages: (&Bytes, &[Range<usize>]),
     ) {
+        let header = addition.header;
         let bytes = header.length as usize;
         let is_stalled = self.peers.get_mut(slot).stalled;
         let may_park = is_stalled && bytes <= self.room_to_park(slot);
@@ -166,7 +167,7 @@ impl Context {
             // The outbox sends them when the next session begins.
             return;
         }
-        if peer.has_nothing_outgoing() {
+        if peer.outgoing.may_be_idle() {
             self.outputs.push_back(Output::Link(peer.instance));
         }
         self.stats.forwarded_messages += u64::from(header.messages);
@@ -174,7 +175,7 @@ impl Context {
         if !self.open_batches.contains(&slot) {
             self.open_batches.push(slot);
         }
-        peer.add(flight, origin, header, messages, may_park);
+        peer.add(addition, messages, may_park);
     }
 
     /// Closes the batches that refer to this buffer.
@@ -255,6 +256,14 @@ impl Context {
         resumed.sort_unstable();
         resumed.dedup();
         self.outputs.extend(resumed.into_iter().map(Output::Client));
+    }
+
+    /// Counts a batch that its peer will never ack.
+    pub(super) fn count_lost(&mut self, body: &[Bytes], tally: &Tally, reason: DropReason) {
+        self.stats.unacked_messages -= tally.messages;
+        self.stats.unacked_bytes -= tally.bytes;
+        self.stats.drop(reason, tally.messages, tally.bytes);
+        body.iter().for_each(|it| self.note_drop(it, reason));
     }
 
     /// Remembers when and why messages were dropped, for the partition of each.

@@ -32,6 +32,8 @@ pub(crate) struct Flight {
     lost: Cell<u32>,
     /// An interested node is alive but does not get the messages.
     missed: Cell<bool>,
+    /// The publisher must not wait for slow links.
+    pub(super) is_droppable: bool,
 }
 
 /// Who gets the answer when all nodes have the messages.
@@ -60,6 +62,10 @@ pub(crate) struct Tally {
     pub(crate) parked: bool,
     /// The node is considered dead: answers to publishers do not wait for it.
     pub(crate) excused: bool,
+    /// The link is slow: the batch is parked, but counts towards the limit of its policy.
+    pub(crate) is_droppable: bool,
+    /// When it was sent, if it was in the backlog of a slow link.
+    pub(crate) sent_at: Option<Time>,
 }
 
 impl Flight {
@@ -78,6 +84,7 @@ impl Flight {
             answered: Cell::new(false),
             lost: Cell::new(0),
             missed: Cell::new(false),
+            is_droppable: false,
         }
     }
 

@@ -80,11 +80,17 @@ impl InFlight {
         }
     }
 
-    /// Some node is stalled. Publishers no longer wait for messages on topics with one order that
-    /// have waited since this time, as long as there is memory for them: their owners may wait for
-    /// that node.
-    pub(super) fn park(&mut self, context: &mut Context, since: Time) {
-        let parked = self.outbox.park(since, context.limits.node_budget / PARKED);
+    /// Some node is stalled or slow. Publishers no longer wait for messages on topics with one
+    /// order that have waited since this time, as long as there is memory for them: their owners
+    /// may wait for that node. `is_meant` selects them by their owner and their publisher.
+    pub(super) fn park(
+        &mut self,
+        context: &mut Context,
+        since: Time,
+        is_meant: impl Fn(Instance, ClientId) -> bool,
+    ) {
+        let room = context.limits.node_budget / PARKED;
+        let parked = self.outbox.park(since, room, is_meant);
         discharge(context, parked);
     }
 

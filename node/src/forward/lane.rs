@@ -105,7 +105,7 @@ impl Lane {
             self.full_since.get_or_insert(push.now);
             match self.config.policy {
                 QueuePolicy::DropNewest => {
-                    self.refuse(held, push);
+                    self.refuse(held.size(), push);
                     missed.note_refused(held, push.at);
                     return Pushed::Refused;
                 }
@@ -255,8 +255,8 @@ impl Lane {
         })
     }
 
-    fn refuse(&mut self, held: &Held, push: Push) {
-        let (messages, bytes) = held.size();
+    /// These messages, with these bytes, are missing at its end.
+    pub(super) fn refuse(&mut self, (messages, bytes): (u64, usize), push: Push) {
         self.count(messages, bytes, push.now);
         if !push.reports_drops {
             return;

@@ -9,7 +9,7 @@ use super::parts::Joined;
 use super::peers::Slot;
 use super::router::Router;
 use super::session::OnAck;
-use super::{Amount, ClientId, Instance, Time};
+use super::{Amount, ClientId, Instance, Time, gap};
 use crate::link::wire::Carried;
 use crate::mesh::{LinkEvent, Mesh};
 use crate::output::Output;
@@ -142,8 +142,8 @@ impl Router {
         let next = self.members.next_due(context, interest, blocked, slot);
         let mut clients = || self.standby.next_due(context, peer);
         let next = next.or_else(|| Some((clients()?, OnAck::Other)));
-        let state = self.context.peers.get_mut(slot);
-        let (message, on_ack) = next.or_else(|| state.take_batch())?;
+        let (state, now) = (self.context.peers.get_mut(slot), self.context.now);
+        let (message, on_ack) = next.or_else(|| state.outgoing.take(now))?;
         Some(state.session.push(Carried::Core(message), on_ack))
     }
 
@@ -189,10 +189,13 @@ impl Router {
                     context.stats.acked_messages += tally.messages;
                     context.stats.unacked_messages -= tally.messages;
                     context.stats.unacked_bytes -= tally.bytes;
-                    if tally.parked
-                        && let Some(peer) = context.peers.by_instance(from)
-                    {
-                        peer.parked_bytes -= tally.bytes;
+                    if let Some(peer) = context.peers.by_instance(from) {
+                        if tally.parked && !tally.is_droppable {
+                            peer.parked_bytes -= tally.bytes;
+                        }
+                        if peer.outgoing.handle_acked(&tally, now) {
+                            context.outputs.push_back(Output::Link(from));
+                        }
                     }
                     self.origin.in_flight.release_batch(context, tally);
                 }
@@ -235,42 +238,49 @@ impl Router {
         let joined = &mut context.peers.get_mut(slot).joined_parts;
         let handled = match joined.whole(message)? {
             None => Ok(()),
-            Some(Message::Publish(batch)) => self.handle_given_batch(batch.with_origin(from), now),
-            Some(Message::Deliver(batch)) => self.receiver.handle_batch(context, &batch),
-            Some(Message::Page(page)) => self.receiver.handle_page(context, from, &page),
-            Some(Message::Merged(partitions)) => {
-                context.refresh.doubt(partitions.iter());
-                Ok(())
+            Some(rules @ Message::Rules(_)) => return Ok(Some(Carried::Core(rules))),
+            Some(message) => self.dispatch(from, slot, message),
+        };
+        self.propagate();
+        handled.map(|()| None)
+    }
+
+    fn dispatch(&mut self, from: Instance, slot: Slot, message: Message) -> Result<(), BadMessage> {
+        let (context, in_flight) = (&mut self.context, &mut self.origin.in_flight);
+        match message {
+            Message::Publish(batch) => {
+                let now = context.now;
+                return self.handle_given_batch(batch.with_origin(from), now);
             }
-            Some(Message::Done { records }) => {
+            Message::Deliver(batch) => return self.receiver.handle_batch(context, &batch),
+            Message::Page(page) => return self.receiver.handle_page(context, from, &page),
+            Message::Gap(gap) => gap::handle(context, &gap),
+            Message::Merged(partitions) => context.refresh.doubt(partitions.iter()),
+            Message::Done { records } => {
                 for record in records {
                     in_flight.finish(context, record);
                 }
-                Ok(())
             }
-            Some(Message::Pause {
+            Message::Pause {
                 publishers,
                 is_full,
-            }) => {
+            } => {
                 // No publisher waits for a process that has left.
                 if !context.peers.get_mut(slot).ended {
                     let publishers = publishers.into_iter().map(ClientId).collect();
                     context.hold_publishers(slot, publishers, is_full);
                 }
-                Ok(())
             }
-            Some(rules @ Message::Rules(_)) => return Ok(Some(Carried::Core(rules))),
-            Some(Message::Clients(states)) => {
-                self.standby.handle_message(context, from, states);
-                Ok(())
+            Message::Pace { pace, policies } => {
+                context.peers.get_mut(slot).told.handle(pace, policies);
             }
-            Some(other) => {
+            Message::Clients(states) => self.standby.handle_message(context, from, states),
+            other => {
                 self.standby.handle_interest(&other);
-                self.members.handle_message(context, in_flight, slot, other)
+                return self.members.handle_message(context, in_flight, slot, other);
             }
-        };
-        self.propagate();
-        handled.map(|()| None)
+        }
+        Ok(())
     }
 
     /// A peer has begun a new session to this node.
@@ -279,6 +289,7 @@ impl Router {
         peer.joined_parts = Joined::default();
         // It has resumed its publishers when it ended the last session.
         peer.due.pause = true;
+        peer.told.repeat();
         self.context.outputs.push_back(Output::Link(from));
         self.origin.in_flight.give_again(from);
         self.propagate();

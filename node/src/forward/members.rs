@@ -22,7 +22,7 @@ use super::message::{Message, Named};
 use super::peers::{Slot, Standing};
 use super::session::OnAck;
 use super::topology::Topology;
-use super::{DropReason, Instance, Time};
+use super::{DropReason, Instance, Time, pace};
 use crate::output::{Inner, Output};
 
 /// A session ends when its peer has accepted nothing for this long. A silent link is closed after 4
@@ -145,10 +145,7 @@ impl Members {
             context.outputs.push_back(Output::PassedOver(instance));
         }
         for (body, tally) in lost {
-            context.stats.unacked_messages -= tally.messages;
-            context.stats.unacked_bytes -= tally.bytes;
-            context.stats.drop(reason, tally.messages, tally.bytes);
-            body.iter().for_each(|it| context.note_drop(it, reason));
+            context.count_lost(&body, &tally, reason);
             for flight in &tally.flights {
                 match reason {
                     DropReason::PassedOver => flight.miss(),
@@ -176,7 +173,7 @@ impl Members {
             self.review(context, in_flight, slot);
         }
         if context.peers.iter().any(|peer| peer.stalled && !peer.ended) {
-            in_flight.park(context, context.now.saturating_sub(STALL));
+            in_flight.park(context, context.now.saturating_sub(STALL), |_, _| true);
         }
     }
 
@@ -238,7 +235,11 @@ impl Members {
             return Some((Message::Merged(partitions), OnAck::Other));
         }
         let is_due = std::mem::take(&mut due.pause);
-        is_due.then(|| (blocked.pause_for(instance), OnAck::Other))
+        let pause = is_due.then(|| blocked.pause_for(instance));
+        Some((
+            pause.or_else(|| pace::next_due(context, slot))?,
+            OnAck::Other,
+        ))
     }
 
     /// A greeting with all subscriptions of this node, which the peer has to answer.
@@ -380,7 +381,7 @@ fn take_changes(context: &mut Context, slot: Slot, version: u64, changes: Vec<Ch
 
 /// Marks a stalled node's messages as parked, so that publishers do not wait for them. Returns
 /// whether there was room for all of them.
-fn park(context: &mut Context, slot: Slot) -> bool {
+pub(super) fn park(context: &mut Context, slot: Slot) -> bool {
     let mut resumed = Vec::new();
     let mut room = context.room_to_park(slot);
     let (peer, clients) = (context.peers.get_mut(slot), &mut context.clients);

@@ -7,7 +7,9 @@ use bincode::{Decode, Encode};
 use super::Instance;
 use super::batch::Batch;
 use super::catching_up::Page;
+use super::gap::Gap;
 use super::interest::Change;
+use super::pace::{Pace, Policy};
 use super::parts::Part;
 use super::standby::ClientState;
 use crate::kept::PartitionSet;
@@ -86,6 +88,15 @@ pub enum Message {
     /// The values of these partitions of the sender have changed by a merge. Subscribers may lack
     /// them.
     Merged(PartitionSet),
+    /// The state of the sender.
+    Pace {
+        /// The state.
+        pace: Pace,
+        /// The policies of its subscribers' queues, if they are new.
+        policies: Option<Vec<Policy>>,
+    },
+    /// Takes the place of messages that were dropped, because the link is slow.
+    Gap(Gap),
 }
 
 /// A member, as another one knows it.

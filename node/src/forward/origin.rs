@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::acked::{Awaited, PublishError, Receipt};
 use super::batch::Batch;
+use super::batches::Addition;
 use super::context::Context;
 use super::flight::Source;
 use super::gather::{Gathered, Run};
@@ -17,6 +18,7 @@ use super::outbox::New;
 use super::owner::Owner;
 use super::queue::Segment;
 use super::receiver::Receiver;
+use super::slow_links;
 use super::system::{self, RESERVED};
 use super::trace::{Hop, NOBODY};
 use super::{ClientId, DIRECT, DropReason, Header, Instance};
@@ -70,6 +72,7 @@ impl Origin {
         context.nodes.trim();
         context.clients.index.trim();
         let mut direct: Option<(Range<usize>, u32)> = None;
+        let mut policies = 0;
         for span in spans {
             let topic = span.topic(chunk);
             if topic.starts_with(RESERVED) {
@@ -83,8 +86,12 @@ impl Origin {
                 self.ordered.add(partition, span.range());
                 continue;
             }
+            let is_alike = !context.slow_links.is_any() || {
+                let next = slow_links::policies_of(context, topic);
+                std::mem::replace(&mut policies, next) == next
+            };
             match &mut direct {
-                Some((range, messages)) if range.end == span.range().start => {
+                Some((range, messages)) if range.end == span.range().start && is_alike => {
                     range.end = span.range().end;
                     *messages += 1;
                 }
@@ -108,6 +115,8 @@ impl Origin {
         }
         let grouped = self.groups.share_out(&context.nodes, chunk, spans);
         if !grouped.is_empty() {
+            let publisher = (context.me, client.0);
+            context.slow_links.note_shared(publisher, context.now);
             context.outputs.push_back(Output::Grouped(grouped));
         }
     }
@@ -358,7 +367,7 @@ impl Origin {
                 "messages were found whole when they were taken"
             );
         } else if let Some(slot) = context.peers.find(target) {
-            context.send(slot, None, me, header, (chunk, &[range]));
+            context.send(slot, Addition::new(None, me, header), (chunk, &[range]));
         }
     }
 

@@ -160,9 +160,18 @@ impl Outbox {
 
     /// Parks records that have waited since this time, if all parked ones take at most `room`
     /// bytes. Returns the publishers and lengths of the records.
-    pub(crate) fn park(&mut self, since: Time, room: usize) -> Vec<(ClientId, usize)> {
+    pub(crate) fn park(
+        &mut self,
+        since: Time,
+        room: usize,
+        is_meant: impl Fn(Instance, ClientId) -> bool,
+    ) -> Vec<(ClientId, usize)> {
         let mut parked = Vec::new();
-        let records = self.streams.values_mut().flat_map(|it| &mut it.undone);
+        let is_meant = &is_meant;
+        let records = self.streams.values_mut().flat_map(|stream| {
+            let (owner, records) = (stream.target, stream.undone.iter_mut());
+            records.filter(move |it| is_meant(owner, ClientId(it.header.publisher)))
+        });
         for record in records.filter(|record| !record.parked && record.taken_at <= since) {
             if self.parked_bytes + record.cost() > room {
                 break;
@@ -365,11 +374,17 @@ mod tests {
         for _ in 0..3 {
             add(&mut outbox, A);
         }
-        assert_eq!(outbox.park(later, 2 * cost), [(ClientId(1), 2); 2]);
-        assert_eq!(outbox.park(later, 2 * cost), []);
+        assert_eq!(
+            outbox.park(later, 2 * cost, |_, _| true),
+            [(ClientId(1), 2); 2]
+        );
+        assert_eq!(outbox.park(later, 2 * cost, |_, _| true), []);
         let (done, _) = outbox.done(9, 2);
         assert!(done.is_some_and(|record| record.parked));
-        assert_eq!(outbox.park(later, 2 * cost), [(ClientId(1), 2)]);
+        assert_eq!(
+            outbox.park(later, 2 * cost, |_, _| true),
+            [(ClientId(1), 2)]
+        );
     }
 
     #[test]

@@ -1,168 +1,178 @@
 //! Published messages that wait for the link to a peer.
+//!
+//! The backlog of a slow link has a queue of its own, so that it does not delay other publishers.
 
-use std::collections::VecDeque;
+use std::collections::HashMap;
 use std::ops::Range;
-use std::rc::Rc;
 
 use bytes::Bytes;
+use foldhash::fast::FixedState;
 
-use super::Instance;
-use super::batch::{Batch, Header};
+use super::batches::{Addition, Batches};
 use super::catching_up::Page;
-use super::flight::{Flight, Tally};
+use super::flight::Tally;
 use super::message::Message;
-use super::parts::{self, PART_BYTES, Part};
 use super::session::OnAck;
+use super::{DIRECT, Time};
 
-/// Batches in the order in which they will be sent.
+/// The backlog may have at least and at most this many unacked bytes on the link.
+const WINDOW_BYTES: (usize, usize) = (256 << 10, 64 << 20);
+
+/// How long the backlog may wait in the buffers of the link. Requests and tasks wait behind it.
+const QUEUEING: Time = Time::from_millis(500);
+
+/// The queues of one link.
 #[derive(Debug, Default)]
-pub(crate) struct Outgoing(VecDeque<Waiting>);
+pub(crate) struct Outgoing {
+    main: Batches,
+    /// Messages of topics without an order of their own. They follow the earlier ones in `main`.
+    backlog: Batches,
+    /// The number of each publisher's last batch in the backlog.
+    publishers: HashMap<u32, u64, FixedState>,
+    window: Window,
+    is_backlogs_turn: bool,
+}
 
+/// Limits the bytes of the backlog that are on the link, by the delay of their acks.
 #[derive(Debug)]
-struct Waiting {
-    batch: Batch,
-    kind: Kind,
-    tally: Tally,
-    /// The unsent parts of a large batch.
-    parts: VecDeque<Part>,
+struct Window {
+    limit: usize,
+    unacked: usize,
+    least_delay: Time,
 }
 
-/// What the peer does with a batch.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Kind {
-    /// It matches the messages, as the owner of their topics.
-    Publish,
-    /// It delivers them to its clients.
-    Deliver,
-    /// It delivers these kept messages to a new subscriber.
-    Page(Page),
-}
-
-impl Waiting {
-    fn message(&self) -> Message {
-        match &self.kind {
-            Kind::Publish => Message::Publish(self.batch.clone()),
-            Kind::Deliver => Message::Deliver(self.batch.clone()),
-            Kind::Page(page) => Message::Page(page.clone()),
-        }
-    }
-
-    /// Bytes of its messages.
-    fn bytes(&self) -> usize {
-        match &self.kind {
-            Kind::Page(page) => page.batch.bytes(),
-            _ => self.batch.bytes(),
+impl Default for Window {
+    fn default() -> Self {
+        Self {
+            limit: WINDOW_BYTES.0,
+            unacked: 0,
+            least_delay: Time::MAX,
         }
     }
 }
 
 impl Outgoing {
-    /// Adds messages to the last batch if they have the same kind and origin, otherwise to a new
-    /// one. Without a flight, the peer will match them as their owner.
+    /// Queues messages. `keeps_order` says that they must not overtake those of other publishers.
     pub(crate) fn add(
         &mut self,
-        flight: Option<&Rc<Flight>>,
-        tally: Tally,
-        (origin, header): (Instance, Header),
-        (chunk, ranges): (&Bytes, &[Range<usize>]),
+        addition: Addition<'_>,
+        messages: (&Bytes, &[Range<usize>]),
+        keeps_order: impl FnOnce() -> bool,
     ) {
-        let kind = match flight {
-            None => Kind::Publish,
-            Some(_) => Kind::Deliver,
+        let (header, first) = (addition.header, self.backlog.first());
+        let follows = |first| {
+            let last = self.publishers.get(&header.publisher);
+            last.is_some_and(|last| *last >= first) || keeps_order()
         };
-        let joins = self.0.back().is_some_and(|it| {
-            let is_alike = (it.tally.parked, it.tally.excused) == (tally.parked, tally.excused);
-            is_alike && it.kind == kind && it.batch.origin == origin && it.batch.has_room()
-        });
-        if !joins {
-            self.close_batch(chunk);
-            self.0.push_back(Waiting {
-                batch: Batch::new(origin),
-                kind,
-                tally,
-                parts: VecDeque::new(),
-            });
-        }
-        let Some(last) = self.0.back_mut() else {
-            return;
-        };
-        last.batch.add(header, chunk, ranges);
-        if let Some(flight) = flight {
-            last.tally.add(flight, header.messages, header.length);
+        if header.partition == DIRECT && (addition.lane.is_some() || first.is_some_and(follows)) {
+            self.backlog.add(addition, messages, self.main.last());
+            self.publishers
+                .insert(header.publisher, self.backlog.last());
+        } else {
+            self.main.add(addition, messages, 0);
         }
     }
 
     /// Adds kept messages.
     pub(crate) fn add_page(&mut self, page: Page) {
-        self.0.push_back(Waiting {
-            batch: Batch::new(page.batch.origin),
-            kind: Kind::Page(page),
-            tally: Tally::default(),
-            parts: VecDeque::new(),
-        });
+        self.main.add_page(page);
     }
 
-    /// Ends the open range of the last batch.
+    /// The queue that has the lanes of a partition.
+    pub(super) fn queue_of(&mut self, partition: u16) -> &mut Batches {
+        match partition {
+            DIRECT => &mut self.backlog,
+            _ => &mut self.main,
+        }
+    }
+
+    /// The number of lanes that have messages.
+    pub(super) fn lanes(&self) -> usize {
+        self.main.lanes() + self.backlog.lanes()
+    }
+
+    /// Ends the open ranges of the last batches.
     pub(crate) fn close_batch(&mut self, chunk: &Bytes) {
-        if let Some(last) = self.0.back_mut() {
-            last.batch.close(chunk);
-        }
+        self.main.close_batch(chunk);
+        self.backlog.close_batch(chunk);
     }
 
-    /// The next batch for the link, or a part of it.
-    pub(crate) fn take(&mut self) -> Option<(Message, OnAck)> {
-        if let Some(part) = self.take_part() {
-            return Some((Message::Part(part), OnAck::Other));
+    /// The next batch for the link, or a part of it. The two queues take turns.
+    pub(crate) fn take(&mut self, now: Time) -> Option<(Message, OnAck)> {
+        let Some(after) = self.backlog.after() else {
+            return self.main.take();
+        };
+        let next = self.main.first();
+        let is_due = next.is_none_or(|it| it > after && self.is_backlogs_turn);
+        let may_begin = is_due && self.window.unacked < self.window.limit && !self.main.has_begun();
+        let is_backlogs = may_begin || self.backlog.has_begun();
+        self.is_backlogs_turn = !is_backlogs;
+        if !is_backlogs {
+            return self.main.take();
         }
-        let first = self.0.pop_front()?;
-        let on_ack = match first.kind {
-            Kind::Deliver => OnAck::Published(first.tally),
-            Kind::Publish | Kind::Page(_) => OnAck::Other,
-        };
-        let message = match (first.parts.into_iter().next(), first.kind) {
-            (Some(last), _) => Message::Part(last),
-            (None, Kind::Publish) => Message::Publish(first.batch),
-            (None, Kind::Deliver) => Message::Deliver(first.batch),
-            (None, Kind::Page(page)) => Message::Page(page),
-        };
-        Some((message, on_ack))
+        let mut taken = self.backlog.take();
+        if let Some((_, OnAck::Published(tally))) = &mut taken {
+            tally.sent_at = Some(now);
+            self.window.unacked += tally.bytes;
+        }
+        taken
     }
 
-    /// The next part of the first batch, except the last one.
-    fn take_part(&mut self) -> Option<Part> {
-        let first = self.0.front_mut()?;
-        if first.parts.is_empty() && first.bytes() > PART_BYTES {
-            first.parts = parts::cut(&first.message());
-        }
-        (first.parts.len() > 1).then(|| first.parts.pop_front())?
+    /// The peer has acked a batch. Returns whether the backlog has more for the link.
+    pub(super) fn handle_acked(&mut self, tally: &Tally, now: Time) -> bool {
+        let (Some(sent_at), window) = (tally.sent_at, &mut self.window) else {
+            return false;
+        };
+        let delay = now.saturating_sub(sent_at);
+        window.least_delay = window.least_delay.min(delay);
+        window.unacked -= tally.bytes;
+        // This doubles or halves the limit in one round trip.
+        let limit = match delay <= window.least_delay + QUEUEING {
+            true => window.limit + tally.bytes,
+            false => window.limit.saturating_sub(tally.bytes / 2),
+        };
+        window.limit = limit.clamp(WINDOW_BYTES.0, WINDOW_BYTES.1);
+        self.backlog.first().is_some()
     }
 
     /// Drops all batches. Returns the messages for the peer's clients.
     pub(crate) fn end(&mut self) -> impl Iterator<Item = (Vec<Bytes>, Tally)> {
-        let published = self.0.drain(..).filter(|it| it.kind == Kind::Deliver);
-        published.map(|it| (it.batch.body, it.tally))
+        let Self { main, backlog, .. } = std::mem::take(self);
+        main.into_deliveries().chain(backlog.into_deliveries())
     }
 
     pub(crate) fn tallies(&self) -> impl Iterator<Item = &Tally> {
-        self.0.iter().map(|it| &it.tally)
+        self.main.tallies().chain(self.backlog.tallies())
     }
 
     /// The tallies of batches for the peer's clients.
     pub(crate) fn tallies_mut(&mut self) -> impl Iterator<Item = &mut Tally> {
-        let published = self.0.iter_mut().filter(|it| it.kind == Kind::Deliver);
-        published.map(|it| &mut it.tally)
+        self.main.tallies_mut().chain(self.backlog.tallies_mut())
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.main.first().is_none() && self.backlog.first().is_none()
+    }
+
+    /// Whether the link may be waiting for messages.
+    pub(crate) fn may_be_idle(&self) -> bool {
+        self.main.first().is_none()
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.0.iter().map(Waiting::bytes).sum()
+        self.main.bytes() + self.backlog.bytes()
     }
 
-    /// Copies all batches out of their buffers.
+    /// Copies all batches out of their buffers, and forgets publishers without a backlog.
     pub(crate) fn compact(&mut self) {
-        self.0.iter_mut().for_each(|it| it.batch.compact());
+        self.main.compact();
+        self.backlog.compact();
+        match self.backlog.first() {
+            Some(first) => self.publishers.retain(|_, last| *last >= first),
+            None => self.publishers = HashMap::default(),
+        }
+        if self.window.unacked == 0 && self.backlog.first().is_none() {
+            self.window = Window::default();
+        }
     }
 }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use super::acked::MISSED;
 use super::batch::Batch;
+use super::batches::Addition;
 use super::context::{Context, SELF};
 use super::flight::{Flight, Source};
 use super::in_flight::InFlight;
@@ -17,6 +18,7 @@ use super::links::BadMessage;
 use super::peers::Slot;
 use super::prefixes::SetId;
 use super::receiver::Receiver;
+use super::slow_links::{self, Verdict};
 use super::system::{Mark, marked, subject};
 use super::topics::Topics;
 use super::trace::Hop;
@@ -116,14 +118,20 @@ impl Owner {
             ([run], Some(Mark::Acked(_))) => count_receivers(context, run.set),
             _ => 0,
         };
-        let flight = Rc::new(Flight::new(source, &header, receivers, context.now));
-        let record = (origin, header);
+        let mut flight = Flight::new(source, &header, receivers, context.now);
+        let sets = self.runs.iter().map(|run| run.set);
+        flight.is_droppable = context.slow_links.is_any()
+            && slow_links::must_not_wait(context, (origin, &header), sets);
+        let (flight, record) = (Rc::new(flight), (origin, header));
         match &self.runs[..] {
             [run] => {
                 let (set, whole) = (run.set, std::slice::from_ref(&range));
                 self.route_whole(context, receiver, set, &flight, record, (chunk, whole));
             }
             _ => self.route_parts(context, receiver, &flight, record, chunk),
+        }
+        while let Some(tally) = context.slow_links.dropped.pop() {
+            in_flight.release_batch(context, tally);
         }
         in_flight.begin_flight(context, flight);
         Ok(())
@@ -271,9 +279,20 @@ fn route(
         }
         return;
     }
+    let verdict = match flight.is_droppable {
+        true => slow_links::judge(context, slot, &header, (chunk, ranges)),
+        false => Verdict::Wait,
+    };
+    let lane = match verdict {
+        Verdict::Wait => None,
+        Verdict::Queue(policy) => Some(policy),
+        Verdict::Dropped => return,
+    };
     context.stats.unacked_messages += messages;
     context.stats.unacked_bytes += bytes;
-    context.send(slot, Some(flight), origin, header, (chunk, ranges));
+    let mut addition = Addition::new(Some(flight), origin, header);
+    addition.lane = lane;
+    context.send(slot, addition, (chunk, ranges));
 }
 
 /// Counts messages for nodes whose subscriptions are unknown, because their clients may have missed

@@ -5,22 +5,26 @@
 //! dialed, and acks the peer's session over the other.
 
 use std::collections::{BTreeSet, HashMap};
+use std::ops::Bound::{Included, Unbounded};
 use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
-use super::batch::Header;
+use super::batches::Addition;
 use super::due::Due;
 use super::flight::{Flight, Tally};
 use super::groups::GROUP;
 use super::interest::Change;
 use super::message::Message;
 use super::outgoing::Outgoing;
+use super::pace::Told;
 use super::parts::Joined;
 use super::prefixes::{Prefix, PrefixIndex};
 use super::session::{OnAck, Session};
+use super::slow_links::Speed;
+use super::standby::CLIENT;
 use super::{Amount, DropReason, Instance, PeerStats, Time};
 use crate::link::wire::Carried;
 use crate::mesh::Mesh;
@@ -91,6 +95,8 @@ pub(crate) struct PeerState {
     /// It has accepted nothing for a while. Publishers do not wait for it while there is room.
     pub(crate) stalled: bool,
     pub(crate) parked_bytes: usize,
+    pub(crate) speed: Speed,
+    pub(crate) told: Told,
 
     pub(crate) accepted: bool,
     /// Whether it has sent something since the last ack.
@@ -288,6 +294,8 @@ impl PeerState {
             taken_at: now,
             stalled: false,
             parked_bytes: 0,
+            speed: Speed::Fast,
+            told: Told::default(),
             accepted: false,
             ack_due: false,
             joined_parts: Joined::default(),
@@ -308,6 +316,7 @@ impl PeerState {
         };
         (self.progress_at, self.taken_at) = (now, now);
         self.stalled = false;
+        self.told.repeat();
     }
 
     /// Ends the session. Returns the published messages that the peer's clients do not get.
@@ -316,7 +325,7 @@ impl PeerState {
         self.due = Due::default();
         (self.answered, self.acked_interest) = (None, None);
         (self.unknown_at_join, self.joined, self.stalled) = (false, false, false);
-        self.parked_bytes = 0;
+        (self.parked_bytes, self.speed) = (0, Speed::Fast);
         let mut lost = Vec::new();
         for unacked in self.session.end() {
             if let OnAck::Published(tally) = unacked.on_ack {
@@ -357,42 +366,42 @@ impl PeerState {
         matches!(self.standing, Standing::Alive | Standing::Unknown(_))
     }
 
-    /// Whether no published message waits for the link.
-    pub(crate) fn has_nothing_outgoing(&self) -> bool {
-        self.outgoing.is_empty()
+    /// Whether the link to it is too slow for its messages.
+    pub(crate) fn is_slow(&self) -> bool {
+        matches!(self.speed, Speed::Slow(_) | Speed::Certain)
     }
 
-    /// Queues messages for the link, in the same batch as neighbours from the same buffer
-    /// (`chunk`).
+    /// Queues messages for the link, in the same batch as neighbours from the same buffer.
     pub(crate) fn add(
         &mut self,
-        flight: Option<&Rc<Flight>>,
-        origin: Instance,
-        header: Header,
-        (chunk, ranges): (&Bytes, &[Range<usize>]),
+        mut addition: Addition<'_>,
+        messages: (&Bytes, &[Range<usize>]),
         may_park: bool,
     ) {
+        let (header, is_droppable) = (addition.header, addition.lane.is_some());
         self.messages += u64::from(header.messages);
         self.bytes += u64::from(header.length);
-        let parked = may_park && flight.is_some();
-        let tally = Tally {
-            parked,
+        let parked = may_park && addition.flight.is_some() && !is_droppable;
+        addition.tally = Tally {
+            parked: parked || is_droppable,
             excused: parked && self.standing == Standing::Dead,
+            is_droppable,
             ..Tally::default()
         };
         self.parked_bytes += if parked { header.length as usize } else { 0 };
-        self.outgoing
-            .add(flight, tally, (origin, header), (chunk, ranges));
+        // The nodes of a named client compare positions in the order of all publishers.
+        let has_named_clients = || {
+            let mut later = self
+                .prefixes
+                .range::<[u8], _>((Included(CLIENT), Unbounded));
+            later.next().is_some_and(|it| it.starts_with(CLIENT))
+        };
+        self.outgoing.add(addition, messages, has_named_clients);
     }
 
     /// Ends the open range of the last batch.
     pub(crate) fn close_batch(&mut self, chunk: &Bytes) {
         self.outgoing.close_batch(chunk);
-    }
-
-    /// The next batch for the link, or a part of it.
-    pub(crate) fn take_batch(&mut self) -> Option<(Message, OnAck)> {
-        self.outgoing.take()
     }
 
     /// Published messages that it has not acked.

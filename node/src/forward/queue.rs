@@ -117,6 +117,24 @@ impl Queue {
         pushed
     }
 
+    /// Another node has dropped this many messages of a lane.
+    pub(super) fn note_gap(
+        &mut self,
+        messages: u64,
+        (lane, config): (LaneId, QueueConfig),
+        reports_drops: bool,
+        now: Time,
+    ) {
+        let (push, index) = (
+            self.next_push(reports_drops, now),
+            self.index_of(lane, config),
+        );
+        let lane = &mut self.lanes[index];
+        let before = lane.len();
+        lane.refuse((messages, 0), push);
+        (self.next, self.len) = (self.next + 1, self.len - before + lane.len());
+    }
+
     /// Queues a value that the subscriber has missed.
     pub(crate) fn refill(&mut self, held: &Held, now: Time) {
         let push = self.next_push(false, now);

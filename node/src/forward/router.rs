@@ -16,13 +16,13 @@ use super::owner::Owner;
 use super::queries::Queries;
 use super::queue::Segment;
 use super::receiver::Receiver;
-use super::refresh;
 use super::room::make_room;
 use super::standby::{self, Standby};
 use super::subscriptions::Subscriptions;
 use super::system::{self, EVENT_TOPIC};
 use super::topology::{Ring, Topology};
 use super::{ClientId, DropReason, Instance, Receipt, SubscribeError, Time};
+use super::{refresh, slow_links};
 use crate::config::{QueueConfig, QueueRule, TopicRule};
 use crate::output::Output;
 use crate::zmtp::frames::Span;
@@ -70,6 +70,7 @@ impl Router {
     pub fn handle_queue_rules(&mut self, queue: QueueConfig, rules: &[QueueRule], now: Time) {
         let context = self.context.at(now);
         context.clients.set_rules(queue, rules);
+        context.peers.iter_mut().for_each(|it| it.told.repeat());
         self.receiver.blocked.handle_rules(context);
         make_room(context);
         self.propagate();
@@ -127,6 +128,7 @@ impl Router {
         context.outputs.extend(changes);
         in_flight.acked.give_up_late(context);
         members.check_sessions(context, in_flight);
+        slow_links::handle_tick(context, in_flight);
         if must_greet {
             members
                 .joining
@@ -209,15 +211,33 @@ impl Router {
         self.context.clients.open(client);
     }
 
+    pub(crate) fn slow_links(&mut self) -> &mut slow_links::SlowLinks {
+        &mut self.context.slow_links
+    }
+
+    /// A client's acks are estimated, and come late.
+    pub(crate) fn handle_late_acks(&mut self, client: ClientId) {
+        if let Some(client) = self.context.clients.get_mut(client) {
+            client.acks_late = true;
+        }
+    }
+
+    /// A client is restricted by the rule with this name, or no longer.
+    pub(crate) fn handle_share(&mut self, client: ClientId, name: Option<&str>) {
+        if let Some(client) = self.context.clients.get_mut(client) {
+            client.share = name.map(Box::from);
+        }
+    }
+
     /// A client has disconnected. Its published messages are still delivered.
     pub fn handle_client_closed(&mut self, client: ClientId, now: Time) {
         let context = self.context.at(now);
+        context.slow_links.set_lossy(client, false);
         context.catching_up.forget(client);
         context.refresh.forget(client);
         self.standby.close(context, &mut self.subscriptions, client);
         self.receiver.release(context, client);
-        let prefixes = context.clients.close(client, &mut context.stats);
-        self.subscriptions.handle_closed(context, client, prefixes);
+        self.subscriptions.handle_closed(context, client);
         self.origin.in_flight.acked.forget(client);
         let blocked = &mut self.receiver.blocked;
         blocked.unblock(context, |(full, _)| *full == client);

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 
 use super::clients::LAST_CLIENT;
 use super::lane::LaneId;
+use super::pace::Policy;
 use super::prefixes::PrefixIndex;
 use crate::config::{QueueConfig, QueueRule};
 
@@ -59,6 +60,17 @@ impl Rules {
     /// The prefix of a lane's rule.
     pub(crate) fn prefix(&self, lane: LaneId) -> &[u8] {
         &self.slots[lane.0 as usize].prefix
+    }
+
+    /// The rules in force, for other nodes.
+    pub(super) fn policies(&self) -> Vec<Policy> {
+        let rules = self.slots.iter().filter(|it| it.state == State::InForce);
+        let policy = |rule: &Rule| Policy {
+            prefix: rule.prefix.to_vec(),
+            bytes: rule.config.bytes as u64,
+            when_full: rule.config.policy,
+        };
+        rules.map(policy).collect()
     }
 
     /// The rule with the longest prefix, of all rules that match a topic.

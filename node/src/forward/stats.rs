@@ -24,6 +24,8 @@ pub enum DropReason {
     Reserved,
     /// The message was larger than the limit, or had too many frames.
     OverLimit,
+    /// The backlog for a node behind a slow link was full.
+    SlowLink,
 }
 
 /// The node on a message's way that dropped it.
@@ -50,7 +52,7 @@ impl DropStage {
 
 impl DropReason {
     /// Every reason with its name in metrics.
-    pub const ALL: [(&'static str, Self); 8] = [
+    pub const ALL: [(&'static str, Self); 9] = [
         ("queue_full", Self::QueueFull),
         ("queue_oldest", Self::QueueOldest),
         ("subscriber_gone", Self::SubscriberGone),
@@ -59,6 +61,7 @@ impl DropReason {
         ("interest_unknown", Self::InterestUnknown),
         ("reserved", Self::Reserved),
         ("over_limit", Self::OverLimit),
+        ("slow_link", Self::SlowLink),
     ];
 
     /// Its name in metrics.
@@ -70,7 +73,9 @@ impl DropReason {
     pub fn stage(self) -> DropStage {
         match self {
             Self::Reserved | Self::OverLimit => DropStage::Origin,
-            Self::Unreachable | Self::PassedOver | Self::InterestUnknown => DropStage::Owner,
+            Self::Unreachable | Self::PassedOver | Self::InterestUnknown | Self::SlowLink => {
+                DropStage::Owner
+            }
             Self::QueueFull | Self::QueueOldest | Self::SubscriberGone => DropStage::Subscriber,
         }
     }

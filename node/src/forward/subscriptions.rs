@@ -129,7 +129,10 @@ impl Subscriptions {
 
     /// Whether the limits allow a client to subscribe to this prefix, or it already does.
     fn has_room_for(&self, context: &mut Context, client: ClientId, prefix: &[u8]) -> bool {
-        let node = self.interest.bytes() + prefix.len() <= NODE_PREFIX_BYTES;
+        let free = NODE_PREFIX_BYTES.checked_sub(self.interest.bytes() + prefix.len());
+        // A restricted client takes no more than it leaves to others.
+        let is_fair = |free| free >= NODE_PREFIX_BYTES / 2 || share_of(context, client) <= free;
+        let node = free.is_some_and(is_fair);
         let limits = context.limits;
         context.clients.get_mut(client).is_none_or(|state| {
             let bytes = state.prefix_bytes + prefix.len();
@@ -174,14 +177,13 @@ impl Subscriptions {
 
     /// A connection has ended. A group member may return soon, so its subscription stays for a
     /// while and the group misses nothing.
-    pub(super) fn handle_closed(
-        &mut self,
-        context: &mut Context,
-        client: ClientId,
-        prefixes: Vec<Vec<u8>>,
-    ) {
-        for prefix in prefixes {
-            if prefix.starts_with(GROUP) && self.absent.len() < MOST_ABSENT {
+    pub(super) fn handle_closed(&mut self, context: &mut Context, client: ClientId) {
+        let most = match context.clients.get_mut(client) {
+            Some(state) if state.share.is_some() => MOST_ABSENT / 2,
+            _ => MOST_ABSENT,
+        };
+        for prefix in context.clients.close(client, &mut context.stats) {
+            if prefix.starts_with(GROUP) && self.absent.len() < most {
                 self.absent.push_back((context.now + ABSENCE, prefix));
             } else {
                 self.release(context, &prefix);
@@ -284,4 +286,16 @@ impl Subscriptions {
             context.notify_client(client, system::ready(&prefix));
         }
     }
+}
+
+/// The bytes of the prefixes of all connections of a restricted client; 0 for other clients.
+fn share_of(context: &Context, client: ClientId) -> usize {
+    let clients = &context.clients.clients;
+    let Some(name) = clients.get(&client).and_then(|it| it.share.as_ref()) else {
+        return 0;
+    };
+    let own = clients
+        .values()
+        .filter(|it| it.share.as_ref() == Some(name));
+    own.map(|it| it.prefix_bytes).sum()
 }

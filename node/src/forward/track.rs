@@ -94,8 +94,9 @@ impl Track {
     }
 
     /// Whether messages may be written now. `first` is the position of the queue's first entry.
-    pub(crate) fn may_write(&self, first: Option<u64>) -> bool {
-        (self.is_active || self.is_only_here(first)) && self.sent_bytes < WINDOW_BYTES
+    pub(crate) fn may_write(&self, first: Option<u64>, acks_late: bool) -> bool {
+        let has_room = acks_late || self.sent_bytes < WINDOW_BYTES;
+        (self.is_active || self.is_only_here(first)) && has_room
     }
 
     /// Whether no other node has the queue's first entry, at this position.
@@ -366,16 +367,16 @@ mod tests {
     #[test]
     fn a_node_sends_only_a_little_ahead_of_the_acks() {
         let mut track = Track::new(b"$client.a");
-        assert!(!track.may_write(None));
+        assert!(!track.may_write(None, false));
         track.is_active = true;
         let mut number = 0;
-        while track.may_write(None) {
+        while track.may_write(None, false) {
             number += 1;
             track.send(number, number, segment(1000), NOW);
         }
         assert!(number as usize <= WINDOW_BYTES / segment(1000).bytes.len() + 1);
         track.handle_acked(1, NOW);
-        assert!(track.may_write(None));
+        assert!(track.may_write(None, false));
     }
 
     #[test]

@@ -361,6 +361,7 @@ impl Driver {
             view_hash: self.machine.view_hash(),
             joined: self.joined,
             stats: self.machine.stats(),
+            silent_seeds: self.machine.silent_seeds(),
         };
         self.publish.send_replace(Arc::new(membership));
     }

@@ -44,8 +44,8 @@ const MAX_CONNECTIONS: usize = 4096;
 /// oldest of them is closed, so that strangers leave room for members.
 const MAX_UNPROVEN: usize = 1024;
 
-/// How long a handshake may take.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a handshake may take: several round trips of 2 s.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a connection may take to send its first readable packet. Members only connect when they
 /// have one to send.

@@ -12,8 +12,8 @@ use super::commands::{Command, GossipCommands};
 
 /// How many lookups may wait. Further ones are dropped and requested again later.
 const QUESTIONS: usize = 64;
-/// A refusal comes within a round trip.
-const CHECK_TIMEOUT: Duration = Duration::from_millis(200);
+/// A refusal comes within a round trip. Windows tries again for two seconds before it reports one.
+pub(super) const REFUSAL: Duration = Duration::from_millis(if cfg!(windows) { 2500 } else { 200 });
 /// How many addresses of one name are used.
 const MAX_ADDRESSES: usize = 16;
 
@@ -84,7 +84,7 @@ fn resolve_all(asked: &Receiver<String>, answers: &GossipCommands) {
 
 fn check_all(asked: &Receiver<(String, SocketAddr)>, answers: &GossipCommands) {
     for (address, to) in asked {
-        let result = TcpStream::connect_timeout(&to, CHECK_TIMEOUT);
+        let result = TcpStream::connect_timeout(&to, REFUSAL);
         let refused = result.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused);
         answers.send(Command::Checked { address, refused });
     }

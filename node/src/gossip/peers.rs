@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use zmq::Context;
 
-use super::lookup::Lookup;
+use super::lookup::{Lookup, REFUSAL};
 use super::socket::{Dealer, Noticed};
 use crate::metrics::Metrics;
 use crate::shortage;
@@ -20,16 +20,17 @@ const MAX_PEERS: usize = 128;
 /// How many packets may wait until a connection is open, and for how long they are useful.
 const MAX_WAITING: usize = 64;
 const WORTH_SENDING: Duration = Duration::from_secs(1);
-/// When an idle connection is closed, and when that of a dead member is.
+/// When an idle connection is closed, and when one without a live member is. That must outlast the
+/// pause between two requests of a joining node.
 const IDLE: Duration = Duration::from_secs(120);
-const IDLE_GONE: Duration = Duration::from_secs(5);
+const IDLE_GONE: Duration = Duration::from_secs(12);
 /// How often idle connections are closed.
 const SWEEP: Duration = Duration::from_secs(5);
 /// The pause before a name is looked up again grows by the first time with each failed attempt, up
 /// to the second.
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
 /// An attempt that fails sooner was refused rather than unanswered.
-const QUICK_FAILURE: Duration = Duration::from_millis(500);
+const QUICK_FAILURE: Duration = REFUSAL.saturating_add(Duration::from_millis(300));
 
 /// One destination.
 struct Peer {
@@ -99,7 +100,8 @@ impl Peers {
             return;
         };
         let turn = peer.failures.checked_rem(addresses.len());
-        let to = turn.and_then(|turn| addresses.get(turn)).copied();
+        // While DNS is down, the last address is probably still right.
+        let to = turn.map(|turn| addresses[turn]).or(peer.to);
         let dealer = to.and_then(|to| self.open(to));
         let Some(peer) = self.peers.get_mut(name) else {
             return;

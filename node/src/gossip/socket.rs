@@ -8,9 +8,10 @@ use zmq::{Context, Error, Socket};
 /// How many packets may wait for one connection. A packet that finds the queue full is dropped,
 /// because the next one replaces it.
 const QUEUE: i32 = 64;
-/// How long a connection attempt, and a handshake, may take, in milliseconds.
-const CONNECT_MS: i32 = 1000;
-const HANDSHAKE_MS: i32 = 2000;
+/// How long a connection attempt, and a handshake, may take, in milliseconds. A round trip can take
+/// 2 s, and Windows needs as long to report a refusal.
+const CONNECT_MS: i32 = 3000;
+const HANDSHAKE_MS: i32 = 10_000;
 /// The first and the longest pause between attempts to reconnect, in milliseconds.
 const RECONNECT_MS: (i32, i32) = (100, 1000);
 /// Peers only send commands back, which are short.

@@ -22,6 +22,8 @@ fn settings(name: &str, seeds: &[&str]) -> Settings {
         port: 0,
         host: "127.0.0.1".into(),
         seeds: seeds.iter().map(|seed| (*seed).to_owned()).collect(),
+        advertised_port: None,
+        join_timeout: Duration::from_secs(2),
         weight: 1,
         versions: (1, 1),
         zone: String::new(),

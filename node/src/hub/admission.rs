@@ -37,6 +37,16 @@ impl Hub {
         }
     }
 
+    /// Refuses a restricted client that has as many connections as are still free.
+    pub(crate) fn over_share(&self, key: Option<&PublicKey>) -> Option<CloseReason> {
+        let (rule, clients) = (self.guards.borrow().rule(key)?, self.clients.borrow());
+        let free = self.limits.max_connections.saturating_sub(clients.len());
+        let rules = clients.values().filter_map(|it| it.rule.as_ref());
+        let mut own = rules.filter(|it| it.name == rule.name);
+        let is_over = clients.len() >= free && own.nth(free.saturating_sub(1)).is_some();
+        is_over.then_some(CloseReason::TooManyConnections)
+    }
+
     /// Applies new settings to existing connections. Clients that are no longer accepted are
     /// disconnected. So are workers and group members whose permissions have changed: they
     /// reconnect and register again.

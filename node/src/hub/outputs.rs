@@ -47,6 +47,12 @@ impl Hub {
                 peer,
                 "a node sends no acks: messages for it are dropped until it does",
             ),
+            Output::SlowLink(peer) if self.should_log("slow link") => log_peer(
+                peer,
+                "the link to a node is too slow: its subscribers miss messages of PUB sockets. \
+                 Subscribe to less there, or make publishers wait with the policy block",
+            ),
+            Output::SlowLink(_) => {}
             Output::JoinedWithout(peer) => log_peer(
                 peer,
                 "a node has not sent its subscriptions, because there is no link from it: its \

@@ -22,8 +22,8 @@ use crate::zmtp::curve::cipher::Cipher;
 use crate::zmtp::handshake::{self, HandshakeError};
 use crate::zmtp::tunnel;
 
-/// How long a peer may take to send its hello.
-const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a peer may take to send its hello. With a key, that is four round trips of 2 s.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The maximum number of connections to the link port: two for each member of a large mesh.
 const MAX_CONNECTIONS: usize = 4096;
@@ -38,7 +38,7 @@ pub(crate) async fn listen(hub: Rc<Hub>, listener: TcpListener) {
     loop {
         let (stream, peer) = listen::accept(&listener, "links", &hub.metrics).await;
         if Rc::strong_count(&open) > MAX_CONNECTIONS {
-            hub.metrics.link_refused(CloseReason::TooManyConnections);
+            refuse_excess(&hub, peer);
             continue;
         }
         let (hub, open, unknown) = (Rc::clone(&hub), Rc::clone(&open), Rc::clone(&unknown));
@@ -61,7 +61,7 @@ async fn serve(hub: &Hub, unknown: &Pending, stream: TcpStream, peer: SocketAddr
     let opened = tokio::time::timeout(HELLO_TIMEOUT, open(hub, stream));
     let opened = match unknown.within(async { Ok(opened.await) }).await {
         Ok(opened) => opened,
-        Err(reason) => return hub.metrics.link_refused(reason),
+        Err(_) => return refuse_excess(hub, peer),
     };
     let (mut link, instance, name, key) = match opened {
         Ok(Ok(Opened::Link(link, instance, name, key))) => (link, instance, name, key),
@@ -91,6 +91,14 @@ async fn serve(hub: &Hub, unknown: &Pending, stream: TcpStream, peer: SocketAddr
     }
 }
 
+fn refuse_excess(hub: &Hub, peer: SocketAddr) {
+    let reason = CloseReason::TooManyConnections;
+    hub.metrics.link_refused(reason);
+    if hub.should_log_refusal(peer.ip(), reason) {
+        tracing::info!(%peer, reason = reason.name(), "link refused");
+    }
+}
+
 /// Counts and logs a connection that was refused, or closed because of its messages.
 fn refuse(hub: &Hub, peer: SocketAddr, error: &LinkError, reason: Option<CloseReason>) {
     let Some(reason) = reason else { return };
@@ -106,6 +114,11 @@ fn refuse(hub: &Hub, peer: SocketAddr, error: &LinkError, reason: Option<CloseRe
         _ if reason.is_ordinary() => {
             tracing::debug!(%peer, reason = name, "closed before it became a link")
         }
+        LinkError::NoHello | LinkError::Wire(_) | LinkError::Handshake(_) => {
+            let remedy = "if this is no node with a wrong key: clients connect to --port, and a \
+                          --seed is a --gossip-port";
+            tracing::info!(%peer, reason = name, %error, remedy, "link refused");
+        }
         _ => tracing::info!(%peer, reason = name, %error, "link refused"),
     }
 }
@@ -116,7 +129,7 @@ async fn serve_http(hub: &Hub, stream: TcpStream, cipher: Cipher) -> io::Result<
     let permit = permit.or_else(|_| Arc::clone(&hub.http_permits).try_acquire_owned());
     let permit = permit.map_err(|_| io::Error::other("too many connections"))?;
     let (own, other) = tunnel::pair()?;
-    let handed = hub.http.try_send((other, permit));
+    let handed = hub.http.others.try_send((other, permit));
     handed.map_err(|_| io::Error::other("too many wait for an answer"))?;
     tunnel::carry_bytes(own, stream, cipher).await
 }

@@ -1,11 +1,15 @@
 //! Keeps a link to one other node, as long as the core needs it.
 
+use std::io;
+use std::net::SocketAddr;
 use std::rc::Rc;
+use std::time::Duration;
 
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
+use tokio::time::Instant;
 
 use super::session::{Link, LinkError};
-use super::timing::{FIRST_PAUSE, LAST_PAUSE, OPEN_TIMEOUT};
+use super::timing::{CONNECT_TIMEOUT, FIRST_PAUSE, LAST_PAUSE, OPEN_TIMEOUT};
 use super::wire::Head;
 use crate::core::Input;
 use crate::events::Kind;
@@ -24,22 +28,53 @@ pub(crate) struct Target {
     pub(crate) address: String,
 }
 
+/// The round trips of handshake and hello with a key.
+const ROUND_TRIPS: u32 = 4;
+
+/// The last address at which the target has answered, so that a new link needs no DNS.
+#[derive(Debug, Default)]
+struct Route {
+    last: Option<SocketAddr>,
+    /// The last attempt has failed, so the name is looked up again.
+    is_doubted: bool,
+}
+
+impl Route {
+    async fn addresses(&mut self, name: &str) -> io::Result<Vec<SocketAddr>> {
+        let was_doubted = std::mem::replace(&mut self.is_doubted, true);
+        let look_up = async { Ok(lookup_host(name).await?.collect()) };
+        match self.last {
+            None => look_up.await,
+            Some(last) if was_doubted => within(OPEN_TIMEOUT, look_up).await.or(Ok(vec![last])),
+            Some(last) => Ok(vec![last]),
+        }
+    }
+}
+
+async fn within<T, E: From<io::Error>>(
+    limit: Duration,
+    step: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
+    let late = |_| Err(io::Error::from(io::ErrorKind::TimedOut).into());
+    tokio::time::timeout(limit, step).await.unwrap_or_else(late)
+}
+
 /// Dials, and dials again whenever the link ends.
 pub(crate) async fn dial(hub: Rc<Hub>, target: Target) {
     let mut pause = FIRST_PAUSE;
     let mut is_logged = false;
     let mut plain = false;
+    let mut route = Route::default();
     loop {
         let keys = hub.guards.borrow().next_keys(&mut plain);
         let key = keys.as_ref().map(|keys| keys.own.public);
-        let opened = open(&hub, &target, keys);
-        let error = match tokio::time::timeout(OPEN_TIMEOUT, opened).await {
-            Ok(Ok(link)) => {
+        let error = match open(&hub, &target, &mut route, keys).await {
+            Ok(link) => {
                 (pause, is_logged, plain) = (FIRST_PAUSE, false, false);
+                route.is_doubted = false;
                 carry(&hub, &target, link, key).await
             }
-            Ok(Err(error)) => error,
-            Err(_) => LinkError::Io(std::io::ErrorKind::TimedOut.into()),
+            Err(error) => error,
         };
         report_to_gossip(&hub, &target, &error);
         if let LinkError::Io(error) = &error
@@ -77,10 +112,31 @@ fn report_to_gossip(hub: &Hub, target: &Target, error: &LinkError) {
 async fn open<'a>(
     hub: &'a Hub,
     target: &Target,
+    route: &mut Route,
     keys: Option<Keys>,
 ) -> Result<Link<'a>, LinkError> {
-    let mut stream = TcpStream::connect(&target.address).await?;
-    stream.set_nodelay(true)?;
+    let addresses = route.addresses(&target.address).await?;
+    let start = Instant::now();
+    // A node speaks first, so this measures the way to it, also through a proxy.
+    let connect = async {
+        let stream = TcpStream::connect(&addresses[..]).await?;
+        stream.set_nodelay(true)?;
+        stream.readable().await.map(|()| stream)
+    };
+    let stream = within(CONNECT_TIMEOUT, connect).await?;
+    let address = stream.peer_addr().ok();
+    let limit = OPEN_TIMEOUT + start.elapsed() * ROUND_TRIPS;
+    let link = within(limit, shake_hands(hub, target, stream, keys)).await?;
+    route.last = address;
+    Ok(link)
+}
+
+async fn shake_hands<'a>(
+    hub: &'a Hub,
+    target: &Target,
+    mut stream: TcpStream,
+    keys: Option<Keys>,
+) -> Result<Link<'a>, LinkError> {
     let (_, cipher) = handshake::connect(&mut stream, "DEALER", keys).await?;
     let mut link = Link::new(hub, stream, cipher);
     // The peer's hello may arrive together with further messages.

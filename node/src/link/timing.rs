@@ -13,7 +13,10 @@ pub const SILENCE: Duration = Duration::from_secs(4);
 /// budgets wait for them.
 pub const REPLY_DELAY: Duration = Duration::from_millis(1);
 
-/// The maximum time for connecting, handshake and hello together.
+/// The maximum time until the first byte of the peer arrives: two round trips of 2 s.
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The maximum time for handshake and hello, in addition to their round trips.
 pub const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The pause before the second attempt. It is short, because most failures end at once.

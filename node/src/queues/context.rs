@@ -10,6 +10,7 @@ use super::{Limits, Message, Output, older};
 use crate::config::WorkQueueRule;
 use crate::forward::{Instance, Ring, Time};
 use crate::mesh::Mesh;
+use crate::scope::Shares;
 
 /// How often the queues are checked.
 const TICK: Time = Time::from_millis(100);
@@ -35,6 +36,7 @@ pub(super) struct Context {
     pub(super) mesh: Mesh,
     rules: HashMap<Bytes, WorkQueueRule>,
     default_rule: WorkQueueRule,
+    pub(super) shares: Shares,
     /// The rings before this one, and when each was replaced.
     former_rings: VecDeque<(Arc<Ring>, Time)>,
     /// The last queue that was looked up, and its owner.
@@ -61,6 +63,7 @@ impl Context {
             mesh: Mesh::new(me),
             rules: HashMap::new(),
             default_rule: WorkQueueRule::named(""),
+            shares: Shares::default(),
             former_rings: VecDeque::new(),
             last_owner: None,
             messages: BTreeMap::new(),

@@ -35,6 +35,8 @@ pub(super) struct QueueOwner {
     pub(super) free_bytes: usize,
     /// Queues that were refused, and the nodes that have tasks or workers for them.
     pub(super) refused: BTreeMap<Bytes, BTreeSet<Instance>>,
+    /// How many queues belong to the share of each restricted client.
+    pub(super) shared: Vec<usize>,
     /// Counts of queues that are no longer here.
     pub(super) past: Counts,
     /// When this node was last cut off from another one.
@@ -52,6 +54,7 @@ impl QueueOwner {
             last_moved: 0,
             free_bytes: limits.all_bytes,
             refused: BTreeMap::new(),
+            shared: Vec::new(),
             past: Counts::default(),
             split_at: None,
             turn: 0,

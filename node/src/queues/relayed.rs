@@ -6,6 +6,7 @@
 //! is, it asks all nodes, and the right one answers.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::sync::Arc;
 
 use bincode::{Decode, Encode};
 use bytes::Bytes;
@@ -14,6 +15,7 @@ use super::{Context, Message, Output, TaskId, Workers};
 use crate::forward::groups::GROUP;
 use crate::forward::{ClientId, Instance};
 use crate::output::Inner;
+use crate::scope::Scope;
 use crate::siblings::WorkerId;
 
 /// A worker's command, relayed from the node that received it to the node that it concerns.
@@ -44,6 +46,24 @@ pub enum Relayed {
         #[bincode(with_serde)]
         queue: Bytes,
     },
+    /// Like [`Relayed::Ended`], from a restricted client.
+    EndedWithin {
+        /// The queues whose tasks it may finish.
+        scope: Arc<Scope>,
+        /// As there.
+        at: WorkerId,
+        /// As there.
+        worker: Option<ClientId>,
+        /// As there.
+        tasks: Vec<(Named, Outcome)>,
+    },
+}
+
+/// The connection over which a worker has reported tasks, and the queues that it has the right for.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Reporter {
+    pub(super) at: WorkerId,
+    pub(super) scope: Option<Arc<Scope>>,
 }
 
 /// The outcome of a task.
@@ -73,7 +93,7 @@ const MAX_WAITING: usize = 100_000;
 const MAX_REPEATED: usize = 4096;
 
 /// The receiving node, and the connections in [`Relayed::Ended`].
-type Key = (Instance, WorkerId, Option<ClientId>);
+type Key = (Instance, Reporter, Option<ClientId>);
 
 /// Outcomes of tasks that other nodes have given to sockets with a connection here.
 #[derive(Debug, Default)]
@@ -82,7 +102,7 @@ pub(super) struct Relay {
     /// The number of all waiting outcomes.
     count: usize,
     /// The last tasks that were done, each with the connection over which it was named.
-    done: VecDeque<(WorkerId, Named)>,
+    done: VecDeque<(Reporter, Named)>,
 }
 
 impl Relay {
@@ -92,40 +112,51 @@ impl Relay {
 
     fn send(&mut self, context: &mut Context, key: Key, tasks: Vec<(Named, Outcome)>) {
         let count = tasks.len().min(MAX_WAITING.saturating_sub(self.count));
+        context.wake_link(key.0);
         if count > 0 {
             self.count += count;
             let waiting = self.waiting.entry(key).or_default();
             waiting.extend(tasks.into_iter().take(count));
         }
-        context.wake_link(key.0);
     }
 
-    fn send_to_all(&mut self, context: &mut Context, at: WorkerId, tasks: &[(Named, Outcome)]) {
-        let others = context.mesh.live().iter().filter(|node| **node != at.0);
+    fn send_to_all(&mut self, context: &mut Context, by: &Reporter, tasks: &[(Named, Outcome)]) {
+        let others = context.mesh.live().iter().filter(|node| **node != by.at.0);
         let mut others: Vec<Instance> = others.copied().collect();
         others.sort_unstable();
         for node in others {
-            self.send(context, (node, at, None), tasks.to_vec());
+            self.send(context, (node, by.clone(), None), tasks.to_vec());
         }
     }
 
     /// Reports the last tasks again.
     pub(super) fn handle_link_up(&mut self, context: &mut Context, peer: Instance) {
-        for (at, task) in self.done.clone() {
-            if at.0 != peer {
-                self.send(context, (peer, at, None), vec![(task, Outcome::Done)]);
+        for (by, task) in self.done.clone() {
+            if by.at.0 != peer {
+                self.send(context, (peer, by, None), vec![(task, Outcome::Done)]);
             }
         }
     }
 
-    pub(super) fn take_message(&mut self, to: Instance) -> Option<Message> {
-        let first = (to, (Instance(0), ClientId(0)), None);
+    pub(super) fn take_message(&mut self, context: &Context, to: Instance) -> Option<Message> {
+        let (at, scope) = ((Instance(0), ClientId(0)), None);
+        let first = (to, Reporter { at, scope }, None);
         let (key, _) = self.waiting.range(first..).next()?;
-        let key = (key.0 == to).then_some(*key)?;
+        let key = (key.0 == to).then(|| key.clone())?;
         let tasks = self.waiting.remove(&key)?;
         self.count -= tasks.len();
-        let (_, at, worker) = key;
-        Some(Message::Relayed(Relayed::Ended { at, worker, tasks }))
+        let (_, Reporter { at, scope }, worker) = key;
+        // An older node cannot check the scope.
+        let relayed = match scope.filter(|_| context.mesh.merges(to)) {
+            None => Relayed::Ended { at, worker, tasks },
+            Some(scope) => Relayed::EndedWithin {
+                scope,
+                at,
+                worker,
+                tasks,
+            },
+        };
+        Some(Message::Relayed(relayed))
     }
 
     /// Drops outcomes for nodes that have gone.
@@ -136,12 +167,12 @@ impl Relay {
 
     /// Remembers finished tasks. Failed ones are not remembered, because the worker may get them
     /// again.
-    fn note(&mut self, at: WorkerId, (task, outcome): &(Named, Outcome)) {
+    fn note(&mut self, by: &Reporter, (task, outcome): &(Named, Outcome)) {
         if *outcome == Outcome::Done {
             if self.done.len() >= MAX_REPEATED {
                 self.done.pop_front();
             }
-            self.done.push_back((at, *task));
+            self.done.push_back((by.clone(), *task));
         }
     }
 }
@@ -155,7 +186,18 @@ impl Workers {
         relayed: Relayed,
     ) {
         match relayed {
-            Relayed::Ended { at, worker, tasks } => self.end_relayed(context, at, worker, tasks),
+            Relayed::Ended { at, worker, tasks } => {
+                self.end_relayed(context, &Reporter { at, scope: None }, worker, tasks);
+            }
+            Relayed::EndedWithin {
+                scope,
+                at,
+                worker,
+                tasks,
+            } => {
+                let scope = Some(scope);
+                self.end_relayed(context, &Reporter { at, scope }, worker, tasks);
+            }
             Relayed::Sibling { client, sibling } => self.note_sibling(client, (from, sibling)),
             Relayed::Unwork { worker, queue } => {
                 if self.unwork_here(context, worker, &queue) && queue.starts_with(GROUP) {
@@ -171,24 +213,24 @@ impl Workers {
     pub(super) fn end_elsewhere(
         &mut self,
         context: &mut Context,
-        client: ClientId,
+        by: Reporter,
         task: Named,
         outcome: Outcome,
     ) {
-        let (at, ended) = ((context.me, client), (task, outcome));
-        self.relay.note(at, &ended);
+        let (client, ended) = (by.at.1, (task, outcome));
+        self.relay.note(&by, &ended);
         // This may be the client's first command.
         let worker = self.clients.entry(client).or_default();
         let sibling = worker.siblings.last();
         if let Some((node, worker)) = sibling.filter(|(node, _)| context.mesh.live().contains(node))
         {
             self.relay
-                .send(context, (node, at, Some(worker)), vec![ended]);
+                .send(context, (node, by, Some(worker)), vec![ended]);
         } else if let Some(holder) = self.holder(task) {
             // A socket may have two connections to one node, through different names of the host.
             self.end(context, holder, task.id, &ended.1);
         } else {
-            self.relay.send_to_all(context, at, &[ended]);
+            self.relay.send_to_all(context, &by, &[ended]);
         }
     }
 
@@ -196,11 +238,20 @@ impl Workers {
     fn end_relayed(
         &mut self,
         context: &mut Context,
-        at: WorkerId,
+        by: &Reporter,
         worker: Option<ClientId>,
         mut tasks: Vec<(Named, Outcome)>,
     ) {
-        let mut found = None;
+        if let Some(scope) = &by.scope {
+            let workers = || self.clients.values();
+            let queue_of = |id| {
+                workers()
+                    .find_map(|it| it.in_flight.get(&id))
+                    .map(|it| &it.queue)
+            };
+            tasks.retain(|(task, _)| queue_of(task.id).is_none_or(|it| scope.allows(it)));
+        }
+        let (at, mut found) = (by.at, None);
         tasks.retain(|(task, outcome)| {
             if worker.is_some_and(|it| self.end(context, it, task.id, outcome)) {
                 return false;
@@ -217,8 +268,8 @@ impl Workers {
         }
         if worker.is_some() && !tasks.is_empty() {
             // The worker has a third connection.
-            tasks.iter().for_each(|ended| self.relay.note(at, ended));
-            self.relay.send_to_all(context, at, &tasks);
+            tasks.iter().for_each(|ended| self.relay.note(by, ended));
+            self.relay.send_to_all(context, by, &tasks);
         }
     }
 

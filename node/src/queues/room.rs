@@ -51,6 +51,10 @@ impl QueueOwner {
     /// Counts the free bytes, and removes dead letters if there are too many.
     pub(super) fn check_room(&mut self, context: &mut Context) {
         let limits = context.limits;
+        let mut shared = vec![0; self.shared.len()];
+        let shares = self.active().filter_map(|it| context.shares.find(&it.name));
+        shares.for_each(|share| shared[share] += 1);
+        self.shared = shared;
         let stores = self.queues.values().map(|owned| &owned.copy.store);
         let open: usize = stores.clone().map(|it| it.open().1).sum();
         let dead: usize = stores.clone().map(Store::dead_bytes).sum();
@@ -66,7 +70,13 @@ impl QueueOwner {
     /// Whether the node accepts this queue. If not, it asks the sender again when there is room for
     /// another queue.
     pub(super) fn accepts(&mut self, context: &mut Context, queue: &Bytes, from: Instance) -> bool {
-        if self.len() < context.limits.queues || self.get(queue).is_some() {
+        if self.get(queue).is_some() {
+            return true;
+        }
+        if self.has_slot(context, queue) {
+            if let Some(share) = context.shares.find(queue) {
+                self.shared[share] += 1;
+            }
             return true;
         }
         let refused = &mut self.refused;
@@ -82,14 +92,21 @@ impl QueueOwner {
         false
     }
 
+    /// Whether there is room for another queue. The names of a restricted client take no more slots
+    /// than they leave to others.
+    fn has_slot(&self, context: &Context, queue: &[u8]) -> bool {
+        let share = context.shares.find(queue);
+        let taken = share.map_or(0, |share| self.shared[share]);
+        taken < context.limits.queues.saturating_sub(self.len())
+    }
+
     /// Asks for refused queues again, as far as there is room now.
     pub(super) fn ask_refused(&mut self, context: &mut Context) {
         let mut asked = BTreeSet::new();
-        for _ in self.len()..context.limits.queues {
-            let Some((queue, nodes)) = self.refused.pop_first() else {
-                break;
-            };
-            for node in nodes {
+        let due = self.refused.keys().filter(|it| self.has_slot(context, it));
+        let free = context.limits.queues.saturating_sub(self.len());
+        for queue in due.take(free).cloned().collect::<Vec<Bytes>>() {
+            for node in self.refused.remove(&queue).unwrap_or_default() {
                 let queue = queue.clone();
                 context.send(node, Message::PushAgain { queue });
                 asked.insert(node);

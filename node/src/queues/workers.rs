@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::message::{Carried, FailureKind, Outcome, Registration, TaskId};
-use super::relayed::Relay;
+use super::relayed::{Relay, Reporter};
 use super::worker::{InFlight, Worker};
 use super::{Context, Message, Output};
 use crate::forward::{ClientId, Instance};
@@ -54,7 +54,7 @@ impl Workers {
         if let Some(key) = self.next_done(to) {
             return self.take_done(context, key);
         }
-        if let Some(message) = self.relay.take_message(to) {
+        if let Some(message) = self.relay.take_message(context, to) {
             return Some(message);
         }
         let first = (to, Bytes::new(), ClientId(0));
@@ -162,13 +162,14 @@ impl Workers {
     pub(super) fn end_named(
         &mut self,
         context: &mut Context,
-        client: ClientId,
+        reporter: Reporter,
         id: &[u8],
         outcome: Outcome,
     ) {
+        let client = reporter.at.1;
         if let Some(task) = TaskId::parse_named(id) {
             if !self.end(context, client, task.id, &outcome) {
-                self.end_elsewhere(context, client, task, outcome);
+                self.end_elsewhere(context, reporter, task, outcome);
             }
         } else if id != b"$zmesh.error" {
             // A worker may mistake an error for a task. This gets no answer, to avoid a loop.

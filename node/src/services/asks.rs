@@ -5,7 +5,9 @@ mod breaker;
 mod retries;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, BinaryHeap, HashMap};
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
@@ -20,7 +22,9 @@ use super::management;
 use super::reply::{Form, Reply};
 use super::verbs::Request;
 use super::{Code, Message, Output, Patience, RequestId, Step};
+use crate::config::ClientRule;
 use crate::forward::{ClientId, Instance, Time, Times, compact};
+use crate::scope::Scope;
 use crate::shrink::Shrink;
 
 /// How many deadlines of finished requests may remain, in addition to the number of open requests.
@@ -50,6 +54,8 @@ pub(super) struct Ask {
     sent: Time,
     /// The node of the worker that has it.
     worker: Option<Instance>,
+    /// The rule of its client, if that is restricted.
+    rule: Option<Arc<ClientRule>>,
 }
 
 /// All requests of this node's clients.
@@ -62,6 +68,8 @@ pub(super) struct Asks {
     last: u64,
     /// Bytes of the bodies that are kept for retries.
     kept: usize,
+    /// The open requests of restricted clients, by their names and services.
+    shares: BTreeMap<(String, Bytes), u32>,
     pub(super) breakers: Breakers,
     pub(super) retries: Retries,
     /// The node is disconnecting its clients, and refuses new requests.
@@ -90,6 +98,7 @@ impl Asks {
         self.last += 1;
         let number = self.last;
         let asking = context.clients.get_mut(&client);
+        let restricted = asking.as_ref().and_then(|it| it.rule.clone());
         let in_flight = asking.map_or(0, |it| it.begin(&reply.address));
         let is_over = !reply.address.is_empty() && in_flight > context.limits.proxied_in_flight;
         let rule = context.rule(&service);
@@ -114,12 +123,23 @@ impl Asks {
             owner: None,
             sent: context.now,
             worker: None,
+            rule: restricted,
         };
+        let is_greedy = ask.rule.as_ref().is_some_and(|it| {
+            let open = self
+                .shares
+                .entry((it.name.clone(), service.clone()))
+                .or_default();
+            *open += 1;
+            // Half of the service's limit stays for other clients.
+            *open > rule.in_flight.div_ceil(2)
+        });
         self.open.insert(number, ask);
         self.deadlines.push(Reverse((until, number)));
-        let refused = match is_over {
-            true => Some("this socket has too many requests that wait: ask later".into()),
-            false => self.refusal(context, number, &service),
+        let refused = match (is_over, is_greedy) {
+            (true, _) => Some("this socket has too many requests that wait: ask later".into()),
+            (_, true) => Some("this client has used its share of in-flight: ask later".into()),
+            _ => self.refusal(context, number, &service),
         };
         match refused {
             Some(text) => self.end(context, number, Err((Code::Busy, text))),
@@ -235,7 +255,7 @@ impl Asks {
             return;
         };
         self.open.shrink();
-        self.kept -= ask.kept.as_ref().map_or(0, Bytes::len);
+        self.release(&ask);
         self.drop_old_deadlines();
         context.end_request(ask.client, &ask.reply.address);
         let code = outcome.as_ref().err().map(|(code, _)| *code);
@@ -274,6 +294,21 @@ impl Asks {
             // A retry would repeat the part.
             self.kept -= ask.kept.take().map_or(0, |body| body.len());
             context.write(ask.client, &ask.reply.head(false), body);
+        }
+    }
+
+    /// A restricted client has answered a request. That only counts within its scope.
+    pub(super) fn answer_within(
+        &mut self,
+        context: &mut Context,
+        scope: &Scope,
+        number: u64,
+        (body, is_last): (Bytes, bool),
+    ) {
+        match self.open.get(&number) {
+            Some(ask) if !scope.allows(&ask.service) => {}
+            _ if is_last => self.end(context, number, Ok(body)),
+            _ => self.write_part(context, number, &body),
         }
     }
 
@@ -328,9 +363,24 @@ impl Asks {
     /// A client has disconnected, so its requests are dropped.
     pub(super) fn forget(&mut self, client: ClientId) {
         let gone = self.open.extract_if(|_, ask| ask.client == client);
-        let kept = gone.filter_map(|(_, ask)| ask.kept);
-        self.kept -= kept.map(|body| body.len()).sum::<usize>();
+        for (_, ask) in gone.collect::<Vec<_>>() {
+            self.release(&ask);
+        }
         self.drop_old_deadlines();
+    }
+
+    /// Frees what a request that is no longer open counted against the limits.
+    fn release(&mut self, ask: &Ask) {
+        if let Some(rule) = &ask.rule
+            && let Entry::Occupied(mut open) =
+                self.shares.entry((rule.name.clone(), ask.service.clone()))
+        {
+            *open.get_mut() -= 1;
+            if *open.get() == 0 {
+                open.remove();
+            }
+        }
+        self.kept -= ask.kept.as_ref().map_or(0, Bytes::len);
     }
 
     /// Removes deadlines of finished requests if there are too many, and those at the front.

@@ -9,6 +9,7 @@ use super::majordomo::ReadyWorker;
 use super::verbs::Sender;
 use crate::config::ClientRule;
 use crate::outbound::Outbound;
+use crate::scope::Scope;
 use crate::siblings::Siblings;
 use crate::zmtp::address::Address;
 use crate::zmtp::frames::Span;
@@ -24,6 +25,8 @@ pub(super) struct Client {
     pub(super) sender: Sender,
     /// Its permissions; `None` if everything is allowed.
     pub(super) rule: Option<Arc<ClientRule>>,
+    /// The services that it may be a worker for; `None` for all.
+    pub(super) scope: Option<Arc<Scope>>,
     /// It has sent a message.
     has_spoken: bool,
     /// Set if it is a Majordomo worker that is ready.

@@ -13,8 +13,8 @@ pub(super) use self::header::{ClientFormat, Header, Side, Version, WorkerFormat}
 use super::context::Context;
 use super::verbs::wrong_worker_name;
 use super::workers::{Answer, Workers};
-use super::{Code, Message, Relayed, RequestId};
-use crate::forward::{ClientId, Instance, Time};
+use super::{Relayed, RequestId};
+use crate::forward::{ClientId, Time};
 use crate::zmtp::frames::last_frame;
 use crate::zmtp::parts::Parts;
 
@@ -149,7 +149,8 @@ impl Majordomo {
                 // disconnected in the meantime.
                 match (id, last) {
                     (Some(id), true) => workers.finish(context, client, id, answer),
-                    (Some(id), false) => pass_part(context, id, answer),
+                    // The worker has the request until the last part.
+                    (Some(id), false) => drop(workers.send(context, client, id, answer, false)),
                     (None, _) => {}
                 }
                 let stays = match is_ready {
@@ -289,17 +290,5 @@ fn send_command(context: &mut Context, client: ClientId, format: WorkerFormat, c
     let mut frames = format.begin(command);
     if let Some(last) = frames.pop() {
         context.write(client, &frames, &last_frame(&last));
-    }
-}
-
-/// Sends a part of a reply to the requester's node.
-fn pass_part(context: &mut Context, id: RequestId, part: Answer) {
-    match part {
-        Ok(body) => {
-            let (number, body) = (id.number, body.into());
-            context.send(Instance(id.requester), Message::Part { number, body });
-        }
-        // The worker has the request until the last part.
-        Err(text) => context.fail(id, Code::WorkerLost, text),
     }
 }

@@ -1,5 +1,7 @@
 //! Messages between nodes about requests, and the error codes that requesters get.
 
+use std::sync::Arc;
+
 use bincode::de::Decoder;
 use bincode::enc::Encoder;
 use bincode::error::{DecodeError, EncodeError};
@@ -11,6 +13,7 @@ use super::links::OVERHEAD_BYTES;
 use crate::forward::{ClientId, Time, compact};
 use crate::id;
 use crate::link::wire::{Body, Frame};
+use crate::scope::Scope;
 
 /// A request id, unique in the mesh: the requester's process, and the request's number there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
@@ -195,6 +198,18 @@ pub enum Message {
     },
     /// Node → node: a worker's message that concerns another of its connections.
     Relayed(Relayed),
+    /// Like [`Message::Answer`] or [`Message::Part`], from a restricted client whose node does not
+    /// know the service of the request.
+    AnswerWithin {
+        /// The services that the client may answer for.
+        scope: Arc<Scope>,
+        /// [`RequestId::number`].
+        number: u64,
+        /// Whether it ends the reply.
+        is_last: bool,
+        /// The frames.
+        body: Body,
+    },
 }
 
 impl Message {
@@ -214,6 +229,7 @@ impl Message {
         if let Self::Ask { body, .. }
         | Self::Work { body, .. }
         | Self::Answer { body, .. }
+        | Self::AnswerWithin { body, .. }
         | Self::Part { body, .. } = &mut self
         {
             *body = compact(body).into();
@@ -227,6 +243,7 @@ impl Message {
             Self::Ask { body, .. }
             | Self::Work { body, .. }
             | Self::Answer { body, .. }
+            | Self::AnswerWithin { body, .. }
             | Self::Part { body, .. } => Some(body),
             _ => None,
         }
@@ -236,9 +253,9 @@ impl Message {
     pub(super) fn cost(&self) -> usize {
         let held = match self {
             Self::Registrations(registrations) => registrations.len() * OVERHEAD_BYTES,
-            Self::Relayed(Relayed::Answered { requests, .. }) => {
-                requests.len() * size_of::<RequestId>()
-            }
+            Self::Relayed(
+                Relayed::Answered { requests, .. } | Relayed::AnsweredWithin { requests, .. },
+            ) => requests.len() * size_of::<RequestId>(),
             _ => self.body().map_or(0, |body| body.len()),
         };
         OVERHEAD_BYTES + held

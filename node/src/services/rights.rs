@@ -27,7 +27,9 @@ impl Context {
                 self.deny(client, &get.reply, Right::Subscribe, &get.prefix);
                 None
             }
-            Verb::Serve { service, .. } if !rule.allows(Right::Serve, &service) => {
+            Verb::Serve { service, .. } | Verb::Unserve { service }
+                if !rule.allows(Right::Serve, &service) =>
+            {
                 self.deny(client, &Reply::PLAIN, Right::Serve, &service);
                 None
             }
@@ -72,7 +74,7 @@ impl Context {
         otherwise.map(|it| *it)
     }
 
-    fn deny(&mut self, client: ClientId, reply: &Reply, right: Right, service: &Bytes) {
+    pub(super) fn deny(&mut self, client: ClientId, reply: &Reply, right: Right, service: &Bytes) {
         self.write_error(client, reply, (Code::Denied, &right.denial(service)), "");
         self.notify_denied(client, right, service);
     }

@@ -1,6 +1,7 @@
 //! The worker's node: passes requests to workers, and sends the replies directly to the requesters'
 //! nodes.
 
+mod answers;
 mod credit;
 mod relayed;
 
@@ -264,45 +265,6 @@ impl Workers {
                 let free = (served.owner, service.clone(), client);
                 self.free.add(context, free);
             }
-        }
-    }
-
-    /// A REP socket has answered its only request.
-    pub(super) fn finish_rep(&mut self, context: &mut Context, client: ClientId, answer: Answer) {
-        let worker = self.workers.get(&client);
-        let id = worker.and_then(|worker| worker.in_flight.keys().next().copied());
-        // A REP socket only replies to requests.
-        if let Some(id) = id {
-            self.finish(context, client, id, answer);
-        }
-    }
-
-    /// A worker has answered a request. Another node may have given it, or the client has
-    /// reconnected since.
-    pub(super) fn finish(
-        &mut self,
-        context: &mut Context,
-        client: ClientId,
-        id: RequestId,
-        answer: Answer,
-    ) {
-        let requester = Instance(id.requester);
-        let answer = answer.and_then(|body| match context.is_full(requester) {
-            true => {
-                Err("its answer was dropped: too many bytes wait for the requester's node".into())
-            }
-            false => Ok(body),
-        });
-        match answer {
-            Ok(body) => {
-                context.note(id, Step::Answered(client));
-                let (number, body) = (id.number, body.into());
-                context.send(requester, Message::Answer { number, body });
-            }
-            Err(text) => context.fail(id, Code::WorkerLost, text),
-        }
-        if !self.release(context, client, id) {
-            self.release_elsewhere(context, client, id);
         }
     }
 

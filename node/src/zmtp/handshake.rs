@@ -1,7 +1,7 @@
 //! The ZMTP handshake, as the side that connects or accepts.
 
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -331,12 +331,15 @@ async fn greet_back(
     stream.write_all(&open[..SIGNATURE_BYTES]).await?;
     let mut bytes = [0; GREETING_BYTES];
     let (start, rest) = bytes.split_at_mut(SIGNATURE_BYTES);
+    let asked_at = Instant::now();
     read_signature(stream, start).await?;
+    // That took libzmq one round trip, and the rest may take another.
+    let patience = GREETING_TIMEOUT + 2 * asked_at.elapsed();
     let mut has_answered = false;
     let mut filled = 0;
     while filled < rest.len() {
         let read = stream.read(&mut rest[filled..]);
-        match tokio::time::timeout(GREETING_TIMEOUT, read).await {
+        match tokio::time::timeout(patience, read).await {
             Ok(Ok(0)) => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
             Ok(read) => filled += read?,
             Err(_) if has_answered || !policy.plain => {}
@@ -416,7 +419,8 @@ async fn plain(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
 ) -> Result<Credentials, HandshakeError> {
     let hello = read_command(stream).await?;
-    let Some((b"HELLO", names)) = command_parts(&hello) else {
+    // libzmq 4.3.1 gives its HELLO the wrong name.
+    let Some((b"HELLO" | b"WELCOME", names)) = command_parts(&hello) else {
         return Err(HandshakeError::Malformed);
     };
     let (username, _password) = command_parts(names).ok_or(HandshakeError::Malformed)?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::frames::put_command;
+use super::frames::{command_parts, put_command};
 
 /// The maximum length of the context that a PONG repeats.
 const CONTEXT_BYTES: usize = 16;
@@ -15,6 +15,25 @@ pub fn ping(time_to_live: Duration) -> Vec<u8> {
     let mut out = Vec::new();
     put_command(&mut out, "PING", &tenths.to_be_bytes());
     out
+}
+
+/// A PING for a client, whose PONG repeats this number.
+pub(crate) fn numbered_ping(number: u64) -> Vec<u8> {
+    let mut out = Vec::new();
+    put_command(
+        &mut out,
+        "PING",
+        &[&[0, 0][..], &number.to_be_bytes()].concat(),
+    );
+    out
+}
+
+/// The number in the body of a command, if it answers such a PING.
+pub(crate) fn pong_number(body: &[u8]) -> Option<u64> {
+    match command_parts(body)? {
+        (b"PONG", context) => context.try_into().ok().map(u64::from_be_bytes),
+        _ => None,
+    }
 }
 
 /// The answer to a PING with these data: its context, without the time to live.

@@ -26,25 +26,17 @@ pub(crate) struct Acks {
     pub(crate) bytes: u64,
 }
 
-impl Acks {
-    /// Systems that cannot tell, such as Linux before version 4.6, are assumed to have delivered
-    /// everything.
-    const UNKNOWN: Self = Self {
-        is_all: true,
-        bytes: 0,
-    };
-}
-
-/// How much the remote host has acked. The program there may not have read it yet.
+/// How much the remote host has acked. The program there may not have read it yet. Linux tells this
+/// since version 4.6.
 #[cfg(target_os = "linux")]
-pub(crate) fn acks(stream: &TcpStream) -> Acks {
-    linux::acks(stream)
+pub(crate) fn acks(stream: &TcpStream) -> Option<Acks> {
+    linux::HAS_LATER.then(|| linux::acks(stream))
 }
 
 /// Other systems are not asked.
 #[cfg(not(target_os = "linux"))]
-pub(crate) fn acks(_stream: &TcpStream) -> Acks {
-    Acks::UNKNOWN
+pub(crate) fn acks(_stream: &TcpStream) -> Option<Acks> {
+    None
 }
 
 /// Bytes that wait to be read.
@@ -91,7 +83,7 @@ mod linux {
     const BYTES_NOT_SENT: usize = 144;
 
     /// Whether this kernel has the later part. Without it, `getsockopt` would panic.
-    static HAS_LATER: LazyLock<bool> = LazyLock::new(|| {
+    pub(super) static HAS_LATER: LazyLock<bool> = LazyLock::new(|| {
         let release = fs::read_to_string("/proc/sys/kernel/osrelease");
         release.map_or(true, |it| has_later(&it))
     });
@@ -126,9 +118,6 @@ mod linux {
     );
 
     pub(super) fn acks(stream: &TcpStream) -> Acks {
-        if !*HAS_LATER {
-            return Acks::UNKNOWN;
-        }
         let Ok(info) = getsockopt(stream, LaterInfo) else {
             // The connection has ended, which its next read finds.
             return Acks {

@@ -150,6 +150,11 @@ impl Intake {
         self.partial.len()
     }
 
+    /// Bytes that the incomplete message has at least.
+    pub(super) fn need(&self) -> usize {
+        self.need
+    }
+
     fn read_into(
         &mut self,
         arena: &mut Arena,

@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use socket2::SockRef;
 use tokio::io::{Interest, Ready};
 use tokio::net::TcpStream;
@@ -35,6 +35,8 @@ pub(crate) struct Pipe {
     /// Bytes that the system has taken for them: more if the connection is encrypted.
     sent: u64,
     encrypted: Option<Box<Encrypted>>,
+    /// The last read ended at its limit.
+    was_cut: bool,
 }
 
 impl Pipe {
@@ -48,6 +50,7 @@ impl Pipe {
             out_bytes: 0,
             written: 0,
             sent: 0,
+            was_cut: false,
         }
     }
 
@@ -95,8 +98,8 @@ impl Pipe {
         host::silence(&self.stream)
     }
 
-    /// How much of the sent bytes the remote host has acked.
-    pub(crate) fn acks(&self) -> host::Acks {
+    /// How much of the sent bytes the remote host has acked, if the system tells.
+    pub(crate) fn acks(&self) -> Option<host::Acks> {
         host::acks(&self.stream)
     }
 
@@ -112,23 +115,23 @@ impl Pipe {
 
     /// Reads once.
     pub(crate) fn read(&mut self, arena: &mut Arena) -> io::Result<Read> {
-        let Self {
-            stream,
-            intake,
-            encrypted,
-            ..
-        } = self;
-        let Some(encrypted) = encrypted else {
-            return intake.read(arena, |buffer| stream.try_read_buf(buffer));
-        };
+        self.read_at_most(arena, usize::MAX)
+    }
+
+    /// Reads once, at most this many bytes.
+    pub(crate) fn read_at_most(&mut self, arena: &mut Arena, most: usize) -> io::Result<Read> {
         let mut arrived = false;
-        let read = intake.read(arena, |buffer| {
-            encrypted.read(buffer, |incoming| {
-                let count = stream.try_read_buf(incoming)?;
-                arrived = count > 0;
-                Ok(count)
-            })
-        })?;
+        let mut receive = |buffer: &mut BytesMut| {
+            self.was_cut = false;
+            let count = self.stream.try_read_buf(&mut buffer.limit(most))?;
+            (arrived, self.was_cut) = (count > 0, count == most);
+            Ok(count)
+        };
+        let Some(encrypted) = &mut self.encrypted else {
+            return self.intake.read(arena, receive);
+        };
+        let decrypt = |buffer: &mut BytesMut| encrypted.read(buffer, &mut receive);
+        let read = self.intake.read(arena, decrypt)?;
         // An incomplete frame is also a sign of life.
         Ok(match read {
             Read::Blocked if arrived => Read::More,
@@ -144,12 +147,27 @@ impl Pipe {
             Some(encrypted) => encrypted.is_drained(),
             None => self.intake.is_drained(),
         };
+        let drained = drained && !self.was_cut;
         if drained {
             let nothing = || Err::<(), _>(io::ErrorKind::WouldBlock.into());
             // Clears the readiness that the read has used up. New data sets it again.
             let _ = self.stream.try_io(Interest::READABLE, nothing);
         }
         drained
+    }
+
+    /// The bytes of an incomplete message that have arrived, and how many it has at least.
+    pub(crate) fn incomplete(&self) -> (usize, usize) {
+        let (kept, need) = (self.intake.kept(), self.intake.need());
+        let sealed = self.encrypted.as_ref().map(|it| it.incomplete());
+        let (sealed, sealed_need) = sealed.unwrap_or_default();
+        (kept + sealed, need.max(kept + sealed_need))
+    }
+
+    /// Limits what the system holds before the remote host has acked it.
+    pub(crate) fn limit_unacked(&self, bytes: usize) {
+        // The next write finds a connection that is already broken.
+        let _ = SockRef::from(&self.stream).set_send_buffer_size(bytes);
     }
 
     /// Finds the messages in received data, see [`Intake::scan`].

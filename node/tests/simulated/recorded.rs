@@ -6,13 +6,14 @@ use bytes::Bytes;
 use zmesh_node::link::wire::{Carried, decode, decode_head, encode_carried};
 use zmesh_node::zmtp::frames::{FrameLimits, Item, Span, item_at};
 
-const RECORDED: [&str; 6] = [
+const RECORDED: [&str; 7] = [
     include_str!("recorded/links-8.txt"),
     include_str!("recorded/links-9.txt"),
     include_str!("recorded/links-10-rules.txt"),
     include_str!("recorded/links-10-kept.txt"),
     include_str!("recorded/links-10-queues.txt"),
     include_str!("recorded/links-10-subscribers.txt"),
+    include_str!("recorded/links-10-local-faults.txt"),
 ];
 
 const LIMITS: FrameLimits = FrameLimits {

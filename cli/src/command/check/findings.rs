@@ -94,6 +94,7 @@ fn now(snapshot: &Snapshot, members: Option<u32>) -> Vec<Finding> {
         found.push(Finding::new("answers", Level::Critical, &node.name, text));
     }
     for overview in overviews(mesh) {
+        found.extend(alone(&overview.node));
         found.extend(links(overview));
         found.extend(slow(overview));
     }
@@ -181,6 +182,16 @@ fn views(mesh: &Mesh) -> Option<Finding> {
     let sides: Vec<String> = views.values().map(|names| some_of(names)).collect();
     let text = format!("views differ: {}", sides.join(" / "));
     Some(Finding::new("views", Level::Critical, "", text))
+}
+
+fn alone(node: &Node) -> Option<Finding> {
+    let seeds: Vec<&str> = node.silent_seeds.iter().map(String::as_str).collect();
+    let (name, is_alone) = (&node.name, node.view_size <= 1 && !seeds.is_empty());
+    let text = format!(
+        "{name} is alone: no seed has let it in ({})",
+        some_of(&seeds)
+    );
+    is_alone.then(|| Finding::new("node", Level::Critical, format!("seeds of {name}"), text))
 }
 
 fn links(overview: &Overview) -> Option<Finding> {

@@ -21,6 +21,7 @@ pub(super) fn judge(survey: &Survey, diagnosis: &mut Diagnosis) {
             "check that its process runs and is not paused, and that its client port is open",
         ));
     }
+    nodes(survey).for_each(|node| judge_seeds(node, diagnosis));
     diagnosis.problems.extend(views(survey));
     diagnosis.problems.extend(links(survey));
     diagnosis.notes.extend(members(survey));
@@ -53,6 +54,27 @@ fn differ<'a>(values: impl Iterator<Item = (&'a str, String)>) -> Option<String>
 fn nodes(survey: &Survey) -> impl Iterator<Item = &zmesh_node::report::Node> {
     let overviews = survey.mesh.nodes.iter();
     overviews.filter_map(|node| Some(&node.overview.as_ref()?.node))
+}
+
+/// Other members may have found a node whose own seeds are silent.
+fn judge_seeds(node: &zmesh_node::report::Node, diagnosis: &mut Diagnosis) {
+    if node.silent_seeds.is_empty() {
+        return;
+    }
+    let (name, seeds) = (&node.name, node.silent_seeds.join(" "));
+    let (list, state) = match node.view_size {
+        0 | 1 => (&mut diagnosis.problems, "is alone"),
+        _ => (&mut diagnosis.notes, "may be in the wrong mesh"),
+    };
+    list.push(Finding::new(
+        format!("{name} {state}: no seed has let it in ({seeds})"),
+        format!(
+            "a --seed is the gossip address of a running node, by default its client port + 1. \
+             That node must reach {}, and have the same --key and --cluster: check firewalls, port \
+             mappings and --advertise",
+            node.gossip
+        ),
+    ));
 }
 
 fn views(survey: &Survey) -> Option<Finding> {

@@ -26,10 +26,6 @@ const LATER: u32 = 18;
 /// A check reads the data that has arrived and this much more, which the client's kernel may hold.
 const CHECK_BYTES: usize = 3 << 20;
 
-/// How much may be read ahead from all clients of a node together. This is enough for fifty that
-/// send as fast as they can from the start and have heartbeats of 5 s.
-const NODE_BYTES: usize = 512 << 20;
-
 /// The data that was read ahead from one client.
 pub(super) struct Ahead<'a> {
     hub: &'a Hub,
@@ -64,7 +60,7 @@ impl<'a> Ahead<'a> {
     pub(super) fn tick(&mut self, arrived: usize) {
         if self.since.elapsed() >= self.next_check {
             self.next_check = self.next_check * LATER / 10;
-            let room = NODE_BYTES.saturating_sub(self.hub.ahead.get());
+            let room = self.hub.most_ahead.saturating_sub(self.hub.ahead.get());
             self.left = room.min(arrived + CHECK_BYTES);
         }
     }
@@ -96,8 +92,7 @@ impl Drop for Ahead<'_> {
 impl Session<'_> {
     /// Reads once from a paused client. The data waits until the client is resumed.
     pub(super) fn read_ahead(&mut self) -> Result<(), CloseReason> {
-        let read = self.pipe.read(&mut self.hub.arena.borrow_mut());
-        match read {
+        match self.read_once() {
             Ok(Read::Data(data)) => {
                 let bytes = data.len();
                 self.scan(data)?;
@@ -106,7 +101,8 @@ impl Session<'_> {
                 scanned.chunk = compact(&scanned.chunk);
                 self.ahead.push(scanned, bytes);
             }
-            Ok(Read::Blocked | Read::More) => {}
+            Ok(Read::Blocked) => {}
+            Ok(Read::More) => self.hold.update(self.pipe.incomplete(), false),
             // The end of the connection is found again after the waiting data.
             Ok(Read::Closed) | Err(_) => self.ahead.end(),
         }

@@ -1,9 +1,10 @@
-//! Heartbeats. Clients that send PINGs get an answer even while the node does not read them, and
-//! workers get PINGs to check whether they still run.
+//! Heartbeats. Clients that send PINGs get an answer even while the node does not read them.
+//! Workers get PINGs to check whether they still run, and waiting clients to keep proxies open.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::time::Instant;
 
 use super::Session;
 use crate::close::CloseReason;
@@ -17,6 +18,10 @@ const WORKER_PING_EVERY: Duration = Duration::from_millis(2500);
 
 /// How often the host of another client is checked while data wait for it.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
+
+/// A waiting client gets a PING after this time without data, at the next check. Load balancers
+/// close idle connections after half a minute or more.
+const IDLE: Duration = Duration::from_secs(4);
 
 /// How often a client that sends PINGs gets a PONG while the node does not read it. The client
 /// closes the connection if it receives nothing for its `ZMQ_HEARTBEAT_TIMEOUT`, which the node
@@ -54,6 +59,7 @@ impl Session<'_> {
         if self.blocks_in_vain() {
             return Err(CloseReason::HostUnreachable);
         }
+        self.ping_if_idle();
         if !reading || self.half_closed() || !self.is_awaited() || self.may_be_behind() {
             self.pulse.heard();
             return Ok(());
@@ -75,6 +81,31 @@ impl Session<'_> {
             self.ping();
         }
         Ok(())
+    }
+
+    /// Only clients that wait for the node get such PINGs. If a program has ended after sending, a
+    /// PING would make its kernel drop the unsent data.
+    fn ping_if_idle(&mut self) {
+        let (written, since) = self.idle_since;
+        if written != self.pipe.written() {
+            self.idle_since = (self.pipe.written(), Instant::now());
+            return;
+        }
+        let waits = match self.kind {
+            ClientKind::Subscriber | ClientKind::Puller(_) => true,
+            ClientKind::Publisher | ClientKind::Pusher => false,
+            _ => self.hub.read(|core| {
+                let (id, services) = (self.id, core.services());
+                let works = services.serves(id) || core.queues().works(id);
+                works || services.asks(id) || !core.router().has_published_all(id)
+            }),
+        };
+        let is_open = !self.half_closed() && !self.pipe.peer_has_ended();
+        let is_idle = self.drained && self.pipe.unwritten() == 0 && since.elapsed() >= IDLE;
+        if self.answers_pings && waits && is_open && is_idle {
+            let ping = heartbeat::ping(Duration::ZERO);
+            self.pipe.queue(Bytes::from(ping));
+        }
     }
 
     /// Answers PINGs of a client that the node does not read at the moment.

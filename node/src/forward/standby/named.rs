@@ -213,8 +213,10 @@ impl Named {
             }
             self.claim = self.claim.next(Some(me));
             self.recheck_since = None;
-            for other in self.others.values_mut() {
+            for (node, other) in &mut self.others {
                 (other.reported, other.is_due) = (0, true);
+                // Earlier silences cannot have hidden a takeover from this claim.
+                other.returned_at = peer(context, *node).map_or(Time::ZERO, |it| it.returned_at);
             }
         }
         if takes_over || !is_vacant {

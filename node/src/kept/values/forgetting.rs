@@ -10,6 +10,7 @@ use super::{Values, clock, has_expired, keep_of};
 use crate::config::TopicRule;
 use crate::forward::{Orders, Time};
 use crate::kept::topic::Topic;
+use crate::scope::Shares;
 
 /// How long finished ids and deletions are remembered, in running time.
 const HISTORY: Time = Time::from_secs(7 * 24 * 3600);
@@ -56,6 +57,12 @@ impl Values {
         self.make_room(now);
     }
 
+    /// Replaces the topics of restricted clients.
+    pub(in crate::kept) fn set_shares(&mut self, shares: Shares) {
+        let topics = self.copies.values().flat_map(|it| it.topics.values());
+        self.index.set_shares(shares, topics);
+    }
+
     fn history_limit(&self) -> usize {
         let limit = self.limit.unwrap_or(usize::MAX);
         (limit / HISTORY_SHARE).max(LEAST_BYTES)
@@ -63,8 +70,8 @@ impl Values {
 
     /// Forgets the topics that have been silent longest, if a limit is exceeded.
     pub(super) fn make_room(&mut self, now: Time) {
-        while self.limit.is_some_and(|it| self.index.live.bytes > it)
-            && let Some((_, name)) = self.index.live.oldest()
+        while let Some(limit) = self.limit.filter(|it| self.index.live.bytes > *it)
+            && let Some(name) = self.index.next_evicted(limit)
         {
             self.forget_topic(&name, now);
             self.evicted += 1;

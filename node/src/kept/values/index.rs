@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::forward::Time;
 use crate::kept::topic::Topic;
+use crate::scope::Shares;
 
 /// The order of topics by their silence is only renewed after this time, so that busy topics cost
 /// less.
@@ -23,6 +24,9 @@ pub(super) struct Index {
     /// Topics whose messages are deleted or forgotten.
     pub(super) ended: List,
     pub(super) messages: usize,
+    /// The topics with messages that each restricted client may publish on.
+    shares: Shares,
+    shared: Vec<List>,
 }
 
 /// Topics by [`Topic::listed`], and their memory.
@@ -55,6 +59,13 @@ impl Index {
             || topic.is_void()
             || was_live != is_live
             || topic.touched.abs_diff(topic.listed) >= PRECISION;
+        let share = self.shares.find(name);
+        if let Some(list) = share.filter(|_| was_live).map(|it| &mut self.shared[it]) {
+            list.bytes -= cost;
+            if is_moved {
+                list.by_silence.remove(&(topic.listed, topic.name.clone()));
+            }
+        }
         if !was_void {
             let list = self.list(was_live);
             list.bytes -= cost;
@@ -73,13 +84,39 @@ impl Index {
         if was_void {
             self.names.insert(topic.name.clone());
         }
-        let list = self.list(is_live);
-        list.bytes += topic.cost();
         if is_moved {
             topic.listed = topic.touched;
-            list.by_silence.insert((topic.listed, topic.name.clone()));
+        }
+        self.list(is_live).add(topic, is_moved);
+        if let Some(share) = share.filter(|_| is_live) {
+            self.shared[share].add(topic, is_moved);
         }
         result
+    }
+
+    /// Replaces the names of restricted clients. `topics` are all topics.
+    pub(super) fn set_shares<'a>(
+        &mut self,
+        shares: Shares,
+        topics: impl Iterator<Item = &'a Topic>,
+    ) {
+        if shares == self.shares {
+            return;
+        }
+        self.shared = (0..shares.len()).map(|_| List::default()).collect();
+        for topic in topics.filter(|it| it.messages() > 0) {
+            if let Some(share) = shares.find(&topic.name) {
+                self.shared[share].add(topic, true);
+            }
+        }
+        self.shares = shares;
+    }
+
+    /// The topic that loses its messages if the limit is exceeded: the one that has been silent
+    /// longest, but one of a restricted client if that has more than half of the limit.
+    pub(super) fn next_evicted(&self, limit: usize) -> Option<Bytes> {
+        let greedy = self.shared.iter().find(|it| it.bytes > limit / 2);
+        greedy.unwrap_or(&self.live).oldest().map(|(_, name)| name)
     }
 
     /// Removes a topic without a trace. Returns its stamp.
@@ -101,6 +138,13 @@ impl Index {
 }
 
 impl List {
+    fn add(&mut self, topic: &Topic, is_new: bool) {
+        self.bytes += topic.cost();
+        if is_new {
+            self.by_silence.insert((topic.listed, topic.name.clone()));
+        }
+    }
+
     /// The topic that has been silent longest, and since when.
     pub(super) fn oldest(&self) -> Option<(Time, Bytes)> {
         self.by_silence.first().cloned()

@@ -7,12 +7,14 @@
 //! answers that both connections belong to one socket.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use bincode::{Decode, Encode};
 use bytes::Bytes;
 
 use super::{InFlight, Workers};
 use crate::forward::{ClientId, Instance};
+use crate::scope::Scope;
 use crate::services::context::Context;
 use crate::services::{Message, RequestId, majordomo};
 use crate::siblings::WorkerId;
@@ -50,6 +52,24 @@ pub enum Relayed {
         /// Its connection to the receiver of this message.
         worker: ClientId,
     },
+    /// Like [`Relayed::Answered`], from a restricted client.
+    AnsweredWithin {
+        /// The services that it may answer for.
+        scope: Arc<Scope>,
+        /// As there.
+        at: WorkerId,
+        /// As there.
+        worker: Option<ClientId>,
+        /// As there.
+        requests: Vec<RequestId>,
+    },
+}
+
+/// The connection over which replies came, and the services that its client has the right for.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Reporter {
+    at: WorkerId,
+    scope: Option<Arc<Scope>>,
 }
 
 /// How many answered requests are reported again on a new link, because the old one may have lost
@@ -59,14 +79,14 @@ const SENT_AGAIN: usize = 4096;
 /// The last requests that were reported to other nodes, each with the connection over which the
 /// reply came.
 #[derive(Debug, Default)]
-pub(super) struct Answered(VecDeque<(WorkerId, RequestId)>);
+pub(super) struct Answered(VecDeque<(Reporter, RequestId)>);
 
 impl Answered {
-    fn note(&mut self, at: WorkerId, id: RequestId) {
+    fn note(&mut self, by: &Reporter, id: RequestId) {
         if self.0.len() >= SENT_AGAIN {
             self.0.pop_front();
         }
-        self.0.push_back((at, id));
+        self.0.push_back((by.clone(), id));
     }
 }
 
@@ -83,7 +103,16 @@ impl Workers {
                 at,
                 worker,
                 requests,
-            } => self.release_answered(context, at, worker, requests),
+            } => self.release_answered(context, &Reporter { at, scope: None }, worker, requests),
+            Relayed::AnsweredWithin {
+                scope,
+                at,
+                worker,
+                requests,
+            } => {
+                let scope = Some(scope);
+                self.release_answered(context, &Reporter { at, scope }, worker, requests);
+            }
             Relayed::Sibling { client, sibling } => {
                 note_sibling(context, client, (from, sibling));
             }
@@ -106,13 +135,14 @@ impl Workers {
             self.release(context, holder, id);
             return;
         }
-        let at = (context.me, client);
-        self.answered.note(at, id);
-        let client = context.clients.get(&client);
+        let (at, client) = ((context.me, client), context.clients.get(&client));
+        let scope = client.and_then(|it| it.scope.clone());
+        let by = Reporter { at, scope };
+        self.answered.note(&by, id);
         let sibling = client.and_then(|it| it.siblings.last());
         match sibling.filter(|(node, _)| context.mesh.live().contains(node)) {
-            Some((node, worker)) => context.send(node, answered(at, Some(worker), vec![id])),
-            None => report_all_answered(context, at, &[id]),
+            Some((node, worker)) => by.report(context, node, Some(worker), vec![id]),
+            None => by.report_to_all(context, &[id]),
         }
     }
 
@@ -120,11 +150,17 @@ impl Workers {
     fn release_answered(
         &mut self,
         context: &mut Context,
-        at: WorkerId,
+        by: &Reporter,
         worker: Option<ClientId>,
         mut requests: Vec<RequestId>,
     ) {
-        let mut found = None;
+        if let Some(scope) = &by.scope {
+            requests.retain(|id| {
+                self.service_of(worker, *id)
+                    .is_none_or(|it| scope.allows(it))
+            });
+        }
+        let (at, mut found) = (by.at, None);
         requests.retain(|id| {
             if worker.is_some_and(|worker| self.release(context, worker, *id)) {
                 return false;
@@ -141,8 +177,8 @@ impl Workers {
         }
         if worker.is_some() && !requests.is_empty() {
             // The worker has a third connection.
-            requests.iter().for_each(|id| self.answered.note(at, *id));
-            report_all_answered(context, at, &requests);
+            requests.iter().for_each(|id| self.answered.note(by, *id));
+            by.report_to_all(context, &requests);
         }
     }
 
@@ -169,12 +205,12 @@ impl Workers {
 
     /// A session to a node begins. Earlier reports may be lost, so they are sent again.
     pub(in crate::services) fn release_again(&self, context: &mut Context, peer: Instance) {
-        let mut connections: BTreeMap<WorkerId, Vec<RequestId>> = BTreeMap::new();
-        for (at, id) in self.answered.0.iter().filter(|(at, _)| at.0 != peer) {
-            connections.entry(*at).or_default().push(*id);
+        let mut connections: BTreeMap<&Reporter, Vec<RequestId>> = BTreeMap::new();
+        for (by, id) in self.answered.0.iter().filter(|(by, _)| by.at.0 != peer) {
+            connections.entry(by).or_default().push(*id);
         }
-        for (at, requests) in connections {
-            context.send(peer, answered(at, None, requests));
+        for (by, requests) in connections {
+            by.report(context, peer, None, requests);
         }
     }
 }
@@ -186,17 +222,36 @@ fn note_sibling(context: &mut Context, client: ClientId, sibling: WorkerId) {
     }
 }
 
-fn report_all_answered(context: &mut Context, at: WorkerId, requests: &[RequestId]) {
-    let others = context.mesh.live().iter().filter(|node| **node != at.0);
-    for node in others.copied().collect::<BTreeSet<Instance>>() {
-        context.send(node, answered(at, None, requests.to_vec()));
+impl Reporter {
+    fn report_to_all(&self, context: &mut Context, requests: &[RequestId]) {
+        let others = context.mesh.live().iter().filter(|it| **it != self.at.0);
+        for node in others.copied().collect::<BTreeSet<Instance>>() {
+            self.report(context, node, None, requests.to_vec());
+        }
     }
-}
 
-fn answered(at: WorkerId, worker: Option<ClientId>, requests: Vec<RequestId>) -> Message {
-    Message::Relayed(Relayed::Answered {
-        at,
-        worker,
-        requests,
-    })
+    fn report(
+        &self,
+        context: &mut Context,
+        to: Instance,
+        worker: Option<ClientId>,
+        requests: Vec<RequestId>,
+    ) {
+        let at = self.at;
+        // An older node cannot check the scope.
+        let relayed = match self.scope.clone().filter(|_| context.mesh.merges(to)) {
+            None => Relayed::Answered {
+                at,
+                worker,
+                requests,
+            },
+            Some(scope) => Relayed::AnsweredWithin {
+                scope,
+                at,
+                worker,
+                requests,
+            },
+        };
+        context.send(to, Message::Relayed(relayed));
+    }
 }

@@ -109,6 +109,15 @@ impl Encrypted {
         }
     }
 
+    /// The received bytes that wait, and how many must have arrived before they can be passed on.
+    pub(crate) fn incomplete(&self) -> (usize, usize) {
+        let need = match self.open {
+            0 => self.need().unwrap_or_default(),
+            _ => 0,
+        };
+        (self.incoming.len(), need.max(self.incoming.len()))
+    }
+
     /// Length of the next frame with its header, or 0 if the header is incomplete.
     fn need(&self) -> io::Result<usize> {
         let Some(frame) = frame_at(&self.incoming, 0) else {

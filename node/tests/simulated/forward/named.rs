@@ -193,6 +193,24 @@ fn a_node_that_was_cut_off_does_not_deliver_again() {
 }
 
 #[test]
+fn an_earlier_silence_does_not_delay_a_takeover() {
+    let mut world = World::new(&Plan::direct());
+    let mut program = Program::connect(&mut world, &[A, B]);
+    let victim = program.delivering(&world)[0];
+    let others: Vec<u64> = [A, B, C].into_iter().filter(|it| *it != victim).collect();
+    world.publishers.retain(|it| it.node == C);
+    let until = world.mesh.now + Duration::from_millis(1100);
+    world.mesh.cut_off(victim, &others, until);
+    program.run(&mut world, Duration::from_secs(5));
+    assert_eq!(program.delivering(&world), [victim]);
+    world.mesh.cut_off(victim, &others, Time::MAX);
+    program.connections.get_mut(&victim).unwrap().is_up = false;
+    let count = publish(&mut world);
+    program.run(&mut world, Duration::from_secs(3));
+    assert_eq!(program.counts(), (count, 0));
+}
+
+#[test]
 fn a_node_that_stops_hands_over_without_a_duplicate() {
     let mut world = World::new(&Plan::direct());
     let mut program = Program::connect(&mut world, &[A, B]);

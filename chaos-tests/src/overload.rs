@@ -1,0 +1,112 @@
+//! Overloads three nodes with little memory in every way at once. Healthy clients must not notice.
+
+mod harm;
+mod healthy;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+
+use crate::live::{Mesh, Node, http};
+
+/// The interval of the health probes.
+const PROBE: Duration = Duration::from_millis(100);
+
+/// `overload`
+#[derive(Clone, Debug, Args)]
+pub struct OverloadArgs {
+    /// Duration of the load, in minutes
+    #[arg(long, default_value_t = 10.0)]
+    pub minutes: f64,
+    /// Memory of each node, in MiB
+    #[arg(long, default_value_t = 512)]
+    pub memory: u64,
+}
+
+/// Tells all clients when to stop.
+#[derive(Debug, Default)]
+struct Stop(AtomicBool);
+
+impl Stop {
+    /// Waits for this time. Returns whether the load continues.
+    fn pace(&self, pause: Duration) -> bool {
+        thread::sleep(pause);
+        !self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// Runs the load, and prints what happened.
+///
+/// # Errors
+/// If a node ends or fails a probe, if a healthy client misses something, or if a limit was never
+/// reached.
+pub fn run(args: &OverloadArgs) -> Result<()> {
+    // Unlike a cgroup, this needs no permission. It also counts memory that is only reserved.
+    let limit = format!("--data={}", args.memory << 20);
+    let mesh = Mesh::start_each(3, |_, options| {
+        let flags = ["--topic", "VALUE.=keep=1", "--service", "echo:deadline=30s"];
+        options.flags(&flags).wrapped(&["prlimit", &limit])
+    });
+    let (stop, nodes) = (Stop::default(), &mesh.nodes[..]);
+    let end = Instant::now() + Duration::from_secs_f64(60.0 * args.minutes);
+    thread::scope(|scope| {
+        let checks = healthy::start(scope, nodes, &stop);
+        nodes.iter().for_each(|it| harm::start(scope, it, &stop));
+        let probed = probe(nodes, end);
+        stop.0.store(true, Ordering::Relaxed);
+        let checks: Vec<_> = checks.into_iter().map(|it| it.join()).collect();
+        probed?;
+        for check in checks {
+            println!("{}", check.ok().context("a healthy client has failed")??);
+        }
+        nodes.iter().try_for_each(|node| judge(node, args.memory))
+    })
+}
+
+/// Asks each node for `/livez` until the end.
+fn probe(nodes: &[Node], end: Instant) -> Result<()> {
+    let (mut count, mut longest) = (0, Duration::ZERO);
+    while Instant::now() < end {
+        for node in nodes {
+            let (name, start) = (&node.options.name, Instant::now());
+            let answer = http::page(&node.client, "/livez");
+            let (status, _) = answer.with_context(|| format!("{name}:\n{}", tail(node)))?;
+            ensure!(status == 200, "/livez of {name} has the status {status}");
+            (count, longest) = (count + 1, longest.max(start.elapsed()));
+        }
+        thread::sleep(PROBE);
+    }
+    println!("{count} probes were answered, the slowest after {longest:.0?}");
+    Ok(())
+}
+
+fn tail(node: &Node) -> String {
+    let log = node.log();
+    let lines: Vec<&str> = log.lines().collect();
+    lines[lines.len().saturating_sub(10)..].join("\n")
+}
+
+/// Checks that a node has reached its limits, and has stayed within its memory.
+fn judge(node: &Node, memory: u64) -> Result<()> {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid()))?;
+    let peak = status.lines().find_map(|it| it.strip_prefix("VmHWM:"));
+    let peak = peak.and_then(|it| it.trim().trim_end_matches(" kB").parse::<u64>().ok());
+    let (name, peak) = (
+        &node.options.name,
+        peak.context("the node has ended")? >> 10,
+    );
+    let dropped = node.metric("zmesh_messages_dropped_total", "reason=\"queue_");
+    let stalled = node.closed("incomplete_message");
+    let evicted = node.metric("zmesh_kept_evicted_total", "");
+    println!(
+        "{name}: at most {peak} MiB; {dropped} messages dropped, {stalled} stalled clients \
+         disconnected, {evicted} values evicted"
+    );
+    ensure!(peak < memory, "{name} has exceeded its memory");
+    let is_overloaded = dropped > 0 && stalled > 0 && evicted > 0;
+    ensure!(is_overloaded, "{name} has not reached all its limits");
+    Ok(())
+}

@@ -1,0 +1,96 @@
+//! Warnings about settings that are valid, but probably not what was meant.
+
+use zmesh_node::Config;
+use zmesh_node::config::{ANY_CLIENT, ClientRule, Right, Security};
+use zmesh_node::text::wildcard_hint;
+
+/// The prefix of the subscriptions with which clients name themselves.
+const NAMES: &str = "$zmesh.client.";
+
+pub(super) fn of(config: &Config) -> Vec<String> {
+    let rules = &config.security.rules;
+    let topics = config.topic_rules.iter().map(|it| ("topic", &it.prefix));
+    let queues = config.queue_rules.iter().map(|it| ("queue", &it.prefix));
+    let rights = rules
+        .iter()
+        .flat_map(|rule| Right::ALL.map(|it| rule.prefixes(it)));
+    let rights = rights.flatten().flatten().map(|it| ("client", it));
+    let hints = topics
+        .chain(queues)
+        .chain(rights)
+        .filter_map(|(setting, prefix)| {
+            Some(format!("{setting}: {}", wildcard_hint(prefix.as_bytes())?))
+        });
+    let open = rules
+        .iter()
+        .flat_map(|it| [open_rights(it), open_names(it)]);
+    let open = open.chain([without_rule(&config.security)]);
+    hints.chain(open.flatten()).collect()
+}
+
+fn open_rights(rule: &ClientRule) -> Option<String> {
+    let open = Right::ALL
+        .into_iter()
+        .filter(|it| rule.prefixes(*it).is_none());
+    let open: Vec<&str> = open.map(Right::name).collect();
+    let first = open.first()?;
+    Some(format!(
+        "client: the rule for {} does not restrict {}: list the prefixes that it needs, or write \
+         {first} = [] to allow nothing",
+        rule.name,
+        open.join(", ")
+    ))
+}
+
+fn open_names(rule: &ClientRule) -> Option<String> {
+    let mut prefixes = rule.subscribe.iter().flatten();
+    let wide = prefixes.find(|it| !it.is_empty() && NAMES.starts_with(it.as_str()))?;
+    Some(format!(
+        "client: \"{wide}\" lets {} take the name of any subscriber, and its messages: list \
+         the system topics that it needs, such as \"$zmesh.ready\" and \"{NAMES}NAME\"",
+        rule.name
+    ))
+}
+
+fn without_rule(security: &Security) -> Option<String> {
+    let has_rule = |name: &str| security.rules.iter().any(|it| it.name == name);
+    let clients = security
+        .clients
+        .as_ref()
+        .filter(|_| !security.rules.is_empty())?;
+    let name = clients
+        .values()
+        .find(|it| !has_rule(it) && !has_rule(ANY_CLIENT))?;
+    Some(format!(
+        "client: {name} has no rule, so it may do everything: add one for it, or one with name = \
+         \"{ANY_CLIENT}\" for all others"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Settings;
+    use super::*;
+
+    #[test]
+    fn open_rights_and_patterns_are_named() {
+        let rest = "request = []\nserve = []\npush = []\nwork = []";
+        for (rule, expected) in [
+            ("publish = []\nsubscribe = [\"$zmesh.ready\"]", None),
+            ("subscribe = []", Some("does not restrict publish:")),
+            (
+                "publish = []\nsubscribe = [\"$zmesh.\"]",
+                Some("take the name of any"),
+            ),
+            ("publish = [\"A.>\"]\nsubscribe = []", Some("no wildcards")),
+        ] {
+            let text = format!("[[client]]\nname = \"*\"\n{rule}\n{rest}");
+            let warnings = of(&Settings::of_file(&text, "host").unwrap().node);
+            assert_eq!(warnings.len(), expected.iter().len(), "{warnings:?}");
+            assert!(
+                expected.is_none_or(|it| warnings[0].contains(it)),
+                "{warnings:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! The limits of a node, and how their defaults follow the memory that it may use.
+
+use std::time::Duration;
+
+use super::Config;
+
+/// Limits that keep one client from harming the node or its other clients.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// Largest message (all frames with their headers) taken from a client or a link, in bytes.
+    pub max_message_bytes: usize,
+    /// The maximum number of frames in one message.
+    pub max_frames: usize,
+    /// The maximum number of client connections, including HTTP.
+    pub max_connections: usize,
+    /// The maximum number of subscriptions of one client connection.
+    pub max_subscriptions: usize,
+    /// How long a client's handshake may take.
+    pub handshake_timeout: Duration,
+    /// How many bytes of one publisher may be in flight before the node stops reading from it.
+    pub connection_budget_bytes: usize,
+    /// How many bytes of all publishers together may be in flight before the node stops reading
+    /// from them.
+    pub node_budget_bytes: usize,
+    /// How much memory the queues of all subscribers may take together. Beyond this, subscribers
+    /// that do not read lose messages. A message in several queues counts once. Queues with the
+    /// policy `block` do not count.
+    pub queue_budget_bytes: usize,
+    /// How much memory messages that are kept for new subscribers may take. Beyond this, the topics
+    /// that have been silent longest lose theirs.
+    pub kept_bytes: usize,
+    /// How many bytes the tasks of all work queues of a node may take, plus 128 for each task,
+    /// before pushers have to wait. Each queue may still have an equal share.
+    pub tasks_budget_bytes: usize,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            max_message_bytes: 64 << 20,
+            max_frames: 1024,
+            max_connections: 10_000,
+            max_subscriptions: 100_000,
+            handshake_timeout: Duration::from_secs(5),
+            connection_budget_bytes: 4 << 20,
+            node_budget_bytes: 256 << 20,
+            queue_budget_bytes: 1 << 30,
+            kept_bytes: 256 << 20,
+            tasks_budget_bytes: 1 << 30,
+        }
+    }
+}
+
+impl Config {
+    /// Sets the memory that the node may use, and lowers the budgets that do not fit into it.
+    pub fn fit_to_memory(&mut self, bytes: usize) {
+        self.memory_limit = Some(bytes);
+        for (budget, fraction) in self.budgets() {
+            *budget = (*budget).min(part(bytes, fraction));
+        }
+    }
+
+    /// The budgets that follow the memory, each with its fraction of it. They leave room for
+    /// replicas, for messages that are being copied, and for the buffers of the kernel.
+    fn budgets(&mut self) -> [(&mut usize, usize); 6] {
+        let limits = &mut self.limits;
+        [
+            (&mut limits.queue_budget_bytes, 8),
+            (&mut limits.kept_bytes, 8),
+            (&mut self.queue.bytes, 16),
+            (&mut limits.tasks_budget_bytes, 16),
+            (&mut limits.max_message_bytes, 16),
+            (&mut limits.node_budget_bytes, 32),
+        ]
+    }
+
+    /// An internal budget: its default, but at most this fraction of the memory.
+    pub(crate) fn fitted(&self, default: usize, fraction: usize) -> usize {
+        let most = self.memory_limit.map(|bytes| part(bytes, fraction));
+        default.min(most.unwrap_or(usize::MAX))
+    }
+
+    /// The same settings on a host without a limit of memory.
+    pub(super) fn unfitted(&self) -> Self {
+        let (mut config, mut defaults) = (self.clone(), Self::named(""));
+        for ((budget, fraction), (default, _)) in
+            config.budgets().into_iter().zip(defaults.budgets())
+        {
+            if *budget == self.fitted(*default, fraction) {
+                *budget = *default;
+            }
+        }
+        config
+    }
+}
+
+/// A fraction of the memory, in whole MiB.
+fn part(bytes: usize, fraction: usize) -> usize {
+    ((bytes / fraction) >> 20).max(1) << 20
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_with_different_memory_have_the_same_settings_unless_one_is_set() {
+        let (mut small, large) = (Config::named("a"), Config::named("b"));
+        small.fit_to_memory(512 << 20);
+        assert_eq!(small.limits.queue_budget_bytes, 64 << 20);
+        assert_eq!(small.digest(), large.digest());
+        small.limits.queue_budget_bytes = 32 << 20;
+        assert_ne!(small.digest(), large.digest());
+    }
+}

@@ -1,0 +1,234 @@
+//! Limits the memory of the messages that clients have begun to send.
+//!
+//! A client is only read if its whole message fits. The client that has the most bytes is always
+//! read, so that one message at a time completes whatever its size.
+
+use std::cell::{Cell, RefCell};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use tokio::sync::Notify;
+
+use crate::close::CloseReason;
+
+/// Messages up to this size are always read.
+const SMALL_BYTES: usize = 64 << 10;
+
+/// Messages up to this size may take [`MEDIUM_BUDGETS`], so that large ones leave room for them.
+const MEDIUM_BYTES: usize = 1 << 20;
+const MEDIUM_BUDGETS: usize = 3;
+
+/// While clients wait, one read takes at most this much. It is all that a new message gets before
+/// its size is known.
+const READ_BYTES: usize = 16 << 10;
+
+/// Messages whose bytes differ by less are equal, and the older one goes first.
+const EQUAL_BYTES: usize = 512 << 10;
+
+/// While others wait, a client is disconnected if this many checks in a row find less than
+/// [`READ_BYTES`] more.
+const STALLED_CHECKS: u32 = 6;
+
+/// The order in which messages are read: the highest first.
+type Rank = (usize, Reverse<u64>);
+
+/// The incomplete messages of all clients.
+#[derive(Debug, Default)]
+pub(crate) struct Incomplete {
+    budget: usize,
+    /// The bytes of each message that is not small, and their sum.
+    held: RefCell<BTreeMap<Rank, usize>>,
+    bytes: Cell<usize>,
+    /// How many clients are not read.
+    waiting: Cell<usize>,
+    last_number: Cell<u64>,
+    /// Notified when a message completes, or its client goes.
+    pub(super) freed: Notify,
+}
+
+/// The incomplete message of one client.
+#[derive(Debug)]
+pub(super) struct Hold<'a> {
+    all: &'a Incomplete,
+    /// Restricted clients get a smaller budget.
+    is_restricted: bool,
+    /// Its number among all messages; 0 while it is small.
+    number: u64,
+    /// The bytes that have arrived, and those that are announced.
+    bytes: usize,
+    need: usize,
+    is_waiting: bool,
+    /// The bytes at the last progress, and the checks since then.
+    progress: (usize, u32),
+}
+
+impl Incomplete {
+    pub(crate) fn new(budget: usize) -> Self {
+        Self {
+            budget,
+            ..Self::default()
+        }
+    }
+
+    /// The limit for one read, if there is one.
+    pub(super) fn read_limit(&self) -> Option<usize> {
+        (self.waiting.get() > 0).then_some(READ_BYTES)
+    }
+}
+
+impl<'a> Hold<'a> {
+    pub(super) fn new(all: &'a Incomplete, is_restricted: bool) -> Self {
+        Self {
+            all,
+            is_restricted,
+            number: 0,
+            bytes: 0,
+            need: 0,
+            is_waiting: false,
+            progress: (0, 0),
+        }
+    }
+
+    /// Whether its message counts.
+    pub(super) fn is_large(&self) -> bool {
+        self.number > 0
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        self.is_waiting
+    }
+
+    fn rank(&self) -> Rank {
+        (self.bytes / EQUAL_BYTES, Reverse(self.number))
+    }
+
+    /// A read has left this many bytes of a message, which needs at least `need`. `is_next` says
+    /// that another message has ended.
+    pub(super) fn update(&mut self, (bytes, need): (usize, usize), is_next: bool) {
+        let (all, is_large) = (self.all, need > SMALL_BYTES);
+        if self.is_large() {
+            all.held.borrow_mut().remove(&self.rank());
+            all.bytes.set(all.bytes.get() - self.bytes);
+            if is_next || !is_large {
+                (self.number, self.progress) = (0, (0, 0));
+                all.freed.notify_waiters();
+            }
+        }
+        if is_large {
+            if !self.is_large() {
+                all.last_number.set(all.last_number.get() + 1);
+                self.number = all.last_number.get();
+            }
+            (self.bytes, self.need) = (bytes, need);
+            all.held.borrow_mut().insert(self.rank(), bytes);
+            all.bytes.set(all.bytes.get() + bytes);
+        }
+    }
+
+    /// Whether the client may be read. It fails if even the waiting clients take too much.
+    pub(super) fn may_grow(&mut self) -> Result<bool, CloseReason> {
+        let fits = if self.is_large() { self.fits()? } else { true };
+        self.set_waiting(!fits);
+        Ok(fits)
+    }
+
+    fn fits(&self) -> Result<bool, CloseReason> {
+        let held = self.all.held.borrow();
+        let Some((_, most)) = held.last_key_value().filter(|it| *it.0 != self.rank()) else {
+            return Ok(true);
+        };
+        let others = self.all.bytes.get() - most - self.bytes;
+        let budget = self.all.budget / if self.is_restricted { 4 } else { 1 };
+        let limit = match self.need {
+            ..=MEDIUM_BYTES => MEDIUM_BUDGETS * budget,
+            _ => budget,
+        };
+        // Only a message that has just begun is given up.
+        match !self.is_waiting && self.bytes < EQUAL_BYTES && others > limit + budget {
+            true => Err(CloseReason::IncompleteMessage),
+            false => Ok(others + self.need <= limit),
+        }
+    }
+
+    fn set_waiting(&mut self, is_waiting: bool) {
+        let was = usize::from(std::mem::replace(&mut self.is_waiting, is_waiting));
+        let waiting = &self.all.waiting;
+        waiting.set(waiting.get() - was + usize::from(is_waiting));
+    }
+
+    /// Fails if others wait while the client does not send the rest. Call it twice a second.
+    pub(super) fn check(&mut self, is_read: bool) -> Result<(), CloseReason> {
+        let (bytes, checks) = self.progress;
+        self.progress = match !is_read || self.bytes >= bytes + READ_BYTES {
+            true => (self.bytes, 0),
+            false => (bytes, checks.saturating_add(1)),
+        };
+        match self.progress.1 >= STALLED_CHECKS && self.all.waiting.get() > 0 {
+            true => Err(CloseReason::IncompleteMessage),
+            false => Ok(()),
+        }
+    }
+}
+
+impl Drop for Hold<'_> {
+    fn drop(&mut self) {
+        self.set_waiting(false);
+        self.update((0, 0), true);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn begun(all: &Incomplete, bytes: usize, need: usize) -> Hold<'_> {
+        let mut hold = Hold::new(all, false);
+        hold.update((bytes, need), false);
+        hold
+    }
+
+    #[test]
+    fn messages_beyond_the_budget_complete_one_at_a_time_in_their_order() {
+        let all = Incomplete::new(8 * MIB);
+        let mut holds: Vec<Hold<'_>> = (0..5).map(|it| begun(&all, 100 + it, 60 * MIB)).collect();
+        while !holds.is_empty() {
+            let read: Vec<bool> = holds.iter_mut().map(|it| it.may_grow().unwrap()).collect();
+            assert_eq!(read.iter().rposition(|it| *it), Some(0));
+            assert_eq!(begun(&all, 100, MIB).may_grow(), Ok(true));
+            holds.remove(0);
+        }
+        assert_eq!((all.bytes.get(), all.read_limit()), (0, None));
+    }
+
+    #[test]
+    fn a_stalled_client_is_disconnected_only_if_another_one_waits() {
+        let all = Incomplete::new(8 * MIB);
+        let mut stalled = begun(&all, 50 * MIB, 60 * MIB);
+        assert!((0..100).all(|_| stalled.check(true).is_ok()));
+        let mut waiting = begun(&all, 100, 60 * MIB);
+        assert_eq!(waiting.may_grow(), Ok(false));
+        assert!((0..100).all(|_| waiting.check(false).is_ok()));
+        assert_eq!(stalled.check(true), Err(CloseReason::IncompleteMessage));
+        stalled.update((51 * MIB, 60 * MIB), false);
+        assert_eq!(stalled.check(true), Ok(()));
+    }
+
+    #[test]
+    fn waiting_clients_have_a_limit_which_restricted_ones_reach_first() {
+        let admitted = |is_restricted| {
+            let (all, mut holds) = (Incomplete::new(8 * MIB), Vec::new());
+            loop {
+                let mut hold = Hold::new(&all, is_restricted);
+                hold.update((READ_BYTES, 60 * MIB), false);
+                if hold.may_grow().is_err() {
+                    assert_eq!(begun(&all, 100, MIB).may_grow(), Ok(true));
+                    return all.bytes.get() / MIB;
+                }
+                holds.push(hold);
+            }
+        };
+        assert_eq!([admitted(false), admitted(true)], [16, 4]);
+    }
+}
