@@ -55,3 +55,18 @@ fn the_console_works_with_every_name_of_the_node() {
         assert!(answer.starts_with("HTTP/1.1 200 "), "{host}: {answer}");
     }
 }
+
+#[test]
+fn only_programs_may_read_under_a_foreign_name() {
+    let mesh = Mesh::start(1);
+    let get = |host: &str, agent: &str| {
+        let mut raw = Raw::connect(&mesh.nodes[0].client);
+        let head = format!("GET /api/v1/values?prefix=A HTTP/1.1\r\nHost: {host}\r\n");
+        raw.send(format!("{head}User-Agent: {agent}\r\nConnection: close\r\n\r\n").as_bytes());
+        String::from_utf8(raw.until_closed()).unwrap()
+    };
+    let browser = "Mozilla/5.0 (X11; Linux x86_64) Gecko/20100101 Firefox/140.0";
+    assert!(is_refused(&get("evil.example", browser)));
+    assert!(!is_refused(&get("localhost", browser)));
+    assert!(!is_refused(&get("evil.example", "Prometheus/3.0.0")));
+}

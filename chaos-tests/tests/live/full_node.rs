@@ -23,3 +23,22 @@ fn a_full_node_refuses_clients_but_answers_http() {
     }
     assert_eq!(node.clients().len(), clients.len());
 }
+
+#[test]
+fn probes_are_answered_while_idle_connections_and_streams_take_all_slots() {
+    let mesh = Mesh::start(1);
+    let node = &mesh.nodes[0];
+    let starts = [
+        "GET /api/v1/stream HTTP/1.1\r\nHost: localhost\r\n\r\n",
+        "GET /",
+    ];
+    let open = |start: &&str| {
+        let mut raw = Raw::connect(&node.client);
+        raw.send(start.as_bytes());
+        raw
+    };
+    let _held: Vec<Raw> = starts.iter().cycle().take(600).map(open).collect();
+    for path in ["/livez", "/readyz"] {
+        assert_eq!(http::page(&node.client, path).unwrap().0, 200, "{path}");
+    }
+}

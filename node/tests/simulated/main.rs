@@ -11,6 +11,7 @@ mod recorded;
 mod rights;
 mod rules;
 mod services;
+mod slow_links;
 mod support;
 mod work_queues;
 

@@ -1,5 +1,7 @@
 //! Clients with restricted permissions, at a single node.
 
+mod guests;
+
 use std::sync::Arc;
 
 use zmesh_node::config::ClientRule;

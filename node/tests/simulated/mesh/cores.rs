@@ -6,12 +6,19 @@ use zmesh_node::forward::{ClientId, Instance, Time, Topology};
 use zmesh_node::link::wire::{self, Carried};
 use zmesh_node::output::Output;
 
-use super::{Edge, Machine, Mesh};
+use super::{Edge, Ends, Machine, Mesh};
 use crate::support::{span, spans};
 
 impl Mesh<Core> {
     pub(crate) fn input(&mut self, node: u64, input: Input<'_>) {
         self.at(node, |it, now| it.handle(input, now));
+    }
+
+    /// Lets each node accept the links of the others, so that it sends acks.
+    pub(crate) fn accept_links(&mut self) {
+        for (from, to) in self.pairs() {
+            self.input(to, Input::LinkAccepted(Instance(from)));
+        }
     }
 
     /// Connects a client.
@@ -22,6 +29,20 @@ impl Mesh<Core> {
     pub(crate) fn subscribe(&mut self, node: u64, client: ClientId, prefix: &[u8]) {
         let taken = self.at(node, |it, now| it.subscribe(client, prefix, now));
         taken.expect("far from the limit");
+    }
+
+    /// Delivers the acks from one node to another, and messages until `bytes` is used up.
+    pub(crate) fn trickle(&mut self, (from, to): Ends, bytes: &mut isize) {
+        while *bytes > 0
+            && let Some(message) = self.at(from, |it, _| Machine::take_message(it, Instance(to)))
+        {
+            wire::encode_carried(&message, |slice| *bytes -= slice.len() as isize);
+            self.hand_over(from, to, message);
+        }
+        *bytes = (*bytes).min(0);
+        if let Some(ack) = self.take_ack(from, to) {
+            self.at(to, |it, now| it.handle_ack(Instance(from), ack, now));
+        }
     }
 
     /// Sends the messages in a buffer from a client to its node.
