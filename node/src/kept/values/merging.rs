@@ -180,13 +180,27 @@ impl Merge<'_> {
         self.finished.contains(entry.id()) || self.duplicates.contains(entry.id())
     }
 
-    /// Which of two entries stays if each has finished the other. The first owner's order counts:
+    /// What stays of two entries if each has finished the other. The first owner's order counts:
     /// the later stamps are those of a resend, and must not beat messages that came in between.
-    fn survivor<'a>(&self, one: &'a Entry, other: &'a Entry) -> &'a Entry {
+    fn survivor(&self, one: &Entry, other: &Entry) -> Entry {
         let number = |it: &Entry| (one.origin == other.origin).then_some(it.number);
-        let is_first_attempt = |it: &Entry| !self.duplicates.contains(it.id());
-        let rank = |it: &&Entry| (is_first_attempt(it), number(it), Reverse(it.rank()));
-        std::cmp::max_by_key(one, other, rank)
+        let rank = |it: &Entry| (!self.duplicates.contains(it.id()), number(it));
+        let first = std::cmp::max_by_key(one, other, |it| (rank(it), Reverse(it.rank())));
+        // Subscribers must not go back to a message that its own publisher has replaced.
+        let successors = |it: &Entry| {
+            let all = self.seen.highest().chain(self.finished.highest());
+            let own = all.filter(|id| id.0 == it.origin);
+            own.fold(0, |most, id| id.1.saturating_sub(it.number).max(most))
+        };
+        let is_newer = |it: &&Entry| rank(it) == rank(first) && successors(it) < successors(first);
+        match [one, other].into_iter().find(is_newer) {
+            // Its id must differ from that of a stand-in with the other message.
+            Some(newer) => Entry {
+                stamp: first.stamp,
+                ..Entry::stand_in(first.stamp ^ newer.stamp, newer.message.clone(), false)
+            },
+            None => Entry::stand_in(first.stamp, first.message.clone(), false),
+        }
     }
 
     /// The stamp of the message that a duplicate has overwritten, apart from other duplicates.
@@ -220,8 +234,7 @@ impl Merge<'_> {
                 .iter()
                 .all(|it| it.stamp < one.stamp.min(other.stamp))
         {
-            let last = self.survivor(one, other);
-            united.push(Entry::stand_in(last.stamp, last.message.clone(), false));
+            united.push(self.survivor(one, other));
         }
         // A duplicate may have overwritten a later message than all that stay. It then takes that
         // message's place, because the topic must not go back to an older one.

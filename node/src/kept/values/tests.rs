@@ -193,6 +193,19 @@ fn two_owners_that_order_the_same_messages_differently_keep_one() {
 }
 
 #[test]
+fn a_late_resend_does_not_revive_a_message_that_its_publisher_has_replaced() {
+    let (mut paused, mut owner) = (keeping(1), keeping(1));
+    write(&mut paused, (1, 1), (TOPICS[0], "resent"), 1);
+    write(&mut paused, (2, 1), (TOPICS[0], "replaced"), 2);
+    write(&mut owner, (2, 1), (TOPICS[0], "replaced"), 3);
+    write(&mut owner, (2, 2), (TOPICS[0], "next"), 4);
+    write(&mut owner, (1, 1), (TOPICS[0], "resent"), 5);
+    for copies in [[&paused, &owner], [&owner, &paused]] {
+        assert_eq!(read(&mut merged(1, copies.map(export))), ["resent"]);
+    }
+}
+
+#[test]
 fn of_two_messages_of_one_origin_in_different_orders_the_second_stays() {
     let (mut one, mut other) = (keeping(1), keeping(1));
     write(&mut one, (1, 2), (TOPICS[0], "second"), 1);
