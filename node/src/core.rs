@@ -27,6 +27,7 @@ use self::rights::Restricted;
 pub use crate::config::Right;
 use crate::forward::{self, ClientId, Instance, Queries, Router, SubscribeError, Time};
 use crate::kept::Kept;
+use crate::link::wire::Carried;
 use crate::mesh::Mesh;
 pub use crate::output::Output;
 use crate::queues::{self, Queues};
@@ -237,6 +238,12 @@ impl Core {
             self.review_rules();
         }
         if is_due(self.queues.next_deadline()) {
+            let unacked = self.router.queries().in_transit();
+            self.queues
+                .note_in_transit(unacked.filter_map(|it| match it {
+                    Carried::Queue(message) => Some(message),
+                    _ => None,
+                }));
             self.queues.handle_timeout(now);
         }
         if is_due(self.kept.next_deadline()) {

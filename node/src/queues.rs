@@ -129,6 +129,11 @@ impl Queues {
         self.feed_mesh(now, |_| {});
     }
 
+    /// Notes the unacked messages on the links. Their tasks do not time out.
+    pub(crate) fn note_in_transit<'a>(&mut self, unacked: impl Iterator<Item = &'a Message>) {
+        self.context.note_in_transit(unacked);
+    }
+
     /// The deadline has passed.
     pub fn handle_timeout(&mut self, now: Time) {
         self.feed_mesh(now, |mesh| mesh.handle_timeout(now));

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::groups::GROUP;
 use super::router::Router;
 use super::{Amount, ClientId, ClientStats, Instance, PeerStats, Stats, Time, TopicStats};
+use crate::link::wire::Carried;
 
 /// Reads the state of a [`Router`].
 #[derive(Clone, Copy, Debug)]
@@ -103,6 +104,12 @@ impl<'a> Queries<'a> {
         let peers = &self.0.context.peers;
         let peer = peers.find(instance).and_then(|slot| peers.get(slot));
         peer.is_some_and(|peer| !peer.ended)
+    }
+
+    /// The unacked messages on the links that are up.
+    pub(crate) fn in_transit(self) -> impl Iterator<Item = &'a Carried> {
+        let linked = self.0.context.peers.iter().filter(|it| it.up);
+        linked.flat_map(|it| it.session.messages())
     }
 
     /// Whether there is a link to a peer, and a session.

@@ -57,6 +57,11 @@ impl Session {
         self.epoch
     }
 
+    /// The messages that the peer has not acked.
+    pub(crate) fn messages(&self) -> impl Iterator<Item = &Carried> {
+        self.unacked.iter().map(|it| &*it.message)
+    }
+
     /// The session continues over a new link.
     pub(crate) fn link_up(&mut self) {
         self.sent = None;

@@ -1,11 +1,12 @@
 //! State that the roles share: the other nodes, and the messages for them. It makes no decisions.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use zmesh_partition::Partition;
 
+use super::message::TaskId;
 use super::{Limits, Message, Output, older};
 use crate::config::WorkQueueRule;
 use crate::forward::{Instance, Ring, Time};
@@ -52,6 +53,8 @@ pub(super) struct Context {
     pub(super) next_tick: Option<Time>,
     /// The last sequence number. Changes, given tasks and parts of hand-offs share these numbers.
     pub(super) seq: u64,
+    /// Given tasks that may not have reached their worker's node yet.
+    pub(super) in_transit: HashSet<TaskId>,
 }
 
 impl Context {
@@ -72,6 +75,7 @@ impl Context {
             outputs: VecDeque::new(),
             next_tick: None,
             seq: 0,
+            in_transit: HashSet::new(),
         }
     }
 
@@ -217,6 +221,17 @@ impl Context {
     /// Removes and returns all waiting messages for a node.
     pub(super) fn take_messages(&mut self, to: Instance) -> VecDeque<Message> {
         self.messages.remove(&to).unwrap_or_default()
+    }
+
+    /// Notes the tasks that wait for a link, or are in these unacked messages.
+    pub(super) fn note_in_transit<'a>(&mut self, unacked: impl Iterator<Item = &'a Message>) {
+        let tasks = |message: &Message| match message {
+            Message::Give { tasks, .. } => tasks.iter().map(|it| it.id).collect(),
+            _ => Vec::new(),
+        };
+        let linked = self.messages.iter().filter(|it| self.mesh.is_linked(*it.0));
+        let waiting = linked.flat_map(|it| it.1).flat_map(tasks);
+        self.in_transit = unacked.flat_map(tasks).chain(waiting).collect();
     }
 
     /// Whether messages wait for a node.

@@ -93,8 +93,10 @@ impl OwnedQueue {
             && let Some(State::Given(by, _)) = self.copy.store.get(id).map(|task| task.state)
         {
             let worker = by.and_then(|by| self.workers.get(&by));
-            if worker.is_some_and(|it| it.silent && it.number(id).is_some()) {
-                // Such a worker is disconnected by its node if it does not read.
+            // A silent worker is disconnected by its node if it does not read. A task in transit
+            // could arrive without a mark after its redelivery.
+            let is_silent = worker.is_some_and(|it| it.silent && it.number(id).is_some());
+            if is_silent || context.in_transit.contains(&id) {
                 self.copy.store.set(id, State::Given(by, now));
                 continue;
             }

@@ -142,3 +142,28 @@ fn a_short_stall_marks_tasks_if_it_outlasts_their_time() {
         assert_eq!(marks(&mut mesh, other), [is_marked; 3]);
     }
 }
+
+#[test]
+fn a_task_does_not_time_out_before_it_has_reached_the_node_of_its_worker() {
+    let (mut mesh, [owner, _, other]) = with_tasks();
+    let rule = WorkQueueRule {
+        time: Duration::from_millis(300),
+        ..WorkQueueRule::named("jobs")
+    };
+    let rules = Rules {
+        queues: &[rule],
+        ..plain_rules(&wide_limits())
+    };
+    mesh.input(owner, Input::Rules(rules));
+    mesh.accept_links();
+    mesh.separated.insert((owner, other));
+    work(&mut mesh, other);
+    mesh.pass(Duration::from_millis(100));
+    work(&mut mesh, owner);
+    mesh.pass(Duration::from_secs(1));
+    assert_eq!(marks(&mut mesh, owner), [true; 0]);
+    mesh.separated.clear();
+    assert_eq!(marks(&mut mesh, other), [false; 3]);
+    mesh.pass(Duration::from_millis(400));
+    assert_eq!(marks(&mut mesh, owner), [true; 3]);
+}
