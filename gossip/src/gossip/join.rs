@@ -41,6 +41,8 @@ struct Seed {
     host: Option<(NodeId, String)>,
     /// When its name is looked up again although the host is alive.
     next_lookup: Duration,
+    /// It is asked again although the host is alive.
+    is_doubted: bool,
     /// The address belongs to this process.
     is_me: bool,
     /// This process is one of the nodes behind it.
@@ -189,6 +191,12 @@ impl Join {
         }
     }
 
+    /// A stranger knows an earlier process with this node's name. If it belongs to this mesh, a seed
+    /// that is a load balancer can lead to it.
+    pub(super) fn doubt_seeds(&mut self) {
+        self.seeds.iter_mut().for_each(|it| it.is_doubted = true);
+    }
+
     pub(super) fn has_seeds(&self) -> bool {
         self.given > 0
     }
@@ -314,6 +322,7 @@ impl Seed {
             next_try: now,
             host: None,
             next_lookup: now,
+            is_doubted: false,
             is_me: false,
             has_me: false,
             parts: BTreeSet::new(),
@@ -336,15 +345,16 @@ impl Seed {
             JOIN_RETRY
         };
         self.next_try = context.now + wait;
-        let is_one = self.is_one || !context.table.at_address(&self.address).is_empty();
+        let is_member = !context.table.at_address(&self.address).is_empty();
+        let is_one = self.is_one && !self.is_doubted || is_member;
         if self.has_host(context) && (is_one || context.now < self.next_lookup) {
             return;
         }
         self.parts.clear();
+        (self.is_doubted, self.next_lookup) = (false, context.now + LOOKUP_INTERVAL);
         if self.is_one {
             ask(context, &self.address, &self.address);
         } else {
-            self.next_lookup = context.now + LOOKUP_INTERVAL;
             let seed = self.address.clone();
             context.output(Output::Resolve { seed });
         }

@@ -91,7 +91,10 @@ impl Gossip {
         }
         // A stranger learns nothing and teaches nothing, except that a member is no longer there.
         match packet.body {
-            Body::Ping { seq, .. } if context.announced => {
+            Body::Ping { seq, target, .. } if context.announced => {
+                if target == context.id {
+                    self.join.doubt_seeds();
+                }
                 context.emit(&header.address, Body::WrongTarget { seq }, Vec::new());
             }
             Body::Ack { .. } | Body::WrongTarget { .. } => {

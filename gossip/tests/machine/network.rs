@@ -63,6 +63,8 @@ pub(crate) struct Network {
     drops: Option<Filter>,
     pub(crate) config: Config,
     pub(crate) names: BTreeMap<String, Vec<String>>,
+    /// The process that gets the packets from one address to a load balancer.
+    pub(crate) balanced: BTreeMap<(String, String), String>,
 }
 
 impl Network {
@@ -79,6 +81,7 @@ impl Network {
             drops: None,
             config: Config::local(),
             names: BTreeMap::new(),
+            balanced: BTreeMap::new(),
         }
     }
 
@@ -344,6 +347,8 @@ impl Network {
     fn send(&mut self, from: &str, to: String, mut packet: Vec<u8>) {
         let decoded = decode(&packet).expect("machines send what they can read");
         assert!(packet.len() <= zmesh_gossip::MAX_PACKET_OUT);
+        let behind = self.balanced.get(&(from.into(), to.clone()));
+        let to = behind.cloned().unwrap_or(to);
         if self.refusing.contains(&to) {
             let now = self.now;
             // The node is notified in the next step, like by a socket.

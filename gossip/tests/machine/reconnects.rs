@@ -60,3 +60,25 @@ fn a_node_of_another_mesh_at_the_address_of_a_dead_member_is_not_joined() {
         assert_eq!(net.node(2).state_of("n0"), None);
     }
 }
+
+#[test]
+fn nodes_that_restart_in_a_partition_return_through_a_load_balancer() {
+    let (mut net, balancer) = (Network::started(44, 4), host(9));
+    let is_inside = |address: &str| address == host(2) || address == host(3);
+    net.cut(move |from, to, _| is_inside(from) != is_inside(to));
+    let lead = |net: &mut Network, from, to| {
+        net.balanced.insert((host(from), host(9)), host(to));
+    };
+    for (node, other) in [(2, 3), (3, 2)] {
+        net.vanish(node);
+        lead(&mut net, node, other);
+    }
+    for node in [2, 3] {
+        net.start(node, &[&balancer]);
+    }
+    net.run(secs(60));
+    assert_eq!(net.node(2).view.len(), 2);
+    net.heal();
+    lead(&mut net, 2, 0);
+    net.run_until(secs(60), |net| net.agree(4));
+}
