@@ -1,7 +1,8 @@
 //! Limits the memory of the messages that clients have begun to send.
 //!
 //! A client is only read if its whole message fits. The client that has the most bytes is always
-//! read, so that one message at a time completes whatever its size.
+//! read, so that one message at a time completes whatever its size. A throttled client does not
+//! count, because it may wait for the very clients that would wait for it.
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
@@ -58,6 +59,7 @@ pub(super) struct Hold<'a> {
     bytes: usize,
     need: usize,
     is_waiting: bool,
+    is_throttled: bool,
     /// The bytes at the last progress, and the checks since then.
     progress: (usize, u32),
 }
@@ -85,11 +87,12 @@ impl<'a> Hold<'a> {
             bytes: 0,
             need: 0,
             is_waiting: false,
+            is_throttled: false,
             progress: (0, 0),
         }
     }
 
-    /// Whether its message counts.
+    /// Whether its message is not small.
     pub(super) fn is_large(&self) -> bool {
         self.number > 0
     }
@@ -106,28 +109,52 @@ impl<'a> Hold<'a> {
     /// that another message has ended.
     pub(super) fn update(&mut self, (bytes, need): (usize, usize), is_next: bool) {
         let (all, is_large) = (self.all, need > SMALL_BYTES);
-        if self.is_large() {
-            all.held.borrow_mut().remove(&self.rank());
-            all.bytes.set(all.bytes.get() - self.bytes);
-            if is_next || !is_large {
-                (self.number, self.progress) = (0, (0, 0));
-                all.freed.notify_waiters();
+        self.withdraw();
+        if self.is_large() && (is_next || !is_large) {
+            (self.number, self.progress) = (0, (0, 0));
+            all.freed.notify_waiters();
+        }
+        if is_large && !self.is_large() {
+            all.last_number.set(all.last_number.get() + 1);
+            self.number = all.last_number.get();
+        }
+        (self.bytes, self.need) = (bytes, need);
+        self.enter();
+    }
+
+    /// Whether the client is not read, because too many of its earlier messages are in flight.
+    pub(super) fn set_throttled(&mut self, is_throttled: bool) {
+        if is_throttled != self.is_throttled {
+            self.withdraw();
+            self.is_throttled = is_throttled;
+            self.enter();
+            if is_throttled && self.is_large() {
+                self.all.freed.notify_waiters();
             }
         }
-        if is_large {
-            if !self.is_large() {
-                all.last_number.set(all.last_number.get() + 1);
-                self.number = all.last_number.get();
-            }
-            (self.bytes, self.need) = (bytes, need);
-            all.held.borrow_mut().insert(self.rank(), bytes);
-            all.bytes.set(all.bytes.get() + bytes);
+    }
+
+    fn counts(&self) -> bool {
+        self.is_large() && !self.is_throttled
+    }
+
+    fn enter(&self) {
+        if self.counts() {
+            self.all.held.borrow_mut().insert(self.rank(), self.bytes);
+            self.all.bytes.set(self.all.bytes.get() + self.bytes);
+        }
+    }
+
+    fn withdraw(&self) {
+        if self.counts() {
+            self.all.held.borrow_mut().remove(&self.rank());
+            self.all.bytes.set(self.all.bytes.get() - self.bytes);
         }
     }
 
     /// Whether the client may be read. It fails if even the waiting clients take too much.
     pub(super) fn may_grow(&mut self) -> Result<bool, CloseReason> {
-        let fits = if self.is_large() { self.fits()? } else { true };
+        let fits = !self.counts() || self.fits()?;
         self.set_waiting(!fits);
         Ok(fits)
     }
@@ -143,10 +170,12 @@ impl<'a> Hold<'a> {
             ..=MEDIUM_BYTES => MEDIUM_BUDGETS * budget,
             _ => budget,
         };
+        let fits = others + self.need <= limit;
         // Only a message that has just begun is given up.
-        match !self.is_waiting && self.bytes < EQUAL_BYTES && others > limit + budget {
-            true => Err(CloseReason::IncompleteMessage),
-            false => Ok(others + self.need <= limit),
+        let has_begun = self.is_waiting || self.bytes >= EQUAL_BYTES;
+        match fits || has_begun || self.all.waiting.get() * READ_BYTES < limit {
+            true => Ok(fits),
+            false => Err(CloseReason::IncompleteMessage),
         }
     }
 
@@ -216,6 +245,29 @@ mod tests {
     }
 
     #[test]
+    fn a_throttled_client_holds_nobody_up() {
+        let all = Incomplete::new(8 * MIB);
+        let mut throttled = begun(&all, 100, MIB);
+        let mut other = begun(&all, 100, 10 * MIB);
+        assert_eq!(other.may_grow(), Ok(false));
+        throttled.set_throttled(true);
+        assert_eq!(other.may_grow(), Ok(true));
+        drop((throttled, other));
+        assert_eq!(all.bytes.get(), 0);
+    }
+
+    #[test]
+    fn the_messages_of_others_delay_a_client_but_do_not_disconnect_it() {
+        let all = Incomplete::new(8 * MIB);
+        let _others: Vec<Hold<'_>> = (0..24).map(|_| begun(&all, MIB - 1, MIB)).collect();
+        for is_restricted in [false, true] {
+            let mut hold = Hold::new(&all, is_restricted);
+            hold.update((100, 2 * MIB), false);
+            assert_eq!(hold.may_grow(), Ok(false));
+        }
+    }
+
+    #[test]
     fn waiting_clients_have_a_limit_which_restricted_ones_reach_first() {
         let admitted = |is_restricted| {
             let (all, mut holds) = (Incomplete::new(8 * MIB), Vec::new());
@@ -229,6 +281,6 @@ mod tests {
                 holds.push(hold);
             }
         };
-        assert_eq!([admitted(false), admitted(true)], [16, 4]);
+        assert_eq!([admitted(false), admitted(true)], [8, 2]);
     }
 }

@@ -169,8 +169,9 @@ impl<'a> Session<'a> {
         let mut progress = interval(PROGRESS_EVERY);
         let (hub, mut writes) = (self.hub, 0);
         loop {
-            let fits = self.hold.may_grow()?;
             let is_within_budget = self.may_read();
+            self.hold.set_throttled(!is_within_budget);
+            let fits = self.hold.may_grow()?;
             let may_read = is_within_budget && fits;
             self.fill();
             if self.write()? && self.fill() {
