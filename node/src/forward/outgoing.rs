@@ -21,6 +21,9 @@ const WINDOW_BYTES: (usize, usize) = (256 << 10, 64 << 20);
 /// How long the backlog may wait in the buffers of the link. Requests and tasks wait behind it.
 const QUEUEING: Time = Time::from_millis(500);
 
+/// The number of ticks, about 10 s, over which the acked bytes are summed.
+const RECENT_TICKS: usize = 40;
+
 /// The queues of one link.
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing {
@@ -31,6 +34,8 @@ pub(crate) struct Outgoing {
     publishers: HashMap<u32, u64, FixedState>,
     window: Window,
     is_backlogs_turn: bool,
+    /// The bytes that the peer has acked lately.
+    pub(super) recent: usize,
 }
 
 /// Limits the bytes of the backlog that are on the link, by the delay of their acks.
@@ -120,6 +125,7 @@ impl Outgoing {
 
     /// The peer has acked a batch. Returns whether the backlog has more for the link.
     pub(super) fn handle_acked(&mut self, tally: &Tally, now: Time) -> bool {
+        self.recent += tally.bytes;
         let (Some(sent_at), window) = (tally.sent_at, &mut self.window) else {
             return false;
         };
@@ -133,6 +139,10 @@ impl Outgoing {
         };
         window.limit = limit.clamp(WINDOW_BYTES.0, WINDOW_BYTES.1);
         self.backlog.first().is_some()
+    }
+
+    pub(super) fn handle_tick(&mut self) {
+        self.recent -= self.recent / RECENT_TICKS;
     }
 
     /// Drops all batches. Returns the messages for the peer's clients.

@@ -389,14 +389,8 @@ impl PeerState {
             ..Tally::default()
         };
         self.parked_bytes += if parked { header.length as usize } else { 0 };
-        // The nodes of a named client compare positions in the order of all publishers.
-        let has_named_clients = || {
-            let mut later = self
-                .prefixes
-                .range::<[u8], _>((Included(CLIENT), Unbounded));
-            later.next().is_some_and(|it| it.starts_with(CLIENT))
-        };
-        self.outgoing.add(addition, messages, has_named_clients);
+        let keeps_order = || has_named_clients(&self.prefixes);
+        self.outgoing.add(addition, messages, keeps_order);
     }
 
     /// Ends the open range of the last batch.
@@ -449,4 +443,11 @@ impl PeerState {
             sessions: self.sessions,
         }
     }
+}
+
+/// The nodes of a named client compare positions in the order of all publishers, so no message may
+/// overtake another on its way to such a node.
+pub(super) fn has_named_clients(prefixes: &Prefixes) -> bool {
+    let mut later = prefixes.range::<[u8], _>((Included(CLIENT), Unbounded));
+    later.next().is_some_and(|it| it.starts_with(CLIENT))
 }

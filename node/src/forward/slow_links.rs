@@ -18,7 +18,7 @@ use super::flight::Tally;
 use super::in_flight::InFlight;
 use super::owner::for_each_message;
 use super::pace::{self, Policy};
-use super::peers::{PeerState, Slot, Standing};
+use super::peers::{PeerState, Slot, Standing, has_named_clients};
 use super::prefixes::SetId;
 use super::system::subject;
 use super::{ClientId, DIRECT, DropReason, Header, Instance, Time, members};
@@ -110,7 +110,9 @@ pub(super) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
     let (slots, now) = (context.peers.slots(), context.now);
     for slot in &slots {
         let speed = speed_of(context, *slot);
-        let before = std::mem::replace(&mut context.peers.get_mut(*slot).speed, speed);
+        let peer = context.peers.get_mut(*slot);
+        peer.outgoing.handle_tick();
+        let before = std::mem::replace(&mut peer.speed, speed);
         if speed != before && matches!(speed, Speed::Slow(_) | Speed::Certain) {
             // The publishers may have used up their budgets by now.
             members::park(context, *slot);
@@ -210,7 +212,7 @@ pub(super) fn judge(
     header: &Header,
     (chunk, ranges): (&Bytes, &[Range<usize>]),
 ) -> Verdict {
-    let (limit, peer) = (limit_of(context, header), context.peers.get_mut(slot));
+    let (limit, peer) = (limit_of(context, slot, header), context.peers.get_mut(slot));
     if !peer.is_slow() {
         return Verdict::Wait;
     }
@@ -244,13 +246,19 @@ pub(super) fn judge(
 }
 
 /// The most bytes that one lane of a backlog may have, whatever its policy says.
-fn limit_of(context: &Context, header: &Header) -> usize {
+fn limit_of(context: &Context, slot: Slot, header: &Header) -> usize {
     let limits = &context.limits;
-    let all = match header.partition {
+    let mut all = match header.partition {
         DIRECT => limits.queue_budget / BACKLOGS,
         // The origin keeps these records, and must have room for those of all owners.
         _ => limits.node_budget / PARKED / (2 + context.peers.members().count()),
     };
+    if let Some(peer) = context.peers.get(slot)
+        && (header.partition != DIRECT || has_named_clients(&peer.prefixes))
+    {
+        // Acked messages wait behind this lane, and must not time out.
+        all = all.min(peer.outgoing.recent.max(limits.connection_budget));
+    }
     all / context.slow_links.lanes.max(1)
 }
 
