@@ -89,6 +89,7 @@ pub use catching_up::Page;
 pub use clients::LAST_CLIENT;
 pub(crate) use compact::compact;
 pub(crate) use delivered::REMEMBERED;
+pub(crate) use delivered::RESTRICTED_KEY;
 pub use explain::Explained;
 pub use gap::Gap;
 pub use interest::MAX_PREFIX_BYTES;

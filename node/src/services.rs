@@ -25,6 +25,7 @@ mod message;
 mod pools;
 mod reply;
 mod rights;
+mod shares;
 mod stats;
 mod verbs;
 mod workers;

@@ -11,7 +11,7 @@ use crate::config::{ClientRule, Right, SHOWN_BYTES};
 use crate::edge::command::Command;
 use crate::forward::groups::parts;
 use crate::forward::{
-    ClientId, DENIED_TOPIC, MAX_PREFIX_BYTES, SubscribeError, asks_for, message_key,
+    ClientId, DENIED_TOPIC, MAX_PREFIX_BYTES, RESTRICTED_KEY, SubscribeError, asks_for, message_key,
 };
 use crate::scope::{Scope, Shares};
 use crate::zmtp::address::Address;
@@ -73,7 +73,7 @@ impl Core {
         hasher.update(restricted.rule.name.as_bytes());
         let mut own = [0; 16];
         hasher.finalize_xof().fill(&mut own);
-        u128::from_be_bytes(own)
+        u128::from_be_bytes(own) | RESTRICTED_KEY
     }
 
     /// Replaces the permissions of a client, and adapts its subscriptions. Without a rule,

@@ -16,31 +16,43 @@ pub(crate) const REMEMBERED: Time = Time::from_secs(120);
 /// How many messages are remembered at most.
 const MOST_REMEMBERED: usize = 1_000_000;
 
+/// The keys of restricted clients end with these bits.
+pub(crate) const RESTRICTED_KEY: u128 = 0xffff;
+
 /// The deduplication keys of messages that were delivered lately.
 #[derive(Debug, Default)]
 pub(super) struct Delivered {
     keys: HashSet<u128, FixedState>,
-    /// The keys in the order of their arrival.
-    order: VecDeque<(Time, u128)>,
+    /// The keys in the order of their arrival: of other clients, and of restricted ones.
+    order: [VecDeque<(Time, u128)>; 2],
 }
 
 impl Delivered {
     /// Whether a message was not delivered before. Remembers it.
     pub(super) fn is_new(&mut self, key: u128, now: Time) -> bool {
-        let is_old = |at: Time| now.saturating_sub(at) >= REMEMBERED;
-        while let Some((at, oldest)) = self.order.front().copied()
-            && (is_old(at) || self.order.len() >= MOST_REMEMBERED)
-        {
-            self.order.pop_front();
-            self.keys.remove(&oldest);
-            self.order.shrink();
-            self.keys.shrink();
+        for class in 0..2 {
+            let is_old = |it: &(Time, u128)| now.saturating_sub(it.0) >= REMEMBERED;
+            while self.order[class].front().is_some_and(is_old) {
+                self.forget_oldest(class);
+            }
+        }
+        if self.keys.len() >= MOST_REMEMBERED {
+            self.forget_oldest(usize::from(self.order[1].len() > MOST_REMEMBERED / 2));
         }
         let new = self.keys.insert(key);
         if new {
-            self.order.push_back((now, key));
+            let is_restricted = key & RESTRICTED_KEY == RESTRICTED_KEY;
+            self.order[usize::from(is_restricted)].push_back((now, key));
         }
         new
+    }
+
+    fn forget_oldest(&mut self, class: usize) {
+        if let Some((_, oldest)) = self.order[class].pop_front() {
+            self.keys.remove(&oldest);
+            self.order[class].shrink();
+            self.keys.shrink();
+        }
     }
 }
 
@@ -55,6 +67,16 @@ mod tests {
         assert!(delivered.is_new(1, at(0)) && delivered.is_new(2, at(60)));
         assert!(!delivered.is_new(1, at(119)));
         assert!(delivered.is_new(1, at(120)) && !delivered.is_new(2, at(120)));
+    }
+
+    #[test]
+    fn restricted_clients_do_not_displace_the_ids_of_others() {
+        let mut delivered = Delivered::default();
+        assert!(delivered.is_new(1, Time::ZERO));
+        for number in 0..=MOST_REMEMBERED as u128 {
+            assert!(delivered.is_new(number << 16 | RESTRICTED_KEY, Time::ZERO));
+        }
+        assert!(!delivered.is_new(1, Time::ZERO));
     }
 
     #[test]

@@ -40,11 +40,16 @@ impl Room {
 impl QueueOwner {
     pub(super) fn room_of(&self, context: &Context, queue: &[u8]) -> Room {
         let (rule, limits) = (context.rule(queue), &context.limits);
+        // For other queues, all those of a restricted client count as one.
+        let extra = match context.shares.find(queue) {
+            Some(_) => 0,
+            None => self.shared.iter().map(|it| it.saturating_sub(1)).sum(),
+        };
         Room {
             tasks: rule.tasks.unwrap_or(limits.queue_tasks),
             bytes: rule.bytes.unwrap_or(limits.queue_bytes),
             free: self.free_bytes,
-            share: limits.all_bytes / self.len().max(1),
+            share: limits.all_bytes / self.len().saturating_sub(extra).max(1),
         }
     }
 

@@ -5,8 +5,7 @@ mod breaker;
 mod retries;
 
 use std::cmp::Reverse;
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap};
+use std::collections::{BTreeSet, BinaryHeap, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -20,6 +19,7 @@ use super::context::Context;
 use super::majordomo::Version;
 use super::management;
 use super::reply::{Form, Reply};
+use super::shares::Shares;
 use super::verbs::Request;
 use super::{Code, Message, Output, Patience, RequestId, Step};
 use crate::config::ClientRule;
@@ -54,8 +54,8 @@ pub(super) struct Ask {
     sent: Time,
     /// The node of the worker that has it.
     worker: Option<Instance>,
-    /// The rule of its client, if that is restricted.
-    rule: Option<Arc<ClientRule>>,
+    /// The rule of its client, if that is restricted, and the size of its body.
+    share: Option<(Arc<ClientRule>, usize)>,
 }
 
 /// All requests of this node's clients.
@@ -68,8 +68,7 @@ pub(super) struct Asks {
     last: u64,
     /// Bytes of the bodies that are kept for retries.
     kept: usize,
-    /// The open requests of restricted clients, by their names and services.
-    shares: BTreeMap<(String, Bytes), u32>,
+    shares: Shares,
     pub(super) breakers: Breakers,
     pub(super) retries: Retries,
     /// The node is disconnecting its clients, and refuses new requests.
@@ -123,22 +122,19 @@ impl Asks {
             owner: None,
             sent: context.now,
             worker: None,
-            rule: restricted,
+            share: restricted.map(|it| (it, body.len())),
         };
-        let is_greedy = ask.rule.as_ref().is_some_and(|it| {
-            let open = self
+        let is_greedy = ask.share.as_ref().is_some_and(|(client, bytes)| {
+            let request = (&service, *bytes);
+            !self
                 .shares
-                .entry((it.name.clone(), service.clone()))
-                .or_default();
-            *open += 1;
-            // Half of the service's limit stays for other clients.
-            *open > rule.in_flight.div_ceil(2)
+                .add(&client.name, request, rule.in_flight, &context.limits)
         });
         self.open.insert(number, ask);
         self.deadlines.push(Reverse((until, number)));
         let refused = match (is_over, is_greedy) {
             (true, _) => Some("this socket has too many requests that wait: ask later".into()),
-            (_, true) => Some("this client has used its share of in-flight: ask later".into()),
+            (_, true) => Some("this client has too many requests in flight: ask later".into()),
             _ => self.refusal(context, number, &service),
         };
         match refused {
@@ -371,14 +367,8 @@ impl Asks {
 
     /// Frees what a request that is no longer open counted against the limits.
     fn release(&mut self, ask: &Ask) {
-        if let Some(rule) = &ask.rule
-            && let Entry::Occupied(mut open) =
-                self.shares.entry((rule.name.clone(), ask.service.clone()))
-        {
-            *open.get_mut() -= 1;
-            if *open.get() == 0 {
-                open.remove();
-            }
+        if let Some((client, bytes)) = &ask.share {
+            self.shares.remove(&client.name, (&ask.service, *bytes));
         }
         self.kept -= ask.kept.as_ref().map_or(0, Bytes::len);
     }

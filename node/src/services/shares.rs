@@ -1,0 +1,74 @@
+//! The open requests of restricted clients, which must leave room for those of others.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::Limits;
+
+/// The service of a request, and the size of its body.
+type Request<'a> = (&'a Bytes, usize);
+
+/// The open requests of each restricted client, by its name.
+#[derive(Debug, Default)]
+pub(super) struct Shares(BTreeMap<String, Share>);
+
+#[derive(Debug, Default)]
+struct Share {
+    requests: usize,
+    bytes: usize,
+    by_service: BTreeMap<Bytes, u32>,
+}
+
+impl Shares {
+    /// Counts a request to a service with this limit. Returns whether it is within the share.
+    pub(super) fn add(
+        &mut self,
+        client: &str,
+        (service, bytes): Request<'_>,
+        in_flight: u32,
+        limits: &Limits,
+    ) -> bool {
+        let share = self.0.entry(client.into()).or_default();
+        let open = share.by_service.entry(service.clone()).or_default();
+        // The requests wait at their owner, where those from several nodes meet.
+        let fits = *open < in_flight.div_ceil(2)
+            && share.requests < limits.node_in_flight.div_ceil(2)
+            && share.bytes <= limits.bytes / 4;
+        *open += 1;
+        share.requests += 1;
+        share.bytes += bytes;
+        fits
+    }
+
+    pub(super) fn remove(&mut self, client: &str, (service, bytes): Request<'_>) {
+        let Some(share) = self.0.get_mut(client) else {
+            return;
+        };
+        share.requests -= 1;
+        share.bytes -= bytes;
+        match share.by_service.get_mut(service) {
+            Some(open @ 2..) => *open -= 1,
+            _ => drop(share.by_service.remove(service)),
+        }
+        if share.requests == 0 {
+            self.0.remove(client);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bytes_of_a_client_count_across_services_until_its_requests_end() {
+        let (mut shares, limits) = (Shares::default(), Limits::default());
+        let [one, other] = ["one", "other"].map(Bytes::from);
+        assert!(shares.add("guest", (&one, limits.bytes), 100, &limits));
+        assert!(!shares.add("guest", (&other, 1), 100, &limits));
+        assert!(shares.add("trader", (&other, 1), 100, &limits));
+        shares.remove("guest", (&one, limits.bytes));
+        assert!(shares.add("guest", (&other, 1), 100, &limits));
+    }
+}
