@@ -94,6 +94,7 @@ fn links_with_a_key_open_at_a_round_trip_of_two_seconds() {
             sender.send(topic, 0).unwrap();
             receive_data(&receiver, Duration::from_millis(500))
         });
+        assert!(!from.log().contains("heartbeat_timeout"));
     }
 }
 

@@ -133,6 +133,7 @@ impl<'a> Link<'a> {
                 Read::Closed => return Err(LinkError::Closed),
                 Read::Blocked | Read::More => {}
                 Read::Data(data) => {
+                    self.received_at = Instant::now();
                     self.scan(data)?;
                     if !self.scanned.spans.is_empty() {
                         let span = self.scanned.spans.remove(0);
