@@ -41,6 +41,8 @@ pub(super) struct Context {
     /// Whether this node has announced itself to the cluster. Until then it claims nothing, because
     /// an older process with its name may still be alive.
     pub(super) announced: bool,
+    /// Whether it has started without the answer of a seed, and still has none.
+    pub(super) lacks_seed: bool,
     pub(super) table: Table,
     pub(super) rumors: Rumors,
     pub(super) links: Links,
@@ -79,6 +81,7 @@ impl Context {
             now,
             rng: Xoshiro256PlusPlus::seed_from_u64(seed),
             announced: false,
+            lacks_seed: false,
             table,
             rumors: Rumors::default(),
             links: Links::default(),

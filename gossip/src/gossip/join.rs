@@ -191,8 +191,8 @@ impl Join {
         }
     }
 
-    /// A stranger knows an earlier process with this node's name. If it belongs to this mesh, a seed
-    /// that is a load balancer can lead to it.
+    /// A stranger knows an earlier process with this node's name. If it belongs to this mesh, a
+    /// seed that is a load balancer can lead to it.
     pub(super) fn doubt_seeds(&mut self) {
         self.seeds.iter_mut().for_each(|it| it.is_doubted = true);
     }
@@ -242,6 +242,7 @@ impl Join {
         }
         seed.parts.clear();
         seed.host = Some((header.from, header.address.clone()));
+        context.lacks_seed = false;
         match self.phase {
             Phase::Asking { .. } => self.check_older(context),
             Phase::Checking { .. } => {}
@@ -295,7 +296,7 @@ impl Join {
 
     /// Announces this node to the cluster, and to seeds that have not announced themselves.
     fn announce(&mut self, context: &mut Context) {
-        context.announced = true;
+        (context.announced, context.lacks_seed) = (true, !self.silent_seeds().is_empty());
         let epoch = self.older.take().map_or(0, |older| older.epoch + 1);
         context.amend(|me| me.epoch = me.epoch.max(epoch));
         let mut until = context.now;

@@ -43,7 +43,7 @@ impl NameConflict {
                 established,
                 client,
             } if context.nonce < header.nonce => {
-                if (context.announced, uptime(context)) < (*established, *uptime_ms) {
+                if (is_established(context), uptime(context)) < (*established, *uptime_ms) {
                     self.lose(context, header, client);
                 } else {
                     let (nonce, client) = (header.nonce, context.me().client.clone());
@@ -99,10 +99,15 @@ pub(super) fn rival_in<'a>(context: &Context, records: &'a [Member]) -> Option<&
 pub(super) fn ask(context: &mut Context, to: &str) {
     let body = Body::Twin {
         uptime_ms: uptime(context),
-        established: context.announced,
+        established: is_established(context),
         client: context.me().client.clone(),
     };
     context.emit(to, body, Vec::new());
+}
+
+/// A node that has never found its mesh must not replace one that works there.
+fn is_established(context: &Context) -> bool {
+    context.announced && (context.table.has_others() || !context.lacks_seed)
 }
 
 /// The running time of this process, in milliseconds.

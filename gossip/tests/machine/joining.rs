@@ -421,3 +421,18 @@ fn nodes_that_leave_together_confirm_one_another() {
     let took = net.run_until(secs(1), |net| net.node(0).departed && net.node(1).departed);
     assert!(took < ms(50), "{took:?}");
 }
+
+#[test]
+fn a_process_that_has_never_found_its_seed_yields_to_a_younger_member() {
+    for seed in 0..8 {
+        let mut net = Network::new(seed);
+        net.start_as("n1", &host(5), 1, &[&host(2)]);
+        net.run(secs(20));
+        net.start(0, &[]);
+        net.start(1, &[&host(0)]);
+        net.run(secs(5));
+        net.start(2, &[&host(0)]);
+        net.run(secs(20));
+        assert!(net.node(5).conflict.is_some() && net.node(1).conflict.is_none());
+    }
+}
