@@ -25,7 +25,14 @@ pub(super) fn of(config: &Config) -> Vec<String> {
         .iter()
         .flat_map(|it| [open_rights(it), open_names(it)]);
     let open = open.chain([without_rule(&config.security)]);
-    hints.chain(open.flatten()).collect()
+    let services = config.service_rules.iter().map(|it| ("service", &it.name));
+    let work = config.work_queue_rules.iter();
+    let names = services.chain(work.map(|it| ("work-queue", &it.name)));
+    let patterns = names.filter(|(_, name)| wildcard_hint(name.as_bytes()).is_some());
+    let patterns = patterns.map(|(setting, name)| {
+        format!("{setting}: there are no wildcards, so this rule applies only to the name {name:?}")
+    });
+    hints.chain(patterns).chain(open.flatten()).collect()
 }
 
 fn open_rights(rule: &ClientRule) -> Option<String> {

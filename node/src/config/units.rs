@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 /// Suffixes of sizes with their factors; the first that fits exactly is used for printing.
-const SIZE_UNITS: [(&str, u64); 12] = [
+const SIZE_UNITS: [(&str, u64); 15] = [
     ("GiB", 1 << 30),
     ("MiB", 1 << 20),
     ("KiB", 1 << 10),
+    ("Gi", 1 << 30),
+    ("Mi", 1 << 20),
+    ("Ki", 1 << 10),
     ("g", 1 << 30),
     ("m", 1 << 20),
     ("k", 1 << 10),
@@ -106,6 +109,7 @@ mod tests {
             ("10MB", 10_000_000),
             ("2GiB", 2 << 30),
             ("1.5GiB", 3 << 29),
+            ("512Mi", 512 << 20),
             ("7b", 7),
         ] {
             assert_eq!(parse_size(text), Ok(bytes), "{text}");
