@@ -97,6 +97,11 @@ impl<'a> Hold<'a> {
         self.number > 0
     }
 
+    /// The size that its message has at least, if it is not small.
+    pub(super) fn need(&self) -> Option<usize> {
+        self.is_large().then_some(self.need)
+    }
+
     pub(super) fn is_waiting(&self) -> bool {
         self.is_waiting
     }

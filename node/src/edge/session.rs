@@ -216,7 +216,11 @@ impl<'a> Session<'a> {
 
     /// Whether the client is within its budgets for published messages and requests.
     fn may_read(&self) -> bool {
-        self.hub.ask(|core| core.may_read(self.id))
+        let publishes = matches!(self.kind, ClientKind::Publisher | ClientKind::Dealer);
+        let need = self.hold.need().filter(|_| publishes);
+        self.hub.ask(|core| {
+            core.may_read(self.id) && need.is_none_or(|it| core.router().has_room_for(it))
+        })
     }
 
     /// If the node is stopping, half-closes the connection once there are no more messages for this

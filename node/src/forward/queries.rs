@@ -106,6 +106,13 @@ impl<'a> Queries<'a> {
         peer.is_some_and(|peer| !peer.ended)
     }
 
+    /// Whether a message of this size may be read. A publisher with nothing in flight is within its
+    /// budget, but many of them must not exhaust the memory with one large message each.
+    pub(crate) fn has_room_for(self, bytes: usize) -> bool {
+        let publishing = &self.0.context.clients.publishing;
+        bytes <= publishing.reserve() || !publishing.is_overfull()
+    }
+
     /// The unacked messages on the links that are up.
     pub(crate) fn in_transit(self) -> impl Iterator<Item = &'a Carried> {
         let linked = self.0.context.peers.iter().filter(|it| it.up);

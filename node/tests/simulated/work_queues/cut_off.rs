@@ -17,6 +17,7 @@ const WORKER: ClientId = ClientId(2);
 /// A mesh with three tasks, the owner of their queue, the node of its replica and the third node.
 fn with_tasks() -> (Mesh<Core>, [u64; 3]) {
     let mut mesh = Mesh::of_seed(0, 3, |me| Core::new(me, wide_limits(), crate::mesh::START));
+    mesh.accept_links();
     for node in mesh.ids() {
         mesh.input(node, Input::Joined);
         mesh.open(node, PUSHER, ClientKind::Pusher);
@@ -155,7 +156,6 @@ fn a_task_does_not_time_out_before_it_has_reached_the_node_of_its_worker() {
         ..plain_rules(&wide_limits())
     };
     mesh.input(owner, Input::Rules(rules));
-    mesh.accept_links();
     mesh.separated.insert((owner, other));
     work(&mut mesh, other);
     mesh.pass(Duration::from_millis(100));
