@@ -67,7 +67,7 @@ pub struct Data {
     pub withdrawn: bool,
     /// Whether it has announced that it leaves.
     gone: bool,
-    /// Whether it knew no other live member then, or reported that it took last values with it.
+    /// Whether it knew no other live member then, or only leaving ones and reported its values.
     pub has_left_alone: bool,
     /// Whether the drain timed out.
     pub overdue: bool,
@@ -369,9 +369,10 @@ impl Data {
     }
 
     fn announce_leave(&mut self, now: Time, gossiper: &mut Gossiper) {
-        let mut members = self.view.membership.members.iter().map(|it| &it.member);
-        let is_alone = !members.any(|it| it.is_live() && it.id != self.id);
-        self.has_left_alone = is_alone || self.core.kept().topics_left() > 0;
+        let members = self.view.membership.members.iter().map(|it| &it.member);
+        let mut others = members.filter(|it| it.is_live() && it.id != self.id);
+        let has_reported = self.core.kept().topics_left() > 0;
+        self.has_left_alone = others.all(|it| has_reported && !it.in_view());
         self.gone = true;
         gossiper.machine.leave(now);
     }
