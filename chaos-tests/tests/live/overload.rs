@@ -24,7 +24,8 @@ fn one_large_message_from_each_of_many_publishers_does_not_exhaust_the_memory() 
     for sender in &senders {
         sender.send(vec![b'A'; 10 << 20], 0).unwrap();
     }
-    origin.logged("member.suspected");
+    // By then, the origin has also read ahead from the publishers.
+    origin.logged("link.down");
     other.signal("CONT");
     for _ in &senders {
         assert_eq!(receive_data(&receiver, TIMEOUT).unwrap()[0].len(), 10 << 20);

@@ -60,6 +60,8 @@ pub(super) struct Hold<'a> {
     need: usize,
     is_waiting: bool,
     is_throttled: bool,
+    /// It has waited or was throttled since this message began.
+    was_held: bool,
     /// The bytes at the last progress, and the checks since then.
     progress: (usize, u32),
 }
@@ -88,6 +90,7 @@ impl<'a> Hold<'a> {
             need: 0,
             is_waiting: false,
             is_throttled: false,
+            was_held: false,
             progress: (0, 0),
         }
     }
@@ -116,7 +119,7 @@ impl<'a> Hold<'a> {
         let (all, is_large) = (self.all, need > SMALL_BYTES);
         self.withdraw();
         if self.is_large() && (is_next || !is_large) {
-            (self.number, self.progress) = (0, (0, 0));
+            (self.number, self.progress, self.was_held) = (0, (0, 0), false);
             all.freed.notify_waiters();
         }
         if is_large && !self.is_large() {
@@ -160,6 +163,7 @@ impl<'a> Hold<'a> {
     /// Whether the client may be read. It fails if even the waiting clients take too much.
     pub(super) fn may_grow(&mut self) -> Result<bool, CloseReason> {
         let fits = !self.counts() || self.fits()?;
+        self.was_held |= !fits || self.is_throttled && self.is_large();
         self.set_waiting(!fits);
         Ok(fits)
     }
@@ -177,7 +181,7 @@ impl<'a> Hold<'a> {
         };
         let fits = others + self.need <= limit;
         // Only a message that has just begun is given up.
-        let has_begun = self.is_waiting || self.bytes >= EQUAL_BYTES;
+        let has_begun = self.was_held || self.bytes >= EQUAL_BYTES;
         match fits || has_begun || self.all.waiting.get() * READ_BYTES < limit {
             true => Ok(fits),
             false => Err(CloseReason::IncompleteMessage),

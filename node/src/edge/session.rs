@@ -216,8 +216,8 @@ impl<'a> Session<'a> {
 
     /// Whether the client is within its budgets for published messages and requests.
     fn may_read(&self) -> bool {
-        let publishes = matches!(self.kind, ClientKind::Publisher | ClientKind::Dealer);
-        let need = self.hold.need().filter(|_| publishes);
+        let need = self.ahead.next_bytes().or(self.hold.need());
+        let need = need.filter(|_| self.kind == ClientKind::Publisher);
         self.hub.ask(|core| {
             core.may_read(self.id) && need.is_none_or(|it| core.router().has_room_for(it))
         })

@@ -72,8 +72,13 @@ pub(super) struct AckedPublishing {
 impl AckedPublishing {
     /// Whether acked messages on a topic must be refused. Either a node with subscribers of this
     /// topic reported that their queues are far over their limits, or twice the node's budget is in
-    /// flight and this partition has more of it than the reserve of one publisher.
-    pub(super) fn is_full_for(&self, context: &mut Context, topic: &[u8], partition: u16) -> bool {
+    /// flight and this partition, or the message, has more than the reserve of one publisher.
+    pub(super) fn is_full_for(
+        &self,
+        context: &mut Context,
+        (topic, bytes): (&[u8], usize),
+        partition: u16,
+    ) -> bool {
         let publishing = &context.clients.publishing;
         if !publishing.full.is_empty() {
             let set = context.nodes.find(topic);
@@ -83,7 +88,7 @@ impl AckedPublishing {
             }
         }
         let undone = self.undone.get(&partition).copied();
-        publishing.is_overfull() && undone.unwrap_or_default() >= publishing.reserve()
+        publishing.is_overfull() && undone.unwrap_or_default().max(bytes) >= publishing.reserve()
     }
 
     /// Counts an acked message that is about to be sent.

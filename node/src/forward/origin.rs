@@ -181,7 +181,7 @@ impl Origin {
         let acked = &mut self.in_flight.acked;
         let refused = if context.clients.is_withdrawn() {
             Some(PublishError::Leaving)
-        } else if acked.is_full_for(context, &topic, of_topic) {
+        } else if acked.is_full_for(context, (&topic, rest.len()), of_topic) {
             Some(PublishError::Full)
         } else {
             None

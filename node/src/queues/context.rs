@@ -230,7 +230,9 @@ impl Context {
             _ => Vec::new(),
         };
         let linked = self.messages.iter().filter(|it| self.mesh.is_linked(*it.0));
-        let waiting = linked.flat_map(|it| it.1).flat_map(tasks);
+        let waiting = linked
+            .flat_map(|it| it.1.iter().take(LONG_BACKLOG))
+            .flat_map(tasks);
         self.in_transit = unacked.flat_map(tasks).chain(waiting).collect();
     }
 

@@ -30,6 +30,8 @@ const CHECK_BYTES: usize = 3 << 20;
 pub(super) struct Ahead<'a> {
     hub: &'a Hub,
     waiting: VecDeque<(Scanned, usize)>,
+    /// The bytes of an incomplete message after them.
+    partial: usize,
     since: Instant,
     next_check: Duration,
     /// Bytes that the current check may still read.
@@ -44,6 +46,7 @@ impl<'a> Ahead<'a> {
         Self {
             hub,
             waiting: VecDeque::new(),
+            partial: 0,
             since: Instant::now(),
             next_check: FIRST_CHECK,
             left: 0,
@@ -53,7 +56,17 @@ impl<'a> Ahead<'a> {
 
     /// Whether to read from a client although it is paused.
     pub(super) fn is_reading(&self) -> bool {
-        self.left > 0 && !self.over
+        self.left > 0 && !self.over && self.hub.ahead.get() < self.hub.most_ahead
+    }
+
+    /// The size of the data that is processed next.
+    pub(super) fn next_bytes(&self) -> Option<usize> {
+        self.waiting.front().map(|it| it.1)
+    }
+
+    fn set_partial(&mut self, bytes: usize) {
+        let others = self.hub.ahead.get() - std::mem::replace(&mut self.partial, bytes);
+        self.hub.ahead.set(others + bytes);
     }
 
     /// Starts a check when it is time.
@@ -85,6 +98,7 @@ impl<'a> Ahead<'a> {
 
 impl Drop for Ahead<'_> {
     fn drop(&mut self) {
+        self.set_partial(0);
         while self.pop().is_some() {}
     }
 }
@@ -106,11 +120,13 @@ impl Session<'_> {
             // The end of the connection is found again after the waiting data.
             Ok(Read::Closed) | Err(_) => self.ahead.end(),
         }
+        self.ahead.set_partial(self.pipe.incomplete().0);
         Ok(())
     }
 
     /// Processes the data that was read ahead. Returns whether there was any.
     pub(super) fn take_ahead(&mut self) -> Result<bool, CloseReason> {
+        self.ahead.set_partial(0);
         let mut any = false;
         while self.may_read()
             && let Some(scanned) = self.ahead.pop()
