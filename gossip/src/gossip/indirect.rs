@@ -96,16 +96,16 @@ impl IndirectProbes {
         });
     }
 
-    /// A ping for another member was answered.
+    /// A ping for another member was answered. `from` is `None` for a stranger.
     pub(super) fn answered(
         &mut self,
         context: &mut Context,
-        from: NodeId,
+        from: Option<NodeId>,
         seq: u32,
         outcome: Outcome,
     ) {
         let probe = self.waiting.get(&seq);
-        if probe.is_some_and(|probe| (probe.target == from) == (outcome == Outcome::Ack)) {
+        if probe.is_some_and(|probe| (Some(probe.target) == from) == (outcome == Outcome::Ack)) {
             let probe = self.waiting.remove(&seq);
             probe.inspect(|probe| probe.reply(context, outcome));
         }

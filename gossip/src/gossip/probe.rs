@@ -176,12 +176,17 @@ impl Probes {
     }
 
     /// Another process answers at a member's address, so the member no longer listens there.
-    /// Returns whether this answers one of this node's own probes.
-    pub(super) fn wrong_target(&mut self, context: &mut Context, from: NodeId, seq: u32) -> bool {
+    /// Returns whether this answers one of this node's own probes. `from` is `None` for a stranger.
+    pub(super) fn wrong_target(
+        &mut self,
+        context: &mut Context,
+        from: Option<NodeId>,
+        seq: u32,
+    ) -> bool {
         let Some(target) = self.waiting.get(&seq).map(|probe| probe.target) else {
             return false;
         };
-        if target == from {
+        if Some(target) == from {
             // A newer process of the same node; its record came with the packet.
             self.waiting.remove(&seq);
             return true;

@@ -97,10 +97,19 @@ impl Gossip {
                 }
                 context.emit(&header.address, Body::WrongTarget { seq }, Vec::new());
             }
-            Body::Ack { .. } | Body::WrongTarget { .. } => {
-                self.answer(header, packet.body, &BTreeMap::new());
-            }
+            Body::Ack { .. } => self.answer(header, packet.body, &BTreeMap::new()),
+            // Even if it has the member's name, it does not replace the member's record.
+            Body::WrongTarget { seq } => self.wrong_target(None, seq),
             _ => {}
+        }
+    }
+
+    fn wrong_target(&mut self, from: Option<NodeId>, seq: u32) {
+        let context = &mut self.context;
+        context.stats.wrong_targets += 1;
+        if !self.probes.wrong_target(context, from, seq) {
+            self.indirect
+                .answered(context, from, seq, Outcome::WrongTarget);
         }
     }
 
@@ -169,16 +178,11 @@ impl Gossip {
             Body::Ack { seq, lag_ms } => {
                 note_lag(context, from, Duration::from_millis(lag_ms.into()));
                 if !self.probes.acked(context, from, seq) {
-                    self.indirect.answered(context, from, seq, Outcome::Ack);
+                    self.indirect
+                        .answered(context, Some(from), seq, Outcome::Ack);
                 }
             }
-            Body::WrongTarget { seq } => {
-                context.stats.wrong_targets += 1;
-                if !self.probes.wrong_target(context, from, seq) {
-                    let outcome = Outcome::WrongTarget;
-                    self.indirect.answered(context, from, seq, outcome);
-                }
-            }
+            Body::WrongTarget { seq } => self.wrong_target(Some(from), seq),
             Body::PingReq {
                 seq,
                 target,
