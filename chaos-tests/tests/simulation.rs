@@ -46,7 +46,7 @@ fn no_fixed_seed_has_violations() {
 }
 
 /// Seeds that once had violations, with the cause.
-const FAILED_BEFORE: [(u64, &str); 37] = [
+const FAILED_BEFORE: [(u64, &str); 39] = [
     (90, "the owner of kept messages had lost some"),
     (
         208,
@@ -123,6 +123,8 @@ const FAILED_BEFORE: [(u64, &str); 37] = [
         840_000_087,
         "a node asked for the same page of kept messages without end",
     ),
+    (123_600_708, "a slow node believed a reported death late"),
+    (123_601_146, "a restarted seed answered as a stranger"),
 ];
 
 #[test]

@@ -327,6 +327,9 @@ impl Gossiper {
     }
 
     fn report_event(&self, event: &Event, outside: &mut Outside<'_>) {
+        if let Event::Stalled { gap } = event {
+            return outside.watch.stalled(self.process, *gap);
+        }
         let (Event::Died { name } | Event::Suspected { name }) = event else {
             return;
         };

@@ -87,6 +87,13 @@ impl Watch {
         self.heard_at.insert(process, until);
     }
 
+    /// Notes that a slow process did not run for this long. Its deadlines move by the same time.
+    pub fn stalled(&mut self, process: ProcessId, gap: Time) {
+        if let Some(heard) = self.heard_at.get_mut(&process) {
+            *heard = self.now.min(*heard + gap);
+        }
+    }
+
     /// Notes that a process suspects an instance.
     pub fn suspected(&mut self, process: ProcessId, instance: Instance) {
         if self.deaths.is_none() {
