@@ -71,8 +71,12 @@ impl Address {
         let started = Instant::now();
         let mut is_reported = false;
         loop {
-            let error = match self.try_connect() {
-                Ok(stream) if is_other_port(stream.peer_addr()?) => return Err(self.wrong_port()),
+            let connected = match self.try_connect().map(|it| is_other_port(&it)) {
+                Ok(true) => return Err(self.wrong_port()),
+                Ok(false) => self.try_connect(),
+                Err(error) => Err(error),
+            };
+            let error = match connected {
                 Ok(stream) => return Ok(stream),
                 Err(error) => error,
             };
@@ -128,8 +132,7 @@ impl Address {
 
     /// Whether this is a port of a node, but not its client port.
     pub(crate) fn is_other_port(&self) -> bool {
-        let address = self.try_connect().and_then(|it| it.peer_addr());
-        address.is_ok_and(is_other_port)
+        self.try_connect().is_ok_and(|it| is_other_port(&it))
     }
 
     /// The error for a port of a node that is not its client port.
@@ -162,9 +165,8 @@ impl Address {
 
 /// Whether this is a node's port for gossip, links or workers, where a ZeroMQ socket would try
 /// forever. Only these answer HTTP with a ZMTP signature, and then close the connection.
-fn is_other_port(address: SocketAddr) -> bool {
-    let ask = || -> std::io::Result<bool> {
-        let mut stream = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)?;
+fn is_other_port(mut stream: &TcpStream) -> bool {
+    let mut ask = || -> std::io::Result<bool> {
         stream.set_read_timeout(Some(TIMEOUT))?;
         stream.write_all(b"GET /livez HTTP/1.0\r\n\r\n")?;
         let mut answer = Vec::new();

@@ -91,11 +91,9 @@ fn answer(mut stream: TcpStream, status: &str, body: &str) -> String {
         .expect("the head ends")
         .expect("a line");
     let length = body.len();
-    write!(
-        stream,
-        "HTTP/1.1 {status}\r\ncontent-length: {length}\r\n\r\n{body}"
-    )
-    .expect("sent");
+    // One write, because a client may close the connection after the first bytes.
+    let answer = format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\n\r\n{body}");
+    stream.write_all(answer.as_bytes()).expect("sent");
     request
 }
 
