@@ -41,10 +41,10 @@ fn next_frame(raw: &mut Raw) -> Vec<u8> {
 /// With a time to live in a PING, libzmq would close the connection if the node is slow. A PING to
 /// a publisher that has ended would make its kernel drop unsent data.
 #[test]
-fn only_workers_and_members_get_pings_and_none_with_a_time_to_live() {
+fn only_clients_that_wait_get_pings_and_none_with_a_time_to_live() {
     let mesh = Mesh::start(1);
     let node = &mesh.nodes[0];
-    let others = ["SUB", "DEALER"].map(|kind| Raw::modern(&node.client, kind));
+    let others = ["PUSH", "DEALER"].map(|kind| Raw::modern(&node.client, kind));
     let mut publisher = Raw::modern(&node.client, "PUB");
     assert_eq!(publisher.frame(), (4, b"\x09SUBSCRIBE".to_vec()));
     // chumak (Erlang) announces ZMTP 3.1, but ends when it receives a PING.
