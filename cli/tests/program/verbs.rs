@@ -194,6 +194,7 @@ fn a_pipe_does_not_close_its_side_before_its_node_is_back() {
     let address = node.local_addr().expect("bound").to_string();
     let mut program = Program::start(&["pub", "--node", &address, "T"]);
     let mut stdin = program.stdin();
+    drop(node.accept().expect("the check of the port"));
     let (mut first, _) = node.accept().expect("a client");
     let signature = b"\xff\0\0\0\0\0\0\0\0\x7f\x03\0NULL";
     let ready = ready_to_send("SUB", TOPIC, b"");
