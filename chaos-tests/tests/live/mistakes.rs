@@ -24,7 +24,8 @@ fn a_refused_clone_does_not_disturb_the_requests_of_the_original() {
     let serve = ["$zmesh.serve", "echo", "1"];
     worker.send_multipart(serve, 0).unwrap();
     mesh.nodes[0].wait_workers("echo", 1);
-    for _ in 0..5 {
+    // A clone is usually refused before it could open a link.
+    for _ in 0..40 {
         requester.send_multipart(["echo", "a"], 0).unwrap();
         let request = receive(&worker, TIMEOUT).unwrap();
         let clone = Options::new("n2", &mesh.cluster).seed(&mesh.nodes[0].gossip);
