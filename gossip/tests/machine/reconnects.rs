@@ -86,11 +86,11 @@ fn nodes_that_restart_in_a_partition_return_through_a_load_balancer() {
 #[test]
 fn a_seed_that_restarts_at_once_and_meets_only_new_nodes_is_found_again() {
     let mut net = Network::started(45, 4);
+    net.start(4, &[]);
     net.cut(|from, to, _| (from == host(0) || to == host(0)) && from != host(4) && to != host(4));
     net.vanish(0);
     net.start(0, &[&host(4)]);
-    net.start(4, &[&host(0)]);
-    net.run(ms(300));
+    net.run(ms(20));
     net.heal();
     net.run_until(secs(30), |net| net.agree(5));
 }
