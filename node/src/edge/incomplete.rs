@@ -1,11 +1,10 @@
 //! Limits the memory of the messages that clients have begun to send.
 //!
-//! A client is only read if its whole message fits. The client that has the most bytes is always
-//! read, so that one message at a time completes whatever its size. A throttled client does not
-//! count, because it may wait for the very clients that would wait for it.
+//! A client is only read if its whole message fits. The oldest message is always read, so that
+//! each completes in its turn, whatever its size. A throttled client does not count, because it may
+//! wait for the very clients that would wait for it.
 
 use std::cell::{Cell, RefCell};
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use tokio::sync::Notify;
@@ -23,22 +22,19 @@ const MEDIUM_BUDGETS: usize = 3;
 /// its size is known.
 const READ_BYTES: usize = 16 << 10;
 
-/// Messages whose bytes differ by less are equal, and the older one goes first.
-const EQUAL_BYTES: usize = 512 << 10;
+/// A message with fewer bytes has only just begun.
+const BEGUN_BYTES: usize = 512 << 10;
 
 /// While others wait, a client is disconnected if this many checks in a row find less than
 /// [`READ_BYTES`] more.
 const STALLED_CHECKS: u32 = 6;
 
-/// The order in which messages are read: the highest first.
-type Rank = (usize, Reverse<u64>);
-
 /// The incomplete messages of all clients.
 #[derive(Debug, Default)]
 pub(crate) struct Incomplete {
     budget: usize,
-    /// The bytes of each message that is not small, and their sum.
-    held: RefCell<BTreeMap<Rank, usize>>,
+    /// The bytes of each message that is not small, by its number, and their sum.
+    held: RefCell<BTreeMap<u64, usize>>,
     bytes: Cell<usize>,
     /// How many clients are not read.
     waiting: Cell<usize>,
@@ -109,10 +105,6 @@ impl<'a> Hold<'a> {
         self.is_waiting
     }
 
-    fn rank(&self) -> Rank {
-        (self.bytes / EQUAL_BYTES, Reverse(self.number))
-    }
-
     /// A read has left this many bytes of a message, which needs at least `need`. `is_next` says
     /// that another message has ended.
     pub(super) fn update(&mut self, (bytes, need): (usize, usize), is_next: bool) {
@@ -148,14 +140,14 @@ impl<'a> Hold<'a> {
 
     fn enter(&self) {
         if self.counts() {
-            self.all.held.borrow_mut().insert(self.rank(), self.bytes);
+            self.all.held.borrow_mut().insert(self.number, self.bytes);
             self.all.bytes.set(self.all.bytes.get() + self.bytes);
         }
     }
 
     fn withdraw(&self) {
         if self.counts() {
-            self.all.held.borrow_mut().remove(&self.rank());
+            self.all.held.borrow_mut().remove(&self.number);
             self.all.bytes.set(self.all.bytes.get() - self.bytes);
         }
     }
@@ -170,10 +162,10 @@ impl<'a> Hold<'a> {
 
     fn fits(&self) -> Result<bool, CloseReason> {
         let held = self.all.held.borrow();
-        let Some((_, most)) = held.last_key_value().filter(|it| *it.0 != self.rank()) else {
+        let Some((_, oldest)) = held.first_key_value().filter(|it| *it.0 != self.number) else {
             return Ok(true);
         };
-        let others = self.all.bytes.get() - most - self.bytes;
+        let others = self.all.bytes.get() - oldest - self.bytes;
         let budget = self.all.budget / if self.is_restricted { 4 } else { 1 };
         let limit = match self.need {
             ..=MEDIUM_BYTES => MEDIUM_BUDGETS * budget,
@@ -181,7 +173,7 @@ impl<'a> Hold<'a> {
         };
         let fits = others + self.need <= limit;
         // Only a message that has just begun is given up.
-        let has_begun = self.was_held || self.bytes >= EQUAL_BYTES;
+        let has_begun = self.was_held || self.bytes >= BEGUN_BYTES;
         match fits || has_begun || self.all.waiting.get() * READ_BYTES < limit {
             true => Ok(fits),
             false => Err(CloseReason::IncompleteMessage),
@@ -251,6 +243,17 @@ mod tests {
         assert_eq!(stalled.check(true), Err(CloseReason::IncompleteMessage));
         stalled.update((51 * MIB, 60 * MIB), false);
         assert_eq!(stalled.check(true), Ok(()));
+    }
+
+    #[test]
+    fn later_messages_do_not_overtake_one_that_exceeds_the_budget() {
+        let all = Incomplete::new(8 * MIB);
+        let first = begun(&all, MIB, 2 * MIB);
+        let mut large = begun(&all, 100, 10 * MIB);
+        let _later = begun(&all, MIB, 2 * MIB);
+        assert_eq!(large.may_grow(), Ok(false));
+        drop(first);
+        assert_eq!(large.may_grow(), Ok(true));
     }
 
     #[test]
