@@ -65,10 +65,10 @@ impl Config {
     fn budgets(&mut self) -> [(&mut usize, usize); 6] {
         let limits = &mut self.limits;
         [
-            (&mut limits.queue_budget_bytes, 8),
-            (&mut limits.kept_bytes, 8),
+            (&mut limits.queue_budget_bytes, 16),
+            (&mut limits.kept_bytes, 16),
             (&mut self.queue.bytes, 16),
-            (&mut limits.tasks_budget_bytes, 16),
+            (&mut limits.tasks_budget_bytes, 32),
             (&mut limits.max_message_bytes, 16),
             (&mut limits.node_budget_bytes, 32),
         ]
@@ -107,9 +107,9 @@ mod tests {
     fn nodes_with_different_memory_have_the_same_settings_unless_one_is_set() {
         let (mut small, large) = (Config::named("a"), Config::named("b"));
         small.fit_to_memory(512 << 20);
-        assert_eq!(small.limits.queue_budget_bytes, 64 << 20);
+        assert_eq!(small.limits.queue_budget_bytes, 32 << 20);
         assert_eq!(small.digest(), large.digest());
-        small.limits.queue_budget_bytes = 32 << 20;
+        small.limits.queue_budget_bytes = 16 << 20;
         assert_ne!(small.digest(), large.digest());
     }
 }
