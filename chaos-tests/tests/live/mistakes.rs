@@ -1,4 +1,4 @@
-//! A wrong name, seed or port harms nobody else, and its error names the remedy.
+//! A wrong name, seed or port affects no other node, and its error says what to do.
 
 use chaos_tests::live::mesh::new_cluster;
 use chaos_tests::live::options::{own_host, zmesh};

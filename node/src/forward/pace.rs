@@ -39,7 +39,7 @@ pub(crate) struct Told {
     /// `None` if the peer is older, or has not sent it yet.
     pub(super) theirs: Option<Pace>,
     policies: Vec<Rc<Policy>>,
-    /// What the peer knows of this node, and what it has to get.
+    /// The last state that was sent, and the pending one.
     sent: Option<Pace>,
     due: Option<Pace>,
     has_policies: bool,
