@@ -296,8 +296,9 @@ fn metrics_written_about() -> BTreeMap<String, String> {
 
 #[test]
 fn documented_messages_match_their_bytes() {
-    let text = std::fs::read_to_string(root().join("docs/patterns.md")).unwrap();
-    let (_, table) = text.split_once("## Byte by byte").expect("its heading");
+    let text = std::fs::read_to_string(root().join("docs/protocol.md")).unwrap();
+    let (_, below) = text.split_once("## Byte by byte").expect("its heading");
+    let (table, _) = below.split_once("\n#").expect("the next heading");
     let rows = table
         .lines()
         .filter(|line| line.starts_with("| ") && line.contains("`["));
