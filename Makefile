@@ -105,10 +105,10 @@ SEEDS ?= 1000
 sim: ## Simulate whole meshes with faults, SEEDS=1000 of them, from a first seed nobody has run
 	$(CARGO) run --locked --release -p chaos-tests -- sim --seeds $(SEEDS)
 
-detect: ## Measure how soon the dead are found, for docs/reliability.md (long)
+detect: ## Measure how soon the dead are found, for docs/results-detection.md (long)
 	$(CARGO) run --locked --release -p chaos-tests -- detect --out docs
 
-performance: ## Measure beside ZeroMQ and NATS, for docs/performance.md (10 minutes, nothing else running)
+performance: ## Measure beside ZeroMQ and NATS, for docs/results-performance.md (10 minutes, nothing else running)
 	$(CARGO) build --locked --release -p zmesh -p chaos-tests
 	target/release/chaos-tests performance
 

@@ -34,7 +34,7 @@ pub struct LiveArgs {
     /// them
     #[arg(long)]
     pub untimed: bool,
-    /// Replace the results in reliability.md of this folder
+    /// Replace the pages with the results in this folder
     #[arg(long, value_name = "FOLDER")]
     pub out: Option<PathBuf>,
     /// Print the events of each run

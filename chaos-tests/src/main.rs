@@ -38,11 +38,11 @@ enum Verb {
     Overload(OverloadArgs),
     /// Upgrade a mesh node by node under load, from an older program to this one
     Upgrade(UpgradeArgs),
-    /// Measure failure detection in virtual time, for docs/reliability.md
+    /// Measure failure detection in virtual time, for docs/results-detection.md
     Detect(chaos_tests::sim::detect::Detect),
     /// Take a screenshot of the console, with a mesh under load
     Console(Console),
-    /// Compare the throughput and latency with ZeroMQ and NATS, for docs/performance.md
+    /// Compare the throughput and latency with ZeroMQ and NATS, for docs/results-performance.md
     Performance(PerformanceArgs),
     /// Print docs/metrics.md: all metrics, and the boards that show them
     Metrics,

@@ -1,37 +1,71 @@
-//! Generated parts of documents. A part is enclosed by two marks, and the rest of the document does
-//! not change.
+//! The pages of the manual that hold measured results. Each is written as a whole, and links to the
+//! text that explains its method.
 
 use std::fs;
 use std::io;
 use std::path::Path;
 
-const HEADING: &str = "# Reliability\n";
-
-/// Replaces the text between the marks with this name. Without marks, appends the text to the file.
-pub fn put(file: &Path, name: &str, text: &str) -> io::Result<()> {
-    let before = match fs::read_to_string(file) {
-        Ok(text) => text,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => HEADING.into(),
-        Err(error) => return Err(error),
-    };
-    if let Some(folder) = file.parent() {
-        fs::create_dir_all(folder)?;
-    }
-    fs::write(file, between(&before, name, text))
+/// A generated page.
+#[derive(Clone, Copy, Debug)]
+pub struct Page {
+    file: &'static str,
+    title: &'static str,
+    /// The link to the section that explains the method.
+    method: &'static str,
 }
 
-fn between(page: &str, name: &str, text: &str) -> String {
-    let (begin, end) = (
-        format!("<!-- {name}:begin -->"),
-        format!("<!-- {name}:end -->"),
-    );
-    let block = format!("{begin}\n{text}{end}");
-    let parts = page
-        .split_once(&begin)
-        .and_then(|(before, rest)| Some((before, rest.split_once(&end)?.1)));
-    match parts {
-        Some((before, after)) => format!("{before}{block}{after}"),
-        None => format!("{}\n\n{block}\n", page.trim_end()),
+impl Page {
+    /// Throughput and latency.
+    pub const PERFORMANCE: Self = Self {
+        file: "results-performance.md",
+        title: "publish/subscribe",
+        method: "performance.md#publishsubscribe",
+    };
+
+    /// Failure detection in virtual time.
+    pub const DETECTION: Self = Self {
+        file: "results-detection.md",
+        title: "failure detection",
+        method: "reliability.md#failure-detection",
+    };
+
+    /// False deaths during a long run with packet loss.
+    pub const PACKET_LOSS: Self = Self {
+        file: "results-packet-loss.md",
+        title: "lasting packet loss",
+        method: "reliability.md#failure-detection",
+    };
+
+    /// Faults of real nodes that carry messages.
+    pub const MESSAGES: Self = Self {
+        file: "results-messages.md",
+        title: "messages under faults",
+        method: "reliability.md#real-processes",
+    };
+
+    /// Faults of real nodes with tasks, groups and last values.
+    pub const STATE: Self = Self {
+        file: "results-state.md",
+        title: "tasks and values under faults",
+        method: "reliability.md#tasks-groups-and-last-values",
+    };
+
+    /// Replaces this page in a folder.
+    ///
+    /// # Errors
+    /// If the folder or the file cannot be written. The error names the file.
+    pub fn write(self, folder: &Path, results: &str) -> io::Result<()> {
+        let (title, method, results) = (self.title, self.method, results.trim());
+        let text = format!(
+            "# Results: {title}\n\nThis page is generated. See [the method]({method}).\n\n\
+             {results}\n"
+        );
+        let file = folder.join(self.file);
+        let written = fs::create_dir_all(folder).and_then(|()| fs::write(&file, text));
+        written.map_err(|error| {
+            let message = format!("{}: {error}", file.display());
+            io::Error::new(error.kind(), message)
+        })
     }
 }
 
@@ -40,12 +74,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_outside_the_marks_does_not_change() {
-        let page = between("# A\n", "x", "one\n");
-        assert_eq!(page, "# A\n\n<!-- x:begin -->\none\n<!-- x:end -->\n");
-        let page = page.replace("# A", "# B") + "more\n";
-        let page = between(&page, "x", "two\n");
-        assert_eq!(page, "# B\n\n<!-- x:begin -->\ntwo\n<!-- x:end -->\nmore\n");
-        assert!(between(&page, "y", "z\n").ends_with("<!-- y:begin -->\nz\n<!-- y:end -->\n"));
+    fn new_results_replace_the_whole_page() {
+        let folder = tempfile::tempdir().unwrap();
+        let docs = folder.path().join("docs");
+        Page::STATE.write(&docs, "old\n").unwrap();
+        Page::STATE.write(&docs, "\nnew\n\n").unwrap();
+        let text = fs::read_to_string(docs.join("results-state.md")).unwrap();
+        assert!(text.starts_with("# Results: "), "{text}");
+        assert!(text.ends_with(").\n\nnew\n"), "{text}");
+        assert!(!text.contains("old"), "{text}");
     }
 }

@@ -1,17 +1,17 @@
 //! Compares the mesh with a direct ZeroMQ connection and NATS, and writes the tables of
-//! docs/performance.md.
+//! docs/results-performance.md.
 
 mod encryption;
 
 use std::fmt::Write;
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::Args;
 use serde_json::Value;
 
 use crate::live::options::zmesh;
-use crate::page;
+use crate::page::Page;
 use crate::tidy::root;
 
 /// The loads of the first table: names, and flags of `zmesh bench`. A figure counts each message
@@ -60,15 +60,15 @@ pub struct PerformanceArgs {
     /// Number of runs for each load and system
     #[arg(long, default_value_t = 3)]
     runs: u16,
-    /// The document with the tables
-    #[arg(long, value_name = "FILE")]
+    /// Folder for results-performance.md (default: docs)
+    #[arg(long, value_name = "FOLDER")]
     out: Option<PathBuf>,
 }
 
 /// Runs all measurements, and writes the tables.
 pub fn run(args: &PerformanceArgs) -> Result<()> {
     let out = args.out.clone();
-    let out = out.unwrap_or_else(|| root().join("docs/performance.md"));
+    let out = out.unwrap_or_else(|| root().join("docs"));
     let reports: Result<Vec<Value>> = LOADS
         .iter()
         .enumerate()
@@ -79,7 +79,7 @@ pub fn run(args: &PerformanceArgs) -> Result<()> {
         })
         .collect();
     let tables = tables(&reports?) + &encryption::table(args.runs)?;
-    page::put(&out, "performance", &tables).with_context(|| out.display().to_string())
+    Ok(Page::PERFORMANCE.write(&out, &tables)?)
 }
 
 fn compare(flags: &str, runs: u16, seconds: &str) -> Result<Value> {
@@ -127,7 +127,6 @@ fn tables(reports: &[Value]) -> String {
             &medians(&reports[LATENCY], "latency", figure),
         );
     }
-    text.push('\n');
     text
 }
 

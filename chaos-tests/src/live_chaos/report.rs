@@ -1,4 +1,4 @@
-//! The tables of the faults in docs/reliability.md.
+//! The tables of the faults in docs/results-messages.md.
 
 use super::limits::{PAUSE, REPORTED_DEAD};
 use super::table::{Row, percentiles, reasons};
@@ -29,17 +29,10 @@ struct Sum {
     dropped: BTreeMap<String, u64>,
 }
 
-/// The generated part of the document, with its command. `what` returns the description of a fault.
+/// The tables, with their command. `what` returns the description of a fault.
 pub fn report(command: &str, rows: &[Row], what: impl Fn(&str) -> &'static str) -> String {
     let sums = sums(rows);
-    let mut text = format!(
-        "`{command}`\n\nTimes are in milliseconds, p50 / p99 / max if there were several.\n\n\
-         - **Messages** were received by subscribers, in all runs.\n\
-         - **Longest pause** is between two messages of one publisher on one topic, excluding \
-         clients whose own node is stopped, restarted or cut off.\n\
-         - **One view** is the time until all nodes agree again on who is a member.\n\
-         - **Dropped** was counted by nodes that still ran at the end.\n\n{HEAD}"
-    );
+    let mut text = format!("`{command}`\n\n{HEAD}");
     for sum in &sums {
         let _ = writeln!(text, "{}", sum.line(what(sum.name)));
     }

@@ -11,7 +11,7 @@ use super::table::{Row, figures, table};
 use crate::live::site::Site;
 use crate::live::site::outcome::Outcome;
 use crate::live::state::Outcome as StateOutcome;
-use crate::page;
+use crate::page::Page;
 use anyhow::{Context, Result, bail, ensure};
 use serde::de::DeserializeOwned;
 use std::fs;
@@ -38,12 +38,13 @@ pub fn run(args: &LiveArgs) -> Result<()> {
     if !rows.is_empty() {
         println!("{}{}\n", table(&rows), figures(&rows));
         let command: Vec<String> = std::env::args().collect();
-        write(args, "live", &report(&command.join(" "), &rows, what))?;
+        let text = report(&command.join(" "), &rows, what);
+        write(args, Page::MESSAGES, &text)?;
     }
     if !state_rows.is_empty() {
         let text = state::table::table(&state_rows);
         print!("{text}");
-        write(args, "state", &text)?;
+        write(args, Page::STATE, &text)?;
     }
     let bad = rows.iter().filter(|row| !row.is_good()).count()
         + state_rows.iter().filter(|row| !row.is_good()).count();
@@ -84,13 +85,12 @@ fn run_state_cases(cases: &[&'static state::Case], args: &LiveArgs) -> Vec<state
     rows
 }
 
-/// Replaces a generated part of reliability.md, if `--out` asks for it.
-fn write(args: &LiveArgs, part: &str, text: &str) -> Result<()> {
+/// Replaces a page with results, if `--out` asks for it.
+fn write(args: &LiveArgs, page: Page, text: &str) -> Result<()> {
     let Some(folder) = &args.out else {
         return Ok(());
     };
-    let file = folder.join("reliability.md");
-    page::put(&file, part, text).with_context(|| file.display().to_string())
+    Ok(page.write(folder, text)?)
 }
 
 /// The name and description of each fault and measurement.

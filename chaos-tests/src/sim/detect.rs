@@ -14,7 +14,7 @@ use clap::Args;
 
 use self::mesh::Mesh;
 use self::tables::Plan;
-use crate::page;
+use crate::page::Page;
 
 /// Measure failure detection, and write tables.
 #[derive(Debug, Args)]
@@ -26,7 +26,7 @@ pub struct Detect {
     /// within this many minutes
     #[arg(long, value_name = "MINUTES")]
     lossy: Option<u64>,
-    /// Folder with reliability.md (default: print the tables)
+    /// Folder for the page with the results (default: print the tables)
     #[arg(long)]
     out: Option<PathBuf>,
 }
@@ -37,14 +37,14 @@ impl Detect {
         let begun = Instant::now();
         let progress = |what: &str| eprintln!("{:7.1} s {what}", begun.elapsed().as_secs_f64());
         let written = match self.lossy {
-            Some(minutes) => self.write("lossy", &lossy(minutes, progress)),
+            Some(minutes) => self.write(Page::PACKET_LOSS, &lossy(minutes, progress)),
             None => {
                 let plan = if self.quick {
                     Plan::quick()
                 } else {
                     Plan::full()
                 };
-                self.write("detect", &plan.run(progress))
+                self.write(Page::DETECTION, &plan.run(progress))
             }
         };
         progress("done");
@@ -57,9 +57,9 @@ impl Detect {
         }
     }
 
-    fn write(&self, name: &str, tables: &str) -> io::Result<()> {
+    fn write(&self, page: Page, tables: &str) -> io::Result<()> {
         match &self.out {
-            Some(out) => page::put(&out.join("reliability.md"), name, tables),
+            Some(out) => page.write(out, tables),
             None => {
                 print!("{tables}");
                 Ok(())

@@ -1,4 +1,4 @@
-//! All measurements of docs/reliability.md, written as tables.
+//! All measurements of docs/results-detection.md, written as tables.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -25,7 +25,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// The measurements that docs/reliability.md shows.
+    /// The measurements that docs/results-detection.md shows.
     pub fn full() -> Self {
         Self {
             sizes: vec![(3, 150), (32, 60), (256, 8), (1000, 4)],
@@ -151,56 +151,35 @@ impl Plan {
 }
 
 const DETECTION: &str = "\
-### Time to detection
-
-Seconds until the survivors declare the member dead, p50 / p99 over all survivors. \"Never\" \
-counts survivors that did not do so within two minutes. Mistakes are live members that were \
-declared dead, counted at each member that did so. The hours are simulated node-hours.
+## Time to detection
 
 | members | packet loss | host lost | process killed | mistakes |
 | --- | --- | --- | --- | --- |
 ";
 
 const STARVED: &str = "
-### Paused members
-
-For a minute, some members alternate between a pause of 0.5 to 6 s and up to 0.1 s of work. Each \
-death is counted at each member that declared it. A member is declared dead if it is paused for \
-longer than about two seconds. It is alive again when it continues.
+## Paused members
 
 | members | paused members | healthy, declared dead | paused, declared dead |
 | --- | --- | --- | --- |
 ";
 
 const TRAFFIC: &str = "
-### Start, updates and traffic
-
-- **Start**: time from the start of the last member until all have the same view. All start within \
-a second.
-- **Update**: time until every member knows a changed record, median / longest.
-- **Idle** and **churn**: bytes of gossip packets per second and member. The figure in brackets \
-counts all data written to sockets. With churn, a host is lost every 20 s and returns.
+## Start, updates and traffic
 
 | members | start, s | update, s | idle, B/s | churn, B/s |
 | --- | --- | --- | --- | --- |
 ";
 
 const HEALS: &str = "
-### Network partitions
-
-A network partition splits the mesh into two halves. The table shows the seconds from its end \
-until all members have the same view, median / longest. Mistakes are members that their own half \
-declared dead, on a report from the other half.
+## Network partitions
 
 | members | cut for, s | cuts | one view | mistakes |
 | --- | --- | --- | --- | --- |
 ";
 
 const HALF_DEAD: &str = "
-### Members that never return
-
-Half of a mesh is lost permanently. The others contact the dead members less and less often. The \
-table shows the traffic of each survivor.
+## Members that never return
 
 | members | dead for, s | packets, B/s | new connections, 1/s |
 | --- | --- | --- | --- |
