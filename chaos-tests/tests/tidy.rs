@@ -316,3 +316,20 @@ fn documented_messages_match_their_bytes() {
         assert_eq!(*bytes, right.join(" "), "{message}");
     }
 }
+
+#[test]
+fn pages_of_the_manual_are_short() {
+    const MAX_WORDS: usize = 3000;
+    // Nobody reads these references from top to bottom.
+    const REFERENCES: [&str; 2] = ["docs/protocol.md", "docs/metrics.md"];
+    let pages = files("docs", ".md");
+    assert!(!pages.is_empty(), "the manual was not found");
+    let mut complaints = Vec::new();
+    for Source { path, text } in pages {
+        let words = text.split_whitespace().count();
+        if words > MAX_WORDS && !REFERENCES.contains(&path.as_str()) {
+            complaints.push(format!("{path}: {words} words, at most {MAX_WORDS}"));
+        }
+    }
+    expect_none(complaints);
+}

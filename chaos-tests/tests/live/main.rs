@@ -28,6 +28,7 @@ mod hung_subscribers;
 mod languages;
 mod last_values;
 mod majordomo;
+mod manual;
 mod mistakes;
 mod multihomed;
 mod named_subscriber;
