@@ -59,6 +59,9 @@ struct Sim {
     /// Print the faults of the run, the events of its nodes, and all acked values
     #[arg(long, requires = "seed")]
     trace: bool,
+    /// Also print the messages about queues and last values that arrive on links
+    #[arg(long, requires = "trace")]
+    links: bool,
     /// Number of nodes at the start [default: depends on the seed]
     #[arg(long)]
     nodes: Option<usize>,
@@ -114,6 +117,7 @@ impl Sim {
     fn replay(&self, seed: u64) -> ExitCode {
         let mut plan = Plan::of_seed(seed, self.nodes);
         (plan.follow, plan.is_traced) = (self.follow, self.trace);
+        plan.traces_links = self.links;
         println!("{plan:#?}");
         let outcome = swarm::run(plan, &mut Tables::default());
         println!("{outcome:#?}");

@@ -104,6 +104,8 @@ pub struct Plan {
     pub follow: Option<Stamp>,
     /// Whether faults, the events of the nodes and all acked values are printed.
     pub is_traced: bool,
+    /// Whether messages about queues and last values are printed, too.
+    pub traces_links: bool,
 }
 
 impl Plan {
@@ -172,6 +174,7 @@ impl Plan {
             stop_at: None,
             follow: None,
             is_traced: false,
+            traces_links: false,
         }
         .with_groups()
     }

@@ -103,6 +103,8 @@ pub struct Watch {
     pub follow: Option<Stamp>,
     /// Whether the events of the nodes are printed.
     pub is_traced: bool,
+    /// Whether messages about queues and last values are printed, too.
+    pub traces_links: bool,
     /// Each declared death: its time, the node that declared it, and the dead process. If this is
     /// recorded, the checks do nothing else, to save time in meshes of a thousand nodes.
     pub deaths: Option<Vec<(Time, ProcessId, Instance)>>,

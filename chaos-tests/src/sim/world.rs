@@ -71,7 +71,7 @@ impl World {
         tables.start_over();
         tables.lacks_member = plan.planted == Some(Planted::WrongTable);
         let mut watch = Watch::new(plan.watched_config(), plan.planted);
-        watch.follow = plan.follow;
+        (watch.follow, watch.traces_links) = (plan.follow, plan.traces_links);
         watch.is_traced = plan.is_traced || plan.follow.is_some();
         watch.is_orderly = plan.is_orderly();
         watch.is_fair = !plan.may_block() && !plan.stops_nodes();

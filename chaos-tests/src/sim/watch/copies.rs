@@ -31,6 +31,9 @@ impl Watch {
         let Some(from) = self.process_of(peer) else {
             return;
         };
+        if self.traces_links && matches!(message, Carried::Queue(_) | Carried::Kept(_)) {
+            self.trace(|| format!("{from:?} to {at:?}: {message:?}"));
+        }
         let has_writes = !self.writes.all.is_empty();
         match message {
             Carried::Core(message) => {

@@ -182,6 +182,11 @@ impl Watch {
 
     /// Checks the delivery of a task with or without a redelivery mark.
     pub(super) fn note_given(&mut self, worker: ClientAt, tag: u32, is_marked: bool) {
+        self.trace(|| {
+            let by = self.tasks.tasks[tag as usize].by;
+            let number = self.tasks.pushed[&by].partition_point(|it| *it <= tag);
+            format!("{worker:?} gets task {tag}, number {number} of {by:?}; marked: {is_marked}")
+        });
         self.check_unfinished(tag, || format!("{worker:?} got"));
         let task = &mut self.tasks.tasks[tag as usize];
         task.given += 1;
