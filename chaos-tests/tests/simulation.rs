@@ -46,7 +46,7 @@ fn no_fixed_seed_has_violations() {
 }
 
 /// Seeds that once had violations, with the cause.
-const FAILED_BEFORE: [(u64, &str); 39] = [
+const FAILED_BEFORE: [(u64, &str); 40] = [
     (90, "the owner of kept messages had lost some"),
     (
         208,
@@ -125,6 +125,7 @@ const FAILED_BEFORE: [(u64, &str); 39] = [
     ),
     (123_600_708, "a slow node believed a reported death late"),
     (123_601_146, "a restarted seed answered as a stranger"),
+    (123_800_203, "a replica was promoted beside its owner"),
 ];
 
 #[test]

@@ -291,6 +291,11 @@ impl Mesh {
         self.contacts.get(&node).is_some_and(Contact::is_cut_off)
     }
 
+    /// Whether a node is connected and sends something, whatever gossip reports.
+    pub fn is_answering(&self, node: Instance) -> bool {
+        self.contacts.get(&node).is_some_and(Contact::is_answering)
+    }
+
     /// Whether this node is cut off from any other.
     pub fn is_split(&self) -> bool {
         self.contacts.values().any(Contact::is_cut_off)

@@ -62,7 +62,7 @@ pub use self::message::{Message, TaskId};
 use self::owner::QueueOwner;
 pub(crate) use self::pushed::wrong_name;
 use self::pushes::Pushes;
-use self::replicas::{ORPHANED_AFTER, Replicas};
+use self::replicas::Replicas;
 pub use self::stats::{Counts, DeadTask, QueueStats, Stats};
 use self::workers::Workers;
 use crate::config::WorkQueueRule;
@@ -141,7 +141,7 @@ impl Queues {
         if context.next_tick.is_some_and(|at| at <= now) {
             if now >= self.next_expiry {
                 self.next_expiry = now + EXPIRY;
-                let orphans = self.replicas.take_orphans(context, ORPHANED_AFTER);
+                let orphans = self.replicas.take_orphans(context);
                 self.owner.adopt(context, orphans);
                 let owned = self.owner.queues.values_mut().map(|it| &mut it.copy);
                 copy::forget_old(owned.chain(self.replicas.copies()).collect(), now);
@@ -167,7 +167,8 @@ impl Queues {
     fn take_mesh(&mut self, mesh: &Mesh) {
         let context = &mut self.context;
         let pause = mesh.pause().filter(|it| Some(*it) != context.mesh.pause());
-        let has_lost_node = !context.mesh.live().is_subset(mesh.live());
+        let gone = context.mesh.live().difference(mesh.live());
+        let gone: Vec<Instance> = gone.copied().collect();
         let has_ring_changed = context.set_mesh(mesh);
         if let Some(pause) = pause {
             self.owner.handle_pause(context, pause);
@@ -178,8 +179,8 @@ impl Queues {
             self.owner.handle_ring(context);
         }
         self.workers.handle_nodes(context);
-        if has_lost_node {
-            let orphans = self.replicas.take_orphans(context, Time::ZERO);
+        if !gone.is_empty() {
+            let orphans = self.replicas.take_of(&gone);
             self.owner.adopt(context, orphans);
         }
         self.pushes.handle_topology(context);

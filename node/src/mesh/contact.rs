@@ -93,6 +93,10 @@ impl Contact {
         self.dead_since.is_none() && !self.is_unlinked
     }
 
+    pub(super) fn is_answering(&self) -> bool {
+        self.is_accepted && self.heard_at.is_some() && !self.is_silent
+    }
+
     pub(super) fn is_cut_off(&self) -> bool {
         self.is_known && !self.is_refused && self.is_lost()
     }
@@ -175,6 +179,7 @@ impl Contact {
             (
                 it.is_lost(),
                 it.is_cut_off(),
+                it.is_answering(),
                 it.is_unreachable,
                 it.is_unlinked,
                 it.stall,

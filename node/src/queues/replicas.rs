@@ -20,7 +20,7 @@ pub(super) const FORGOTTEN: u64 = u64::MAX;
 
 /// An owner that is considered dead can still send changes. If it stops for this long, it is dead
 /// after all.
-pub(super) const ORPHANED_AFTER: Time = Time::from_secs(2);
+const ORPHANED_AFTER: Time = Time::from_secs(2);
 
 /// The replica of one queue.
 #[derive(Debug, Default)]
@@ -133,10 +133,18 @@ impl Replicas {
         context.start_ticking();
     }
 
-    /// Removes and returns the replicas of owners that have gone, and been quiet for this long.
-    pub(super) fn take_orphans(&mut self, context: &Context, quiet: Time) -> Vec<(Bytes, Replica)> {
+    /// Removes and returns the replicas of owners that have just gone.
+    pub(super) fn take_of(&mut self, gone: &[Instance]) -> Vec<(Bytes, Replica)> {
+        self.take(|(owner, _), _| gone.contains(owner))
+    }
+
+    /// Removes and returns the replicas that arrived after their owner was reported dead, once that
+    /// owner has stopped. As long as it answers, it may deliver these tasks without a mark.
+    pub(super) fn take_orphans(&mut self, context: &Context) -> Vec<(Bytes, Replica)> {
+        let mesh = &context.mesh;
         self.take(|(owner, _), replica| {
-            !context.mesh.is_live(*owner) && context.now >= replica.changed_at + quiet
+            let is_quiet = context.now >= replica.changed_at + ORPHANED_AFTER;
+            is_quiet && !mesh.is_live(*owner) && !mesh.is_answering(*owner)
         })
     }
 

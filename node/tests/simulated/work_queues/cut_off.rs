@@ -79,6 +79,22 @@ fn an_owner_marks_its_tasks_when_it_refutes_a_suspicion() {
 }
 
 #[test]
+fn a_replica_is_not_promoted_while_an_owner_that_was_reported_dead_earlier_answers() {
+    let (mut mesh, [owner, next, other]) = with_tasks();
+    mesh.view_of(next, &[next, other], &[next, other]);
+    work(&mut mesh, next);
+    mesh.pass(Duration::from_secs(5));
+    assert_eq!(marks(&mut mesh, next), [true; 3]);
+    // The owner has not learned of the report, and begins a new replica.
+    mesh.send_frames(owner, PUSHER, &[b"jobs", b"b"]);
+    mesh.pass(Duration::from_secs(5));
+    assert_eq!(marks(&mut mesh, next), [true; 0]);
+    mesh.end(owner);
+    mesh.pass(Duration::from_secs(5));
+    assert_eq!(marks(&mut mesh, next), [true]);
+}
+
+#[test]
 fn an_owner_marks_nothing_if_the_process_of_the_replica_has_ended() {
     let (mut mesh, [owner, next, _]) = with_tasks();
     mesh.input(owner, Input::LinkRefused(Instance(next)));
