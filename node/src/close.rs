@@ -93,7 +93,9 @@ impl CloseReason {
             }
             Self::TooManySubscriptions => "raise --max-subscriptions, or subscribe to less",
             Self::PrefixTooLong => "subscribe to a shorter prefix",
-            Self::SlowSubscriber => "choose another --queue-policy, or read faster",
+            Self::SlowSubscriber => {
+                "read faster, choose another --queue-policy, or raise --queue-budget"
+            }
             Self::Replaced => {
                 "a newer connection has its name ($zmesh.client.NAME): give each program a name of \
                  its own, and connect its socket to each node once"

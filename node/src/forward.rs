@@ -71,6 +71,7 @@ mod rules;
 mod session;
 mod slow;
 mod slow_links;
+mod stalled;
 mod standby;
 mod stats;
 mod subscriptions;

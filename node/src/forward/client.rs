@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use bytes::Bytes;
+
 use super::held::Held;
 use super::missed::Count;
 use super::queue::Queue;
@@ -29,6 +31,8 @@ pub(crate) struct Client {
     pub(super) track: Option<Box<Track>>,
     /// When it last read from its queue, or when the queue was last empty.
     pub(super) read_at: Time,
+    /// The large message that it has last taken, until it asks for the next one.
+    pub(super) writing: Option<Bytes>,
     /// Number of dropped messages that `$zmesh.dropped` has reported or need not report, because
     /// they were dropped before the client subscribed to it.
     pub(super) reported: u64,
@@ -59,6 +63,7 @@ impl Client {
             slow: None,
             track: None,
             read_at: Time::ZERO,
+            writing: None,
             reported: 0,
             undone: 0,
             paused: false,
@@ -80,7 +85,7 @@ impl Client {
         stats.matched_messages += messages;
         stats.matched_bytes += bytes as u64;
         let was_empty = self.queue.is_empty();
-        if was_empty {
+        if was_empty && self.writing.is_none() {
             self.read_at = now;
         }
         self.queue.refill(held, now);

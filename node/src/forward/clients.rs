@@ -16,6 +16,7 @@ use super::queue::{Popped, PushOptions, Queue, Segment};
 use super::receiver::Part;
 use super::rules::Rules;
 use super::slow::Episode;
+use super::stalled::is_large;
 use super::system::{self, SYSTEM};
 use super::track::Record;
 use super::{ClientId, ClientStats, DropReason, LaneStats, Stats, Time};
@@ -234,7 +235,9 @@ impl Clients {
             track.compact(queue.len(), |at| queue.holds(at));
         }
         let asked = if was_empty && !queue.is_empty() {
-            client.read_at = now;
+            if client.writing.is_none() {
+                client.read_at = now;
+            }
             Asked::Wake
         } else {
             Asked::Nothing
@@ -264,6 +267,7 @@ impl Clients {
     /// `$zmesh.dropped` message instead.
     pub(crate) fn pop(&mut self, id: ClientId, stats: &mut Stats, now: Time) -> Option<Taken> {
         let client = self.clients.get_mut(&id)?;
+        client.writing = None;
         if let Some(track) = &client.track
             && !track.may_write(client.queue.first(), client.acks_late)
         {
@@ -308,6 +312,7 @@ impl Clients {
             None => segment,
         };
         stats.elsewhere_messages += messages - u64::from(segment.messages);
+        client.writing = is_large(&segment.bytes).then(|| segment.bytes.clone());
         Some(Taken {
             segment,
             freed: freed.then_some(lane),

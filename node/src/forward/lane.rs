@@ -10,6 +10,9 @@ use super::{DropReason, Time};
 use crate::config::{QueueConfig, QueuePolicy};
 use crate::shrink::Shrink;
 
+/// Larger segments are only copied once they have waited: under load, most leave before that.
+const COPY_AT_ONCE_BYTES: usize = 64 << 10;
+
 /// Memory that an entry takes in addition to its bytes.
 pub(crate) const OVERHEAD_BYTES: usize = 64;
 
@@ -116,7 +119,7 @@ impl Lane {
                 QueuePolicy::Block => (blocked, self.is_blocking) = (true, true),
             }
         }
-        if push.copy {
+        if push.copy && held.size().1 <= COPY_AT_ONCE_BYTES {
             held.compact();
         }
         self.add(push.at, Waiting::Messages(held.clone()), false);

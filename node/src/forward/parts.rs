@@ -13,6 +13,7 @@ use super::links::BadMessage;
 use super::message::Message;
 use crate::link::wire::{self, Carried, MARGIN_BYTES};
 use crate::zmtp::frames::{FrameLimits, Item, WIDEST, item_at};
+use crate::zmtp::intake::freeze_tight;
 
 /// Batches with more bytes are cut into parts of this size.
 pub(crate) const PART_BYTES: usize = 1 << 20;
@@ -89,7 +90,7 @@ impl Joined {
         if !part.last {
             return Ok(None);
         }
-        let whole = std::mem::take(&mut self.0).freeze();
+        let whole = freeze_tight(std::mem::take(&mut self.0));
         let Ok(Item::Message(span)) = item_at(&whole, 0, LIMITS) else {
             return Err(BadMessage::Records);
         };

@@ -148,6 +148,11 @@ impl Queue {
         self.refills.bytes()
     }
 
+    /// The missed values that wait.
+    pub(super) fn refills(&self) -> impl Iterator<Item = &Held> {
+        self.refills.held()
+    }
+
     /// The position after the last missed value.
     pub(crate) fn refilled_until(&self) -> u64 {
         self.refilled_until

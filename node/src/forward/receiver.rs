@@ -8,6 +8,7 @@ use super::batch::{Batch, RESENT};
 use super::blocked::Blocked;
 use super::catching_up::{self, Page, that_have_read};
 use super::clients::Asked;
+use super::compact::extract;
 use super::context::Context;
 use super::delivered::Delivered;
 use super::lane::LaneId;
@@ -200,7 +201,7 @@ impl Receiver {
             return Vec::new();
         };
         let segment = Segment {
-            bytes: chunk.slice(run.range),
+            bytes: extract(chunk, run.range),
             messages: run.messages,
         };
         put(context, run.set, run.kept, segment)

@@ -22,7 +22,7 @@ use super::subscriptions::Subscriptions;
 use super::system::{self, EVENT_TOPIC};
 use super::topology::{Ring, Topology};
 use super::{ClientId, DropReason, Instance, Receipt, SubscribeError, Time};
-use super::{refresh, slow_links};
+use super::{refresh, slow_links, stalled};
 use crate::config::{QueueConfig, QueueRule, TopicRule};
 use crate::output::Output;
 use crate::zmtp::frames::Span;
@@ -147,6 +147,7 @@ impl Router {
         for client in context.clients.clients.values_mut() {
             client.queue.compact();
         }
+        stalled::handle_tick(context);
         receiver.expire(context);
         standby.handle_tick(context.me, was_paused, now);
         self.propagate();

@@ -10,6 +10,7 @@ use super::message::Fetch;
 use super::{FIRST_GET, KEPT, Kept, Output, PartitionSet, is_refresh};
 use crate::forward::{Batch, Header, Instance, Page, Time};
 use crate::output::Inner;
+use crate::zmtp::intake::freeze_tight;
 
 /// A page is full with this many bytes. It always contains whole partitions.
 const PAGE_BYTES: usize = 256 << 10;
@@ -113,7 +114,7 @@ impl Kept {
             id: fetch.id,
             more: read.len() < wanted.len() || may_get_others && !wanted.is_empty(),
             partitions: read,
-            batch: Batch::received(self.context.me, headers, body.freeze()),
+            batch: Batch::received(self.context.me, headers, freeze_tight(body)),
             heard,
         };
         self.context

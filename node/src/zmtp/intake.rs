@@ -12,7 +12,7 @@ use super::frames::{FrameError, FrameLimits, Item, Span, item_at};
 
 /// The size of the buffers that connections read into. A slice keeps a buffer alive as long as it
 /// has messages; an idle connection keeps none.
-pub(super) const ARENA_BYTES: usize = 256 << 10;
+pub(crate) const ARENA_BYTES: usize = 256 << 10;
 
 /// How many buffers of a thread wait to be reused: 4 MiB. Messages that are still in them are not
 /// included.
@@ -278,13 +278,25 @@ impl Intake {
             self.partial = data;
             return Ok(());
         }
-        scanned.chunk = data.split_to(at).freeze();
-        if !data.is_empty() {
-            self.partial = BytesMut::with_capacity(data.len().max(need.min(READ_BYTES)));
-            self.partial.extend_from_slice(&data);
+        let rest = &data[at..];
+        if !rest.is_empty() {
+            self.partial = BytesMut::with_capacity(rest.len().max(need.min(READ_BYTES)));
+            self.partial.extend_from_slice(rest);
         }
+        data.truncate(at);
+        scanned.chunk = freeze_tight(data);
         Ok(())
     }
+}
+
+/// Freezes a buffer that has grown by doubling. A large one first returns its spare capacity, which
+/// no budget would count.
+#[inline]
+pub(crate) fn freeze_tight(buffer: BytesMut) -> Bytes {
+    if buffer.len() <= ARENA_BYTES || buffer.capacity() - buffer.len() <= buffer.len() / 8 {
+        return buffer.freeze();
+    }
+    Vec::from(buffer).into_boxed_slice().into()
 }
 
 #[cfg(test)]
@@ -331,6 +343,14 @@ mod tests {
             refused |= scanned == Err(FrameError::BadFlags);
         }
         assert!(refused);
+    }
+
+    #[test]
+    fn a_large_buffer_returns_its_spare_capacity() {
+        let mut buffer = BytesMut::with_capacity(4 << 20);
+        buffer.resize((2 << 20) + 1, 7);
+        let buffer = freeze_tight(buffer).try_into_mut().unwrap();
+        assert_eq!(buffer.capacity(), (2 << 20) + 1);
     }
 
     #[test]

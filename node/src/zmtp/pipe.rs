@@ -23,6 +23,9 @@ use super::intake::{ARENA_BYTES, Arena, Intake, Read, Scanned};
 /// nothing.
 const WRITE_SLICES: usize = 64;
 
+/// Longer slices are a good part of their read buffer.
+const SHORT_BYTES: usize = ARENA_BYTES / 4;
+
 /// An open connection.
 #[derive(Debug)]
 pub(crate) struct Pipe {
@@ -187,6 +190,12 @@ impl Pipe {
             self.out_bytes += bytes.len();
             self.out.push_back(bytes);
         }
+    }
+
+    /// Copies the short unwritten slices, each of which keeps a whole read buffer in memory.
+    pub(crate) fn compact(&mut self) {
+        let short = self.out.iter_mut().filter(|it| it.len() < SHORT_BYTES);
+        short.for_each(|it| *it = Bytes::copy_from_slice(it));
     }
 
     /// Bytes that are queued and not written.

@@ -51,6 +51,16 @@ impl Node {
         self.now += Duration::from_millis(1);
         self.router
             .handle_publish(PUBLISHER, message, &[span(message)], self.now);
+        self.take_outputs();
+    }
+
+    fn wait(&mut self, time: Duration) {
+        self.now += time;
+        self.router.handle_timeout(self.now);
+        self.take_outputs();
+    }
+
+    fn take_outputs(&mut self) {
         while let Some(output) = self.router.poll_output() {
             if let Output::CloseClient(client) = output {
                 self.closed.push(client);
@@ -118,6 +128,33 @@ fn a_subscriber_with_the_policy_disconnect_is_disconnected_when_memory_runs_out(
     let stats = node.router.queries().stats();
     let dropped: u64 = stats.dropped.iter().sum();
     assert_eq!(stats.matched_messages, stats.delivered_messages + dropped);
+}
+
+/// Subscribers take one message of 1 MB each and stop. Returns those that are disconnected.
+fn closed_after_stalls(policy: QueuePolicy, topics: &[&str]) -> Vec<u32> {
+    let bytes = 64 << 20;
+    let prefixes: Vec<String> = topics.iter().map(ToString::to_string).collect();
+    let mut node = Node::new(QueueConfig { bytes, policy }, 2_500_000, &prefixes);
+    for (number, topic) in topics.iter().enumerate() {
+        if !topics[..number].contains(topic) {
+            node.publish(&message(topic, 1_000_000));
+        }
+        let client = ClientId(number as u32);
+        assert!(node.router.take_segment(client, node.now).is_some());
+    }
+    node.wait(Duration::from_secs(2));
+    assert_eq!(node.closed, [], "they may only be slow");
+    node.wait(Duration::from_secs(2));
+    node.closed.iter().map(|it| it.0).collect()
+}
+
+#[test]
+fn subscribers_that_stall_in_large_messages_are_disconnected_beyond_the_budget() {
+    let policy = QueuePolicy::DropNewest;
+    assert_eq!(closed_after_stalls(policy, &["a", "b", "c", "d"]), [1, 0]);
+    assert_eq!(closed_after_stalls(policy, &["a", "a", "b", "b"]), [0; 0]);
+    let never = closed_after_stalls(QueuePolicy::Block, &["a", "b", "c", "d"]);
+    assert_eq!(never, [0; 0]);
 }
 
 #[test]

@@ -59,6 +59,9 @@ impl Session<'_> {
         if self.blocks_in_vain() {
             return Err(CloseReason::HostUnreachable);
         }
+        if self.idle_since.0 == self.pipe.written() {
+            self.pipe.compact();
+        }
         self.ping_if_idle();
         if !reading || self.half_closed() || !self.is_awaited() || self.may_be_behind() {
             self.pulse.heard();

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zmesh_partition::Partition;
 
 use super::{Page, ask, has_read_other};
+use crate::forward::compact::extract;
 use crate::forward::context::Context;
 use crate::forward::digest::Digest;
 use crate::forward::links::BadMessage;
@@ -141,7 +142,7 @@ fn deliver(
         let set = context.clients.index.find(subject);
         let (_, lane) = context.clients.wanted_by(set);
         let segment = Segment {
-            bytes: topic.chunk.slice(span.range()),
+            bytes: extract(topic.chunk, span.range()),
             messages: 1,
         };
         push(context, &[client.0], lane, Some(topic.partition), segment);

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::{ROOM_BYTES, ask, choose};
 use crate::forward::catching_up::{self, Page};
+use crate::forward::compact::extract;
 use crate::forward::context::Context;
 use crate::forward::digest::Digest;
 use crate::forward::held::Held;
@@ -319,7 +320,7 @@ fn refill(
                 continue;
             }
             let held = shared.entry(at).or_insert_with(|| {
-                let bytes = topic.chunk.slice(topic.spans[at].range());
+                let bytes = extract(topic.chunk, topic.spans[at].range());
                 let segment = Segment { bytes, messages: 1 };
                 Held::new(segment, &context.clients.memory, false).of(Some(topic.partition))
             });
