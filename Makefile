@@ -56,7 +56,8 @@ lint: ## Check the format, and clippy with warnings as errors
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 
 check: lint ## Format, clippy and the fast tests
-	ZMESH_SEEDS=30 $(CARGO) test --locked -p zmesh-gossip -p zmesh-partition -p zmesh-node -p zmesh
+	ZMESH_SEEDS=30 $(CARGO) test --locked -p zmesh-gossip -p zmesh-partition -p zmesh-zmtp -p zmesh-core \
+		-p zmesh-node -p zmesh
 
 # Most tests wait for nodes and clients, so one more than there are processors runs at a time.
 TEST_THREADS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
@@ -83,7 +84,8 @@ test: setup lint ## Run everything that CI runs
 	$(TESTS) $(LIVE); live=$$?; \
 	wait $$!; simulated=$$?; cat $$log; \
 	$(TESTS) $(OTHERS); others=$$?; \
-	exit $$((live | simulated | others))
+	$(TESTS) --doc; documented=$$?; \
+	exit $$((live | simulated | others | documented))
 
 live: setup ## Run only the tests with real processes and real ZeroMQ clients
 	$(TESTS) --test program $(LIVE)

@@ -11,9 +11,11 @@ use std::process::{Child, Command, Stdio};
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The crates of the workspace, each after its dependencies.
-const MEMBERS: [&str; 5] = [
+const MEMBERS: [&str; 7] = [
     "zmesh-gossip",
     "zmesh-partition",
+    "zmesh-zmtp",
+    "zmesh-core",
     "zmesh-node",
     "zmesh",
     "chaos-tests",

@@ -4,8 +4,8 @@
 
 use chaos_tests::live::raw::frame;
 use chaos_tests::tidy::{
-    Source, code, files, functions, gives_up, has_word, metric_names, own_dependencies, root,
-    test_modules, types_of_methods,
+    Source, anchors, code, files, functions, gives_up, has_word, links, metric_names,
+    own_dependencies, root, test_modules, types_of_methods, used_modules,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -16,14 +16,37 @@ const MAX_METHODS: usize = 60;
 const MAX_COLUMNS: usize = 100;
 
 /// The permitted dependencies of each crate within this workspace.
-const ARROWS: [(&str, &[&str]); 5] = [
+const ARROWS: [(&str, &[&str]); 6] = [
     ("gossip", &[]),
     ("partition", &[]),
-    ("node", &["zmesh-gossip", "zmesh-partition"]),
-    ("cli", &["zmesh-node"]),
+    ("node/zmtp", &[]),
     (
-        "chaos-tests",
-        &["zmesh", "zmesh-gossip", "zmesh-node", "zmesh-partition"],
+        "node/core",
+        &["zmesh-gossip", "zmesh-partition", "zmesh-zmtp"],
+    ),
+    (
+        "node",
+        &[
+            "zmesh-core",
+            "zmesh-gossip",
+            "zmesh-partition",
+            "zmesh-zmtp",
+        ],
+    ),
+    ("cli", &["zmesh-core", "zmesh-node"]),
+];
+
+/// The top-level modules of a crate. Each may only use those before it.
+const LAYERS: [(&str, &str); 2] = [
+    (
+        "node/core/src/",
+        "text memory mesh stats names settings wire session output command workers pubsub values \
+         queues services rules core lib",
+    ),
+    (
+        "node/src/",
+        "clock keys zmtp config report metrics events listen auth gossip driver link clients drain \
+         control node compat lib",
     ),
 ];
 
@@ -31,66 +54,41 @@ const ARROWS: [(&str, &[&str]); 5] = [
 struct Ban {
     word: &'static str,
     within: &'static str,
-    except: &'static str,
+    except: &'static [&'static str],
     why: &'static str,
 }
 
-const BANS: [Ban; 9] = [
+const BANS: [Ban; 7] = [
     Ban {
         word: "zmq",
         within: "node/src/",
-        except: "node/src/gossip",
+        except: &["node/src/gossip"],
         why: "libzmq has its own thread, where bulk data cannot starve failure detection",
     },
     Ban {
-        word: "tokio",
-        within: "node/src/forward",
-        except: "-",
-        why: "the core has no socket",
-    },
-    Ban {
-        word: "zmq",
-        within: "node/src/forward",
-        except: "-",
-        why: "the core has no socket",
-    },
-    Ban {
-        word: "Instant",
-        within: "node/src/forward",
-        except: "-",
-        why: "the core has no clock",
-    },
-    Ban {
-        word: "tokio",
-        within: "node/src/services",
-        except: "-",
-        why: "this core has no socket either",
-    },
-    Ban {
-        word: "SystemTime",
-        within: "node/src/services",
-        except: "-",
-        why: "nor a clock",
-    },
-    Ban {
-        word: "edge",
-        within: "node/src/link",
-        except: "-",
-        why: "clients and links meet in hub.rs",
-    },
-    Ban {
         word: "link",
-        within: "node/src/edge",
-        except: "-",
-        why: "clients and links meet in hub.rs",
+        within: "node/src/clients",
+        except: &[],
+        why: "clients and links meet in driver.rs",
     },
-    Ban {
-        word: "SystemTime",
-        within: "node/src/forward",
-        except: "-",
-        why: "no clock either",
-    },
+    // The core cannot name other crates with sockets or clocks, but it has the standard library.
+    Ban::in_core("net"),
+    Ban::in_core("fs"),
+    Ban::in_core("thread"),
+    Ban::in_core("Instant"),
+    Ban::in_core("SystemTime"),
 ];
+
+impl Ban {
+    const fn in_core(word: &'static str) -> Self {
+        Self {
+            word,
+            within: "node/core/src/",
+            except: &[],
+            why: "the core has no socket, file, thread or clock",
+        }
+    }
+}
 
 fn rust() -> Vec<Source> {
     let sources = files("", ".rs");
@@ -148,16 +146,18 @@ fn functions_are_short() {
 
 #[test]
 fn types_have_few_methods() {
-    let sources = [files("node/src", ".rs"), files("gossip/src", ".rs")];
+    let folders = ["node/src", "node/core/src", "node/zmtp/src", "gossip/src"];
+    let sources = folders.map(|folder| files(folder, ".rs"));
     let mut counts: BTreeMap<(String, &str), usize> = BTreeMap::new();
     for Source { path, text } in sources.iter().flatten() {
         // The methods of a type can be in all files of a module. Other modules reuse its name.
-        let module: Vec<&str> = path.trim_end_matches(".rs").split('/').take(3).collect();
+        let (folder, file) = path.split_once("src/").unwrap();
+        let module = [folder, file.split(['/', '.']).next().unwrap()].concat();
         for name in types_of_methods(text) {
-            *counts.entry((module.join("/"), name)).or_default() += 1;
+            *counts.entry((module.clone(), name)).or_default() += 1;
         }
     }
-    assert!(counts[&("node/src/core".into(), "Core")] > 20);
+    assert!(counts[&("node/core/core".into(), "Core")] > 20);
     counts.retain(|_, count| *count > MAX_METHODS);
     assert!(counts.is_empty(), "at most {MAX_METHODS}: {counts:?}");
 }
@@ -189,11 +189,40 @@ fn crates_have_only_permitted_dependencies() {
 }
 
 #[test]
+fn modules_only_use_lower_layers() {
+    let mut complaints = Vec::new();
+    for (folder, layers) in LAYERS {
+        let layers: Vec<&str> = layers.split_whitespace().collect();
+        let layer = |module: &str| layers.iter().position(|it| *it == module);
+        for Source { path, text } in files(folder, ".rs") {
+            let module = path[folder.len()..].split(['/', '.']).next().unwrap();
+            let own = layer(module).unwrap_or_else(|| panic!("add {module} to LAYERS"));
+            for used in used_modules(&text) {
+                if layer(&used).is_none_or(|it| it > own) {
+                    complaints.push(format!("{path}: `{used}` is not below `{module}`"));
+                }
+            }
+        }
+    }
+    expect_none(complaints);
+}
+
+#[test]
+fn the_core_has_no_runtime() {
+    let manifest = fs::read_to_string(root().join("node/core/Cargo.toml")).unwrap();
+    let (used, _) = manifest.split_once("[dev-dependencies]").unwrap();
+    for banned in ["tokio", "zmq", "socket2", "rand", "tracing"] {
+        assert!(!has_word(used, banned), "{banned}");
+    }
+}
+
+#[test]
 fn files_do_not_contain_forbidden_words() {
     let mut complaints = Vec::new();
     for Source { path, text } in rust() {
         for ban in &BANS {
-            if path.starts_with(ban.within) && !path.starts_with(ban.except) {
+            let is_exception = ban.except.iter().any(|it| path.starts_with(it));
+            if path.starts_with(ban.within) && !is_exception {
                 for (number, _) in code(&text).filter(|(_, line)| has_word(line, ban.word)) {
                     complaints.push(format!("{path}:{number}: `{}` here: {}", ban.word, ban.why));
                 }
@@ -206,8 +235,8 @@ fn files_do_not_contain_forbidden_words() {
 #[test]
 fn panics_outside_tests_have_a_reason() {
     let mut complaints = Vec::new();
-    for folder in ["gossip/src", "partition/src", "node/src", "cli/src"] {
-        let sources = files(folder, ".rs");
+    for (name, _) in ARROWS {
+        let sources = files(&format!("{name}/src"), ".rs");
         let tests = test_modules(&sources);
         for Source { path, text } in sources.iter().filter(|it| !tests.contains(&it.path)) {
             let text = text
@@ -329,6 +358,28 @@ fn pages_of_the_manual_are_short() {
         let words = text.split_whitespace().count();
         if words > MAX_WORDS && !REFERENCES.contains(&path.as_str()) {
             complaints.push(format!("{path}: {words} words, at most {MAX_WORDS}"));
+        }
+    }
+    expect_none(complaints);
+}
+
+#[test]
+fn every_link_works() {
+    let mut complaints = Vec::new();
+    for Source { path, text } in files("", ".md") {
+        // A crate has a symbolic link to a page, so that its package contains it.
+        let page = root().join(&path).canonicalize().unwrap();
+        for link in links(&text) {
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let target = match file {
+                "" => page.clone(),
+                file => page.with_file_name(file),
+            };
+            let has_anchor = |text: String| anchors(&text).any(|it| it == anchor);
+            let is_there = anchor.is_empty() || fs::read_to_string(&target).is_ok_and(has_anchor);
+            if !target.exists() || !is_there {
+                complaints.push(format!("{path}: {link}"));
+            }
         }
     }
     expect_none(complaints);

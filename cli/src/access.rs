@@ -14,7 +14,7 @@ use anyhow::{Context, Result};
 use clap::{ArgMatches, FromArgMatches};
 use tokio::runtime::Builder;
 use tokio::task::{LocalSet, spawn_local};
-use zmesh_node::guard::http_token;
+use zmesh_node::auth::http_token;
 use zmesh_node::keys::KeyPair;
 use zmesh_node::zmtp::handshake::{self, Keys};
 use zmesh_node::zmtp::tunnel;

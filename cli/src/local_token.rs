@@ -10,8 +10,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
+use zmesh_node::auth::Guard;
 use zmesh_node::config::Security;
-use zmesh_node::guard::Guard;
 
 use crate::private;
 

@@ -14,6 +14,16 @@ use crate::output;
 use crate::settings::{LogFormat, Settings};
 use crate::stderr::{self, Lines};
 
+/// Modules that filters for earlier releases can name, with their current names.
+const RENAMED: [(&str, &str); 6] = [
+    ("data", "node::data"),
+    ("edge", "clients"),
+    ("guard", "auth"),
+    ("hub", "driver"),
+    ("reload", "node::reload"),
+    ("shortage", "metrics::shortage"),
+];
+
 static IS_STARTED: AtomicBool = AtomicBool::new(false);
 
 /// The log filter, which can change while the process runs.
@@ -58,7 +68,10 @@ pub(crate) fn start(settings: &Settings) -> Result<Filter> {
 }
 
 fn parse(filter: &str) -> Result<EnvFilter> {
-    EnvFilter::try_new(filter)
+    let rename = |filter: String, (old, new): &(&str, &str)| {
+        filter.replace(&format!("zmesh_node::{old}"), &format!("zmesh_node::{new}"))
+    };
+    EnvFilter::try_new(RENAMED.iter().fold(filter.to_owned(), rename))
         .with_context(|| format!("`{filter}` is no log filter: try --log info"))
 }
 
@@ -77,6 +90,12 @@ impl FormatTime for Milliseconds {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_filter_can_name_a_module_of_an_earlier_release() {
+        let filter = parse("zmesh_node::edge::session=debug").unwrap();
+        assert_eq!(filter.to_string(), "zmesh_node::clients::session=debug");
+    }
 
     #[test]
     fn timestamps_have_milliseconds() {

@@ -23,12 +23,11 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use zmesh_node::config::Config;
-pub(crate) use zmesh_node::config::units;
-
 use catalogue::{SETTINGS, Setting};
 use given::Given;
 use security::KeyFiles;
+use zmesh_node::config::Config;
+pub(crate) use zmesh_node::config::units;
 
 /// All settings of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]

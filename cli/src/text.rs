@@ -61,7 +61,7 @@ fn line_after(text: &[u8]) -> usize {
 
 /// Prints a hint if a prefix looks like a pattern.
 pub(crate) fn hint_at_wildcard(prefix: &str) {
-    if let Some(hint) = zmesh_node::text::wildcard_hint(prefix.as_bytes()) {
+    if let Some(hint) = zmesh_core::text::wildcard_hint(prefix.as_bytes()) {
         eprintln!("{hint}");
     }
 }

@@ -3,21 +3,20 @@
 mod checks;
 mod limits;
 mod security;
-mod topics;
-pub mod units;
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
+pub(crate) use zmesh_core::settings::SHOWN_BYTES;
+pub use zmesh_core::settings::{
+    ANY_CLIENT, ClientRule, MAX_DEADLINE, MAX_KEEP, MAX_RULES, MAX_TASK_TIME, QueueConfig,
+    QueuePolicy, QueueRule, Right, ServiceRule, TopicOrder, TopicRule, WorkQueueRule, units,
+};
+
 pub(crate) use self::checks::bracketed;
 use self::checks::{NAME_RULE, check_table, is_host_and_port, is_name, own_address, require};
 pub use self::limits::Limits;
-pub(crate) use self::security::SHOWN_BYTES;
-pub use self::security::{ANY_CLIENT, ClientRule, PlainClients, Right, Security};
-pub use self::topics::{MAX_KEEP, TopicOrder, TopicRule};
-use crate::forward::MAX_PREFIX_BYTES;
-use crate::queues::MAX_QUEUE_BYTES;
-use crate::services::MAX_SERVICE_BYTES;
+pub use self::security::{PlainClients, Security};
 
 /// All settings of a node. [`Config::named`] gives the defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,164 +73,6 @@ pub struct Config {
     pub drain_timeout: Duration,
 }
 
-/// A subscriber's queue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct QueueConfig {
-    /// How many bytes may wait for one subscriber. One message always fits, whatever its size.
-    pub bytes: usize,
-    /// What happens to messages when the queue is full.
-    pub policy: QueuePolicy,
-}
-
-/// A queue rule. A message falls under the rule with the longest prefix that matches its topic, or
-/// under [`Config::queue`] if there is none.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct QueueRule {
-    /// The prefix of the topics.
-    pub prefix: String,
-    /// What happens to messages when the queue is full.
-    pub policy: QueuePolicy,
-    /// How many bytes of such messages may wait for one subscriber, in addition to other messages;
-    /// the default of [`Config::queue`] if unset.
-    pub bytes: Option<usize>,
-}
-
-/// The maximum number of queue rules. A subscriber's queue checks all of its lanes for each
-/// message.
-pub const MAX_RULES: usize = 256;
-
-/// What happens to a message for a subscriber whose queue is full.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, bincode::Encode, bincode::Decode)]
-pub enum QueuePolicy {
-    /// The new message is dropped and counted, as in ZeroMQ itself. If all queues together exceed
-    /// their budget, the oldest messages are dropped, too.
-    DropNewest,
-    /// The oldest waiting messages are dropped and counted. This suits readers of live values.
-    DropOldest,
-    /// The subscriber is disconnected; ZeroMQ reconnects it by itself.
-    Disconnect,
-    /// Publishers of the topic are slowed down to this subscriber's speed.
-    Block,
-}
-
-impl QueuePolicy {
-    /// Every policy with its name in configuration files.
-    pub const ALL: [(&'static str, Self); 4] = [
-        ("drop-newest", Self::DropNewest),
-        ("drop-oldest", Self::DropOldest),
-        ("disconnect", Self::Disconnect),
-        ("block", Self::Block),
-    ];
-}
-
-/// The longest deadline of a request.
-pub const MAX_DEADLINE: Duration = Duration::from_secs(3600);
-
-/// The longest time that a worker may have for a task.
-pub const MAX_TASK_TIME: Duration = Duration::from_secs(24 * 3600);
-
-/// A rule for the requests of one service.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ServiceRule {
-    /// Its name.
-    pub name: String,
-    /// A requester gets a reply or an error within this time.
-    pub deadline: Duration,
-    /// How many requests may wait for a worker or be in flight, in the whole mesh.
-    pub in_flight: u32,
-    /// Whether a request may be done twice. If so, it is retried when a worker is lost.
-    pub idempotent: bool,
-    /// After this many failures in a row, the circuit breaker opens and requests are refused for a
-    /// while; 0 for never.
-    pub breaker: u32,
-    /// A port of the node for REP sockets, which become workers for this service. 0 takes a free
-    /// one.
-    pub rep_port: Option<u16>,
-}
-
-impl ServiceRule {
-    /// The defaults, for a service of this name.
-    pub fn named(name: impl Into<String>) -> Self {
-        Self {
-            name: name.into(),
-            deadline: Duration::from_secs(5),
-            in_flight: 10_000,
-            idempotent: false,
-            breaker: 20,
-            rep_port: None,
-        }
-    }
-
-    /// Why the rule is not valid, if it is not.
-    fn problem(&self) -> Option<String> {
-        let name = &self.name;
-        let wrong = if name.is_empty() || name.len() > MAX_SERVICE_BYTES {
-            "a service has a name of 1 to 255 bytes"
-        } else if name.starts_with('$') {
-            "names that begin with $ are reserved"
-        } else if self.deadline.is_zero() || self.deadline > MAX_DEADLINE {
-            "a deadline is longer than 0 and at most 1h"
-        } else if self.in_flight == 0 {
-            "at least 1 request is in flight"
-        } else {
-            return None;
-        };
-        Some(format!("{name:?}: {wrong}"))
-    }
-}
-
-/// A rule for the tasks of one work queue.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WorkQueueRule {
-    /// Its name.
-    pub name: String,
-    /// Another worker gets a task that is not done within this time.
-    pub time: Duration,
-    /// After this many failures, a task becomes a dead letter.
-    pub attempts: u8,
-    /// How many tasks it can have, without dead letters; a million if unset. Beyond this, pushers
-    /// have to wait.
-    pub tasks: Option<usize>,
-    /// How many bytes these tasks can take, plus 128 for each; 512 MiB if unset.
-    pub bytes: Option<usize>,
-    /// A port of the node for PULL sockets, which become workers for this queue. 0 takes a free
-    /// one.
-    pub pull_port: Option<u16>,
-}
-
-impl WorkQueueRule {
-    /// The defaults, for a queue of this name.
-    pub fn named(name: impl Into<String>) -> Self {
-        Self {
-            name: name.into(),
-            time: Duration::from_secs(30),
-            attempts: 5,
-            tasks: None,
-            bytes: None,
-            pull_port: None,
-        }
-    }
-
-    /// Why the rule is not valid, if it is not.
-    fn problem(&self) -> Option<String> {
-        let name = &self.name;
-        let wrong = if name.is_empty() || name.len() > MAX_QUEUE_BYTES {
-            "a queue has a name of 1 to 255 bytes"
-        } else if name.starts_with('$') {
-            "names that begin with $ are reserved"
-        } else if self.time.is_zero() || self.time > MAX_TASK_TIME {
-            "a time is longer than 0 and at most 24h"
-        } else if self.attempts == 0 {
-            "a task is given at least once"
-        } else if self.tasks == Some(0) || self.bytes == Some(0) {
-            "it holds at least 1 task, of at least 1 byte"
-        } else {
-            return None;
-        };
-        Some(format!("{name:?}: {wrong}"))
-    }
-}
-
 impl Config {
     /// The defaults, for a node of this name.
     pub fn named(name: impl Into<String>) -> Self {
@@ -283,50 +124,6 @@ impl Config {
         let mut first = [0; 8];
         first.copy_from_slice(&hash.as_bytes()[..8]);
         u64::from_be_bytes(first)
-    }
-}
-
-impl Default for QueueConfig {
-    fn default() -> Self {
-        Self {
-            // At full speed, a publisher can be this far ahead of a subscriber that keeps reading.
-            bytes: 256 << 20,
-            policy: QueuePolicy::DropNewest,
-        }
-    }
-}
-
-impl QueueRule {
-    /// The limit and policy for its topics.
-    pub(crate) fn config(&self, default: QueueConfig) -> QueueConfig {
-        QueueConfig {
-            bytes: self.bytes.unwrap_or(default.bytes),
-            policy: self.policy,
-        }
-    }
-
-    /// Why the rule is not valid, if it is not.
-    fn problem(&self) -> Option<String> {
-        let prefix = &self.prefix;
-        let wrong = if prefix.is_empty() {
-            "an empty prefix is every topic: set queue-policy and queue-size instead"
-        } else if prefix.len() > MAX_PREFIX_BYTES {
-            "a prefix has at most 4096 bytes"
-        } else if prefix.starts_with('$') {
-            "topics that begin with $ are reserved"
-        } else if self.bytes == Some(0) {
-            "a size is at least 1 byte"
-        } else {
-            return None;
-        };
-        Some(format!("{prefix:?}: {wrong}"))
-    }
-}
-
-impl QueuePolicy {
-    /// Its name in configuration files.
-    pub fn name(self) -> &'static str {
-        Self::ALL[self as usize].0
     }
 }
 

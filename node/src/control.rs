@@ -26,24 +26,20 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::watch;
+use zmesh_core::mesh::Time;
 use zmesh_gossip::NodeId;
 
-use crate::data::DataHandle;
-use crate::drain::Drain;
-use crate::events::{Events, Kind};
-use crate::forward::Time;
-use crate::guard::Guard;
-use crate::hub::Phase;
-use crate::metrics::Metrics;
-use crate::view::{Membership, View};
-
+pub(crate) use self::http::serve;
+pub(crate) use self::link_totals::LinkTotals;
+pub(crate) use self::mesh::MeshCache;
 use self::moved::report_view_change;
-
-pub(crate) use http::{
-    HEADER_BYTES, HEADER_TIMEOUT, HttpReceiver, HttpSender, http_channel, serve,
-};
-pub(crate) use link_totals::LinkTotals;
-pub(crate) use mesh::MeshCache;
+use crate::auth::Guard;
+use crate::drain::Drain;
+use crate::driver::{DataHandle, Phase};
+use crate::events::Events;
+use crate::gossip::view::{Membership, View};
+use crate::metrics::Metrics;
+use crate::report::EventKind;
 
 /// State that the handlers of the HTTP API share.
 pub(crate) struct Shared {
@@ -106,7 +102,7 @@ pub(crate) async fn follow_membership(
                 if joined {
                     *phase = Phase::Ready;
                     let (me, text) = (events.node(), "takes messages");
-                    events.emit(Kind::NodeReady, me, &format!("{me} {text}"), &[]);
+                    events.emit(EventKind::NodeReady, me, &format!("{me} {text}"), &[]);
                 }
                 joined
             });

@@ -12,17 +12,18 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{mpsc, watch};
+use zmesh_core::core::Core;
+use zmesh_core::mesh::Time;
+use zmesh_core::pubsub::DropReason;
+use zmesh_core::stats::Amount;
 use zmesh_gossip::NodeId;
 
 use self::account::{Remaining, failure_text, log_result, log_waiting};
 pub use self::steps::{Act, Facts, Steps};
-use crate::core::Core;
-use crate::data::DataHandle;
-use crate::forward::{Amount, DropReason, Time};
+use crate::driver::{DataHandle, Handle, Hub};
 use crate::gossip::GossipCommands;
-use crate::hub::{Handle, Hub};
+use crate::gossip::view::View;
 use crate::report;
-use crate::view::View;
 
 /// How often the state of the current step is checked.
 const POLL: Duration = Duration::from_millis(10);

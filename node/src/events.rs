@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::sync::mpsc;
 
 use crate::metrics::{EVENTS, Metrics};
-use crate::report::Event;
+use crate::report::{Event, EventKind};
 
 /// How many events are remembered for the HTTP API.
 const REMEMBERED: usize = 256;
@@ -16,63 +16,6 @@ const REMEMBERED: usize = 256;
 /// How many events may wait for the data thread. Further ones are still logged, counted and listed,
 /// but not sent to subscribers, which can see the gap in the numbers.
 const WAITING: usize = 1024;
-
-/// Every kind of event.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
-    MemberDiscovered,
-    MemberRestarted,
-    MemberSuspected,
-    MemberAlive,
-    MemberDead,
-    MemberLeft,
-    OwnerMoved,
-    LinkUp,
-    LinkDown,
-    SlowFull,
-    SlowRelieved,
-    SlowDisconnected,
-    NodeReady,
-    NodeReloaded,
-    NodeLeaving,
-    SettingsDiffer,
-    SettingsAgree,
-}
-
-impl Kind {
-    /// Every kind with its name: what follows `$zmesh.event.` in its topic.
-    pub(crate) const ALL: [(&'static str, Self); 17] = [
-        ("member.discovered", Self::MemberDiscovered),
-        ("member.restarted", Self::MemberRestarted),
-        ("member.suspected", Self::MemberSuspected),
-        ("member.alive", Self::MemberAlive),
-        ("member.dead", Self::MemberDead),
-        ("member.left", Self::MemberLeft),
-        ("owner.moved", Self::OwnerMoved),
-        ("link.up", Self::LinkUp),
-        ("link.down", Self::LinkDown),
-        ("slow.full", Self::SlowFull),
-        ("slow.relieved", Self::SlowRelieved),
-        ("slow.disconnected", Self::SlowDisconnected),
-        ("node.ready", Self::NodeReady),
-        ("node.reloaded", Self::NodeReloaded),
-        ("node.leaving", Self::NodeLeaving),
-        ("settings.differ", Self::SettingsDiffer),
-        ("settings.agree", Self::SettingsAgree),
-    ];
-
-    fn name(self) -> &'static str {
-        Self::ALL[self as usize].0
-    }
-
-    /// Whether it is logged as a warning.
-    fn is_warning(self) -> bool {
-        matches!(
-            self,
-            Self::MemberDead | Self::SlowFull | Self::SlowDisconnected | Self::SettingsDiffer
-        )
-    }
-}
 
 /// The events of a node; clones share them.
 #[derive(Clone, Debug)]
@@ -104,7 +47,13 @@ impl Events {
 
     /// Reports an event. `subject` is what it is about, and `text` is a sentence for people,
     /// without a full stop.
-    pub(crate) fn emit(&self, kind: Kind, subject: &str, text: &str, fields: &[(&str, String)]) {
+    pub(crate) fn emit(
+        &self,
+        kind: EventKind,
+        subject: &str,
+        text: &str,
+        fields: &[(&str, String)],
+    ) {
         let details: BTreeMap<String, String> = fields
             .iter()
             .map(|(name, value)| ((*name).into(), value.clone()))

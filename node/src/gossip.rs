@@ -7,6 +7,7 @@ mod log;
 mod lookup;
 mod peers;
 mod socket;
+pub mod view;
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -21,10 +22,10 @@ use self::commands::Command;
 pub(crate) use self::commands::GossipCommands;
 use self::driver::Driver;
 use self::inbox::Inbox;
+use self::view::Membership;
+use crate::auth::Guards;
 use crate::events::{Events, wall_clock_ms};
-use crate::guard::Guards;
 use crate::listen::listen;
-use crate::view::Membership;
 
 /// The settings of the gossip thread.
 #[derive(Clone, Debug)]

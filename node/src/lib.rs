@@ -1,54 +1,74 @@
 //! A zmesh node: it accepts messages from its clients, and carries them to the clients of all nodes
 //! that are interested.
 //!
-//! Begin to read at [`start`]. The central module is [`core`]: it combines [`forward`]
-//! (publish/subscribe), [`queues`] (work queues), [`services`] (requests) and [`kept`] (last
-//! values). [`edge`] serves the connections of clients, and [`link`] those between nodes.
-//! ARCHITECTURE.md shows the threads of a node, and which of them communicate.
+//! # A node inside a Rust program
+//!
+//! [`start`] runs a node on threads of its own. The program then connects ZeroMQ sockets to it, like
+//! any other client.
+//!
+//! ```
+//! let mut config = zmesh_node::Config::named("embedded");
+//! // To join a mesh, also set `bind` and `seeds`.
+//! config.port = 0;
+//! let node = zmesh_node::start(config, || 0)?;
+//! node.wait_ready()?;
+//! let address = format!("tcp://{}", node.client());
+//!
+//! let context = zmq::Context::new();
+//! let subscriber = context.socket(zmq::SUB)?;
+//! subscriber.set_subscribe(b"$zmesh.ready")?;
+//! subscriber.set_subscribe(b"news")?;
+//! subscriber.connect(&address)?;
+//! while subscriber.recv_multipart(0)?[1] != b"news" {}
+//!
+//! let publisher = context.socket(zmq::DEALER)?;
+//! publisher.connect(&address)?;
+//! publisher.send_multipart(["$zmesh.publish", "1", "news", "hello"], 0)?;
+//! assert_eq!(subscriber.recv_multipart(0)?, [&b"news"[..], b"hello"]);
+//!
+//! drop((subscriber, publisher));
+//! node.stop_handle().stop();
+//! node.wait()?;
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! # Reading the code
+//!
+//! This crate has the threads and the sockets. All decisions are in the crate `zmesh-core`.
+//! Begin at [`start`]. ARCHITECTURE.md shows the threads of a node, and which of them communicate.
 
 // Writing to a pipe that nobody reads would block. The log drops lines instead.
 #![warn(clippy::print_stderr, clippy::print_stdout)]
 
-mod clock;
-mod close;
 pub mod config;
-mod control;
-pub mod core;
-mod data;
-mod differing;
-pub mod drain;
-pub mod edge;
-mod events;
-pub mod forward;
-mod gossip;
-pub mod guard;
-mod hub;
-mod id;
-pub mod kept;
 pub mod keys;
-pub mod link;
-mod listen;
-pub mod mesh;
-pub mod metrics;
-mod mix;
-mod node;
-mod outbound;
-pub mod output;
-mod pending;
-pub mod queues;
-mod reload;
 pub mod report;
-pub mod rules;
-pub mod scope;
-pub mod services;
-mod shortage;
-mod shrink;
-mod siblings;
-pub mod text;
-pub mod view;
+
+// These are public only for the program `zmesh` and for the simulation.
+#[doc(hidden)]
+pub mod auth;
+#[doc(hidden)]
+pub mod clients;
+#[doc(hidden)]
+pub mod drain;
+#[doc(hidden)]
+pub mod gossip;
+#[doc(hidden)]
+pub mod link;
+#[doc(hidden)]
+pub mod metrics;
+#[doc(hidden)]
 pub mod zmtp;
 
-pub use config::Config;
-pub use drain::StopHandle;
-pub use node::{Fatal, Node, StartError, start};
-pub use reload::{Reload, ReloadHandle};
+mod clock;
+mod compat;
+mod control;
+mod driver;
+mod events;
+mod listen;
+mod node;
+
+pub use self::compat::*;
+pub use self::config::Config;
+pub use self::drain::StopHandle;
+pub use self::node::{Fatal, Node, Reload, ReloadHandle, StartError, start};

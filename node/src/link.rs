@@ -4,7 +4,8 @@ mod accept;
 mod dial;
 mod session;
 pub mod timing;
-pub mod wire;
 
-pub(crate) use accept::listen;
-pub(crate) use dial::{Target, dial};
+pub use zmesh_core::wire;
+
+pub(crate) use self::accept::listen;
+pub(crate) use self::dial::{Target, dial};

@@ -1,17 +1,17 @@
 //! Binds the ports of a node, and accepts connections on them.
 
-use std::io::{
-    self,
-    ErrorKind::{ConnectionAborted, ConnectionReset},
-};
+mod pending;
+
+use std::io;
+use std::io::ErrorKind::{ConnectionAborted, ConnectionReset};
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::time::Duration;
 
 use socket2::{Domain, Socket, Type};
 use tokio::net::TcpStream;
 
-use crate::metrics::Metrics;
-use crate::shortage;
+pub(crate) use self::pending::Pending;
+use crate::metrics::{Metrics, shortage};
 
 /// How many connections the kernel holds until they are accepted.
 const BACKLOG: i32 = 1024;

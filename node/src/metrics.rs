@@ -6,21 +6,22 @@
 mod catalogue;
 mod family;
 mod metric;
+pub mod shortage;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use prometheus::{Encoder, Registry, TextEncoder};
+use zmesh_core::pubsub::DropReason;
+use zmesh_core::settings::Right;
 
 pub use self::catalogue::METRICS;
 pub(crate) use self::catalogue::*;
 use self::family::Family;
 pub use self::metric::{Kind, Metric};
-use crate::close::CloseReason;
-use crate::core::Right;
-use crate::forward::DropReason;
-use crate::shortage::WANTED_FOR;
+use self::shortage::WANTED_FOR;
+use crate::zmtp::CloseReason;
 
 /// Socket types that clients may have.
 pub(crate) const SOCKET_TYPES: [&str; 9] = [
@@ -74,7 +75,7 @@ impl Metrics {
             self.add(&DROPPED, &labels, 0);
             self.add(&DROPPED_BYTES, &labels, 0);
         }
-        for (name, _) in crate::events::Kind::ALL {
+        for (name, _) in crate::report::EventKind::ALL {
             self.add(&EVENTS, &[name], 0);
         }
         for reason in ["plain", "other_key"] {

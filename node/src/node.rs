@@ -1,37 +1,40 @@
 //! Starts and stops a node: its listeners, its threads, and the channels between them.
 
+mod data;
 mod memory;
 mod ports;
+mod reload;
 
-use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
+use zmesh_core::mesh::Instance;
+use zmesh_core::wire;
 use zmesh_partition::PARTITIONS;
 
+use self::data::DataThread;
 use self::memory::log_memory;
 use self::ports::{bind, bind_workers, log_access};
+use self::reload::Asked;
+pub use self::reload::{Reload, ReloadHandle};
+use crate::auth::Guard;
+use crate::clients::Port;
 use crate::config::{Config, ConfigError};
-use crate::control::{self, HttpReceiver, HttpSender, MeshCache, Shared};
-use crate::data::{self, DataThread};
+use crate::control::{MeshCache, Shared};
 use crate::drain::{Drain, StopHandle};
-use crate::edge::Port;
-use crate::events::{Events, Kind};
-use crate::forward::Instance;
-use crate::gossip::{self, Gossip};
-use crate::guard::Guard;
-use crate::hub::{Me, Parts, Phase};
-use crate::link::wire;
+use crate::driver::{Handles, HttpReceiver, HttpSender, Me, Phase};
+use crate::events::Events;
+use crate::gossip::Gossip;
+use crate::gossip::view::View;
 use crate::metrics::Metrics;
-use crate::reload::{self, Asked, ReloadHandle};
-use crate::report::Event;
-use crate::view::View;
+use crate::report::{Event, EventKind};
+use crate::{control, driver, gossip};
 
 /// How long a stopping node waits until its last HTTP answers are sent, so that programs that
 /// follow the drain get its result.
@@ -246,7 +249,7 @@ fn spawn_control(
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let (config, gossip, events) = (started.config, started.gossip, started.events);
     let me = gossip.me();
-    let (to_http, http) = control::http_channel();
+    let (to_http, http) = driver::http_channel();
     let (phase, phases) = watch::channel(Phase::Joining);
     let (views, view) = watch::channel(Arc::new(View::empty(gossip.watch().borrow().clone())));
     let parts = parts(
@@ -354,9 +357,9 @@ fn parts(
     (events, guard): (&Events, &watch::Sender<Arc<Guard>>),
     http: HttpSender,
     phase: watch::Receiver<Phase>,
-) -> Parts {
+) -> Handles {
     let me = gossip.me();
-    Parts {
+    Handles {
         me: Me {
             instance: Instance(me.nonce),
             id: me.id.0,
@@ -386,7 +389,7 @@ async fn live(
         let text = format!("{} leaves: it hands its messages over", shared.name);
         shared
             .events
-            .emit(Kind::NodeLeaving, &shared.name, &text, &[]);
+            .emit(EventKind::NodeLeaving, &shared.name, &text, &[]);
         shared.drain.run(&gossip.commands()).await.map_err(Fatal)
     };
     let bug = |thread| Fatal(format!("the {thread} thread has ended: this is a bug"));

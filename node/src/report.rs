@@ -2,6 +2,7 @@
 //! them.
 
 mod differences;
+mod events;
 mod mesh;
 mod queues;
 mod services;
@@ -10,17 +11,18 @@ mod values;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+pub use zmesh_core::rules::{Difference, SettingValue};
+pub use zmesh_core::stats::Amount;
 
-pub use differences::{Difference, Differences, SettingValue};
-pub use mesh::{
+pub use self::differences::Differences;
+pub(crate) use self::events::EventKind;
+pub use self::mesh::{
     Event, Events, Explain, ExplainNode, Hop, LastDrop, Latency, Mesh, MeshNode, Overview, Reach,
     ReachAttempt, RequestStep, RequestTrace, Topic, Topics, Trace,
 };
-pub use queues::{DeadTask, DeadTasks, Queue, Queues, Retried, Tasks};
-pub use services::{Asked, Requests, Service, Services, Worker, WorkerTotals};
-pub use values::{Kept, Value, Values};
-
-pub use crate::forward::Amount;
+pub use self::queues::{DeadTask, DeadTasks, Queue, Queues, Retried, Tasks};
+pub use self::services::{Asked, Requests, Service, Services, Worker, WorkerTotals};
+pub use self::values::{Kept, Value, Values};
 
 /// `GET /api/v1/members`: all members that the answering node knows.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -1,15 +1,14 @@
-//! The parts of ZMTP 3.x, the wire protocol of ZeroMQ (RFC 23 and 37), that a node implements
-//! itself.
+//! ZMTP 3.x, the wire protocol of ZeroMQ (RFC 23 and 37), on connections: the handshake, CURVE,
+//! reading and writing. The framing is in the crate `zmesh-zmtp`.
 
-pub mod address;
+mod close;
 pub mod curve;
-pub mod excess;
-pub mod frames;
 pub mod greeting;
 pub mod handshake;
-pub mod heartbeat;
 pub(crate) mod host;
-pub mod intake;
-pub mod parts;
 pub(crate) mod pipe;
 pub mod tunnel;
+
+pub use zmesh_zmtp::{address, excess, frames, heartbeat, intake, parts};
+
+pub(crate) use self::close::CloseReason;

@@ -6,9 +6,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
+use zmesh_core::mesh::ClientId;
+use zmesh_core::output::Output;
+use zmesh_core::pubsub::Router;
+use zmesh_node::clients::request::Request;
 use zmesh_node::config::QueuePolicy;
-use zmesh_node::edge::request::Request;
-use zmesh_node::forward::{ClientId, Output, Router};
 use zmesh_node::zmtp::frames::{FrameError, Item, Span, item_at, put_command, put_header};
 use zmesh_node::zmtp::intake::{Arena, Intake, Read, Scanned};
 

@@ -1,7 +1,7 @@
 //! The first bytes of a connection to the client port. The detected protocol must not depend on
 //! later bytes, and must agree with the ZMTP handshake.
 
-use zmesh_node::edge::sniff::{Protocol, SNIFF_BYTES, SniffError, sniff};
+use zmesh_node::clients::sniff::{Protocol, SNIFF_BYTES, SniffError, sniff};
 use zmesh_node::zmtp::greeting::{GreetingError, Mechanism, greeting};
 use zmesh_node::zmtp::handshake::HandshakeError;
 

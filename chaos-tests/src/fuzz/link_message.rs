@@ -1,9 +1,7 @@
 //! Messages on a link. Valid ones must be equal after encoding and decoding.
 
 use bytes::Bytes;
-use zmesh_node::link::wire::{
-    Carried, Head, decode, decode_head, encode, encode_carried, encode_head,
-};
+use zmesh_core::wire::{Carried, Head, decode, decode_head, encode, encode_carried, encode_head};
 use zmesh_node::zmtp::frames::{FrameLimits, Item, Span, item_at, put_header};
 
 use super::script::Script;

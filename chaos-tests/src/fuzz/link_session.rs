@@ -9,11 +9,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use zmesh_core::mesh::{ClientId, Instance, Peer, Topology};
+use zmesh_core::output::Output;
+use zmesh_core::pubsub::Router;
+use zmesh_core::wire::pubsub::{KnownMember, Message};
+use zmesh_core::wire::{self, Batch, Carried, DIRECT, Header};
 use zmesh_node::config::QueuePolicy;
-use zmesh_node::forward::{
-    Batch, ClientId, DIRECT, Header, Instance, Message, Named, Output, Peer, Router, Topology,
-};
-use zmesh_node::link::wire::{self, Carried};
 use zmesh_partition::Partition;
 
 pub(super) use self::messages::messages;
@@ -239,7 +240,7 @@ impl Run {
             2 => {
                 let count = usize::from(script.byte() & 3);
                 let named = script.bytes(count);
-                let members = named.iter().map(|byte| Named {
+                let members = named.iter().map(|byte| KnownMember {
                     instance: Instance(u64::from(byte & 7)),
                     record: b"card".to_vec(),
                     silent_ms: u32::from(*byte) * 100,

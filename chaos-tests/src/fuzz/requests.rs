@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use zmesh_core::mesh::{ClientId, Instance, Ring, Time};
+use zmesh_core::output::{Inner, Output};
+use zmesh_core::services::{Limits, Services};
+use zmesh_core::wire::services::{Message, Registration};
+use zmesh_core::wire::values::{Fetch, Page};
+use zmesh_core::wire::{Batch, Carried, Head, PartitionSet, decode, encode_head};
 use zmesh_node::config::{ServiceRule, TopicRule};
-use zmesh_node::forward::{Batch, ClientId, Instance, Page, Ring, Time};
-use zmesh_node::kept::{Fetch, PartitionSet};
-use zmesh_node::link::wire::{Carried, Head, decode, encode_head};
-use zmesh_node::output::Inner;
-use zmesh_node::services::{Limits, Message, Output, Registration, Services};
 use zmesh_node::zmtp::frames::{FrameLimits, Item, item_at, put_header};
 use zmesh_partition::{Member, Table};
 

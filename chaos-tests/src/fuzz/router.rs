@@ -4,8 +4,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use zmesh_core::mesh::{ClientId, Instance, Ring};
+use zmesh_core::output::Output;
+use zmesh_core::pubsub::{DropReason, Limits, Router};
 use zmesh_node::config::{QueueConfig, QueuePolicy};
-use zmesh_node::forward::{ClientId, DropReason, Instance, Limits, Output, Ring, Router};
 use zmesh_node::zmtp::frames::FrameLimits;
 use zmesh_partition::{Member, Table};
 

@@ -1,8 +1,8 @@
 //! Encrypted gossip. A node must accept only unchanged packets that have been encrypted with a key
 //! of the mesh.
 
+use zmesh_node::auth::{Guard, Sealing};
 use zmesh_node::config::Security;
-use zmesh_node::guard::{Guard, Sealing};
 use zmesh_node::keys::KeyPair;
 
 use super::script::Script;

@@ -7,8 +7,7 @@ use std::task::{Context, Poll, Waker};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::runtime::{Builder, Runtime};
-use zmesh_node::zmtp::frames::WIDEST;
-use zmesh_node::zmtp::frames::{command_parts, put_command};
+use zmesh_node::zmtp::frames::{WIDEST, command_parts, put_command};
 use zmesh_node::zmtp::greeting::{
     GREETING_BYTES, MAX_READY_BYTES, Mechanism, SIGNATURE_BYTES, error, error_reason, greeting,
     ready, socket_type,

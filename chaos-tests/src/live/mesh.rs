@@ -1,11 +1,13 @@
 //! A mesh of real processes.
 
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use zmesh_node::report;
+
 use super::options::Options;
 use super::process::Node;
 use super::wait;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
-use zmesh_node::report;
 
 /// The nodes of a cluster.
 pub struct Mesh {

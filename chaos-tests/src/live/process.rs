@@ -1,16 +1,16 @@
 //! One `zmesh node` process.
 
-use super::http;
-use super::options::Options;
-use super::running;
-use super::wait;
-use serde::de::DeserializeOwned;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
+
+use serde::de::DeserializeOwned;
 use zmesh_node::report;
+
+use super::options::Options;
+use super::{http, running, wait};
 
 /// Maximum size of the stored output of a process, which is sufficient for error messages.
 const MAX_LOG_BYTES: usize = 4 << 20;

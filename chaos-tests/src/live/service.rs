@@ -1,11 +1,13 @@
 //! Workers, pushers and requesters that run until a test ends.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use zmesh_node::report;
+
 use super::process::Node;
 use super::socket::{Message, connect, receive};
 use super::wait;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
-use zmesh_node::report;
 
 /// Interval of the checks whether to stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -8,17 +8,20 @@ mod publisher;
 mod tasks;
 mod values;
 
-use super::network::Network;
-use super::options::zmesh;
-use super::process::Node;
-use super::wait::{self, TIMEOUT};
-use clients::Clients;
-use serde::{Deserialize, Serialize};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use clients::Clients;
+use serde::{Deserialize, Serialize};
 use tasks::{FAILING, Phase};
 use zmesh_node::report;
+
+use super::network::Network;
+use super::options::zmesh;
+use super::process::Node;
+use super::wait;
+use super::wait::TIMEOUT;
 
 /// How often the clients read their sockets.
 const TURN: Duration = Duration::from_millis(10);

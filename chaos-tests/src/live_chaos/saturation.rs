@@ -1,12 +1,14 @@
 //! Tests the membership while messages use all processor time. Slow nodes must not be reported
 //! dead.
 
-use crate::live::process::Node;
-use crate::live::site::Site;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::time::{Duration, Instant};
+
 use zmesh_node::report;
+
+use crate::live::process::Node;
+use crate::live::site::Site;
 
 /// Interval at which the members of all nodes are read.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

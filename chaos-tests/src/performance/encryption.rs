@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use zmesh_node::guard::http_token;
+use zmesh_node::auth::http_token;
 use zmesh_node::keys::KeyPair;
 
 use crate::live::keys::{quoted, write_secret};

@@ -1,8 +1,8 @@
 //! Clients of the nodes: publishers, whose messages contain their number, and subscribers.
 
 use bytes::Bytes;
-use zmesh_node::core::{ClientMessages, Core, Input, Segment};
-use zmesh_node::forward::ClientId;
+use zmesh_core::core::{ClientMessages, Core, Input, Segment};
+use zmesh_core::mesh::ClientId;
 use zmesh_node::zmtp::frames::{FrameLimits, Item, Span, item_at, put_header};
 
 use super::Time;

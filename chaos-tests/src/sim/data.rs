@@ -1,17 +1,18 @@
 //! The data thread of a simulated process: the node's core with its links and clients. It works
-//! like `data.rs`, `hub.rs` and `node.rs` of the node.
+//! like `node/data.rs`, `driver.rs` and `node.rs` of the node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use zmesh_core::core::{ClientKind, Core, Input};
+use zmesh_core::mesh::{ClientId, Instance};
+use zmesh_core::output::Output;
+use zmesh_core::wire::Hello;
 use zmesh_gossip::{Member, NodeId};
-use zmesh_node::core::{ClientKind, Core, Input, Output};
+use zmesh_node::auth::Guard;
 use zmesh_node::drain::{Act, Facts, Steps};
-use zmesh_node::forward::{ClientId, Instance};
-use zmesh_node::guard::Guard;
+use zmesh_node::gossip::view::{Membership, View};
 use zmesh_node::link::timing::JOIN_TIMEOUT;
-use zmesh_node::link::wire::Hello;
-use zmesh_node::view::{Membership, View};
 
 use super::Time;
 use super::clients::{Publisher, Subscriber};

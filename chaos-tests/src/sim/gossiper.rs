@@ -8,10 +8,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
+use zmesh_core::mesh::Instance;
 use zmesh_gossip::{Event, Gossip, NodeId, Output};
-use zmesh_node::forward::Instance;
-use zmesh_node::guard::{Guard, Sealing};
-use zmesh_node::view::{Known, Membership};
+use zmesh_node::auth::{Guard, Sealing};
+use zmesh_node::gossip::view::{Known, Membership};
 use zmesh_node::zmtp::frames::{FrameLimits, command_parts};
 use zmesh_node::zmtp::heartbeat;
 

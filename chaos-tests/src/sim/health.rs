@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zmesh_node::forward::Instance;
+use zmesh_core::mesh::Instance;
 
 use super::Time;
 use super::process::{Process, ProcessId};

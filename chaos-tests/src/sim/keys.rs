@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use zmesh_node::auth::Guard;
 use zmesh_node::config::Security;
-use zmesh_node::guard::Guard;
 use zmesh_node::keys::KeyPair;
 
 use super::Time;

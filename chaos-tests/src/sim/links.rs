@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
-use zmesh_node::core::{Core, Input};
-use zmesh_node::forward::{Instance, Message};
-use zmesh_node::guard::Guard;
+use zmesh_core::core::{Core, Input};
+use zmesh_core::mesh::Instance;
+use zmesh_core::wire::{self, Carried, Head, Hello, pubsub::Message};
+use zmesh_node::auth::Guard;
 use zmesh_node::link::timing::{FIRST_PAUSE, PING_EVERY, REPLY_DELAY, SILENCE};
-use zmesh_node::link::wire::{self, Carried, Head, Hello};
 use zmesh_node::zmtp::frames::{FrameLimits, Span};
 
 use self::carrying::Carrying;

@@ -9,8 +9,8 @@ pub mod tasks;
 pub mod values;
 
 use bytes::Bytes;
-use zmesh_node::core::{ClientKind, ClientMessages, Core, Input, Segment};
-use zmesh_node::forward::ClientId;
+use zmesh_core::core::{ClientKind, ClientMessages, Core, Input, Segment};
+use zmesh_core::mesh::ClientId;
 use zmesh_node::zmtp::frames::{Span, frames, put_header};
 
 use self::groups::{Member, SHARES};

@@ -4,10 +4,11 @@ mod fault;
 
 use std::time::Duration;
 
+use zmesh_core::core::{self, Core, Input, Rules};
+use zmesh_core::mesh::Instance;
+use zmesh_core::pubsub::Limits;
 use zmesh_gossip::Config;
 use zmesh_node::config::{QueueConfig, QueuePolicy, QueueRule};
-use zmesh_node::core::{self, Core, Input, Rules};
-use zmesh_node::forward::{Instance, Limits};
 
 pub use self::fault::Fault;
 use self::fault::draw_faults;

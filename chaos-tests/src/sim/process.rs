@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use zmesh_core::mesh::Instance;
+use zmesh_core::wire::{Hello, PROTOCOL};
 use zmesh_gossip::{Config, Gossip, Me, NodeId};
-use zmesh_node::forward::Instance;
-use zmesh_node::guard::Guard;
-use zmesh_node::link::wire::{Hello, PROTOCOL};
+use zmesh_node::auth::Guard;
 
 use super::Time;
 use super::data::Data;

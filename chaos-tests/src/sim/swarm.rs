@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use zmesh_core::mesh::ClientId;
+use zmesh_core::pubsub::{DropReason, Stats};
 use zmesh_gossip::{Member, NodeId, State};
-use zmesh_node::forward::{ClientId, DropReason, Stats};
 
 use super::Time;
 use super::clients::TOPICS;

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use zmesh_core::mesh::{Instance, Ring};
 use zmesh_gossip::Member;
-use zmesh_node::forward::{Instance, Ring};
-use zmesh_node::view::Membership;
+use zmesh_node::gossip::view::Membership;
 use zmesh_partition::Table;
 
 type Members = Vec<([u8; 16], u8)>;

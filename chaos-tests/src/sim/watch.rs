@@ -17,19 +17,8 @@ mod writes;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use bytes::Bytes;
-use zmesh_gossip::{Config, Gossip, NodeId};
-use zmesh_node::forward::{BadMessage, ClientId, Instance, Message, Topology};
-use zmesh_node::link::wire::Carried;
-use zmesh_node::view::Membership;
-
-use super::Time;
-use super::clients::stamps;
-use super::dice::Dice;
-use super::process::ProcessId;
-use super::tables::Tables;
-
 use acked::Acked;
+use bytes::Bytes;
 pub use delivery::Ended;
 use delivery::Reader;
 use groups::Groups;
@@ -43,6 +32,17 @@ pub use tasks::ClientAt;
 use tasks::Tasks;
 use values::Values;
 pub use writes::{WriteId, Writes};
+use zmesh_core::mesh::{ClientId, Instance, Topology};
+use zmesh_core::wire::pubsub::Message;
+use zmesh_core::wire::{BadMessage, Carried};
+use zmesh_gossip::{Config, Gossip, NodeId};
+use zmesh_node::gossip::view::Membership;
+
+use super::Time;
+use super::clients::stamps;
+use super::dice::Dice;
+use super::process::ProcessId;
+use super::tables::Tables;
 
 /// The session to a process that has ended can last this long.
 const SESSION: Time = Time::from_secs(25);

@@ -5,8 +5,8 @@ use std::hash::{BuildHasher, Hash, Hasher};
 use std::time::Duration;
 
 use foldhash::fast::FixedState;
-use zmesh_node::core::{ClientKind, Input};
-use zmesh_node::forward::{ClientId, Instance};
+use zmesh_core::core::{ClientKind, Input};
+use zmesh_core::mesh::{ClientId, Instance};
 
 use super::Time;
 use super::agenda::{Agenda, Event};

@@ -1,15 +1,16 @@
 //! Topics and names can contain arbitrary bytes. Metrics, logs and commands show each of them as
 //! distinct text.
 
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::process::{Command, Stdio};
+use std::slice;
+
 use chaos_tests::live::options::zmesh;
 use chaos_tests::live::prometheus::Prometheus;
 use chaos_tests::live::raw::{self, Raw};
 use chaos_tests::live::socket::{connect, publisher};
 use chaos_tests::live::{Mesh, wait};
-use std::collections::BTreeSet;
-use std::io::Write;
-use std::process::{Command, Stdio};
-use std::slice;
 use zmesh_node::report;
 
 /// Names with their text. Without an escaped backslash, the last two would have the same text.

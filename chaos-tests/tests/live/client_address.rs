@@ -4,8 +4,8 @@ use chaos_tests::live::http::{json, page};
 use chaos_tests::live::options::own_host;
 use chaos_tests::live::raw::{Raw, frame, greeting, ready};
 use chaos_tests::live::socket::{publisher, receive_data, subscriber};
-use chaos_tests::live::wait::TIMEOUT;
-use chaos_tests::live::{Mesh, Node, Options, mesh, wait};
+use chaos_tests::live::wait::{self, TIMEOUT};
+use chaos_tests::live::{Mesh, Node, Options, mesh};
 use zmesh_node::report;
 
 #[test]

@@ -2,19 +2,19 @@
 
 mod made_up;
 
+use std::sync::atomic::AtomicBool;
+use std::thread;
+use std::time::Duration;
+
 use chaos_tests::live::browser::Browser;
 use chaos_tests::live::raw::Raw;
 use chaos_tests::live::service::{self, StopOnDrop};
 use chaos_tests::live::socket::{connect, publisher, receive, receive_data, subscriber};
-use chaos_tests::live::wait::TIMEOUT;
-use chaos_tests::live::{Mesh, Node, http, wait};
-use serde_json::{Value, json};
-use std::sync::atomic::AtomicBool;
-use std::thread;
-use std::time::Duration;
-use zmesh_node::report;
-
+use chaos_tests::live::wait::{self, TIMEOUT};
+use chaos_tests::live::{Mesh, Node, http};
 use made_up::made_up;
+use serde_json::{Value, json};
+use zmesh_node::report;
 
 const ESCAPE: &str = "\u{e00c}";
 const ENTER: &str = "\u{e007}";

@@ -1,16 +1,17 @@
 //! Kills workers and owners of work queues one after another. Every task must be done, and a
 //! redelivered one must have a mark.
 
-use chaos_tests::live::options::zmesh;
-use chaos_tests::live::running::Running;
-use chaos_tests::live::socket::{connect, receive};
-use chaos_tests::live::{Mesh, Node, wait};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
 use std::process::{ChildStdout, Stdio};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
+
+use chaos_tests::live::options::zmesh;
+use chaos_tests::live::running::Running;
+use chaos_tests::live::socket::{connect, receive};
+use chaos_tests::live::{Mesh, Node, wait};
 use zmesh_node::report;
 
 const TASKS: usize = 100_000;

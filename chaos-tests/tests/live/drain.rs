@@ -1,5 +1,12 @@
 //! Draining a node: its reports, the effects on clients and other nodes, and the messages.
 
+use std::io::{BufRead, BufReader};
+use std::net::Shutdown;
+use std::process::{Child, Output, Stdio};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
+use std::time::Duration;
+
 use chaos_tests::live::mesh::new_cluster;
 use chaos_tests::live::options::{own_host, zmesh};
 use chaos_tests::live::raw::{Raw, frame, greeting};
@@ -7,12 +14,6 @@ use chaos_tests::live::service::StopOnDrop;
 use chaos_tests::live::socket::{publisher, receive_data, subscriber};
 use chaos_tests::live::wait::{self, TIMEOUT};
 use chaos_tests::live::{Mesh, Node, Options, http};
-use std::io::{BufRead, BufReader};
-use std::net::Shutdown;
-use std::process::{Child, Output, Stdio};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread;
-use std::time::Duration;
 use zmesh_node::report;
 
 /// Number of published messages of 16 KiB. They need more memory than sockets have, but less than a

@@ -1,12 +1,13 @@
 //! Groups in a real mesh: each message goes to one of the members, which can be at any node.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
 use chaos_tests::live::options::zmesh;
 use chaos_tests::live::running::Program;
 use chaos_tests::live::socket::{Message, connect, publisher, receive, refuses_all};
-use chaos_tests::live::wait::TIMEOUT;
-use chaos_tests::live::{Mesh, Node, wait};
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use chaos_tests::live::wait::{self, TIMEOUT};
+use chaos_tests::live::{Mesh, Node};
 use zmesh_node::report;
 
 fn text(frame: &[u8]) -> String {

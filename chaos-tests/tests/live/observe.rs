@@ -1,12 +1,13 @@
 //! What a node reports about itself and the mesh: balanced metrics, events, and traces of messages.
 
+use std::collections::BTreeSet;
+
 use chaos_tests::live::http::{self, metric};
 use chaos_tests::live::network::Network;
 use chaos_tests::live::raw::Raw;
 use chaos_tests::live::socket::{connect, publisher, receive, receive_data, subscriber};
-use chaos_tests::live::wait::TIMEOUT;
-use chaos_tests::live::{Mesh, Node, wait};
-use std::collections::BTreeSet;
+use chaos_tests::live::wait::{self, TIMEOUT};
+use chaos_tests::live::{Mesh, Node};
 use zmesh_node::report;
 
 /// Reads events until one has this kind and this subject.

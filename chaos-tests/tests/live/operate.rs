@@ -1,15 +1,16 @@
 //! The commands for operators with a real mesh: top, explain, trace, check, doctor and events.
 
+use std::io::{Read, Write};
+use std::net::TcpListener;
+use std::process::{Output, Stdio};
+
 use chaos_tests::live::options::zmesh;
 use chaos_tests::live::raw::Raw;
 use chaos_tests::live::running::Program;
 use chaos_tests::live::socket::{connect, publisher, receive_data, subscriber};
-use chaos_tests::live::wait::TIMEOUT;
-use chaos_tests::live::{Mesh, Node, wait};
+use chaos_tests::live::wait::{self, TIMEOUT};
+use chaos_tests::live::{Mesh, Node};
 use serde_json::Value;
-use std::io::{Read, Write};
-use std::net::TcpListener;
-use std::process::{Output, Stdio};
 use zmesh_node::report;
 
 /// Runs a command until it ends. Returns its exit code, stdout and stderr.

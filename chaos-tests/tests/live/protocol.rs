@@ -1,19 +1,21 @@
 //! Compares the examples of docs/protocol.md with the real messages of nodes, byte for byte.
 
-use bytes::Bytes;
-use chaos_tests::tidy::root;
 use std::fs;
 use std::time::Duration;
+
+use bytes::Bytes;
+use chaos_tests::tidy::root;
+use zmesh_core::mesh::Instance;
+use zmesh_core::wire::pubsub::Message;
+use zmesh_core::wire::{self, Batch};
 use zmesh_gossip::{
     Body, Config, Gossip, Header, Me, NodeId, Output, PROTOCOL_VERSION, Packet, decode, encode,
 };
-use zmesh_node::forward::{self, Batch, Instance, Message};
-use zmesh_node::link::wire;
 use zmesh_partition::Partition;
 
 #[test]
 fn the_deliver_in_the_document_is_the_one_on_the_wire() {
-    let header = forward::Header {
+    let header = wire::Header {
         partition: Partition::of_topic(b"STOCK.AAPL").get(),
         publisher: 4,
         first: 41,

@@ -1,9 +1,10 @@
 //! A subscriber that does not read, with queues that disconnect it or throttle publishers.
 
+use std::io::Write;
+
 use chaos_tests::live::raw::{Raw, frame};
 use chaos_tests::live::socket::publisher;
 use chaos_tests::live::{Mesh, Node, wait};
-use std::io::Write;
 use zmesh_node::report;
 
 /// Number of published messages. They exceed the queue and the socket buffers of a slow subscriber.

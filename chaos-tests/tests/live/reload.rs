@@ -2,14 +2,15 @@
 //! permitted.
 #![cfg(target_os = "linux")]
 
+use std::fs::File;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+
 use chaos_tests::live::mesh::new_cluster;
 use chaos_tests::live::raw::Raw;
 use chaos_tests::live::socket::publish_until;
 use chaos_tests::live::{Mesh, Node, Options, wait};
 use rustix::fs::{CWD, FileType, Mode, OFlags, mknodat};
-use std::fs::File;
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use tempfile::NamedTempFile;
 use zmesh_node::report;
 

@@ -1,17 +1,18 @@
 //! Request/reply in a real mesh: a REQ socket at any node reaches a worker at any node. The
 //! simulation checks that each request ends before its deadline.
 
+use std::collections::BTreeSet;
+use std::process::Stdio;
+
 use chaos_tests::live::options::zmesh;
 use chaos_tests::live::raw::{Raw, frame};
 use chaos_tests::live::running::Running;
 use chaos_tests::live::service::worker;
 use chaos_tests::live::socket::{Message, connect, receive};
-use chaos_tests::live::wait::TIMEOUT;
-use chaos_tests::live::{Mesh, Node, wait};
-use std::collections::BTreeSet;
-use std::process::Stdio;
+use chaos_tests::live::wait::{self, TIMEOUT};
+use chaos_tests::live::{Mesh, Node};
+use zmesh_core::wire::services::RequestId;
 use zmesh_node::report;
-use zmesh_node::services::RequestId;
 
 fn text(frame: &[u8]) -> String {
     String::from_utf8_lossy(frame).into_owned()

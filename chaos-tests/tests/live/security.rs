@@ -7,6 +7,11 @@ mod recording;
 mod securing;
 mod workers;
 
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::TcpStream;
+use std::process::Stdio;
+
 use chaos_tests::live::mesh::new_cluster;
 use chaos_tests::live::network::Network;
 use chaos_tests::live::options::{Options, zmesh};
@@ -14,10 +19,6 @@ use chaos_tests::live::raw::Raw;
 use chaos_tests::live::running::Program;
 use chaos_tests::live::{Client, Language, Mesh, Node, wait};
 use keys::{Keys, bytes, connect, run};
-use std::collections::BTreeSet;
-use std::fs;
-use std::net::TcpStream;
-use std::process::Stdio;
 use zmesh_node::keys::KeyPair;
 
 #[test]

@@ -5,8 +5,8 @@ use chaos_tests::live::raw::Raw;
 use chaos_tests::live::running::Program;
 use chaos_tests::live::service::worker;
 use chaos_tests::live::socket::{connect, publisher, receive, receive_data, subscriber};
-use chaos_tests::live::wait::TIMEOUT;
-use chaos_tests::live::{Language, Mesh, Node, wait};
+use chaos_tests::live::wait::{self, TIMEOUT};
+use chaos_tests::live::{Language, Mesh, Node};
 use zmesh_node::report;
 
 /// Number of published messages. They exceed the queue and the socket buffers of a slow subscriber.

@@ -1,14 +1,14 @@
 //! The trading system of the examples: programs in several languages at the nodes of a real mesh.
 //! Every accepted order must be filled exactly once, whichever node dies.
 
-use chaos_tests::live::running::Program;
-use chaos_tests::live::socket::{connect, publisher, receive, receive_data, subscriber};
-use chaos_tests::live::wait::TIMEOUT;
-use chaos_tests::live::{Language, Mesh, Node, wait};
 use std::path::Path;
-use zmesh_node::report;
 
 use Language::{C, Node as JavaScript, Python};
+use chaos_tests::live::running::Program;
+use chaos_tests::live::socket::{connect, publisher, receive, receive_data, subscriber};
+use chaos_tests::live::wait::{self, TIMEOUT};
+use chaos_tests::live::{Language, Mesh, Node};
+use zmesh_node::report;
 
 /// An order as the programs print it, `AAPL 700 at 20001, order …`, and its state.
 type Order = (String, String);

@@ -1,12 +1,13 @@
 //! Programs that are connected to two nodes continue when one of them dies: the examples
 //! `failover_*`, in each language.
 
-use chaos_tests::live::running::Program;
-use chaos_tests::live::socket::{connect, publisher, receive, receive_data, subscriber};
-use chaos_tests::live::wait::TIMEOUT;
-use chaos_tests::live::{Language, Mesh, Node, wait};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
+
+use chaos_tests::live::running::Program;
+use chaos_tests::live::socket::{connect, publisher, receive, receive_data, subscriber};
+use chaos_tests::live::wait::{self, TIMEOUT};
+use chaos_tests::live::{Language, Mesh, Node};
 use zmesh_node::report;
 
 /// Three nodes. The last one owns this service, queue or topic, and the programs are connected to

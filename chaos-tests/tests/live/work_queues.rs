@@ -1,13 +1,14 @@
 //! Work queues in a real mesh: PUSH sockets and workers at any node. No task may be lost with a
 //! worker or with the owner of its queue.
 
-use chaos_tests::live::options::zmesh;
-use chaos_tests::live::socket::{Message, connect, receive, refuses_all};
-use chaos_tests::live::wait::TIMEOUT;
-use chaos_tests::live::{Mesh, Node, wait};
 use std::collections::BTreeSet;
 use std::process::{Output, Stdio};
 use std::time::Duration;
+
+use chaos_tests::live::options::zmesh;
+use chaos_tests::live::socket::{Message, connect, receive, refuses_all};
+use chaos_tests::live::wait::{self, TIMEOUT};
+use chaos_tests::live::{Mesh, Node};
 use zmesh_node::report;
 
 fn text(frame: &[u8]) -> String {

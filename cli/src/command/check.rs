@@ -9,16 +9,16 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::ValueEnum;
+use findings::{Finding, Snapshot};
 use serde::Serialize;
 use zmesh_node::report::{Differences, Drain, Mesh};
 
 use crate::address::Address;
 use crate::args::{Target, duration};
 use crate::exit::Outcome;
-use crate::http::{self, Answer};
-use crate::output::{self, printable};
-
-use findings::{Finding, Snapshot};
+use crate::http::Answer;
+use crate::output::printable;
+use crate::{http, output};
 
 const HELP: &str = "\
 Examples:

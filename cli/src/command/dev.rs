@@ -10,15 +10,16 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
-use zmesh_node::report::Node;
-
-use crate::exit::Outcome;
-use crate::http::{self, Answer};
-use crate::output::{Align::*, Printing, Table};
-use crate::{signals, stderr};
 use child::{Child, Event};
 pub(crate) use child::{Ready, node_command};
 use flags::{Flags, quoted};
+use zmesh_node::report::Node;
+
+use crate::exit::Outcome;
+use crate::http::Answer;
+use crate::output::Align::*;
+use crate::output::{Printing, Table};
+use crate::{http, signals, stderr};
 
 /// Timeout until the nodes have found each other.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);

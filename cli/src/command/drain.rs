@@ -9,8 +9,9 @@ use zmesh_node::report::{Amount, Drain};
 use super::ask::AskArgs;
 use crate::address::Address;
 use crate::exit::Outcome;
-use crate::http::{self, Answer};
-use crate::output::{self, bytes, counted, printable, thousands};
+use crate::http::Answer;
+use crate::output::{bytes, counted, printable, thousands};
+use crate::{http, output};
 
 /// Seconds for which the node delays its answer if nothing has changed.
 const HOLD_BACK: &str = "2";

@@ -3,14 +3,13 @@
 mod follow;
 
 use anyhow::{Context, Result};
+use follow::Following;
 use zmesh_node::report::Event;
 
 use crate::args::Target;
 use crate::date;
 use crate::exit::Outcome;
 use crate::output::{Output, printable, printable_bytes};
-
-use follow::Following;
 
 /// The prefix of the topics of all events.
 const TOPIC: &str = "$zmesh.event.";

@@ -5,7 +5,8 @@ use zmesh_node::report::{Explain, ExplainNode};
 
 use super::ask::{AskArgs, answer};
 use crate::exit::Outcome;
-use crate::output::{Align::*, Table, age, counted, printable, thousands};
+use crate::output::Align::*;
+use crate::output::{Table, age, counted, printable, thousands};
 
 const EXAMPLES: &str = "\
 Examples:

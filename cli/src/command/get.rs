@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use zmesh_core::text;
 use zmesh_node::report::{Value, Values};
-use zmesh_node::text;
 
 use super::ask::AskArgs;
-use crate::access;
 use crate::exit::Outcome;
-use crate::http::{self, Answer};
-use crate::output;
+use crate::http::Answer;
 use crate::values::ValueReader;
+use crate::{access, http, output};
 
 /// Timeout of the node's answers.
 const TIMEOUT: Duration = Duration::from_secs(10);

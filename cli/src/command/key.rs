@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use zmesh_node::guard::http_token;
+use zmesh_node::auth::http_token;
 use zmesh_node::keys::KeyPair;
 
 use crate::exit::Outcome;

@@ -10,7 +10,6 @@ use anyhow::{Context, Result};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use zmesh_node::Node;
 
-use crate::descriptors;
 use crate::exit::Outcome;
 use crate::local_token::LocalToken;
 use crate::output::Printing;
@@ -19,7 +18,7 @@ use crate::service_manager::ServiceManager;
 use crate::settings::catalogue::{SETTINGS, Setting, Shown};
 use crate::settings::given::Given;
 use crate::settings::{Settings, Sources};
-use crate::{logging, output, signals, stderr};
+use crate::{descriptors, logging, output, signals, stderr};
 
 const EXAMPLES: &str = "\
 Examples:

@@ -8,8 +8,8 @@ use std::time::Duration;
 use zmesh_node::config::{QueuePolicy, ServiceRule, WorkQueueRule};
 
 use super::given::{Given, Refusal};
-use super::named::{self, Named};
-use super::{LogFormat, Settings, rules, topics, units};
+use super::named::Named;
+use super::{LogFormat, Settings, named, rules, topics, units};
 
 /// A setting. Its name is its flag, its key in the file and, in capitals, its variable.
 pub(crate) struct Setting {

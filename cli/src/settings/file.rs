@@ -9,8 +9,8 @@ use zmesh_node::config::{ClientRule, ServiceRule, WorkQueueRule};
 
 use super::catalogue::SETTINGS;
 use super::given::Given;
-use super::named::{self, Named};
-use super::{Origin, find, nearest, rules, tables, topics};
+use super::named::Named;
+use super::{Origin, find, named, nearest, rules, tables, topics};
 use crate::text;
 
 /// Maximum size of the file.

@@ -1,8 +1,8 @@
 //! Warnings about settings that are valid, but probably not what was meant.
 
+use zmesh_core::text::wildcard_hint;
 use zmesh_node::Config;
 use zmesh_node::config::{ANY_CLIENT, ClientRule, Right, Security};
-use zmesh_node::text::wildcard_hint;
 
 /// The prefix of the subscriptions with which clients name themselves.
 const NAMES: &str = "$zmesh.client.";

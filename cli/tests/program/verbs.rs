@@ -3,9 +3,10 @@
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpListener};
 
-use crate::support::{Program, bound, http_answer, http_answers, run, subscription, zmesh};
 use serde_json::{Value, json};
 use zmesh_node::zmtp::greeting::{TOPIC, ready_to_send};
+
+use crate::support::{Program, bound, http_answer, http_answers, run, subscription, zmesh};
 
 #[test]
 fn completions_are_printed_for_every_shell() {

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::ConfigError;
-use crate::forward::{DENIED_TOPIC, asks_for, is_name};
+use super::{ClientRule, ConfigError};
 use crate::keys::{KeyPair, PublicKey};
 
 /// Decides who may connect. Without a key, everybody may, and nothing is encrypted.
@@ -48,147 +47,6 @@ impl PlainClients {
     ];
 }
 
-/// How many bytes of a refused name are shown.
-pub(crate) const SHOWN_BYTES: usize = 100;
-
-/// The name of the rule for all clients without a rule of their own.
-pub const ANY_CLIENT: &str = "*";
-
-/// The permissions of one client. Each list contains prefixes of names. If a list is unset, all
-/// names are allowed.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ClientRule {
-    /// The client's name, which is that of its file in the folder of clients. `*` stands for all
-    /// others.
-    pub name: String,
-    /// Topics that it may publish on.
-    pub publish: Option<Vec<String>>,
-    /// Topics that it may subscribe to, also as a member of a group.
-    pub subscribe: Option<Vec<String>>,
-    /// Services that it may send requests to.
-    pub request: Option<Vec<String>>,
-    /// Services that it may be a worker for.
-    pub serve: Option<Vec<String>>,
-    /// Work queues that it may push tasks to.
-    pub push: Option<Vec<String>>,
-    /// Work queues that it may be a worker for.
-    pub work: Option<Vec<String>>,
-}
-
-/// A kind of permission.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Right {
-    /// To publish on a topic.
-    Publish,
-    /// To get messages of a topic.
-    Subscribe,
-    /// To send requests to a service.
-    Request,
-    /// To be a worker for a service.
-    Serve,
-    /// To push tasks to a queue.
-    Push,
-    /// To be a worker for a queue.
-    Work,
-}
-
-impl Right {
-    /// All of them.
-    pub const ALL: [Self; 6] = [
-        Self::Publish,
-        Self::Subscribe,
-        Self::Request,
-        Self::Serve,
-        Self::Push,
-        Self::Work,
-    ];
-
-    /// Its key in the settings.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Publish => "publish",
-            Self::Subscribe => "subscribe",
-            Self::Request => "request",
-            Self::Serve => "serve",
-            Self::Push => "push",
-            Self::Work => "work",
-        }
-    }
-
-    /// The error text for a client without this permission.
-    pub(crate) fn denial(self, name: &[u8]) -> String {
-        let name = crate::text::of(&name[..name.len().min(SHOWN_BYTES)]);
-        let right = self.name();
-        format!("this client may not {right} {name}: its node has a rule for it ([[client]])")
-    }
-}
-
-impl ClientRule {
-    /// A rule that allows everything.
-    pub(crate) const ANY: Self = Self {
-        name: String::new(),
-        publish: None,
-        subscribe: None,
-        request: None,
-        serve: None,
-        push: None,
-        work: None,
-    };
-
-    /// The allowed prefixes of a right; `None` if all names are allowed.
-    pub fn prefixes(&self, right: Right) -> Option<&[String]> {
-        let prefixes = match right {
-            Right::Publish => &self.publish,
-            Right::Subscribe => &self.subscribe,
-            Right::Request => &self.request,
-            Right::Serve => &self.serve,
-            Right::Push => &self.push,
-            Right::Work => &self.work,
-        };
-        prefixes.as_deref()
-    }
-
-    /// Whether this permission includes a name.
-    pub(crate) fn allows(&self, right: Right, name: &[u8]) -> bool {
-        let prefixes = self.prefixes(right);
-        prefixes.is_none_or(|all| all.iter().any(|it| name.starts_with(it.as_bytes())))
-    }
-
-    /// Whether this permission includes any name.
-    pub(crate) fn allows_some(&self, right: Right) -> bool {
-        self.prefixes(right).is_none_or(|all| !all.is_empty())
-    }
-
-    /// The permitted part of a subscription, as prefixes. A subscription to everything does not
-    /// include system topics. Every client may subscribe to `$zmesh.denied`.
-    pub(crate) fn narrowed(&self, asked: &[u8]) -> Vec<Vec<u8>> {
-        if self.allows(Right::Subscribe, asked) {
-            return vec![asked.to_vec()];
-        }
-        let all = self.prefixes(Right::Subscribe).unwrap_or_default().iter();
-        let narrower = all.map(String::as_bytes).filter(|it| it.starts_with(asked));
-        let narrower = narrower.filter(|it| !it.starts_with(b"$") || asked.starts_with(b"$"));
-        // A client only takes a name that it asks for.
-        let narrower = narrower.filter(|it| !is_name(it));
-        let mut narrower: Vec<Vec<u8>> = narrower.map(<[u8]>::to_vec).collect();
-        if asks_for(DENIED_TOPIC, asked) {
-            narrower.push(DENIED_TOPIC.to_vec());
-        }
-        narrower.sort_unstable();
-        // In sorted order, a prefix comes before those that begin with it.
-        narrower.dedup_by(|later, earlier| later.starts_with(earlier));
-        narrower
-    }
-
-    /// Whether the permissions of workers and group members differ between two rules.
-    pub(crate) fn differs_for_workers(&self, other: &Self) -> bool {
-        let rights = [Right::Serve, Right::Work, Right::Subscribe];
-        rights
-            .iter()
-            .any(|it| self.prefixes(*it) != other.prefixes(*it))
-    }
-}
-
 impl Security {
     /// Refuses settings that have no effect without a key, because they would leave a node open
     /// that should be secured.
@@ -223,6 +81,8 @@ impl Security {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Right;
+    use zmesh_core::names::DENIED_TOPIC;
 
     fn rule(subscribe: &[&str]) -> ClientRule {
         let subscribe = subscribe.iter().map(|it| (*it).to_string()).collect();

@@ -10,11 +10,11 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use serde::Deserialize;
+use zmesh_core::pubsub::{DropReason, Stats};
+use zmesh_core::text;
 use zmesh_partition::{PARTITIONS, Partition};
 
-use super::Shared;
 use super::connections::connections;
-use super::console;
 use super::drain::{begin_drain, drain};
 use super::elsewhere::pass_on;
 use super::explain::{explain, explain_here};
@@ -23,17 +23,15 @@ use super::mesh::{events, mesh, overview, stream, topics};
 use super::queues::{dead_here, dead_tasks, queues, queues_here, retry, retry_here};
 use super::reach::reach;
 use super::requests::{request, request_here};
-use super::runbook;
 use super::scrape::metrics;
 use super::services::{services, services_here};
 use super::token::require_password;
 use super::trace::{hops, trace};
 use super::values::{values, values_here};
-use crate::forward::{DropReason, Stats};
-use crate::hub::Phase;
+use super::{Shared, console, runbook};
+use crate::driver::Phase;
+use crate::gossip::view::View;
 use crate::report;
-use crate::text;
-use crate::view::View;
 
 /// How many subscriptions one answer lists at most.
 const SUBSCRIPTIONS_LISTED: usize = 10_000;

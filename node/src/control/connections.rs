@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
+use zmesh_core::core::ClientKind;
+use zmesh_core::mesh::{ClientId, Time};
+use zmesh_core::pubsub::{ClientStats, LaneStats};
+use zmesh_core::text;
+use zmesh_core::workers::OutboundStats;
 
 use super::api::{Answer, Asked, Stopping};
-use crate::core::ClientKind;
-use crate::forward::{ClientId, ClientStats, LaneStats, Time};
-use crate::hub::{ClientInfo, Hub};
-use crate::outbound::OutboundStats;
+use crate::driver::{ClientInfo, Hub};
 use crate::report;
-use crate::text;
 
 /// How many slow connections an overview lists at most.
 const SLOW_LISTED: usize = 10;

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 
 use super::Shared;
 use super::api::Asked;
-use crate::view::Known;
+use crate::gossip::view::Known;
 use crate::zmtp::handshake::{self, HandshakeError, Keys};
 use crate::zmtp::tunnel;
 

@@ -7,16 +7,16 @@ use axum::extract::{Query, State};
 use axum::http::{Method, StatusCode};
 use axum::response::IntoResponse;
 use serde::Deserialize;
+use zmesh_core::names::groups;
+use zmesh_core::text;
 use zmesh_partition::{Partition, candidates};
 
 use super::Shared;
 use super::api::{Answer, Asked, Stopping, hash_text, name_of};
 use super::elsewhere::{ask_all, with_query};
 use super::services::name_in;
-use crate::forward::groups;
+use crate::gossip::view::View;
 use crate::report;
-use crate::text;
-use crate::view::View;
 
 #[derive(Deserialize)]
 pub(super) struct TopicQuery {

@@ -17,53 +17,18 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::{Shared, api};
-use crate::close::CloseReason;
+use crate::driver::{HEADER_BYTES, HEADER_TIMEOUT, HttpReceiver};
+use crate::zmtp::CloseReason;
 
 /// How many HTTP connections are served at the same time. Others wait.
 const CONNECTIONS: usize = 256;
-
-/// How many may wait.
-const BACKLOG: usize = 256;
 
 /// If others wait, the oldest connection is closed after this time. Otherwise, idle connections
 /// and streams could keep them waiting until they give up.
 const LEAST_TIME: Duration = Duration::from_millis(500);
 
-/// How long a request's header may take to arrive.
-pub(crate) const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The maximum size of a request's header.
-pub(crate) const HEADER_BYTES: usize = 16 << 10;
-
 /// How long a connection may live. No request takes as long.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(300);
-
-/// An HTTP connection, with its permit among the connections of the client address.
-type Connection = (std::net::TcpStream, OwnedSemaphorePermit);
-
-/// Passes HTTP connections to the control thread.
-#[derive(Clone, Debug)]
-pub(crate) struct HttpSender {
-    /// Connections whose request for `/livez` or `/readyz` has arrived.
-    pub(crate) probes: mpsc::Sender<std::net::TcpStream>,
-    pub(crate) others: mpsc::Sender<Connection>,
-}
-
-/// The other end.
-pub(crate) struct HttpReceiver {
-    probes: mpsc::Receiver<std::net::TcpStream>,
-    others: mpsc::Receiver<Connection>,
-}
-
-pub(crate) fn http_channel() -> (HttpSender, HttpReceiver) {
-    let (probes, others) = (mpsc::channel(BACKLOG), mpsc::channel(BACKLOG));
-    let receiver = HttpReceiver {
-        probes: probes.1,
-        others: others.1,
-    };
-    let (probes, others) = (probes.0, others.0);
-    (HttpSender { probes, others }, receiver)
-}
 
 /// Serves until no more connections can arrive, or the node has stopped and every answer is sent.
 pub(crate) async fn serve(shared: Arc<Shared>, receiver: HttpReceiver) {

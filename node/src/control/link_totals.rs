@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use crate::forward::{Instance, PeerStats};
+use zmesh_core::mesh::Instance;
+use zmesh_core::pubsub::PeerStats;
 
 /// The traffic on links since this node's start, by the name of the peer.
 #[derive(Debug, Default)]

@@ -13,16 +13,17 @@ use axum::response::{IntoResponse, Response};
 use futures_util::stream;
 use serde::Serialize;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
+use zmesh_core::pubsub::{PeerStats, Queries, Stats, TopicStats};
+use zmesh_core::{text, values};
 
 use super::Shared;
 use super::api::{Answer, Asked, Stopping, describe_node, list_members};
 use super::connections::slow_connections;
 use super::elsewhere::ask_all;
 use super::work::{MeshWork, WorkSnapshot, latency};
+use crate::driver::Hub;
 use crate::events::wall_clock_ms;
-use crate::forward::{PeerStats, Queries, Stats, TopicStats};
-use crate::hub::Hub;
-use crate::{kept, report, text};
+use crate::report;
 
 /// How many streams there may be at the same time. Each gets an answer a second.
 const STREAMS: usize = 64;
@@ -70,7 +71,7 @@ struct Snapshot {
     slow: Vec<report::Connection>,
     topics: Vec<TopicStats>,
     work: WorkSnapshot,
-    kept: kept::Stats,
+    kept: values::Stats,
 }
 
 impl Snapshot {
@@ -134,7 +135,7 @@ async fn own_overview(shared: &Shared) -> Option<report::Overview> {
     Some(overview)
 }
 
-fn describe_kept(stats: &kept::Stats) -> report::Kept {
+fn describe_kept(stats: &values::Stats) -> report::Kept {
     report::Kept {
         topics: stats.topics as u64,
         messages: stats.messages as u64,

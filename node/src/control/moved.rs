@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use zmesh_gossip::{NodeId, State};
 use zmesh_partition::moves;
 
-use crate::events::{Events, Kind};
+use crate::events::Events;
+use crate::gossip::view::View;
 use crate::metrics::{PARTITION_MOVES, VIEW_CHANGES};
-use crate::view::View;
+use crate::report::EventKind;
 
 /// Why a partition moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,7 +68,7 @@ pub(super) fn report_view_change(events: &Events, old: &View, new: &View, me: No
         ("owned", owned.to_string()),
         ("cause", causes.join(",")),
     ];
-    events.emit(Kind::OwnerMoved, node, &text, &fields);
+    events.emit(EventKind::OwnerMoved, node, &text, &fields);
 }
 
 fn moved(old: &View, new: &View, me: NodeId) -> Moved {

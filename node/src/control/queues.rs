@@ -8,16 +8,17 @@ use axum::extract::{Query, State};
 use axum::http::Method;
 use axum::response::IntoResponse;
 use serde::Deserialize;
+use zmesh_core::mesh::Time;
+use zmesh_core::pubsub::plain;
+use zmesh_core::queues::{DeadTask, QueueStats};
+use zmesh_core::text;
 
 use super::Shared;
 use super::api::{Answer, Asked, Stopping};
 use super::elsewhere::{ask_all, with_query};
 use super::services::{name_in, staff};
-use crate::forward::{Time, plain};
-use crate::hub::Hub;
-use crate::queues::{DeadTask, QueueStats};
+use crate::driver::Hub;
 use crate::report;
-use crate::text;
 use crate::zmtp::frames::frames;
 
 /// How many queues of one node are listed at most.

@@ -8,14 +8,15 @@ use axum::extract::{Query, State};
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
+use zmesh_core::mesh::{Instance, Time};
+use zmesh_core::services::Step;
+use zmesh_core::wire::services::RequestId;
 
 use super::Shared;
 use super::api::{Answer, Asked, Stopping};
 use super::elsewhere::{ask_all, with_query};
-use crate::forward::{Instance, Time};
-use crate::hub::Hub;
+use crate::driver::Hub;
 use crate::report;
-use crate::services::{RequestId, Step};
 
 #[derive(Deserialize)]
 pub(super) struct IdQuery {

@@ -9,6 +9,10 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
+use zmesh_core::mesh::{Instance, Time};
+use zmesh_core::pubsub::{DropReason, PeerStats, Stats, TopicStats};
+use zmesh_core::stats::Times;
+use zmesh_core::{queues, services, text, values, wire};
 use zmesh_gossip::Kind;
 use zmesh_partition::PARTITIONS;
 
@@ -16,11 +20,10 @@ use super::Shared;
 use super::api::{Answer, Asked, Stopping, state_name};
 use super::token::Unauthenticated;
 use crate::config::QueuePolicy;
-use crate::forward::{DropReason, Instance, PeerStats, Stats, Time, Times, TopicStats};
-use crate::hub::{Hub, Phase};
-use crate::metrics::{self as catalogue, Metrics, SOCKET_TYPES};
-use crate::view::View;
-use crate::{kept, queues, services, text};
+use crate::driver::{Hub, Phase};
+use crate::gossip::view::View;
+use crate::metrics as catalogue;
+use crate::metrics::{Metrics, SOCKET_TYPES};
 
 /// How many services and queues have their own series: as many as topics.
 const NAMED: usize = 20;
@@ -33,7 +36,7 @@ struct Snapshot {
     stats: Stats,
     services: services::Stats,
     queues: queues::Stats,
-    kept: kept::Stats,
+    kept: values::Stats,
     /// The busiest services and queues.
     asked: Vec<services::AskedStats>,
     tasks: Vec<queues::QueueStats>,
@@ -294,7 +297,7 @@ fn copy_queues(metrics: &Metrics, stats: &queues::Stats) {
     set(&catalogue::QUEUE_WORKERS, &[], stats.workers);
 }
 
-fn copy_kept(metrics: &Metrics, stats: &kept::Stats) {
+fn copy_kept(metrics: &Metrics, stats: &values::Stats) {
     metrics.set(&catalogue::KEPT_TOPICS, &[], stats.topics as f64);
     metrics.set(&catalogue::KEPT_BYTES, &[], stats.bytes as f64);
     metrics.set(&catalogue::KEPT_LIMIT, &[], stats.limit as f64);
@@ -304,7 +307,7 @@ fn copy_kept(metrics: &Metrics, stats: &kept::Stats) {
 fn copy_requests(metrics: &Metrics, stats: &services::Stats) {
     let answered = stats.answered.counts().iter().sum::<u64>();
     metrics.raise(&catalogue::REQUESTS, &["answered"], answered as f64);
-    for (name, code) in services::Code::ALL {
+    for (name, code) in wire::services::Code::ALL {
         let count = stats.failed[code as usize];
         metrics.raise(&catalogue::REQUESTS, &[name], count as f64);
     }

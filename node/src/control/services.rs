@@ -7,17 +7,18 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::Method;
 use axum::response::IntoResponse;
+use zmesh_core::mesh::Instance;
+use zmesh_core::services::{AskedStats, ServiceStats, Services};
+use zmesh_core::text;
+use zmesh_core::wire::services::Code;
 use zmesh_partition::Partition;
 
 use super::Shared;
 use super::api::{Answer, Asked, Stopping, name_of};
 use super::elsewhere::ask_all;
-use crate::forward::Instance;
-use crate::hub::Hub;
+use crate::driver::Hub;
+use crate::gossip::view::View;
 use crate::report;
-use crate::services::{AskedStats, Code, ServiceStats, Services};
-use crate::text;
-use crate::view::View;
 
 /// How many services of one node are listed at most.
 const LISTED: usize = 10_000;

@@ -9,17 +9,18 @@ use axum::extract::{Query, State};
 use axum::http::{Method, StatusCode};
 use axum::response::IntoResponse;
 use serde::{Deserialize, Serialize};
+use zmesh_core::core::Input;
+use zmesh_core::mesh::Instance;
+use zmesh_core::output::Hop;
+use zmesh_core::text;
 use zmesh_partition::Partition;
 
 use super::Shared;
 use super::api::{Answer, Asked, Stopping};
 use super::elsewhere::ask_all;
 use super::explain::TopicQuery;
-use crate::core::Input;
-use crate::forward::{Hop, Instance};
+use crate::gossip::view::View;
 use crate::report;
-use crate::text;
-use crate::view::View;
 
 /// How long the message may take.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -93,7 +94,7 @@ pub(super) async fn trace(State(shared): Asked, Query(query): Query<TopicQuery>)
 
 /// Sends it, and returns its stages at this node when it is done or the time has run out.
 async fn send(shared: &Shared, id: u64, topic: Vec<u8>) -> Option<Vec<report::Hop>> {
-    let give = move |hub: &crate::hub::Hub| {
+    let give = move |hub: &crate::driver::Hub| {
         hub.handle(Input::Trace { id, topic: &topic });
     };
     shared.data.ask(give).await?;

@@ -8,15 +8,17 @@ use axum::http::{Method, StatusCode};
 use axum::response::IntoResponse;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use zmesh_core::pubsub::READ_TICK;
+use zmesh_core::text;
+use zmesh_core::values::NOT_KEPT;
+use zmesh_core::wire::PartitionSet;
 use zmesh_partition::PARTITIONS;
 
 use super::Shared;
 use super::api::{Answer, Asked, Stopping};
 use super::elsewhere::{TIMEOUT, ask_all, with_query};
-use crate::hub::Hub;
-use crate::kept::{NOT_KEPT, PartitionSet, READ_TICK};
+use crate::driver::Hub;
 use crate::report;
-use crate::text;
 use crate::zmtp::frames::frames;
 
 /// How many topics one answer lists at most.
@@ -38,7 +40,7 @@ impl ValueQuery {
 
 /// The values at one node.
 #[derive(Serialize, Deserialize)]
-struct Part {
+struct NodeValues {
     values: report::Values,
     /// The partitions whose current values it has.
     partitions: PartitionSet,
@@ -62,7 +64,7 @@ pub(super) async fn values(State(shared): Asked, Query(query): Query<ValueQuery>
     let path = with_query("/api/v1/values-here", &parts);
     let start = Instant::now();
     loop {
-        let others = ask_all::<Part>(shared.others(), Method::GET, path.clone());
+        let others = ask_all::<NodeValues>(shared.others(), Method::GET, path.clone());
         let (own, others) = tokio::join!(here(&shared, &query), others);
         let own = own.ok_or(Stopping)?;
         let (mut answers, mut silent) = (vec![own.values], Vec::new());
@@ -118,7 +120,7 @@ fn merge(answers: Vec<report::Values>, silent: Vec<String>, limit: usize) -> rep
     }
 }
 
-async fn here(shared: &Shared, query: &ValueQuery) -> Option<Part> {
+async fn here(shared: &Shared, query: &ValueQuery) -> Option<NodeValues> {
     let (prefix, after) = (text::bytes(&query.prefix), query.after.as_deref());
     let (after, limit) = (after.map(text::bytes), query.limit());
     let ask = move |hub: &Hub| {
@@ -133,7 +135,7 @@ async fn here(shared: &Shared, query: &ValueQuery) -> Option<Part> {
         values: topics.into_iter().map(describe).collect(),
         silent: Vec::new(),
     };
-    Some(Part { values, partitions })
+    Some(NodeValues { values, partitions })
 }
 
 fn describe((topic, messages): (Bytes, Vec<Bytes>)) -> report::Value {

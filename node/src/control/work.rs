@@ -2,14 +2,16 @@
 
 use std::cmp::Reverse;
 
+use zmesh_core::mesh::Time;
+use zmesh_core::queues::{self, QueueStats};
+use zmesh_core::services::{self, AskedStats, ServiceStats};
+use zmesh_core::stats::Times;
+
 use super::queues::describe as describe_queue;
 use super::services::{by_code, describe as describe_service, describe_asked, join};
-use crate::forward::{Time, Times};
-use crate::hub::Hub;
-use crate::queues::{self, QueueStats};
+use crate::driver::Hub;
+use crate::gossip::view::View;
 use crate::report;
-use crate::services::{self, AskedStats, ServiceStats};
-use crate::view::View;
 
 /// How many services, and how many queues, one node reports.
 const OF_A_NODE: usize = 50;

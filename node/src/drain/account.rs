@@ -2,10 +2,12 @@
 
 use std::cmp::Reverse;
 
-use crate::forward::{Amount, DropReason, Left};
-use crate::hub::{ClientInfo, Hub};
+use zmesh_core::pubsub::{DropReason, Left};
+use zmesh_core::stats::Amount;
+
+use crate::driver::{ClientInfo, Hub};
+use crate::gossip::view::View;
 use crate::report;
-use crate::view::View;
 
 /// How many clients a report lists at most.
 const CLIENTS_LISTED: usize = 100;

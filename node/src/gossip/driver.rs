@@ -16,11 +16,11 @@ use super::inbox::Inbox;
 use super::log::{emit_event, log_refused, log_refused_other};
 use super::lookup::Lookup;
 use super::peers::Peers;
+use super::view::{Known, Membership};
+use crate::auth::{Guards, Sealing};
 use crate::clock::uptime;
 use crate::events::Events;
-use crate::guard::{Guards, Sealing};
 use crate::metrics::{GOSSIP_LAG, JOINS_REFUSED};
-use crate::view::{Known, Membership};
 
 /// How many packets are processed before timers and commands get their turn.
 const PACKETS_A_WAKE: usize = 1000;

@@ -20,16 +20,15 @@ use tokio::time::{Instant, timeout};
 use zmesh_gossip::MAX_PACKET_IN;
 
 use super::commands::GossipCommands;
-use crate::close::CloseReason;
-use crate::guard::{Closed, Guards, SEALED_BYTES};
+use crate::auth::{Closed, Guards, SEALED_BYTES};
 use crate::listen;
+use crate::listen::Pending;
 use crate::metrics::{GOSSIP_REJECTED, Metrics};
-use crate::pending::Pending;
 use crate::zmtp::frames::{FrameError, FrameLimits, command_parts};
 use crate::zmtp::handshake::{self, Policy};
-use crate::zmtp::heartbeat;
 use crate::zmtp::intake::{Arena, Read, Scanned};
 use crate::zmtp::pipe::Pipe;
+use crate::zmtp::{CloseReason, heartbeat};
 
 /// How many packets may wait for the gossip thread. If there is no room, connections take turns to
 /// add a packet, and are not read in the meantime. So a flood on one connection cannot displace the

@@ -2,7 +2,8 @@
 
 use zmesh_gossip::{Event, Refusal};
 
-use crate::events::{Events, Kind};
+use crate::events::Events;
+use crate::report::EventKind;
 
 /// Logs that a seed has refused this node.
 pub(super) fn log_refused(by: &str, reason: &Refusal) {
@@ -56,15 +57,15 @@ pub(super) fn emit_event(events: &Events, event: &Event) {
     };
     match event {
         Event::Discovered { name, address } => {
-            emit_at(Kind::MemberDiscovered, name, address, "is new");
+            emit_at(EventKind::MemberDiscovered, name, address, "is new");
         }
         Event::Restarted { name, address } => {
-            emit_at(Kind::MemberRestarted, name, address, "has restarted");
+            emit_at(EventKind::MemberRestarted, name, address, "has restarted");
         }
-        Event::Suspected { name } => emit(Kind::MemberSuspected, name, "does not answer"),
-        Event::Recovered { name } => emit(Kind::MemberAlive, name, "is alive again"),
-        Event::Died { name } => emit(Kind::MemberDead, name, "is dead"),
-        Event::Left { name } => emit(Kind::MemberLeft, name, "has left"),
+        Event::Suspected { name } => emit(EventKind::MemberSuspected, name, "does not answer"),
+        Event::Recovered { name } => emit(EventKind::MemberAlive, name, "is alive again"),
+        Event::Died { name } => emit(EventKind::MemberDead, name, "is dead"),
+        Event::Left { name } => emit(EventKind::MemberLeft, name, "has left"),
         Event::Refuted { incarnation } => tracing::info!(incarnation, "refuted a suspicion"),
         Event::NameContested { address } => {
             tracing::warn!(address, "another process has this node's name");

@@ -2,11 +2,10 @@
 //! address refuses connections.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use super::commands::{Command, GossipCommands};
 

@@ -10,8 +10,7 @@ use zmq::Context;
 
 use super::lookup::{Lookup, REFUSAL};
 use super::socket::{Dealer, Noticed};
-use crate::metrics::Metrics;
-use crate::shortage;
+use crate::metrics::{Metrics, shortage};
 
 /// The maximum number of connections. Each one uses three of the 1023 sockets of a libzmq context,
 /// and four file descriptors. If there are more, the one that was used longest ago is closed. A

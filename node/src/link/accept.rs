@@ -8,19 +8,18 @@ use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::spawn_local;
+use zmesh_core::core::Input;
+use zmesh_core::mesh::Instance;
+use zmesh_core::wire::Head;
 
 use super::session::{Link, LinkError};
-use super::wire::Head;
-use crate::close::CloseReason;
-use crate::core::Input;
-use crate::forward::Instance;
-use crate::hub::{Hub, Side};
+use crate::driver::{Hub, Side};
 use crate::keys::PublicKey;
 use crate::listen;
-use crate::pending::Pending;
+use crate::listen::Pending;
 use crate::zmtp::curve::cipher::Cipher;
 use crate::zmtp::handshake::{self, HandshakeError};
-use crate::zmtp::tunnel;
+use crate::zmtp::{CloseReason, tunnel};
 
 /// How long a peer may take to send its hello. With a key, that is four round trips of 2 s.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(12);

@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::Instant;
+use zmesh_core::core::Input;
+use zmesh_core::mesh::Instance;
+use zmesh_core::wire::Head;
 
 use super::session::{Link, LinkError};
 use super::timing::{CONNECT_TIMEOUT, FIRST_PAUSE, LAST_PAUSE, OPEN_TIMEOUT};
-use super::wire::Head;
-use crate::core::Input;
-use crate::events::Kind;
-use crate::forward::Instance;
-use crate::hub::{Hub, Side};
+use crate::driver::{Hub, Side};
 use crate::keys::PublicKey;
-use crate::shortage;
+use crate::metrics::shortage;
+use crate::report::EventKind;
 use crate::zmtp::handshake::{self, Keys};
 
 /// A node to keep a link to.
@@ -166,7 +166,7 @@ async fn carry(
     let handle = hub.add_link(target.instance, Side::Dialed, key);
     hub.handle(Input::LinkUp(target.instance));
     let text = format!("link to {} at {} is up", target.name, target.address);
-    hub.events.emit(Kind::LinkUp, &target.name, &text, &[]);
+    hub.events.emit(EventKind::LinkUp, &target.name, &text, &[]);
     let mut down = Down {
         hub,
         target,
@@ -193,6 +193,6 @@ impl Drop for Down<'_> {
         let text = format!("link to {name} at {address} is down: {}", self.why);
         let fields = [("why", self.why.clone())];
         let events = &self.hub.events;
-        events.emit(Kind::LinkDown, name, &text, &fields);
+        events.emit(EventKind::LinkDown, name, &text, &fields);
     }
 }

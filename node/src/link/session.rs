@@ -9,19 +9,19 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
+use zmesh_core::core::{Input, Turn};
+use zmesh_core::mesh::Instance;
+use zmesh_core::stats::Amount;
+use zmesh_core::wire::{self, BadMessage, Carried, Head, Hello, MARGIN_BYTES, WireError};
 
 use super::timing::{PING_EVERY, REPLY_DELAY, SILENCE};
-use super::wire::{self, Carried, Head, Hello, MARGIN_BYTES, WireError};
-use crate::close::CloseReason;
-use crate::core::{Input, Turn};
-use crate::forward::{Amount, BadMessage, Instance};
-use crate::hub::{Handle, Hub, ReadTurn, Side};
+use crate::driver::{Handle, Hub, ReadTurn, Side};
 use crate::zmtp::curve::cipher::Cipher;
 use crate::zmtp::frames::{FrameError, FrameLimits, WIDEST, command_parts};
 use crate::zmtp::handshake::HandshakeError;
-use crate::zmtp::heartbeat;
 use crate::zmtp::intake::{Read, Scanned};
 use crate::zmtp::pipe::Pipe;
+use crate::zmtp::{CloseReason, heartbeat};
 
 /// After this many received bytes, an ack is sent at once.
 const REPLY_BYTES: usize = 128 << 10;

@@ -9,14 +9,14 @@ mod process;
 mod queues;
 mod requests;
 
-use super::metric::{Metric, counter, gauge, histogram};
-use crate::forward::Times;
+use zmesh_core::stats::Times;
 
-pub(crate) use gossip::*;
-pub(crate) use kept::*;
-pub(crate) use process::*;
-pub(crate) use queues::*;
-pub(crate) use requests::*;
+pub(crate) use self::gossip::*;
+pub(crate) use self::kept::*;
+pub(crate) use self::process::*;
+pub(crate) use self::queues::*;
+pub(crate) use self::requests::*;
+use super::metric::{Metric, counter, gauge, histogram};
 
 /// Every metric of a node, except those of its process (`process_*`).
 pub const METRICS: &[Metric] = &[

@@ -4,8 +4,8 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 
 use super::StartError;
+use crate::clients::Port;
 use crate::config::{Config, PlainClients};
-use crate::edge::Port;
 use crate::listen::listen;
 
 /// Logs who can connect to the node.

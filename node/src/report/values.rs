@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-
-use crate::kept::stem;
-use crate::text;
+use zmesh_core::names::stem;
+use zmesh_core::text;
 
 /// `GET /api/v1/values?prefix=`: the kept messages of the whole mesh.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

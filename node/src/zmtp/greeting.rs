@@ -1,8 +1,9 @@
 //! The messages at the start of a ZMTP connection (RFC 23, "Greeting" and "The NULL Security
 //! Mechanism"): greeting, READY and ERROR.
 
+use zmesh_core::text;
+
 use super::frames::{FrameLimits, command_parts, put_command};
-use crate::text;
 
 /// Length of the greeting.
 pub const GREETING_BYTES: usize = 64;
@@ -213,8 +214,8 @@ pub fn error_reason(body: &[u8]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::frames::WIDEST;
     use super::*;
+    use crate::zmtp::frames::WIDEST;
     use proptest::prelude::*;
 
     #[test]

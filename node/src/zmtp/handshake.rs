@@ -4,6 +4,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use zmesh_core::text;
 
 use super::curve::cipher::Cipher;
 use super::curve::{CurveError, client, server};
@@ -13,7 +14,6 @@ use super::greeting::{
     check_greeting, check_signature, error, error_reason, greeting, metadata, property_of,
 };
 use crate::keys::{KeyPair, PublicKey};
-use crate::text;
 
 /// libzmq sends the rest of its greeting after the first bytes of the server's greeting. Other
 /// clients wait for the whole greeting: after this time, they get one with the mechanism NULL.

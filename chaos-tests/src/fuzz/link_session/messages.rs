@@ -1,8 +1,8 @@
 //! Messages between nodes from a script, and their checks.
 
 use bytes::Bytes;
-use zmesh_node::forward::{Batch, Header, Message, Named, Part};
-use zmesh_node::link::wire::{self, Carried};
+use zmesh_core::wire::pubsub::{KnownMember, Message, Part};
+use zmesh_core::wire::{self, Batch, Carried, Header};
 use zmesh_node::zmtp::frames::{Item, Span, item_at};
 
 use super::PEERS;
@@ -114,7 +114,7 @@ pub(crate) fn messages() -> Vec<Message> {
         Message::Answer {
             version: 3,
             joined: true,
-            members: vec![Named {
+            members: vec![KnownMember {
                 instance: PEERS[2],
                 record: b"card".to_vec(),
                 silent_ms: 0,

@@ -1,11 +1,13 @@
 //! Compares the counters of the nodes with each other, and with the messages that clients have sent
 //! and received.
 
+use std::collections::BTreeMap;
+
+use zmesh_node::report;
+
 use super::Site;
 use crate::live::process::Node;
 use crate::live::wait;
-use std::collections::BTreeMap;
-use zmesh_node::report;
 
 /// Reasons of drops that happen after a message was matched with a subscriber.
 const AFTER_MATCH: [&str; 3] = ["queue_full", "queue_oldest", "subscriber_gone"];

@@ -1,7 +1,8 @@
 //! The record of all tasks and group messages: which to finish, and which the mesh must still have.
 
-use super::Outcome;
 use zmesh_node::report;
+
+use super::Outcome;
 
 /// The queue whose tasks become dead letters.
 pub(super) const FAILING: &str = "failing";

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use zmesh_core::mesh::Instance;
 use zmesh_gossip::{Config, Gossip, State};
-use zmesh_node::forward::Instance;
 
 use crate::sim::Time;
 use crate::sim::agenda::{Agenda, Event};

@@ -1,10 +1,10 @@
 //! An established link: it carries messages of the core in both directions, and heartbeats.
 
 use bytes::Bytes;
-use zmesh_node::core::{Core, Input, Turn};
-use zmesh_node::forward::Instance;
+use zmesh_core::core::{Core, Input, Turn};
+use zmesh_core::mesh::Instance;
+use zmesh_core::wire::{self, Carried};
 use zmesh_node::link::timing::{PING_EVERY, SILENCE};
-use zmesh_node::link::wire::{self, Carried};
 use zmesh_node::zmtp::frames::{Span, command_parts};
 use zmesh_node::zmtp::heartbeat;
 

@@ -1,11 +1,11 @@
 //! A link that this process dials, and dials again after a failure.
 
-use zmesh_node::core::{Core, Input};
-use zmesh_node::forward::Instance;
-use zmesh_node::guard::Guard;
+use zmesh_core::core::{Core, Input};
+use zmesh_core::mesh::Instance;
+use zmesh_core::wire::{self, Head, Hello};
+use zmesh_node::auth::Guard;
 use zmesh_node::keys::PublicKey;
 use zmesh_node::link::timing::{FIRST_PAUSE, LAST_PAUSE, OPEN_TIMEOUT, PING_EVERY};
-use zmesh_node::link::wire::{self, Head, Hello};
 
 use super::carrying::{Carrying, messages};
 use super::secure::Dialing;

@@ -2,7 +2,7 @@
 //! encrypted, because this would not change the simulation.
 
 use bytes::Bytes;
-use zmesh_node::guard::Guard;
+use zmesh_node::auth::Guard;
 use zmesh_node::keys::PublicKey;
 use zmesh_node::zmtp::curve::cipher::Cipher;
 use zmesh_node::zmtp::curve::client::{self, Greeted};

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use zmesh_node::forward::PublishError;
+use zmesh_core::output::PublishError;
 
 use super::{Node, Program, Socket};
 use crate::sim::Time;

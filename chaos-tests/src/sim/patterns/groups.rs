@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use zmesh_node::forward::groups;
+use zmesh_core::names::groups;
 
 use super::tasks::InFlight;
 use super::{Node, Program, Socket};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use zmesh_core::services::Limits;
 use zmesh_node::config::ServiceRule;
-use zmesh_node::services::Limits;
 
 use super::others::SerialWorker;
 use super::{Node, Program, Socket};

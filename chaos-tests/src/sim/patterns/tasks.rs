@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use zmesh_core::core::{ClientMessages, Input};
+use zmesh_core::queues::Limits;
 use zmesh_node::config::WorkQueueRule;
-use zmesh_node::core::{ClientMessages, Input};
-use zmesh_node::queues::Limits;
 
 use super::{Node, Program, Socket, message};
 use crate::sim::Time;

@@ -9,8 +9,9 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::RangeInclusive;
 
 use foldhash::fast::FixedState;
-use zmesh_node::forward::groups::ABSENCE;
-use zmesh_node::forward::{ClientId, PublishError};
+use zmesh_core::mesh::ClientId;
+use zmesh_core::names::groups::ABSENCE;
+use zmesh_core::output::PublishError;
 
 use super::tasks::ClientAt;
 use super::{Kind, Planted, Stamp, Watch};

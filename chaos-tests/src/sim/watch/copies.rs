@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 
-use zmesh_node::forward::{self, Instance};
-use zmesh_node::link::wire::Carried;
-use zmesh_node::queues::{Message, Queues};
+use zmesh_core::mesh::Instance;
+use zmesh_core::queues::Queues;
+use zmesh_core::wire::queues::Message;
+use zmesh_core::wire::{self, Carried};
 use zmesh_node::zmtp::frames::frames;
 
 use super::health::Exposure;
@@ -37,7 +38,7 @@ impl Watch {
         let has_writes = !self.writes.all.is_empty();
         match message {
             Carried::Core(message) => {
-                if has_writes && matches!(message, forward::Message::Publish(_)) {
+                if has_writes && matches!(message, wire::pubsub::Message::Publish(_)) {
                     self.writes.note_records(at, bytes, self.now);
                 }
                 self.message(at, peer, message);

@@ -11,7 +11,8 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
-use zmesh_node::forward::{ClientId, DropReason, Instance, Stats};
+use zmesh_core::mesh::{ClientId, Instance};
+use zmesh_core::pubsub::{DropReason, Stats};
 
 use super::{Kind, Planted, Stamp, Watch};
 use crate::sim::Time;

@@ -8,9 +8,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use foldhash::fast::FixedState;
-use zmesh_node::forward::groups::{Grouped, parts};
-use zmesh_node::forward::{ClientId, Instance};
-use zmesh_node::queues::TaskId;
+use zmesh_core::mesh::{ClientId, Instance};
+use zmesh_core::names::groups::parts;
+use zmesh_core::output::Grouped;
+use zmesh_core::wire::queues::TaskId;
 
 use super::tasks::{ClientAt, REBALANCE_TIME};
 use super::{Kind, Planted, SESSION, Stamp, Watch};

@@ -1,8 +1,8 @@
 //! Checks of the membership: the precedence of records, who may announce what, and when a member
 //! may be declared dead.
 
+use zmesh_core::mesh::Instance;
 use zmesh_gossip::{Gossip, Member, State};
-use zmesh_node::forward::Instance;
 
 use super::{Kind, Planted, Watch};
 use crate::sim::Time;

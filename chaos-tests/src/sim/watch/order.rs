@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use foldhash::fast::FixedState;
-use zmesh_node::forward::ClientId;
+use zmesh_core::mesh::ClientId;
 
 use super::{Kind, Stamp, Watch};
 use crate::sim::Time;

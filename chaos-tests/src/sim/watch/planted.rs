@@ -1,6 +1,6 @@
 //! Bugs planted between a node and its subscribers, which the checks of deliveries must find.
 
-use zmesh_node::forward::ClientId;
+use zmesh_core::mesh::ClientId;
 
 use super::{Planted, Stamp, Watch};
 use crate::sim::process::ProcessId;

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use zmesh_node::forward::ClientId;
-use zmesh_node::services::RequestId;
+use zmesh_core::mesh::ClientId;
+use zmesh_core::wire::services::RequestId;
 
 use super::{Kind, Planted, Watch};
 use crate::sim::Time;

@@ -9,9 +9,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use zmesh_node::forward::{ClientId, Instance};
-use zmesh_node::queues::message::FailureKind;
-use zmesh_node::queues::{Message, Queues, TaskId};
+use zmesh_core::mesh::{ClientId, Instance};
+use zmesh_core::queues::Queues;
+use zmesh_core::wire::queues::{FailureKind, Message, TaskId};
 
 use super::copies::Acks;
 use super::groups::{is_shared, may_move};

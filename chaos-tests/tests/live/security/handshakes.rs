@@ -1,12 +1,14 @@
 //! Incomplete handshakes, and recorded ones that are sent again.
 
-use super::keys::{Keys, connect, connect_to};
+use std::io::Read;
+
 use chaos_tests::live::raw::{self, Raw};
 use chaos_tests::live::recorder::Recorder;
 use chaos_tests::live::{Language, Mesh, wait};
-use std::io::Read;
 use zmesh_node::keys::{KeyPair, public_key};
 use zmesh_node::zmtp::curve::client;
+
+use super::keys::{Keys, connect, connect_to};
 
 /// Number of unknown clients for each message that the real clients exchange.
 const STRANGERS_A_MESSAGE: usize = 50;

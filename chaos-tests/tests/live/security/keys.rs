@@ -1,13 +1,14 @@
 //! Key files of a mesh and its clients, and functions to connect clients with them.
 
+use std::fs;
+use std::process::{Command, Output};
+
 use chaos_tests::live::keys::{quoted, write_secret};
 use chaos_tests::live::language::python;
 use chaos_tests::live::options::zmesh;
 use chaos_tests::live::{Client, Language, Mesh, Node, http};
-use std::fs;
-use std::process::{Command, Output};
 use tempfile::TempDir;
-use zmesh_node::guard::http_token;
+use zmesh_node::auth::http_token;
 use zmesh_node::keys::KeyPair;
 
 /// The key files of a mesh, with a folder for the public keys of clients.

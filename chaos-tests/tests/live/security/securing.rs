@@ -1,18 +1,19 @@
 //! Adds a key to a running mesh, with the steps of docs/security.md, while messages are published.
 
-use super::keys::{Keys, connect, connect_to};
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use std::{fs, thread};
+
 use chaos_tests::live::keys::write_secret;
 use chaos_tests::live::service::StopOnDrop;
 use chaos_tests::live::token::token;
 use chaos_tests::live::{Client, Language, Mesh, wait};
-use std::collections::BTreeSet;
-use std::fs;
-use std::ops::Range;
-use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
-use std::time::Duration;
 use zmesh_node::keys::KeyPair;
+
+use super::keys::{Keys, connect, connect_to};
 
 /// Interval between two messages. It is so short that some are in flight at each change.
 const PAUSE: Duration = Duration::from_millis(1);

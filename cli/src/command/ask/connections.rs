@@ -5,7 +5,8 @@ use zmesh_node::report::{Connection, Connections};
 
 use super::{AskArgs, answer};
 use crate::exit::Outcome;
-use crate::output::{Align::*, Table, age, bytes, thousands};
+use crate::output::Align::*;
+use crate::output::{Table, age, bytes, thousands};
 
 pub(crate) fn run(args: &AskArgs) -> Result<Outcome> {
     answer(args, "connections", &[], table)

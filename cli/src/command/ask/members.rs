@@ -5,7 +5,8 @@ use zmesh_node::report::Members;
 
 use super::{AskArgs, answer};
 use crate::exit::Outcome;
-use crate::output::{Align::*, Table, age, thousands};
+use crate::output::Align::*;
+use crate::output::{Table, age, thousands};
 
 pub(crate) fn run(args: &AskArgs) -> Result<Outcome> {
     answer(args, "members", &[], table)

@@ -7,8 +7,10 @@ use zmesh_node::report::{DeadTasks, Queue, Queues, Retried};
 
 use super::{AskArgs, answer};
 use crate::exit::Outcome;
-use crate::http::{self, Answer};
-use crate::output::{self, Align::*, Table, printable, thousands};
+use crate::http::Answer;
+use crate::output::Align::*;
+use crate::output::{Table, printable, thousands};
+use crate::{http, output};
 
 const EXAMPLES: &str = "\
 Examples:

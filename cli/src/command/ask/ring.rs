@@ -5,7 +5,8 @@ use zmesh_node::report::Ring;
 
 use super::{AskArgs, answer};
 use crate::exit::Outcome;
-use crate::output::{Align::*, Table, thousands};
+use crate::output::Align::*;
+use crate::output::{Table, thousands};
 
 pub(crate) fn run(args: &AskArgs) -> Result<Outcome> {
     answer(args, "ring", &[], table)

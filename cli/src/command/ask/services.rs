@@ -7,7 +7,8 @@ use zmesh_node::report::{Service, Services};
 
 use super::{AskArgs, answer};
 use crate::exit::Outcome;
-use crate::output::{Align::*, Table, thousands};
+use crate::output::Align::*;
+use crate::output::{Table, thousands};
 
 /// Explains the columns of the table.
 pub(crate) const COLUMNS: &str = "\

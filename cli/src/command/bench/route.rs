@@ -6,7 +6,8 @@ use serde::de::DeserializeOwned;
 use zmesh_node::report::{Explain, Node};
 
 use super::plan::{Path, Plan};
-use crate::http::{self, Answer};
+use crate::http;
+use crate::http::Answer;
 use crate::output::printable;
 
 /// The path, such as `node1 → node2, node3`, or `node1 → node2 (owner of bench) → node3` if the

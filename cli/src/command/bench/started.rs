@@ -15,7 +15,8 @@ use zmesh_node::report::Node;
 
 use super::plan;
 use crate::command::dev::{Ready, node_command};
-use crate::http::{self, Answer};
+use crate::http;
+use crate::http::Answer;
 
 /// Timeout until the nodes have found each other.
 const TIMEOUT: Duration = Duration::from_secs(30);

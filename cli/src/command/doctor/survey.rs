@@ -9,9 +9,9 @@ use anyhow::{Result, bail};
 use zmesh_node::report::{Difference, Differences, Mesh, Node, Reach};
 
 use crate::address::Address;
-use crate::date;
-use crate::http::{self, Answer};
+use crate::http::Answer;
 use crate::output::printable;
+use crate::{date, http};
 
 /// Maximum number of concurrent queries.
 const AT_A_TIME: usize = 16;

@@ -9,9 +9,9 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use zmesh_node::report::Members;
 
-use crate::access;
 use crate::address::Address;
-use crate::http::{self, Answer};
+use crate::http::Answer;
+use crate::{access, http};
 
 /// Timeout of the first connection.
 const NODE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -7,7 +7,8 @@ use zmesh_node::report::{Connection, Link};
 
 use super::sample::{History, dropped, requests, short};
 use super::work;
-use crate::output::{Align, Align::*, Table, age, bytes};
+use crate::output::Align::{self, *};
+use crate::output::{Table, age, bytes};
 
 /// A section of the screen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

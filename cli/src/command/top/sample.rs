@@ -5,7 +5,8 @@ use serde::de::DeserializeOwned;
 use zmesh_node::report::{Connections, Links, Mesh, Overview};
 
 use crate::address::Address;
-use crate::http::{self, Answer};
+use crate::http;
+use crate::http::Answer;
 use crate::output::printable;
 
 /// Minimum time between two snapshots from which rates are computed.

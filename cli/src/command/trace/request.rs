@@ -5,8 +5,10 @@ use zmesh_node::report::{RequestStep, RequestTrace};
 
 use super::TraceArgs;
 use crate::exit::Outcome;
-use crate::http::{self, Answer};
-use crate::output::{self, Align::*, Table, printable, thousands};
+use crate::http::Answer;
+use crate::output::Align::*;
+use crate::output::{Table, printable, thousands};
+use crate::{http, output};
 
 pub(super) fn run(args: &TraceArgs, id: &str) -> Result<Outcome> {
     let node = &args.ask.target.node;

@@ -1,9 +1,9 @@
 //! Metrics of members and gossip.
 
+use zmesh_core::stats::Times;
 use zmesh_gossip::RTT_BOUNDS;
 
-use super::super::metric::{Metric, counter, gauge, histogram};
-use crate::forward::Times;
+use crate::metrics::metric::{Metric, counter, gauge, histogram};
 
 pub(crate) const MEMBERS: Metric = gauge(
     "zmesh_members",

@@ -1,6 +1,6 @@
 //! Metrics of kept messages.
 
-use super::super::metric::{Metric, counter, gauge};
+use crate::metrics::metric::{Metric, counter, gauge};
 
 pub(crate) const KEPT_TOPICS: Metric = gauge(
     "zmesh_kept_topics",

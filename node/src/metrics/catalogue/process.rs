@@ -1,6 +1,6 @@
 //! Metrics of the process: dropped log lines and missing file descriptors.
 
-use super::super::metric::{Metric, counter};
+use crate::metrics::metric::{Metric, counter};
 
 pub(crate) const LOG_LINES_DROPPED: Metric = counter(
     "zmesh_log_lines_dropped_total",

@@ -1,6 +1,6 @@
 //! Metrics of work queues.
 
-use super::super::metric::{Metric, counter, gauge};
+use crate::metrics::metric::{Metric, counter, gauge};
 
 pub(crate) const TASKS_TAKEN: Metric = counter(
     "zmesh_tasks_taken_total",

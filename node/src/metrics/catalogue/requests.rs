@@ -1,7 +1,8 @@
 //! Metrics of requests.
 
-use super::super::metric::{Metric, counter, gauge, histogram};
-use crate::forward::Times;
+use zmesh_core::stats::Times;
+
+use crate::metrics::metric::{Metric, counter, gauge, histogram};
 
 pub(crate) const REQUESTS: Metric = counter(
     "zmesh_requests_total",

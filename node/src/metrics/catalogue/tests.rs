@@ -1,9 +1,9 @@
 //! What holds for every metric.
 
+use super::*;
 use std::collections::BTreeSet;
 
-use super::super::metric::Kind;
-use super::*;
+use crate::metrics::metric::Kind;
 
 #[test]
 fn names_are_unique_and_show_their_type_and_unit() {
@@ -21,7 +21,7 @@ fn names_are_unique_and_show_their_type_and_unit() {
 
 #[test]
 fn every_bucket_is_there_before_the_first_count() {
-    let metrics = super::super::Metrics::new("m", "a", "1").expect("good names");
+    let metrics = crate::metrics::Metrics::new("m", "a", "1").expect("good names");
     let text = String::from_utf8(metrics.text().expect("text")).expect("UTF-8");
     for metric in METRICS {
         let Kind::Histogram(bounds) = metric.kind else {

@@ -231,9 +231,9 @@ fn broken(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::{client, server};
     use super::*;
     use crate::keys::KeyPair;
+    use crate::zmtp::curve::{client, server};
     use crate::zmtp::frames::put_header;
 
     const MOST: usize = 1 << 20;

@@ -1,0 +1,54 @@
+//! Checks the names of queues and services.
+
+use super::majordomo::Header;
+use crate::names::{MAX_QUEUE_BYTES, MAX_SERVICE_BYTES, id};
+
+/// Why a service's name is not valid, if it is not.
+pub(crate) fn wrong_service_name(service: &[u8]) -> Option<String> {
+    if service.is_empty() || service.len() > MAX_SERVICE_BYTES {
+        let bytes = service.len();
+        return Some(format!(
+            "a service has a name of 1 to {MAX_SERVICE_BYTES} bytes, this one has {bytes}: a \
+             request is [service, body…]"
+        ));
+    }
+    let is_protocol = Header::read(service).is_some();
+    let reserved = service.starts_with(RESERVED) || id::is_like(service) || is_protocol;
+    reserved.then(|| {
+        "names that begin with $, look like a request's id, or are the header of a Majordomo \
+         message are reserved"
+            .into()
+    })
+}
+
+/// Why a worker may not offer a service with this name, if it may not.
+pub fn wrong_worker_name(service: &[u8]) -> Option<String> {
+    wrong_service_name(service).or_else(|| {
+        let own = is_management(service);
+        own.then(|| "services that begin with mmi. are reserved".into())
+    })
+}
+
+/// Names of services must not begin like this.
+const RESERVED: &[u8] = b"$";
+
+/// The prefix of the broker's own services.
+const MANAGEMENT: &[u8] = b"mmi.";
+
+/// Whether this is a service of the mesh itself.
+pub(crate) fn is_management(service: &[u8]) -> bool {
+    service.starts_with(MANAGEMENT)
+}
+
+/// What is wrong with the name of a queue.
+pub fn wrong_queue_name(queue: &[u8]) -> Option<String> {
+    if queue.is_empty() || queue.len() > MAX_QUEUE_BYTES {
+        let bytes = queue.len();
+        return Some(format!(
+            "a queue has a name of 1 to {MAX_QUEUE_BYTES} bytes, this one has {bytes}: a task is \
+             [queue, body…]"
+        ));
+    }
+    let reserved = queue.starts_with(b"$");
+    reserved.then(|| "names that begin with $ are reserved".into())
+}

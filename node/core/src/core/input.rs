@@ -1,0 +1,150 @@
+//! The inputs of a node's core.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use zmesh_zmtp::excess::Excess;
+use zmesh_zmtp::frames::Span;
+
+use super::ClientKind;
+use crate::mesh::{ClientId, Instance, LinkEvent, Topology};
+use crate::settings::{ClientRule, QueueConfig, QueueRule, ServiceRule, TopicRule, WorkQueueRule};
+use crate::stats::Amount;
+
+/// An input of the core. Inputs that can be refused or return something are methods of
+/// [`super::Core`] instead.
+#[derive(Debug)]
+pub enum Input<'a> {
+    /// The members or the ring have changed.
+    Topology(Topology),
+    /// The node has joined. Some members may not have answered.
+    Joined,
+    /// Some settings have changed.
+    Rules(Rules<'a>),
+    /// An event, for clients that subscribe to it.
+    Event {
+        /// Its name.
+        name: &'a str,
+        /// The whole event.
+        json: &'a [u8],
+    },
+    /// Sends a trace message, which every node on its way reports.
+    Trace {
+        /// Its id.
+        id: u64,
+        /// The topic that it is forwarded like.
+        topic: &'a [u8],
+    },
+    /// The node begins to drain.
+    Leaving,
+    /// The node is drained: its clients are disconnected once nothing waits for them.
+    Withdrawal,
+    /// The time of [`super::Core::next_deadline`] has come.
+    Timeout,
+
+    /// A link that this node dialed is up.
+    LinkUp(Instance),
+    /// The link that this node dialed is down.
+    LinkDown(Instance),
+    /// The peer's address refuses connections, or belongs to another process now.
+    LinkRefused(Instance),
+    /// A link that the peer dialed is up.
+    LinkAccepted(Instance),
+    /// The link that the peer dialed is down, and no newer one has replaced it.
+    LinkClosed(Instance),
+    /// The peer has answered a ping.
+    LinkAlive(Instance),
+    /// Something was written to the peer.
+    LinkWritten(Instance),
+    /// The link has taken these requests, replies and tasks.
+    LinkTook(Instance, Amount),
+
+    /// A client has connected, or its kind has changed.
+    ClientOpened(ClientId, ClientKind),
+    /// The client's permission rule, or `None` if everything is allowed.
+    ClientAllowed(ClientId, Option<Arc<ClientRule>>),
+    /// The client has disconnected.
+    ClientClosed(ClientId),
+    /// The client has sent messages.
+    ClientSent(ClientId, ClientMessages<'a>),
+    /// The client has sent a message over the limits. The text explains the limit and the remedy.
+    ClientExceeded(ClientId, &'a Excess, String),
+    /// The client unsubscribes from a prefix.
+    Unsubscribe(ClientId, &'a [u8]),
+    /// This many bytes of tasks were written to the client.
+    TasksWritten(ClientId, usize),
+    /// The client's host has acked the segments of published messages up to this number: 1 is the
+    /// first one that was taken from the core. Only named clients need this.
+    ClientAcked(ClientId, u64),
+    /// The client's host has to ack something, and does not answer.
+    ClientSilent(ClientId),
+    /// These messages were taken from the core, but not written before their client disconnected.
+    Unwritten {
+        /// Messages.
+        messages: u64,
+        /// Their bytes.
+        bytes: usize,
+    },
+
+    /// The wall clock, as the time since 1970. Pass it at the start, and with each timeout.
+    Clock(Duration),
+    /// Bytes have arrived on the link that this node dialed, if only a ping.
+    LinkHeard(Instance),
+    /// Bytes have arrived on the link that the peer dialed, if only a ping.
+    LinkReceived(Instance),
+    /// Whether the driver is hardly ever idle. Without this input, no link counts as slow.
+    Busy(bool),
+    /// The rules of all restricted clients.
+    ClientRules(&'a [ClientRule]),
+    /// The publisher drops messages when it is not read, as a PUB socket does.
+    ClientLossy(ClientId),
+    /// [`Input::ClientAcked`] comes late for this client, so the core must not wait for it.
+    ClientAcksLate(ClientId),
+}
+
+impl Input<'_> {
+    /// What it says about the links to a peer.
+    pub(super) fn link_event(&self) -> Option<(Instance, LinkEvent)> {
+        match *self {
+            Self::LinkUp(peer) => Some((peer, LinkEvent::Up)),
+            Self::LinkDown(peer) => Some((peer, LinkEvent::Down)),
+            Self::LinkRefused(peer) => Some((peer, LinkEvent::Refused)),
+            Self::LinkAccepted(peer) => Some((peer, LinkEvent::Accepted)),
+            Self::LinkClosed(peer) => Some((peer, LinkEvent::Closed)),
+            Self::LinkHeard(peer) => Some((peer, LinkEvent::Heard)),
+            Self::LinkReceived(peer) => Some((peer, LinkEvent::Received)),
+            _ => None,
+        }
+    }
+}
+
+/// Messages that a client has sent.
+#[derive(Clone, Copy, Debug)]
+pub struct ClientMessages<'a> {
+    /// The routing id of its socket, or a unique one.
+    pub identity: &'a [u8],
+    /// The buffer that was read.
+    pub chunk: &'a Bytes,
+    /// The positions of the messages in it.
+    pub spans: &'a [Span],
+}
+
+/// Settings that can change while a node runs.
+#[derive(Clone, Copy, Debug)]
+pub struct Rules<'a> {
+    /// The default queue of a subscriber.
+    pub queue: QueueConfig,
+    /// The memory budget of all subscribers' queues, in bytes.
+    pub queue_budget: usize,
+    /// Queue rules, for some topics.
+    pub queue_rules: &'a [QueueRule],
+    /// Rules for topics.
+    pub topics: &'a [TopicRule],
+    /// The memory that kept messages may take, in bytes.
+    pub kept_size: usize,
+    /// Rules for services.
+    pub services: &'a [ServiceRule],
+    /// Rules for work queues.
+    pub queues: &'a [WorkQueueRule],
+}

@@ -1,0 +1,31 @@
+//! Every decision of a zmesh node, as state machines without sockets and clocks. Pass one input to
+//! [`core::Core`], drain its outputs, and wait for its deadline or the next input.
+//!
+//! This crate is a part of `zmesh-node`, and follows the needs of that crate and of the simulation.
+//! To run a node inside a program, use `zmesh-node`.
+//!
+//! The modules are layers. Each uses only those before it:
+//!
+//! 1. Basics: [`text`], [`memory`], [`mesh`], [`stats`], [`names`] and [`settings`].
+//! 2. What enters and leaves: [`wire`] and `session` for other nodes, [`output`] for the driver,
+//!    [`command`] and [`workers`] for clients.
+//! 3. The patterns: [`pubsub`], [`values`], [`queues`] and [`services`].
+//! 4. [`rules`] merges the settings of all members, and [`core`] combines everything.
+
+pub mod command;
+pub mod core;
+pub mod memory;
+pub mod mesh;
+pub mod names;
+pub mod output;
+pub mod pubsub;
+pub mod queues;
+pub mod rules;
+pub mod services;
+mod session;
+pub mod settings;
+pub mod stats;
+pub mod text;
+pub mod values;
+pub mod wire;
+pub mod workers;

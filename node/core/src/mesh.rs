@@ -1,0 +1,362 @@
+//! What this node knows about the mesh: who is alive and reachable, who owns a partition, where its
+//! replica belongs, and whether this node was paused or cut off.
+//!
+//! The core feeds one [`Mesh`] with the topology, the state of the links and the time. Whenever an
+//! answer changes, it passes the mesh to each of its parts, which keep a clone.
+
+mod contact;
+mod ids;
+mod mix;
+mod placement;
+mod topology;
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+
+use zmesh_gossip::Member;
+use zmesh_partition::{Partition, Table};
+
+use self::contact::{Contact, SILENT_AFTER};
+pub(crate) use self::ids::WorkerId;
+pub use self::ids::{ClientId, Instance, Time};
+pub(crate) use self::mix::mix;
+use self::placement::Sites;
+pub use self::topology::{Peer, Ring, Topology};
+
+/// The first version of the link protocol with last values.
+const WITH_KEPT: u16 = 9;
+
+/// The first version of the link protocol that merges copies.
+const WITH_MERGE: u16 = 10;
+
+/// If an input comes this long after its deadline, this node was paused. Other nodes declare it
+/// dead only after a longer time.
+pub(crate) const PAUSE: Time = Time::from_secs(1);
+
+/// After a pause or a cut, messages from before it arrive within this time, and the node learns
+/// what the others have done meanwhile.
+const DOUBT: Time = Time::from_secs(2);
+
+/// Something that happens on the links between this node and a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LinkEvent {
+    /// The link that this node dialed is up.
+    Up,
+    /// That link is down.
+    Down,
+    /// The peer's address refuses connections, so its process has probably ended.
+    Refused,
+    /// The link that the peer dialed is up.
+    Accepted,
+    /// That link is down.
+    Closed,
+    /// Bytes have arrived on one of the links.
+    Heard,
+    /// Bytes have arrived on the link that the peer dialed, which carries its messages.
+    Received,
+}
+
+/// The last time that this node did not run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pause {
+    /// When it continued.
+    pub resumed_at: Time,
+    /// By how much it missed its deadline.
+    pub length: Time,
+}
+
+/// The other nodes, as this one sees them.
+#[derive(Clone, Debug)]
+pub struct Mesh {
+    me: Instance,
+    ring: Arc<Ring>,
+    live: HashSet<Instance>,
+    /// The oldest link protocol among the live nodes.
+    oldest: u16,
+    sites: Arc<Sites>,
+    /// Live nodes, nodes that are reported dead, and nodes with a link.
+    contacts: BTreeMap<Instance, Contact>,
+    pause: Option<Pause>,
+    /// The record of this node, and when it last had to refute a suspicion.
+    record: Option<Arc<Member>>,
+    suspected_at: Option<Time>,
+    /// Until when copies count as out of reach.
+    lacks_until: Time,
+    is_changed: bool,
+}
+
+impl Mesh {
+    /// A mesh without other nodes.
+    pub fn new(me: Instance) -> Self {
+        Self {
+            me,
+            ring: Arc::new(Ring::new(Table::empty(), HashMap::new())),
+            live: HashSet::new(),
+            oldest: u16::MAX,
+            sites: Arc::default(),
+            contacts: BTreeMap::new(),
+            pause: None,
+            record: None,
+            suspected_at: None,
+            lacks_until: Time::ZERO,
+            is_changed: false,
+        }
+    }
+
+    /// Gossip has a new view.
+    pub fn handle_topology(&mut self, topology: &Topology, now: Time) {
+        self.note_record(&topology.record, now);
+        let peers = topology.peers.iter();
+        let oldest = peers.clone().map(|it| it.protocol).min();
+        let (oldest, sites) = (oldest.unwrap_or(u16::MAX), Sites::of(topology));
+        if oldest != self.oldest || sites != *self.sites {
+            (self.oldest, self.sites, self.is_changed) = (oldest, Arc::new(sites), true);
+        }
+        let live = peers.map(|it| (it.instance, it.protocol)).collect();
+        self.set_members(live, &topology.dead, Arc::clone(&topology.ring), now);
+        for (peer, contact) in &mut self.contacts {
+            contact.site = self.sites.of_peer(*peer).or(contact.site.take());
+        }
+    }
+
+    /// A node raises its incarnation when it changes its record, and when it refutes a suspicion.
+    fn note_record(&mut self, record: &[u8], now: Time) {
+        let record = Member::decode(record).ok().map(Arc::new);
+        if let Some((old, new)) = self.record.as_ref().zip(record.as_ref())
+            && new.incarnation > old.incarnation
+            && (new.ready, new.leaving) == (old.ready, old.leaving)
+        {
+            (self.suspected_at, self.is_changed) = (Some(now), true);
+        }
+        self.record = record;
+    }
+
+    /// Like [`Mesh::handle_topology`], for nodes without zones or hosts. Missing ones have ended.
+    pub fn handle_members(&mut self, live: HashSet<Instance>, ring: Arc<Ring>, now: Time) {
+        let live = live.into_iter().map(|it| (it, WITH_MERGE)).collect();
+        self.set_members(live, &HashSet::new(), ring, now);
+    }
+
+    fn set_members(
+        &mut self,
+        protocols: BTreeMap<Instance, u16>,
+        dead: &HashSet<Instance>,
+        ring: Arc<Ring>,
+        now: Time,
+    ) {
+        let live: HashSet<Instance> = protocols.keys().copied().collect();
+        self.is_changed |= live != self.live || !Arc::ptr_eq(&ring, &self.ring);
+        for (peer, protocol) in protocols {
+            let contact = self.contacts.entry(peer).or_insert(Contact::new(now));
+            contact.merges = protocol >= WITH_MERGE;
+        }
+        let replaced = self.contacts.iter();
+        let replaced = replaced.filter(|(it, _)| !live.contains(it) && !dead.contains(it));
+        for gone in replaced.map(|it| it.1.clone()).collect::<Vec<Contact>>() {
+            for it in self.contacts.values_mut() {
+                it.has_last_copies |=
+                    it.died_with(&gone) && self.sites.may_share(&it.site, &gone.site);
+            }
+        }
+        for (peer, contact) in &mut self.contacts {
+            let is_known = live.contains(peer) || dead.contains(peer);
+            self.is_changed |= contact.set_standing(is_known, dead.contains(peer), now);
+        }
+        self.contacts.retain(|_, it| it.is_needed());
+        (self.live, self.ring) = (live, ring);
+    }
+
+    /// Something has happened on a link.
+    pub fn handle_link(&mut self, peer: Instance, event: LinkEvent, now: Time) {
+        let contact = self.contacts.entry(peer).or_insert(Contact::new(now));
+        self.is_changed |= contact.handle(event, now);
+        if !contact.is_needed() {
+            self.contacts.remove(&peer);
+        }
+    }
+
+    /// Notices a pause. `deadline` is when this node wanted to run. Call it before each input.
+    pub fn handle_deadline(&mut self, deadline: Time, now: Time) {
+        let resumed_at = self.pause.map_or(Time::ZERO, |it| it.resumed_at);
+        let length = now.saturating_sub(deadline.max(resumed_at));
+        if length >= PAUSE {
+            let resumed_at = now;
+            (self.pause, self.is_changed) = (Some(Pause { resumed_at, length }), true);
+            let contacts = self.contacts.values_mut();
+            contacts.for_each(|it| it.excuse(length, now));
+        }
+    }
+
+    /// Notices nodes that are silent or unreachable. Call it several times a second.
+    pub fn handle_timeout(&mut self, now: Time) {
+        for contact in self.contacts.values_mut() {
+            self.is_changed |= contact.check(now);
+        }
+        // Copies that return need a moment to reach their owners.
+        let until = match self.has_lost_pair(now) {
+            true => Time::MAX,
+            false => self.lacks_until.min(now + DOUBT),
+        };
+        self.is_changed |= std::mem::replace(&mut self.lacks_until, until) != until;
+    }
+
+    /// Whether an answer has changed since the last call.
+    pub fn take_changed(&mut self) -> bool {
+        std::mem::take(&mut self.is_changed)
+    }
+
+    /// This node.
+    pub fn me(&self) -> Instance {
+        self.me
+    }
+
+    /// The ring.
+    pub fn ring(&self) -> &Arc<Ring> {
+        &self.ring
+    }
+
+    /// The other nodes that are alive according to gossip.
+    pub fn live(&self) -> &HashSet<Instance> {
+        &self.live
+    }
+
+    /// Whether a node is alive, or is this one.
+    pub fn is_live(&self, node: Instance) -> bool {
+        node == self.me || self.live.contains(&node)
+    }
+
+    /// Whether a node is alive, and none of the links to it has been down for long.
+    pub fn is_reachable(&self, node: Instance) -> bool {
+        let contact = self.contacts.get(&node);
+        self.is_live(node) && contact.is_none_or(Contact::is_reachable)
+    }
+
+    /// Whether a node can get published messages: it is not reported dead, and the link to it has
+    /// not been down for long.
+    pub fn is_linked(&self, node: Instance) -> bool {
+        node == self.me || self.contacts.get(&node).is_some_and(Contact::is_linked)
+    }
+
+    /// The first live node in a partition's row, or else this one. A death is known a little before
+    /// the new ring.
+    pub fn live_owner_of(&self, partition: Partition) -> Instance {
+        let mut owners = self.ring.owners(partition);
+        owners.find(|it| self.is_live(*it)).unwrap_or(self.me)
+    }
+
+    /// Whether a node is known to merge copies, and to understand the messages for this.
+    pub fn merges(&self, node: Instance) -> bool {
+        node == self.me || self.contacts.get(&node).is_some_and(|it| it.merges)
+    }
+
+    /// Whether all live nodes merge copies.
+    pub fn all_merge(&self) -> bool {
+        self.oldest >= WITH_MERGE
+    }
+
+    /// Whether all live nodes support last values.
+    pub fn all_keep(&self) -> bool {
+        self.oldest >= WITH_KEPT
+    }
+
+    /// The node to which the ring assigns a partition.
+    pub fn owner_of(&self, partition: Partition) -> Option<Instance> {
+        self.ring.owner(partition)
+    }
+
+    /// The node that stores the replica of this node's copy of a partition: one in another zone if
+    /// there is one, else one on another host, else any. It is `None` only if no other node stays.
+    /// If none is reachable, it is one to wait for, because acked data needs two copies.
+    pub fn replica_of(&self, partition: Partition) -> Option<Instance> {
+        let is_other = |node: Instance| self.live.contains(&node);
+        let is_reachable = |node: Instance| is_other(node) && self.is_reachable(node);
+        let best = |is_usable: &dyn Fn(Instance) -> bool| match self.all_merge() {
+            true => self.sites.farthest(&self.ring, partition, is_usable),
+            // Older nodes expect the replica at the next node in the partition's row.
+            false => self.ring.owners(partition).find(|it| is_usable(*it)),
+        };
+        // The ring follows the members with a delay. A node that was alone must not ack alone then.
+        let arriving = || self.sites.staying().filter(|_| self.all_merge());
+        let in_ring = best(&is_reachable).or_else(|| best(&is_other));
+        in_ring.or_else(arriving)
+    }
+
+    /// Whether another live node stays, so that it can take over from this one.
+    pub fn has_successor(&self) -> bool {
+        self.sites.staying().is_some() || self.ring.members().any(|it| self.live.contains(&it))
+    }
+
+    /// The last time that this node was paused.
+    pub fn pause(&self) -> Option<Pause> {
+        self.pause
+    }
+
+    /// Whether a node may be running without contact to this one: it is silent or reported dead,
+    /// and not known to have ended. It may then consider this node dead, too.
+    pub fn is_cut_off_from(&self, node: Instance) -> bool {
+        self.contacts.get(&node).is_some_and(Contact::is_cut_off)
+    }
+
+    /// Whether a node is connected and sends something, whatever gossip reports.
+    pub fn is_answering(&self, node: Instance) -> bool {
+        self.contacts.get(&node).is_some_and(Contact::is_answering)
+    }
+
+    /// Whether this node is cut off from any other.
+    pub fn is_split(&self) -> bool {
+        self.contacts.values().any(Contact::is_cut_off)
+    }
+
+    /// Whether this node was paused so recently that others may have taken over from it.
+    pub fn was_paused(&self, now: Time) -> bool {
+        self.pause.is_some_and(|it| now < it.resumed_at + DOUBT)
+    }
+
+    /// Whether a message from a node may be outdated, because it has waited during a pause or a
+    /// cut. Other nodes may have acted in place of its sender or its receiver.
+    pub fn is_in_doubt(&self, node: Instance, now: Time) -> bool {
+        let contact = self.contacts.get(&node);
+        self.was_paused(now) || contact.is_some_and(|it| it.was_cut_off(now))
+    }
+
+    /// Whether the link from a node has just continued after a stall, so that its messages are old.
+    pub fn is_delayed(&self, node: Instance, now: Time) -> bool {
+        self.stall_of(node, now) >= Some(SILENT_AFTER)
+    }
+
+    /// For how long the link from a node has stalled, if it has just continued.
+    pub fn stall_of(&self, node: Instance, now: Time) -> Option<Time> {
+        self.contacts.get(&node)?.stall(now)
+    }
+
+    /// Whether both copies of a partition may be out of reach.
+    pub fn lacks_copies(&self, now: Time) -> bool {
+        now < self.lacks_until || self.has_lost_pair(now)
+    }
+
+    /// Whether two nodes that can have both copies went at about the same time, and one of them may
+    /// return.
+    fn has_lost_pair(&self, now: Time) -> bool {
+        let contacts = || self.contacts.iter();
+        let mut lost = contacts().filter(|(_, it)| it.may_return(now));
+        lost.any(|(node, one)| {
+            let mut others = contacts().filter(|it| it.0 != node && one.died_with(it.1));
+            one.has_last_copies
+                || others.any(|(_, other)| self.sites.may_share(&one.site, &other.site))
+        })
+    }
+
+    /// Whether this node was paused, or cut off from all others, so recently that its copies may be
+    /// outdated.
+    pub fn was_isolated(&self, now: Time) -> bool {
+        let mut peers = self.live.iter();
+        let is_isolated = !self.live.is_empty() && peers.all(|it| self.is_in_doubt(*it, now));
+        is_isolated || self.was_paused(now)
+    }
+
+    /// Whether others may have declared this node dead a moment ago. If only its own packets are
+    /// lost, a suspicion is the one sign of this.
+    pub fn may_be_replaced(&self, now: Time) -> bool {
+        self.was_isolated(now) || self.suspected_at.is_some_and(|at| now < at + DOUBT)
+    }
+}

@@ -1,0 +1,21 @@
+//! The ids of nodes and their clients, and the time.
+
+use std::time::Duration;
+
+/// One process of a node: its random `nonce`. A restarted node is another instance.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, bincode::Encode, bincode::Decode,
+)]
+pub struct Instance(pub u64);
+
+/// A client connection, unique among the open ones of the process: 1 to [`LAST_CLIENT`].
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, bincode::Encode, bincode::Decode,
+)]
+pub struct ClientId(pub u32);
+
+/// Time since an arbitrary start.
+pub type Time = Duration;
+
+/// A worker's id in the whole mesh: its node, and its client id there.
+pub(crate) type WorkerId = (Instance, ClientId);

@@ -1,0 +1,75 @@
+//! The view of the mesh that gossip gives to the core: the other nodes, and the owners of
+//! partitions.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use zmesh_partition::{Partition, Table};
+
+use super::ids::Instance;
+
+/// Another node that is considered alive.
+#[derive(Clone, Debug)]
+pub struct Peer {
+    /// Which process.
+    pub instance: Instance,
+    /// Its membership record. The core does not read it, but sends it to nodes that do not know
+    /// this node.
+    pub record: Bytes,
+    /// The newest version of the link protocol that it supports.
+    pub protocol: u16,
+}
+
+/// The owners of all partitions, in one view.
+#[derive(Debug)]
+pub struct Ring {
+    table: Table,
+    /// The instance of each member of the table.
+    instances: Vec<Option<Instance>>,
+}
+
+impl Ring {
+    /// Combines a partition table with the instances of its members.
+    pub fn new(table: Table, instances: HashMap<[u8; 16], Instance>) -> Self {
+        let instances = table.members().iter().map(|id| instances.get(id).copied());
+        let instances = instances.collect();
+        Self { table, instances }
+    }
+
+    /// The table.
+    pub fn table(&self) -> &Table {
+        &self.table
+    }
+
+    /// All members.
+    pub(crate) fn members(&self) -> impl Iterator<Item = Instance> {
+        self.instances.iter().copied().flatten()
+    }
+
+    /// The owner of a partition.
+    pub fn owner(&self, partition: Partition) -> Option<Instance> {
+        self.instances[self.table.owner_indices(partition).next()?]
+    }
+
+    /// The owner of a partition, followed by its successors.
+    pub fn owners(&self, partition: Partition) -> impl Iterator<Item = Instance> {
+        let owners = self.table.owner_indices(partition);
+        owners.filter_map(|index| self.instances[index])
+    }
+}
+
+/// The other nodes, as gossip sees them now.
+#[derive(Clone, Debug)]
+pub struct Topology {
+    /// The membership record of this node.
+    pub record: Bytes,
+    /// All nodes that are alive or suspect, except this one.
+    pub peers: Vec<Peer>,
+    /// Processes that do not answer.
+    pub dead: HashSet<Instance>,
+    /// Processes that have left.
+    pub left: HashSet<Instance>,
+    /// The ring of the view.
+    pub ring: Arc<Ring>,
+}

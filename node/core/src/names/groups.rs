@@ -1,0 +1,25 @@
+//! The name of a group, which is also that of its work queue.
+
+use bytes::Bytes;
+
+use crate::mesh::Time;
+
+/// The prefix of groups' names, among subscriptions and work queues.
+pub const GROUP: &[u8] = b"$group.";
+
+/// How long a group still takes messages after the connection of its last member broke. After an
+/// unsubscription it stops at once.
+pub const ABSENCE: Time = Time::from_secs(30);
+
+/// The name of a group's subscription to a prefix. All names of a group have the same owner,
+/// because the partition depends only on the part before the first space.
+pub fn name(group: &[u8], prefix: &[u8]) -> Bytes {
+    [GROUP, group, b" ", prefix].concat().into()
+}
+
+/// Splits such a name into the group and the prefix.
+pub fn parts(name: &[u8]) -> Option<(&[u8], &[u8])> {
+    let rest = name.strip_prefix(GROUP)?;
+    let space = rest.iter().position(|byte| *byte == b' ')?;
+    Some((&rest[..space], &rest[space + 1..]))
+}

@@ -1,0 +1,30 @@
+//! The topic under which a message is kept as a last value.
+
+use zmesh_zmtp::frames::Span;
+
+/// The name that a message's value belongs to: its whole first frame, or in a message with one
+/// frame the part before the first space.
+pub(crate) fn name_of<'a>(message: &Span, buffer: &'a [u8]) -> &'a [u8] {
+    let topic = message.topic(buffer);
+    match message.frames {
+        1 => stem(topic),
+        _ => topic,
+    }
+}
+
+/// The part before the first space.
+pub fn stem(topic: &[u8]) -> &[u8] {
+    let space = topic.iter().position(|byte| *byte == b' ');
+    &topic[..space.unwrap_or(topic.len())]
+}
+
+/// Whether a message has nothing after its topic, and so deletes the value.
+pub(crate) fn deletes(message: &Span, buffer: &[u8]) -> bool {
+    if message.frames == 1 {
+        let topic = message.topic(buffer);
+        return topic.len() <= stem(topic).len() + 1;
+    }
+    // An empty frame consists of its header.
+    let rest = &buffer[message.topic_end as usize..message.end as usize];
+    rest.len() == 2 * (message.frames as usize - 1)
+}

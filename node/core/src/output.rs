@@ -1,0 +1,185 @@
+//! The outputs of the core and of its parts.
+
+use bytes::Bytes;
+
+use crate::mesh::{ClientId, Instance, Time};
+use crate::settings::{QueuePolicy, Right};
+use crate::wire::services::{Code, RequestId};
+use crate::wire::values::{Fetch, Page, Record};
+use crate::wire::{Header, PartitionSet};
+
+/// What the driver has to do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Output {
+    /// A client has something to write, or may be read again.
+    Client(ClientId),
+    /// A client must be disconnected, because it does not read its messages.
+    CloseClient(ClientId),
+    /// A client must be disconnected, because a newer connection has its name.
+    Replaced(ClientId),
+    /// Messages wait for the link that this node dialed.
+    Link(Instance),
+    /// An ack is due on the link that the peer dialed.
+    Accepted(Instance),
+    /// A member's record that another node sent, for gossip.
+    Learned(Bytes),
+    /// Every member knows a subscription. The time since the client subscribed.
+    SubscriptionReady(Time),
+    /// A node has accepted nothing for too long. Its messages are dropped until it is alive again.
+    PassedOver(Instance),
+    /// Messages for a node are dropped, because the link to it is too slow.
+    SlowLink(Instance),
+    /// A node did not send its subscriptions in time. Messages that match them are dropped until it
+    /// does.
+    JoinedWithout(Instance),
+    /// A subscriber does not keep up, or does so again.
+    Slow(ClientId, Slow),
+    /// A trace message has reached a stage.
+    Hop(u64, Hop),
+    /// Messages for groups, each for the work queue that it names. The core has passed them on.
+    Grouped(Vec<Grouped>),
+    /// A request has failed, and its requester gets this error.
+    Failed {
+        /// The request.
+        id: RequestId,
+        /// The service.
+        service: Bytes,
+        /// The error code.
+        code: Code,
+        /// The error text.
+        text: String,
+    },
+    /// This queue was refused, because the node has too many. Its tasks wait at their pushers'
+    /// nodes.
+    TooManyQueues(Bytes),
+    /// A client has no permission for this name.
+    Denied(ClientId, Right, Bytes),
+    /// A client's message was dropped for this reason, and its socket type cannot receive an error.
+    Dropped(ClientId, String),
+    /// For another part of the core, which never passes it to the driver.
+    Inner(Inner),
+}
+
+/// What one part of the core passes to another.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Inner {
+    /// A session to a process begins. Messages of earlier sessions no longer count.
+    Began(Instance),
+    /// An acked message is done: all interested nodes have it.
+    Published {
+        /// The client.
+        client: ClientId,
+        /// The client's id for the message.
+        id: Bytes,
+        /// How many nodes and groups have it.
+        receivers: u32,
+    },
+    /// An acked message was refused, or it is unknown whether all interested nodes have it.
+    Unpublished {
+        /// The client.
+        client: ClientId,
+        /// The client's id for the message.
+        id: Bytes,
+        /// Why.
+        why: PublishError,
+    },
+    /// Every member knows that a client has joined the group of this name.
+    Joined(ClientId, Bytes),
+    /// A client has left this group with a command over another connection.
+    Left(ClientId, Bytes),
+    /// Notifies a publisher that its message for a group is committed, or was dropped (`true`).
+    GroupHas(Receipt, bool),
+    /// Messages on topics with kept messages, for this node as the owner of their partition.
+    Keep(Record),
+    /// Sends kept messages to all subscribers.
+    Publish {
+        /// The node that received them from the publisher.
+        origin: Instance,
+        /// Describes them.
+        header: Header,
+        /// The messages.
+        body: Bytes,
+    },
+    /// All interested nodes have messages of this origin that this node published as their owner:
+    /// the partition, the last number, and the number of nodes.
+    Kept(Instance, (u16, u64, u32)),
+    /// Notifies the origin that a record is done: its partition, its last number there, and how
+    /// many nodes have it.
+    Done(Instance, (u16, u64, u32)),
+    /// Another node owns this partition: records for it must be sent again.
+    Elsewhere(u16),
+    /// Asks a node, which can be this one, for kept messages.
+    Fetch(Instance, Fetch),
+    /// Sends kept messages to this node.
+    Page(Instance, Box<Page>),
+    /// Kept messages from a node, for a client's `$zmesh.get`. The node is no longer the owner of
+    /// these partitions, if another one is.
+    Got(Instance, Box<Page>, PartitionSet),
+    /// The values of a partition of this node have changed by a merge.
+    Merged(u16),
+}
+
+/// Outputs are moved several times for each message.
+const _: () = assert!(size_of::<Output>() <= 96);
+
+/// Identifies an acked message: its partition, and its sequence number there.
+pub type Receipt = (u16, u64);
+
+/// Why an acked message was not confirmed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PublishError {
+    /// It timed out, or an interested node had accepted nothing for too long.
+    Late,
+    /// The work queue of an interested group is full.
+    GroupFull,
+    /// Refused: the node is about to stop.
+    Leaving,
+    /// Refused: too many bytes are already in flight.
+    Full,
+}
+
+/// What a node did with a trace message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Hop {
+    /// The origin took it. The node that matches it: this one or the topic's owner; none while the
+    /// stream waits to move.
+    Taken(Option<Instance>),
+    /// It was matched and sent to these nodes. This includes the node itself if it has subscribers.
+    Served(Vec<Instance>),
+    /// It reached a subscriber's node, where this many clients subscribe to the topic.
+    Delivered(u32),
+    /// The origin knows that all interested nodes have it.
+    Done,
+}
+
+/// A message for a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Grouped {
+    /// The group's work queue.
+    pub queue: Bytes,
+    /// The message: its frames with their headers.
+    pub body: Bytes,
+    /// Set for acked messages: to be passed to [`crate::pubsub::Router::handle_group_has`].
+    pub receipt: Option<Receipt>,
+}
+
+/// The beginning or the end of an episode.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Slow {
+    /// The queue has become full.
+    Full {
+        /// What happens to new messages.
+        policy: QueuePolicy,
+        /// Prefix of the rule whose part of the queue is full; empty for topics without a rule.
+        prefix: Vec<u8>,
+        /// Bytes that wait.
+        queue_bytes: usize,
+    },
+    /// The queue has recovered.
+    Relieved {
+        /// Messages that were dropped meanwhile.
+        dropped: u64,
+        /// How long the episode was.
+        after: Time,
+    },
+}

@@ -1,0 +1,53 @@
+//! The forwarding core: it carries messages from the publishers' nodes to the subscribers' nodes,
+//! once and in order. A slow subscriber can lose messages: see `slow`.
+//!
+//! [`Router`] is a pure state machine: pass one input (`handle_*` with the time), drain
+//! [`Router::poll_output`], then wait for the next input or [`Router::next_deadline`]. It uses no
+//! socket and no clock, so that thousands of seeded runs can test it.
+//!
+//! Three roles handle a message, each with its own type:
+//!
+//! - `Origin`: the publisher's node. It keeps the message until all interested nodes have it.
+//! - `Owner`: matches the message against the subscriptions of all nodes, and sends it to each
+//!   interested node in a session (`session`). The origin does this itself, unless the topic has
+//!   one order for all publishers.
+//! - `Receiver`: a subscriber's node. It puts the message into its clients' queues.
+//!
+//! `Members` knows the other nodes, and `Subscriptions` this node's subscriptions. All of them
+//! share a `Context`. [`Router`] takes the inputs and passes them to the roles.
+
+mod context;
+mod explain;
+mod interest;
+mod last_values;
+mod left;
+mod limits;
+mod named;
+mod peers;
+mod publish;
+mod queries;
+mod router;
+mod stats;
+mod subscribers;
+mod system;
+
+pub use self::explain::Explained;
+pub(crate) use self::interest::prefixes::PrefixIndex;
+pub use self::interest::subscriptions::SubscribeError;
+pub use self::last_values::reader::READ_TICK;
+pub(crate) use self::last_values::reader::Reader;
+pub use self::left::Left;
+pub use self::limits::Limits;
+pub(crate) use self::publish::acked::MISSED;
+pub use self::publish::acked::message_key;
+pub(crate) use self::publish::orders::Orders;
+pub(crate) use self::publish::owner::for_each_message;
+pub use self::publish::topics::TopicStats;
+pub use self::queries::Queries;
+pub use self::router::Router;
+pub use self::stats::{ClientStats, DropReason, DropStage, LaneStats, PeerStats, Stats};
+pub use self::subscribers::clients::LAST_CLIENT;
+pub(crate) use self::subscribers::delivered::{REMEMBERED, RESTRICTED_KEY};
+pub use self::subscribers::queue::Segment;
+pub use self::system::plain;
+pub(crate) use self::system::{Mark, marked, subject};

@@ -1,0 +1,283 @@
+//! State that the roles share: the other nodes, this node's clients, counters and outputs. It makes
+//! no decisions.
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use foldhash::fast::FixedState;
+use zmesh_partition::Partition;
+
+use super::interest::prefixes::PrefixIndex;
+use super::last_values::catching_up::CatchingUp;
+use super::last_values::refresh::Refresh;
+use super::limits::Limits;
+use super::peers::batches::Addition;
+use super::peers::slow_links::SlowLinks;
+use super::peers::{Peers, Slot, Standing};
+use super::publish::budgets::Budgets;
+use super::publish::flight::Tally;
+use super::publish::orders::Orders;
+use super::publish::owner::for_each_message;
+use super::publish::partitions::Partitions;
+use super::subscribers::clients::{Asked, Clients};
+use super::subscribers::lane::LaneId;
+use super::subscribers::queue::Segment;
+use super::system::subject;
+use super::{DropReason, Stats};
+use crate::mesh::{ClientId, Instance, Mesh, Ring, Time};
+use crate::output::Output;
+use crate::wire::values::KEPT;
+
+/// How often time-outs are checked; all of them are seconds long.
+pub(super) const TICK: Time = Time::from_millis(250);
+
+/// After a pause of this length, this node greets all members before it reads publishers.
+pub(super) const GREET_AFTER: Time = Time::from_secs(2);
+
+/// The slot of this node itself in `Context::nodes`.
+pub(super) const SELF: Slot = 0;
+
+/// Unacked messages of one stalled node may take this fraction of the node's budget without slowing
+/// publishers down. Those of all stalled nodes may take the whole budget.
+pub(super) const PARKED: usize = 4;
+
+#[derive(Debug)]
+pub(super) struct Context {
+    pub(super) me: Instance,
+    pub(super) limits: Limits,
+    /// The time of the current input.
+    pub(super) now: Time,
+    /// When time-outs are checked next.
+    pub(super) next_tick: Time,
+    /// This node has joined the mesh.
+    pub(super) has_joined: bool,
+    pub(super) ring: Arc<Ring>,
+    pub(super) peers: Peers,
+    /// Matches topics with nodes, including this one.
+    pub(super) nodes: PrefixIndex,
+    pub(super) clients: Clients,
+    /// The rules for topics.
+    pub(super) orders: Orders,
+    pub(super) catching_up: CatchingUp,
+    pub(super) refresh: Refresh,
+    pub(super) slow_links: SlowLinks,
+    pub(super) mesh: Mesh,
+    /// A core passes the mesh. A router on its own feeds it with its inputs.
+    pub(super) is_mesh_shared: bool,
+    /// Peers whose last batch still refers to the buffer that is being processed.
+    open_batches: Vec<Slot>,
+    pub(super) partitions: Partitions,
+    /// When and why each partition last dropped a message here.
+    pub(super) drops: HashMap<u16, (DropReason, Time), FixedState>,
+    pub(super) stats: Stats,
+    pub(super) outputs: VecDeque<Output>,
+}
+
+impl Context {
+    pub(super) fn new(me: Instance, limits: Limits, ring: Arc<Ring>, now: Time) -> Self {
+        let budgets = Budgets {
+            connection: limits.connection_budget,
+            node: limits.node_budget,
+        };
+        Self {
+            me,
+            limits,
+            now,
+            next_tick: now + TICK,
+            has_joined: false,
+            ring,
+            peers: Peers::new(),
+            nodes: PrefixIndex::default(),
+            clients: Clients::new(budgets, limits.queue),
+            orders: Orders::default(),
+            catching_up: CatchingUp::default(),
+            refresh: Refresh::default(),
+            slow_links: SlowLinks::default(),
+            mesh: Mesh::new(me),
+            is_mesh_shared: false,
+            open_batches: Vec::new(),
+            partitions: Partitions::default(),
+            drops: HashMap::default(),
+            stats: Stats::default(),
+            outputs: VecDeque::new(),
+        }
+    }
+
+    /// Sets the time of a new input.
+    pub(super) fn at(&mut self, now: Time) -> &mut Self {
+        self.now = now;
+        let deadline = self.next_tick;
+        self.feed_mesh(|mesh| mesh.handle_deadline(deadline, now));
+        self
+    }
+
+    /// Passes an input to the mesh, unless a core does so.
+    #[inline]
+    pub(super) fn feed_mesh(&mut self, input: impl FnOnce(&mut Mesh)) {
+        if !self.is_mesh_shared {
+            input(&mut self.mesh);
+        }
+    }
+
+    /// Whether this node did not run for a while, as after a suspend, and has not reacted yet.
+    #[inline]
+    pub(super) fn has_stood_still(&self) -> bool {
+        self.pause().is_some_and(|length| length >= GREET_AFTER)
+    }
+
+    /// The length of a pause of this node since time-outs were last checked.
+    #[inline]
+    pub(super) fn pause(&self) -> Option<Time> {
+        let pause = self.mesh.pause();
+        let pause = pause.filter(|it| it.resumed_at + TICK > self.next_tick);
+        pause.map(|it| it.length)
+    }
+
+    /// The owner of a partition, or its first usable successor if the link to the owner has been
+    /// down for long.
+    pub(super) fn owner_of(&self, partition: u16) -> Instance {
+        let Some(partition) = Partition::new(partition & !KEPT) else {
+            return self.me;
+        };
+        let is_usable = |owner| owner == self.me || self.peers.is_usable(owner, &self.mesh);
+        let mut owners = self.ring.owners(partition);
+        let first = owners.next().unwrap_or(self.me);
+        if is_usable(first) {
+            return first;
+        }
+        owners.find(|owner| is_usable(*owner)).unwrap_or(first)
+    }
+
+    /// Queues messages for a peer. Their batch stays open until [`Context::close_batches`].
+    pub(super) fn send(
+        &mut self,
+        slot: Slot,
+        addition: Addition<'_>,
+        messages: (&Bytes, &[Range<usize>]),
+    ) {
+        let header = addition.header;
+        let bytes = header.length as usize;
+        let is_stalled = self.peers.get_mut(slot).stalled;
+        let may_park = is_stalled && bytes <= self.room_to_park(slot);
+        let peer = self.peers.get_mut(slot);
+        if peer.ended {
+            // The outbox sends them when the next session begins.
+            return;
+        }
+        if peer.outgoing.may_be_idle() {
+            self.outputs.push_back(Output::Link(peer.instance));
+        }
+        self.stats.forwarded_messages += u64::from(header.messages);
+        self.stats.forwarded_bytes += u64::from(header.length);
+        if !self.open_batches.contains(&slot) {
+            self.open_batches.push(slot);
+        }
+        peer.add(addition, messages, may_park);
+    }
+
+    /// Closes the batches that refer to this buffer.
+    pub(super) fn close_batches(&mut self, chunk: &Bytes) {
+        for slot in self.open_batches.drain(..) {
+            self.peers.get_mut(slot).close_batch(chunk);
+        }
+    }
+
+    /// Schedules an ack for a peer's session.
+    pub(super) fn schedule_ack(&mut self, slot: Slot) {
+        let peer = self.peers.get_mut(slot);
+        if peer.accepted && !std::mem::replace(&mut peer.ack_due, true) {
+            self.outputs.push_back(Output::Accepted(peer.instance));
+        }
+    }
+
+    /// How many more bytes may wait for a stalled node without counting towards publishers'
+    /// budgets.
+    pub(super) fn room_to_park(&self, slot: Slot) -> usize {
+        let budget = self.limits.node_budget;
+        let all: usize = self.peers.iter().map(|peer| peer.parked_bytes).sum();
+        let own = self.peers.get(slot).map_or(0, |peer| peer.parked_bytes);
+        let own = (budget / PARKED).saturating_sub(own);
+        own.min(budget.saturating_sub(all))
+    }
+
+    /// Forgets a process without a session and a link, unless membership considers it alive.
+    pub(super) fn forget_if_unused(&mut self, slot: Slot) {
+        let Some(peer) = self.peers.get(slot) else {
+            return;
+        };
+        let is_used = peer.up || peer.accepted || peer.standing == Standing::Alive;
+        if peer.ended && !is_used {
+            self.peers.unindex_interest(slot, &mut self.nodes);
+            self.peers.forget(slot);
+        }
+    }
+
+    /// Puts a message on a system topic into a client's queue.
+    pub(super) fn notify_client(&mut self, client: ClientId, segment: Segment) {
+        if !self.clients.takes_own(client) {
+            return;
+        }
+        let lane = LaneId::default();
+        let held = self.clients.hold(segment, lane);
+        let pushed = self
+            .clients
+            .push(client, &held, lane, &mut self.stats, self.now);
+        match pushed {
+            // Messages of the node itself have no publisher that could wait.
+            Asked::Nothing | Asked::Hold => {}
+            Asked::Wake => self.outputs.push_back(Output::Client(client)),
+            Asked::Close => self.outputs.push_back(Output::CloseClient(client)),
+        }
+    }
+
+    /// Replaces the list of publishers that wait for subscribers at a node.
+    pub(super) fn hold_publishers(
+        &mut self,
+        slot: Slot,
+        publishers: BTreeSet<ClientId>,
+        is_full: bool,
+    ) {
+        let resumed = self.clients.hold_for(slot, publishers, is_full);
+        self.wake(resumed);
+    }
+
+    /// Resumes all publishers that are within their budgets again.
+    pub(super) fn resume_publishers(&mut self) {
+        let mut resumed = Vec::new();
+        self.clients.resume(&mut resumed);
+        self.wake(resumed);
+    }
+
+    /// Resumes publishers that were paused.
+    pub(super) fn wake(&mut self, mut resumed: Vec<ClientId>) {
+        resumed.sort_unstable();
+        resumed.dedup();
+        self.outputs.extend(resumed.into_iter().map(Output::Client));
+    }
+
+    /// Counts a batch that its peer will never ack.
+    pub(super) fn count_lost(&mut self, body: &[Bytes], tally: &Tally, reason: DropReason) {
+        self.stats.unacked_messages -= tally.messages;
+        self.stats.unacked_bytes -= tally.bytes;
+        self.stats.drop(reason, tally.messages, tally.bytes);
+        body.iter().for_each(|it| self.note_drop(it, reason));
+    }
+
+    /// Remembers when and why messages were dropped, for the partition of each.
+    pub(super) fn note_drop(&mut self, messages: &[u8], reason: DropReason) {
+        let mut last: Option<&[u8]> = None;
+        let noted = for_each_message(messages, 0..messages.len(), self.limits.frames, |span| {
+            let key = zmesh_partition::key(subject(span.topic(messages)));
+            if last.replace(key) != Some(key) {
+                let partition = self.partitions.of_key(key);
+                self.drops.insert(partition, (reason, self.now));
+            }
+        });
+        debug_assert!(
+            noted.is_ok(),
+            "messages are found whole before they are dropped"
+        );
+    }
+}

@@ -1,0 +1,153 @@
+//! Groups: subscribers that share the messages of a prefix. Each message goes to one member in the
+//! whole mesh.
+//!
+//! Nodes announce groups to each other as prefixes with a special name ([`name`]). The origin of a
+//! message puts it into the work queue of each matching group, which has the group's name. So one
+//! node decides, once, and the death of a member is handled like that of a worker.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::Span;
+
+use super::prefixes::PrefixIndex;
+use crate::names::groups::{GROUP, parts};
+use crate::output::Grouped;
+use crate::pubsub::system::RESERVED;
+
+/// All groups that this node knows.
+#[derive(Debug, Default)]
+pub(crate) struct Groups {
+    /// The version of the subscriptions that `names` was built from.
+    seen: u64,
+    /// Sorted, so that the names of a group are neighbours, and longer prefixes come after shorter
+    /// ones that they begin with.
+    names: Vec<Bytes>,
+    /// For each name, the number of its group.
+    groups: Vec<u32>,
+    /// Prefix → index in `names`.
+    index: PrefixIndex,
+}
+
+impl Groups {
+    /// Rebuilds the list if subscriptions have changed. Returns whether there are groups.
+    #[inline]
+    fn refresh(&mut self, nodes: &PrefixIndex) -> bool {
+        if self.seen != nodes.changes() {
+            self.rebuild(nodes);
+        }
+        !self.names.is_empty()
+    }
+
+    #[cold]
+    fn rebuild(&mut self, nodes: &PrefixIndex) {
+        self.seen = nodes.changes();
+        let names = nodes.beginning_with(GROUP);
+        if names.iter().map(Vec::as_slice).eq(self.names.iter()) {
+            return;
+        }
+        *self = Self {
+            seen: self.seen,
+            ..Self::default()
+        };
+        let mut numbers = HashMap::new();
+        for name in names {
+            let Some((group, prefix)) = parts(&name) else {
+                continue;
+            };
+            let next = numbers.len() as u32;
+            let number = *numbers.entry(group.to_vec()).or_insert(next);
+            self.index.insert(prefix, self.names.len() as u32);
+            self.groups.push(number);
+            self.names.push(name.into());
+        }
+    }
+
+    /// The work queues of the groups that match a topic.
+    pub(crate) fn queues_of(&mut self, nodes: &PrefixIndex, topic: &[u8]) -> Vec<Bytes> {
+        match self.refresh(nodes) {
+            true => self.of(topic).cloned().collect(),
+            false => Vec::new(),
+        }
+    }
+
+    /// A client's messages, each with the work queue of every group that matches it.
+    pub(crate) fn share_out(
+        &mut self,
+        nodes: &PrefixIndex,
+        chunk: &Bytes,
+        spans: &[Span],
+    ) -> Vec<Grouped> {
+        let mut grouped = Vec::new();
+        if !self.refresh(nodes) {
+            return grouped;
+        }
+        self.index.trim();
+        for span in spans {
+            let topic = span.topic(chunk);
+            if !topic.starts_with(RESERVED) {
+                grouped.extend(self.of(topic).map(|queue| Grouped {
+                    queue: queue.clone(),
+                    body: chunk.slice(span.range()),
+                    receipt: None,
+                }));
+            }
+        }
+        grouped
+    }
+
+    /// The work queues of the groups that match a topic, one for each group. If several prefixes of
+    /// a group match, the longest one decides.
+    fn of(&mut self, topic: &[u8]) -> impl Iterator<Item = &Bytes> {
+        let set = self.index.find(topic);
+        let ids = self.index.ids(set);
+        let group = |id: u32| self.groups.get(id as usize);
+        let last = ids.iter().enumerate().filter(move |(at, id)| {
+            let next = ids.get(at + 1);
+            next.is_none_or(|next| group(*next) != group(**id))
+        });
+        last.filter_map(|(_, id)| self.names.get(*id as usize))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::names::groups::name;
+
+    #[test]
+    fn a_name_contains_its_group_and_its_prefix() {
+        for (group, prefix) in [("risk", "STOCK. a"), ("risk", ""), ("a.b", "$")] {
+            let name = name(group.as_bytes(), prefix.as_bytes());
+            assert_eq!(parts(&name), Some((group.as_bytes(), prefix.as_bytes())));
+        }
+        assert_eq!(parts(b"$group.risk"), None);
+        assert_eq!(parts(b"STOCK. a"), None);
+    }
+
+    #[test]
+    fn a_message_is_for_each_group_once_by_its_longest_prefix() {
+        let mut nodes = PrefixIndex::default();
+        for (group, prefix) in [("a", ""), ("a", "X"), ("a", "XY"), ("b", "X"), ("ab", "Z")] {
+            nodes.insert(&name(group.as_bytes(), prefix.as_bytes()), 1);
+        }
+        nodes.insert(b"X", 1);
+        let mut groups = Groups::default();
+        assert!(groups.refresh(&nodes));
+        for (topic, expected) in [
+            ("XYZ", &["$group.a XY", "$group.b X"][..]),
+            ("XZ", &["$group.a X", "$group.b X"]),
+            ("Z", &["$group.a ", "$group.ab Z"]),
+            ("", &["$group.a "]),
+        ] {
+            let mut found: Vec<&[u8]> = groups.of(topic.as_bytes()).map(|it| &it[..]).collect();
+            found.sort_unstable();
+            let expected: Vec<&[u8]> = expected.iter().map(|it| it.as_bytes()).collect();
+            assert_eq!(found, expected, "{topic}");
+        }
+        for prefix in nodes.beginning_with(GROUP) {
+            nodes.remove(&prefix, 1);
+        }
+        assert!(!groups.refresh(&nodes));
+    }
+}

@@ -1,0 +1,300 @@
+//! This node's subscriptions: it notifies the other nodes of changes, and its clients when every
+//! member knows their subscriptions.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use super::Interest;
+use super::prefixes::Prefix;
+use crate::mesh::{ClientId, Time};
+use crate::names::groups::{ABSENCE, GROUP};
+use crate::names::{CLIENT, MAX_PREFIX_BYTES, SYSTEM};
+use crate::output::{Inner, Output};
+use crate::pubsub::context::{Context, SELF};
+use crate::pubsub::last_values::{catching_up, refresh};
+use crate::pubsub::limits::Limits;
+use crate::pubsub::system;
+use crate::wire::PartitionSet;
+
+/// Limits for the bytes of all prefixes of one client, and of all clients of a node, because every
+/// other node stores them, too.
+const CLIENT_PREFIX_BYTES: usize = 8 << 20;
+const NODE_PREFIX_BYTES: usize = 64 << 20;
+
+/// How many group members with broken connections are waited for. The subscriptions of others are
+/// removed at once.
+const MOST_ABSENT: usize = 10_000;
+
+/// Why a subscription was refused. The connection is then closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SubscribeError {
+    /// The prefix is longer than [`MAX_PREFIX_BYTES`].
+    #[error("prefix longer than {MAX_PREFIX_BYTES} bytes")]
+    TooLong,
+    /// The client or the node has reached its limit.
+    #[error("more subscriptions than max-subscriptions, or too many bytes of prefixes")]
+    TooMany,
+}
+
+impl Limits {
+    /// Whether one client may have this many prefixes, of this many bytes.
+    pub(crate) fn allow_prefixes(&self, count: usize, bytes: usize) -> bool {
+        count <= self.subscriptions && bytes <= CLIENT_PREFIX_BYTES
+    }
+}
+
+/// The subscriptions of this node, and those of group members that may return.
+#[derive(Debug, Default)]
+pub(crate) struct Subscriptions {
+    pub(crate) interest: Interest,
+    /// Subscriptions of group members whose connections have ended, each with the time until which
+    /// they may return.
+    absent: VecDeque<(Time, Vec<u8>)>,
+    /// Named clients that every member has learned of since
+    /// [`crate::pubsub::named::NamedClients::review_changed`].
+    pub(crate) known_clients: BTreeSet<Vec<u8>>,
+}
+
+impl Subscriptions {
+    /// A client subscribes to a prefix.
+    pub(crate) fn subscribe(
+        &mut self,
+        context: &mut Context,
+        client: ClientId,
+        prefix: &[u8],
+    ) -> Result<(), SubscribeError> {
+        if prefix.len() > MAX_PREFIX_BYTES {
+            return Err(SubscribeError::TooLong);
+        }
+        if !self.has_room_for(context, client, prefix) {
+            return Err(SubscribeError::TooMany);
+        }
+        // Topics never begin with the prefixes of groups and named clients. There are other ways to
+        // join a group and to take a name.
+        let is_nobodys = prefix.starts_with(GROUP) || prefix.starts_with(CLIENT);
+        if is_nobodys || context.clients.is_withdrawn() && !prefix.starts_with(SYSTEM) {
+            return Ok(());
+        }
+        let Some(state) = context.clients.get_mut(client) else {
+            return Ok(());
+        };
+        let wanted_ready = state.wants_ready();
+        if !state.subscribe(prefix) {
+            return Ok(());
+        }
+        if prefix.starts_with(SYSTEM) {
+            if !wanted_ready {
+                self.notify_ready(context, client);
+            }
+            return Ok(());
+        }
+        context.clients.index.insert(prefix, client.0);
+        if context.orders.may_keep(prefix) {
+            context.catching_up.begin(client, prefix);
+            context.refresh.include(prefix);
+        } else {
+            // This node may learn of a rule later than the owners.
+            let (all, none) = (PartitionSet::all(), BTreeSet::new());
+            refresh::note_unread(context, (client, prefix), &all, &none);
+        }
+        self.hold(context, client, prefix);
+        Ok(())
+    }
+
+    /// A client joins a group, whose `name` includes its prefix.
+    pub(crate) fn join_group(
+        &mut self,
+        context: &mut Context,
+        client: ClientId,
+        name: &[u8],
+    ) -> Result<(), SubscribeError> {
+        if name.len() > MAX_PREFIX_BYTES {
+            return Err(SubscribeError::TooLong);
+        }
+        let room = self.has_room_for(context, client, name);
+        let withdrawn = context.clients.is_withdrawn();
+        let Some(state) = context.clients.get_mut(client) else {
+            return Ok(());
+        };
+        if state.subscriptions.contains(name) || withdrawn {
+            return Ok(());
+        }
+        if !room {
+            return Err(SubscribeError::TooMany);
+        }
+        state.subscribe(name);
+        self.hold(context, client, name);
+        Ok(())
+    }
+
+    /// Whether the limits allow a client to subscribe to this prefix, or it already does.
+    fn has_room_for(&self, context: &mut Context, client: ClientId, prefix: &[u8]) -> bool {
+        let free = NODE_PREFIX_BYTES.checked_sub(self.interest.bytes() + prefix.len());
+        // A restricted client takes no more than it leaves to others.
+        let is_fair = |free| free >= NODE_PREFIX_BYTES / 2 || share_of(context, client) <= free;
+        let node = free.is_some_and(is_fair);
+        let limits = context.limits;
+        context.clients.get_mut(client).is_none_or(|state| {
+            let bytes = state.prefix_bytes + prefix.len();
+            let own = limits.allow_prefixes(state.subscriptions.len() + 1, bytes);
+            own && node || state.subscriptions.contains(prefix)
+        })
+    }
+
+    /// Adds a connection's subscription, and notifies the other nodes if the prefix is new.
+    pub(crate) fn hold(&mut self, context: &mut Context, client: ClientId, prefix: &[u8]) {
+        if self.interest.hold(prefix, client, context.now) {
+            context.nodes.insert(prefix, SELF);
+            self.notify_peers(context, (true, prefix.into()));
+        }
+        self.check_ready(context);
+    }
+
+    /// A client unsubscribes from a prefix.
+    pub(crate) fn unsubscribe(&mut self, context: &mut Context, client: ClientId, prefix: &[u8]) {
+        let Some(state) = context.clients.get_mut(client) else {
+            return;
+        };
+        if !state.unsubscribe(prefix) {
+            return;
+        }
+        context.clients.index.remove(prefix, client.0);
+        context.catching_up.end(client, prefix);
+        if let Some(track) = context.clients.track_mut(client) {
+            track.forget_read(prefix);
+        }
+        self.interest.forget_prefix(client, prefix);
+        self.release(context, prefix);
+    }
+
+    /// The node is about to stop: removes all subscriptions of its clients.
+    pub(crate) fn withdraw(&mut self, context: &mut Context) {
+        for (client, prefix) in context.clients.withdraw() {
+            self.interest.forget_prefix(client, &prefix);
+            self.release(context, &prefix);
+        }
+    }
+
+    /// A connection has ended. A group member may return soon, so its subscription stays for a
+    /// while and the group misses nothing.
+    pub(crate) fn handle_closed(&mut self, context: &mut Context, client: ClientId) {
+        let most = match context.clients.get_mut(client) {
+            Some(state) if state.share.is_some() => MOST_ABSENT / 2,
+            _ => MOST_ABSENT,
+        };
+        for prefix in context.clients.close(client, &mut context.stats) {
+            if prefix.starts_with(GROUP) && self.absent.len() < most {
+                self.absent.push_back((context.now + ABSENCE, prefix));
+            } else {
+                self.release(context, &prefix);
+            }
+        }
+        self.interest.forget(client);
+    }
+
+    /// A node has gone. The members of its groups may reconnect elsewhere, so this node keeps their
+    /// subscriptions for a while.
+    pub(crate) fn inherit_groups(&mut self, context: &mut Context, names: Vec<Vec<u8>>) {
+        if context.clients.is_withdrawn() {
+            return;
+        }
+        for name in names {
+            let has_room = self.interest.bytes() + name.len() <= NODE_PREFIX_BYTES;
+            // The other half is for this node's own clients.
+            if has_room && self.absent.len() < MOST_ABSENT / 2 {
+                if self.interest.keep(&name) {
+                    context.nodes.insert(&name, SELF);
+                    self.notify_peers(context, (true, name[..].into()));
+                }
+                self.absent.push_back((context.now + ABSENCE, name));
+            }
+        }
+    }
+
+    /// Removes the subscriptions of group members that have not returned in time.
+    pub(crate) fn release_absent(&mut self, context: &mut Context, by: Time) {
+        while self.absent.front().is_some_and(|(until, _)| *until <= by)
+            && let Some((_, prefix)) = self.absent.pop_front()
+        {
+            self.release(context, &prefix);
+        }
+    }
+
+    /// Removes a connection's subscription, and notifies the other nodes if it was the last one for
+    /// this prefix.
+    pub(crate) fn release(&mut self, context: &mut Context, prefix: &[u8]) {
+        if self.interest.release(prefix) {
+            context.nodes.remove(prefix, SELF);
+            self.notify_peers(context, (false, prefix.into()));
+        }
+    }
+
+    fn notify_peers(&self, context: &mut Context, change: (bool, Prefix)) {
+        for peer in context.peers.iter_mut().filter(|peer| !peer.ended) {
+            if peer.due.queue_change(change.clone(), self.interest.len()) {
+                context.outputs.push_back(Output::Link(peer.instance));
+            }
+        }
+    }
+
+    /// Finds the subscriptions that every member has acked, and notifies the clients.
+    pub(crate) fn check_ready(&mut self, context: &mut Context) {
+        if !context.has_joined {
+            return;
+        }
+        let mut level = self.interest.version();
+        for peer in context.peers.members() {
+            match peer.acked_interest {
+                Some(acked) => level = level.min(acked),
+                None => return,
+            }
+        }
+        for ready in self.interest.acked(level) {
+            let took = context.now.saturating_sub(ready.since);
+            context.outputs.push_back(Output::SubscriptionReady(took));
+            let client = context.clients.get_mut(ready.client);
+            if ready.prefix.starts_with(GROUP) {
+                let name = ready.prefix.into();
+                context
+                    .outputs
+                    .push_back(Output::Inner(Inner::Joined(ready.client, name)));
+            } else if ready.prefix.starts_with(CLIENT) {
+                // The client did not subscribe to it, so it is not notified.
+                self.known_clients.insert(ready.prefix.into());
+            } else if context.catching_up.is_reading(ready.client, &ready.prefix) {
+                catching_up::start(context, ready.client, &ready.prefix);
+            } else if client.is_some_and(|client| client.wants_ready()) {
+                context.notify_client(ready.client, system::ready(&ready.prefix));
+            }
+        }
+    }
+
+    pub(crate) fn notify_ready(&self, context: &mut Context, client: ClientId) {
+        let Some(state) = context.clients.get_mut(client) else {
+            return;
+        };
+        if !state.wants_ready() {
+            return;
+        }
+        let mut ready: Vec<Vec<u8>> = state.subscriptions.iter().cloned().collect();
+        let catching_up = &context.catching_up;
+        ready.retain(|prefix| {
+            self.interest.is_ready(prefix) && !catching_up.is_reading(client, prefix)
+        });
+        ready.sort_unstable();
+        for prefix in ready {
+            context.notify_client(client, system::ready(&prefix));
+        }
+    }
+}
+
+/// The bytes of the prefixes of all connections of a restricted client; 0 for other clients.
+fn share_of(context: &Context, client: ClientId) -> usize {
+    let clients = &context.clients.clients;
+    let Some(name) = clients.get(&client).and_then(|it| it.share.as_ref()) else {
+        return 0;
+    };
+    let own = clients
+        .values()
+        .filter(|it| it.share.as_ref() == Some(name));
+    own.map(|it| it.prefix_bytes).sum()
+}

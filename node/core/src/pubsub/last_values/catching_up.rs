@@ -1,0 +1,362 @@
+//! New subscribers of topics with kept messages.
+//!
+//! A new subscription first receives the kept messages, then the new ones. The subscriber's node
+//! reads them from the owners, each partition at once. Until a partition is read, its new messages
+//! are left out, because the kept ones will include them. They travel in the same session, so none
+//! is missed or received twice.
+//!
+//! If a client is connected to several nodes, only the one that delivers reads kept messages. The
+//! others learn when the client has received them. If that node fails before, the next one reads
+//! them again.
+
+mod arrival;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Bound::{Included, Unbounded};
+
+use foldhash::fast::FixedState;
+
+pub(crate) use self::arrival::handle_page;
+use super::reader::Reader;
+use super::refresh::Topic;
+use crate::mesh::{ClientId, Instance};
+use crate::names::MAX_PREFIX_BYTES;
+use crate::output::{Inner, Output};
+use crate::pubsub::context::Context;
+use crate::pubsub::named::progress::Progress;
+use crate::pubsub::peers::Standing;
+use crate::pubsub::subscribers::received::Received;
+use crate::wire::PartitionSet;
+use crate::wire::values::{KEPT, Page};
+
+/// The next page is read when fewer bytes than this wait for the client.
+const ROOM_BYTES: usize = 256 << 10;
+
+/// A subscription that does not have all kept messages yet.
+#[derive(Debug)]
+struct Reading {
+    reader: Reader,
+    /// Every member knows the subscription, so the owners can be asked.
+    is_ready: bool,
+    /// The partitions of new messages that were left out.
+    left_out: PartitionSet,
+    /// Another node has delivered for the client, which may have read the kept messages there. So
+    /// it gets all new ones: the kept ones include only the last of them.
+    is_again: bool,
+}
+
+/// The subscriptions of this node's clients that do not have all kept messages yet.
+#[derive(Debug, Default)]
+pub(crate) struct CatchingUp {
+    /// By client and prefix.
+    clients: BTreeMap<ClientId, BTreeMap<Vec<u8>, Reading>>,
+    /// Which subscription each request is for.
+    asked: HashMap<u64, (ClientId, Vec<u8>), FixedState>,
+    last_id: u64,
+}
+
+impl Reading {
+    fn new(prefix: Vec<u8>) -> Self {
+        Self {
+            reader: Reader::new(prefix, PartitionSet::all()),
+            is_ready: false,
+            left_out: PartitionSet::default(),
+            is_again: false,
+        }
+    }
+
+    /// The partitions in a page that do not include a message that was left out. The page is from a
+    /// former owner.
+    fn outdated(&self, page: &Page, received: &Received) -> PartitionSet {
+        let suspect = page.partitions.and(&self.left_out);
+        if suspect.is_empty() {
+            return suspect;
+        }
+        let heard = page
+            .heard
+            .iter()
+            .map(|(partition, it, _)| (*partition, *it));
+        let heard: BTreeSet<(u16, Instance)> = heard.collect();
+        let is_outdated = |partition: &u16| {
+            let mut origins = received.origins_of(*partition | KEPT);
+            origins.any(|origin| !heard.contains(&(*partition, origin)))
+        };
+        suspect.iter().filter(is_outdated).collect()
+    }
+}
+
+impl CatchingUp {
+    /// Whether any of these clients has not read all kept messages.
+    pub(crate) fn is_any_of(&self, ids: &[u32]) -> bool {
+        !self.clients.is_empty() && ids.iter().any(|id| self.contains(ClientId(*id)))
+    }
+
+    /// Whether a client has not read all kept messages.
+    pub(crate) fn contains(&self, client: ClientId) -> bool {
+        self.clients.contains_key(&client)
+    }
+
+    /// Whether kept messages are being read for a client.
+    pub(crate) fn has_begun(&self, client: ClientId) -> bool {
+        let readings = self.clients.get(&client);
+        readings.is_some_and(|all| all.values().any(|it| it.is_ready))
+    }
+
+    /// A client has subscribed to a prefix whose topics can have kept messages.
+    pub(crate) fn begin(&mut self, client: ClientId, prefix: &[u8]) {
+        let readings = self.clients.entry(client).or_default();
+        readings.insert(prefix.to_vec(), Reading::new(prefix.to_vec()));
+    }
+
+    /// Whether this subscription is to read kept messages.
+    pub(crate) fn is_reading(&self, client: ClientId, prefix: &[u8]) -> bool {
+        let readings = self.clients.get(&client);
+        readings.is_some_and(|all| all.contains_key(prefix))
+    }
+
+    /// The client has unsubscribed.
+    pub(crate) fn end(&mut self, client: ClientId, prefix: &[u8]) {
+        if let Some(readings) = self.clients.get_mut(&client) {
+            readings.remove(prefix);
+            if readings.is_empty() {
+                self.clients.remove(&client);
+            }
+        }
+    }
+
+    /// The client has disconnected.
+    pub(crate) fn forget(&mut self, client: ClientId) {
+        self.clients.remove(&client);
+    }
+
+    /// A client does not get a new message, because the kept ones will include it.
+    fn note_left_out(&mut self, client: ClientId, partition: u16, topic: &[u8]) {
+        let Some(readings) = self.clients.get_mut(&client) else {
+            return;
+        };
+        for prefix in prefixes_of(topic) {
+            if let Some(reading) = readings.get_mut(prefix)
+                && reading.reader.pending.contains(partition)
+            {
+                reading.left_out.insert(partition);
+            }
+        }
+    }
+
+    /// Whether a client may have read the partition at another node.
+    fn reads_again(&self, client: ClientId, partition: u16, topic: &[u8]) -> bool {
+        let Some(readings) = self.clients.get(&client) else {
+            return false;
+        };
+        let mut readings = prefixes_of(topic).filter_map(|prefix| readings.get(prefix));
+        readings.any(|it| it.is_again && it.reader.pending.contains(partition))
+    }
+
+    /// Whether a client gets a new message, because one of its subscriptions has read the
+    /// partition. `subscribes` says whether it subscribes to a prefix.
+    fn has_read(
+        &self,
+        client: ClientId,
+        partition: u16,
+        topic: &[u8],
+        subscribes: impl Fn(&[u8]) -> bool,
+    ) -> bool {
+        let Some(readings) = self.clients.get(&client) else {
+            return true;
+        };
+        prefixes_of(topic).any(|prefix| {
+            let is_open = |it: &Reading| it.reader.pending.contains(partition);
+            subscribes(prefix) && !readings.get(prefix).is_some_and(is_open)
+        })
+    }
+}
+
+/// What a client can subscribe to in order to receive a topic.
+fn prefixes_of(topic: &[u8]) -> impl Iterator<Item = &[u8]> {
+    (0..=topic.len().min(MAX_PREFIX_BYTES)).map(|end| &topic[..end])
+}
+
+/// Another node may have begun or ended to deliver a client's messages. `is_ready` returns whether
+/// every member knows a subscription.
+pub(crate) fn review(context: &mut Context, client: ClientId, is_ready: impl Fn(&[u8]) -> bool) {
+    if context.clients.is_elsewhere(client) {
+        stand_by(context, client);
+    } else if !context.clients.stands_by(client) {
+        let readings = context.catching_up.clients.get(&client);
+        let waiting = readings.into_iter().flatten().filter(|it| !it.1.is_ready);
+        let ready = waiting.map(|it| it.0).filter(|it| is_ready(it));
+        let ready: Vec<Vec<u8>> = ready.cloned().collect();
+        ready.iter().for_each(|it| start(context, client, it));
+    }
+}
+
+/// Another node reads the kept messages for a client. If this one takes over before the client has
+/// received them, it reads them from the start.
+fn stand_by(context: &mut Context, client: ClientId) {
+    let track = context.clients.track_mut(client);
+    for prefix in track.map_or_else(Vec::new, Progress::take_unread) {
+        context.catching_up.begin(client, &prefix);
+    }
+    let Some(readings) = context.catching_up.clients.get_mut(&client) else {
+        return;
+    };
+    let track = context.clients.track(client);
+    let before = readings.len();
+    readings.retain(|prefix, _| !track.is_some_and(|it| it.has_read(prefix)));
+    if readings.len() < before {
+        context.refresh.note_read_elsewhere(client);
+    }
+    for (prefix, reading) in readings.iter_mut() {
+        if reading.is_ready {
+            reading.reader = Reader::new(prefix.clone(), PartitionSet::all());
+            reading.is_ready = false;
+        }
+        reading.is_again = true;
+    }
+    if let Some(state) = context.clients.get_mut(client) {
+        state.queue.missed.record_written();
+    }
+    if readings.is_empty() {
+        context.catching_up.clients.remove(&client);
+    }
+}
+
+/// This node takes over from a connection that may have belonged to another program. So it reads
+/// the kept messages that only the other connection has received.
+pub(crate) fn read_again(context: &mut Context, client: ClientId) {
+    let Some(state) = context.clients.clients.get_mut(&client) else {
+        return;
+    };
+    let Some(track) = &mut state.track else {
+        return;
+    };
+    for prefix in &state.subscriptions {
+        if track.has_read(prefix) && !track.has_read_here(prefix) {
+            track.forget_read(prefix);
+            // What the other connection lacked is among them.
+            track.take_over_missed();
+            state.queue.missed.record_written();
+            let reading = Reading {
+                is_again: true,
+                ..Reading::new(prefix.clone())
+            };
+            let readings = context.catching_up.clients.entry(client).or_default();
+            readings.insert(prefix.clone(), reading);
+        }
+    }
+}
+
+/// Every member knows a subscription: its kept messages can be read.
+pub(crate) fn start(context: &mut Context, client: ClientId, prefix: &[u8]) {
+    if context.clients.stands_by(client) {
+        return;
+    }
+    let readings = context.catching_up.clients.get_mut(&client);
+    if let Some(reading) = readings.and_then(|all| all.get_mut(prefix)) {
+        reading.is_ready = true;
+        ask(context, client, Some(prefix));
+    }
+}
+
+/// Whether the next pages for a client can be read.
+pub(crate) fn has_room(context: &Context, client: ClientId) -> bool {
+    context.clients.waiting(client).1 < ROOM_BYTES
+}
+
+/// If a client has room, requests the next pages for all its subscriptions, or for `only` one.
+pub(crate) fn ask(context: &mut Context, client: ClientId, only: Option<&[u8]>) {
+    if !has_room(context, client) {
+        return;
+    }
+    let nodes = context.peers.members().map(|it| it.instance);
+    let nodes: Vec<Instance> = nodes.chain([context.me]).collect();
+    let catching_up = &mut context.catching_up;
+    let Some(readings) = catching_up.clients.get_mut(&client) else {
+        return;
+    };
+    let range = only.map_or((Unbounded, Unbounded), |it| (Included(it), Included(it)));
+    let readings = readings.range_mut::<[u8], _>(range);
+    for (prefix, reading) in readings.filter(|it| it.1.is_ready) {
+        let nodes = nodes.iter().copied();
+        let last_id = &mut catching_up.last_id;
+        for (node, fetch) in reading.reader.ask(nodes, last_id, context.now) {
+            catching_up.asked.insert(fetch.id, (client, prefix.clone()));
+            let fetch = Output::Inner(Inner::Fetch(node, fetch));
+            context.outputs.push_back(fetch);
+        }
+    }
+}
+
+/// Partitions have new owners. Asks them at once for what the former ones did not send.
+pub(crate) fn handle_ring(context: &mut Context) {
+    let members = context.peers.members();
+    let live = members.filter(|it| it.standing == Standing::Alive);
+    let live = live.map(|it| it.instance).chain([context.me]).collect();
+    let readings = context.catching_up.clients.values_mut().flatten();
+    readings.for_each(|(_, it)| it.reader.handle_ring(&live));
+    retry(context);
+}
+
+/// Asks again for partitions that had no owner, and for late pages.
+pub(crate) fn retry(context: &mut Context) {
+    let CatchingUp { clients, asked, .. } = &mut context.catching_up;
+    asked.retain(|id, (client, prefix)| {
+        let reading = clients.get(client).and_then(|all| all.get(prefix));
+        reading.is_some_and(|it| it.reader.is_waiting_for(*id))
+    });
+    let clients: Vec<ClientId> = clients.keys().copied().collect();
+    clients
+        .into_iter()
+        .for_each(|client| ask(context, client, None));
+}
+
+/// Whether a client has read a message of a topic with another subscription than this one.
+pub(crate) fn has_read_other(
+    context: &Context,
+    (client, prefix): (ClientId, &[u8]),
+    topic: &Topic<'_>,
+    at: usize,
+) -> bool {
+    let subject = topic.spans[at].topic(topic.chunk);
+    has_read_except(context, client, (topic.partition, subject), Some(prefix))
+}
+
+/// Whether a subscriber of a topic has read its partition.
+pub(crate) fn has_read(context: &Context, client: ClientId, partition: u16, topic: &[u8]) -> bool {
+    has_read_except(context, client, (partition, topic), None)
+}
+
+/// The same, with another subscription than `except`.
+pub(crate) fn has_read_except(
+    context: &Context,
+    client: ClientId,
+    (partition, topic): (u16, &[u8]),
+    except: Option<&[u8]>,
+) -> bool {
+    let subscribes = |it: &[u8]| Some(it) != except && context.clients.subscribes(client, it);
+    match context.catching_up.contains(client) {
+        true => (context.catching_up).has_read(client, partition, topic, subscribes),
+        false => except.is_none() || prefixes_of(topic).any(subscribes),
+    }
+}
+
+/// The clients in a set that get a new message on a topic with kept messages.
+pub(crate) fn that_have_read(
+    context: &mut Context,
+    ids: &[u32],
+    partition: u16,
+    topic: &[u8],
+) -> Vec<u32> {
+    let (clients, catching_up) = (&context.clients, &mut context.catching_up);
+    let has_read = |id: &u32| {
+        let client = ClientId(*id);
+        let subscribes = |prefix: &[u8]| clients.subscribes(client, prefix);
+        let has_read = catching_up.has_read(client, partition, topic, subscribes);
+        if !has_read {
+            catching_up.note_left_out(client, partition, topic);
+        }
+        let reads_again = || catching_up.reads_again(client, partition, topic);
+        has_read || clients.is_elsewhere(client) || reads_again()
+    };
+    ids.iter().copied().filter(has_read).collect()
+}

@@ -1,0 +1,151 @@
+//! Puts the pages for a new subscription into its client's queue.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use zmesh_partition::Partition;
+
+use super::{ask, has_read_other};
+use crate::memory::extract;
+use crate::mesh::{ClientId, Instance};
+use crate::output::{Inner, Output};
+use crate::pubsub::context::Context;
+use crate::pubsub::last_values::digest::Digest;
+use crate::pubsub::last_values::missed::{Key, for_each_key};
+use crate::pubsub::last_values::refresh::{self, PageTopics, Topic};
+use crate::pubsub::publish::owner::for_each_message;
+use crate::pubsub::subscribers::queue::Segment;
+use crate::pubsub::subscribers::received::{Heard, Received};
+use crate::pubsub::subscribers::receiver::push;
+use crate::pubsub::system;
+use crate::wire::pubsub::Stream;
+use crate::wire::values::{FIRST_GET, KEPT, Page};
+use crate::wire::{BadMessage, PartitionSet};
+
+/// Kept messages have arrived.
+pub(crate) fn handle_page(
+    context: &mut Context,
+    received: &mut Received,
+    from: Instance,
+    page: &Page,
+) -> Result<(), BadMessage> {
+    let newer = page.heard.iter().filter(|(partition, origin, number)| {
+        received.last_of(*origin, partition | KEPT) > *number
+    });
+    let stale: PartitionSet = newer.map(|(partition, ..)| *partition).collect();
+    if page.id >= FIRST_GET {
+        let frames = context.limits.frames;
+        page.batch
+            .for_each_record(|_, chunk, range| for_each_message(chunk, range, frames, |_| {}))?;
+        let page = Output::Inner(Inner::Got(from, Box::new(page.clone()), stale));
+        context.outputs.push_back(page);
+        return Ok(());
+    }
+    let Some((client, prefix)) = context.catching_up.asked.get(&page.id).cloned() else {
+        return Ok(());
+    };
+    let readings = context.catching_up.clients.get_mut(&client);
+    let reading = readings.and_then(|all| all.get_mut(&prefix));
+    let Some(reading) = reading.filter(|it| it.reader.has_asked_for(from, page)) else {
+        return Ok(());
+    };
+    let outdated = reading.outdated(page, received);
+    let stale = stale.iter().chain(outdated.iter()).collect();
+    let reader = &mut reading.reader;
+    let read = reader.take(from, page, &stale, context.now);
+    let is_complete = reader.pending.is_empty();
+    let (heard, mut got) = (Heard::of(page), BTreeSet::new());
+    let last = page.heard.iter().filter(|it| read.contains(it.0));
+    let last = last.map(|(partition, origin, last)| ((*origin, partition | KEPT), *last));
+    let last: Vec<(Stream, u64)> = last.collect();
+    context.clients.index.trim();
+    let queued = queued_values(context, client);
+    page.batch.for_each_record(|header, chunk, range| {
+        let partition = header.partition & !KEPT;
+        if read.contains(partition) {
+            let is_behind = received.is_ahead_of(&heard, partition);
+            let topics = PageTopics::new(partition, chunk, range, context.limits.frames)?;
+            for topic in topics.iter() {
+                deliver(context, (client, &prefix), &topic, &queued);
+                refresh::note_first_read(context, (client, &prefix), &topic, is_behind);
+                got.insert(topic.key());
+            }
+        }
+        Ok(())
+    })?;
+    refresh::note_unread(context, (client, &prefix), &read, &got);
+    // A former owner may not know yet that another one has newer values.
+    let owner = |it: &u16| Partition::new(*it).and_then(|it| context.ring.owner(it));
+    let moved = read.iter().filter(|it| owner(it) != Some(from));
+    context.refresh.doubt(moved);
+    read.iter().for_each(|it| received.include(&heard, it));
+    // After the withdrawal, only other nodes have the new messages of other subscriptions.
+    if !context.clients.is_withdrawn()
+        && let Some(track) = context.clients.track_mut(client)
+    {
+        track.cover(&last);
+    }
+    match is_complete {
+        true => finish(context, (client, &prefix)),
+        false => ask(context, client, Some(&prefix)),
+    }
+    Ok(())
+}
+
+/// A subscription has all kept messages.
+fn finish(context: &mut Context, (client, prefix): (ClientId, &[u8])) {
+    context.catching_up.end(client, prefix);
+    context.clients.note_read(client, prefix);
+    let state = context.clients.get_mut(client);
+    if state.is_some_and(|it| it.wants_ready()) {
+        context.notify_client(client, system::ready(prefix));
+    }
+}
+
+/// The last message of each topic that waits for a named client. It gets new messages before it has
+/// read the kept ones, if another node has delivered.
+fn queued_values(context: &Context, client: ClientId) -> BTreeMap<Key, Digest> {
+    let mut queued = BTreeMap::new();
+    if let Some(client) = context.clients.clients.get(&client)
+        && let Some(track) = &client.track
+    {
+        for (_, held) in client.queue.positions().filter(|it| !track.will_skip(it.0)) {
+            for_each_key(held, |key, _, last| {
+                _ = queued.insert(key, Digest::of(last))
+            });
+        }
+    }
+    queued
+}
+
+/// Puts the kept messages of a topic into a client's queue, except those that it has already.
+fn deliver(
+    context: &mut Context,
+    (client, prefix): (ClientId, &[u8]),
+    topic: &Topic<'_>,
+    queued: &BTreeMap<Key, Digest>,
+) {
+    let Some(state) = context.clients.get_mut(client) else {
+        return;
+    };
+    let key = topic.key();
+    let has = queued
+        .get(&key)
+        .copied()
+        .or(state.queue.missed.written(key));
+    let first = has.and_then(|it| topic.find(it)).map_or(0, |at| at + 1);
+    // If another node stands by for the client, these messages count as old as the next ones.
+    context.clients.record = None;
+    for (at, span) in topic.spans.iter().enumerate().skip(first) {
+        let subject = span.topic(topic.chunk);
+        if !subject.starts_with(prefix) || has_read_other(context, (client, prefix), topic, at) {
+            continue;
+        }
+        let set = context.clients.index.find(subject);
+        let (_, lane) = context.clients.wanted_by(set);
+        let segment = Segment {
+            bytes: extract(topic.chunk, span.range()),
+            messages: 1,
+        };
+        push(context, &[client.0], lane, Some(topic.partition), segment);
+    }
+}

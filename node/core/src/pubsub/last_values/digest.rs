@@ -1,0 +1,46 @@
+//! Recognises kept messages by a hash of their bytes.
+//!
+//! Sequence numbers would not do: a node receives only parts of some records, and values from
+//! older nodes have none. Equal messages on one topic leave a subscriber with the same value.
+
+use std::hash::BuildHasher;
+
+use foldhash::quality::FixedState;
+use zmesh_zmtp::frames::{Span, WIDEST};
+
+use crate::names::name_of;
+use crate::pubsub::publish::owner::for_each_message;
+
+/// The hash of a message, or of a topic's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Digest(u64);
+
+impl Digest {
+    pub(crate) const MIN: Self = Self(0);
+    pub(crate) const MAX: Self = Self(u64::MAX);
+
+    pub(crate) fn of(bytes: &[u8]) -> Self {
+        Self(FixedState::default().hash_one(bytes))
+    }
+}
+
+/// Calls `each` for neighbouring messages of one topic, with its name and the first and the last
+/// of them.
+pub(crate) fn for_each_topic(messages: &[u8], mut each: impl FnMut(&[u8], Span, Span)) {
+    let mut run: Option<(&[u8], Span, Span)> = None;
+    let parsed = for_each_message(messages, 0..messages.len(), WIDEST, |span| {
+        let name = name_of(&span, messages);
+        match &mut run {
+            Some((same, _, last)) if *same == name => *last = span,
+            _ => {
+                if let Some((name, first, last)) = run.replace((name, span, span)) {
+                    each(name, first, last);
+                }
+            }
+        }
+    });
+    debug_assert!(parsed.is_ok(), "segments contain whole messages");
+    if let Some((name, first, last)) = run {
+        each(name, first, last);
+    }
+}

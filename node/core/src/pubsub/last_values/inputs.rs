@@ -1,0 +1,86 @@
+//! The connection between forwarding and kept messages.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::refresh;
+use crate::mesh::{Instance, Mesh, Time};
+use crate::pubsub::publish::flight::Source;
+use crate::pubsub::router::Router;
+use crate::wire::Header;
+use crate::wire::values::Page;
+
+impl Router {
+    /// Whether all other nodes support kept messages. Otherwise, no messages are kept.
+    pub fn handle_keeping(&mut self, is_supported: bool) {
+        if self.context.orders.keeps != is_supported {
+            refresh::change_rules(&mut self.context, |it| it.orders.keeps = is_supported);
+        }
+    }
+
+    /// Sets the memory for the values that this node's subscribers have.
+    pub fn handle_kept_size(&mut self, bytes: usize) {
+        self.context.refresh.latest.limit = bytes;
+    }
+
+    /// The values of a partition of this node have changed by a merge. All nodes with subscribers
+    /// will read them again.
+    pub fn handle_merged(&mut self, partition: u16) {
+        self.context.refresh.note_merged(partition);
+    }
+
+    /// The knowledge of the other nodes has changed.
+    pub fn handle_mesh(&mut self, mesh: &Mesh) {
+        self.context.mesh.clone_from(mesh);
+        self.context.is_mesh_shared = true;
+    }
+
+    /// Sends messages that this node owns to all interested nodes. `Inner::Kept` follows when they
+    /// have them.
+    pub fn handle_replicated(&mut self, origin: Instance, header: Header, body: &Bytes, now: Time) {
+        let (owner, receiver) = (&mut self.owner, &mut self.receiver);
+        let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
+        context.nodes.trim();
+        context.clients.index.trim();
+        let partition = header.partition;
+        let source = Source::Stream { origin, partition };
+        let whole: Range<usize> = 0..body.len();
+        let record = (origin, header);
+        let served = owner.serve(context, receiver, in_flight, source, record, (body, whole));
+        debug_assert!(served.is_ok(), "records contain whole messages");
+        receiver.end_buffer(context, body);
+        context.close_batches(body);
+    }
+
+    /// Notifies an origin that its record is done: the partition, its last number there, and how
+    /// many nodes have it.
+    pub fn report_done(&mut self, origin: Instance, record: (u16, u64, u32), now: Time) {
+        let context = self.context.at(now);
+        self.origin.in_flight.report_done(context, origin, record);
+        self.propagate();
+    }
+
+    /// A node has refused messages, because another one owns their partition. They are sent again.
+    pub fn handle_elsewhere(&mut self, partition: u16, now: Time) {
+        self.origin.in_flight.outbox.refuse(partition, now);
+    }
+
+    /// Sends kept messages to a node, behind all earlier messages for it.
+    pub fn handle_page(&mut self, to: Instance, page: Page, now: Time) {
+        let context = self.context.at(now);
+        if to == context.me {
+            let delivered = self.receiver.handle_page(context, to, &page);
+            debug_assert!(delivered.is_ok(), "pages contain whole messages");
+            return;
+        }
+        let Some(slot) = context.peers.find(to) else {
+            return;
+        };
+        let peer = context.peers.get_mut(slot);
+        if !peer.ended {
+            peer.outgoing.add_page(page);
+            context.outputs.push_back(crate::output::Output::Link(to));
+        }
+    }
+}

@@ -1,0 +1,325 @@
+//! The topics whose last value a subscriber has missed. Its queue reports here which kept messages
+//! it takes, drops and passes on, and [`refresh`](super::refresh) sends the missed values again.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::ops::{Range, RangeInclusive};
+use std::rc::Rc;
+
+use zmesh_partition::PARTITIONS;
+
+use super::digest::{Digest, for_each_topic};
+use crate::pubsub::subscribers::held::Held;
+use crate::wire::PartitionSet;
+
+/// How many topics are remembered for all subscribers together: about 100 MiB. Beyond that, a
+/// subscriber gets the last value of every topic in the partition, even if it has it.
+const MOST_TOPICS: usize = 1_000_000;
+
+/// How many topics one search looks at, so that a slow subscriber does not delay the others.
+const MOST_SEARCHED: usize = 10_000;
+
+/// How many whole partitions are requested at a time. Their size is unknown.
+const WHOLE_AT_ONCE: usize = 64;
+
+/// A partition, and the name of a topic in it.
+pub(crate) type Key = (u16, Digest);
+
+/// The number of topics that are remembered for all subscribers.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Count(Rc<Cell<usize>>);
+
+/// What one subscriber has missed.
+#[derive(Debug, Default)]
+pub(crate) struct Missed {
+    topics: BTreeMap<Key, Gap>,
+    /// Partitions of which it may have missed any topic.
+    whole: PartitionSet,
+    /// The last written message of each topic, while it is being recorded.
+    written: Option<BTreeMap<Key, Digest>>,
+    /// The partition at which the next search begins, so that each gets its turn.
+    next: u16,
+    count: Count,
+}
+
+/// The missed messages of a topic.
+#[derive(Clone, Copy, Debug)]
+struct Gap {
+    start: Start,
+    /// The size of the last one, and its position in the queue.
+    bytes: usize,
+    at: u64,
+    /// Later messages of the topic may wait before this position. If one of them is written, the
+    /// subscriber needs nothing else.
+    until: u64,
+}
+
+/// Where a gap begins.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Start {
+    /// At this message, which the queue has dropped.
+    At(Digest),
+    /// After this value, or no value. The subscriber has it, or it waits in the queue.
+    After(Option<Digest>),
+}
+
+impl Gap {
+    /// Whether no later message waits in a queue that begins at this position.
+    fn is_open(&self, start: u64) -> bool {
+        self.until <= start
+    }
+}
+
+impl Missed {
+    pub(crate) fn new(count: &Count) -> Self {
+        let mut missed = Self::default();
+        missed.count = count.clone();
+        missed
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.topics.is_empty() && self.whole.is_empty()
+    }
+
+    /// Messages were queued at this position.
+    #[inline]
+    pub(crate) fn note_queued(&mut self, held: &Held, at: u64) {
+        if !self.topics.is_empty() {
+            for_each_key(held, |key, _, _| {
+                if let Some(gap) = self.topics.get_mut(&key) {
+                    gap.until = at + 1;
+                }
+            });
+        }
+    }
+
+    /// Messages were refused at this position, the end of the queue.
+    pub(crate) fn note_refused(&mut self, held: &Held, at: u64) {
+        for_each_key(held, |key, first, last| {
+            let known = self.topics.get(&key).filter(|it| it.until == 0);
+            let start = known.map_or_else(|| Start::At(Digest::of(first)), |it| it.start);
+            self.open(key, start, last.len(), at);
+        });
+    }
+
+    /// The oldest messages were dropped. The queue covers these positions, beginning with theirs.
+    pub(crate) fn note_dropped(&mut self, held: &Held, queue: Range<u64>) {
+        let (at, until) = (queue.start, queue.end);
+        for_each_key(held, |key, first, last| {
+            let dropped = || Start::At(Digest::of(first));
+            match self.topics.get_mut(&key) {
+                Some(later) if later.at > at => {
+                    if let Start::After(_) = later.start {
+                        later.start = dropped();
+                    }
+                }
+                Some(same) if same.at == at => {}
+                earlier => {
+                    let gap = Gap {
+                        start: earlier.map_or_else(dropped, |it| it.start),
+                        bytes: last.len(),
+                        at,
+                        until,
+                    };
+                    self.insert(key, gap);
+                }
+            }
+        });
+    }
+
+    /// The messages at this position are written, or another node has delivered them.
+    #[inline]
+    pub(crate) fn note_taken(&mut self, held: &Held, at: u64) {
+        if !self.topics.is_empty() {
+            for_each_key(held, |key, _, _| {
+                if self.topics.get(&key).is_some_and(|gap| gap.at <= at) {
+                    self.remove(key);
+                }
+            });
+        }
+    }
+
+    /// The `current` message of a topic differs from the `value` that was passed to the subscriber.
+    /// Its queue ends at this position.
+    pub(crate) fn add(&mut self, key: Key, value: Option<Digest>, current: &[u8], at: u64) {
+        let start = match self.topics.get(&key) {
+            None => Start::After(value),
+            Some(known) if known.until == 0 => known.start,
+            // It is unknown whether that value waits or was dropped.
+            Some(_) => Start::At(Digest::of(current)),
+        };
+        self.open(key, start, current.len(), at);
+    }
+
+    /// Notes a gap after all messages in the queue.
+    fn open(&mut self, key: Key, start: Start, bytes: usize, at: u64) {
+        let gap = Gap {
+            start,
+            bytes,
+            at,
+            until: 0,
+        };
+        self.insert(key, gap);
+    }
+
+    /// The subscriber may have missed any value.
+    pub(crate) fn add_all(&mut self) {
+        self.whole = PartitionSet::all();
+    }
+
+    /// Whether the subscriber may have missed any value of this partition.
+    pub(crate) fn lacks_whole(&self, partition: u16) -> bool {
+        self.whole.contains(partition)
+    }
+
+    /// Forgets a topic and returns where its gap begins, unless a later message may wait in the
+    /// queue, which begins at `start`.
+    pub(crate) fn take(&mut self, key: Key, start: u64) -> Option<Start> {
+        let gap = *self.topics.get(&key).filter(|it| it.is_open(start))?;
+        self.remove(key);
+        Some(gap.start)
+    }
+
+    /// The subscriber has got all that the owner has of a partition. Other missed values have
+    /// expired, or it no longer subscribes to them.
+    pub(crate) fn settle(&mut self, partition: u16, start: u64) {
+        self.whole.remove(partition);
+        let topics = self.topics.range(keys_of(partition));
+        let open = topics.filter(|(_, gap)| gap.is_open(start));
+        for key in open.map(|(key, _)| *key).collect::<Vec<Key>>() {
+            self.remove(key);
+        }
+    }
+
+    /// Whether something of a partition is to be sent again.
+    pub(crate) fn lacks(&self, partition: u16, start: u64) -> bool {
+        let mut topics = self.topics.range(keys_of(partition));
+        self.lacks_whole(partition) || topics.any(|(_, gap)| gap.is_open(start))
+    }
+
+    /// The next partitions to request, with about this many bytes of missed values.
+    pub(crate) fn next_partitions(&mut self, start: u64, most: usize) -> PartitionSet {
+        let from = std::mem::take(&mut self.next);
+        let later = self.topics.range((from, Digest::MIN)..);
+        let topics = later.chain(self.topics.range(..(from, Digest::MIN)));
+        let (mut chosen, mut bytes, mut last) = (PartitionSet::default(), 0, None);
+        for (searched, ((partition, _), gap)) in topics.enumerate() {
+            let is_next = last.replace(*partition) != Some(*partition);
+            if is_next && (bytes >= most || searched >= MOST_SEARCHED) {
+                self.next = *partition;
+                return chosen;
+            }
+            if gap.is_open(start) {
+                chosen.insert(*partition);
+                bytes += gap.bytes;
+            }
+        }
+        let later = self.whole.iter().filter(|it| *it >= from);
+        let whole = later.chain(self.whole.iter().take_while(|it| *it < from));
+        for partition in whole.take(WHOLE_AT_ONCE) {
+            chosen.insert(partition);
+            self.next = (partition + 1) % PARTITIONS;
+        }
+        chosen
+    }
+
+    /// Begins to record the messages that are written.
+    pub(crate) fn record_written(&mut self) {
+        self.written.get_or_insert_default();
+    }
+
+    /// Ends this, and forgets them.
+    pub(crate) fn forget_written(&mut self) {
+        if let Some(written) = self.written.take() {
+            self.count.subtract(written.len());
+        }
+    }
+
+    /// Messages are written to the subscriber's connection.
+    #[inline]
+    pub(crate) fn note_written(&mut self, held: &Held) {
+        if let Some(written) = &mut self.written {
+            for_each_key(held, |key, _, last| {
+                if written.contains_key(&key) || self.count.add() {
+                    written.insert(key, Digest::of(last));
+                }
+            });
+        }
+    }
+
+    /// The last recorded message of a topic.
+    pub(crate) fn written(&self, key: Key) -> Option<Digest> {
+        self.written.as_ref()?.get(&key).copied()
+    }
+
+    fn insert(&mut self, key: Key, gap: Gap) {
+        if let Some(known) = self.topics.get_mut(&key) {
+            *known = gap;
+        } else if self.count.add() {
+            self.topics.insert(key, gap);
+        } else {
+            self.whole.insert(key.0);
+        }
+    }
+
+    fn remove(&mut self, key: Key) {
+        if self.topics.remove(&key).is_some() {
+            self.count.subtract(1);
+        }
+    }
+}
+
+impl Drop for Missed {
+    fn drop(&mut self) {
+        self.forget_written();
+        self.count.subtract(self.topics.len());
+    }
+}
+
+impl Count {
+    /// Counts another topic, if there is room for it.
+    fn add(&self) -> bool {
+        let has_room = self.0.get() < MOST_TOPICS;
+        self.0.set(self.0.get() + usize::from(has_room));
+        has_room
+    }
+
+    fn subtract(&self, topics: usize) {
+        self.0.set(self.0.get() - topics);
+    }
+}
+
+fn keys_of(partition: u16) -> RangeInclusive<Key> {
+    (partition, Digest::MIN)..=(partition, Digest::MAX)
+}
+
+/// If these are kept messages, calls `each` for neighbours on one topic, with the first and the
+/// last of them.
+pub(crate) fn for_each_key(held: &Held, mut each: impl FnMut(Key, &[u8], &[u8])) {
+    if let Some(partition) = held.kept() {
+        let bytes = held.segment().bytes;
+        for_each_topic(&bytes, |name, first, last| {
+            let key = (partition, Digest::of(name));
+            each(key, &bytes[first.range()], &bytes[last.range()]);
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn beyond_the_limit_whole_partitions_are_remembered() {
+        let count = Count::default();
+        count.0.set(MOST_TOPICS - 1);
+        let mut missed = Missed::new(&count);
+        for partition in [3, 5] {
+            missed.add((partition, Digest::MIN), None, b"message", 0);
+        }
+        assert_eq!([3, 5].map(|it| missed.lacks_whole(it)), [false, true]);
+        assert_eq!(missed.next_partitions(0, 100), [3, 5].into_iter().collect());
+        drop(missed);
+        assert_eq!(count.0.get(), MOST_TOPICS - 1);
+    }
+}

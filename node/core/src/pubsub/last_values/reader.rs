@@ -1,0 +1,208 @@
+//! Reads the kept messages of topics with a prefix from the owners of all partitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::mesh::{Instance, Time};
+use crate::wire::PartitionSet;
+use crate::wire::values::{Fetch, Page};
+
+/// Partitions without an owner are asked for again after this time.
+pub const READ_TICK: Time = Time::from_millis(250);
+
+/// If no page has arrived for this time, all nodes are asked again.
+const RETRY_AFTER: Time = Time::from_secs(2);
+
+/// The partitions that are still to be read, and the nodes to read them from.
+#[derive(Debug)]
+pub(crate) struct Reader {
+    pub(crate) prefix: Vec<u8>,
+    /// Partitions that are not read yet.
+    pub(crate) pending: PartitionSet,
+    /// The unanswered requests to each node.
+    asked: BTreeMap<Instance, Vec<u64>>,
+    /// When the last request was sent, or a page arrived.
+    active_at: Option<Time>,
+    /// When all nodes are asked again. This doubles each time: if many subscribers read at the same
+    /// time, pages can take long, and more requests would only add to that.
+    patience: Time,
+    /// Since when pages of former owners have been ignored, by partition.
+    ignored: BTreeMap<u16, Time>,
+    /// Nodes that have more, or may have, once there is room.
+    more: BTreeSet<Instance>,
+}
+
+impl Reader {
+    pub(crate) fn new(prefix: Vec<u8>, pending: PartitionSet) -> Self {
+        Self {
+            prefix,
+            pending,
+            asked: BTreeMap::new(),
+            active_at: None,
+            patience: RETRY_AFTER,
+            ignored: BTreeMap::new(),
+            more: BTreeSet::new(),
+        }
+    }
+
+    /// Requests for the next pages, to some of these nodes. `last_id` is the id of the last
+    /// request.
+    pub(crate) fn ask(
+        &mut self,
+        nodes: impl Iterator<Item = Instance>,
+        last_id: &mut u64,
+        now: Time,
+    ) -> Vec<(Instance, Fetch)> {
+        let since = |at| now.saturating_sub(at);
+        let is_late = |after| self.active_at.is_none_or(|at| since(at) >= after);
+        let has_no_owner = self.more.is_empty() && self.asked.is_empty();
+        let is_lost = !self.asked.is_empty() && is_late(self.patience);
+        let mut to = std::mem::take(&mut self.more);
+        if has_no_owner && is_late(READ_TICK) || is_lost {
+            // Partitions can have moved since they were asked for.
+            to = nodes.collect();
+        }
+        if is_lost {
+            self.patience *= 2;
+        }
+        let ask = |node| {
+            *last_id += 1;
+            self.asked.entry(node).or_default().push(*last_id);
+            self.active_at = Some(now);
+            let fetch = Fetch {
+                id: *last_id,
+                prefix: self.prefix.clone(),
+                partitions: self.pending.clone(),
+            };
+            (node, fetch)
+        };
+        to.into_iter().map(ask).collect()
+    }
+
+    /// Partitions have new owners, and these nodes are alive. The others will not answer.
+    pub(crate) fn handle_ring(&mut self, live: &BTreeSet<Instance>) {
+        self.asked.retain(|node, _| live.contains(node));
+        let others = live.iter().filter(|it| !self.asked.contains_key(it));
+        self.more = others.copied().collect();
+    }
+
+    /// Whether a page answers a request to a node.
+    pub(crate) fn has_asked_for(&self, from: Instance, page: &Page) -> bool {
+        let asked = self.asked.get(&from);
+        asked.is_some_and(|ids| ids.contains(&page.id))
+    }
+
+    /// Whether a request has not been answered yet.
+    pub(crate) fn is_waiting_for(&self, id: u64) -> bool {
+        self.asked.values().flatten().any(|it| *it == id)
+    }
+
+    /// Whether a node has not answered yet.
+    pub(crate) fn is_waiting(&self) -> bool {
+        !self.asked.is_empty()
+    }
+
+    /// A page has arrived. Returns the partitions that are read with it. If the sender has missed
+    /// messages of the `stale` ones, it is no longer their owner, and the new one will be asked.
+    pub(crate) fn take(
+        &mut self,
+        from: Instance,
+        page: &Page,
+        stale: &PartitionSet,
+        now: Time,
+    ) -> PartitionSet {
+        // While a partition moves, two nodes can send it.
+        let mut read = page.partitions.and(&self.pending);
+        for partition in read.and(stale).iter() {
+            // If this does not end, the messages were lost with another owner.
+            let since = *self.ignored.entry(partition).or_insert(now);
+            if now.saturating_sub(since) < RETRY_AFTER {
+                read.remove(partition);
+            }
+        }
+        if let Some(ids) = self.asked.get_mut(&from) {
+            ids.retain(|id| *id > page.id);
+            if ids.is_empty() {
+                self.asked.remove(&from);
+            }
+        }
+        self.active_at = Some(now);
+        self.pending.subtract(&read);
+        // Without progress, it would send the same page again.
+        if page.more && !read.is_empty() {
+            self.more.insert(from);
+        }
+        read
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::wire::Batch;
+
+    const OWNER: Instance = Instance(1);
+
+    /// Asks the only other node, and returns the id of the request, if there is one.
+    fn ask(reader: &mut Reader, last_id: &mut u64, seconds: u64) -> Option<u64> {
+        let asked = reader.ask([OWNER].into_iter(), last_id, Time::from_secs(seconds));
+        asked.first().map(|(_, fetch)| fetch.id)
+    }
+
+    #[test]
+    fn a_slow_page_is_not_asked_for_more_and_more() {
+        let (mut reader, mut last_id) = (Reader::new(Vec::new(), PartitionSet::all()), 0);
+        let first = ask(&mut reader, &mut last_id, 0);
+        let again: Vec<u64> = (1..60)
+            .filter(|seconds| ask(&mut reader, &mut last_id, *seconds).is_some())
+            .collect();
+        assert_eq!(again, [2, 6, 14, 30]);
+        let page = Page {
+            id: first.expect("it asks at once"),
+            partitions: PartitionSet::all(),
+            more: false,
+            batch: Batch::received(OWNER, Vec::new(), Bytes::new()),
+            heard: Vec::new(),
+        };
+        assert!(reader.has_asked_for(OWNER, &page));
+        let none = PartitionSet::default();
+        reader.take(OWNER, &page, &none, Time::from_secs(60));
+        assert!(reader.pending.is_empty());
+    }
+
+    #[test]
+    fn a_page_without_progress_is_not_asked_for_again_at_once() {
+        let (mut reader, mut last_id) = (Reader::new(Vec::new(), PartitionSet::all()), 0);
+        let partitions: PartitionSet = [1].into_iter().collect();
+        let page = Page {
+            id: ask(&mut reader, &mut last_id, 0).expect("it asks at once"),
+            partitions: partitions.clone(),
+            more: true,
+            batch: Batch::received(OWNER, Vec::new(), Bytes::new()),
+            heard: Vec::new(),
+        };
+        reader.take(OWNER, &page, &partitions, Time::ZERO);
+        assert_eq!(ask(&mut reader, &mut last_id, 0), None);
+        assert!(ask(&mut reader, &mut last_id, 1).is_some());
+    }
+
+    #[test]
+    fn a_page_of_a_former_owner_is_ignored_for_a_while_in_each_partition() {
+        let mut reader = Reader::new(Vec::new(), PartitionSet::all());
+        let mut take = |partition: u16, seconds: u64| {
+            let partitions: PartitionSet = [partition].into_iter().collect();
+            let page = Page {
+                id: 1,
+                partitions: partitions.clone(),
+                more: false,
+                batch: Batch::received(OWNER, Vec::new(), Bytes::new()),
+                heard: Vec::new(),
+            };
+            let read = reader.take(OWNER, &page, &partitions, Time::from_secs(seconds));
+            !read.is_empty()
+        };
+        assert_eq!([take(1, 0), take(1, 1), take(1, 2)], [false, false, true]);
+        assert_eq!([take(2, 3), take(2, 5)], [false, true]);
+    }
+}

@@ -1,0 +1,324 @@
+//! Keeps subscribers at the current values of topics with `keep`.
+//!
+//! A subscriber misses a value if its queue drops the message ([`missed`](super::missed)), or if
+//! this node never receives it. The second can happen when a partition gets another owner, when
+//! its owner merges two copies, when a session begins, and while this node is paused or lacks a
+//! rule. In all these cases the node reads the partitions again, once for all its subscribers, and
+//! sends each of them what it lacks (`compare`).
+//!
+//! Published messages keep flowing meanwhile. An owner's pages travel in the same session, so they
+//! are never older than the messages before them.
+
+mod compare;
+mod first_read;
+mod trust;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use zmesh_partition::Partition;
+
+pub(crate) use self::compare::{PageTopics, Topic, handle_page};
+pub(crate) use self::first_read::{note_first_read, note_unread};
+use self::trust::Trust;
+use super::latest::Latest;
+use crate::mesh::{ClientId, Instance, Ring, Time};
+use crate::names::stem;
+use crate::output::{Inner, Output};
+use crate::pubsub::context::{Context, TICK};
+use crate::pubsub::system::RESERVED;
+use crate::wire::PartitionSet;
+use crate::wire::values::{FIRST_REFRESH, Fetch};
+
+/// About this many bytes of missed values wait for a subscriber at a time.
+const ROOM_BYTES: usize = 256 << 10;
+
+/// A request without an answer is repeated after this time, which doubles up to [`MOST_PATIENCE`].
+/// Requests are rarely lost, but a large page can take long.
+const PATIENCE: Time = Time::from_secs(5);
+const MOST_PATIENCE: Time = Time::from_secs(80);
+
+/// Partitions whose page was not trusted are read again after this time.
+const RETRY_AFTER: Time = Time::from_secs(1);
+
+/// What this node's subscribers have, and the partitions that it reads again for them.
+#[derive(Debug, Default)]
+pub(crate) struct Refresh {
+    pub(crate) latest: Latest,
+    /// A prefix of all subscriptions that can match topics with `keep`, if there are any.
+    prefix: Option<Vec<u8>>,
+    /// Partitions of which this node may have missed a value.
+    unsure: PartitionSet,
+    /// Such partitions that are not requested before `retry_at`.
+    deferred: PartitionSet,
+    retry_at: Time,
+    /// The subscribers that wait for missed values.
+    waiting: BTreeMap<ClientId, Waiting>,
+    /// Named clients that have read their values at another node, with the partitions whose values
+    /// this node does not know yet.
+    read_elsewhere: BTreeMap<ClientId, PartitionSet>,
+    /// The open request to each owner.
+    requests: BTreeMap<Instance, Request>,
+    sent: u64,
+    trust: Trust,
+    /// Partitions of this node whose values have changed by a merge since the last tick.
+    merged: PartitionSet,
+}
+
+/// The partitions that a subscriber waits for.
+#[derive(Debug, Default)]
+struct Waiting {
+    partitions: PartitionSet,
+    /// Some of them did not fit into its queue. They go before others.
+    was_full: bool,
+}
+
+#[derive(Debug)]
+struct Request {
+    id: u64,
+    partitions: PartitionSet,
+    /// Those that were taken out of [`Refresh::unsure`].
+    unsure: PartitionSet,
+    sent_at: Time,
+    patience: Time,
+}
+
+impl Refresh {
+    /// A client has subscribed to a prefix that can match topics with `keep`.
+    pub(crate) fn include(&mut self, prefix: &[u8]) {
+        // The owner must not leave out some messages of a topic.
+        let prefix = stem(prefix);
+        let common = self.prefix.get_or_insert_with(|| prefix.to_vec());
+        let same = common.iter().zip(prefix).take_while(|(a, b)| a == b);
+        common.truncate(same.count());
+    }
+
+    /// This node may have missed values of these partitions.
+    pub(crate) fn doubt(&mut self, partitions: impl Iterator<Item = u16>) {
+        if self.prefix.is_some() {
+            self.unsure.extend(partitions);
+        }
+    }
+
+    /// This node may have missed any value.
+    pub(crate) fn doubt_all(&mut self) {
+        self.doubt(PartitionSet::all().iter());
+    }
+
+    /// A named client has read the values of a subscription at another node.
+    pub(crate) fn note_read_elsewhere(&mut self, client: ClientId) {
+        self.read_elsewhere.insert(client, PartitionSet::all());
+        self.doubt_all();
+    }
+
+    /// The values of a partition of this node have changed by a merge.
+    pub(crate) fn note_merged(&mut self, partition: u16) {
+        self.merged.insert(partition);
+    }
+
+    /// Whether subscribers wait for an owner that lacks a message.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.trust.is_waiting()
+    }
+
+    /// A client has disconnected.
+    pub(crate) fn forget(&mut self, client: ClientId) {
+        self.waiting.remove(&client);
+        self.read_elsewhere.remove(&client);
+    }
+
+    /// Partitions have new owners. Their last messages may be lost with the former ones.
+    pub(crate) fn handle_ring(&mut self, before: &Ring, ring: &Ring) {
+        let moved = Partition::all().filter(|it| before.owner(*it) != ring.owner(*it));
+        self.doubt(moved.map(Partition::get));
+        for request in std::mem::take(&mut self.requests).into_values() {
+            self.doubt(request.unsure.iter());
+        }
+    }
+
+    /// A session to or from a node begins. Its earlier messages may be lost, and it may not have
+    /// known this node's subscriptions.
+    pub(crate) fn handle_session(&mut self, node: Instance, ring: &Ring) {
+        self.requests.remove(&node);
+        let owned = Partition::all().filter(|it| ring.owner(*it) == Some(node));
+        self.doubt(owned.map(Partition::get));
+    }
+}
+
+/// Changes the topic rules. Subscriptions that they give kept messages get the current values.
+pub(crate) fn change_rules(context: &mut Context, change: impl FnOnce(&mut Context)) {
+    let are_kept = |context: &Context| -> Vec<bool> {
+        let all = subscriptions(context);
+        all.map(|it| context.orders.may_keep(it)).collect()
+    };
+    let before = are_kept(context);
+    change(context);
+    let after = are_kept(context);
+    if before != after {
+        narrow(context);
+        context.refresh.doubt_all();
+    }
+}
+
+/// Finds the prefix of the current subscriptions. Without any, the values are forgotten.
+pub(crate) fn narrow(context: &mut Context) {
+    let mut refresh = std::mem::take(&mut context.refresh);
+    let had_subscribers = refresh.prefix.take().is_some();
+    if context.orders.may_keep(b"") {
+        let kept = subscriptions(context).filter(|it| context.orders.may_keep(it));
+        kept.for_each(|it| refresh.include(it));
+    }
+    if had_subscribers && refresh.prefix.is_none() {
+        refresh.latest.clear();
+    }
+    context.refresh = refresh;
+}
+
+/// The prefixes of all clients, except those of system topics and groups.
+fn subscriptions(context: &Context) -> impl Iterator<Item = &[u8]> {
+    let clients = context.clients.clients.values();
+    let prefixes = clients.flat_map(|it| &it.subscriptions).map(Vec::as_slice);
+    prefixes.filter(|it| !it.starts_with(RESERVED))
+}
+
+/// Announces merges, and requests what this node or its subscribers may have missed.
+pub(crate) fn handle_tick(context: &mut Context) {
+    announce_merged(context);
+    let Context {
+        refresh,
+        mesh,
+        peers,
+        now,
+        ..
+    } = context;
+    refresh.trust.handle_tick(mesh, peers, *now);
+    if refresh.retry_at <= *now {
+        let deferred = std::mem::take(&mut refresh.deferred);
+        refresh.doubt(deferred.iter());
+        refresh.retry_at = *now + RETRY_AFTER;
+    }
+    let clients = context.clients.clients.iter_mut();
+    let behind = clients.filter_map(|(id, client)| {
+        if !context.catching_up.contains(*id) {
+            client.queue.missed.forget_written();
+        }
+        client.report_missed();
+        (!client.queue.missed.is_empty()).then_some(*id)
+    });
+    let behind: BTreeSet<ClientId> = behind.collect();
+    context.refresh.waiting.retain(|id, _| behind.contains(id));
+    for client in behind {
+        choose(context, client);
+    }
+    ask(context);
+}
+
+/// A subscriber that has missed values has read its whole queue.
+pub(crate) fn handle_emptied(context: &mut Context, client: ClientId) {
+    if choose(context, client) {
+        ask(context);
+    }
+}
+
+/// Notifies all nodes, including this one, of the partitions that were merged.
+fn announce_merged(context: &mut Context) {
+    let merged = std::mem::take(&mut context.refresh.merged);
+    context.refresh.doubt(merged.iter());
+    for peer in context.peers.iter_mut().filter(|it| !it.ended) {
+        peer.due.merged.extend(merged.iter());
+        if !peer.due.merged.is_empty() && context.mesh.merges(peer.instance) {
+            context.outputs.push_back(Output::Link(peer.instance));
+        }
+    }
+}
+
+/// Chooses the partitions that a subscriber gets next. Returns whether it waits for any.
+///
+/// It must be reading, and have read the last ones. So a subscriber that has stopped costs nothing,
+/// and one that stays slow gets its values at its own pace.
+fn choose(context: &mut Context, id: ClientId) -> bool {
+    let must_wait = context.clients.stands_by(id) || !context.mesh.all_merge();
+    let Some(client) = context.clients.get_mut(id) else {
+        return false;
+    };
+    let is_reading = context.now.saturating_sub(client.read_at) <= TICK;
+    let queue = &mut client.queue;
+    if must_wait || queue.refill_bytes() > 0 || !is_reading && !queue.is_empty() {
+        return false;
+    }
+    let waiting = context.refresh.waiting.entry(id).or_default();
+    if !std::mem::take(&mut waiting.was_full) {
+        let start = queue.start();
+        let next = queue.missed.next_partitions(start, ROOM_BYTES);
+        waiting.partitions.extend(next.iter());
+    }
+    !waiting.partitions.is_empty()
+}
+
+/// Sends a request to each owner that has something to be read, and no open request.
+fn ask(context: &mut Context) {
+    let refresh = &mut context.refresh;
+    let mut wanted = match refresh.trust.is_calm() {
+        true => refresh.unsure.clone(),
+        false => PartitionSet::default(),
+    };
+    let waiting = refresh.waiting.values().filter(|it| !it.was_full);
+    waiting.for_each(|it| wanted.extend(it.partitions.iter()));
+    let open = refresh.requests.values();
+    open.for_each(|it| wanted.extend(it.partitions.iter()));
+    // Older owners send no deletions, and their values can go back.
+    if wanted.is_empty() || !context.has_joined || !context.mesh.all_merge() {
+        return;
+    }
+    let mut owners: BTreeMap<Instance, PartitionSet> = BTreeMap::new();
+    for partition in wanted.iter() {
+        if let Some(owner) = Partition::new(partition).and_then(|it| context.ring.owner(it)) {
+            owners.entry(owner).or_default().insert(partition);
+        }
+    }
+    for (owner, partitions) in owners {
+        if knows_subscriptions(context, owner) {
+            request(context, owner, partitions);
+        }
+    }
+}
+
+/// Whether a request reaches a node after this one's subscriptions. Only then do published
+/// messages follow its page without a gap.
+fn knows_subscriptions(context: &Context, node: Instance) -> bool {
+    let peer = context.peers.find(node);
+    let peer = peer.and_then(|slot| context.peers.get(slot));
+    node == context.me || peer.is_some_and(|it| !it.ended && !it.due.has_subscriptions())
+}
+
+fn request(context: &mut Context, owner: Instance, partitions: PartitionSet) {
+    let (refresh, now) = (&mut context.refresh, context.now);
+    let Some(prefix) = refresh.prefix.clone() else {
+        return;
+    };
+    let mut unsure = refresh.unsure.and(&partitions);
+    let patience = match refresh.requests.get(&owner) {
+        Some(open) if now < open.sent_at + open.patience => return,
+        Some(late) => {
+            unsure.extend(late.unsure.iter());
+            (2 * late.patience).min(MOST_PATIENCE)
+        }
+        None => PATIENCE,
+    };
+    refresh.unsure.subtract(&partitions);
+    refresh.sent += 1;
+    let fetch = Fetch {
+        id: FIRST_REFRESH + refresh.sent,
+        prefix,
+        partitions: partitions.clone(),
+    };
+    let request = Request {
+        id: fetch.id,
+        partitions,
+        unsure,
+        sent_at: now,
+        patience,
+    };
+    refresh.requests.insert(owner, request);
+    let fetch = Output::Inner(Inner::Fetch(owner, fetch));
+    context.outputs.push_back(fetch);
+}

@@ -1,0 +1,335 @@
+//! Compares an owner's values with those of the subscribers, and sends each what it lacks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::{FrameError, FrameLimits, Span};
+
+use super::{ROOM_BYTES, ask, choose};
+use crate::memory::extract;
+use crate::mesh::{ClientId, Instance};
+use crate::names::{deletes, name_of};
+use crate::output::Output;
+use crate::pubsub::context::Context;
+use crate::pubsub::last_values::catching_up;
+use crate::pubsub::last_values::digest::Digest;
+use crate::pubsub::last_values::latest::{Name, Value};
+use crate::pubsub::last_values::missed::{Key, Start};
+use crate::pubsub::publish::owner::for_each_message;
+use crate::pubsub::subscribers::held::Held;
+use crate::pubsub::subscribers::queue::Segment;
+use crate::pubsub::subscribers::received::{Heard, Received};
+use crate::wire::values::{KEPT, Page};
+use crate::wire::{BadMessage, PartitionSet};
+
+/// The kept messages of one partition in a page.
+#[derive(Debug, Default)]
+pub(crate) struct PageTopics {
+    partition: u16,
+    chunk: Bytes,
+    spans: Vec<Span>,
+}
+
+/// The kept messages of one topic, oldest first. The first can be a deletion.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Topic<'a> {
+    pub(crate) partition: u16,
+    name: &'a [u8],
+    pub(crate) chunk: &'a Bytes,
+    pub(crate) spans: &'a [Span],
+}
+
+/// What is decided once for a whole page.
+#[derive(Debug, Default)]
+struct Pass {
+    /// Whether a subscriber had room when the page arrived.
+    has_room: BTreeMap<ClientId, bool>,
+    /// Subscribers that have got all they lacked of some partition.
+    served: BTreeSet<ClientId>,
+}
+
+impl PageTopics {
+    pub(crate) fn new(
+        partition: u16,
+        chunk: &Bytes,
+        range: Range<usize>,
+        limits: FrameLimits,
+    ) -> Result<Self, FrameError> {
+        let mut spans = Vec::new();
+        for_each_message(chunk, range, limits, |span| spans.push(span))?;
+        let chunk = chunk.clone();
+        Ok(Self {
+            partition,
+            chunk,
+            spans,
+        })
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Topic<'_>> {
+        let name = |span: &Span| name_of(span, &self.chunk);
+        let topics = self.spans.chunk_by(move |a, b| name(a) == name(b));
+        topics.map(move |spans| Topic {
+            partition: self.partition,
+            name: name(&spans[0]),
+            chunk: &self.chunk,
+            spans,
+        })
+    }
+}
+
+impl Topic<'_> {
+    pub(crate) fn key(&self) -> Key {
+        (self.partition, Digest::of(self.name))
+    }
+
+    pub(super) fn name(&self) -> Name<'_> {
+        (self.partition, self.name)
+    }
+
+    /// The position of the last message with this digest.
+    pub(crate) fn find(&self, digest: Digest) -> Option<usize> {
+        (0..self.spans.len()).rfind(|at| Digest::of(self.message(*at)) == digest)
+    }
+
+    pub(super) fn message(&self, at: usize) -> &[u8] {
+        &self.chunk[self.spans[at].range()]
+    }
+
+    pub(super) fn last(&self) -> usize {
+        self.spans.len() - 1
+    }
+
+    /// The current value, unless it is deleted.
+    pub(super) fn value(&self) -> Option<Digest> {
+        let is_deleted = deletes(&self.spans[self.last()], self.chunk);
+        (!is_deleted).then(|| Digest::of(self.message(self.last())))
+    }
+
+    /// Whether all subscribers were given the current value.
+    pub(super) fn is_known(&self, known: Option<&Value>) -> bool {
+        let is_at_all = known.is_none_or(|it| it.only_at.is_none());
+        is_at_all && known.map(|it| it.digest) == self.value()
+    }
+
+    /// The position of the first message that fills a gap. It is past the last one if none does.
+    fn first_of(&self, start: Start) -> usize {
+        match start {
+            // If it is no longer kept, all kept messages are newer.
+            Start::At(first) => self.find(first).unwrap_or(0),
+            // After a merge, earlier messages may be some that the subscriber has received.
+            Start::After(value @ Some(_)) => self.last() + usize::from(value == self.value()),
+            Start::After(None) => usize::from(deletes(&self.spans[0], self.chunk)),
+        }
+    }
+
+    /// Whether a client subscribes to one of its messages, and will not read it with a new
+    /// subscription.
+    fn is_for(&self, context: &mut Context, at: usize, client: ClientId) -> bool {
+        let (span, ids) = (&self.spans[at], self.subscribers(context, at));
+        ids.binary_search(&client.0).is_ok()
+            && (deletes(span, self.chunk)
+                || catching_up::has_read(context, client, self.partition, span.topic(self.chunk)))
+    }
+
+    /// The subscribers of one of its messages.
+    fn subscribers<'a>(&self, context: &'a mut Context, at: usize) -> &'a [u32] {
+        let topic = self.spans[at].topic(self.chunk);
+        let set = context.clients.index.find(topic);
+        context.clients.wanted_by(set).0
+    }
+}
+
+/// An owner has answered a request of [`ask`].
+pub(crate) fn handle_page(
+    context: &mut Context,
+    received: &mut Received,
+    from: Instance,
+    page: &Page,
+) -> Result<(), BadMessage> {
+    let mut partitions = BTreeMap::new();
+    page.batch.for_each_record(|header, chunk, range| {
+        let partition = header.partition & !KEPT;
+        let topics = PageTopics::new(partition, chunk, range, context.limits.frames)?;
+        partitions.insert(partition, topics);
+        Ok(())
+    })?;
+    let requests = &mut context.refresh.requests;
+    let is_answer = requests.get(&from).is_some_and(|it| it.id == page.id);
+    let Some(request) = is_answer.then(|| requests.remove(&from)).flatten() else {
+        return Ok(());
+    };
+    let read = page.partitions.and(&request.partitions);
+    let unread = request.unsure.iter().filter(|it| !read.contains(*it));
+    context.refresh.doubt(unread);
+    context.clients.index.trim();
+    let (heard, now) = (Heard::of(page), context.now);
+    let (mut pass, mut trusted) = (Pass::default(), PartitionSet::default());
+    for partition in read.iter() {
+        let is_behind = received.is_ahead_of(&heard, partition);
+        let is_trusted = context.refresh.trust.trusts(partition, is_behind, now);
+        let topics = partitions.remove(&partition).unwrap_or_default();
+        let is_settled = pass.take_partition(context, partition, &topics, is_trusted);
+        let refresh = &mut context.refresh;
+        refresh.trust.note(partition, is_behind && !is_settled, now);
+        if is_trusted {
+            trusted.insert(partition);
+            received.include(&heard, partition);
+        } else if !is_settled || !refresh.trust.is_calm() {
+            refresh.deferred.insert(partition);
+        }
+    }
+    context.refresh.read_elsewhere.retain(|_, unknown| {
+        unknown.subtract(&trusted);
+        !unknown.is_empty()
+    });
+    for client in pass.served {
+        choose(context, client);
+    }
+    // Without progress, the owner would send the same page again.
+    if !read.is_empty() {
+        ask(context);
+    }
+    Ok(())
+}
+
+impl Pass {
+    /// Compares the topics of a partition. Returns `false` if the page must be trusted for that.
+    fn take_partition(
+        &mut self,
+        context: &mut Context,
+        partition: u16,
+        topics: &PageTopics,
+        is_trusted: bool,
+    ) -> bool {
+        let waiting = self.take_waiting(context, partition);
+        let mut is_settled = true;
+        for topic in topics.iter() {
+            let mut clients = waiting.clone();
+            if !topic.is_known(context.refresh.latest.get(topic.name)) {
+                if !is_trusted {
+                    is_settled &= topic.subscribers(context, topic.last()).is_empty();
+                    continue;
+                }
+                let lacking = pass_on(context, &topic, None).into_iter();
+                let others = lacking.filter(|it| waiting.binary_search(it).is_err());
+                clients.extend(others.filter(|it| self.has_room(context, *it)));
+            }
+            let whole = |it: ClientId| is_trusted && waiting.binary_search(&it).is_ok();
+            refill(context, &topic, &clients, whole);
+        }
+        for id in waiting {
+            let Some(queue) = context.clients.get_mut(id).map(|it| &mut it.queue) else {
+                continue;
+            };
+            let start = queue.start();
+            if is_trusted {
+                queue.missed.settle(partition, start);
+                self.served.insert(id);
+            }
+            is_settled &= !queue.missed.lacks(partition, start);
+        }
+        is_settled
+    }
+
+    /// The subscribers that wait for a partition and have room for it, in ascending order.
+    fn take_waiting(&mut self, context: &mut Context, partition: u16) -> Vec<ClientId> {
+        let all = context.refresh.waiting.iter();
+        let waiting = all.filter(|(_, it)| it.partitions.contains(partition));
+        let mut waiting: Vec<ClientId> = waiting.map(|(id, _)| *id).collect();
+        waiting.retain(|id| {
+            let has_room = self.has_room(context, *id);
+            let waiting = context.refresh.waiting.entry(*id).or_default();
+            match has_room {
+                true => _ = waiting.partitions.remove(partition),
+                false => waiting.was_full = true,
+            }
+            has_room
+        });
+        waiting
+    }
+
+    fn has_room(&mut self, context: &Context, id: ClientId) -> bool {
+        *self.has_room.entry(id).or_insert_with(|| {
+            let client = context.clients.clients.get(&id);
+            let has_room = client.is_some_and(|it| it.queue.refill_bytes() < ROOM_BYTES);
+            has_room && !context.clients.stands_by(id)
+        })
+    }
+}
+
+/// The owner's value of a topic is new to this node. Notes it as missed at the subscribers, and
+/// returns them. The `reader` gets it anyway.
+pub(super) fn pass_on(
+    context: &mut Context,
+    topic: &Topic<'_>,
+    reader: Option<ClientId>,
+) -> Vec<ClientId> {
+    let known = context.refresh.latest.get(topic.name).cloned();
+    let ids = topic.subscribers(context, topic.last()).to_vec();
+    if ids.is_empty() {
+        return Vec::new();
+    }
+    let (key, value) = (topic.key(), topic.value());
+    context.refresh.latest.set(topic.name(), value);
+    let subject = topic.spans[topic.last()].topic(topic.chunk);
+    let lacks = |id: &ClientId| {
+        let has = known.as_ref().filter(|it| it.is_at(id.0));
+        let has = has.map(|it| it.digest);
+        let elsewhere = context.refresh.read_elsewhere.get(id);
+        let has_value = has == value
+            || has.is_none() && elsewhere.is_some_and(|it| it.contains(topic.partition));
+        if has_value || !catching_up::has_read(context, *id, topic.partition, subject) {
+            return false;
+        }
+        let queue = context.clients.get_mut(*id).map(|it| &mut it.queue);
+        queue.is_some_and(|queue| {
+            let end = queue.end();
+            queue.missed.add(key, has, topic.message(topic.last()), end);
+            true
+        })
+    };
+    let ids = ids.into_iter().map(ClientId);
+    ids.filter(|id| reader != Some(*id)).filter(lacks).collect()
+}
+
+/// Queues the messages of a topic that these subscribers have missed. `takes_whole` says whether
+/// one gets the last message if it may have missed anything in the partition.
+fn refill(
+    context: &mut Context,
+    topic: &Topic<'_>,
+    clients: &[ClientId],
+    takes_whole: impl Fn(ClientId) -> bool,
+) {
+    if clients.is_empty() {
+        return;
+    }
+    let key = topic.key();
+    let mut shared: BTreeMap<usize, Held> = BTreeMap::new();
+    for id in clients.iter().copied() {
+        let Some(queue) = context.clients.get_mut(id).map(|it| &mut it.queue) else {
+            continue;
+        };
+        let start = queue.start();
+        let first = match queue.missed.take(key, start) {
+            Some(start) => topic.first_of(start),
+            None if queue.missed.lacks_whole(topic.partition) && takes_whole(id) => topic.last(),
+            None => continue,
+        };
+        for at in first..topic.spans.len() {
+            if !topic.is_for(context, at, id) {
+                continue;
+            }
+            let held = shared.entry(at).or_insert_with(|| {
+                let bytes = extract(topic.chunk, topic.spans[at].range());
+                let segment = Segment { bytes, messages: 1 };
+                Held::new(segment, &context.clients.memory, false).of(Some(topic.partition))
+            });
+            let (stats, now) = (&mut context.stats, context.now);
+            let client = context.clients.get_mut(id);
+            if client.is_some_and(|it| it.refill(held, stats, now)) {
+                context.outputs.push_back(Output::Client(id));
+            }
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Decides whether a page may change the values of subscribers. An old one would take them back.
+
+use std::collections::BTreeMap;
+
+use crate::mesh::{Mesh, Time};
+use crate::pubsub::peers::Peers;
+
+/// After a cut, published messages may still be on their way from a former owner. They must arrive
+/// before a page that includes them. A cut that lasts longer than this has ended the session.
+const MOST_UNSETTLED: Time = Time::from_secs(30);
+
+/// If an owner lacks a message that this node has received, a merge will bring it. After this time
+/// without a cut, it counts as lost.
+const LOST_AFTER: Time = Time::from_secs(10);
+
+/// During a cut, it counts as lost after this time, because the other side may never return.
+const LOST_DURING_CUT: Time = Time::from_secs(600);
+
+/// What is known about cuts, and about owners that are behind.
+#[derive(Debug, Default)]
+pub(super) struct Trust {
+    /// Since when a member has been cut off, or has only just returned.
+    unsettled_since: Option<Time>,
+    is_unsettled: bool,
+    /// When any node was last cut off.
+    cut_at: Time,
+    /// Since when the owner of a partition has lacked a message.
+    behind: BTreeMap<u16, Time>,
+}
+
+impl Trust {
+    pub(super) fn handle_tick(&mut self, mesh: &Mesh, peers: &Peers, now: Time) {
+        let mut members = peers.members();
+        let is_in_doubt = members.any(|it| mesh.is_in_doubt(it.instance, now));
+        self.unsettled_since = is_in_doubt.then(|| self.unsettled_since.unwrap_or(now));
+        let since = self.unsettled_since;
+        self.is_unsettled = since.is_some_and(|it| now < it + MOST_UNSETTLED);
+        if mesh.is_split() {
+            self.cut_at = now;
+        }
+    }
+
+    /// Whether no published messages are delayed by a cut.
+    pub(super) fn is_calm(&self) -> bool {
+        !self.is_unsettled
+    }
+
+    /// Whether subscribers wait for an owner that is behind.
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.behind.is_empty()
+    }
+
+    /// Whether to trust the page of a partition. `is_behind` says that its owner lacks a message
+    /// that this node has received.
+    pub(super) fn trusts(&self, partition: u16, is_behind: bool, now: Time) -> bool {
+        let is_lost = self.behind.get(&partition).is_some_and(|since| {
+            now >= self.cut_at.max(*since) + LOST_AFTER || now >= *since + LOST_DURING_CUT
+        });
+        self.is_calm() && (!is_behind || is_lost)
+    }
+
+    /// Notes whether subscribers wait for the owner of a partition to catch up.
+    pub(super) fn note(&mut self, partition: u16, is_awaited: bool, now: Time) {
+        if is_awaited {
+            self.behind.entry(partition).or_insert(now);
+        } else {
+            self.behind.remove(&partition);
+        }
+    }
+}

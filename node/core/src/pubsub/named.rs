@@ -1,0 +1,305 @@
+//! Clients that are connected to several nodes, and have a name. One node delivers their messages.
+//! The others stand by: they keep each message until that node reports it as received, and one of
+//! them takes over when the node fails.
+//!
+//! A node announces its named clients like subscriptions ([`announced`]), so each node knows where
+//! else a client is connected. The nodes of a client agree by claims: the highest one counts.
+
+pub(super) mod client;
+pub(super) mod positions;
+pub(super) mod progress;
+pub(super) mod queues;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::client::{End, NamedClient};
+use super::context::Context;
+use super::interest::subscriptions::Subscriptions;
+use super::last_values::catching_up;
+use crate::mesh::{ClientId, Instance, Time};
+use crate::output::Output;
+use crate::wire::pubsub::{Claim, ClientState, Message};
+
+/// After this silence, a node may have been replaced, or may have missed that another one was. So
+/// a node that delivers asks the others before it continues.
+pub(super) const RECHECK_AFTER: Time = Time::from_secs(1);
+
+/// How many stream positions one message reports at most.
+const MAX_POSITIONS: usize = 4096;
+
+impl Claim {
+    fn next(self, node: Option<Instance>) -> Self {
+        let term = self.term.saturating_add(1);
+        Self { term, node }
+    }
+}
+
+/// The named clients of this node.
+#[derive(Debug, Default)]
+pub(super) struct NamedClients {
+    clients: BTreeMap<Vec<u8>, NamedClient>,
+    /// Nodes that a report is due for, and about which clients.
+    due: BTreeMap<Instance, BTreeSet<Vec<u8>>>,
+    /// Clients for which something has changed that may affect who delivers. With many clients,
+    /// looking at all of them after each change would take too long.
+    changed: BTreeSet<Vec<u8>>,
+    /// Something has changed for all clients.
+    is_changed: bool,
+    /// Clients whose queues may have messages that another node has delivered.
+    released: Vec<ClientId>,
+}
+
+impl NamedClients {
+    /// A client has named itself. An earlier connection with this name is closed: it is left over
+    /// from a broken network, or another program uses the name by mistake.
+    pub(super) fn open(
+        &mut self,
+        context: &mut Context,
+        subscriptions: &mut Subscriptions,
+        client: ClientId,
+        name: Vec<u8>,
+    ) {
+        if context.clients.is_withdrawn() || !context.clients.follow(client, &name) {
+            return;
+        }
+        let mut named = NamedClient::new(client, context.now);
+        if let Some(before) = self.clients.get(&name) {
+            context.outputs.push_back(Output::Replaced(before.client));
+            context.clients.set_active(before.client, false);
+            // The other nodes have messages that this connection was not there for.
+            named.give_up(before.claim(), context.me);
+            named.has_replaced = true;
+        }
+        subscriptions.hold(context, client, &name);
+        self.clients.insert(name.clone(), named);
+        self.changed.insert(name);
+        self.review_changed(context, subscriptions);
+    }
+
+    /// A client has gone.
+    pub(super) fn close(
+        &mut self,
+        context: &mut Context,
+        subscriptions: &mut Subscriptions,
+        client: ClientId,
+    ) {
+        let Some(name) = context
+            .clients
+            .track_mut(client)
+            .and_then(|it| it.name.take())
+        else {
+            return;
+        };
+        subscriptions.release(context, &name);
+        let named = self.clients.get(&name);
+        if named.is_some_and(|it| it.others().next().is_some()) {
+            // The messages in its queue are not lost: another node has them, too.
+            context.clients.hand_over(client);
+        }
+        if named.is_some_and(|it| it.client == client) {
+            self.clients.remove(&name);
+        }
+    }
+
+    /// A client has given up its name.
+    pub(super) fn forget_name(
+        &mut self,
+        context: &mut Context,
+        subscriptions: &mut Subscriptions,
+        client: ClientId,
+        name: &[u8],
+    ) {
+        if context.clients.name_of(client) == Some(name) {
+            subscriptions.release(context, name);
+            context.clients.unfollow(client);
+            let is_ready = |prefix: &[u8]| subscriptions.interest.is_ready(prefix);
+            catching_up::review(context, client, is_ready);
+            if self.clients.get(name).is_some_and(|it| it.client == client) {
+                self.clients.remove(name);
+            }
+            context.outputs.push_back(Output::Client(client));
+        }
+    }
+
+    /// The node is about to stop: other nodes take over its clients once they have received what
+    /// waits for them here.
+    pub(super) fn withdraw(&mut self) {
+        self.clients.values_mut().for_each(NamedClient::leave);
+        self.is_changed = true;
+    }
+
+    /// Something has changed that may affect who delivers, for all clients.
+    pub(super) fn touch(&mut self) {
+        self.is_changed = true;
+    }
+
+    /// A client's subscriptions have changed.
+    pub(super) fn handle_subscribe(&mut self, context: &Context, client: ClientId) {
+        self.changed
+            .extend(context.clients.name_of(client).map(<[u8]>::to_vec));
+    }
+
+    /// Another node has sent changes of its subscriptions, or all of them. They include its named
+    /// clients.
+    pub(super) fn handle_interest(&mut self, message: &Message) {
+        if let Message::Interest { changes, .. } = message {
+            let names = changes.iter().map(|(_, prefix)| prefix);
+            let names = names.filter(|it| self.clients.contains_key(*it));
+            self.changed.extend(names.cloned());
+        } else {
+            self.is_changed = true;
+        }
+    }
+
+    /// Notifies the other nodes that this one is there. If it was paused, it may have been
+    /// replaced.
+    pub(super) fn handle_tick(&mut self, me: Instance, was_paused: bool, now: Time) {
+        for named in self.clients.values_mut() {
+            if was_paused {
+                named.recheck(now);
+            }
+            if named.claim().node == Some(me) {
+                named.report_to_all();
+            }
+        }
+        self.is_changed = true;
+    }
+
+    /// Decides who delivers, if something has changed.
+    pub(super) fn review_changed(
+        &mut self,
+        context: &mut Context,
+        subscriptions: &mut Subscriptions,
+    ) {
+        let mut changed = std::mem::take(&mut self.changed);
+        changed.append(&mut subscriptions.known_clients);
+        if std::mem::take(&mut self.is_changed) {
+            changed = self.clients.keys().cloned().collect();
+            self.due
+                .retain(|node, _| context.peers.find(*node).is_some());
+        }
+        if changed.is_empty() {
+            return;
+        }
+        for name in changed {
+            self.review(context, subscriptions, &name);
+        }
+        let links = self.due.keys().map(|node| Output::Link(*node));
+        context.outputs.extend(links);
+    }
+
+    fn review(&mut self, context: &mut Context, subscriptions: &mut Subscriptions, name: &[u8]) {
+        let Some(named) = self.clients.get_mut(name) else {
+            return;
+        };
+        let client = named.client;
+        let is_known = subscriptions.interest.is_ready(name);
+        named.find_others(context, name);
+        if named.review(context, is_known) {
+            subscriptions.notify_ready(context, client);
+        }
+        let is_ready = |prefix: &[u8]| subscriptions.interest.is_ready(prefix);
+        catching_up::review(context, client, is_ready);
+        for node in named.due() {
+            self.due.entry(node).or_default().insert(name.to_vec());
+        }
+        let Some(how) = named.end(context) else {
+            return;
+        };
+        subscriptions.release(context, name);
+        context
+            .clients
+            .track_mut(client)
+            .and_then(|it| it.name.take());
+        self.clients.remove(name);
+        match how {
+            End::Replaced => context.clients.hand_over(client),
+            End::Alone => context.clients.unfollow(client),
+        }
+        context.outputs.push_back(Output::Client(client));
+        self.released.push(client);
+    }
+
+    /// Clients whose queues may have messages that another node has delivered.
+    pub(super) fn take_released(&mut self) -> Vec<ClientId> {
+        std::mem::take(&mut self.released)
+    }
+
+    /// The host of a client has acked all segments up to this one.
+    pub(super) fn handle_acked(&mut self, context: &mut Context, client: ClientId, number: u64) {
+        let is_news = context.clients.handle_acked(client, number, context.now);
+        let Some((name, named)) = self.find(context, client) else {
+            return;
+        };
+        let others: Vec<Instance> = named.others().collect();
+        if named.is_leaving() {
+            self.changed.insert(name.clone());
+        }
+        if !is_news {
+            return;
+        }
+        for node in others {
+            let due = self.due.entry(node).or_default();
+            if due.is_empty() {
+                context.outputs.push_back(Output::Link(node));
+            }
+            due.insert(name.clone());
+        }
+    }
+
+    /// The host of a client does not answer: another node may reach it.
+    pub(super) fn handle_silent(&mut self, context: &Context, client: ClientId) {
+        if let Some((name, named)) = self.find(context, client) {
+            named.handle_silent(context.me);
+            self.changed.insert(name);
+        }
+    }
+
+    /// What another node knows about clients that are connected to both.
+    pub(super) fn handle_message(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        states: Vec<ClientState>,
+    ) {
+        for state in states {
+            if let Some(named) = self.clients.get_mut(&state.name) {
+                named.handle_state(context, from, &state);
+                self.released.push(named.client);
+                self.changed.insert(state.name);
+            }
+        }
+    }
+
+    /// The next message for another node.
+    pub(super) fn next_due(&mut self, context: &Context, node: Instance) -> Option<Message> {
+        let names = self.due.remove(&node)?;
+        let mut room = MAX_POSITIONS;
+        let mut states = Vec::new();
+        for name in names {
+            let Some(named) = self.clients.get_mut(&name) else {
+                continue;
+            };
+            if room > 0
+                && let Some(state) = named.state_for(context, &name, node, room)
+            {
+                room -= state.received.len();
+                states.push(state);
+            }
+            if named.is_leaving() {
+                self.changed.insert(name.clone());
+            }
+            if room == 0 {
+                self.due.entry(node).or_default().insert(name);
+            }
+        }
+        (!states.is_empty()).then_some(Message::Clients(states))
+    }
+
+    /// A named client, if this is its current connection.
+    fn find(&mut self, context: &Context, client: ClientId) -> Option<(Vec<u8>, &mut NamedClient)> {
+        let name = context.clients.name_of(client)?;
+        let named = self.clients.get_mut(name)?;
+        (named.client == client).then(|| (name.to_vec(), named))
+    }
+}

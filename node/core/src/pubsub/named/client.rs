@@ -1,0 +1,398 @@
+//! One named client, as this node and the others see it.
+
+use std::collections::BTreeMap;
+
+use super::RECHECK_AFTER;
+use super::progress::READ;
+use crate::mesh::{ClientId, Instance, Time};
+use crate::output::Output;
+use crate::pubsub::context::Context;
+use crate::pubsub::last_values::catching_up;
+use crate::pubsub::peers::PeerState;
+use crate::wire::pubsub::{Claim, ClientState};
+
+/// A node that delivers and has sent nothing for this long is replaced. It sends something with
+/// each tick.
+const SILENCE: Time = Time::from_secs(2);
+
+/// How long a node waits for the one that should take over.
+const PRECEDENCE: Time = Time::from_millis(500);
+
+/// A node that may have been replaced waits this long for the answers of others that are silent.
+const ANSWER_TIMEOUT: Time = Time::from_secs(3);
+
+/// Nodes that a client connected to within this time count as equal: one of them is chosen by its
+/// instance.
+const EQUAL: Time = Time::from_secs(1);
+
+/// A node may have the connection of a program's former process for this long. Then TCP keep-alive
+/// has closed it, unless data was waiting for its host.
+const FORMER: Time = Time::from_secs(120);
+
+/// How a node that is about to stop ends its work for a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum End {
+    /// Another node continues.
+    Replaced,
+    /// There is no other node.
+    Alone,
+}
+
+/// A client that is connected to this node.
+#[derive(Debug)]
+pub(super) struct NamedClient {
+    pub(super) client: ClientId,
+    since: Time,
+    claim: Claim,
+    /// Since when nobody delivers, as far as this node knows.
+    vacant_since: Option<Time>,
+    /// Since when this node may have missed that another one took over.
+    recheck_since: Option<Time>,
+    /// The client's host did not answer this node.
+    is_silent: bool,
+    is_leaving: bool,
+    /// This connection has replaced another one with the same name, less than [`FORMER`] ago.
+    pub(super) has_replaced: bool,
+    /// Another connection with this name is older, so it may belong to another program.
+    is_younger: bool,
+    others: BTreeMap<Instance, Other>,
+}
+
+/// Another node that the client is connected to.
+#[derive(Debug)]
+struct Other {
+    /// The session in which everything was reported.
+    epoch: u64,
+    /// The version of the received positions that were reported to it.
+    reported: u64,
+    /// Since when the client is connected to it.
+    since: Time,
+    is_due: bool,
+    asks: bool,
+    answers: bool,
+    has_answered: bool,
+    /// The last end of a silence that was noticed.
+    returned_at: Time,
+}
+
+impl NamedClient {
+    pub(super) fn new(client: ClientId, now: Time) -> Self {
+        Self {
+            client,
+            since: now,
+            claim: Claim::default(),
+            vacant_since: None,
+            recheck_since: None,
+            is_silent: false,
+            is_leaving: false,
+            has_replaced: false,
+            is_younger: false,
+            others: BTreeMap::new(),
+        }
+    }
+
+    /// Gives this claim up if it is the node's own.
+    pub(super) fn give_up(&mut self, claim: Claim, me: Instance) {
+        self.claim = match claim.node == Some(me) {
+            true => claim.next(None),
+            false => claim,
+        };
+    }
+
+    /// The highest claim.
+    pub(super) fn claim(&self) -> Claim {
+        self.claim
+    }
+
+    pub(super) fn leave(&mut self) {
+        self.is_leaving = true;
+    }
+
+    /// If the node is about to stop: whether it has nothing more to do for the client, and whether
+    /// another node continues.
+    pub(super) fn end(&self, context: &Context) -> Option<End> {
+        if !self.is_leaving {
+            return None;
+        }
+        let reachable = |it: &(&Instance, &Other)| is_reachable(context, *it.0);
+        let others: Vec<&Other> = self
+            .others
+            .iter()
+            .filter(reachable)
+            .map(|it| it.1)
+            .collect();
+        if others.is_empty() {
+            return Some(End::Alone);
+        }
+        let version = context.clients.has_delivered_all(self.client);
+        let is_done = version.is_some_and(|version| {
+            others
+                .iter()
+                .all(|other| other.reported == version && !other.is_due)
+        });
+        // The queue can be empty between two pages of kept messages.
+        let is_done = is_done && !context.catching_up.has_begun(self.client);
+        let is_mine = self.claim.node == Some(context.me);
+        let is_replaced = !is_mine && !context.clients.is_only_here(self.client);
+        (is_done || is_replaced).then_some(End::Replaced)
+    }
+
+    /// Whether the node is about to stop.
+    pub(super) fn is_leaving(&self) -> bool {
+        self.is_leaving
+    }
+
+    pub(super) fn others(&self) -> impl Iterator<Item = Instance> {
+        self.others.keys().copied()
+    }
+
+    /// The nodes that a report is due for.
+    pub(super) fn due(&self) -> impl Iterator<Item = Instance> {
+        let due = self.others.iter().filter(|(_, other)| other.is_due);
+        due.map(|(node, _)| *node)
+    }
+
+    pub(super) fn report_to_all(&mut self) {
+        self.others.values_mut().for_each(|it| it.is_due = true);
+    }
+
+    /// This node may have missed that another one took over: it asks before it delivers again.
+    pub(super) fn recheck(&mut self, now: Time) {
+        self.recheck_since = Some(now);
+        for other in self.others.values_mut() {
+            (other.has_answered, other.asks, other.is_due) = (false, true, true);
+        }
+    }
+
+    /// Finds the other nodes that have announced the client.
+    pub(super) fn find_others(&mut self, context: &mut Context, name: &[u8]) {
+        let was_alone = self.others.is_empty();
+        let here = |peer: &&PeerState| peer.prefixes.contains(name);
+        let mut others = BTreeMap::new();
+        for peer in context.peers.members().filter(here) {
+            let epoch = peer.session.epoch();
+            let known = self.others.remove(&peer.instance);
+            let known = known.filter(|it| it.epoch == epoch);
+            let other = known.unwrap_or(Other {
+                epoch,
+                reported: 0,
+                since: context.now,
+                is_due: true,
+                asks: true,
+                answers: false,
+                has_answered: false,
+                returned_at: peer.returned_at,
+            });
+            others.insert(peer.instance, other);
+        }
+        self.others = others;
+        if was_alone && !self.others.is_empty() {
+            context.clients.handle_other_node(self.client, false);
+        }
+    }
+
+    /// Decides whether this node delivers. Returns whether it has just taken over.
+    pub(super) fn review(&mut self, context: &mut Context, is_known: bool) -> bool {
+        let me = context.me;
+        if self.has_replaced && context.now.saturating_sub(self.since) >= FORMER {
+            self.has_replaced = false;
+            // What they reported about kept messages was ignored.
+            for other in self.others.values_mut() {
+                (other.asks, other.is_due) = (true, true);
+            }
+        }
+        self.is_silent &= context.clients.stuck_for(self.client, context.now) > Time::ZERO;
+        let is_vacant = match self.claim.node {
+            Some(node) if node == me => false,
+            Some(node) => !self.others.contains_key(&node) || !is_reachable(context, node),
+            None => true,
+        };
+        let takes_over = is_vacant && self.may_claim(context, is_known);
+        if takes_over {
+            if self.may_succeed_another(context) {
+                catching_up::read_again(context, self.client);
+            }
+            self.claim = self.claim.next(Some(me));
+            self.recheck_since = None;
+            for (node, other) in &mut self.others {
+                (other.reported, other.is_due) = (0, true);
+                // Earlier silences cannot have hidden a takeover from this claim.
+                other.returned_at = peer(context, *node).map_or(Time::ZERO, |it| it.returned_at);
+            }
+        }
+        if takes_over || !is_vacant {
+            self.vacant_since = None;
+        }
+        let is_mine = self.claim.node == Some(me);
+        if is_mine {
+            self.update_recheck(context);
+        }
+        let is_active = is_mine && self.recheck_since.is_none();
+        let is_elsewhere = self.claim.node.is_some_and(|it| it != me);
+        if let Some(track) = context.clients.track_mut(self.client) {
+            track.set_elsewhere(is_elsewhere);
+            if is_mine && self.is_leaving && track.set_leaving(self.claim.term) {
+                self.report_to_all();
+            }
+        }
+        let begins = context.clients.set_active(self.client, is_active);
+        if begins || !is_active && context.clients.is_only_here(self.client) {
+            context.outputs.push_back(Output::Client(self.client));
+        }
+        takes_over
+    }
+
+    /// Whether the connection that delivered may have belonged to another program with this name:
+    /// it has ended or hangs while its node runs, or its node has failed soon after this one began.
+    fn may_succeed_another(&self, context: &Context) -> bool {
+        let Some(node) = self.claim.node else {
+            return true;
+        };
+        let track = context.clients.track(self.client);
+        // Older nodes do not report that they are about to stop.
+        let stays =
+            context.mesh.merges(node) && track.is_some_and(|it| !it.was_leaving(self.claim.term));
+        let is_new = self.is_younger && context.now.saturating_sub(self.since) < FORMER;
+        stays && (is_new || is_reachable(context, node))
+    }
+
+    /// Nobody delivers: whether this node takes over now. The one that the client has been
+    /// connected to for longest goes first.
+    fn may_claim(&mut self, context: &Context, is_known: bool) -> bool {
+        let (me, now) = (context.me, context.now);
+        let since = *self.vacant_since.get_or_insert(now);
+        let waited = now.saturating_sub(since);
+        // Before every node knows that the client is here, another one may not know that it is not
+        // alone.
+        let is_known = is_known || now.saturating_sub(self.since) >= EQUAL;
+        let reachable = |it: &(&Instance, &Other)| is_reachable(context, *it.0);
+        let mut others = self.others.iter().filter(reachable);
+        let is_first = others.all(|(node, other)| {
+            let is_before = match self.since.abs_diff(other.since) < EQUAL {
+                true => me < *node,
+                false => self.since < other.since,
+            };
+            other.has_answered && (is_before || waited >= PRECEDENCE)
+        });
+        let may = is_known && is_first && !self.is_silent || waited >= ANSWER_TIMEOUT;
+        may && !self.is_leaving && context.pause().is_none()
+    }
+
+    /// Checks whether another node may have taken over without this one knowing.
+    fn update_recheck(&mut self, context: &Context) {
+        let now = context.now;
+        let is_stuck = context.clients.stuck_for(self.client, now) >= RECHECK_AFTER / 2;
+        let mut must_recheck = false;
+        for (node, other) in &mut self.others {
+            if let Some(peer) = peer(context, *node) {
+                let is_cut_off = is_stuck && now.saturating_sub(peer.received_at) >= RECHECK_AFTER;
+                must_recheck |= is_cut_off || peer.returned_at > other.returned_at;
+                other.returned_at = peer.returned_at;
+            }
+        }
+        if must_recheck {
+            return self.recheck(now);
+        }
+        let has_gone = |node| peer(context, node).is_none_or(PeerState::has_gone);
+        let mut others = self.others.iter();
+        let is_clear = others.all(|(node, other)| other.has_answered || has_gone(*node));
+        let has_waited = |since: Time| now.saturating_sub(since) >= ANSWER_TIMEOUT;
+        if is_clear || self.recheck_since.is_some_and(has_waited) {
+            self.recheck_since = None;
+        }
+    }
+
+    /// The client's host does not answer: another node tries. If the host has not answered that one
+    /// either, this node keeps the client.
+    pub(super) fn handle_silent(&mut self, me: Instance) {
+        if self.claim.node == Some(me) && !self.is_silent && !self.others.is_empty() {
+            self.is_silent = true;
+            self.give_up(self.claim, me);
+            self.report_to_all();
+        }
+    }
+
+    /// Another node has sent what it knows.
+    pub(super) fn handle_state(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        state: &ClientState,
+    ) {
+        let connected = Time::from_millis(state.connected_ms);
+        let since = context.now.saturating_sub(connected);
+        // A program that has restarted needs the kept messages again. The other node may still
+        // have the connection of the former process.
+        let is_older = since + EQUAL < self.since;
+        let is_former = self.has_replaced && is_older;
+        self.is_younger |= is_older;
+        if let Some(track) = context.clients.track_mut(self.client) {
+            for (stream, position) in &state.received {
+                if !is_former || stream.1 != READ {
+                    track.received.learn(*stream, *position);
+                }
+            }
+        }
+        if state.claim > self.claim {
+            // A node knows its own current claim. A higher one is of an earlier connection, whose
+            // queue is gone.
+            self.give_up(state.claim, context.me);
+        }
+        let is_behind = state.claim < self.claim;
+        if let Some(other) = self.others.get_mut(&from) {
+            if since + ANSWER_TIMEOUT < other.since {
+                // The client was connected to it before. Only the nodes had lost each other.
+                context.clients.handle_other_node(self.client, true);
+            }
+            other.since = since;
+            other.has_answered |= state.answers;
+            other.answers |= state.asks;
+            other.is_due |= state.asks || is_behind;
+            if state.asks {
+                other.reported = 0;
+            }
+        }
+    }
+
+    /// The state to report to another node, with at most this many positions.
+    pub(super) fn state_for(
+        &mut self,
+        context: &Context,
+        name: &[u8],
+        node: Instance,
+        most: usize,
+    ) -> Option<ClientState> {
+        let other = self.others.get_mut(&node)?;
+        let track = context.clients.track(self.client);
+        let (received, reported) = track.map_or((Vec::new(), other.reported), |it| {
+            it.received.after(other.reported, most)
+        });
+        other.reported = reported;
+        let is_due = std::mem::take(&mut other.is_due);
+        if !is_due && received.is_empty() {
+            return None;
+        }
+        Some(ClientState {
+            name: name.to_vec(),
+            claim: self.claim,
+            connected_ms: context.now.saturating_sub(self.since).as_millis() as u64,
+            asks: std::mem::take(&mut other.asks),
+            answers: std::mem::take(&mut other.answers),
+            received,
+        })
+    }
+}
+
+fn peer(context: &Context, node: Instance) -> Option<&PeerState> {
+    context
+        .peers
+        .find(node)
+        .and_then(|it| context.peers.get(it))
+}
+
+/// Whether a node can take part in a decision.
+fn is_reachable(context: &Context, node: Instance) -> bool {
+    peer(context, node).is_some_and(|peer| {
+        !peer.has_gone() && context.now.saturating_sub(peer.received_at) < SILENCE
+    })
+}

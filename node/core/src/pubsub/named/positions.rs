@@ -1,0 +1,99 @@
+//! A client's position in each stream, and the changes that other nodes do not know yet.
+
+use std::collections::{BTreeMap, HashMap};
+
+use foldhash::fast::FixedState;
+
+use crate::wire::pubsub::{Position, Stream};
+
+/// Up to which position a client has received each stream.
+#[derive(Debug, Default)]
+pub(crate) struct Positions {
+    /// Each position, and the version that changed it.
+    positions: HashMap<Stream, (Position, u64), FixedState>,
+    by_version: BTreeMap<u64, Stream>,
+    version: u64,
+}
+
+impl Positions {
+    pub(crate) fn get(&self, stream: Stream) -> Position {
+        let known = self.positions.get(&stream);
+        known.map_or(Position::default(), |(position, _)| *position)
+    }
+
+    /// The client has received everything up to this position from this node.
+    pub(crate) fn confirm(&mut self, stream: Stream, position: Position) {
+        let known = self.positions.entry(stream).or_default();
+        if known.0 < position {
+            self.by_version.remove(&known.1);
+            self.version += 1;
+            *known = (position, self.version);
+            self.by_version.insert(self.version, stream);
+        }
+    }
+
+    /// Another node reports that the client has received everything up to this position.
+    pub(crate) fn learn(&mut self, stream: Stream, position: Position) {
+        match self.positions.get_mut(&stream) {
+            // Other nodes get the same report.
+            Some((known, _)) => *known = position.max(*known),
+            None => self.confirm(stream, position),
+        }
+    }
+
+    /// The next changes after a version, at most this many, and the version after them.
+    pub(crate) fn after(&self, version: u64, most: usize) -> (Vec<(Stream, Position)>, u64) {
+        let changes = self.by_version.range(version + 1..).take(most);
+        let changes: Vec<_> = changes.collect();
+        let last = match changes.last() {
+            Some((last, _)) if changes.len() == most => **last,
+            // The last changes may have been forgotten.
+            _ => self.version,
+        };
+        let positions = changes.iter().map(|(_, of)| (**of, self.get(**of)));
+        (positions.collect(), last)
+    }
+
+    /// The version of the last change.
+    pub(crate) fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// Forgets a stream.
+    pub(crate) fn forget(&mut self, stream: Stream) {
+        if let Some((_, version)) = self.positions.remove(&stream) {
+            self.by_version.remove(&version);
+        }
+    }
+
+    /// Forgets other streams.
+    pub(crate) fn retain(&mut self, is_needed: impl Fn(Stream) -> bool) {
+        self.positions.retain(|stream, _| is_needed(*stream));
+        self.by_version.retain(|_, stream| is_needed(*stream));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mesh::Instance;
+
+    const STREAM: Stream = (Instance(1), 7);
+
+    #[test]
+    fn forgotten_positions_are_not_reported() {
+        let mut positions = Positions::default();
+        let position = Position {
+            last: 1,
+            messages: 1,
+        };
+        let gone = (Instance(2), 7);
+        positions.confirm(STREAM, position);
+        positions.confirm(gone, position);
+        positions.retain(|it| it != gone);
+        assert_eq!(
+            positions.after(0, 9),
+            (vec![(STREAM, position)], positions.version())
+        );
+    }
+}

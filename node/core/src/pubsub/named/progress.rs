@@ -1,0 +1,434 @@
+//! Follows which messages a client has received, if it is connected to several nodes. Every node
+//! describes a message by its position in the stream of its origin, so that they can compare.
+
+mod marks;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use zmesh_zmtp::frames::WIDEST;
+
+pub(crate) use self::marks::READ;
+use super::positions::Positions;
+use crate::mesh::{Instance, Time};
+use crate::names::CLIENT;
+use crate::pubsub::publish::owner::message_at;
+use crate::pubsub::subscribers::queue::Segment;
+use crate::wire::pubsub::{Position, Stream};
+
+/// A node writes nothing more while the client's host has to ack this much. If the node fails, at
+/// most this much and one more segment arrive twice, and what was acked since the last report.
+const WINDOW_BYTES: usize = 128 << 10;
+
+/// A record that is being delivered.
+pub(crate) type Record = (Stream, u64);
+
+/// The messages of one client.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    /// How the client is announced to other nodes, if it is.
+    pub(crate) name: Option<Vec<u8>>,
+    /// Whether this node delivers them now. Otherwise it stands by.
+    pub(crate) is_active: bool,
+    /// Another node has the right to deliver them.
+    pub(crate) is_elsewhere: bool,
+    /// Another node has taken over for good, because this one is about to stop.
+    pub(crate) is_over: bool,
+    /// The stream position of the latest message.
+    latest: Option<(Stream, Position)>,
+    /// Stream positions of the queued messages, by their queue position.
+    waiting: VecDeque<(u64, Stream, Position)>,
+    /// Written messages that the client's host has not acked.
+    sent: VecDeque<Sent>,
+    sent_bytes: usize,
+    /// When the host last acked something, or had nothing to ack.
+    acked_at: Time,
+    pub(crate) received: Positions,
+    /// Subscriptions whose kept messages are all queued, but not all received, and the position of
+    /// the queue after these messages.
+    read: Vec<(Vec<u8>, u64)>,
+    /// Subscriptions whose kept messages this connection has received.
+    read_here: BTreeSet<Vec<u8>>,
+    /// This node knows which values the client lacks, and has reported that it lacks some.
+    is_behind: bool,
+    /// No other node has the messages before this position of the queue.
+    pub(crate) alone_until: u64,
+    /// While this node stands by: the position of the latest message in the queue that the client
+    /// had received when [`Progress::forget_old`] was last called.
+    passed: u64,
+}
+
+#[derive(Debug)]
+struct Sent {
+    /// Its position in the queue.
+    at: u64,
+    /// The number of the segment on its connection.
+    number: u64,
+    bytes: usize,
+    position: Option<(Stream, Position)>,
+}
+
+impl Progress {
+    pub(crate) fn new(name: &[u8]) -> Self {
+        Self {
+            name: Some(name.to_vec()),
+            ..Self::default()
+        }
+    }
+
+    /// The client's name, and whether this node delivers.
+    pub(crate) fn shown(&self) -> (Vec<u8>, bool) {
+        let name = self.name.as_ref().map(|it| it[CLIENT.len()..].to_vec());
+        (name.unwrap_or_default(), self.is_active)
+    }
+
+    /// Whether messages may be written now. `first` is the position of the queue's first entry.
+    pub(crate) fn may_write(&self, first: Option<u64>, acks_late: bool) -> bool {
+        let has_room = acks_late || self.sent_bytes < WINDOW_BYTES;
+        (self.is_active || self.is_only_here(first)) && has_room
+    }
+
+    /// Whether no other node has the queue's first entry, at this position.
+    pub(crate) fn is_only_here(&self, first: Option<u64>) -> bool {
+        first.is_some_and(|first| first < self.alone_until)
+    }
+
+    /// Whether the client's host has acked all written messages.
+    pub(crate) fn has_acked_all(&self) -> bool {
+        self.sent.is_empty()
+    }
+
+    /// For how long the host has acked nothing although it should.
+    pub(crate) fn stuck_for(&self, now: Time) -> Time {
+        match self.sent.is_empty() {
+            true => Time::ZERO,
+            false => now.saturating_sub(self.acked_at),
+        }
+    }
+
+    /// The next messages are from this record, or from the node itself. Returns `false` if the
+    /// client has received them.
+    pub(crate) fn admit(&mut self, record: Option<Record>, messages: u64) -> bool {
+        let Some((stream, last)) = record else {
+            self.latest = None;
+            return true;
+        };
+        let before = match self.latest {
+            Some((of, position)) if of == stream && position.last == last => position.messages,
+            _ => 0,
+        };
+        let messages = before + messages as u32;
+        let position = Position { last, messages };
+        self.latest = Some((stream, position));
+        !self.is_over && self.received.get(stream) < position
+    }
+
+    /// The latest messages are in the queue, at this position. `first` is that of its first entry.
+    pub(crate) fn queued(&mut self, at: u64, first: Option<u64>) {
+        // The queue may have dropped messages.
+        self.forget_before(first.unwrap_or(at));
+        let latest = self.latest.map(|(stream, position)| (at, stream, position));
+        self.waiting.extend(latest);
+    }
+
+    /// Forgets the stream positions of messages that the queue refused or dropped, if there are
+    /// many. `len` is the number of entries in the queue, and `holds` returns whether one is at a
+    /// queue position.
+    pub(crate) fn compact(&mut self, len: usize, holds: impl Fn(u64) -> bool) {
+        if self.waiting.len() > 2 * len {
+            self.waiting.retain(|(at, ..)| holds(*at));
+        }
+    }
+
+    /// The latest record has messages that the client received before, under another number.
+    pub(crate) fn skip(&mut self) {
+        self.include(self.latest.into_iter().collect());
+    }
+
+    /// The kept messages of a subscription include everything up to these numbers of streams.
+    pub(crate) fn cover(&mut self, streams: &[(Stream, u64)]) {
+        let messages = u32::MAX;
+        let position = |(stream, last): &(Stream, u64)| {
+            let last = *last;
+            (*stream, Position { last, messages })
+        };
+        self.include(streams.iter().map(position).collect());
+    }
+
+    /// The client needs no messages up to these stream positions, except those that are queued.
+    /// They count as received together with the last queued ones before them.
+    fn include(&mut self, mut positions: BTreeMap<Stream, Position>) {
+        let waiting = self.waiting.iter_mut().rev();
+        let waiting = waiting.map(|(_, of, position)| (*of, position));
+        let sent = self.sent.iter_mut().rev().flat_map(|it| &mut it.position);
+        for (stream, before) in waiting.chain(sent.map(|(of, position)| (*of, position))) {
+            if positions.is_empty() {
+                return;
+            }
+            if let Some(position) = positions.remove(&stream) {
+                *before = position.max(*before);
+            }
+        }
+        for (stream, position) in positions {
+            self.received.confirm(stream, position);
+        }
+    }
+
+    /// Whether the queue's first entry, at this queue position, was received. Entries without a
+    /// stream position are messages of this node itself and reports of dropped messages: they are
+    /// as old as the next entry.
+    pub(crate) fn is_received(&mut self, first: u64) -> bool {
+        self.forget_before(first);
+        let next = self.waiting.front();
+        let is_reported = next.is_some_and(|(at, stream, position)| {
+            (*at == first || !self.is_active) && self.received.get(*stream) >= *position
+        });
+        is_reported && !self.is_only_here(Some(first))
+    }
+
+    /// Whether the entry at this position of the queue will be left out, because the client has
+    /// received it.
+    pub(crate) fn will_skip(&self, at: u64) -> bool {
+        let found = self.waiting.binary_search_by_key(&at, |it| it.0).ok();
+        let found = found.and_then(|index| self.waiting.get(index));
+        found.is_some_and(|(_, stream, position)| self.received.get(*stream) >= *position)
+    }
+
+    /// Whether the client's host has acked the written messages before this position of the queue.
+    pub(crate) fn has_acked(&self, until: u64) -> bool {
+        self.sent.front().is_none_or(|it| it.at >= until)
+    }
+
+    /// A segment from this position of the queue is written, without the messages at its beginning
+    /// that the client has received.
+    pub(crate) fn send(&mut self, at: u64, number: u64, segment: Segment, now: Time) -> Segment {
+        self.forget_before(at);
+        let position = match self.waiting.front() {
+            Some((next, stream, position)) if *next == at => Some((*stream, *position)),
+            _ => None,
+        };
+        if position.is_some() {
+            self.waiting.pop_front();
+        }
+        let segment = match position {
+            Some((stream, position)) => self.without_received(segment, stream, position),
+            None => segment,
+        };
+        if self.sent.is_empty() {
+            self.acked_at = now;
+        }
+        let bytes = segment.bytes.len();
+        self.sent_bytes += bytes;
+        self.sent.push_back(Sent {
+            at,
+            number,
+            bytes,
+            position,
+        });
+        segment
+    }
+
+    /// Forgets the streams of processes that have gone and have no messages in the queue.
+    ///
+    /// While this node stands by, it also gives up messages if the client had received a later one
+    /// at the last call: the node that delivers never got them, and will not report them. The time
+    /// between two calls is longer than a message can be delayed on a link.
+    pub(crate) fn forget_old(&mut self, is_here: impl Fn(Instance) -> bool) {
+        let waiting = self.waiting.iter().map(|(_, (origin, _), _)| *origin);
+        let waiting: BTreeSet<Instance> = waiting.collect();
+        self.received
+            .retain(|(it, stream)| stream == READ || is_here(it) || waiting.contains(&it));
+        if self.is_active {
+            self.passed = 0;
+            return;
+        }
+        let passed = self.passed;
+        let missed = self.waiting.iter_mut().take_while(|(at, ..)| *at < passed);
+        missed.for_each(|(.., position)| *position = Position::default());
+        let mut latest = self.waiting.iter().rev();
+        let received = latest.find(|(_, of, position)| self.received.get(*of) >= *position);
+        self.passed = received.map_or(0, |(at, ..)| *at);
+    }
+
+    fn forget_before(&mut self, first: u64) {
+        while self.waiting.front().is_some_and(|(at, ..)| *at < first) {
+            self.waiting.pop_front();
+        }
+    }
+
+    fn without_received(&self, segment: Segment, stream: Stream, position: Position) -> Segment {
+        let known = self.received.get(stream);
+        let start = position.messages.saturating_sub(segment.messages);
+        if known.last != position.last || known.messages <= start {
+            return segment;
+        }
+        let received = (known.messages - start).min(segment.messages);
+        let mut at = 0;
+        for _ in 0..received {
+            match message_at(&segment.bytes, at, WIDEST) {
+                Ok(span) => at = span.end as usize,
+                Err(_) => return segment,
+            }
+        }
+        Segment {
+            bytes: segment.bytes.slice(at..),
+            messages: segment.messages - received,
+        }
+    }
+
+    /// The client's host has acked all segments up to this one.
+    pub(crate) fn handle_acked(&mut self, number: u64, now: Time) {
+        while self.sent.front().is_some_and(|it| it.number <= number)
+            && let Some(sent) = self.sent.pop_front()
+        {
+            self.acked_at = now;
+            self.sent_bytes -= sent.bytes;
+            if let Some((stream, position)) = sent.position {
+                self.received.confirm(stream, position);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mesh::ClientId;
+    use crate::pubsub::Stats;
+    use crate::pubsub::publish::budgets::Budgets;
+    use crate::pubsub::subscribers::clients::Clients;
+    use crate::pubsub::subscribers::lane::LaneId;
+    use crate::pubsub::system::event;
+    use crate::settings::{QueueConfig, QueuePolicy};
+
+    const STREAM: Stream = (Instance(1), 7);
+    const NOW: Time = Time::ZERO;
+
+    fn segment(messages: u32) -> Segment {
+        let one = event(b"a", b"b").bytes;
+        Segment {
+            bytes: one.repeat(messages as usize).into(),
+            messages,
+        }
+    }
+
+    /// Queues messages of a record, unless the client has received them.
+    fn push(track: &mut Progress, at: u64, last: u64, messages: u64) -> bool {
+        let is_new = track.admit(Some((STREAM, last)), messages);
+        if is_new {
+            track.queued(at, Some(0));
+        }
+        is_new
+    }
+
+    #[test]
+    fn the_rest_of_a_record_is_sent_if_another_node_has_sent_its_beginning() {
+        let mut track = Progress::new(b"$client.a");
+        assert!(push(&mut track, 0, 9, 2) && push(&mut track, 1, 9, 3));
+        let position = |messages| Position { last: 9, messages };
+        track.received.learn(STREAM, position(1));
+        assert!(!track.is_received(0));
+        assert_eq!(track.send(0, 1, segment(2), NOW), segment(1));
+        track.received.learn(STREAM, position(4));
+        assert!(!track.is_received(1));
+        assert_eq!(track.send(1, 2, segment(3), NOW), segment(1));
+        track.handle_acked(1, NOW);
+        assert_eq!(track.received.after(0, 9).0, [(STREAM, position(4))]);
+        track.handle_acked(2, NOW);
+        assert_eq!(track.received.after(0, 9).0, [(STREAM, position(5))]);
+        assert!(!push(&mut track, 2, 9, 0) && push(&mut track, 2, 10, 1));
+    }
+
+    #[test]
+    fn a_message_that_came_under_another_number_is_reported_with_the_ones_before_it() {
+        let mut track = Progress::new(b"$client.a");
+        push(&mut track, 0, 1, 1);
+        track.send(0, 1, segment(1), NOW);
+        track.admit(Some((STREAM, 2)), 1);
+        track.skip();
+        assert_eq!(track.received.get(STREAM), Position::default());
+        track.handle_acked(1, NOW);
+        assert_eq!(track.received.get(STREAM).last, 2);
+        track.admit(Some((STREAM, 3)), 1);
+        track.skip();
+        assert_eq!(track.received.get(STREAM).last, 3);
+    }
+
+    #[test]
+    fn a_node_sends_only_a_little_ahead_of_the_acks() {
+        let mut track = Progress::new(b"$client.a");
+        assert!(!track.may_write(None, false));
+        track.is_active = true;
+        let mut number = 0;
+        while track.may_write(None, false) {
+            number += 1;
+            track.send(number, number, segment(1000), NOW);
+        }
+        assert!(number as usize <= WINDOW_BYTES / segment(1000).bytes.len() + 1);
+        track.handle_acked(1, NOW);
+        assert!(track.may_write(None, false));
+    }
+
+    #[test]
+    fn kept_messages_are_received_when_the_host_has_acked_all_of_them() {
+        let mut track = Progress::new(b"$client.a");
+        track.note_read(b"a", 2);
+        track.confirm_read(Some(0));
+        track.send(0, 1, segment(1), NOW);
+        track.send(1, 2, segment(1), NOW);
+        track.handle_acked(1, NOW);
+        track.confirm_read(None);
+        assert!(!track.has_read(b"a"));
+        track.handle_acked(2, NOW);
+        track.confirm_read(None);
+        assert!(track.has_read(b"a"));
+        track.forget_read(b"a");
+        assert!(!track.has_read(b"a"));
+    }
+
+    #[test]
+    fn kept_messages_of_a_node_that_delivers_no_longer_must_be_read_again() {
+        let mut track = Progress::new(b"$client.a");
+        track.note_read(b"a", 2);
+        assert_eq!(track.take_unread(), [b"a"]);
+        track.confirm_read(None);
+        assert!(!track.has_read(b"a"));
+    }
+
+    #[test]
+    fn messages_covered_by_kept_ones_count_as_received_after_earlier_queued_ones() {
+        let mut track = Progress::new(b"$client.a");
+        let other = (Instance(1), 8);
+        push(&mut track, 0, 4, 1);
+        track.cover(&[(STREAM, 9), (other, 5)]);
+        // A former owner sends an older page.
+        track.cover(&[(STREAM, 3)]);
+        assert_eq!(track.received.get(STREAM), Position::default());
+        assert_eq!(track.received.get(other).last, 5);
+        track.send(0, 1, segment(1), NOW);
+        track.handle_acked(1, NOW);
+        assert_eq!(track.received.get(STREAM).last, 9);
+    }
+
+    #[test]
+    fn the_positions_of_messages_that_a_full_queue_refused_are_forgotten() {
+        let (id, lane) = (ClientId(1), LaneId::default());
+        let budgets = Budgets {
+            connection: 1,
+            node: 1,
+        };
+        let queue = QueueConfig {
+            bytes: 1,
+            policy: QueuePolicy::DropNewest,
+        };
+        let mut clients = Clients::new(budgets, queue);
+        clients.open(id);
+        clients.follow(id, b"$client.a");
+        let held = clients.hold(segment(1), lane);
+        for last in 1..100 {
+            clients.record = Some((STREAM, last));
+            clients.push(id, &held, lane, &mut Stats::default(), NOW);
+        }
+        let track = clients.clients[&id].track.as_ref();
+        assert!(track.is_some_and(|it| it.waiting.len() <= 2));
+    }
+}

@@ -1,0 +1,111 @@
+//! What the nodes of a named client report to each other about its last values. The reports are
+//! positions in streams that have no messages.
+
+use super::Progress;
+use crate::mesh::Instance;
+use crate::wire::DIRECT;
+use crate::wire::pubsub::{Position, Stream};
+
+/// The partition of these streams.
+pub(crate) const READ: u16 = DIRECT - 1;
+
+/// Its position is odd while the client lacks values that the delivering node has dropped.
+const BEHIND: Stream = (Instance(0), READ);
+
+/// Its position is the term of the last claim whose node hands over because it is about to stop.
+const LEAVING: Stream = (Instance(1), READ);
+
+/// The stream in which a node reports that a client has received all kept messages of a
+/// subscription.
+fn read_mark(prefix: &[u8]) -> Stream {
+    let hash = blake3::hash(prefix);
+    let number = hash.as_bytes().first_chunk().copied();
+    (Instance(number.map_or(0, u64::from_le_bytes)), READ)
+}
+
+impl Progress {
+    /// All kept messages of a subscription are queued, before this position.
+    pub(crate) fn note_read(&mut self, prefix: &[u8], end: u64) {
+        self.read.push((prefix.to_vec(), end));
+    }
+
+    /// Finds the subscriptions whose kept messages the client has received. `first` is the position
+    /// of the queue's first entry.
+    pub(crate) fn confirm_read(&mut self, first: Option<u64>) {
+        let unacked = self.sent.front().map(|it| it.at);
+        let open = first.into_iter().chain(unacked).min();
+        let is_done = |end: &u64| open.is_none_or(|open| *end <= open);
+        for (prefix, _) in self.read.extract_if(.., |(_, end)| is_done(end)) {
+            let position = Position {
+                last: 1,
+                messages: 1,
+            };
+            self.received.confirm(read_mark(&prefix), position);
+            self.read_here.insert(prefix);
+        }
+    }
+
+    /// Takes the subscriptions whose kept messages the client may not receive from this node.
+    pub(crate) fn take_unread(&mut self) -> Vec<Vec<u8>> {
+        let unread = std::mem::take(&mut self.read).into_iter();
+        unread.map(|(prefix, _)| prefix).collect()
+    }
+
+    /// Whether the client has received all kept messages of a subscription.
+    pub(crate) fn has_read(&self, prefix: &[u8]) -> bool {
+        self.received.get(read_mark(prefix)) != Position::default()
+    }
+
+    /// The client has unsubscribed.
+    pub(crate) fn forget_read(&mut self, prefix: &[u8]) {
+        let mark = read_mark(prefix);
+        self.read.retain(|(it, _)| it != prefix);
+        self.read_here.remove(prefix);
+        self.received.forget(mark);
+    }
+
+    /// Whether this connection has received them, rather than one at another node.
+    pub(crate) fn has_read_here(&self, prefix: &[u8]) -> bool {
+        self.read_here.contains(prefix)
+    }
+
+    /// Reports whether the client lacks values.
+    pub(crate) fn set_behind(&mut self, is_behind: bool) {
+        self.is_behind = is_behind;
+        let last = self.received.get(BEHIND).last;
+        if (last % 2 == 1) != is_behind {
+            self.mark(BEHIND, last.saturating_add(1));
+        }
+    }
+
+    /// Returns whether another node has reported that the client lacks values. From now on, this
+    /// node sends them.
+    pub(crate) fn take_over_missed(&mut self) -> bool {
+        let is_reported = self.received.get(BEHIND).last % 2 == 1;
+        !std::mem::replace(&mut self.is_behind, is_reported) && is_reported
+    }
+
+    /// Sets whether another node has the right to deliver.
+    pub(crate) fn set_elsewhere(&mut self, is_elsewhere: bool) {
+        self.is_elsewhere = is_elsewhere;
+        self.is_behind &= !is_elsewhere;
+    }
+
+    /// Reports that this node, which delivers in this term, is about to stop. Returns whether this
+    /// is new.
+    pub(crate) fn set_leaving(&mut self, term: u64) -> bool {
+        let is_new = self.received.get(LEAVING).last < term;
+        self.mark(LEAVING, term);
+        is_new
+    }
+
+    /// Whether the node that delivered in this term was about to stop.
+    pub(crate) fn was_leaving(&self, term: u64) -> bool {
+        self.received.get(LEAVING).last >= term
+    }
+
+    fn mark(&mut self, stream: Stream, last: u64) {
+        self.received
+            .confirm(stream, Position { last, messages: 1 });
+    }
+}

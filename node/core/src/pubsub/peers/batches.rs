@@ -1,0 +1,397 @@
+//! A queue of batches for a link. Those that may be dropped count towards the lane of their policy.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::rc::Rc;
+
+use bytes::Bytes;
+
+use super::Prefixes;
+use super::outgoing::OnAck;
+use crate::memory::Shrink;
+use crate::mesh::Instance;
+use crate::pubsub::publish::budgets::RECORD_BYTES;
+use crate::pubsub::publish::flight::{Flight, Tally};
+use crate::session;
+use crate::session::PART_BYTES;
+use crate::wire::pubsub::{Gap, Message, Part, Policy};
+use crate::wire::values::Page;
+use crate::wire::{Batch, Header};
+
+/// Memory that a batch takes in addition to its records.
+const BATCH_BYTES: usize = 512;
+
+/// Batches in the order in which they will be sent.
+#[derive(Debug, Default)]
+pub(crate) struct Batches {
+    queue: VecDeque<Waiting>,
+    /// The number of the last one, and of the last one that was copied out of its buffer.
+    last: u64,
+    compacted: u64,
+    /// By the prefix of their policy. Only lanes with batches are here.
+    lanes: BTreeMap<Vec<u8>, Lane>,
+}
+
+#[derive(Debug, Default)]
+struct Lane {
+    bytes: usize,
+    /// The messages that were dropped after its last batch, and their policy if there are any.
+    gap: Gap,
+    gap_policy: Option<Rc<Policy>>,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    number: u64,
+    /// The batch of another queue that has to be sent before.
+    after: u64,
+    batch: Batch,
+    kind: Kind,
+    tally: Tally,
+    /// Its lane, and what it adds to the bytes there.
+    lane: Option<Rc<Policy>>,
+    cost: usize,
+    /// The unsent parts of a large batch.
+    parts: VecDeque<Part>,
+}
+
+/// What the peer does with a batch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Kind {
+    /// It matches the messages, as the owner of their topics.
+    Publish,
+    /// It delivers them to its clients.
+    Deliver,
+    /// It delivers these kept messages to a new subscriber.
+    Page(Page),
+    /// It reports to its clients that messages were dropped here.
+    Gap(Gap),
+}
+
+/// A record for a link.
+pub(crate) struct Addition<'a> {
+    /// Without a flight, the peer will match the messages as their owner.
+    pub(crate) flight: Option<&'a Rc<Flight>>,
+    pub(crate) origin: Instance,
+    pub(crate) header: Header,
+    /// The tally of a new batch.
+    pub(crate) tally: Tally,
+    /// The policy, if the messages may be dropped.
+    pub(crate) lane: Option<Rc<Policy>>,
+}
+
+impl<'a> Addition<'a> {
+    pub(crate) fn new(flight: Option<&'a Rc<Flight>>, origin: Instance, header: Header) -> Self {
+        Self {
+            flight,
+            origin,
+            header,
+            tally: Tally::default(),
+            lane: None,
+        }
+    }
+}
+
+impl Waiting {
+    fn new(number: u64, origin: Instance, kind: Kind) -> Self {
+        Self {
+            number,
+            after: 0,
+            batch: Batch::new(origin),
+            kind,
+            tally: Tally::default(),
+            lane: None,
+            cost: 0,
+            parts: VecDeque::new(),
+        }
+    }
+
+    fn of_gap(number: u64, gap: Gap, policy: &Rc<Policy>) -> Self {
+        Self {
+            lane: Some(Rc::clone(policy)),
+            cost: BATCH_BYTES + gap.cost(),
+            ..Self::new(number, Instance(0), Kind::Gap(gap))
+        }
+    }
+
+    fn message(&self) -> Message {
+        match &self.kind {
+            Kind::Publish => Message::Publish(self.batch.clone()),
+            Kind::Deliver => Message::Deliver(self.batch.clone()),
+            Kind::Page(page) => Message::Page(page.clone()),
+            Kind::Gap(gap) => Message::Gap(gap.clone()),
+        }
+    }
+
+    /// Bytes of its messages.
+    fn bytes(&self) -> usize {
+        match &self.kind {
+            Kind::Page(page) => page.batch.bytes(),
+            _ => self.batch.bytes(),
+        }
+    }
+
+    fn is_in(&self, policy: &Policy) -> bool {
+        self.lane
+            .as_ref()
+            .is_some_and(|it| it.prefix == policy.prefix)
+    }
+}
+
+impl Batches {
+    /// The number of the first batch.
+    pub(crate) fn first(&self) -> Option<u64> {
+        self.queue.front().map(|it| it.number)
+    }
+
+    /// The number of the last batch, which may have been sent.
+    pub(crate) fn last(&self) -> u64 {
+        self.last
+    }
+
+    /// The batch of the other queue that the first one follows.
+    pub(crate) fn after(&self) -> Option<u64> {
+        self.queue.front().map(|it| it.after)
+    }
+
+    /// Whether only some parts of the first batch were sent.
+    pub(crate) fn has_begun(&self) -> bool {
+        self.queue.front().is_some_and(|it| !it.parts.is_empty())
+    }
+
+    pub(crate) fn lanes(&self) -> usize {
+        self.lanes.len()
+    }
+
+    /// The bytes in the lane of a policy.
+    pub(crate) fn bytes_of(&self, policy: &Policy) -> usize {
+        self.lanes.get(&policy.prefix).map_or(0, |it| it.bytes)
+    }
+
+    /// Adds messages to the last batch if they are alike, otherwise to a new one.
+    pub(crate) fn add(
+        &mut self,
+        addition: Addition<'_>,
+        (chunk, ranges): (&Bytes, &[Range<usize>]),
+        after: u64,
+    ) {
+        let Addition {
+            flight,
+            origin,
+            header,
+            tally,
+            lane,
+        } = addition;
+        let kind = flight.map_or(Kind::Publish, |_| Kind::Deliver);
+        if !self.lanes.is_empty() && flight.is_some() {
+            self.end_gaps(lane.as_deref(), chunk);
+        }
+        let joins = self.queue.back().is_some_and(|it| {
+            let is_alike = (it.tally.parked, it.tally.excused) == (tally.parked, tally.excused);
+            let has_room = it.batch.has_room() && it.parts.is_empty();
+            is_alike && it.kind == kind && it.batch.origin == origin && it.lane == lane && has_room
+        });
+        if !joins {
+            self.close_batch(chunk);
+            self.last += 1;
+            let waiting = Waiting::new(self.last, origin, kind);
+            self.queue.push_back(Waiting {
+                tally,
+                lane,
+                ..waiting
+            });
+        }
+        let Some(last) = self.queue.back_mut() else {
+            return;
+        };
+        last.after = after;
+        last.batch.add(header, chunk, ranges);
+        if let Some(flight) = flight {
+            last.tally.add(flight, header.messages, header.length);
+        }
+        if let Some(policy) = &last.lane {
+            let cost = header.length as usize + RECORD_BYTES + usize::from(!joins) * BATCH_BYTES;
+            last.cost += cost;
+            self.lanes.entry(policy.prefix.clone()).or_default().bytes += cost;
+        }
+    }
+
+    /// Queues the gap of a lane before its next messages. Messages without a lane can be of any.
+    fn end_gaps(&mut self, policy: Option<&Policy>, chunk: &Bytes) {
+        let lanes = self
+            .lanes
+            .iter()
+            .filter(|(_, lane)| lane.gap_policy.is_some());
+        let due = lanes.filter(|(prefix, _)| policy.is_none_or(|it| it.prefix == **prefix));
+        for prefix in due.map(|it| it.0.clone()).collect::<Vec<_>>() {
+            self.close_batch(chunk);
+            self.end_gap(&prefix);
+        }
+    }
+
+    fn end_gap(&mut self, prefix: &[u8]) {
+        let Some(lane) = self.lanes.get_mut(prefix) else {
+            return;
+        };
+        if let Some(policy) = lane.gap_policy.take() {
+            self.last += 1;
+            let waiting = Waiting::of_gap(self.last, std::mem::take(&mut lane.gap), &policy);
+            lane.bytes += waiting.cost;
+            self.queue.push_back(waiting);
+        }
+    }
+
+    /// Drops new messages of a full lane.
+    pub(crate) fn refuse<'a>(
+        &mut self,
+        policy: &Rc<Policy>,
+        subscriptions: &Prefixes,
+        partition: u16,
+        messages: impl Iterator<Item = &'a [u8]>,
+    ) {
+        let lane = self.lanes.get_mut(&policy.prefix).expect("it is full");
+        messages.for_each(|it| lane.gap.add(&policy.prefix, subscriptions, it));
+        lane.gap.note_partition(partition);
+        lane.gap_policy = Some(Rc::clone(policy));
+    }
+
+    /// Replaces the oldest batches of a lane by gaps, until at most `most` bytes are left. Returns
+    /// their messages.
+    pub(crate) fn drop_oldest(
+        &mut self,
+        policy: &Rc<Policy>,
+        subscriptions: &Prefixes,
+        most: usize,
+    ) -> Vec<(Vec<Bytes>, Tally)> {
+        let lane = self.lanes.get_mut(&policy.prefix).expect("it is full");
+        let (mut dropped, mut passed) = (Vec::new(), Vec::<Waiting>::new());
+        // The gaps, by their position among the passed batches.
+        let (mut gaps, mut is_open) = (Vec::<(usize, Gap)>::new(), false);
+        while lane.bytes > most
+            && let Some(oldest) = self.queue.pop_front()
+        {
+            if !oldest.is_in(policy) || !oldest.parts.is_empty() {
+                is_open &= oldest.lane.is_some() || oldest.kind != Kind::Deliver;
+                passed.push(oldest);
+                continue;
+            }
+            lane.bytes -= oldest.cost;
+            if !std::mem::replace(&mut is_open, true) {
+                gaps.push((passed.len(), Gap::default()));
+                let placeholder = Waiting::of_gap(oldest.number, Gap::default(), policy);
+                passed.push(Waiting {
+                    after: oldest.after,
+                    ..placeholder
+                });
+            }
+            let (_, gap) = gaps.last_mut().expect("it is open");
+            if let Kind::Gap(earlier) = oldest.kind {
+                gap.unite(earlier);
+                continue;
+            }
+            let Batch { body, headers, .. } = oldest.batch;
+            body.iter()
+                .for_each(|it| gap.add(&policy.prefix, subscriptions, it));
+            headers
+                .iter()
+                .for_each(|it| gap.note_partition(it.partition));
+            dropped.push((body, oldest.tally));
+        }
+        for (at, gap) in gaps {
+            passed[at].cost += gap.cost();
+            lane.bytes += passed[at].cost;
+            passed[at].kind = Kind::Gap(gap);
+        }
+        passed
+            .into_iter()
+            .rev()
+            .for_each(|it| self.queue.push_front(it));
+        dropped
+    }
+
+    /// Adds kept messages.
+    pub(crate) fn add_page(&mut self, page: Page) {
+        self.last += 1;
+        let waiting = Waiting::new(self.last, page.batch.origin, Kind::Page(page));
+        self.queue.push_back(waiting);
+    }
+
+    /// Ends the open range of the last batch.
+    pub(crate) fn close_batch(&mut self, chunk: &Bytes) {
+        if let Some(last) = self.queue.back_mut() {
+            last.batch.close(chunk);
+        }
+    }
+
+    /// The next batch for the link, or a part of it.
+    pub(crate) fn take(&mut self) -> Option<(Message, OnAck)> {
+        if let Some(part) = self.take_part() {
+            return Some((Message::Part(part), OnAck::Other));
+        }
+        let first = self.queue.pop_front()?;
+        if let Some(policy) = &first.lane {
+            self.release(&policy.prefix, first.cost);
+        }
+        let on_ack = match first.kind {
+            Kind::Deliver => OnAck::Published(first.tally),
+            Kind::Publish | Kind::Page(_) | Kind::Gap(_) => OnAck::Other,
+        };
+        let message = match (first.parts.into_iter().next(), first.kind) {
+            (Some(last), _) => Message::Part(last),
+            (None, Kind::Publish) => Message::Publish(first.batch),
+            (None, Kind::Deliver) => Message::Deliver(first.batch),
+            (None, Kind::Page(page)) => Message::Page(page),
+            (None, Kind::Gap(gap)) => Message::Gap(gap),
+        };
+        Some((message, on_ack))
+    }
+
+    /// A batch has left its lane. After the last one, the lane's gap is due.
+    fn release(&mut self, prefix: &[u8], cost: usize) {
+        let lane = self.lanes.get_mut(prefix).expect("it had the batch");
+        lane.bytes -= cost;
+        match (lane.bytes, &lane.gap_policy) {
+            (0, None) => drop(self.lanes.remove(prefix)),
+            (0, Some(_)) => self.end_gap(prefix),
+            _ => {}
+        }
+    }
+
+    /// The next part of the first batch, except the last one.
+    fn take_part(&mut self) -> Option<Part> {
+        let first = self.queue.front_mut()?;
+        if first.parts.is_empty() && first.bytes() > PART_BYTES {
+            first.parts = session::cut(&first.message());
+        }
+        (first.parts.len() > 1).then(|| first.parts.pop_front())?
+    }
+
+    /// The messages for the peer's clients.
+    pub(crate) fn into_deliveries(self) -> impl Iterator<Item = (Vec<Bytes>, Tally)> {
+        let published = self.queue.into_iter().filter(|it| it.kind == Kind::Deliver);
+        published.map(|it| (it.batch.body, it.tally))
+    }
+
+    pub(crate) fn tallies(&self) -> impl Iterator<Item = &Tally> {
+        self.queue.iter().map(|it| &it.tally)
+    }
+
+    /// The tallies of batches for the peer's clients.
+    pub(crate) fn tallies_mut(&mut self) -> impl Iterator<Item = &mut Tally> {
+        let published = self.queue.iter_mut().filter(|it| it.kind == Kind::Deliver);
+        published.map(|it| &mut it.tally)
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.queue.iter().map(Waiting::bytes).sum()
+    }
+
+    /// Copies the batches that are new since the last call out of their buffers.
+    pub(crate) fn compact(&mut self) {
+        let compacted = std::mem::replace(&mut self.compacted, self.last);
+        let new = self.queue.iter_mut().rev();
+        new.take_while(|it| it.number > compacted)
+            .for_each(|it| it.batch.compact());
+        self.queue.shrink();
+    }
+}

@@ -1,0 +1,122 @@
+//! Tells the subscribers behind a slow link which messages were dropped for them.
+
+use std::ops::Bound;
+
+use zmesh_zmtp::frames::WIDEST;
+
+use super::Prefixes;
+use crate::mesh::ClientId;
+use crate::output::Output;
+use crate::pubsub::context::Context;
+use crate::pubsub::publish::owner::for_each_message;
+use crate::pubsub::system::subject;
+use crate::settings::QueuePolicy;
+use crate::wire::pubsub::Gap;
+use crate::wire::values::{KEPT, is_kept};
+
+/// Memory that a count takes in addition to its prefix.
+const COUNT_BYTES: usize = 64;
+
+impl Gap {
+    /// The memory that it takes.
+    pub(crate) fn cost(&self) -> usize {
+        self.counts.keys().map(|it| it.len() + COUNT_BYTES).sum()
+    }
+
+    /// Adds messages that fall under the rule with this prefix.
+    pub(crate) fn add(&mut self, rule: &[u8], subscriptions: &Prefixes, messages: &[u8]) {
+        let read = for_each_message(messages, 0..messages.len(), WIDEST, |span| {
+            let topic = subject(span.topic(messages));
+            if let Some(length) = longest_match(subscriptions, topic) {
+                let prefix = &topic[..length.max(rule.len())];
+                match self.counts.get_mut(prefix) {
+                    Some(count) => *count += 1,
+                    None => drop(self.counts.insert(prefix.to_vec(), 1)),
+                }
+            }
+        });
+        debug_assert!(read.is_ok(), "messages are matched before");
+    }
+
+    /// Notes the partition of dropped messages.
+    pub(crate) fn note_partition(&mut self, partition: u16) {
+        if is_kept(partition) {
+            self.kept.insert(partition & !KEPT);
+        }
+    }
+
+    pub(crate) fn unite(&mut self, other: Self) {
+        for (prefix, count) in other.counts {
+            *self.counts.entry(prefix).or_default() += count;
+        }
+        self.kept.extend(other.kept);
+    }
+}
+
+/// The length of the longest prefix that matches a topic.
+fn longest_match(prefixes: &Prefixes, mut topic: &[u8]) -> Option<usize> {
+    loop {
+        let mut earlier = prefixes.range::<[u8], _>((Bound::Unbounded, Bound::Included(topic)));
+        let nearest = earlier.next_back()?;
+        let common = nearest
+            .iter()
+            .zip(topic)
+            .take_while(|(a, b)| a == b)
+            .count();
+        if common == nearest.len() {
+            return Some(common);
+        }
+        topic = &topic[..common];
+    }
+}
+
+/// Applies the policy of each subscriber that has missed the messages.
+pub(crate) fn handle(context: &mut Context, gap: &Gap) {
+    context.clients.index.trim();
+    for (prefix, count) in &gap.counts {
+        let set = context.clients.index.find_next(prefix, &mut None);
+        let (ids, lane) = context.clients.wanted_by(set);
+        let ids: Vec<ClientId> = ids.iter().copied().map(ClientId).collect();
+        let config = context.clients.rules.config(lane);
+        for id in ids {
+            // Another node delivers these messages, unless it fails before the next ones.
+            let stands_by = context.clients.stands_by(id);
+            let Some(client) = context.clients.get_mut(id).filter(|it| !it.closing) else {
+                continue;
+            };
+            if config.policy == QueuePolicy::Disconnect && !stands_by {
+                client.closing = true;
+                context.outputs.push_back(Output::CloseClient(id));
+                continue;
+            }
+            // The number comes from another node, and sums of it must not overflow.
+            let count = (*count).min(1 << 40);
+            let reports_drops = client.wants_dropped();
+            client
+                .queue
+                .note_gap(count, (lane, config), reports_drops, context.now);
+            context.outputs.push_back(Output::Client(id));
+        }
+    }
+    let partitions = gap.kept.iter().copied();
+    let partitions = partitions.filter(|it| *it < zmesh_partition::PARTITIONS);
+    context.refresh.doubt(partitions);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_matching_prefix_is_found_between_others() {
+        let prefixes = ["A", "A.B", "A.BA", "A.C", "B."].map(|it| it.as_bytes().into());
+        let prefixes = Prefixes::from(prefixes);
+        for (topic, length) in [("A.BB", Some(3)), ("A.D", Some(1)), ("B", None), ("", None)] {
+            assert_eq!(
+                longest_match(&prefixes, topic.as_bytes()),
+                length,
+                "{topic}"
+            );
+        }
+    }
+}

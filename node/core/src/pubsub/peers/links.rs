@@ -1,0 +1,294 @@
+//! How the core handles links: their beginning and end, and the messages that they carry.
+
+use std::rc::Rc;
+
+use super::outgoing::OnAck;
+use super::{Slot, gap};
+use crate::mesh::{ClientId, Instance, LinkEvent, Mesh, Time};
+use crate::output::Output;
+use crate::pubsub::publish::origin::Waiting;
+use crate::pubsub::router::Router;
+use crate::session::Joined;
+use crate::stats::Amount;
+use crate::wire::pubsub::Message;
+use crate::wire::{BadMessage, Batch, Carried};
+
+impl Router {
+    /// The link that this node dialed is up.
+    pub fn handle_link_up(&mut self, peer: Instance, now: Time) {
+        let up = |mesh: &mut Mesh| mesh.handle_link(peer, LinkEvent::Up, now);
+        self.context.feed_mesh(up);
+        let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
+        let slot = self.members.meet(context, in_flight, peer);
+        context.peers.get_mut(slot).link_up(now);
+        self.members.revive(context, in_flight, slot);
+        context.outputs.push_back(Output::Link(peer));
+        in_flight.revise_all(context);
+        self.propagate();
+    }
+
+    /// The link that this node dialed is down.
+    pub fn handle_link_down(&mut self, peer: Instance, now: Time) {
+        let context = self.context.at(now);
+        context.feed_mesh(|mesh| mesh.handle_link(peer, LinkEvent::Down, now));
+        if let Some(slot) = context.peers.find(peer) {
+            context.peers.get_mut(slot).up = false;
+            context.forget_if_unused(slot);
+        }
+    }
+
+    /// The address of a peer refuses connections: its process has probably ended.
+    pub fn handle_refused(&mut self, peer: Instance, now: Time) {
+        let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
+        if let Some(slot) = context.peers.find(peer) {
+            context.peers.get_mut(slot).refused = true;
+            self.standby.touch();
+            self.members.review(context, in_flight, slot);
+            self.propagate();
+        }
+    }
+
+    /// A peer's link to this node is up.
+    pub fn handle_accepted(&mut self, peer: Instance, now: Time) {
+        let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
+        let slot = self.members.meet(context, in_flight, peer);
+        self.members.revive(context, in_flight, slot);
+        let state = context.peers.get_mut(slot);
+        (state.accepted, state.ack_due) = (true, false);
+        self.receiver.received.link_up(peer);
+        self.propagate();
+    }
+
+    /// A peer's link to this node is down.
+    pub fn handle_accepted_closed(&mut self, peer: Instance) {
+        let context = &mut self.context;
+        if let Some(slot) = context.peers.find(peer) {
+            let state = context.peers.get_mut(slot);
+            (state.accepted, state.ack_due) = (false, false);
+            context.forget_if_unused(slot);
+        }
+    }
+
+    /// The link to a peer accepts bytes. So the peer is alive, even if one message takes long.
+    pub fn handle_progress(&mut self, peer: Instance, now: Time) {
+        if let Some(peer) = self.context.peers.by_instance(peer) {
+            peer.progress_at = now;
+        }
+    }
+
+    /// A peer has answered a ping: it reads the link.
+    pub fn handle_link_alive(&mut self, peer: Instance, now: Time) {
+        let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
+        if let Some(slot) = context.peers.find(peer) {
+            context.peers.get_mut(slot).progress_at = now;
+            self.members.revive(context, in_flight, slot);
+            self.propagate();
+        }
+    }
+
+    /// Requests, replies or tasks were given to the link to a peer.
+    pub fn handle_given(&mut self, peer: Instance, given: Amount) {
+        if let Some(peer) = self.context.peers.by_instance(peer) {
+            peer.count_others(given);
+        }
+    }
+
+    /// The next message that a new link has to repeat before it carries new ones.
+    pub fn take_resend(&mut self, peer: Instance) -> Option<Rc<Carried>> {
+        let peer = self.context.peers.by_instance(peer)?;
+        (peer.up && !peer.ended).then(|| peer.session.take_resend())?
+    }
+
+    /// Adds a message of the request or queue core to the session to a peer, to be sent now.
+    pub fn number(&mut self, peer: Instance, message: Carried) -> Option<Rc<Carried>> {
+        let peer = self.context.peers.by_instance(peer)?;
+        (peer.up && !peer.ended).then(|| peer.session.push(message, OnAck::Other))
+    }
+
+    /// Removes unacked requests and tasks from the session to a peer, because other nodes get them.
+    pub fn forget_others(&mut self, peer: Instance) {
+        if let Some(peer) = self.context.peers.by_instance(peer) {
+            peer.session.forget_others();
+        }
+    }
+
+    /// The next message of this core for the link to a peer.
+    pub fn take_message(&mut self, peer: Instance) -> Option<Rc<Carried>> {
+        let slot = self.context.peers.find(peer)?;
+        let state = self.context.peers.get_mut(slot);
+        if !state.up || state.ended {
+            return None;
+        }
+        let (interest, blocked) = (&mut self.subscriptions.interest, &self.receiver.blocked);
+        let context = &mut self.context;
+        let next = self.members.next_due(context, interest, blocked, slot);
+        let mut clients = || self.standby.next_due(context, peer);
+        let next = next.or_else(|| Some((clients()?, OnAck::Other)));
+        let (state, now) = (self.context.peers.get_mut(slot), self.context.now);
+        let (message, on_ack) = next.or_else(|| state.outgoing.take(now))?;
+        Some(state.session.push(Carried::Core(message), on_ack))
+    }
+
+    /// The ack for a peer's session, if one is due. It is sent over the link that the peer dialed.
+    pub fn take_reply(&mut self, peer: Instance) -> Option<Message> {
+        let state = self.context.peers.by_instance(peer)?;
+        if !std::mem::take(&mut state.ack_due) {
+            return None;
+        }
+        let (epoch, number) = self.receiver.received.up_to(peer);
+        Some(Message::Ack { epoch, number })
+    }
+
+    /// A peer has acked a part of this node's session.
+    pub fn handle_reply(
+        &mut self,
+        from: Instance,
+        reply: Message,
+        now: Time,
+    ) -> Result<(), BadMessage> {
+        let Message::Ack { epoch, number } = reply else {
+            return Err(BadMessage::Direction);
+        };
+        let context = self.context.at(now);
+        let Some(peer) = context.peers.by_instance(from) else {
+            return Ok(());
+        };
+        (peer.progress_at, peer.taken_at) = (now, now);
+        peer.stalled = false;
+        if peer.note_received(now) {
+            self.standby.touch();
+        }
+        for on_ack in peer.session.take_acked(epoch, number) {
+            match on_ack {
+                OnAck::Other => {}
+                OnAck::Interest(version) => {
+                    if let Some(peer) = context.peers.by_instance(from) {
+                        peer.acked_interest = peer.acked_interest.max(Some(version));
+                    }
+                    self.subscriptions.check_ready(context);
+                }
+                OnAck::Published(tally) => {
+                    context.stats.acked_messages += tally.messages;
+                    context.stats.unacked_messages -= tally.messages;
+                    context.stats.unacked_bytes -= tally.bytes;
+                    if let Some(peer) = context.peers.by_instance(from) {
+                        if tally.parked && !tally.is_droppable {
+                            peer.parked_bytes -= tally.bytes;
+                        }
+                        if peer.outgoing.handle_acked(&tally, now) {
+                            context.outputs.push_back(Output::Link(from));
+                        }
+                    }
+                    self.origin.in_flight.release_batch(context, tally);
+                }
+            }
+        }
+        self.propagate();
+        Ok(())
+    }
+
+    /// A message arrived over the link that a peer dialed. Returns it if it is for another core.
+    pub fn handle_message(
+        &mut self,
+        from: Instance,
+        message: Carried,
+        now: Time,
+    ) -> Result<Option<Carried>, BadMessage> {
+        let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
+        let Some(slot) = context.peers.find(from) else {
+            return Ok(None);
+        };
+        self.members.revive(context, in_flight, slot);
+        context.schedule_ack(slot);
+        if context.peers.get_mut(slot).note_received(now) {
+            self.standby.touch();
+        }
+        let received = &mut self.receiver.received;
+        if let Carried::Core(Message::Begin { epoch, next }) = message {
+            if received.begin(from, epoch, next)? {
+                self.handle_new_session(from, slot);
+            }
+            return Ok(None);
+        }
+        if !received.is_new(from)? {
+            context.stats.duplicate_records += 1;
+            return Ok(None);
+        }
+        let Carried::Core(message) = message else {
+            return Ok(Some(message));
+        };
+        let joined = &mut context.peers.get_mut(slot).joined_parts;
+        let handled = match joined.whole(message)? {
+            None => Ok(()),
+            Some(rules @ Message::Rules(_)) => return Ok(Some(Carried::Core(rules))),
+            Some(message) => self.dispatch(from, slot, message),
+        };
+        self.propagate();
+        handled.map(|()| None)
+    }
+
+    fn dispatch(&mut self, from: Instance, slot: Slot, message: Message) -> Result<(), BadMessage> {
+        let (context, in_flight) = (&mut self.context, &mut self.origin.in_flight);
+        match message {
+            Message::Publish(batch) => {
+                let now = context.now;
+                return self.handle_given_batch(batch.with_origin(from), now);
+            }
+            Message::Deliver(batch) => return self.receiver.handle_batch(context, &batch),
+            Message::Page(page) => return self.receiver.handle_page(context, from, &page),
+            Message::Gap(gap) => gap::handle(context, &gap),
+            Message::Merged(partitions) => context.refresh.doubt(partitions.iter()),
+            Message::Done { records } => {
+                for record in records {
+                    in_flight.finish(context, record);
+                }
+            }
+            Message::Pause {
+                publishers,
+                is_full,
+            } => {
+                // No publisher waits for a process that has left.
+                if !context.peers.get_mut(slot).ended {
+                    let publishers = publishers.into_iter().map(ClientId).collect();
+                    context.hold_publishers(slot, publishers, is_full);
+                }
+            }
+            Message::Pace { pace, policies } => {
+                context.peers.get_mut(slot).told.handle(pace, policies);
+            }
+            Message::Clients(states) => self.standby.handle_message(context, from, states),
+            other => {
+                self.standby.handle_interest(&other);
+                return self.members.handle_message(context, in_flight, slot, other);
+            }
+        }
+        Ok(())
+    }
+
+    /// A peer has begun a new session to this node.
+    fn handle_new_session(&mut self, from: Instance, slot: Slot) {
+        let peer = self.context.peers.get_mut(slot);
+        peer.joined_parts = Joined::default();
+        // It has resumed its publishers when it ended the last session.
+        peer.due.pause = true;
+        peer.told.repeat();
+        self.context.outputs.push_back(Output::Link(from));
+        self.origin.in_flight.give_again(from);
+        self.propagate();
+    }
+
+    /// An origin has sent messages to this node, as the owner of their topics.
+    fn handle_given_batch(&mut self, batch: Batch, now: Time) -> Result<(), BadMessage> {
+        if self.context.has_stood_still() {
+            self.handle_timeout(now);
+        }
+        if self.members.joining.is_paused() {
+            self.origin.hold(Waiting::Given(batch));
+            return Ok(());
+        }
+        let (context, in_flight) = (&mut self.context, &mut self.origin.in_flight);
+        let receiver = &mut self.receiver;
+        self.owner
+            .handle_batch(context, receiver, in_flight, &batch)
+    }
+}

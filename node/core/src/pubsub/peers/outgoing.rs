@@ -1,0 +1,199 @@
+//! Published messages that wait for the link to a peer.
+//!
+//! The backlog of a slow link has a queue of its own, so that it does not delay other publishers.
+
+use std::collections::HashMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use foldhash::fast::FixedState;
+
+use super::batches::{Addition, Batches};
+use crate::mesh::Time;
+use crate::pubsub::publish::flight::Tally;
+use crate::wire::DIRECT;
+use crate::wire::pubsub::Message;
+use crate::wire::values::Page;
+
+/// The backlog may have at least and at most this many unacked bytes on the link.
+const WINDOW_BYTES: (usize, usize) = (256 << 10, 64 << 20);
+
+/// How long the backlog may wait in the buffers of the link. Requests and tasks wait behind it.
+const QUEUEING: Time = Time::from_millis(500);
+
+/// The number of ticks, about 10 s, over which the acked bytes are summed.
+const RECENT_TICKS: usize = 40;
+
+/// The queues of one link.
+#[derive(Debug, Default)]
+pub(crate) struct Outgoing {
+    main: Batches,
+    /// Messages of topics without an order of their own. They follow the earlier ones in `main`.
+    backlog: Batches,
+    /// The number of each publisher's last batch in the backlog.
+    publishers: HashMap<u32, u64, FixedState>,
+    window: Window,
+    is_backlogs_turn: bool,
+    /// The bytes that the peer has acked lately.
+    pub(crate) recent: usize,
+}
+
+/// Limits the bytes of the backlog that are on the link, by the delay of their acks.
+#[derive(Debug)]
+struct Window {
+    limit: usize,
+    unacked: usize,
+    least_delay: Time,
+}
+
+impl Default for Window {
+    fn default() -> Self {
+        Self {
+            limit: WINDOW_BYTES.0,
+            unacked: 0,
+            least_delay: Time::MAX,
+        }
+    }
+}
+
+impl Outgoing {
+    /// Queues messages. `keeps_order` says that they must not overtake those of other publishers.
+    pub(crate) fn add(
+        &mut self,
+        addition: Addition<'_>,
+        messages: (&Bytes, &[Range<usize>]),
+        keeps_order: impl FnOnce() -> bool,
+    ) {
+        let (header, first) = (addition.header, self.backlog.first());
+        let follows = |first| {
+            let last = self.publishers.get(&header.publisher);
+            last.is_some_and(|last| *last >= first) || keeps_order()
+        };
+        if header.partition == DIRECT && (addition.lane.is_some() || first.is_some_and(follows)) {
+            self.backlog.add(addition, messages, self.main.last());
+            self.publishers
+                .insert(header.publisher, self.backlog.last());
+        } else {
+            self.main.add(addition, messages, 0);
+        }
+    }
+
+    /// Adds kept messages.
+    pub(crate) fn add_page(&mut self, page: Page) {
+        self.main.add_page(page);
+    }
+
+    /// The queue that has the lanes of a partition.
+    pub(crate) fn queue_of(&mut self, partition: u16) -> &mut Batches {
+        match partition {
+            DIRECT => &mut self.backlog,
+            _ => &mut self.main,
+        }
+    }
+
+    /// The number of lanes that have messages.
+    pub(crate) fn lanes(&self) -> usize {
+        self.main.lanes() + self.backlog.lanes()
+    }
+
+    /// Ends the open ranges of the last batches.
+    pub(crate) fn close_batch(&mut self, chunk: &Bytes) {
+        self.main.close_batch(chunk);
+        self.backlog.close_batch(chunk);
+    }
+
+    /// The next batch for the link, or a part of it. The two queues take turns.
+    pub(crate) fn take(&mut self, now: Time) -> Option<(Message, OnAck)> {
+        let Some(after) = self.backlog.after() else {
+            return self.main.take();
+        };
+        let next = self.main.first();
+        let is_due = next.is_none_or(|it| it > after && self.is_backlogs_turn);
+        let may_begin = is_due && self.window.unacked < self.window.limit && !self.main.has_begun();
+        let is_backlogs = may_begin || self.backlog.has_begun();
+        self.is_backlogs_turn = !is_backlogs;
+        if !is_backlogs {
+            return self.main.take();
+        }
+        let mut taken = self.backlog.take();
+        if let Some((_, OnAck::Published(tally))) = &mut taken {
+            tally.sent_at = Some(now);
+            self.window.unacked += tally.bytes;
+        }
+        taken
+    }
+
+    /// The peer has acked a batch. Returns whether the backlog has more for the link.
+    pub(crate) fn handle_acked(&mut self, tally: &Tally, now: Time) -> bool {
+        self.recent += tally.bytes;
+        let (Some(sent_at), window) = (tally.sent_at, &mut self.window) else {
+            return false;
+        };
+        let delay = now.saturating_sub(sent_at);
+        window.least_delay = window.least_delay.min(delay);
+        window.unacked -= tally.bytes;
+        // This doubles or halves the limit in one round trip.
+        let limit = match delay <= window.least_delay + QUEUEING {
+            true => window.limit + tally.bytes,
+            false => window.limit.saturating_sub(tally.bytes / 2),
+        };
+        window.limit = limit.clamp(WINDOW_BYTES.0, WINDOW_BYTES.1);
+        self.backlog.first().is_some()
+    }
+
+    pub(crate) fn handle_tick(&mut self) {
+        self.recent -= self.recent / RECENT_TICKS;
+    }
+
+    /// Drops all batches. Returns the messages for the peer's clients.
+    pub(crate) fn end(&mut self) -> impl Iterator<Item = (Vec<Bytes>, Tally)> {
+        let Self { main, backlog, .. } = std::mem::take(self);
+        main.into_deliveries().chain(backlog.into_deliveries())
+    }
+
+    pub(crate) fn tallies(&self) -> impl Iterator<Item = &Tally> {
+        self.main.tallies().chain(self.backlog.tallies())
+    }
+
+    /// The tallies of batches for the peer's clients.
+    pub(crate) fn tallies_mut(&mut self) -> impl Iterator<Item = &mut Tally> {
+        self.main.tallies_mut().chain(self.backlog.tallies_mut())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.main.first().is_none() && self.backlog.first().is_none()
+    }
+
+    /// Whether the link may be waiting for messages.
+    pub(crate) fn may_be_idle(&self) -> bool {
+        self.main.first().is_none()
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.main.bytes() + self.backlog.bytes()
+    }
+
+    /// Copies all batches out of their buffers, and forgets publishers without a backlog.
+    pub(crate) fn compact(&mut self) {
+        self.main.compact();
+        self.backlog.compact();
+        match self.backlog.first() {
+            Some(first) => self.publishers.retain(|_, last| *last >= first),
+            None => self.publishers = HashMap::default(),
+        }
+        if self.window.unacked == 0 && self.backlog.first().is_none() {
+            self.window = Window::default();
+        }
+    }
+}
+
+/// What to update when a message is acked or lost.
+#[derive(Debug)]
+pub(crate) enum OnAck {
+    /// Nothing.
+    Other,
+    /// The peer then knows this version of this node's subscriptions.
+    Interest(u64),
+    /// The published messages of a batch.
+    Published(Tally),
+}

@@ -1,0 +1,278 @@
+//! Treats a node behind a slow link like a slow subscriber.
+//!
+//! A PUB socket that is not read drops messages for all its subscribers. So if others want its
+//! messages, too, it does not wait for such a node. The deliveries to that node form a backlog,
+//! with the limits and policies of its subscribers' queues. All other publishers wait as usual.
+
+use std::collections::{BTreeSet, HashMap};
+use std::ops::Range;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use foldhash::fast::FixedState;
+
+use super::{PeerState, Slot, Standing, has_named_clients, members, pace};
+use crate::mesh::{ClientId, Instance, Time};
+use crate::output::Output;
+use crate::pubsub::DropReason;
+use crate::pubsub::context::{Context, PARKED, SELF, TICK};
+use crate::pubsub::interest::prefixes::SetId;
+use crate::pubsub::publish::budgets::RECORD_BYTES;
+use crate::pubsub::publish::flight::Tally;
+use crate::pubsub::publish::in_flight::InFlight;
+use crate::pubsub::publish::owner::for_each_message;
+use crate::pubsub::system::subject;
+use crate::settings::QueuePolicy;
+use crate::wire::pubsub::Policy;
+use crate::wire::{DIRECT, Header, RESENT};
+
+/// Messages are only dropped if the peer has still sent acks this long after the link became slow.
+/// Until then, it may hang, or not have reported that it is busy.
+const CERTAIN_AFTER: Time = Time::from_secs(1);
+
+/// How long a publisher counts as having other receivers after its last message for them.
+const SHARED_FOR: Time = Time::from_secs(60);
+
+/// All backlogs together may take this fraction of `queue-budget`, in addition to it.
+const BACKLOGS: usize = 4;
+
+/// With the policy `drop-oldest`, this fraction of a full lane is freed at a time.
+const FREED: usize = 8;
+
+/// A publisher's node, and its connection there.
+type Publisher = (Instance, u32);
+
+/// Whether a link is too slow for the messages that it has to carry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Speed {
+    #[default]
+    Fast,
+    /// It was congested at the last tick.
+    Congested,
+    /// It has been congested since this time, while neither node was busy.
+    Slow(Time),
+    /// It is slow, and the peer has sent acks for long enough.
+    Certain,
+}
+
+/// What happens to a delivery.
+pub(crate) enum Verdict {
+    /// Its publisher waits for it.
+    Wait,
+    /// It joins the backlog under this policy.
+    Queue(Rc<Policy>),
+    Dropped,
+}
+
+/// What a node knows about its slow links.
+#[derive(Debug, Default)]
+pub(crate) struct SlowLinks {
+    /// Whether the data thread is hardly ever idle; `None` if the driver does not measure this.
+    pub(crate) is_busy: Option<bool>,
+    /// This node's clients that drop messages when they are not read.
+    pub(crate) lossy: Rc<BTreeSet<u32>>,
+    /// The slow links, and the lanes of all backlogs, at the last tick.
+    links: usize,
+    lanes: usize,
+    /// When each publisher last had a receiver that is not behind a slow link.
+    shared_at: HashMap<Publisher, Time, FixedState>,
+    /// Batches that were dropped during this input. Their flights have to be released.
+    pub(crate) dropped: Vec<Tally>,
+}
+
+impl SlowLinks {
+    #[inline]
+    pub(crate) fn is_any(&self) -> bool {
+        self.links > 0
+    }
+
+    pub(crate) fn set_busy(&mut self, is_busy: bool) {
+        self.is_busy = Some(is_busy);
+    }
+
+    pub(crate) fn set_lossy(&mut self, client: ClientId, is_lossy: bool) {
+        if is_lossy {
+            Rc::make_mut(&mut self.lossy).insert(client.0);
+        } else if self.lossy.contains(&client.0) {
+            Rc::make_mut(&mut self.lossy).remove(&client.0);
+        }
+    }
+
+    /// A publisher has receivers that are not behind a slow link.
+    pub(crate) fn note_shared(&mut self, publisher: Publisher, now: Time) {
+        if self.is_any() {
+            self.shared_at.insert(publisher, now);
+        }
+    }
+}
+
+/// Finds the slow links, and reports this node's state to the others.
+pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
+    let (slots, now) = (context.peers.slots(), context.now);
+    for slot in &slots {
+        let speed = speed_of(context, *slot);
+        let peer = context.peers.get_mut(*slot);
+        peer.outgoing.handle_tick();
+        let before = std::mem::replace(&mut peer.speed, speed);
+        if speed != before && matches!(speed, Speed::Slow(_) | Speed::Certain) {
+            // The publishers may have used up their budgets by now.
+            members::park(context, *slot);
+        }
+    }
+    let (own, peers) = (&mut context.slow_links, &context.peers);
+    own.links = peers.iter().filter(|peer| peer.is_slow()).count();
+    own.lanes = peers.iter().map(|peer| peer.outgoing.lanes()).sum();
+    own.shared_at.retain(|_, at| now < *at + SHARED_FOR);
+    // An owner reports a record as done only when its backlog has sent or dropped it.
+    let has_slow_link =
+        |it: &&PeerState| it.told.theirs.as_ref().is_some_and(|it| it.has_slow_link);
+    let owners = peers.members().filter(has_slow_link).map(|it| it.instance);
+    let owners: BTreeSet<Instance> = owners.chain(own.is_any().then_some(context.me)).collect();
+    if !owners.is_empty() {
+        let lossy = Rc::clone(&own.lossy);
+        let is_meant =
+            |owner, client: ClientId| owners.contains(&owner) && lossy.contains(&client.0);
+        in_flight.park(context, now.saturating_sub(TICK / 2), is_meant);
+    }
+    slots.into_iter().for_each(|it| pace::review(context, it));
+}
+
+fn speed_of(context: &Context, slot: Slot) -> Speed {
+    let Some(peer) = context.peers.get(slot) else {
+        return Speed::Fast;
+    };
+    let is_there = peer.up && peer.standing == Standing::Alive;
+    let is_idle = peer.told.theirs.as_ref().is_some_and(|it| !it.is_busy);
+    if !is_there || !is_idle || context.mesh.is_cut_off_from(peer.instance) {
+        return Speed::Fast;
+    }
+    let has_unacked = |bytes: usize| {
+        let mut sum = 0;
+        peer.tallies().any(|it| {
+            sum += it.bytes + it.flights.len() * RECORD_BYTES;
+            sum >= bytes
+        })
+    };
+    let budget = context.limits.connection_budget;
+    match peer.speed {
+        Speed::Slow(since) if has_unacked(budget / 8) && peer.taken_at >= since + CERTAIN_AFTER => {
+            Speed::Certain
+        }
+        Speed::Slow(_) | Speed::Certain if has_unacked(budget / 8) => peer.speed,
+        _ if context.slow_links.is_busy != Some(false) || !has_unacked(budget / 2) => Speed::Fast,
+        Speed::Fast => Speed::Congested,
+        _ => Speed::Slow(context.now),
+    }
+}
+
+/// A number that is equal for two topics if all slow peers have one policy for both. Only such
+/// messages may share a record, because a record is dropped as a whole.
+pub(crate) fn policies_of(context: &Context, topic: &[u8]) -> u64 {
+    let slow = context.peers.iter().filter(|peer| peer.is_slow());
+    let numbers = slow.filter_map(|peer| peer.told.policy_of(topic));
+    numbers.fold(0, |all, (number, _)| {
+        crate::mesh::mix(all ^ number as u64) | 1 << 63
+    })
+}
+
+/// Whether the publisher of a record must not wait for slow links. `sets` are the nodes that its
+/// messages match.
+pub(crate) fn must_not_wait(
+    context: &mut Context,
+    (origin, header): (Instance, &Header),
+    mut sets: impl Iterator<Item = SetId>,
+) -> bool {
+    let (publisher, peers) = ((origin, header.publisher & !RESENT), &context.peers);
+    let lossy = match origin == context.me {
+        true => Some(&context.slow_links.lossy),
+        false => {
+            let peer = peers.find(origin).and_then(|slot| peers.get(slot));
+            peer.and_then(|it| it.told.theirs.as_ref())
+                .map(|it| &it.lossy)
+        }
+    };
+    if !lossy.is_some_and(|it| it.contains(&publisher.1)) {
+        return false;
+    }
+    let is_fast = |slot: &Slot| {
+        *slot == SELF
+            || peers
+                .get(*slot)
+                .is_some_and(|it| !it.ended && !it.is_slow())
+    };
+    if sets.any(|set| context.nodes.ids(set).iter().any(is_fast)) {
+        context.slow_links.note_shared(publisher, context.now);
+    }
+    context.slow_links.shared_at.contains_key(&publisher)
+}
+
+/// Applies a peer's policy to messages whose publisher must not wait for a slow link.
+pub(crate) fn judge(
+    context: &mut Context,
+    slot: Slot,
+    header: &Header,
+    (chunk, ranges): (&Bytes, &[Range<usize>]),
+) -> Verdict {
+    let (limit, peer) = (limit_of(context, slot, header), context.peers.get_mut(slot));
+    if !peer.is_slow() {
+        return Verdict::Wait;
+    }
+    let policy = common_policy(peer, chunk, ranges);
+    let Some(policy) = policy.filter(|it| it.when_full != QueuePolicy::Block) else {
+        return Verdict::Wait;
+    };
+    let limit = limit.min(usize::try_from(policy.bytes).unwrap_or(usize::MAX));
+    let queue = peer.outgoing.queue_of(header.partition);
+    if queue.bytes_of(&policy) < limit.max(1) {
+        return Verdict::Queue(policy);
+    }
+    if peer.speed != Speed::Certain {
+        return Verdict::Wait;
+    }
+    context.outputs.push_back(Output::SlowLink(peer.instance));
+    if policy.when_full != QueuePolicy::DropOldest {
+        let messages = ranges.iter().map(|it| &chunk[it.clone()]);
+        queue.refuse(&policy, &peer.prefixes, header.partition, messages.clone());
+        let (count, bytes) = (header.messages.into(), header.length as usize);
+        context.stats.drop(DropReason::SlowLink, count, bytes);
+        messages.for_each(|it| context.note_drop(it, DropReason::SlowLink));
+        return Verdict::Dropped;
+    }
+    queue.close_batch(chunk);
+    for (body, tally) in queue.drop_oldest(&policy, &peer.prefixes, limit - limit / FREED) {
+        context.count_lost(&body, &tally, DropReason::SlowLink);
+        context.slow_links.dropped.push(tally);
+    }
+    Verdict::Queue(policy)
+}
+
+/// The most bytes that one lane of a backlog may have, whatever its policy says.
+fn limit_of(context: &Context, slot: Slot, header: &Header) -> usize {
+    let limits = &context.limits;
+    let mut all = match header.partition {
+        DIRECT => limits.queue_budget / BACKLOGS,
+        // The origin keeps these records, and must have room for those of all owners.
+        _ => limits.node_budget / PARKED / (2 + context.peers.members().count()),
+    };
+    if let Some(peer) = context.peers.get(slot)
+        && (header.partition != DIRECT || has_named_clients(&peer.prefixes))
+    {
+        // Acked messages wait behind this lane, and must not time out.
+        all = all.min(peer.outgoing.recent.max(limits.connection_budget));
+    }
+    all / context.slow_links.lanes.max(1)
+}
+
+/// The peer's policy for these messages, if it is the same for all of them.
+fn common_policy(peer: &PeerState, chunk: &Bytes, ranges: &[Range<usize>]) -> Option<Rc<Policy>> {
+    let (mut first, mut is_common) = (None, true);
+    for range in ranges {
+        let read = for_each_message(chunk, range.clone(), zmesh_zmtp::frames::WIDEST, |span| {
+            let policy = peer.told.policy_of(subject(span.topic(chunk)));
+            let number = |it: Option<(usize, _)>| it.map(|it| it.0);
+            is_common &= number(*first.get_or_insert(policy)) == number(policy);
+        });
+        debug_assert!(read.is_ok(), "messages are matched before");
+    }
+    first?.filter(|_| is_common).map(|it| Rc::clone(it.1))
+}

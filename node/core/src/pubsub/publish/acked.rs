@@ -1,0 +1,207 @@
+//! Acked publishing: the publisher is notified when all interested nodes have its message. It may
+//! send the message again, through any node, and subscribers still get it once.
+//!
+//! An acked message is forwarded like any other, but carries a hash of its publisher and its id.
+//! Receivers use this key to skip duplicates (`delivered`).
+
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, HashMap};
+
+use bytes::Bytes;
+use foldhash::fast::FixedState;
+
+use crate::mesh::{ClientId, Time};
+use crate::output::{Inner, Output, PublishError, Receipt};
+use crate::pubsub::context::Context;
+
+/// An acked message that is not done by then is reported as [`PublishError::Late`].
+const TIMEOUT: Time = Time::from_secs(30);
+
+/// Stands in place of a number of receivers if an interested node did not get the message.
+pub(crate) const MISSED: u32 = u32::MAX;
+
+/// The deduplication key of a message: a hash of its publisher and its id.
+pub fn message_key(publisher: &[u8], id: &[u8]) -> u128 {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(&(publisher.len() as u64).to_be_bytes());
+    hasher.update(publisher);
+    hasher.update(id);
+    let mut first = [0; 16];
+    first.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
+    u128::from_be_bytes(first)
+}
+
+/// An acked message that its publisher has no answer for yet.
+#[derive(Debug)]
+pub(crate) struct Awaited {
+    client: ClientId,
+    id: Bytes,
+    since: Time,
+    /// How many groups match its topic, and how many of them have not taken it yet.
+    groups: u32,
+    left: u32,
+    is_full: bool,
+    /// The number of nodes that have it, once all interested nodes do.
+    receivers: Option<u32>,
+}
+
+/// Acked messages of this node's publishers.
+#[derive(Debug, Default)]
+pub(crate) struct AckedPublishing {
+    awaited: BTreeMap<Receipt, Awaited>,
+    /// Bytes of acked messages in flight, by the partition of their topic.
+    undone: HashMap<u16, usize, FixedState>,
+}
+
+impl AckedPublishing {
+    /// Whether acked messages on a topic must be refused. Either a node with subscribers of this
+    /// topic reported that their queues are far over their limits, or twice the node's budget is in
+    /// flight and this partition, or the message, has more than the reserve of one publisher.
+    pub(crate) fn is_full_for(
+        &self,
+        context: &mut Context,
+        (topic, bytes): (&[u8], usize),
+        partition: u16,
+    ) -> bool {
+        let publishing = &context.clients.publishing;
+        if !publishing.full.is_empty() {
+            let set = context.nodes.find(topic);
+            let mut nodes = context.nodes.ids(set).iter();
+            if nodes.any(|slot| publishing.full.contains(slot)) {
+                return true;
+            }
+        }
+        let undone = self.undone.get(&partition).copied();
+        publishing.is_overfull() && undone.unwrap_or_default().max(bytes) >= publishing.reserve()
+    }
+
+    /// Counts an acked message that is about to be sent.
+    pub(crate) fn charge(&mut self, of_topic: u16, bytes: usize) {
+        *self.undone.entry(of_topic).or_default() += bytes;
+    }
+
+    /// Uncounts an acked message that is done.
+    pub(crate) fn discharge(&mut self, of_topic: u16, bytes: usize) {
+        if let Entry::Occupied(mut undone) = self.undone.entry(of_topic) {
+            *undone.get_mut() -= bytes;
+            if *undone.get() == 0 {
+                undone.remove();
+            }
+        }
+    }
+
+    /// Registers an acked message, so that its publisher gets an answer.
+    pub(crate) fn wait_for(&mut self, receipt: Receipt, awaited: Awaited) {
+        self.awaited.insert(receipt, awaited);
+    }
+
+    /// A group's work queue has taken an acked message, or refused it because it is full
+    /// (`is_full`).
+    pub(crate) fn handle_group_has(
+        &mut self,
+        context: &mut Context,
+        receipt: Receipt,
+        is_full: bool,
+    ) {
+        let Some(awaited) = self.awaited.get_mut(&receipt) else {
+            return;
+        };
+        awaited.left = awaited.left.saturating_sub(1);
+        awaited.is_full |= is_full;
+        self.answer_if_over(context, receipt);
+    }
+
+    /// All interested nodes have a message: `receivers` of them.
+    pub(crate) fn handle_published(
+        &mut self,
+        context: &mut Context,
+        receipt: Receipt,
+        receivers: u32,
+    ) {
+        if let Some(awaited) = self.awaited.get_mut(&receipt) {
+            awaited.receivers = Some(receivers);
+            self.answer_if_over(context, receipt);
+        }
+    }
+
+    /// Answers the publisher once all nodes and groups have the message.
+    fn answer_if_over(&mut self, context: &mut Context, receipt: Receipt) {
+        let awaited = self.awaited.get(&receipt);
+        let is_over = awaited.is_some_and(|it| it.left == 0 && it.receivers.is_some());
+        if is_over && let Some(awaited) = self.awaited.remove(&receipt) {
+            context.outputs.push_back(awaited.answer());
+        }
+    }
+
+    /// Reports messages as late whose publishers have waited for [`TIMEOUT`].
+    pub(crate) fn give_up_late(&mut self, context: &mut Context) {
+        let Some(before) = context.now.checked_sub(TIMEOUT) else {
+            return;
+        };
+        self.awaited.retain(|_, it| {
+            let is_late = it.since <= before;
+            if is_late {
+                context
+                    .outputs
+                    .push_back(it.unpublished(PublishError::Late));
+            }
+            !is_late
+        });
+    }
+
+    /// A publisher has disconnected: its messages need no answers.
+    pub(crate) fn forget(&mut self, client: ClientId) {
+        self.awaited.retain(|_, it| it.client != client);
+    }
+
+    /// Whether a publisher waits for an answer to an acked message.
+    pub(crate) fn is_awaited_by(&self, client: ClientId) -> bool {
+        self.awaited.values().any(|it| it.client == client)
+    }
+}
+
+impl Awaited {
+    pub(crate) fn new(client: ClientId, id: Bytes, groups: u32, since: Time) -> Self {
+        Self {
+            client,
+            id,
+            since,
+            groups,
+            left: groups,
+            is_full: false,
+            receivers: None,
+        }
+    }
+
+    /// The answer to the publisher: the number of nodes and groups, or why the message failed.
+    fn answer(&self) -> Output {
+        match self.receivers {
+            _ if self.is_full => self.unpublished(PublishError::GroupFull),
+            Some(MISSED) => self.unpublished(PublishError::Late),
+            receivers => Output::Inner(Inner::Published {
+                client: self.client,
+                id: self.id.clone(),
+                receivers: receivers.unwrap_or(0).saturating_add(self.groups),
+            }),
+        }
+    }
+
+    fn unpublished(&self, why: PublishError) -> Output {
+        Output::Inner(Inner::Unpublished {
+            client: self.client,
+            id: self.id.clone(),
+            why,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_depends_on_the_publisher_and_the_id() {
+        assert_eq!(message_key(b"a", b"bc"), message_key(b"a", b"bc"));
+        assert_ne!(message_key(b"a", b"bc"), message_key(b"ab", b"c"));
+    }
+}

@@ -1,0 +1,281 @@
+//! Budgets for unfinished messages: one for each publisher, and one for the whole node.
+
+use std::collections::BTreeSet;
+
+use crate::mesh::ClientId;
+use crate::pubsub::peers::Slot;
+use crate::pubsub::subscribers::client::Client;
+use crate::pubsub::subscribers::clients::Clients;
+
+/// Memory that a record in flight takes in addition to its bytes, at its origin and its owner.
+/// Without it, tiny messages on changing topics would take a multiple of their budget.
+pub(crate) const RECORD_BYTES: usize = 256;
+
+/// When the node's budget is used up, each publisher may still have this fraction of its own budget
+/// in flight: 256 KiB by default, which is enough for hundreds of megabytes a second.
+const RESERVE: usize = 16;
+
+/// Publishers can disconnect with messages in flight, again and again. Once such messages take this
+/// multiple of the node's budget, new publishers wait.
+pub(crate) const MOST_LEFT_BEHIND: usize = 4;
+
+/// How many bytes may be in flight.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Budgets {
+    pub(crate) connection: usize,
+    pub(crate) node: usize,
+}
+
+/// What is in flight now, compared with the budgets.
+#[derive(Debug)]
+pub(crate) struct Publishing {
+    budgets: Budgets,
+    /// Bytes in flight of all publishers.
+    undone: usize,
+    /// Of those, the bytes of publishers that have disconnected.
+    left_behind: usize,
+    /// Nodes that reported queues far over their limits, see `Blocked`.
+    pub(crate) full: BTreeSet<Slot>,
+}
+
+impl Publishing {
+    pub(crate) fn new(budgets: Budgets) -> Self {
+        Self {
+            budgets,
+            undone: 0,
+            left_behind: 0,
+            full: BTreeSet::new(),
+        }
+    }
+
+    /// A client has disconnected. Its messages stay in flight.
+    pub(crate) fn leave_behind(&mut self, client: &Client) {
+        self.left_behind += client.undone;
+    }
+
+    /// What each publisher may have in flight even if the node's budget is used up.
+    pub(crate) fn reserve(&self) -> usize {
+        (self.budgets.connection / RESERVE).max(1)
+    }
+
+    /// Whether twice the node's budget is in flight.
+    pub(crate) fn is_overfull(&self) -> bool {
+        self.undone / 2 >= self.budgets.node
+    }
+
+    /// Whether a client is within its budgets.
+    ///
+    /// Publishers that wait for a full queue with the policy `block` can use up the node's budget.
+    /// They must not stop other publishers, which have little in flight.
+    fn has_room(&self, client: &Client) -> bool {
+        let Budgets { connection, node } = self.budgets;
+        let is_known = client.taken > 0;
+        if !is_known && !self.full.is_empty() {
+            return false;
+        }
+        if client.share.is_some() && self.undone >= node / 2 {
+            // Restricted clients leave half of the budget to the others.
+            let is_flooded = !is_known && self.left_behind >= node / 2;
+            return client.undone < (self.reserve() / RESERVE).max(1) && !is_flooded;
+        }
+        if self.undone < node {
+            return client.undone < connection;
+        }
+        client.undone < self.reserve() && (is_known || self.left_behind / MOST_LEFT_BEHIND < node)
+    }
+}
+
+impl Clients {
+    /// Counts messages that a client has published.
+    pub(crate) fn count_taken(&mut self, id: ClientId, messages: u64) {
+        if let Some(client) = self.clients.get_mut(&id) {
+            client.taken += messages;
+        }
+    }
+
+    /// Counts a record that is now in flight.
+    pub(crate) fn charge(&mut self, id: ClientId, bytes: usize) {
+        let bytes = bytes + RECORD_BYTES;
+        self.publishing.undone += bytes;
+        match self.clients.get_mut(&id) {
+            Some(client) => client.undone += bytes,
+            None => self.publishing.left_behind += bytes,
+        }
+    }
+
+    /// Replaces the list of publishers that wait for subscribers at a node. Returns the clients
+    /// that may be read again.
+    pub(crate) fn hold_for(
+        &mut self,
+        slot: Slot,
+        publishers: BTreeSet<ClientId>,
+        is_full: bool,
+    ) -> Vec<ClientId> {
+        match is_full {
+            true => self.publishing.full.insert(slot),
+            false => self.publishing.full.remove(&slot),
+        };
+        let before = match publishers.is_empty() {
+            true => self.held.remove(&slot),
+            false => self.held.insert(slot, publishers),
+        };
+        let mut resumed = Vec::new();
+        for id in before.into_iter().flatten() {
+            let is_held = self.is_held(id);
+            if let Some(client) = self.clients.get_mut(&id)
+                && client.paused
+                && !is_held
+                && self.publishing.has_room(client)
+            {
+                client.paused = false;
+                resumed.push(id);
+            }
+        }
+        resumed
+    }
+
+    fn is_held(&self, id: ClientId) -> bool {
+        self.held
+            .values()
+            .any(|publishers| publishers.contains(&id))
+    }
+
+    /// Uncounts a record that is done. Adds the clients that may be read again to `resumed`.
+    pub(crate) fn discharge(&mut self, id: ClientId, bytes: usize, resumed: &mut Vec<ClientId>) {
+        let bytes = bytes + RECORD_BYTES;
+        let is_held = self.is_held(id);
+        let publishing = &mut self.publishing;
+        let was_full = publishing.undone >= publishing.budgets.node;
+        publishing.undone -= bytes;
+        match self.clients.get_mut(&id) {
+            Some(client) => {
+                client.undone -= bytes;
+                if client.paused && !is_held && publishing.has_room(client) {
+                    client.paused = false;
+                    resumed.push(id);
+                }
+            }
+            None => publishing.left_behind -= bytes,
+        }
+        if was_full && publishing.undone < publishing.budgets.node {
+            self.resume(resumed);
+        }
+    }
+
+    /// Adds all paused clients that may be read again to `resumed`.
+    pub(crate) fn resume(&mut self, resumed: &mut Vec<ClientId>) {
+        let Self { held, clients, .. } = self;
+        let is_held = |id: &ClientId| held.values().any(|it| it.contains(id));
+        for (id, client) in clients {
+            if client.paused && !is_held(id) && self.publishing.has_room(client) {
+                client.paused = false;
+                resumed.push(*id);
+            }
+        }
+    }
+
+    /// Whether a client may be read now. If not, it is marked as paused.
+    pub(crate) fn may_read(&mut self, id: ClientId) -> bool {
+        let is_held = self.is_held(id);
+        let Some(client) = self.clients.get_mut(&id) else {
+            return false;
+        };
+        client.paused = is_held || !self.publishing.has_room(client);
+        !client.paused
+    }
+
+    /// Pauses a client until [`Clients::resume`] finds that it may be read.
+    pub(crate) fn pause(&mut self, id: ClientId) {
+        if let Some(client) = self.clients.get_mut(&id) {
+            client.paused = true;
+        }
+    }
+
+    /// Whether a client that also sends requests, replies or tasks may be read now. Others wait for
+    /// these messages, so only its own published messages can pause it.
+    pub(crate) fn may_read_dealer(&mut self, id: ClientId) -> bool {
+        let free = self.clients.get(&id).is_some_and(|it| it.undone == 0);
+        // If subscribers' queues are far over their limits, its messages are refused instead.
+        free && !self.is_held(id) || self.may_read(id)
+    }
+
+    /// Number of paused publishers.
+    pub(crate) fn throttled(&self) -> usize {
+        let paused = self.clients.values().filter(|client| client.paused);
+        paused.count()
+    }
+
+    /// Bytes in flight that count towards the node's budget.
+    pub(crate) fn undone(&self) -> usize {
+        self.publishing.undone
+    }
+
+    /// Bytes of one client in flight.
+    pub(crate) fn undone_of(&self, id: ClientId) -> usize {
+        self.clients.get(&id).map_or(0, |client| client.undone)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::QueueConfig;
+
+    /// A record that takes a quarter of what one client may have on its way.
+    const QUARTER: usize = (64 << 10) - RECORD_BYTES;
+
+    /// Clients with these numbers, and room for four that use all of their own.
+    fn clients(ids: impl Iterator<Item = u32>) -> Clients {
+        let budgets = Budgets {
+            connection: 256 << 10,
+            node: 1 << 20,
+        };
+        let mut clients = Clients::new(budgets, QueueConfig::default());
+        ids.for_each(|id| clients.open(ClientId(id)));
+        clients
+    }
+
+    /// Publishes until it is not read any more; returns how many records were taken.
+    fn flood(clients: &mut Clients, id: u32) -> usize {
+        let read = || {
+            clients
+                .may_read(ClientId(id))
+                .then(|| clients.charge(ClientId(id), QUARTER))
+        };
+        std::iter::from_fn(read).count()
+    }
+
+    #[test]
+    fn each_publisher_may_send_something_however_much_others_have_in_flight() {
+        let mut clients = clients(0..10);
+        let taken: Vec<usize> = (0..10).map(|id| flood(&mut clients, id)).collect();
+        assert_eq!(taken, [4, 4, 4, 4, 1, 1, 1, 1, 1, 1]);
+        assert_eq!(clients.throttled(), 10);
+        let mut resumed = Vec::new();
+        clients.discharge(ClientId(9), QUARTER, &mut resumed);
+        assert_eq!(resumed, [ClientId(9)]);
+        assert_eq!(flood(&mut clients, 9), 1);
+    }
+
+    #[test]
+    fn bytes_in_flight_of_disconnected_publishers_are_bounded() {
+        let mut clients = clients(0..2);
+        let known = ClientId(0);
+        clients.count_taken(known, 1);
+        clients.charge(known, 0);
+        clients.discharge(known, 0, &mut Vec::new());
+        let come_and_go = |id: &u32| {
+            clients.open(ClientId(*id));
+            let taken = flood(&mut clients, *id);
+            clients.close(ClientId(*id), &mut Default::default());
+            taken > 0
+        };
+        let gone = (2..1000).take_while(come_and_go).count() as u32;
+        assert!(clients.publishing.undone < 5 << 20);
+        assert!(clients.may_read(known) && !clients.may_read(ClientId(1)));
+        let mut resumed = Vec::new();
+        clients.discharge(ClientId(gone + 1), QUARTER, &mut resumed);
+        clients.resume(&mut resumed);
+        assert_eq!(resumed, [ClientId(1)]);
+    }
+}

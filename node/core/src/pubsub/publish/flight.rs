@@ -1,0 +1,175 @@
+//! Published messages in flight, and who waits for them.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use super::acked::MISSED;
+use crate::mesh::{ClientId, Instance, Time};
+use crate::pubsub::subscribers::clients::Clients;
+use crate::wire::Header;
+
+/// Messages that were read together. Each batch that carries some of them holds a reference, until
+/// its receiver has acked it.
+#[derive(Debug)]
+pub(crate) struct Flight {
+    pub(crate) source: Source,
+    /// Sequence number of the last message.
+    pub(crate) number: u64,
+    pub(crate) messages: u64,
+    pub(crate) bytes: usize,
+    pub(crate) taken_at: Time,
+    /// Number of interested nodes. It is only counted for acked messages.
+    receivers: u32,
+    /// Number of nodes that count towards the publisher's budget: stalled ones do not.
+    pub(crate) awaited: Cell<u32>,
+    /// Whether the messages count towards their publisher's budget.
+    pub(crate) charged: Cell<bool>,
+    /// Number of nodes that have to ack before the source gets an answer, and of those that do not
+    /// have to because they are considered dead.
+    open: Cell<u32>,
+    dead: Cell<u32>,
+    answered: Cell<bool>,
+    /// Number of nodes that went away without the messages.
+    lost: Cell<u32>,
+    /// An interested node is alive but does not get the messages.
+    missed: Cell<bool>,
+    /// The publisher must not wait for slow links.
+    pub(crate) is_droppable: bool,
+}
+
+/// Who gets the answer when all nodes have the messages.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Source {
+    /// A client of this node.
+    Client {
+        client: ClientId,
+        /// The partition of the topic, if this is an acked message.
+        acked_on: Option<u16>,
+        /// The id of a trace, if this is its message.
+        trace: Option<u64>,
+    },
+    /// The origin that gave them to this node, as the owner of their topic.
+    Stream { origin: Instance, partition: u16 },
+}
+
+/// What has to be counted when a node acks a batch.
+#[derive(Debug, Default)]
+pub(crate) struct Tally {
+    pub(crate) flights: Vec<Rc<Flight>>,
+    /// Messages in the batch, and their bytes.
+    pub(crate) messages: u64,
+    pub(crate) bytes: usize,
+    /// The node is stalled: the batch does not count towards publishers' budgets.
+    pub(crate) parked: bool,
+    /// The node is considered dead: answers to publishers do not wait for it.
+    pub(crate) excused: bool,
+    /// The link is slow: the batch is parked, but counts towards the limit of its policy.
+    pub(crate) is_droppable: bool,
+    /// When it was sent, if it was in the backlog of a slow link.
+    pub(crate) sent_at: Option<Time>,
+}
+
+impl Flight {
+    pub(crate) fn new(source: Source, header: &Header, receivers: u32, taken_at: Time) -> Self {
+        Self {
+            source,
+            number: header.last(),
+            messages: header.messages.into(),
+            bytes: header.length as usize,
+            taken_at,
+            receivers,
+            awaited: Cell::new(0),
+            charged: Cell::new(false),
+            open: Cell::new(0),
+            dead: Cell::new(0),
+            answered: Cell::new(false),
+            lost: Cell::new(0),
+            missed: Cell::new(false),
+            is_droppable: false,
+        }
+    }
+
+    /// Notes that an interested node is alive but does not get the messages.
+    pub(crate) fn miss(&self) {
+        self.missed.set(true);
+    }
+
+    /// Notes that a node went away before it acked the messages.
+    pub(crate) fn lose(&self) {
+        self.lost.set(self.lost.get() + 1);
+    }
+
+    /// Answers no longer wait for one node, because it is considered dead. It still gets the
+    /// messages if it is alive.
+    pub(crate) fn excuse(&self) {
+        self.open.set(self.open.get() - 1);
+        self.dead.set(self.dead.get() + 1);
+    }
+
+    /// A node has acked the messages, or never will.
+    pub(crate) fn close(&self, excused: bool) {
+        let count = match excused {
+            true => &self.dead,
+            false => &self.open,
+        };
+        count.set(count.get() - 1);
+    }
+
+    /// Returns the number of nodes that have the messages, or [`MISSED`], as soon as all living
+    /// interested nodes have acked them. Returns it only once.
+    pub(crate) fn take_answer(&self) -> Option<u32> {
+        // When these messages are done, the next ones of the stream can go to another owner. They
+        // would overtake messages that are kept for nodes considered dead.
+        let is_stream = matches!(self.source, Source::Stream { .. });
+        let has_dead = is_stream && self.dead.get() > 0;
+        if self.open.get() > 0 || has_dead || self.answered.replace(true) {
+            return None;
+        }
+        Some(match self.missed.get() || self.receivers == MISSED {
+            true => MISSED,
+            false => {
+                let without = self.dead.get() + self.lost.get();
+                self.receivers.saturating_sub(without)
+            }
+        })
+    }
+
+    /// One node less counts towards the publisher's budget. After the last one, the publisher may
+    /// be read again.
+    pub(crate) fn await_less(&self, clients: &mut Clients, resumed: &mut Vec<ClientId>) {
+        self.awaited.set(self.awaited.get() - 1);
+        if self.awaited.get() == 0
+            && self.charged.replace(false)
+            && let Source::Client { client, .. } = self.source
+        {
+            clients.discharge(client, self.bytes, resumed);
+        }
+    }
+
+    /// Whether this is an acked message.
+    pub(crate) fn is_acked_publish(&self) -> bool {
+        matches!(
+            self.source,
+            Source::Client {
+                acked_on: Some(_),
+                ..
+            }
+        )
+    }
+}
+
+impl Tally {
+    /// Adds messages of a flight to the batch.
+    pub(crate) fn add(&mut self, flight: &Rc<Flight>, messages: u32, bytes: u32) {
+        self.messages += u64::from(messages);
+        self.bytes += bytes as usize;
+        if !self.parked {
+            flight.awaited.set(flight.awaited.get() + 1);
+        }
+        match self.excused {
+            true => flight.dead.set(flight.dead.get() + 1),
+            false => flight.open.set(flight.open.get() + 1),
+        }
+        self.flights.push(Rc::clone(flight));
+    }
+}

@@ -1,0 +1,102 @@
+//! Groups messages on topics with one order by partition, so that messages on many topics become
+//! few records. Their order across partitions does not matter.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+/// Neighbouring messages of one partition in a buffer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Run {
+    pub(crate) partition: u16,
+    pub(crate) range: Range<usize>,
+    pub(crate) messages: u32,
+}
+
+/// The messages of one buffer, in order.
+#[derive(Debug, Default)]
+pub(crate) struct Gathered {
+    runs: Vec<Run>,
+}
+
+impl Gathered {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.runs.is_empty()
+    }
+
+    pub(crate) fn add(&mut self, partition: u16, range: Range<usize>) {
+        match self.runs.last_mut() {
+            Some(run) if run.partition == partition && run.range.end == range.start => {
+                run.range.end = range.end;
+                run.messages += 1;
+            }
+            _ => self.runs.push(Run {
+                partition,
+                range,
+                messages: 1,
+            }),
+        }
+    }
+
+    /// Takes one run for each partition, and the buffer that has them: a new one, unless the
+    /// messages of each partition are neighbours already.
+    pub(crate) fn take(&mut self, chunk: &Bytes) -> (Bytes, Vec<Run>) {
+        let mut runs = std::mem::take(&mut self.runs);
+        runs.sort_by_key(|run| run.partition);
+        let is_grouped = runs.is_sorted_by(|one, next| one.partition < next.partition);
+        if is_grouped {
+            return (chunk.clone(), runs);
+        }
+        let bytes = runs.iter().map(|run| run.range.len()).sum();
+        let mut buffer = Vec::with_capacity(bytes);
+        for run in runs.drain(..) {
+            let start = buffer.len();
+            buffer.extend_from_slice(&chunk[run.range]);
+            let range = start..buffer.len();
+            match self.runs.last_mut() {
+                Some(last) if last.partition == run.partition => {
+                    last.range.end = range.end;
+                    last.messages += run.messages;
+                }
+                _ => self.runs.push(Run { range, ..run }),
+            }
+        }
+        (buffer.into(), std::mem::take(&mut self.runs))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn gather(partitions: &[u16]) -> (Bytes, Vec<Run>) {
+        let mut gathered = Gathered::default();
+        for (at, partition) in partitions.iter().enumerate() {
+            gathered.add(*partition, at..at + 1);
+        }
+        gathered.take(&Bytes::from_static(b"012345"))
+    }
+
+    fn run(partition: u16, range: Range<usize>) -> Run {
+        let messages = range.len() as u32;
+        Run {
+            partition,
+            range,
+            messages,
+        }
+    }
+
+    #[test]
+    fn messages_of_a_partition_become_neighbours_and_keep_their_order() {
+        let (buffer, runs) = gather(&[7, 3, 7, 7, 3, 1]);
+        assert_eq!(buffer, &b"514023"[..]);
+        assert_eq!(runs, [run(1, 0..1), run(3, 1..3), run(7, 3..6)]);
+    }
+
+    #[test]
+    fn messages_that_are_neighbours_already_are_not_copied() {
+        let (buffer, runs) = gather(&[7, 7, 3, 3, 3]);
+        assert_eq!(buffer, &b"012345"[..]);
+        assert_eq!(runs, [run(3, 2..5), run(7, 0..2)]);
+    }
+}

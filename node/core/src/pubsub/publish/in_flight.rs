@@ -1,0 +1,260 @@
+//! Published messages that some interested node does not have yet.
+//!
+//! [`InFlight`] knows who waits for them: publishers of acked messages, publishers whose budget
+//! they take, and origins that gave them to this node as their owner.
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use super::acked::AckedPublishing;
+use super::flight::{Flight, Source, Tally};
+use super::outbox::{Assigned, New, Outbox, Undone};
+use super::trace::trace_of;
+use crate::mesh::{ClientId, Instance, Time};
+use crate::output::{Hop, Inner, Output};
+use crate::pubsub::context::{Context, PARKED};
+use crate::wire::DIRECT;
+use crate::wire::values::is_kept;
+
+#[derive(Debug, Default)]
+pub(crate) struct InFlight {
+    /// Messages on topics with one order, until their owner reports them as done.
+    pub(crate) outbox: Outbox,
+    pub(crate) acked: AckedPublishing,
+    pub(crate) direct: Direct,
+    /// Increases whenever the preferred owner of a partition may have changed.
+    ring_version: u64,
+    /// Records that must go to an owner before the current input is finished.
+    due: VecDeque<(Instance, Undone)>,
+}
+
+/// Totals of the messages that this node matched itself.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Direct {
+    /// Taken from clients of this node.
+    pub(crate) messages: u64,
+    pub(crate) bytes: usize,
+    /// Number of flights without acked messages.
+    pub(crate) unasked: u64,
+}
+
+impl InFlight {
+    /// Numbers messages on a topic with one order, and chooses their owner.
+    pub(crate) fn assign(&mut self, context: &mut Context, new: New) -> Assigned {
+        context.stats.taken_messages += u64::from(new.count);
+        context.stats.taken_bytes += new.body.len() as u64;
+        let clients = &mut context.clients;
+        clients.count_taken(new.client, new.count.into());
+        clients.charge(new.client, new.body.len());
+        let partition = new.partition;
+        let desired = || context.owner_of(partition);
+        self.outbox.add(new, self.ring_version, desired)
+    }
+
+    /// An owner reports that messages from this node are done: `receivers` nodes have them.
+    pub(crate) fn finish(
+        &mut self,
+        context: &mut Context,
+        (partition, last, receivers): (u16, u64, u32),
+    ) {
+        let (record, is_free) = self.outbox.done(partition, last);
+        if let Some(record) = record {
+            let count = u64::from(record.header.count);
+            context.stats.done_messages += count;
+            let took = context.now.saturating_sub(record.taken_at);
+            context.stats.done_times.observe(took, count);
+            if let Some(id) = trace_of(&record, context.limits.frames) {
+                context.outputs.push_back(Output::Hop(id, Hop::Done));
+            }
+            if let Some(of_topic) = record.acked_on {
+                self.acked.discharge(of_topic, record.body.len());
+                self.acked
+                    .handle_published(context, (partition, last), receivers);
+            }
+            if !record.parked {
+                let client = ClientId(record.header.publisher);
+                discharge(context, [(client, record.body.len())]);
+            }
+        }
+        if is_free {
+            self.revise(context, partition);
+        }
+    }
+
+    /// Some node is stalled or slow. Publishers no longer wait for messages on topics with one
+    /// order that have waited since this time, as long as there is memory for them: their owners
+    /// may wait for that node. `is_meant` selects them by their owner and their publisher.
+    pub(crate) fn park(
+        &mut self,
+        context: &mut Context,
+        since: Time,
+        is_meant: impl Fn(Instance, ClientId) -> bool,
+    ) {
+        let room = context.limits.node_budget / PARKED;
+        let parked = self.outbox.park(since, room, is_meant);
+        discharge(context, parked);
+    }
+
+    /// Reconsiders the owner of every stream with unfinished records.
+    pub(crate) fn revise_all(&mut self, context: &mut Context) {
+        self.ring_version += 1;
+        for partition in self.outbox.active() {
+            self.revise(context, partition);
+        }
+        self.due.extend(self.outbox.late(context.now));
+    }
+
+    fn revise(&mut self, context: &mut Context, partition: u16) {
+        let desired = context.owner_of(partition);
+        let (me, now, peers, mesh) = (context.me, context.now, &context.peers, &context.mesh);
+        let gone = |target| target != me && !peers.is_usable(target, mesh);
+        let waited = (now, &mut context.stats.move_times);
+        let moved = self
+            .outbox
+            .revise(partition, desired, self.ring_version, gone, waited);
+        if let Some((target, records)) = moved {
+            self.due
+                .extend(records.into_iter().map(|record| (target, record)));
+        }
+    }
+
+    /// A session to a node has begun. This node may now be the preferred owner of some partitions.
+    pub(crate) fn handle_session(&mut self, node: Instance) {
+        self.give_again(node);
+        self.ring_version += 1;
+    }
+
+    /// Sends an owner all records again that it has not reported as done, because they or its
+    /// reports may be lost.
+    pub(crate) fn give_again(&mut self, owner: Instance) {
+        let waiting = self.outbox.assigned_to(owner).into_iter();
+        self.due.extend(waiting.map(|record| (owner, record)));
+    }
+
+    /// The next record for an owner.
+    pub(crate) fn next_due(&mut self) -> Option<(Instance, Undone)> {
+        self.due.pop_front()
+    }
+
+    /// All batches for a flight are queued: it stays in flight until the last one is acked.
+    pub(crate) fn begin_flight(&mut self, context: &mut Context, flight: Rc<Flight>) {
+        self.answer_if_due(context, &flight);
+        if Rc::strong_count(&flight) > 1 {
+            if let Source::Client { client, .. } = flight.source {
+                self.direct.messages += flight.messages;
+                self.direct.bytes += flight.bytes;
+                self.direct.unasked += u64::from(!flight.is_acked_publish());
+                context.clients.count_taken(client, flight.messages);
+                if flight.awaited.get() > 0 {
+                    context.clients.charge(client, flight.bytes);
+                    flight.charged.set(true);
+                }
+            } else {
+                self.direct.unasked += 1;
+            }
+            return;
+        }
+        if let Source::Client { client, .. } = flight.source {
+            context.clients.count_taken(client, flight.messages);
+        }
+        if let Some(flight) = Rc::into_inner(flight) {
+            arrive(context, &flight);
+        }
+    }
+
+    /// A node has acked the messages of a batch, or never will.
+    pub(crate) fn release_batch(&mut self, context: &mut Context, tally: Tally) {
+        let mut resumed = Vec::new();
+        for flight in tally.flights {
+            if !tally.parked {
+                flight.await_less(&mut context.clients, &mut resumed);
+            }
+            flight.close(tally.excused);
+            self.answer_if_due(context, &flight);
+            if let Some(flight) = Rc::into_inner(flight) {
+                let is_clients = matches!(flight.source, Source::Client { .. });
+                self.direct.unasked -= u64::from(!flight.is_acked_publish());
+                if is_clients {
+                    self.direct.messages -= flight.messages;
+                    self.direct.bytes -= flight.bytes;
+                }
+                arrive(context, &flight);
+            }
+        }
+        context.wake(resumed);
+    }
+
+    /// Answers no longer wait for a node that is considered dead.
+    pub(crate) fn excuse(&mut self, context: &mut Context, flights: Vec<Rc<Flight>>) {
+        for flight in flights {
+            flight.excuse();
+            self.answer_if_due(context, &flight);
+        }
+    }
+
+    /// Answers the source if all living interested nodes have the messages.
+    fn answer_if_due(&mut self, context: &mut Context, flight: &Flight) {
+        let Some(receivers) = flight.take_answer() else {
+            return;
+        };
+        match flight.source {
+            Source::Client {
+                acked_on: Some(of_topic),
+                ..
+            } => {
+                self.acked.discharge(of_topic, flight.bytes);
+                let receipt = (DIRECT, flight.number);
+                self.acked.handle_published(context, receipt, receivers);
+            }
+            Source::Client { .. } => {}
+            Source::Stream { origin, partition } => {
+                let record = (partition, flight.number, receivers);
+                if is_kept(partition) {
+                    context
+                        .outputs
+                        .push_back(Output::Inner(Inner::Kept(origin, record)));
+                }
+                self.report_done(context, origin, record);
+            }
+        }
+    }
+
+    /// Notifies the origin that messages which this node matched as their owner are done.
+    pub(crate) fn report_done(
+        &mut self,
+        context: &mut Context,
+        origin: Instance,
+        record: (u16, u64, u32),
+    ) {
+        if origin == context.me {
+            self.finish(context, record);
+        } else if let Some(peer) = context.peers.by_instance(origin)
+            && !peer.ended
+        {
+            peer.due.done.push(record);
+            context.outputs.push_back(Output::Link(origin));
+        }
+    }
+}
+
+/// These messages, given by their publishers and lengths, no longer count towards budgets.
+fn discharge(context: &mut Context, messages: impl IntoIterator<Item = (ClientId, usize)>) {
+    let mut resumed = Vec::new();
+    for (client, bytes) in messages {
+        context.clients.discharge(client, bytes, &mut resumed);
+    }
+    context.wake(resumed);
+}
+
+/// All nodes have acked the messages, or never will.
+fn arrive(context: &mut Context, flight: &Flight) {
+    let Source::Client { trace, .. } = flight.source else {
+        return;
+    };
+    context.stats.done_messages += flight.messages;
+    let took: Time = context.now.saturating_sub(flight.taken_at);
+    context.stats.done_times.observe(took, flight.messages);
+    if let Some(id) = trace {
+        context.outputs.push_back(Output::Hop(id, Hop::Done));
+    }
+}

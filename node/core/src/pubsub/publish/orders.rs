@@ -1,0 +1,85 @@
+//! Which topics have one order for all publishers. Messages on others stay in the order of each
+//! publisher.
+
+use crate::pubsub::interest::prefixes::PrefixIndex;
+use crate::settings::TopicRule;
+
+/// The topic rules, and the one for a topic.
+#[derive(Debug, Default)]
+pub(crate) struct Orders {
+    /// Sorted by the length of their prefixes.
+    rules: Vec<TopicRule>,
+    /// Prefix → position in `rules`.
+    index: PrefixIndex,
+    /// Whether all nodes support kept messages.
+    pub(crate) keeps: bool,
+}
+
+impl Orders {
+    /// Replaces the rules for topics.
+    pub(crate) fn set_rules(&mut self, rules: &[TopicRule]) {
+        self.rules = rules.to_vec();
+        self.rules.sort_by_key(|rule| rule.prefix.len());
+        self.index = PrefixIndex::default();
+        for (number, rule) in self.rules.iter().enumerate() {
+            self.index.insert(rule.prefix.as_bytes(), number as u32);
+        }
+    }
+
+    /// The rule for a topic: the one with the longest matching prefix.
+    pub(crate) fn rule_of(&mut self, topic: &[u8]) -> Option<&TopicRule> {
+        if self.rules.is_empty() {
+            return None;
+        }
+        self.index.trim();
+        let found = self.index.find(topic);
+        let longest = self.index.ids(found).last()?;
+        self.rules.get(*longest as usize)
+    }
+
+    /// Whether some topics with this prefix can have kept messages.
+    pub(crate) fn may_keep(&self, prefix: &[u8]) -> bool {
+        let mut keeping = self.rules.iter().filter(|rule| rule.keep > 0);
+        self.keeps
+            && keeping.any(|rule| {
+                let rule = rule.prefix.as_bytes();
+                rule.starts_with(prefix) || prefix.starts_with(rule)
+            })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_prefix_decides() {
+        let rule = |prefix: &str, keep| TopicRule {
+            keep,
+            ..TopicRule::new(prefix)
+        };
+        let mut orders = Orders::default();
+        assert_eq!(orders.rule_of(b"a"), None);
+        orders.set_rules(&[rule("a.b.", 1), rule("a.", 0), rule("", 2)]);
+        orders.keeps = true;
+        let topics: [(&[u8], u32); 4] = [(b"a.b.c", 1), (b"a.c", 0), (b"a", 2), (b"", 2)];
+        for (topic, expected) in topics {
+            let keep = orders.rule_of(topic).map(|rule| rule.keep);
+            assert_eq!(keep, Some(expected), "{topic:?}");
+        }
+    }
+
+    #[test]
+    fn a_prefix_may_match_topics_that_are_kept() {
+        let mut orders = Orders::default();
+        orders.set_rules(&[TopicRule {
+            keep: 1,
+            ..TopicRule::new("a.b")
+        }]);
+        assert!(!orders.may_keep(b""), "not all nodes support it");
+        orders.keeps = true;
+        for (prefix, expected) in [(&b""[..], true), (b"a.b.c", true), (b"a.c", false)] {
+            assert_eq!(orders.may_keep(prefix), expected);
+        }
+    }
+}

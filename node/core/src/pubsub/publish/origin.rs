@@ -1,0 +1,432 @@
+//! The role of a publisher's node. It sends messages to all interested nodes, or to the owner of
+//! their topic if that has one order for all publishers.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::Span;
+
+use super::acked::Awaited;
+use super::flight::Source;
+use super::gather::{Gathered, Run};
+use super::in_flight::InFlight;
+use super::outbox::New;
+use super::owner::Owner;
+use super::trace::NOBODY;
+use crate::mesh::{ClientId, Instance};
+use crate::output::{Grouped, Hop, Inner, Output, PublishError, Receipt};
+use crate::pubsub::DropReason;
+use crate::pubsub::context::Context;
+use crate::pubsub::interest::groups::Groups;
+use crate::pubsub::peers::batches::Addition;
+use crate::pubsub::peers::slow_links;
+use crate::pubsub::subscribers::queue::Segment;
+use crate::pubsub::subscribers::receiver::Receiver;
+use crate::pubsub::system::{self, RESERVED};
+use crate::settings::TopicOrder;
+use crate::wire;
+use crate::wire::values::{KEPT, Record};
+use crate::wire::{Batch, DIRECT, Header};
+
+/// The origin's state: unfinished messages, topic orders and groups.
+#[derive(Debug, Default)]
+pub(crate) struct Origin {
+    groups: Groups,
+    /// Messages that arrived while publishers must not be read.
+    backlog: VecDeque<Waiting>,
+    /// Messages on topics with one order, empty between inputs.
+    ordered: Gathered,
+    pub(crate) in_flight: InFlight,
+}
+
+/// A message that arrived while publishers must not be read.
+#[derive(Debug)]
+pub(crate) enum Waiting {
+    /// From a publisher.
+    Published(ClientId, Bytes, Vec<Span>),
+    /// An acked message from a publisher.
+    Acked(ClientId, Acked),
+    /// From another node, for this node as the owner.
+    Given(Batch),
+}
+
+/// An acked message.
+#[derive(Clone, Debug)]
+pub(crate) struct Acked {
+    pub(crate) id: Bytes,
+    pub(crate) key: u128,
+    pub(crate) topic: Bytes,
+    pub(crate) rest: Bytes,
+}
+
+impl Origin {
+    /// A client has published messages. `spans` are their positions in the buffer.
+    pub(crate) fn handle_publish(
+        &mut self,
+        context: &mut Context,
+        owner: &mut Owner,
+        receiver: &mut Receiver,
+        client: ClientId,
+        chunk: &Bytes,
+        spans: &[Span],
+    ) {
+        context.nodes.trim();
+        context.clients.index.trim();
+        let mut direct: Option<(Range<usize>, u32)> = None;
+        let mut policies = 0;
+        for span in spans {
+            let topic = span.topic(chunk);
+            if topic.starts_with(RESERVED) {
+                let bytes = span.range().len();
+                context.stats.drop(DropReason::Reserved, 1, bytes);
+                context.stats.taken_messages += 1;
+                continue;
+            }
+            let partition = Self::stream_of(context, topic);
+            if partition != DIRECT {
+                self.ordered.add(partition, span.range());
+                continue;
+            }
+            let is_alike = !context.slow_links.is_any() || {
+                let next = slow_links::policies_of(context, topic);
+                std::mem::replace(&mut policies, next) == next
+            };
+            match &mut direct {
+                Some((range, messages)) if range.end == span.range().start && is_alike => {
+                    range.end = span.range().end;
+                    *messages += 1;
+                }
+                _ => {
+                    if let Some(run) = direct.replace((span.range(), 1)) {
+                        self.publish(context, owner, receiver, client, (chunk, run));
+                    }
+                }
+            }
+        }
+        if let Some(run) = direct {
+            self.publish(context, owner, receiver, client, (chunk, run));
+        }
+        self.end_buffer(context, owner, receiver, chunk);
+        if !self.ordered.is_empty() {
+            let (buffer, runs) = self.ordered.take(chunk);
+            for run in runs {
+                self.publish_ordered(context, owner, receiver, client, (&buffer, run));
+            }
+            self.end_buffer(context, owner, receiver, &buffer);
+        }
+        let grouped = self.groups.share_out(&context.nodes, chunk, spans);
+        if !grouped.is_empty() {
+            let publisher = (context.me, client.0);
+            context.slow_links.note_shared(publisher, context.now);
+            context.outputs.push_back(Output::Grouped(grouped));
+        }
+    }
+
+    /// Sends neighbouring messages of a client to all interested nodes.
+    fn publish(
+        &mut self,
+        context: &mut Context,
+        owner: &mut Owner,
+        receiver: &mut Receiver,
+        client: ClientId,
+        (chunk, (range, count)): (&Bytes, (Range<usize>, u32)),
+    ) {
+        let source = Source::Client {
+            client,
+            acked_on: None,
+            trace: None,
+        };
+        self.send_all(context, owner, receiver, source, (chunk, range), count);
+    }
+
+    /// Sends messages on topics with one order to their owner.
+    fn publish_ordered(
+        &mut self,
+        context: &mut Context,
+        owner: &mut Owner,
+        receiver: &mut Receiver,
+        client: ClientId,
+        (chunk, run): (&Bytes, Run),
+    ) {
+        let new = New {
+            partition: run.partition,
+            client,
+            count: run.messages,
+            body: chunk.slice(run.range.clone()),
+            taken_at: context.now,
+            acked_on: None,
+        };
+        let assigned = self.in_flight.assign(context, new);
+        if let Some(target) = assigned.to {
+            let record = (target, assigned.header);
+            self.give(context, owner, receiver, record, (chunk, run.range));
+        }
+    }
+
+    /// A client has published an acked message.
+    pub(crate) fn handle_acked_publish(
+        &mut self,
+        context: &mut Context,
+        owner: &mut Owner,
+        receiver: &mut Receiver,
+        client: ClientId,
+        acked: Acked,
+    ) {
+        let Acked {
+            id,
+            key,
+            topic,
+            rest,
+        } = acked;
+        let of_topic = context.partitions.of_topic(&topic);
+        let acked = &mut self.in_flight.acked;
+        let refused = if context.clients.is_withdrawn() {
+            Some(PublishError::Leaving)
+        } else if acked.is_full_for(context, (&topic, rest.len()), of_topic) {
+            Some(PublishError::Full)
+        } else {
+            None
+        };
+        if let Some(why) = refused {
+            let refusal = Output::Inner(Inner::Unpublished { client, id, why });
+            return context.outputs.push_back(refusal);
+        }
+        context.nodes.trim();
+        context.clients.index.trim();
+        let Segment { bytes, .. } = system::acked(key, &topic, &rest);
+        let groups = self.groups.queues_of(&context.nodes, &topic);
+        let awaited = Awaited::new(client, id, groups.len() as u32, context.now);
+        self.in_flight.acked.charge(of_topic, bytes.len());
+        let message = (&topic[..], of_topic, &bytes);
+        let receipt = self.send_acked(context, owner, receiver, (client, awaited), message);
+        self.end_buffer(context, owner, receiver, &bytes);
+        if !groups.is_empty() {
+            let grouped = groups.into_iter().map(|queue| Grouped {
+                queue,
+                body: bytes.clone(),
+                receipt: Some(receipt),
+            });
+            context
+                .outputs
+                .push_back(Output::Grouped(grouped.collect()));
+        }
+    }
+
+    /// Sends an acked message to all interested nodes, or to the owner of its topic. It may already
+    /// be done when this returns.
+    fn send_acked(
+        &mut self,
+        context: &mut Context,
+        owner: &mut Owner,
+        receiver: &mut Receiver,
+        (client, awaited): (ClientId, Awaited),
+        (topic, of_topic, bytes): (&[u8], u16, &Bytes),
+    ) -> Receipt {
+        let partition = Self::stream_of(context, topic);
+        let range = 0..bytes.len();
+        if partition == DIRECT {
+            let receipt = (DIRECT, context.stats.taken_messages + 1);
+            self.in_flight.acked.wait_for(receipt, awaited);
+            let source = Source::Client {
+                client,
+                acked_on: Some(of_topic),
+                trace: None,
+            };
+            self.send_all(context, owner, receiver, source, (bytes, range), 1);
+            return receipt;
+        }
+        let new = New {
+            partition,
+            client,
+            count: 1,
+            body: bytes.clone(),
+            taken_at: context.now,
+            acked_on: Some(of_topic),
+        };
+        let assigned = self.in_flight.assign(context, new);
+        let receipt = (partition, assigned.header.last());
+        self.in_flight.acked.wait_for(receipt, awaited);
+        if let Some(target) = assigned.to {
+            let record = (target, assigned.header);
+            self.give(context, owner, receiver, record, (bytes, range));
+        }
+        receipt
+    }
+
+    /// Sends a trace message, which is forwarded like a message on this topic.
+    pub(crate) fn handle_trace(
+        &mut self,
+        context: &mut Context,
+        owner: &mut Owner,
+        receiver: &mut Receiver,
+        id: u64,
+        topic: &[u8],
+    ) {
+        let Segment { bytes, .. } = system::trace(id, topic);
+        let partition = Self::stream_of(context, topic);
+        let range = 0..bytes.len();
+        if partition == DIRECT {
+            let taken = Hop::Taken(Some(context.me));
+            context.outputs.push_back(Output::Hop(id, taken));
+            let source = Source::Client {
+                client: NOBODY,
+                acked_on: None,
+                trace: Some(id),
+            };
+            self.send_all(context, owner, receiver, source, (&bytes, range), 1);
+        } else {
+            let new = New {
+                partition,
+                client: NOBODY,
+                count: 1,
+                body: bytes.clone(),
+                taken_at: context.now,
+                acked_on: None,
+            };
+            let assigned = self.in_flight.assign(context, new);
+            let taken = Hop::Taken(assigned.to);
+            context.outputs.push_back(Output::Hop(id, taken));
+            if let Some(target) = assigned.to {
+                let record = (target, assigned.header);
+                self.give(context, owner, receiver, record, (&bytes, range));
+            }
+        }
+        self.end_buffer(context, owner, receiver, &bytes);
+    }
+
+    /// The partition of a topic with one order for all publishers, with the mark [`KEPT`] if it has
+    /// kept messages; otherwise [`DIRECT`].
+    pub(crate) fn stream_of(context: &mut Context, topic: &[u8]) -> u16 {
+        let keeps = context.orders.keeps;
+        let Some(rule) = context.orders.rule_of(topic) else {
+            return DIRECT;
+        };
+        match (keeps && rule.keep > 0, rule.order) {
+            (true, _) => context.partitions.of_topic(topic) | KEPT,
+            (false, TopicOrder::Topic) => context.partitions.of_topic(topic),
+            (false, TopicOrder::Publisher) => DIRECT,
+        }
+    }
+
+    /// Sends messages of a client to all interested nodes.
+    fn send_all(
+        &mut self,
+        context: &mut Context,
+        owner: &mut Owner,
+        receiver: &mut Receiver,
+        source: Source,
+        (chunk, range): (&Bytes, Range<usize>),
+        count: u32,
+    ) {
+        let publisher = match source {
+            Source::Client { client, .. } => client.0,
+            Source::Stream { .. } => 0,
+        };
+        let header = Header {
+            partition: DIRECT,
+            publisher,
+            first: context.stats.taken_messages + 1,
+            count,
+            messages: count,
+            length: range.len() as u32,
+        };
+        context.stats.taken_messages += u64::from(count);
+        context.stats.taken_bytes += range.len() as u64;
+        let (record, in_flight) = ((context.me, header), &mut self.in_flight);
+        let served = owner.serve(context, receiver, in_flight, source, record, (chunk, range));
+        debug_assert!(
+            served.is_ok(),
+            "messages were found whole when they were taken"
+        );
+    }
+
+    /// Gives messages on topics with one order to their owner.
+    fn give(
+        &mut self,
+        context: &mut Context,
+        owner: &mut Owner,
+        receiver: &mut Receiver,
+        (target, header): (Instance, Header),
+        (chunk, range): (&Bytes, Range<usize>),
+    ) {
+        let (me, in_flight) = (context.me, &mut self.in_flight);
+        if target == me && wire::values::is_kept(header.partition) {
+            context.outputs.push_back(Output::Inner(Inner::Keep(Record {
+                origin: me,
+                header,
+                body: chunk.slice(range).into(),
+            })));
+        } else if target == me {
+            let source = Source::Stream {
+                origin: me,
+                partition: header.partition,
+            };
+            let record = (me, header);
+            let served = owner.serve(context, receiver, in_flight, source, record, (chunk, range));
+            debug_assert!(
+                served.is_ok(),
+                "messages were found whole when they were taken"
+            );
+        } else if let Some(slot) = context.peers.find(target) {
+            context.send(slot, Addition::new(None, me, header), (chunk, &[range]));
+        }
+    }
+
+    /// Ends the processing of a buffer: closes the batches that refer to it, and sends records that
+    /// are now due.
+    fn end_buffer(
+        &mut self,
+        context: &mut Context,
+        owner: &mut Owner,
+        receiver: &mut Receiver,
+        chunk: &Bytes,
+    ) {
+        receiver.end_buffer(context, chunk);
+        context.close_batches(chunk);
+        self.give_due(context, owner, receiver);
+    }
+
+    /// Sends records that are due to their owners. This can make further records due.
+    pub(crate) fn give_due(
+        &mut self,
+        context: &mut Context,
+        owner: &mut Owner,
+        receiver: &mut Receiver,
+    ) {
+        while let Some((target, record)) = self.in_flight.next_due() {
+            let messages = (&record.body, 0..record.body.len());
+            self.give(context, owner, receiver, (target, record.header), messages);
+            receiver.end_buffer(context, &record.body);
+            context.close_batches(&record.body);
+        }
+    }
+
+    /// Keeps messages that arrive while publishers must not be read.
+    pub(crate) fn hold(&mut self, waiting: Waiting) {
+        self.backlog.push_back(waiting);
+    }
+
+    /// Processes the messages of the backlog, before publishers are read again.
+    pub(crate) fn take_backlog(
+        &mut self,
+        context: &mut Context,
+        owner: &mut Owner,
+        receiver: &mut Receiver,
+    ) {
+        for waiting in std::mem::take(&mut self.backlog) {
+            match waiting {
+                Waiting::Published(client, chunk, spans) => {
+                    self.handle_publish(context, owner, receiver, client, &chunk, &spans);
+                }
+                Waiting::Acked(client, acked) => {
+                    self.handle_acked_publish(context, owner, receiver, client, acked);
+                }
+                Waiting::Given(batch) => {
+                    // An error has no link to close: the batch was acked already.
+                    let _ = owner.handle_batch(context, receiver, &mut self.in_flight, &batch);
+                }
+            }
+        }
+    }
+}

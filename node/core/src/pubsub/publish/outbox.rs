@@ -1,0 +1,442 @@
+//! Messages on topics with one order, at their origin. It keeps each until the topic's owner
+//! reports that all interested nodes have it. So no message is lost with an owner.
+//!
+//! A partition's stream moves to another owner only when the old one has finished all its records.
+//! Until then, new records wait in order. If the old owner is gone, the new one gets all unfinished
+//! records again, in order, and receivers skip duplicates.
+
+use std::collections::{HashMap, VecDeque};
+
+use bytes::Bytes;
+use foldhash::fast::FixedState;
+
+use super::budgets::RECORD_BYTES;
+use crate::memory::{Shrink, compact};
+use crate::mesh::{ClientId, Instance, Time};
+use crate::stats::Times;
+use crate::wire::Header;
+use crate::wire::values::is_kept;
+
+/// A record on a topic with kept messages is sent again if it is not done after this time.
+const RESEND_AFTER: Time = Time::from_secs(5);
+
+/// A record that is not done.
+#[derive(Clone, Debug)]
+pub(crate) struct Undone {
+    pub(crate) header: Header,
+    pub(crate) body: Bytes,
+    pub(crate) taken_at: Time,
+    /// The partition of its topic, if it is an acked message.
+    pub(crate) acked_on: Option<u16>,
+    /// It waits for a stalled node, and does not count towards its publisher's budget.
+    pub(crate) parked: bool,
+}
+
+/// All streams of this node, by partition.
+#[derive(Debug, Default)]
+pub(crate) struct Outbox {
+    streams: HashMap<u16, Stream, FixedState>,
+    /// What the parked records take of the node's memory.
+    parked_bytes: usize,
+}
+
+/// The records of one partition.
+#[derive(Debug)]
+pub(crate) struct Stream {
+    next: u64,
+    /// The owner that the assigned records go to.
+    target: Instance,
+    /// Ring version at which `target` was last looked up.
+    checked: u64,
+    undone: VecDeque<Undone>,
+    /// How many of `undone`, from the front, were copied out of their buffers.
+    compacted: usize,
+    /// How many of `undone`, from the front, were sent to the target. The others wait until the
+    /// stream moves.
+    assigned: usize,
+    /// Since when the stream waits for the target to finish, so that it can move.
+    moving: Option<Time>,
+    /// When the assigned records were last sent again.
+    sent_again: Time,
+}
+
+/// A new record.
+#[derive(Clone, Debug)]
+pub(crate) struct New {
+    pub(crate) partition: u16,
+    pub(crate) client: ClientId,
+    pub(crate) count: u32,
+    pub(crate) body: Bytes,
+    pub(crate) taken_at: Time,
+    /// The partition of its topic, if it is an acked message.
+    pub(crate) acked_on: Option<u16>,
+}
+
+/// The header and the owner of a new record.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Assigned {
+    pub(crate) header: Header,
+    /// `None` if the record waits until the stream has moved.
+    pub(crate) to: Option<Instance>,
+}
+
+impl Outbox {
+    /// Numbers a record and keeps it. If the stream has no unfinished records, it calls `desired`
+    /// for the owner, unless `version` is unchanged since the last call.
+    pub(crate) fn add(
+        &mut self,
+        new: New,
+        version: u64,
+        desired: impl FnOnce() -> Instance,
+    ) -> Assigned {
+        let taken_at = new.taken_at;
+        let stream = self.streams.entry(new.partition).or_insert_with(|| Stream {
+            next: 1,
+            target: Instance(0),
+            checked: u64::MAX,
+            undone: VecDeque::new(),
+            compacted: 0,
+            assigned: 0,
+            moving: None,
+            sent_again: taken_at,
+        });
+        let New {
+            partition,
+            client,
+            count,
+            body,
+            taken_at,
+            acked_on,
+        } = new;
+        if stream.undone.is_empty() && stream.checked != version {
+            stream.target = desired();
+            stream.checked = version;
+        }
+        let length = body.len() as u32;
+        let header = Header {
+            partition,
+            publisher: client.0,
+            first: stream.next,
+            count,
+            messages: count,
+            length,
+        };
+        stream.next += u64::from(count);
+        stream.undone.push_back(Undone {
+            header,
+            body,
+            taken_at,
+            acked_on,
+            parked: false,
+        });
+        if stream.moving.is_some() {
+            return Assigned { header, to: None };
+        }
+        stream.assigned += 1;
+        Assigned {
+            header,
+            to: Some(stream.target),
+        }
+    }
+
+    /// The owner has finished the record that ends with this sequence number. Returns the record,
+    /// and whether the stream can now move.
+    pub(crate) fn done(&mut self, partition: u16, last: u64) -> (Option<Undone>, bool) {
+        let Some(stream) = self.streams.get_mut(&partition) else {
+            return (None, false);
+        };
+        let undone = &stream.undone;
+        let found = undone.binary_search_by_key(&last, |record| record.header.last());
+        let Some(index) = found.ok().filter(|index| *index < stream.assigned) else {
+            return (None, false);
+        };
+        stream.assigned -= 1;
+        stream.compacted -= usize::from(index < stream.compacted);
+        let record = stream.undone.remove(index);
+        stream.undone.shrink();
+        let parked = record.iter().filter(|record| record.parked);
+        self.parked_bytes -= parked.map(Undone::cost).sum::<usize>();
+        (record, stream.moving.is_some() && stream.assigned == 0)
+    }
+
+    /// Parks records that have waited since this time, if all parked ones take at most `room`
+    /// bytes. Returns the publishers and lengths of the records.
+    pub(crate) fn park(
+        &mut self,
+        since: Time,
+        room: usize,
+        is_meant: impl Fn(Instance, ClientId) -> bool,
+    ) -> Vec<(ClientId, usize)> {
+        let mut parked = Vec::new();
+        let is_meant = &is_meant;
+        let records = self.streams.values_mut().flat_map(|stream| {
+            let (owner, records) = (stream.target, stream.undone.iter_mut());
+            records.filter(move |it| is_meant(owner, ClientId(it.header.publisher)))
+        });
+        for record in records.filter(|record| !record.parked && record.taken_at <= since) {
+            if self.parked_bytes + record.cost() > room {
+                break;
+            }
+            record.parked = true;
+            self.parked_bytes += record.cost();
+            parked.push((ClientId(record.header.publisher), record.body.len()));
+        }
+        parked
+    }
+
+    /// Moves a stream to the desired owner if it can move now. Returns the owner and the records to
+    /// send to it, in order. `waited` counts how long the stream waited.
+    pub(crate) fn revise(
+        &mut self,
+        partition: u16,
+        desired: Instance,
+        version: u64,
+        gone: impl FnOnce(Instance) -> bool,
+        (now, waited): (Time, &mut Times),
+    ) -> Option<(Instance, Vec<Undone>)> {
+        let stream = self.streams.get_mut(&partition)?;
+        stream.checked = version;
+        if stream.target == desired {
+            stream.moving = None;
+            return stream.assign_from(stream.assigned);
+        }
+        if stream.assigned == 0 || gone(stream.target) {
+            stream.target = desired;
+            let since = stream.moving.take().unwrap_or(now);
+            if !stream.undone.is_empty() {
+                waited.observe(now.saturating_sub(since), 1);
+            }
+            return stream.assign_from(0);
+        }
+        stream.moving.get_or_insert(now);
+        None
+    }
+
+    /// The target does not own this partition. Its records wait until the stream moves, or until
+    /// the ring is looked at again.
+    pub(crate) fn refuse(&mut self, partition: u16, now: Time) {
+        let stream = self.streams.get_mut(&partition);
+        if let Some(stream) = stream.filter(|stream| !stream.undone.is_empty()) {
+            stream.assigned = 0;
+            stream.moving.get_or_insert(now);
+        }
+    }
+
+    /// Records that a node must get again when a session to it begins.
+    pub(crate) fn assigned_to(&self, target: Instance) -> Vec<Undone> {
+        let mine = |partition: &u16| {
+            let stream = &self.streams[partition];
+            let records = stream.undone.iter().take(stream.assigned);
+            if stream.target == target {
+                records
+            } else {
+                stream.undone.iter().take(0)
+            }
+        };
+        self.active().iter().flat_map(mine).cloned().collect()
+    }
+
+    /// Records on topics with kept messages that have been assigned for long. A refusal by their
+    /// owner may be lost.
+    pub(crate) fn late(&mut self, now: Time) -> Vec<(Instance, Undone)> {
+        let mut late = Vec::new();
+        let streams = self.streams.iter_mut();
+        for (_, stream) in streams.filter(|(partition, _)| is_kept(**partition)) {
+            let since = stream.undone.front().map_or(now, |record| record.taken_at);
+            if now.saturating_sub(since.max(stream.sent_again)) >= RESEND_AFTER {
+                stream.sent_again = now;
+                let assigned = stream.undone.iter().take(stream.assigned);
+                late.extend(assigned.map(|record| (stream.target, record.clone())));
+            }
+        }
+        late
+    }
+
+    /// Copies records that have waited since the last call out of their buffers.
+    pub(crate) fn compact(&mut self) {
+        for stream in self.streams.values_mut() {
+            for record in stream.undone.iter_mut().skip(stream.compacted) {
+                record.body = compact(&record.body);
+            }
+            stream.compacted = stream.undone.len();
+        }
+    }
+
+    /// Partitions with records that are not done.
+    pub(crate) fn active(&self) -> Vec<u16> {
+        let active = self
+            .streams
+            .iter()
+            .filter(|(_, stream)| !stream.undone.is_empty());
+        let mut partitions: Vec<u16> = active.map(|(partition, _)| *partition).collect();
+        partitions.sort_unstable();
+        partitions
+    }
+
+    /// Every unfinished record, with its owner.
+    pub(crate) fn undone(&self) -> impl Iterator<Item = (Instance, &Undone)> {
+        let streams = self.streams.values();
+        streams.flat_map(|stream| stream.undone.iter().map(|record| (stream.target, record)))
+    }
+
+    /// Number of unfinished messages.
+    pub(crate) fn undone_messages(&self) -> u64 {
+        let records = self.undone().map(|(_, record)| record);
+        records.map(|record| u64::from(record.header.count)).sum()
+    }
+
+    /// The number of a partition's unfinished messages, and whether its stream waits to move.
+    pub(crate) fn standing(&self, partition: u16) -> (u64, bool) {
+        let Some(stream) = self.streams.get(&partition) else {
+            return (0, false);
+        };
+        let counts = stream
+            .undone
+            .iter()
+            .map(|record| u64::from(record.header.count));
+        (counts.sum(), stream.moving.is_some())
+    }
+
+    /// Number of streams that wait to move.
+    pub(crate) fn moving(&self) -> usize {
+        self.streams
+            .values()
+            .filter(|stream| stream.moving.is_some())
+            .count()
+    }
+}
+
+impl Undone {
+    fn cost(&self) -> usize {
+        self.body.len() + RECORD_BYTES
+    }
+}
+
+impl Stream {
+    fn assign_from(&mut self, index: usize) -> Option<(Instance, Vec<Undone>)> {
+        self.assigned = self.undone.len();
+        let records: Vec<Undone> = self.undone.iter().skip(index).cloned().collect();
+        (!records.is_empty()).then_some((self.target, records))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const A: Instance = Instance(1);
+    const B: Instance = Instance(2);
+
+    fn add(outbox: &mut Outbox, owner: Instance) -> Assigned {
+        let new = New {
+            partition: 9,
+            client: ClientId(1),
+            count: 2,
+            body: Bytes::from_static(b"xx"),
+            taken_at: Time::ZERO,
+            acked_on: None,
+        };
+        outbox.add(new, 1, || owner)
+    }
+
+    fn revise(
+        outbox: &mut Outbox,
+        desired: Instance,
+        version: u64,
+        gone: bool,
+    ) -> Option<(Instance, Vec<Undone>)> {
+        let mut waited = Times::default();
+        let now = (Time::ZERO, &mut waited);
+        outbox.revise(9, desired, version, |_| gone, now)
+    }
+
+    fn firsts(moved: Option<(Instance, Vec<Undone>)>) -> (Instance, Vec<u64>) {
+        let (target, records) = moved.unwrap();
+        let firsts = records.iter().map(|record| record.header.first);
+        (target, firsts.collect())
+    }
+
+    #[test]
+    fn records_are_numbered_without_gaps() {
+        let mut outbox = Outbox::default();
+        assert_eq!(add(&mut outbox, A).header.first, 1);
+        let assigned = add(&mut outbox, A);
+        assert_eq!(
+            (assigned.header.first, assigned.header.last(), assigned.to),
+            (3, 4, Some(A))
+        );
+    }
+
+    #[test]
+    fn records_are_parked_as_long_as_there_is_room() {
+        let mut outbox = Outbox::default();
+        let later = Time::from_secs(1);
+        let cost = RECORD_BYTES + 2;
+        for _ in 0..3 {
+            add(&mut outbox, A);
+        }
+        assert_eq!(
+            outbox.park(later, 2 * cost, |_, _| true),
+            [(ClientId(1), 2); 2]
+        );
+        assert_eq!(outbox.park(later, 2 * cost, |_, _| true), []);
+        let (done, _) = outbox.done(9, 2);
+        assert!(done.is_some_and(|record| record.parked));
+        assert_eq!(
+            outbox.park(later, 2 * cost, |_, _| true),
+            [(ClientId(1), 2)]
+        );
+    }
+
+    #[test]
+    fn a_stream_moves_only_when_the_old_owner_has_finished() {
+        let mut outbox = Outbox::default();
+        add(&mut outbox, A);
+        assert!(revise(&mut outbox, B, 2, false).is_none());
+        assert_eq!(add(&mut outbox, B).to, None);
+        let (freed, free) = outbox.done(9, 2);
+        assert_eq!((freed.is_some(), free), (true, true));
+        assert_eq!(firsts(revise(&mut outbox, B, 2, false)), (B, vec![3]));
+        assert_eq!(add(&mut outbox, B).to, Some(B));
+    }
+
+    #[test]
+    fn a_stream_that_moves_reports_how_long_it_waited() {
+        let (mut outbox, mut waited) = (Outbox::default(), Times::default());
+        let at = Time::from_secs;
+        add(&mut outbox, A);
+        outbox.revise(9, B, 2, |_| false, (at(1), &mut waited));
+        add(&mut outbox, B);
+        outbox.revise(9, B, 3, |_| false, (at(2), &mut waited));
+        assert_eq!(waited, Times::default(), "it waits still");
+        outbox.done(9, 2);
+        outbox.revise(9, B, 3, |_| false, (at(4), &mut waited));
+        assert_eq!(waited.sum(), at(3));
+        assert_eq!(waited.counts().iter().sum::<u64>(), 1);
+        // An idle stream moves at once, which does not count as a wait.
+        outbox.done(9, 4);
+        outbox.revise(9, A, 4, |_| false, (at(9), &mut waited));
+        assert_eq!(waited.sum(), at(3));
+    }
+
+    #[test]
+    fn held_records_go_first_when_the_move_is_cancelled() {
+        let mut outbox = Outbox::default();
+        add(&mut outbox, A);
+        revise(&mut outbox, B, 2, false);
+        add(&mut outbox, B);
+        assert_eq!(firsts(revise(&mut outbox, A, 3, false)), (A, vec![3]));
+        assert_eq!(add(&mut outbox, A).header.first, 5);
+    }
+
+    #[test]
+    fn unfinished_records_go_to_the_successor_of_a_dead_owner_in_order() {
+        let mut outbox = Outbox::default();
+        add(&mut outbox, A);
+        add(&mut outbox, A);
+        outbox.done(9, 2);
+        assert_eq!(firsts(revise(&mut outbox, B, 2, true)), (B, vec![3]));
+        assert_eq!(outbox.assigned_to(A).len(), 0);
+        assert_eq!(outbox.assigned_to(B).len(), 1);
+    }
+}

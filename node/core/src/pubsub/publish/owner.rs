@@ -1,0 +1,362 @@
+//! Matches messages against the subscriptions of all nodes, and sends each to the interested ones.
+//! Origins do this for their publishers' messages, and owners for messages on topics with one
+//! order.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::{FrameError, FrameLimits, Item, Span, item_at};
+
+use super::acked::MISSED;
+use super::flight::{Flight, Source};
+use super::in_flight::InFlight;
+use super::topics::Topics;
+use crate::mesh::{Instance, Time};
+use crate::output::{Hop, Inner, Output};
+use crate::pubsub::DropReason;
+use crate::pubsub::context::{Context, SELF};
+use crate::pubsub::interest::prefixes::SetId;
+use crate::pubsub::peers::Slot;
+use crate::pubsub::peers::batches::Addition;
+use crate::pubsub::peers::slow_links::{self, Verdict};
+use crate::pubsub::subscribers::receiver::Receiver;
+use crate::pubsub::system::{Mark, marked, subject};
+use crate::wire;
+use crate::wire::values::Record;
+use crate::wire::{BadMessage, Batch, DIRECT, Header};
+
+/// Matches messages, and counts the busiest topics.
+#[derive(Debug)]
+pub(crate) struct Owner {
+    /// The traffic of topics.
+    pub(crate) topics: Topics,
+    /// Memory for matching, reused for each record.
+    runs: Vec<Run>,
+    slots: Vec<Slot>,
+}
+
+/// Neighbouring messages of a record that match the same nodes.
+#[derive(Debug)]
+struct Run {
+    set: SetId,
+    range: Range<usize>,
+    messages: u32,
+}
+
+/// The messages of a record that one node wants.
+#[derive(Debug, Default)]
+struct Selection {
+    ranges: Vec<Range<usize>>,
+    messages: u32,
+    bytes: usize,
+}
+
+impl Owner {
+    pub(crate) fn new(now: Time) -> Self {
+        Self {
+            topics: Topics::new(now),
+            runs: Vec::new(),
+            slots: Vec::new(),
+        }
+    }
+
+    /// An origin has sent messages to this node, as the owner of their topics.
+    pub(crate) fn handle_batch(
+        &mut self,
+        context: &mut Context,
+        receiver: &mut Receiver,
+        in_flight: &mut InFlight,
+        batch: &Batch,
+    ) -> Result<(), BadMessage> {
+        context.nodes.trim();
+        context.clients.index.trim();
+        let origin = batch.origin;
+        let served = batch.for_each_record(|header, chunk, range| {
+            let partition = header.partition;
+            if partition == DIRECT {
+                return Err(FrameError::BadFlags);
+            }
+            if wire::values::is_kept(partition) {
+                let body = chunk.slice(range);
+                context.outputs.push_back(Output::Inner(Inner::Keep(Record {
+                    origin,
+                    header,
+                    body: body.into(),
+                })));
+                return Ok(());
+            }
+            let source = Source::Stream { origin, partition };
+            let record = (origin, header);
+            self.serve(context, receiver, in_flight, source, record, (chunk, range))
+        });
+        let chunk = batch.chunk();
+        receiver.end_buffer(context, &chunk);
+        context.close_batches(&chunk);
+        served
+    }
+
+    /// Matches neighbouring messages in a buffer, and sends them to every interested node.
+    pub(crate) fn serve(
+        &mut self,
+        context: &mut Context,
+        receiver: &mut Receiver,
+        in_flight: &mut InFlight,
+        source: Source,
+        (origin, header): (Instance, Header),
+        (chunk, range): (&Bytes, Range<usize>),
+    ) -> Result<(), FrameError> {
+        let mark = self.match_messages(context, chunk, range.clone())?;
+        count_for_the_unknown(context, &header);
+        self.count_topic(context.limits.frames, &header, chunk, &range);
+        let receivers = match (&self.runs[..], mark) {
+            ([run], Some(Mark::Trace(id))) => {
+                trace_served(context, id, run.set);
+                0
+            }
+            ([run], Some(Mark::Acked(_))) => count_receivers(context, run.set),
+            _ => 0,
+        };
+        let mut flight = Flight::new(source, &header, receivers, context.now);
+        let sets = self.runs.iter().map(|run| run.set);
+        flight.is_droppable = context.slow_links.is_any()
+            && slow_links::must_not_wait(context, (origin, &header), sets);
+        let (flight, record) = (Rc::new(flight), (origin, header));
+        match &self.runs[..] {
+            [run] => {
+                let (set, whole) = (run.set, std::slice::from_ref(&range));
+                self.route_whole(context, receiver, set, &flight, record, (chunk, whole));
+            }
+            _ => self.route_parts(context, receiver, &flight, record, chunk),
+        }
+        while let Some(tally) = context.slow_links.dropped.pop() {
+            in_flight.release_batch(context, tally);
+        }
+        in_flight.begin_flight(context, flight);
+        Ok(())
+    }
+
+    /// Counts a record for its topics, unless it is not in the sample.
+    fn count_topic(
+        &mut self,
+        limits: FrameLimits,
+        header: &Header,
+        chunk: &Bytes,
+        range: &Range<usize>,
+    ) {
+        let topics = &mut self.topics;
+        let weight = u64::from(topics.weight(header.messages));
+        if weight == 0 {
+            return;
+        }
+        let (mut key, mut messages, mut bytes): (&[u8], u64, u64) = (b"", 0, 0);
+        let counted = for_each_message(chunk, range.clone(), limits, |span| {
+            let next = zmesh_partition::key(subject(span.topic(chunk)));
+            if next != key && messages > 0 {
+                topics.count(key, messages * weight, bytes * weight);
+                (messages, bytes) = (0, 0);
+            }
+            (key, messages, bytes) = (next, messages + 1, bytes + span.range().len() as u64);
+        });
+        debug_assert!(counted.is_ok(), "the record was matched before");
+        topics.count(key, messages * weight, bytes * weight);
+    }
+
+    /// Matches the messages, with the result in `runs`. Returns the mark, if one of them has one.
+    fn match_messages(
+        &mut self,
+        context: &mut Context,
+        chunk: &Bytes,
+        range: Range<usize>,
+    ) -> Result<Option<Mark>, FrameError> {
+        let (runs, nodes) = (&mut self.runs, &mut context.nodes);
+        runs.clear();
+        let (mut mark, mut last) = (None, None);
+        for_each_message(chunk, range, context.limits.frames, |span| {
+            let topic = span.topic(chunk);
+            let (found, topic) = marked(topic).map_or((None, topic), |(it, of)| (Some(it), of));
+            mark = mark.or(found);
+            let (set, range) = (nodes.find_next(topic, &mut last), span.range());
+            match runs.last_mut() {
+                Some(run) if run.set == set => {
+                    run.range.end = range.end;
+                    run.messages += 1;
+                }
+                _ => runs.push(Run {
+                    set,
+                    range,
+                    messages: 1,
+                }),
+            }
+        })?;
+        Ok(mark)
+    }
+
+    /// Sends all messages to each node of a set.
+    fn route_whole(
+        &mut self,
+        context: &mut Context,
+        receiver: &mut Receiver,
+        set: SetId,
+        flight: &Rc<Flight>,
+        record: (Instance, Header),
+        messages: (&Bytes, &[Range<usize>]),
+    ) {
+        self.slots.clear();
+        self.slots.extend_from_slice(context.nodes.ids(set));
+        for slot in &self.slots {
+            route(context, receiver, *slot, flight, record, messages);
+        }
+    }
+
+    /// Sends each node the messages in `runs` that match its subscriptions.
+    fn route_parts(
+        &mut self,
+        context: &mut Context,
+        receiver: &mut Receiver,
+        flight: &Rc<Flight>,
+        (origin, header): (Instance, Header),
+        chunk: &Bytes,
+    ) {
+        let mut parts: BTreeMap<Slot, Selection> = BTreeMap::new();
+        for run in &self.runs {
+            for slot in context.nodes.ids(run.set) {
+                let part = parts.entry(*slot).or_default();
+                part.add(run.range.clone(), run.messages);
+            }
+        }
+        for (slot, part) in parts {
+            let (record, messages) = ((origin, part.header(header)), (chunk, &part.ranges[..]));
+            route(context, receiver, slot, flight, record, messages);
+        }
+    }
+}
+
+impl Selection {
+    fn add(&mut self, range: Range<usize>, messages: u32) {
+        self.messages += messages;
+        self.bytes += range.len();
+        match self.ranges.last_mut() {
+            Some(last) if last.end == range.start => last.end = range.end,
+            _ => self.ranges.push(range),
+        }
+    }
+
+    fn header(&self, whole: Header) -> Header {
+        Header {
+            messages: self.messages,
+            length: self.bytes as u32,
+            ..whole
+        }
+    }
+}
+
+/// Sends messages to one node.
+fn route(
+    context: &mut Context,
+    receiver: &mut Receiver,
+    slot: Slot,
+    flight: &Rc<Flight>,
+    (origin, header): (Instance, Header),
+    (chunk, ranges): (&Bytes, &[Range<usize>]),
+) {
+    let (messages, bytes) = (u64::from(header.messages), header.length as usize);
+    context.stats.routed_messages += messages;
+    if slot == SELF {
+        context.stats.acked_messages += messages;
+        let delivered = receiver.deliver(context, (origin, header), chunk, ranges);
+        return debug_assert!(delivered.is_ok(), "messages are matched before");
+    }
+    let peer = context.peers.get_mut(slot);
+    if peer.ended {
+        let reason = peer.loss();
+        context.stats.drop(reason, messages, bytes);
+        let lost = ranges.iter().map(|range| &chunk[range.clone()]);
+        lost.for_each(|it| context.note_drop(it, reason));
+        if reason == DropReason::PassedOver {
+            flight.miss();
+        }
+        return;
+    }
+    let verdict = match flight.is_droppable {
+        true => slow_links::judge(context, slot, &header, (chunk, ranges)),
+        false => Verdict::Wait,
+    };
+    let lane = match verdict {
+        Verdict::Wait => None,
+        Verdict::Queue(policy) => Some(policy),
+        Verdict::Dropped => return,
+    };
+    context.stats.unacked_messages += messages;
+    context.stats.unacked_bytes += bytes;
+    let mut addition = Addition::new(Some(flight), origin, header);
+    addition.lane = lane;
+    context.send(slot, addition, (chunk, ranges));
+}
+
+/// Counts messages for nodes whose subscriptions are unknown, because their clients may have missed
+/// them.
+fn count_for_the_unknown(context: &mut Context, header: &Header) {
+    let unknown = context
+        .peers
+        .members()
+        .filter(|peer| peer.unknown_at_join)
+        .count() as u64;
+    if unknown > 0 {
+        let (messages, bytes) = (u64::from(header.messages), header.length as usize);
+        let (messages, bytes) = (messages * unknown, bytes * unknown as usize);
+        context
+            .stats
+            .drop(DropReason::InterestUnknown, messages, bytes);
+    }
+}
+
+/// How many nodes get a message, or [`MISSED`] if a node with unknown subscriptions may miss it.
+fn count_receivers(context: &Context, set: SetId) -> u32 {
+    match context.peers.members().any(|peer| peer.unknown_at_join) {
+        true => MISSED,
+        false => context.nodes.ids(set).len() as u32,
+    }
+}
+
+/// Reports that a trace message was matched.
+fn trace_served(context: &mut Context, id: u64, set: SetId) {
+    let instance = |slot: &u32| match *slot {
+        SELF => Some(context.me),
+        slot => context.peers.get(slot).map(|peer| peer.instance),
+    };
+    let wanted = context.nodes.ids(set).iter();
+    let to = wanted.filter_map(instance).collect();
+    context.outputs.push_back(Output::Hop(id, Hop::Served(to)));
+}
+
+/// The message at a position of a buffer, which must contain all of it.
+#[inline]
+pub(crate) fn message_at(
+    buffer: &[u8],
+    at: usize,
+    limits: FrameLimits,
+) -> Result<Span, FrameError> {
+    match item_at(buffer, at, limits)? {
+        Item::Message(span) => Ok(span),
+        _ => Err(FrameError::BadFlags),
+    }
+}
+
+/// Calls `each` for every message in a range of a buffer, which must hold whole messages.
+pub(crate) fn for_each_message(
+    chunk: &[u8],
+    range: Range<usize>,
+    limits: FrameLimits,
+    mut each: impl FnMut(Span),
+) -> Result<(), FrameError> {
+    let mut at = range.start;
+    let buffer = chunk.get(..range.end).ok_or(FrameError::BadFlags)?;
+    while at < range.end {
+        let span = message_at(buffer, at, limits)?;
+        at = span.end as usize;
+        each(span);
+    }
+    Ok(())
+}

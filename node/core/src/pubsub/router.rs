@@ -1,0 +1,445 @@
+//! [`Router`] takes the inputs and passes them to the roles. The inputs from links are in `links`,
+//! and its queries in `queries`, `left` and `explain`.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use zmesh_partition::Table;
+use zmesh_zmtp::frames::Span;
+
+use super::context::{Context, TICK};
+use super::interest::subscriptions::Subscriptions;
+use super::last_values::{catching_up, refresh};
+use super::limits::Limits;
+use super::named::NamedClients;
+use super::peers::members::Members;
+use super::peers::slow_links;
+use super::publish::origin::{Acked, Origin, Waiting};
+use super::publish::owner::Owner;
+use super::queries::Queries;
+use super::subscribers::budget::make_room;
+use super::subscribers::queue::Segment;
+use super::subscribers::receiver::Receiver;
+use super::subscribers::stalled;
+use super::system::EVENT_TOPIC;
+use super::{DropReason, SubscribeError, system};
+use crate::mesh::{ClientId, Instance, Ring, Time, Topology};
+use crate::names;
+use crate::output::{Output, Receipt};
+use crate::settings::{QueueConfig, QueueRule, TopicRule};
+
+/// The forwarding core of a node, with all its roles.
+#[derive(Debug)]
+pub struct Router {
+    pub(super) context: Context,
+    pub(super) members: Members,
+    pub(super) subscriptions: Subscriptions,
+    pub(super) origin: Origin,
+    pub(super) owner: Owner,
+    pub(super) receiver: Receiver,
+    pub(super) standby: NamedClients,
+}
+
+impl Router {
+    /// Creates a core that knows no other node.
+    pub fn new(me: Instance, limits: Limits, now: Time) -> Self {
+        let ring = Arc::new(Ring::new(Table::empty(), HashMap::new()));
+        let topology = Topology {
+            record: Bytes::new(),
+            peers: Vec::new(),
+            dead: HashSet::new(),
+            left: HashSet::new(),
+            ring: Arc::clone(&ring),
+        };
+        Self {
+            context: Context::new(me, limits, ring, now),
+            members: Members::new(topology),
+            subscriptions: Subscriptions::default(),
+            origin: Origin::default(),
+            owner: Owner::new(now),
+            receiver: Receiver::new(now),
+            standby: NamedClients::default(),
+        }
+    }
+
+    /// Its limits.
+    pub(crate) fn limits(&self) -> Limits {
+        self.context.limits
+    }
+
+    /// Replaces the limits of subscribers' queues, and the queue rules.
+    pub fn handle_queue_rules(&mut self, queue: QueueConfig, rules: &[QueueRule], now: Time) {
+        let context = self.context.at(now);
+        context.clients.set_rules(queue, rules);
+        context.peers.iter_mut().for_each(|it| it.told.repeat());
+        self.receiver.blocked.handle_rules(context);
+        make_room(context);
+        self.propagate();
+    }
+
+    /// Replaces the memory budget of all subscribers' queues. Queues with the policy `block` do not
+    /// count towards it.
+    pub fn handle_queue_budget(&mut self, bytes: usize, now: Time) {
+        let context = self.context.at(now);
+        context.limits.queue_budget = bytes;
+        make_room(context);
+    }
+
+    /// Replaces the rules that say which topics have one order for all publishers.
+    pub fn handle_topic_rules(&mut self, rules: &[TopicRule]) {
+        refresh::change_rules(&mut self.context, |it| it.orders.set_rules(rules));
+    }
+
+    /// The next output, oldest first. The driver drains all outputs after each input.
+    pub fn poll_output(&mut self) -> Option<Output> {
+        self.context.outputs.pop_front()
+    }
+
+    /// Reads its state.
+    pub fn queries(&self) -> Queries<'_> {
+        Queries(self)
+    }
+
+    /// Checks everything that depends on time.
+    pub fn handle_timeout(&mut self, now: Time) {
+        let Self {
+            context,
+            members,
+            subscriptions,
+            origin,
+            owner,
+            receiver,
+            standby,
+        } = self;
+        let in_flight = &mut origin.in_flight;
+        let late = now.saturating_sub(context.next_tick);
+        let (was_paused, must_greet) =
+            (context.at(now).pause().is_some(), context.has_stood_still());
+        context.feed_mesh(|mesh| mesh.handle_timeout(now));
+        context.next_tick = now + TICK;
+        for peer in context.peers.iter_mut() {
+            peer.excuse(late, now);
+        }
+        // Publishers that wait because of closed connections are only resumed here.
+        context.stats.throttled_time += (TICK + late) * context.clients.throttled() as u32;
+        context.resume_publishers();
+        owner.topics.tick(now);
+        let slow = context.clients.slow_changes(now).into_iter();
+        let changes = slow.map(|(client, change)| Output::Slow(client, change));
+        context.outputs.extend(changes);
+        in_flight.acked.give_up_late(context);
+        members.check_sessions(context, in_flight);
+        slow_links::handle_tick(context, in_flight);
+        if must_greet {
+            members
+                .joining
+                .greet_again(context, &mut subscriptions.interest);
+            context.refresh.doubt_all();
+        }
+        members.joining.resume_if_due(now);
+        subscriptions.release_absent(context, now);
+        catching_up::retry(context);
+        refresh::handle_tick(context);
+        in_flight.revise_all(context);
+        in_flight.outbox.compact();
+        for peer in context.peers.iter_mut() {
+            peer.compact();
+        }
+        for client in context.clients.clients.values_mut() {
+            client.queue.compact();
+        }
+        stalled::handle_tick(context);
+        receiver.expire(context);
+        standby.handle_tick(context.me, was_paused, now);
+        self.propagate();
+    }
+
+    /// Handles the consequences of an input, such as ended sessions.
+    pub(super) fn propagate(&mut self) {
+        let Self {
+            context,
+            members,
+            subscriptions,
+            origin,
+            owner,
+            receiver,
+            standby,
+        } = self;
+        let groups = std::mem::take(&mut context.peers.orphaned_groups);
+        subscriptions.inherit_groups(context, groups);
+        let ended = members.take_ended();
+        if !ended.is_empty() {
+            for node in ended {
+                receiver.blocked.forget_node(node);
+            }
+            standby.touch();
+            subscriptions.check_ready(context);
+        }
+        standby.review_changed(context, subscriptions);
+        for client in standby.take_released() {
+            receiver.release(context, client);
+        }
+        origin.give_due(context, owner, receiver);
+        if members.joining.take_resumed() {
+            origin.take_backlog(context, owner, receiver);
+            context.resume_publishers();
+        }
+    }
+
+    /// Membership has changed.
+    pub fn handle_topology(&mut self, topology: Topology, now: Time) {
+        let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
+        context.feed_mesh(|mesh| mesh.handle_topology(&topology, now));
+        let before = Arc::clone(&context.ring);
+        self.members.handle_topology(context, in_flight, topology);
+        self.standby.touch();
+        if !Arc::ptr_eq(&before, &context.ring) {
+            context.refresh.handle_ring(&before, &context.ring);
+            catching_up::handle_ring(context);
+        }
+        self.propagate();
+    }
+
+    /// The node has joined. Some members may not have answered.
+    pub fn handle_joined(&mut self, now: Time) {
+        let context = self.context.at(now);
+        self.members.joining.handle_joined(context);
+        self.subscriptions.check_ready(context);
+        self.propagate();
+    }
+
+    /// A client has connected.
+    pub fn handle_client_opened(&mut self, client: ClientId) {
+        self.context.clients.open(client);
+    }
+
+    pub(crate) fn slow_links(&mut self) -> &mut slow_links::SlowLinks {
+        &mut self.context.slow_links
+    }
+
+    /// A client's acks are estimated, and come late.
+    pub(crate) fn handle_late_acks(&mut self, client: ClientId) {
+        if let Some(client) = self.context.clients.get_mut(client) {
+            client.acks_late = true;
+        }
+    }
+
+    /// A client is restricted by the rule with this name, or no longer.
+    pub(crate) fn handle_share(&mut self, client: ClientId, name: Option<&str>) {
+        if let Some(client) = self.context.clients.get_mut(client) {
+            client.share = name.map(Box::from);
+        }
+    }
+
+    /// A client has disconnected. Its published messages are still delivered.
+    pub fn handle_client_closed(&mut self, client: ClientId, now: Time) {
+        let context = self.context.at(now);
+        context.slow_links.set_lossy(client, false);
+        context.catching_up.forget(client);
+        context.refresh.forget(client);
+        self.standby.close(context, &mut self.subscriptions, client);
+        self.receiver.release(context, client);
+        self.subscriptions.handle_closed(context, client);
+        self.origin.in_flight.acked.forget(client);
+        let blocked = &mut self.receiver.blocked;
+        blocked.unblock(context, |(full, _)| *full == client);
+        self.propagate();
+    }
+
+    /// A client subscribes to a prefix.
+    pub fn handle_subscribe(
+        &mut self,
+        client: ClientId,
+        prefix: &[u8],
+        now: Time,
+    ) -> Result<(), SubscribeError> {
+        let context = self.context.at(now);
+        self.subscriptions.subscribe(context, client, prefix)?;
+        self.standby.handle_subscribe(context, client);
+        if let Some(name) = names::announced(prefix) {
+            let subscriptions = &mut self.subscriptions;
+            self.standby.open(context, subscriptions, client, name);
+        }
+        Ok(())
+    }
+
+    /// A client unsubscribes from a prefix, or leaves the group of this name.
+    pub fn handle_unsubscribe(&mut self, client: ClientId, prefix: &[u8]) {
+        let (context, subscriptions) = (&mut self.context, &mut self.subscriptions);
+        subscriptions.unsubscribe(context, client, prefix);
+        if let Some(name) = names::announced(prefix) {
+            self.standby
+                .forget_name(context, subscriptions, client, &name);
+        }
+    }
+
+    /// A client joins a group, whose `name` includes its prefix. `Inner::Joined` follows when every
+    /// member knows it.
+    pub fn handle_group_joined(
+        &mut self,
+        client: ClientId,
+        name: &[u8],
+        now: Time,
+    ) -> Result<(), SubscribeError> {
+        let context = self.context.at(now);
+        self.subscriptions.join_group(context, client, name)
+    }
+
+    /// The node is about to stop. Removes its clients' subscriptions at all nodes, but keeps the
+    /// messages in their queues.
+    pub fn handle_withdrawal(&mut self) {
+        self.subscriptions.withdraw(&mut self.context);
+        self.standby.withdraw();
+        self.propagate();
+    }
+
+    /// Notifies a client that a subscription is not allowed, or only these parts of it.
+    pub(crate) fn notify_denied(
+        &mut self,
+        client: ClientId,
+        prefix: &[u8],
+        allowed: &[Vec<u8>],
+        now: Time,
+    ) {
+        let context = self.context.at(now);
+        context.notify_client(client, system::denied(prefix, allowed));
+    }
+
+    /// Sends an event, such as `member.dead`, to the clients that subscribe to its topic.
+    pub fn handle_event(&mut self, event: &str, json: &[u8], now: Time) {
+        let context = self.context.at(now);
+        let topic = [EVENT_TOPIC, event.as_bytes()].concat();
+        let segment = system::event(&topic, json);
+        for client in context.clients.watchers_of(&topic) {
+            context.notify_client(client, segment.clone());
+        }
+    }
+
+    /// A client has published messages. `spans` are their positions in the buffer.
+    pub fn handle_publish(&mut self, client: ClientId, chunk: &Bytes, spans: &[Span], now: Time) {
+        if self.context.at(now).has_stood_still() {
+            self.handle_timeout(now);
+        }
+        if self.members.joining.is_paused() {
+            let waiting = Waiting::Published(client, chunk.clone(), spans.to_vec());
+            return self.origin.hold(waiting);
+        }
+        let (context, owner, receiver) = (&mut self.context, &mut self.owner, &mut self.receiver);
+        self.origin
+            .handle_publish(context, owner, receiver, client, chunk, spans);
+    }
+
+    /// A client publishes an acked message: `Inner::Published` or `Inner::Unpublished` with this
+    /// id follows. `key` is its deduplication key, and `rest` are the frames after the topic, with
+    /// their headers.
+    pub fn handle_acked_publish(
+        &mut self,
+        client: ClientId,
+        id: Bytes,
+        key: u128,
+        (topic, rest): (&[u8], &[u8]),
+        now: Time,
+    ) {
+        if self.context.at(now).has_stood_still() {
+            self.handle_timeout(now);
+        }
+        let acked = Acked {
+            id,
+            key,
+            topic: Bytes::copy_from_slice(topic),
+            rest: Bytes::copy_from_slice(rest),
+        };
+        if self.members.joining.is_paused() {
+            return self.origin.hold(Waiting::Acked(client, acked));
+        }
+        let (context, owner, receiver) = (&mut self.context, &mut self.owner, &mut self.receiver);
+        self.origin
+            .handle_acked_publish(context, owner, receiver, client, acked);
+    }
+
+    /// A client has published a message over the limits, which the reader skipped.
+    pub fn handle_excess(&mut self) {
+        self.context.stats.taken_messages += 1;
+        self.context.stats.drop(DropReason::OverLimit, 1, 0);
+    }
+
+    /// A group's work queue has taken an acked message, or refused it because it is full
+    /// (`is_full`).
+    pub fn handle_group_has(&mut self, receipt: Receipt, is_full: bool) {
+        let acked = &mut self.origin.in_flight.acked;
+        acked.handle_group_has(&mut self.context, receipt, is_full);
+    }
+
+    /// Sends a trace message, which is forwarded like a message on this topic.
+    pub fn handle_trace(&mut self, id: u64, topic: &[u8], now: Time) {
+        let (owner, receiver) = (&mut self.owner, &mut self.receiver);
+        let context = self.context.at(now);
+        self.origin
+            .handle_trace(context, owner, receiver, id, topic);
+    }
+
+    /// Whether a client may be read now. If not, [`Output::Client`] follows when it may.
+    pub fn may_read(&mut self, client: ClientId) -> bool {
+        if self.members.joining.is_paused() {
+            self.context.clients.pause(client);
+            return false;
+        }
+        self.context.clients.may_read(client)
+    }
+
+    /// Whether a client with a REQ, DEALER or REP socket may be read now. Only its own published
+    /// messages can pause it.
+    pub fn may_read_dealer(&mut self, client: ClientId) -> bool {
+        !self.members.joining.is_paused() && self.context.clients.may_read_dealer(client)
+            || self.may_read(client)
+    }
+
+    /// The next messages to write to a client.
+    pub fn take_segment(&mut self, client: ClientId, now: Time) -> Option<Segment> {
+        let context = self.context.at(now);
+        let is_catching_up = context.catching_up.contains(client);
+        let was_full = is_catching_up && !catching_up::has_room(context, client);
+        if context.clients.followed.contains(&client) {
+            if context.pause().is_some() {
+                // This node has just stood still: another one may have taken over.
+                return None;
+            }
+            self.receiver.release(context, client);
+        }
+        let taken = context.clients.pop(client, &mut context.stats, now)?;
+        if let Some(lane) = taken.freed {
+            let blocked = &mut self.receiver.blocked;
+            blocked.unblock(context, |part| *part == (client, lane));
+        }
+        if was_full {
+            catching_up::ask(context, client, None);
+        }
+        if taken.lacks_values {
+            refresh::handle_emptied(context, client);
+        }
+        Some(taken.segment)
+    }
+
+    /// A client's host has acked the first segments from [`Router::take_segment`], up to this
+    /// number.
+    pub fn handle_client_acked(&mut self, client: ClientId, number: u64, now: Time) {
+        let context = self.context.at(now);
+        self.standby.handle_acked(context, client, number);
+        self.propagate();
+    }
+
+    /// A client's host has not acked anything for a while, and does not answer.
+    pub fn handle_client_silent(&mut self, client: ClientId, now: Time) {
+        self.standby.handle_silent(self.context.at(now), client);
+        self.propagate();
+    }
+
+    /// Messages from [`Router::take_segment`] could not be written, because the client has gone.
+    pub fn handle_unwritten(&mut self, messages: u64, bytes: usize) {
+        let stats = &mut self.context.stats;
+        stats.delivered_messages -= messages;
+        stats.delivered_bytes -= bytes as u64;
+        stats.drop(DropReason::SubscriberGone, messages, bytes);
+    }
+}

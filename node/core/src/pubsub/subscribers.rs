@@ -1,0 +1,15 @@
+//! The way of a message from its subscriber's node into the subscriber's queue.
+
+pub(super) mod blocked;
+pub(super) mod budget;
+pub(super) mod client;
+pub(super) mod clients;
+pub(super) mod delivered;
+pub(super) mod held;
+pub(super) mod lane;
+pub(super) mod queue;
+pub(super) mod received;
+pub(super) mod receiver;
+pub(super) mod rules;
+pub(super) mod slow;
+pub(super) mod stalled;

@@ -1,0 +1,67 @@
+//! The memory budget of all subscribers' queues, and who loses messages when it is exceeded.
+
+use std::collections::BinaryHeap;
+
+use super::lane::{LaneId, Pushed};
+use super::queue::Segment;
+use super::receiver::ClientLane;
+use crate::output::Output;
+use crate::pubsub::DropReason;
+use crate::pubsub::context::Context;
+use crate::settings::QueuePolicy;
+
+/// The fraction of the budget that is freed at a time. Looking through all queues must be worth it.
+const FREED: usize = 8;
+
+/// Drops queued messages if all queues together exceed their memory budget.
+///
+/// Subscribers lose messages in the order of queue size × time since their last read. So a
+/// subscriber that keeps reading loses nothing because of others.
+pub(crate) fn make_room(context: &mut Context) {
+    let budget = context.limits.queue_budget;
+    if context.clients.memory.bytes() <= budget {
+        return;
+    }
+    let mut parts: BinaryHeap<(u128, ClientLane)> =
+        context.clients.droppable(context.now).collect();
+    while context.clients.memory.bytes() > budget - budget / FREED
+        && let Some((weight, part)) = parts.pop()
+    {
+        if halve(context, part) {
+            parts.push((weight / 2, part));
+        }
+    }
+}
+
+/// Drops the older half of a part of a queue, or disconnects its subscriber if that is the policy.
+/// Returns whether there is more to drop.
+fn halve(context: &mut Context, (id, lane): ClientLane) -> bool {
+    let (now, policy) = (context.now, context.clients.policy(lane));
+    let Some(client) = context.clients.get_mut(id) else {
+        return false;
+    };
+    let Some(oldest) = client.queue.oldest(lane) else {
+        return false;
+    };
+    if policy == QueuePolicy::Disconnect {
+        client.give_up(&mut context.stats);
+        context.outputs.push_back(Output::CloseClient(id));
+        return false;
+    }
+    let reports_drops = client.wants_dropped();
+    let dropped = client.queue.halve(lane, reports_drops, now);
+    let reason = DropReason::of_policy(policy);
+    context.stats.drop(reason, dropped.messages, dropped.bytes);
+    let pushed = Pushed::Queued { dropped };
+    context
+        .clients
+        .watch(id, lane, (pushed, 0), &mut context.stats, now);
+    note_drop(context, &oldest, lane);
+    true
+}
+
+/// Remembers that a queue dropped these messages, or older ones to make room for them.
+pub(crate) fn note_drop(context: &mut Context, segment: &Segment, lane: LaneId) {
+    let reason = DropReason::of_policy(context.clients.policy(lane));
+    context.note_drop(&segment.bytes, reason);
+}

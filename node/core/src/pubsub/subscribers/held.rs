@@ -1,0 +1,175 @@
+//! Messages that wait in subscribers' queues. They are stored and counted once, in however many
+//! queues they wait.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use bytes::Bytes;
+
+use super::queue::Segment;
+use crate::memory::compact;
+
+/// Memory that a segment takes in addition to its bytes, and memory for each queue that it is in.
+const SEGMENT_BYTES: usize = 128;
+const REFERENCE_BYTES: usize = 32;
+
+/// The memory of all waiting messages.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Memory(Rc<Cell<usize>>);
+
+impl Memory {
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.get()
+    }
+
+    fn add(&self, bytes: usize) {
+        self.0.set(self.0.get() + bytes);
+    }
+
+    fn subtract(&self, bytes: usize) {
+        self.0.set(self.0.get() - bytes);
+    }
+}
+
+/// A segment in one queue. Each clone is its entry in another queue.
+#[derive(Debug)]
+pub(crate) struct Held(Rc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    bytes: RefCell<Bytes>,
+    length: usize,
+    messages: u32,
+    /// The partition, if the topics have kept messages.
+    kept: Cell<Option<u16>>,
+    memory: Memory,
+    /// Whether it was copied out of its buffer.
+    is_compact: Cell<bool>,
+    /// Whether `memory` includes it.
+    is_counted: Cell<bool>,
+}
+
+impl Held {
+    pub(crate) fn new(segment: Segment, memory: &Memory, is_counted: bool) -> Self {
+        let held = Self(Rc::new(Shared {
+            length: segment.bytes.len(),
+            bytes: RefCell::new(segment.bytes),
+            messages: segment.messages,
+            kept: Cell::new(None),
+            memory: memory.clone(),
+            is_compact: Cell::new(false),
+            is_counted: Cell::new(false),
+        }));
+        held.count(is_counted);
+        held
+    }
+
+    /// Sets the partition, if the topics have kept messages.
+    pub(crate) fn of(self, kept: Option<u16>) -> Self {
+        self.0.kept.set(kept);
+        self
+    }
+
+    pub(crate) fn kept(&self) -> Option<u16> {
+        self.0.kept.get()
+    }
+
+    pub(crate) fn segment(&self) -> Segment {
+        Segment {
+            bytes: self.0.bytes.borrow().clone(),
+            messages: self.0.messages,
+        }
+    }
+
+    /// Takes the segment out of the queue, without a copy if it was the last one.
+    pub(crate) fn take(self) -> Segment {
+        if Rc::strong_count(&self.0) > 1 {
+            return self.segment();
+        }
+        self.count(false);
+        Segment {
+            bytes: self.0.bytes.take(),
+            messages: self.0.messages,
+        }
+    }
+
+    /// Its messages, and their bytes.
+    pub(crate) fn size(&self) -> (u64, usize) {
+        (self.0.messages.into(), self.0.length)
+    }
+
+    /// Copies the segment out of its buffer, for all queues, because it will wait long in one of
+    /// them.
+    pub(crate) fn compact(&self) {
+        if !self.0.is_compact.replace(true) {
+            let mut bytes = self.0.bytes.borrow_mut();
+            *bytes = compact(&bytes);
+        }
+    }
+
+    /// Sets whether `memory` includes the segment.
+    pub(crate) fn count(&self, is_counted: bool) {
+        let Shared { memory, length, .. } = &*self.0;
+        if self.0.is_counted.replace(is_counted) == is_counted {
+            return;
+        }
+        let bytes = length + SEGMENT_BYTES + Rc::strong_count(&self.0) * REFERENCE_BYTES;
+        if is_counted {
+            memory.add(bytes);
+        } else {
+            memory.subtract(bytes);
+        }
+    }
+}
+
+impl Clone for Held {
+    fn clone(&self) -> Self {
+        if self.0.is_counted.get() {
+            self.0.memory.add(REFERENCE_BYTES);
+        }
+        Self(Rc::clone(&self.0))
+    }
+}
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        if Rc::strong_count(&self.0) == 1 {
+            self.count(false);
+        } else if self.0.is_counted.get() {
+            self.0.memory.subtract(REFERENCE_BYTES);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    #[test]
+    fn a_segment_counts_once_plus_an_overhead_for_each_queue() {
+        let buffer = Bytes::from(vec![7; 1000]);
+        let segment = Segment {
+            bytes: buffer.slice(100..200),
+            messages: 3,
+        };
+        let memory = Memory::default();
+        let held = Held::new(segment.clone(), &memory, true);
+        let alone = memory.bytes();
+        let others = [held.clone(), held.clone()];
+        assert_eq!(memory.bytes(), alone + 2 * REFERENCE_BYTES);
+        others[0].count(false);
+        assert_eq!(memory.bytes(), 0);
+        drop(held);
+        others[1].count(true);
+        assert_eq!(memory.bytes(), alone + REFERENCE_BYTES);
+        others[1].compact();
+        let copies = others.each_ref().map(Held::segment);
+        assert_eq!(copies, [segment.clone(), segment.clone()]);
+        assert_eq!(copies[0].bytes.as_ptr(), copies[1].bytes.as_ptr());
+        assert_ne!(copies[0].bytes.as_ptr(), segment.bytes.as_ptr());
+        drop(others);
+        assert_eq!(memory.bytes(), 0);
+    }
+}

@@ -1,0 +1,188 @@
+//! Which messages this node has received from each process, so that it can skip duplicates.
+
+use std::collections::{BTreeMap, HashMap};
+
+use foldhash::fast::FixedState;
+
+use crate::mesh::{Instance, Time};
+use crate::wire::BadMessage;
+use crate::wire::values::{KEPT, Page};
+
+/// How long a process is remembered after it has gone. If it was considered dead by mistake, or was
+/// cut off with unsent messages, it must not cause duplicates when it returns.
+const MEMORY: Time = Time::from_secs(600);
+
+/// The last sequence numbers of other processes.
+#[derive(Debug, Default)]
+pub(crate) struct Received {
+    processes: HashMap<Instance, Process, FixedState>,
+}
+
+#[derive(Debug, Default)]
+struct Process {
+    /// Its current session, and the last sequence number that was received in it.
+    epoch: u64,
+    last: u64,
+    /// The sequence number of the next message on its link; `None` until the link has announced it.
+    next: Option<u64>,
+    /// The last sequence number of each partition whose topics have one order, if the process is
+    /// their origin.
+    partitions: HashMap<u16, u64, FixedState>,
+    gone_since: Option<Time>,
+}
+
+/// The last message of each origin that the owner of a partition has published.
+#[derive(Debug)]
+pub(crate) struct Heard(BTreeMap<(u16, Instance), u64>);
+
+impl Heard {
+    pub(crate) fn of(page: &Page) -> Self {
+        let heard = page.heard.iter();
+        Self(
+            heard
+                .map(|(of, origin, last)| ((*of, *origin), *last))
+                .collect(),
+        )
+    }
+}
+
+impl Received {
+    /// Whether this node has received a kept message that the owner of its partition lacks.
+    pub(crate) fn is_ahead_of(&self, heard: &Heard, partition: u16) -> bool {
+        self.processes.iter().any(|(origin, process)| {
+            let last = process.partitions.get(&(partition | KEPT));
+            last.is_some_and(|last| heard.0.get(&(partition, *origin)).unwrap_or(&0) < last)
+        })
+    }
+
+    /// This node has the values of a partition. The messages that they include count as received,
+    /// because a new owner may send the last ones again.
+    pub(crate) fn include(&mut self, heard: &Heard, partition: u16) {
+        let origins = (partition, Instance(0))..=(partition, Instance(u64::MAX));
+        for ((_, origin), last) in heard.0.range(origins) {
+            self.is_new_of(*origin, partition | KEPT, *last);
+        }
+    }
+
+    /// A process has dialed a new link.
+    pub(crate) fn link_up(&mut self, peer: Instance) {
+        self.processes.entry(peer).or_default().next = None;
+    }
+
+    /// A process announces its next sequence number. Returns whether a new session begins.
+    pub(crate) fn begin(
+        &mut self,
+        peer: Instance,
+        epoch: u64,
+        next: u64,
+    ) -> Result<bool, BadMessage> {
+        let process = self.processes.entry(peer).or_default();
+        let begins = epoch > process.epoch;
+        if begins {
+            (process.epoch, process.last) = (epoch, next.saturating_sub(1));
+        }
+        if epoch < process.epoch || next == 0 || next > process.last + 1 {
+            return Err(BadMessage::Missing);
+        }
+        process.next = Some(next);
+        Ok(begins)
+    }
+
+    /// Whether the next message of a process is new.
+    pub(crate) fn is_new(&mut self, peer: Instance) -> Result<bool, BadMessage> {
+        let process = self.processes.entry(peer).or_default();
+        let next = process.next.as_mut().ok_or(BadMessage::Unnumbered)?;
+        let number = *next;
+        *next += 1;
+        let is_new = number > process.last;
+        process.last = number.max(process.last);
+        Ok(is_new)
+    }
+
+    /// The epoch and the last received sequence number of a process's session.
+    pub(crate) fn up_to(&self, peer: Instance) -> (u64, u64) {
+        let process = self.processes.get(&peer);
+        process.map_or((0, 0), |it| (it.epoch, it.last))
+    }
+
+    /// Whether the messages of an origin that end with this sequence number are new. If their owner
+    /// has changed, they can arrive twice.
+    pub(crate) fn is_new_of(&mut self, origin: Instance, partition: u16, last: u64) -> bool {
+        let process = self.processes.entry(origin).or_default();
+        let known = process.partitions.entry(partition).or_insert(0);
+        let new = last > *known;
+        *known = last.max(*known);
+        new
+    }
+
+    /// The last received sequence number of an origin in a partition.
+    pub(crate) fn last_of(&self, origin: Instance, partition: u16) -> u64 {
+        let process = self.processes.get(&origin);
+        let last = process.and_then(|it| it.partitions.get(&partition));
+        last.copied().unwrap_or_default()
+    }
+
+    /// The origins of messages that were received in a partition.
+    pub(crate) fn origins_of(&self, partition: u16) -> impl Iterator<Item = Instance> {
+        let processes = self.processes.iter();
+        let all = processes.filter(move |(_, it)| it.partitions.contains_key(&partition));
+        all.map(|(origin, _)| *origin)
+    }
+
+    /// Forgets processes that have been gone for [`MEMORY`].
+    pub(crate) fn expire(&mut self, is_here: impl Fn(Instance) -> bool, now: Time) {
+        self.processes.retain(|instance, process| {
+            if is_here(*instance) {
+                process.gone_since = None;
+                return true;
+            }
+            now.saturating_sub(*process.gone_since.get_or_insert(now)) < MEMORY
+        });
+    }
+
+    /// Whether the session of a process can continue.
+    pub(crate) fn remembers(&self, peer: Instance) -> bool {
+        self.processes.contains_key(&peer)
+    }
+
+    /// Number of remembered processes.
+    pub(crate) fn len(&self) -> usize {
+        self.processes.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PEER: Instance = Instance(1);
+
+    #[test]
+    fn a_message_resent_over_a_new_link_is_a_duplicate() {
+        let mut received = Received::default();
+        assert_eq!(received.is_new(PEER), Err(BadMessage::Unnumbered));
+        received.begin(PEER, 1, 1).unwrap();
+        let new = |received: &mut Received| received.is_new(PEER).unwrap();
+        assert!(new(&mut received) && new(&mut received));
+        received.link_up(PEER);
+        assert_eq!(received.begin(PEER, 1, 4), Err(BadMessage::Missing));
+        received.begin(PEER, 1, 2).unwrap();
+        assert!(!new(&mut received) && new(&mut received));
+        assert_eq!(received.up_to(PEER), (1, 3));
+        // Another session begins at 1 again, and the old one is over.
+        received.begin(PEER, 2, 1).unwrap();
+        assert!(new(&mut received));
+        assert_eq!(received.begin(PEER, 1, 4), Err(BadMessage::Missing));
+    }
+
+    #[test]
+    fn a_process_is_remembered_for_ten_minutes_after_it_has_gone() {
+        let mut received = Received::default();
+        assert!(received.is_new_of(PEER, 3, 5));
+        received.expire(|_| false, Time::ZERO);
+        received.expire(|_| false, MEMORY - Time::from_secs(1));
+        assert!(!received.is_new_of(PEER, 3, 5));
+        received.expire(|_| false, MEMORY);
+        assert!(received.is_new_of(PEER, 3, 5));
+    }
+}

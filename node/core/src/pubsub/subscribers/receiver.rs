@@ -1,0 +1,323 @@
+//! The role of a subscriber's node: it puts messages into its clients' queues.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::{FrameError, Item, item_at};
+
+use super::blocked::Blocked;
+use super::budget::{make_room, note_drop};
+use super::clients::Asked;
+use super::delivered::Delivered;
+use super::lane::LaneId;
+use super::queue::Segment;
+use super::received::Received;
+use crate::memory::extract;
+use crate::mesh::{ClientId, Instance, Time};
+use crate::output::{Hop, Output};
+use crate::pubsub::context::Context;
+use crate::pubsub::interest::prefixes::SetId;
+use crate::pubsub::last_values::catching_up::{self, that_have_read};
+use crate::pubsub::last_values::refresh;
+use crate::pubsub::publish::owner::{for_each_message, message_at};
+use crate::pubsub::system::{self, Mark, marked};
+use crate::wire::values::{KEPT, Page, is_kept, is_refresh};
+use crate::wire::{BadMessage, Batch, DIRECT, Header, RESENT};
+
+/// How often old sequence numbers are cleaned up.
+const EXPIRY: Time = Time::from_secs(30);
+
+/// A part of a subscriber's queue.
+pub(crate) type ClientLane = (ClientId, LaneId);
+
+/// Deduplicates messages and puts them into queues.
+#[derive(Debug)]
+pub(crate) struct Receiver {
+    /// Sequence numbers from other nodes, to skip duplicates.
+    pub(crate) received: Received,
+    delivered: Delivered,
+    pub(crate) blocked: Blocked,
+    local_run: Option<LocalRun>,
+    next_expiry: Time,
+}
+
+/// Neighbouring messages for the same clients that are not in their queues yet.
+#[derive(Debug)]
+struct LocalRun {
+    set: SetId,
+    /// The partition, if its topics have kept messages.
+    kept: Option<u16>,
+    range: Range<usize>,
+    messages: u32,
+}
+
+impl Receiver {
+    pub(crate) fn new(now: Time) -> Self {
+        Self {
+            received: Received::default(),
+            delivered: Delivered::default(),
+            blocked: Blocked::default(),
+            local_run: None,
+            next_expiry: now,
+        }
+    }
+
+    /// The node that matched a batch has sent it to this node.
+    pub(crate) fn handle_batch(
+        &mut self,
+        context: &mut Context,
+        batch: &Batch,
+    ) -> Result<(), BadMessage> {
+        context.clients.index.trim();
+        let delivered = batch.for_each_record(|header, chunk, range| {
+            self.deliver(context, (batch.origin, header), chunk, &[range])
+        });
+        self.end_buffer(context, &batch.chunk());
+        delivered
+    }
+
+    /// A node has sent kept messages.
+    pub(crate) fn handle_page(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        page: &Page,
+    ) -> Result<(), BadMessage> {
+        match is_refresh(page.id) {
+            true => refresh::handle_page(context, &mut self.received, from, page),
+            false => catching_up::handle_page(context, &mut self.received, from, page),
+        }
+    }
+
+    /// Puts messages into the queues of all interested clients.
+    pub(crate) fn deliver(
+        &mut self,
+        context: &mut Context,
+        (origin, header): (Instance, Header),
+        chunk: &Bytes,
+        ranges: &[Range<usize>],
+    ) -> Result<(), FrameError> {
+        let (partition, last) = (header.partition, header.last());
+        let kept = is_kept(partition).then_some(partition & !KEPT);
+        if partition != DIRECT && !self.received.is_new_of(origin, partition, last) {
+            context.stats.duplicate_records += 1;
+            return Ok(());
+        }
+        context.clients.record = Some(((origin, partition), header.last()));
+        let mut full = Vec::new();
+        let is_resent = header.publisher & RESENT != 0;
+        for range in ranges {
+            self.deliver_range(context, kept, is_resent, (chunk, range.clone()), &mut full)?;
+        }
+        let run = self.local_run.as_ref();
+        let clients = &context.clients;
+        if run.is_some_and(|run| clients.may_block(run.set) || clients.has_followed(run.set)) {
+            // The run must end with the record, because the next record can have another publisher
+            // and another position. Otherwise it would be unknown which publisher has to wait, and
+            // up to which position a client has received the messages.
+            full.extend(self.end_run(context, chunk));
+        }
+        if !full.is_empty() {
+            let publisher = (origin, ClientId(header.publisher & !RESENT));
+            self.blocked.block(context, publisher, full);
+        }
+        Ok(())
+    }
+
+    fn deliver_range(
+        &mut self,
+        context: &mut Context,
+        kept: Option<u16>,
+        is_resent: bool,
+        (chunk, range): (&Bytes, Range<usize>),
+        full: &mut Vec<ClientLane>,
+    ) -> Result<(), FrameError> {
+        let (mut at, mut last) = (range.start, None);
+        let buffer = chunk.get(..range.end).ok_or(FrameError::BadFlags)?;
+        while at < range.end {
+            let span = message_at(buffer, at, context.limits.frames)?;
+            at = span.end as usize;
+            let topic = span.topic(buffer);
+            let (mark, topic) = marked(topic).map_or((None, topic), |(it, of)| (Some(it), of));
+            let set = context.clients.index.find_next(topic, &mut last);
+            let span = span.range();
+            if let Some(run) = &mut self.local_run
+                && mark.is_none()
+                && (run.set, run.kept) == (set, kept)
+                && run.range.end == span.start
+            {
+                run.range.end = span.end;
+                run.messages += 1;
+                continue;
+            }
+            full.extend(self.end_run(context, chunk));
+            match mark {
+                Some(Mark::Trace(id)) => trace_delivered(context, id, set),
+                Some(Mark::Acked(key)) => {
+                    // This node does not know the id of a value that it has read from a page.
+                    let segment = self.unmark(context, key, &chunk[span]);
+                    if segment.is_none() && !is_resent {
+                        // The owner has taken a resend for a new value, so subscribers may lack it.
+                        context.refresh.doubt(kept.into_iter());
+                    }
+                    let is_read = |it: &Segment| context.refresh.latest.is_known(&it.bytes);
+                    if let Some(segment) = segment.filter(|it| !(is_resent && is_read(it))) {
+                        full.extend(put(context, set, kept, segment));
+                    } else {
+                        context.clients.skip(set);
+                    }
+                }
+                None => {
+                    self.local_run = Some(LocalRun {
+                        set,
+                        kept,
+                        range: span,
+                        messages: 1,
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the mark of an acked message. Returns `None` if it was delivered before.
+    fn unmark(&mut self, context: &mut Context, key: u128, message: &[u8]) -> Option<Segment> {
+        if !self.delivered.is_new(key, context.now) {
+            context.stats.duplicate_records += 1;
+            return None;
+        }
+        match item_at(message, 0, context.limits.frames) {
+            Ok(Item::Message(span)) => Some(system::unmarked(message, &span)),
+            _ => None,
+        }
+    }
+
+    /// Puts the current run into the clients' queues. Returns the full ones whose publishers have
+    /// to wait.
+    fn end_run(&mut self, context: &mut Context, chunk: &Bytes) -> Vec<ClientLane> {
+        let Some(run) = self.local_run.take() else {
+            return Vec::new();
+        };
+        let segment = Segment {
+            bytes: extract(chunk, run.range),
+            messages: run.messages,
+        };
+        put(context, run.set, run.kept, segment)
+    }
+
+    /// Ends the run that refers to a buffer.
+    pub(crate) fn end_buffer(&mut self, context: &mut Context, chunk: &Bytes) {
+        let full = self.end_run(context, chunk);
+        debug_assert!(
+            full.is_empty(),
+            "with the policy `block` runs end with their record"
+        );
+    }
+
+    /// Removes messages from a client's queue that another node has delivered.
+    pub(crate) fn release(&mut self, context: &mut Context, client: ClientId) {
+        let Context {
+            clients,
+            stats,
+            now,
+            ..
+        } = context;
+        for lane in clients.release(client, stats, *now) {
+            self.blocked
+                .unblock(context, |part| *part == (client, lane));
+        }
+    }
+
+    /// Forgets the sequence numbers of processes that have gone.
+    pub(crate) fn expire(&mut self, context: &mut Context) {
+        if context.now >= self.next_expiry {
+            self.next_expiry = context.now + EXPIRY;
+            let (me, peers) = (context.me, &context.peers);
+            let is_here = |instance| instance == me || peers.find(instance).is_some();
+            self.received.expire(is_here, context.now);
+            context.clients.forget_old(is_here);
+            refresh::narrow(context);
+            context.peers.expire(|it| self.received.remembers(it));
+        }
+    }
+}
+
+/// Puts messages into the queues of a set of clients. If their topics have kept messages, `kept` is
+/// their partition. Returns the full queues whose publishers have to wait.
+fn put(context: &mut Context, set: SetId, kept: Option<u16>, segment: Segment) -> Vec<ClientLane> {
+    let (ids, lane) = context.clients.wanted_by(set);
+    let ids = ids.to_vec();
+    if let Some(partition) = kept.filter(|_| !ids.is_empty()) {
+        (context.refresh.latest).note_published(partition, &segment.bytes);
+    }
+    match kept {
+        Some(partition) if context.catching_up.is_any_of(&ids) => {
+            put_new(context, (&ids, lane), partition, &segment)
+        }
+        _ => push(context, &ids, lane, kept, segment),
+    }
+}
+
+/// Puts messages into the queues of those clients that have the kept messages of the partition.
+fn put_new(
+    context: &mut Context,
+    (ids, lane): (&[u32], LaneId),
+    partition: u16,
+    segment: &Segment,
+) -> Vec<ClientLane> {
+    let (mut full, bytes) = (Vec::new(), &segment.bytes);
+    let read = for_each_message(bytes, 0..bytes.len(), context.limits.frames, |span| {
+        let ids = that_have_read(context, ids, partition, span.topic(bytes));
+        let segment = Segment {
+            bytes: bytes.slice(span.range()),
+            messages: 1,
+        };
+        full.extend(push(context, &ids, lane, Some(partition), segment));
+    });
+    debug_assert!(read.is_ok(), "segments contain whole messages");
+    full
+}
+
+/// Puts messages into the queues of clients. Returns the full ones whose publishers have to wait.
+pub(crate) fn push(
+    context: &mut Context,
+    ids: &[u32],
+    lane: LaneId,
+    kept: Option<u16>,
+    segment: Segment,
+) -> Vec<ClientLane> {
+    let mut full = Vec::new();
+    if ids.is_empty() {
+        return full;
+    }
+    let Context {
+        clients,
+        stats,
+        outputs,
+        now,
+        ..
+    } = context;
+    let dropped: u64 = stats.dropped.iter().sum();
+    let held = clients.hold(segment, lane).of(kept);
+    for id in ids.iter().copied().map(ClientId) {
+        match clients.push(id, &held, lane, stats, *now) {
+            Asked::Nothing => {}
+            Asked::Wake => outputs.push_back(Output::Client(id)),
+            Asked::Hold => full.push((id, lane)),
+            Asked::Close => outputs.push_back(Output::CloseClient(id)),
+        }
+    }
+    if stats.dropped.iter().sum::<u64>() != dropped {
+        note_drop(context, &held.segment(), lane);
+    }
+    drop(held);
+    make_room(context);
+    full
+}
+
+/// Reports that a trace message has reached a subscriber's node.
+fn trace_delivered(context: &mut Context, id: u64, set: SetId) {
+    let (clients, _) = context.clients.wanted_by(set);
+    let hop = Hop::Delivered(clients.len() as u32);
+    context.outputs.push_back(Output::Hop(id, hop));
+}

@@ -1,0 +1,188 @@
+//! How the owner accepts pushed tasks, and acks them when its replica has them, too.
+
+use std::collections::{BTreeMap, HashSet, VecDeque};
+
+use bytes::Bytes;
+
+use super::capacity::Capacity;
+use super::context::Context;
+use super::deduplication::key_in;
+use super::owned::OwnedQueue;
+use super::owner::QueueOwner;
+use super::store::State;
+use crate::memory::Shrink;
+use crate::mesh::{Instance, Time};
+use crate::names::groups::GROUP;
+use crate::wire::queues::{
+    AGAIN, Carried, Change, Entry, Message, MessageId, NewEntry, Piece, Standing, TaskId,
+};
+
+/// How long an owner remembers a pusher's node that is gone. If it returns later, it begins a new
+/// session, and sends its uncommitted tasks again.
+const REMEMBERED: Time = Time::from_secs(600);
+
+/// What the pushers' nodes have sent to a queue.
+#[derive(Debug, Default)]
+pub(super) struct Commits {
+    origins: BTreeMap<Instance, Origin>,
+    /// Tasks without an ack, in order, each with the change that the replica must include.
+    unacked: VecDeque<(TaskId, u64)>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Origin {
+    /// The last number that was received, and the last one that is committed.
+    received: u64,
+    committed: u64,
+    /// It was asked for all uncommitted tasks.
+    is_asked: bool,
+    gone_since: Option<Time>,
+}
+
+impl Commits {
+    /// The number of tasks without an ack.
+    pub(super) fn len(&self) -> usize {
+        self.unacked.len()
+    }
+
+    /// A new replica has all tasks when it includes this change.
+    pub(super) fn wait_for(&mut self, seq: u64) {
+        self.unacked.iter_mut().for_each(|it| it.1 = seq);
+    }
+
+    /// Repeats the last answers to a node, because its new link may have missed them.
+    pub(super) fn answer_again(&self, context: &mut Context, peer: Instance, queue: &Bytes) {
+        if let Some(origin) = self.origins.get(&peer) {
+            let queue = queue.clone();
+            context.ack_committed(peer, queue.clone(), origin.committed);
+            if origin.is_asked {
+                context.send(peer, Message::PushAgain { queue });
+            }
+        }
+    }
+
+    /// Forgets nodes that have been gone for long.
+    pub(super) fn expire(&mut self, context: &Context) {
+        self.origins.retain(|node, origin| {
+            let since = origin.gone_since.unwrap_or(context.now);
+            origin.gone_since = (!context.mesh.is_live(*node)).then_some(since);
+            origin.gone_since.is_none() || context.now < since + REMEMBERED
+        });
+    }
+}
+
+impl OwnedQueue {
+    /// Adds the tasks that are not here or finished yet. All of them get an ack.
+    fn push(&mut self, context: &mut Context, from: Instance, tasks: Vec<NewEntry>) {
+        // If the pusher's node has lost contact, it may have sent them to another owner, too.
+        let is_in_doubt = context.is_in_doubt(from);
+        let (is_group, origin) = (self.name.starts_with(GROUP), from.0);
+        let (mut piece, mut keys) = (Piece::default(), HashSet::new());
+        let first = self.commits.unacked.len();
+        self.copy.deduplication.expire(context.now);
+        for NewEntry { previous, task } in tasks {
+            let (copy, number) = (&self.copy, task.number);
+            let id = TaskId { origin, number };
+            self.commits.unacked.push_back((id, 0));
+            if copy.store.contains(id) || copy.finished.contains(id) {
+                continue;
+            }
+            let mut is_again = task.again || is_in_doubt;
+            // The bodies of pushers' tasks have no ids, whatever they look like.
+            if let Some(key) = is_group.then(|| key_in(&task.body)).flatten() {
+                if copy.has_message(key, id) || !keys.insert(key) {
+                    continue;
+                }
+                is_again |= !copy.deduplication.tasks(key).is_empty();
+                piece.message_ids.push(MessageId::new(key, id));
+            }
+            let task = Carried {
+                id,
+                attempt: if is_again { AGAIN } else { 0 },
+                standing: Standing::Ready,
+                body: task.body,
+            };
+            piece.tasks.push(Entry { previous, task });
+        }
+        if !piece.tasks.is_empty() {
+            self.change(context, Change::Merge(piece));
+        }
+        let seq = self.last_change();
+        let new = self.commits.unacked.range_mut(first..);
+        new.for_each(|it| it.1 = seq);
+    }
+
+    /// Marks the unacked tasks of nodes that are cut off, which send them to the next owner.
+    pub(super) fn mark_unacked(&mut self, context: &Context) {
+        for (id, _) in &self.commits.unacked {
+            if context.mesh.is_cut_off_from(Instance(id.origin))
+                && let Some(task) = self.copy.store.get(*id)
+            {
+                self.copy.store.set_attempt(*id, task.attempt | AGAIN);
+            }
+        }
+    }
+
+    /// Commits the tasks that the replica has, as far as there is room.
+    pub(super) fn commit(&mut self, context: &mut Context, room: &mut Capacity) {
+        let (acked, store) = (self.acked_change(), &mut self.copy.store);
+        let Commits { origins, unacked } = &mut self.commits;
+        let mut numbers: BTreeMap<Instance, u64> = BTreeMap::new();
+        while let Some((id, _)) = unacked.front().copied().filter(|(_, seq)| *seq <= acked) {
+            if store.state(id) == Some(State::Uncommitted) {
+                if room.is_full(store) {
+                    break;
+                }
+                room.take(store.cost(id));
+                store.set(id, State::Ready);
+            }
+            unacked.pop_front();
+            let last = numbers.entry(Instance(id.origin)).or_default();
+            *last = id.number.max(*last);
+        }
+        unacked.shrink();
+        for (node, number) in numbers {
+            let origin = origins.entry(node).or_default();
+            origin.committed = origin.committed.max(number);
+            context.ack_committed(node, self.name.clone(), number);
+        }
+    }
+}
+
+impl QueueOwner {
+    /// A pusher's node sends tasks. `after` is the number of the task before them.
+    pub(super) fn handle_push(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        (queue, after): (Bytes, u64),
+        mut tasks: Vec<NewEntry>,
+    ) {
+        if !self.accepts(context, &queue, from) {
+            // The tasks stay at their pusher's node, which then stops reading from the pusher.
+            return;
+        }
+        let owned = self.open(context, &queue);
+        let origin = owned.commits.origins.entry(from).or_default();
+        if after > origin.received {
+            // An ack includes all earlier tasks, so none may be missing. The node is asked for them
+            // once, since more messages may be on their way.
+            if !std::mem::replace(&mut origin.is_asked, true) {
+                context.send(from, Message::PushAgain { queue });
+            }
+            return;
+        }
+        origin.is_asked = false;
+        if tasks
+            .first()
+            .is_some_and(|it| it.task.number <= origin.committed)
+        {
+            // The ack was lost.
+            context.ack_committed(from, queue.clone(), origin.committed);
+        }
+        tasks.retain(|it| it.task.number > origin.received);
+        origin.received = tasks.last().map_or(origin.received, |it| it.task.number);
+        owned.push(context, from, tasks);
+        self.advance(context, &queue);
+    }
+}

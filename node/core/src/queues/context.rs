@@ -1,0 +1,268 @@
+//! State that the roles share: the other nodes, and the messages for them. It makes no decisions.
+
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use zmesh_partition::Partition;
+
+use super::{Limits, older};
+use crate::mesh::{Instance, Mesh, Ring, Time};
+use crate::output::Output;
+use crate::settings::{Shares, WorkQueueRule};
+use crate::wire::queues::{Message, TaskId};
+
+/// How often the queues are checked.
+const TICK: Time = Time::from_millis(100);
+
+/// How long a new owner waits for the tasks of the former one, so that tasks keep their order.
+pub(super) const HANDOFF_TIMEOUT: Time = Time::from_secs(2);
+
+/// How many former rings are remembered.
+const MAX_FORMER_RINGS: usize = 8;
+
+/// This many waiting messages show that a link is overloaded or down.
+const LONG_BACKLOG: usize = 1000;
+
+/// The highest number to ack, by node and queue.
+type Acks = BTreeMap<(Instance, Bytes), u64>;
+
+#[derive(Debug)]
+pub(super) struct Context {
+    pub(super) me: Instance,
+    pub(super) limits: Limits,
+    /// The time of the current input.
+    pub(super) now: Time,
+    pub(super) mesh: Mesh,
+    rules: HashMap<Bytes, WorkQueueRule>,
+    default_rule: WorkQueueRule,
+    pub(super) shares: Shares,
+    /// The rings before this one, and when each was replaced.
+    former_rings: VecDeque<(Arc<Ring>, Time)>,
+    /// The last queue that was looked up, and its owner.
+    last_owner: Option<(Bytes, Instance)>,
+    /// Messages for each node, including those of this node to itself.
+    messages: BTreeMap<Instance, VecDeque<Message>>,
+    /// Acks for owners: changes that this node has replicated.
+    pub(super) replicated: Acks,
+    /// Acks for pushers' nodes: tasks that this node has committed.
+    committed: Acks,
+    pub(super) outputs: VecDeque<Output>,
+    /// When the queues are checked next.
+    pub(super) next_tick: Option<Time>,
+    /// The last sequence number. Changes, given tasks and parts of hand-offs share these numbers.
+    pub(super) seq: u64,
+    /// Given tasks that may not have reached their worker's node yet.
+    pub(super) in_transit: HashSet<TaskId>,
+}
+
+impl Context {
+    pub(super) fn new(me: Instance, limits: Limits) -> Self {
+        Self {
+            me,
+            limits,
+            now: Time::ZERO,
+            mesh: Mesh::new(me),
+            rules: HashMap::new(),
+            default_rule: WorkQueueRule::named(""),
+            shares: Shares::default(),
+            former_rings: VecDeque::new(),
+            last_owner: None,
+            messages: BTreeMap::new(),
+            replicated: Acks::new(),
+            committed: Acks::new(),
+            outputs: VecDeque::new(),
+            next_tick: None,
+            seq: 0,
+            in_transit: HashSet::new(),
+        }
+    }
+
+    pub(super) fn set_rules(&mut self, rules: &[WorkQueueRule]) {
+        let rules = rules.iter();
+        let named = rules.map(|rule| (Bytes::from(rule.name.clone()), rule.clone()));
+        self.rules = named.collect();
+    }
+
+    pub(super) fn rule(&self, queue: &[u8]) -> &WorkQueueRule {
+        self.rules.get(queue).unwrap_or(&self.default_rule)
+    }
+
+    /// Replaces the mesh, and drops the messages for nodes that have gone. Returns whether the ring
+    /// has changed.
+    pub(super) fn set_mesh(&mut self, mesh: &Mesh) -> bool {
+        let live = mesh.live();
+        self.messages.retain(|node, _| mesh.is_live(*node));
+        self.replicated.retain(|(node, _), _| live.contains(node));
+        self.committed.retain(|(node, _), _| mesh.is_live(*node));
+        let (former, now) = (Arc::clone(self.mesh.ring()), self.now);
+        self.mesh = mesh.clone();
+        if Arc::ptr_eq(&former, mesh.ring()) {
+            return false;
+        }
+        self.last_owner = None;
+        self.former_rings
+            .retain(|(_, until)| now < *until + HANDOFF_TIMEOUT);
+        if self.former_rings.len() >= MAX_FORMER_RINGS {
+            self.former_rings.pop_front();
+        }
+        self.former_rings.push_back((former, now));
+        true
+    }
+
+    /// Whether the ring has changed so recently that former owners may still hand off queues, or
+    /// not know yet which tasks are done.
+    pub(super) fn has_ring_changed_lately(&self) -> bool {
+        let last = self.former_rings.back();
+        self.now < last.map_or(Time::ZERO, |(_, until)| *until) + 2 * HANDOFF_TIMEOUT
+    }
+
+    /// Whether tasks from a node may have gone to others, too, while they waited during a pause or
+    /// a cut.
+    pub(super) fn is_in_doubt(&self, from: Instance) -> bool {
+        let (mesh, now) = (&self.mesh, self.now);
+        from != self.me && (mesh.is_in_doubt(from, now) || mesh.is_delayed(from, now))
+    }
+
+    pub(super) fn owner_of(&self, queue: &[u8]) -> Instance {
+        let owner = self.mesh.owner_of(Partition::of_topic(queue));
+        owner.unwrap_or(self.me)
+    }
+
+    pub(super) fn replica_of(&self, queue: &[u8]) -> Option<Instance> {
+        self.mesh.replica_of(Partition::of_topic(queue))
+    }
+
+    pub(super) fn owns(&self, queue: &[u8]) -> bool {
+        self.owner_of(queue) == self.me
+    }
+
+    /// Like [`Context::owner_of`], but remembers the last result, because many tasks in a row are
+    /// for one queue.
+    pub(super) fn cached_owner_of(&mut self, queue: &Bytes) -> Instance {
+        match &self.last_owner {
+            Some((last, owner)) if last == queue => *owner,
+            _ => {
+                let owner = self.owner_of(queue);
+                self.last_owner = Some((queue.clone(), owner));
+                owner
+            }
+        }
+    }
+
+    /// The owner of a queue in the ring before this one.
+    pub(super) fn former_owner_of(&self, queue: &[u8]) -> Option<Instance> {
+        self.former_rings
+            .back()
+            .and_then(|(ring, _)| first_owner(ring, queue))
+    }
+
+    /// The last owner other than this node, if known, and until when. `None` if this node has owned
+    /// the queue for long. It need not be in the last ring, since several nodes may join in a row.
+    pub(super) fn last_other_owner_of(&self, queue: &[u8]) -> Option<(Option<Instance>, Time)> {
+        let mut changes = self.former_rings.iter().rev();
+        changes.find_map(|(ring, until)| match first_owner(ring, queue) {
+            Some(owner) if owner == self.me => None,
+            owner => Some((owner, *until)),
+        })
+    }
+
+    pub(super) fn next_seq(&mut self) -> u64 {
+        self.seq += 1;
+        self.seq
+    }
+
+    /// Schedules the next check of the queues.
+    pub(super) fn start_ticking(&mut self) {
+        self.next_tick.get_or_insert(self.now + TICK);
+    }
+
+    /// Sends a message, unless its node has gone. In that case the next owner gets the whole state.
+    pub(super) fn send(&mut self, to: Instance, message: Message) {
+        if self.mesh.is_live(to) {
+            self.wake_link(to);
+            let waiting = self.messages.entry(to).or_default();
+            match self.mesh.merges(to) {
+                true => waiting.push_back(message),
+                false => waiting.extend(older::downgrade(message)),
+            }
+        }
+    }
+
+    /// Notifies the driver that messages wait for a link, unless some already do.
+    pub(super) fn wake_link(&mut self, to: Instance) {
+        if to != self.me && !self.is_sending(to) {
+            self.outputs.push_back(Output::Link(to));
+        }
+    }
+
+    /// Notifies a pusher's node that its tasks up to this number are committed.
+    pub(super) fn ack_committed(&mut self, to: Instance, queue: Bytes, number: u64) {
+        if self.mesh.is_live(to) {
+            let last = self.committed.entry((to, queue)).or_default();
+            *last = number.max(*last);
+            self.wake_link(to);
+        }
+    }
+
+    /// The next message for a node. Acks come last, because one can replace many.
+    pub(super) fn take_message(&mut self, to: Instance) -> Option<Message> {
+        if let Some(message) = self.messages.get_mut(&to).and_then(VecDeque::pop_front) {
+            return Some(message);
+        }
+        if let Some((queue, seq)) = take_ack(&mut self.replicated, to) {
+            return Some(Message::Replicated { queue, seq });
+        }
+        let (queue, number) = take_ack(&mut self.committed, to)?;
+        Some(Message::Committed { queue, number })
+    }
+
+    /// Removes and returns all waiting messages for a node.
+    pub(super) fn take_messages(&mut self, to: Instance) -> VecDeque<Message> {
+        self.messages.remove(&to).unwrap_or_default()
+    }
+
+    /// Notes the tasks that wait for a link, or are in these unacked messages.
+    pub(super) fn note_in_transit<'a>(&mut self, unacked: impl Iterator<Item = &'a Message>) {
+        let tasks = |message: &Message| match message {
+            Message::Give { tasks, .. } => tasks.iter().map(|it| it.id).collect(),
+            _ => Vec::new(),
+        };
+        let linked = self.messages.iter().filter(|it| self.mesh.is_linked(*it.0));
+        let waiting = linked
+            .flat_map(|it| it.1.iter().take(LONG_BACKLOG))
+            .flat_map(tasks);
+        self.in_transit = unacked.flat_map(tasks).chain(waiting).collect();
+    }
+
+    /// Whether messages wait for a node.
+    fn is_sending(&self, to: Instance) -> bool {
+        self.messages.get(&to).is_some_and(|it| !it.is_empty())
+    }
+
+    /// Whether the link to a node has not taken all parts of hand-offs yet. A repetition would only
+    /// add to its backlog.
+    pub(super) fn is_handing_off(&self, to: Instance) -> bool {
+        let waiting = self.messages.get(&to).into_iter().flatten();
+        let is_part = |it: &Message| matches!(it, Message::Handoff { .. } | Message::Move { .. });
+        // A longer backlog is not searched, because each queue asks several times a second.
+        (0..)
+            .zip(waiting)
+            .any(|(at, it)| at >= LONG_BACKLOG || is_part(it))
+    }
+
+    pub(super) fn has_messages(&self) -> bool {
+        !self.messages.values().all(VecDeque::is_empty)
+    }
+}
+
+fn first_owner(ring: &Ring, queue: &[u8]) -> Option<Instance> {
+    ring.owner(Partition::of_topic(queue))
+}
+
+fn take_ack(acks: &mut Acks, to: Instance) -> Option<(Bytes, u64)> {
+    let (key, _) = acks.range((to, Bytes::new())..).next()?;
+    let key = (key.0 == to).then(|| key.clone())?;
+    let number = acks.remove(&key)?;
+    Some((key.1, number))
+}

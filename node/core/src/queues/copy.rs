@@ -1,0 +1,168 @@
+//! One node's copy of a queue: its tasks, and the ids of those that are finished.
+//!
+//! The owner and its replica apply the same [`Change`]s. Only the owner decides what follows from
+//! a change (`merge`), so the replica cannot keep another task than the owner does.
+
+use super::deduplication::Deduplication;
+use super::finished::Finished;
+use super::store::{State, Store};
+use crate::mesh::Time;
+use crate::wire::queues::{Change, Entry, MessageId, Piece, Standing, TaskId, batches};
+
+/// How many ranges of finished ids all copies of a node keep. Each takes about 32 bytes.
+const MAX_RANGES: usize = 1_000_000;
+
+/// How many message ids they keep.
+const MAX_MESSAGE_IDS: usize = 1_000_000;
+
+/// How many message ids one piece contains at most.
+const BATCH: usize = 4096;
+
+#[derive(Debug, Default)]
+pub(super) struct QueueCopy {
+    pub(super) store: Store,
+    pub(super) finished: Finished,
+    pub(super) deduplication: Deduplication,
+}
+
+impl QueueCopy {
+    pub(super) fn is_empty(&self) -> bool {
+        self.store.len() == 0 && self.finished.is_empty() && self.deduplication.is_empty()
+    }
+
+    pub(super) fn apply(&mut self, change: &Change, now: Time) {
+        match change {
+            Change::Merge(piece) => self.add(piece, now),
+            Change::Done(tasks) => {
+                for id in tasks {
+                    let first = self.store.remove(*id).map_or(id.number, |task| task.first);
+                    self.finished.insert(first, *id, now);
+                }
+            }
+            Change::Gone(tasks) => tasks.iter().for_each(|id| drop(self.store.remove(*id))),
+            Change::Attempt { id, attempt, dead } => {
+                self.store.set_attempt(*id, *attempt);
+                match self.store.state(*id) {
+                    _ if *dead => self.store.set(*id, State::Dead),
+                    Some(State::Dead) => self.store.set(*id, State::Ready),
+                    _ => {}
+                }
+            }
+            // These concern the replica as a whole, or are converted when they arrive.
+            Change::Reset | Change::Seen(_) | Change::Forget | Change::Add(_) => {}
+        }
+    }
+
+    fn add(&mut self, piece: &Piece, now: Time) {
+        for ids in &piece.finished {
+            self.finished.merge(ids, now);
+        }
+        for id in &piece.message_ids {
+            self.deduplication.expire(now);
+            self.deduplication.merge(id, now);
+        }
+        for entry in &piece.tasks {
+            let state = match entry.task.standing {
+                Standing::Dead => State::Dead,
+                Standing::Ready | Standing::Given => State::Uncommitted,
+            };
+            self.store.add(entry, state);
+        }
+    }
+
+    /// The whole copy, in at least one piece. The finished ids come first, so that the receiver
+    /// does not deliver such tasks while it gets the rest.
+    pub(super) fn pieces(&self, now: Time) -> Vec<Piece> {
+        let finished = self.finished.export(now).into_iter();
+        let mut pieces: Vec<Piece> = finished.map(Piece::of_finished).collect();
+        let mut ids = self.deduplication.export(now).map(|mut id: MessageId| {
+            id.tasks.sort_by_key(|task| !self.store.contains(*task));
+            id
+        });
+        let batch = || Some(ids.by_ref().take(BATCH).collect::<Vec<_>>());
+        let ids = std::iter::from_fn(batch).take_while(|batch| !batch.is_empty());
+        pieces.extend(ids.map(Piece::of_message_ids));
+        pieces.extend(pieces_of(&self.store));
+        if pieces.is_empty() {
+            pieces.push(Piece::default());
+        }
+        pieces
+    }
+
+    /// Whether a message with this id adds nothing, because it has a task here or is done.
+    pub(super) fn has_message(&self, key: u128, task: TaskId) -> bool {
+        let tasks = self.deduplication.tasks(key);
+        let is_known = |id: &TaskId| self.store.contains(*id) || self.finished.contains(*id);
+        let is_closed = self.deduplication.is_closed(key) && !tasks.contains(&task);
+        is_closed || tasks.iter().any(is_known)
+    }
+}
+
+/// The tasks of a store, in pieces.
+pub(super) fn pieces_of(store: &Store) -> impl Iterator<Item = Piece> + use<> {
+    let entries = store.iter().map(|(id, task)| task.entry(id));
+    let batches = batches(entries, |entry: &Entry| entry.task.body.len());
+    batches.into_iter().map(Piece::of_tasks)
+}
+
+/// Forgets old finished ids and message ids. If a node still has too many, the copies with the most
+/// forget their oldest ones.
+pub(super) fn forget_old(mut copies: Vec<&mut QueueCopy>, now: Time) {
+    for copy in &mut copies {
+        copy.finished.expire(now);
+        copy.deduplication.expire(now);
+    }
+    let ranges = fair_share(copies.iter().map(|it| it.finished.len()), MAX_RANGES);
+    let ids = copies.iter().map(|it| it.deduplication.len());
+    let ids = fair_share(ids, MAX_MESSAGE_IDS);
+    for copy in copies {
+        if let Some(excess @ 1..) = copy.finished.len().checked_sub(ranges) {
+            copy.finished.forget_oldest(excess);
+        }
+        if let Some(excess @ 1..) = copy.deduplication.len().checked_sub(ids) {
+            copy.deduplication.forget_oldest(excess);
+        }
+    }
+}
+
+/// How much each may keep, so that all stay within a limit. Small ones leave the rest of their
+/// share to the others.
+pub(super) fn fair_share(sizes: impl Iterator<Item = usize> + Clone, limit: usize) -> usize {
+    if sizes.clone().sum::<usize>() <= limit {
+        return limit;
+    }
+    let mut sizes: Vec<usize> = sizes.collect();
+    sizes.sort_unstable();
+    let (mut left, mut count) = (limit, sizes.len());
+    for size in sizes {
+        if size > left / count {
+            break;
+        }
+        (left, count) = (left - size, count - 1);
+    }
+    left / count.max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_with_too_many_ids_forgets_its_oldest_and_the_others_keep_theirs() {
+        let task = |number| TaskId { origin: 1, number };
+        let mut copies = [QueueCopy::default(), QueueCopy::default()];
+        for (copy, count) in copies.iter_mut().zip([10, MAX_RANGES as u64]) {
+            for number in 1..=count {
+                let (id, now) = (task(2 * number), Time::from_micros(number));
+                copy.finished.insert(id.number, id, now);
+                let message_id = MessageId::new(number.into(), id);
+                copy.deduplication.merge(&message_id, now);
+            }
+        }
+        forget_old(copies.iter_mut().collect(), Time::from_secs(1));
+        let sizes = copies.each_ref();
+        let sizes = sizes.map(|it| (it.finished.len(), it.deduplication.len()));
+        assert_eq!(sizes, [(10, 10), (MAX_RANGES - 10, MAX_MESSAGE_IDS - 10)]);
+        assert!(!copies[1].has_message(10, task(1)) && copies[1].has_message(11, task(1)));
+    }
+}

@@ -1,0 +1,167 @@
+//! The merge of another copy into the owner's: after a hand-off, after the death of an owner, and
+//! when two owners meet again. It unites the tasks and the finished ids, and drops finished tasks.
+
+use std::collections::{BTreeSet, HashMap};
+
+use super::context::Context;
+use super::owned::OwnedQueue;
+use super::store::{State, Task};
+use crate::mesh::WorkerId;
+use crate::wire::queues::{
+    AGAIN, BATCH_IDS, Carried, Change, Entry, FinishedIds, Piece, Standing, TaskId, failures, merge,
+};
+
+impl OwnedQueue {
+    /// Merges a piece of another copy. Its tasks come before those that were pushed here. Workers
+    /// can get them at once, because the sender keeps them until the replica has them.
+    pub(super) fn merge(&mut self, context: &mut Context, mut piece: Piece) {
+        let mut keys: BTreeSet<u128> = piece.message_ids.iter().map(|it| it.key).collect();
+        if !piece.finished.is_empty() {
+            self.merge_finished(context, std::mem::take(&mut piece.finished));
+            keys.extend(self.keys_of(self.copy.store.iter().map(|(id, _)| id)));
+        }
+        let mut arrived: Vec<Carried> = Vec::new();
+        for entry in std::mem::take(&mut piece.tasks) {
+            let id = entry.task.id;
+            if self.copy.finished.contains(id) {
+                piece.finished.extend(self.rest_of(&entry));
+                continue;
+            }
+            arrived.push(entry.task.clone());
+            if !self.copy.store.contains(id) {
+                piece.tasks.push(entry);
+            }
+        }
+        // Even an empty change is sent. Its ack shows that the replica still exists.
+        self.change(context, Change::Merge(piece));
+        let holders = self.holders(&arrived);
+        for task in &arrived {
+            self.take_over(context, task, holders.get(&task.id).copied());
+        }
+        keys.extend(self.keys_of(arrived.iter().map(|it| it.id)));
+        self.deduplicate(context, keys);
+        // A group's members may not have registered here yet.
+        self.attended_at = context.now;
+    }
+
+    fn merge_finished(&mut self, context: &mut Context, finished: Vec<FinishedIds>) {
+        self.change(context, Change::Merge(Piece::of_finished(finished)));
+        let tasks = self.copy.store.iter().map(|(id, _)| id);
+        let done = tasks.filter(|id| self.copy.finished.contains(*id));
+        self.finish(context, done.collect());
+    }
+
+    /// The other numbers that a finished task stands for, if it was done before it arrived here.
+    fn rest_of(&self, entry: &Entry) -> Option<FinishedIds> {
+        let (TaskId { origin, number }, first) = (entry.task.id, entry.first());
+        let is_known = self.copy.finished.contains(TaskId {
+            origin,
+            number: first,
+        });
+        (!is_known).then(|| FinishedIds {
+            origin,
+            age_ms: 0,
+            ranges: vec![(first, number)],
+        })
+    }
+
+    /// The workers that have registered with these tasks, which another owner gave them.
+    fn holders(&self, tasks: &[Carried]) -> HashMap<TaskId, WorkerId> {
+        let mut holders = HashMap::new();
+        for (worker_id, worker) in self.workers.iter().filter(|(_, it)| it.busy() > 0) {
+            let held = tasks.iter().filter(|it| worker.number(it.id).is_some());
+            holders.extend(held.map(|it| (it.id, *worker_id)));
+        }
+        holders
+    }
+
+    /// Combines the state of a task with that in another copy.
+    fn take_over(&mut self, context: &mut Context, theirs: &Carried, holder: Option<WorkerId>) {
+        let id = theirs.id;
+        let Some(&Task { state, attempt, .. }) = self.copy.store.get(id) else {
+            return;
+        };
+        let has_failed = self.failed_early.remove(&id);
+        let next = match (state, theirs.standing) {
+            // With a failure, it may be a dead letter that was put back into the queue.
+            (State::Uncommitted | State::Ready, Standing::Dead) if failures(attempt) == 0 => {
+                State::Dead
+            }
+            (State::Uncommitted, _) if holder.is_some() => State::Given(holder, context.now),
+            (State::Uncommitted, Standing::Given) if !has_failed => State::Given(None, context.now),
+            (State::Uncommitted, _) => State::Ready,
+            (state, _) => state,
+        };
+        let is_continued = state == State::Uncommitted && next != State::Ready;
+        let is_again = theirs.standing == Standing::Given && !is_continued;
+        let merged = merge(attempt, theirs.attempt) | if is_again { AGAIN } else { 0 };
+        if merged != attempt || next == State::Dead && state != State::Dead {
+            let (attempt, dead) = (merged, next == State::Dead);
+            self.change(context, Change::Attempt { id, attempt, dead });
+        }
+        self.copy.store.set(id, next);
+        self.copy.store.move_forward(id);
+    }
+
+    /// These tasks are done, and so are the others with their message ids.
+    pub(super) fn finish(&mut self, context: &mut Context, mut tasks: Vec<TaskId>) {
+        let ids = &self.copy.deduplication;
+        if !ids.is_empty() {
+            let keys = self.keys_of(tasks.iter().copied());
+            let same: Vec<TaskId> = keys.flat_map(|key| ids.tasks(key)).copied().collect();
+            tasks.extend(same);
+            tasks.sort_unstable();
+            tasks.dedup();
+        }
+        for tasks in tasks.chunks(BATCH_IDS) {
+            self.change(context, Change::Done(tasks.to_vec()));
+        }
+    }
+
+    /// Removes tasks from this copy. They are not finished: another copy may still have them.
+    pub(super) fn forget(&mut self, context: &mut Context, tasks: &[TaskId]) {
+        for tasks in tasks.chunks(BATCH_IDS) {
+            self.change(context, Change::Gone(tasks.to_vec()));
+        }
+    }
+
+    fn keys_of(&self, tasks: impl Iterator<Item = TaskId>) -> impl Iterator<Item = u128> {
+        tasks.filter_map(|id| self.copy.deduplication.key_of(id))
+    }
+
+    /// Leaves one task of each of these message ids, or none if one of them is done.
+    fn deduplicate(&mut self, context: &mut Context, keys: BTreeSet<u128>) {
+        let (mut done, mut duplicates) = (Vec::new(), Vec::new());
+        for key in keys {
+            let copy = &mut self.copy;
+            let all = copy.deduplication.tasks(key);
+            let here = all
+                .iter()
+                .filter_map(|id| Some((*id, copy.store.get(*id)?)));
+            let mut here: Vec<(TaskId, &Task)> = here.collect();
+            if all.iter().any(|id| copy.finished.contains(*id)) {
+                done.extend(here.iter().map(|(id, _)| *id));
+            } else if here.len() > 1 {
+                here.sort_by_key(|(_, task)| (precedence(task.state), task.order));
+                let is_marked = here[1..].iter().any(|(_, task)| task.may_be_delivered());
+                let (stays, attempt) = (here[0].0, here[0].1.attempt);
+                duplicates.extend(here[1..].iter().map(|(id, _)| *id));
+                if is_marked {
+                    copy.store.set_attempt(stays, attempt | AGAIN);
+                }
+            }
+        }
+        self.finish(context, done);
+        self.forget(context, &duplicates);
+    }
+}
+
+/// Which of two tasks with one message id stays: the one with the lower number.
+fn precedence(state: State) -> u8 {
+    match state {
+        State::Given(..) => 0,
+        State::Ready | State::Later(_) => 1,
+        State::Dead => 2,
+        State::Uncommitted => 3,
+    }
+}

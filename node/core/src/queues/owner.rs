@@ -1,0 +1,375 @@
+//! The owner of queues: stores their tasks, replicates them, and gives them to workers.
+//!
+//! [`QueueOwner`] has the state that all queues share, and [`OwnedQueue`] that of one queue.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use bytes::Bytes;
+
+use super::context::Context;
+use super::owned::OwnedQueue;
+use super::replicas::Replica;
+use super::replication::Replication;
+use super::{Counts, Limits};
+use crate::mesh::{Instance, Pause, Time};
+use crate::wire::queues::{Piece, TaskId};
+
+/// When an empty queue becomes dormant.
+const DORMANT_AFTER: Time = Time::from_secs(600);
+/// When it does so if the node has many queues.
+const DORMANT_AFTER_IF_MANY: Time = Time::from_secs(60);
+/// Each check includes one in so many idle queues, because a node can have thousands of them.
+const IDLE_SHARE: usize = 10;
+
+#[derive(Debug)]
+pub(super) struct QueueOwner {
+    pub(super) queues: BTreeMap<Bytes, OwnedQueue>,
+    pub(super) replication: Replication,
+    /// How many of the queues are dormant.
+    dormant: usize,
+    /// The last number of a task that has moved to another queue of its group.
+    pub(super) last_moved: u64,
+    /// Bytes that tasks may still take, without those of tasks removed since the last check.
+    pub(super) free_bytes: usize,
+    /// Queues that were refused, and the nodes that have tasks or workers for them.
+    pub(super) refused: BTreeMap<Bytes, BTreeSet<Instance>>,
+    /// How many queues belong to the share of each restricted client.
+    pub(super) shared: Vec<usize>,
+    /// Counts of queues that are no longer here.
+    pub(super) past: Counts,
+    /// When this node was last cut off from another one.
+    pub(super) split_at: Option<Time>,
+    /// Which idle queues are checked next, below [`IDLE_SHARE`].
+    turn: usize,
+}
+
+impl QueueOwner {
+    pub(super) fn new(limits: &Limits) -> Self {
+        Self {
+            queues: BTreeMap::new(),
+            replication: Replication::default(),
+            dormant: 0,
+            last_moved: 0,
+            free_bytes: limits.all_bytes,
+            refused: BTreeMap::new(),
+            shared: Vec::new(),
+            past: Counts::default(),
+            split_at: None,
+            turn: 0,
+        }
+    }
+
+    /// The queues that users see.
+    pub(super) fn active(&self) -> impl Iterator<Item = &OwnedQueue> {
+        self.queues.values().filter(|it| !it.is_dormant)
+    }
+
+    /// Their number.
+    pub(super) fn len(&self) -> usize {
+        self.queues.len() - self.dormant
+    }
+
+    /// One of them.
+    pub(super) fn get(&self, queue: &[u8]) -> Option<&OwnedQueue> {
+        self.queues.get(queue).filter(|it| !it.is_dormant)
+    }
+
+    /// The queue with this name, which is created if necessary.
+    pub(super) fn open(&mut self, context: &mut Context, queue: &Bytes) -> &mut OwnedQueue {
+        let owned = match self.queues.entry(queue.clone()) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => {
+                let owned = entry.insert(OwnedQueue::new(queue.clone(), context.now));
+                self.replication.choose_replica(context, owned);
+                owned
+            }
+        };
+        if std::mem::take(&mut owned.is_dormant) {
+            self.dormant -= 1;
+            owned.attended_at = context.now;
+        }
+        context.start_ticking();
+        owned.used_at = context.now;
+        owned
+    }
+
+    /// Merges pieces of another copy into a queue. Old finished ids alone do not wake it.
+    pub(super) fn merge(
+        &mut self,
+        context: &mut Context,
+        queue: &Bytes,
+        pieces: impl IntoIterator<Item = Piece>,
+    ) -> &mut OwnedQueue {
+        let was_active = self.get(queue).is_some();
+        let owned = self.open(context, queue);
+        for piece in pieces {
+            owned.merge(context, piece);
+        }
+        let age = owned.copy.finished.age(context.now);
+        let is_old = age.is_some_and(|age| age >= DORMANT_AFTER_IF_MANY);
+        let is_dormant = !was_active && is_old && owned.copy.store.len() == 0;
+        self.dormant += usize::from(is_dormant);
+        let owned = self.queues.get_mut(queue).expect("it was just opened");
+        owned.is_dormant = is_dormant;
+        owned
+    }
+
+    /// Acks what the replica has, as far as there is room, and gives tasks to workers.
+    pub(super) fn advance(&mut self, context: &mut Context, queue: &Bytes) {
+        let mut room = self.room_of(context, queue);
+        if let Some(owned) = self.queues.get_mut(queue) {
+            owned.commit(context, &mut room);
+            self.free_bytes = room.free;
+            owned.ack_parts(context);
+            owned.give(context);
+        }
+    }
+
+    /// This node has not run for a while. If the whole machine was suspended, the workers have not
+    /// run either, so they get this time in addition.
+    pub(super) fn handle_pause(&mut self, context: &mut Context, pause: Pause) {
+        for owned in self.queues.values_mut() {
+            owned.copy.store.skip_pause(pause.length, context.now);
+            owned.attended_at = (owned.attended_at + pause.length).min(context.now);
+        }
+    }
+
+    /// Marks the tasks that a replica or a pusher's node may have passed on without this node.
+    pub(super) fn mark_cut_off(&mut self, context: &Context, was_paused: bool) {
+        let was_away = was_paused || context.mesh.may_be_replaced(context.now);
+        for owned in self.queues.values_mut() {
+            let replicas = owned.feed.iter().map(|feed| &feed.to);
+            let mut replicas = replicas.chain(&owned.former_replicas);
+            if replicas.any(|node| was_away || context.mesh.is_cut_off_from(*node)) {
+                owned.copy.store.mark_all();
+            } else if context.mesh.is_split() {
+                owned.mark_unacked(context);
+            }
+        }
+    }
+
+    /// The ring has changed.
+    pub(super) fn handle_ring(&mut self, context: &Context) {
+        for owned in self.queues.values_mut() {
+            // A completed hand-off to this node stays complete, whichever nodes have joined or left
+            // since.
+            owned.is_handed_off &= context.former_owner_of(&owned.name) == Some(context.me);
+        }
+    }
+
+    /// Continues with replicas that have no owner. The next check hands off those of other owners.
+    pub(super) fn adopt(&mut self, context: &mut Context, orphans: Vec<(Bytes, Replica)>) {
+        for (queue, replica) in orphans {
+            self.promote(context, &queue, replica);
+        }
+    }
+
+    /// Moves replicas and queues to the nodes where they belong after the mesh has changed, and
+    /// removes the workers of nodes that have gone.
+    pub(super) fn rebalance(&mut self, context: &mut Context) {
+        self.replication.handle_nodes(context);
+        for queue in self.names() {
+            if let Some(owned) = self.queues.get_mut(&queue) {
+                self.replication.choose_replica(context, owned);
+                owned.remove_lost_workers(context);
+                owned.hand_off(context);
+            }
+            self.advance(context, &queue);
+        }
+    }
+
+    /// There is a new link to a node. Messages on the old one may be lost.
+    pub(super) fn handle_link_up(&mut self, context: &mut Context, peer: Instance) {
+        for owned in self.queues.values_mut() {
+            owned.commits.answer_again(context, peer, &owned.name);
+            owned.expect_registrations(peer);
+            if owned.is_moving_to(peer) {
+                owned.stop_handoff();
+            }
+            if owned.feed.is_some_and(|feed| feed.to == peer) {
+                self.replication.begin_replica(context, owned);
+            }
+            owned.hand_off(context);
+        }
+        self.replication.forget_again(context, peer);
+        // This must come after the new replicas above, so that the peer only reports those that it
+        // really lacks.
+        self.list_replicas(context, peer);
+    }
+
+    /// A node has a new link to this one, so that it can receive lists and hand-offs again.
+    pub(super) fn handle_linked_back(&mut self, context: &mut Context, peer: Instance) {
+        self.list_replicas(context, peer);
+        let queues = self.queues.values_mut();
+        for owned in queues.filter(|owned| owned.is_moving_to(peer)) {
+            owned.stop_handoff();
+            owned.hand_off(context);
+        }
+    }
+
+    /// Checks queues for late tasks and for tasks that belong to another owner, and retires those
+    /// that are no longer used.
+    pub(super) fn check(&mut self, context: &mut Context) {
+        if context.mesh.is_split() {
+            self.split_at = Some(context.now);
+        }
+        for owned in self.queues.values_mut() {
+            let since = owned.unreplicated_since.unwrap_or(context.now);
+            let is_missing = !context.mesh.live().is_empty() && !owned.is_replicated();
+            owned.unreplicated_since = is_missing.then_some(since);
+            if owned.has_workers() {
+                owned.attended_at = context.now;
+            }
+        }
+        self.check_room(context);
+        for queue in self.due(context) {
+            if let Some(owned) = self.queues.get_mut(&queue) {
+                owned.assert_invariants(context);
+                if !context.has_ring_changed_lately() {
+                    // Unlike `clear`, this frees its memory.
+                    owned.failed_early = HashSet::default();
+                }
+                owned.commits.expire(context);
+                owned.redeliver_late(context);
+                owned.copy.store.end_pauses(context.now);
+            }
+            self.drop_abandoned(context, &queue);
+            self.advance(context, &queue);
+            if let Some(owned) = self.queues.get_mut(&queue) {
+                owned.hand_off(context);
+            }
+            self.drop_moved(context, &queue);
+            if !self.is_used(context, &queue) {
+                self.retire(context, &queue);
+            }
+        }
+        self.limit_dormant(context);
+        self.ask_refused(context);
+    }
+
+    /// Whether there is nothing to check.
+    pub(super) fn is_empty(&self) -> bool {
+        self.queues.is_empty()
+    }
+
+    /// Whether everything is handed over, so that no other node needs this one as an owner.
+    pub(super) fn is_drained(&self, context: &Context) -> bool {
+        let is_left = |owned: &OwnedQueue| match context.owns(&owned.name) {
+            true => owned.copy.store.len() == 0,
+            // Workers' nodes may still report tasks of queues that were handed off.
+            false => owned.has_moved() && owned.workers.is_empty(),
+        };
+        self.replication.is_idle() && self.queues.values().all(is_left)
+    }
+
+    /// The queues to check now.
+    fn due(&mut self, context: &Context) -> Vec<Bytes> {
+        self.turn = (self.turn + 1) % IDLE_SHARE;
+        // Even an empty queue may have to move to another owner.
+        let all = context.has_ring_changed_lately();
+        let queues = self.queues.values().enumerate();
+        let due =
+            queues.filter(|(index, it)| all || !it.is_idle() || index % IDLE_SHARE == self.turn);
+        due.map(|(_, it)| it.name.clone()).collect()
+    }
+
+    fn names(&self) -> Vec<Bytes> {
+        self.queues.keys().cloned().collect()
+    }
+
+    fn is_used(&self, context: &Context, queue: &Bytes) -> bool {
+        let dormant_after = match self.len() > context.limits.queues / 2 {
+            true => DORMANT_AFTER_IF_MANY,
+            false => DORMANT_AFTER,
+        };
+        // Dead letters do not keep a queue while others wait for its slot.
+        let is_full = self.len() + self.refused.len() > context.limits.queues;
+        self.get(queue).is_some_and(|owned| {
+            let store = &owned.copy.store;
+            let only_dead = is_full && owned.handoff.is_none() && store.len() == store.dead();
+            let is_empty = (store.len() == 0 || only_dead) && owned.workers.is_empty();
+            !is_empty || context.now < owned.used_at + dormant_after
+        })
+    }
+
+    /// Makes an unused queue dormant. It is removed when its ids have expired.
+    fn retire(&mut self, context: &mut Context, queue: &Bytes) {
+        let Some(owned) = self.queues.get_mut(queue) else {
+            return;
+        };
+        if !std::mem::replace(&mut owned.is_dormant, true) {
+            self.dormant += 1;
+            let dead: Vec<TaskId> = owned.copy.store.dead_tasks().map(|(id, _)| id).collect();
+            owned.forget(context, &dead);
+            self.past.add(std::mem::take(&mut owned.counts));
+            self.past.dead_dropped += dead.len() as u64;
+        }
+        if owned.copy.is_empty() && owned.is_idle() {
+            self.drop_queue(context, queue);
+        }
+    }
+
+    /// Removes the oldest dormant queues if there are more than the node may have active ones.
+    fn limit_dormant(&mut self, context: &mut Context) {
+        let Some(excess @ 1..) = self.dormant.checked_sub(context.limits.queues) else {
+            return;
+        };
+        let dormant = self
+            .queues
+            .values()
+            .filter(|it| it.is_dormant && it.is_idle());
+        let mut dormant: Vec<_> = dormant.map(|it| (it.used_at, it.name.clone())).collect();
+        dormant.sort_unstable();
+        for (_, queue) in dormant.into_iter().take(excess) {
+            self.drop_queue(context, &queue);
+        }
+    }
+
+    /// Removes a queue without tasks.
+    pub(super) fn drop_queue(&mut self, context: &mut Context, queue: &Bytes) {
+        if let Some(mut owned) = self.queues.remove(queue) {
+            assert_eq!(owned.copy.store.len(), 0, "no task is dropped unnoticed");
+            self.dormant -= usize::from(owned.is_dormant);
+            self.past.add(owned.counts);
+            self.replication.release_all(context, &mut owned);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire;
+    use crate::wire::queues::{Carried, Standing};
+
+    #[test]
+    fn idle_queues_are_checked_in_turn() {
+        let limits = Limits::default();
+        let mut context = Context::new(Instance(1), limits);
+        context.now = Time::from_secs(10);
+        let mut owner = QueueOwner::new(&limits);
+        for number in 0..2 * IDLE_SHARE as u8 {
+            owner.open(&mut context, &Bytes::from(vec![number]));
+        }
+        let busy = Bytes::from_static(&[7]);
+        let task = Carried {
+            id: TaskId {
+                origin: 1,
+                number: 1,
+            },
+            attempt: 0,
+            standing: Standing::Ready,
+            body: Bytes::new().into(),
+        };
+        let piece = Piece::of_tasks(vec![wire::queues::Entry::alone(task)]);
+        owner.merge(&mut context, &busy, [piece]);
+        let mut checks: BTreeMap<Bytes, usize> = BTreeMap::new();
+        for queue in (0..IDLE_SHARE).flat_map(|_| owner.due(&context)) {
+            *checks.entry(queue).or_default() += 1;
+        }
+        assert_eq!(checks.remove(&busy), Some(IDLE_SHARE));
+        assert_eq!(checks.len(), 2 * IDLE_SHARE - 1);
+        assert!(checks.values().all(|count| *count == 1));
+    }
+}

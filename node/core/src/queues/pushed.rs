@@ -1,0 +1,22 @@
+//! Parses the messages of PUSH sockets.
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::{Span, frames};
+
+use crate::command::wrong_queue_name;
+
+/// The queue and the body of a task from a PUSH socket, or what is wrong with it.
+pub(crate) fn task(chunk: &Bytes, span: &Span) -> Result<(Bytes, Bytes), String> {
+    let range = span.range();
+    let mut all = frames(chunk, range.clone());
+    let first = all.next().map(|(_, body)| body);
+    let queue = first.clone().map_or(Bytes::new(), |body| chunk.slice(body));
+    if let Some(wrong) = wrong_queue_name(&queue) {
+        return Err(wrong);
+    }
+    let start = first.map_or(range.end, |body| body.end);
+    Ok((
+        Bytes::copy_from_slice(&queue),
+        chunk.slice(start..range.end),
+    ))
+}

@@ -1,0 +1,270 @@
+//! Redelivery: tasks that a worker has not done go to other workers. After too many failures they
+//! become dead letters.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+
+use super::context::Context;
+use super::owned::OwnedQueue;
+use super::owner::QueueOwner;
+use super::store::State;
+use super::worker_pool::Worker;
+use crate::mesh::{Instance, Time, WorkerId};
+use crate::wire::queues::{AGAIN, Change, FailureKind, Message, TaskId, failures};
+
+/// How long a task pauses after its first failure. The pause doubles with each further one.
+const PAUSE: Time = Time::from_millis(100);
+const MAX_PAUSE: Time = Time::from_secs(10);
+
+/// How many failed tasks of one queue are remembered until the former owner hands them off.
+const MAX_FAILED_EARLY: usize = 100_000;
+
+impl OwnedQueue {
+    /// A worker has not done a task. Makes it ready for other workers, unless one of them already
+    /// has it.
+    pub(super) fn redeliver(
+        &mut self,
+        context: &mut Context,
+        id: TaskId,
+        from: Option<WorkerId>,
+        (why, reason): (FailureKind, &Bytes),
+    ) {
+        let now = context.now;
+        let Some((state, attempt)) = self.copy.store.get(id).map(|it| (it.state, it.attempt))
+        else {
+            return;
+        };
+        let (attempt, dead) = match why {
+            FailureKind::Unseen | FailureKind::Unlucky => (attempt | AGAIN, false),
+            FailureKind::Failed | FailureKind::Stuck => {
+                let failed = failures(attempt) + 1;
+                let is_last = failed >= context.rule(&self.name).attempts;
+                (failed | attempt & AGAIN, is_last)
+            }
+        };
+        match state {
+            State::Given(by, _) if by == from || by.is_none() || from.is_none() => {
+                let pause = PAUSE * 2u32.pow(failures(attempt).clamp(1, 10).into()) / 2;
+                let state = match why {
+                    _ if dead => State::Dead,
+                    FailureKind::Failed => State::Later(now + pause.min(MAX_PAUSE)),
+                    _ => State::Ready,
+                };
+                self.copy.store.note_tried(id, from, reason, now);
+                self.copy.store.set(id, state);
+            }
+            _ => return,
+        }
+        self.counts.dead += u64::from(dead);
+        self.change(context, Change::Attempt { id, attempt, dead });
+        if dead {
+            let max_bytes = context.limits.dead_bytes;
+            self.limit_dead_letters(context, max_bytes);
+        }
+    }
+
+    /// A task did not reach its worker, which had disconnected. So it does not count as delivered.
+    fn take_back(&mut self, id: TaskId, from: WorkerId) {
+        if matches!(self.copy.store.state(id), Some(State::Given(Some(by), _)) if by == from) {
+            self.copy.store.set(id, State::Ready);
+        }
+    }
+
+    /// Removes the oldest dead letters until the others have at most `max_bytes`.
+    pub(super) fn limit_dead_letters(&mut self, context: &mut Context, max_bytes: usize) {
+        let max = context.limits.dead_tasks;
+        while (self.copy.store.dead() > max || self.copy.store.dead_bytes() > max_bytes)
+            && let Some(id) = self.copy.store.first_dead()
+        {
+            self.forget(context, &[id]);
+            self.counts.dead_dropped += 1;
+        }
+    }
+
+    /// Redelivers tasks that workers have had for too long.
+    pub(super) fn redeliver_late(&mut self, context: &mut Context) {
+        let now = context.now;
+        let Some(time) = now.checked_sub(context.rule(&self.name).time) else {
+            return;
+        };
+        // The first task of each late worker. It stays the same, since the worker keeps its tasks.
+        let mut first = HashMap::new();
+        while let Some(id) = self.copy.store.given_before(time)
+            && let Some(State::Given(by, _)) = self.copy.store.get(id).map(|task| task.state)
+        {
+            let worker = by.and_then(|by| self.workers.get(&by));
+            // A silent worker is disconnected by its node if it does not read. A task in transit
+            // could arrive without a mark after its redelivery.
+            let is_silent = worker.is_some_and(|it| it.silent && it.number(id).is_some());
+            if is_silent || context.in_transit.contains(&id) {
+                self.copy.store.set(id, State::Given(by, now));
+                continue;
+            }
+            let why = by.map_or(FailureKind::Stuck, |by| {
+                let first = first.entry(by);
+                match *first.or_insert_with(|| worker.and_then(Worker::first)) == Some(id) {
+                    true => FailureKind::Stuck,
+                    false => FailureKind::Unlucky,
+                }
+            });
+            if let Some(by) = by {
+                self.workers.note_late(&by, true);
+                self.take_from_leaving(&by, &[id]);
+            }
+            // The task uses the worker's credit until the worker reports something.
+            let reason = Bytes::from_static(b"it was not done in time");
+            self.redeliver(context, id, by, (why, &reason));
+        }
+    }
+}
+
+impl QueueOwner {
+    /// A worker's node or a former owner reports that the worker has not done some tasks.
+    pub(super) fn handle_failed(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        (queue, worker_id): (&Bytes, WorkerId),
+        tasks: Vec<TaskId>,
+        (why, reason): (FailureKind, Bytes),
+    ) {
+        let is_news = |it: &OwnedQueue| tasks.iter().any(|id| !it.failed_early.contains(id));
+        let next = self.next_owner(context, queue, (from, worker_id), is_news);
+        if let Some(to) = next {
+            let message = Message::Failed {
+                queue: queue.clone(),
+                worker: worker_id,
+                tasks: tasks.clone(),
+                why,
+                reason: reason.clone(),
+            };
+            context.send(to, message);
+        }
+        let owned = self.open(context, queue);
+        owned.take_from_worker(&worker_id, &tasks);
+        if why == FailureKind::Unseen && from == worker_id.0 {
+            // The worker's other tasks will be sent back, too. A relayed report does not show this,
+            // because it can be older than the worker's registration.
+            owned.workers.remove(&worker_id);
+        }
+        for id in tasks {
+            let state = owned.copy.store.state(id);
+            let is_early = next.is_some() || state.is_none_or(|it| it == State::Uncommitted);
+            if is_early && owned.failed_early.len() < MAX_FAILED_EARLY {
+                owned.failed_early.insert(id);
+            }
+            // If a former owner gave the task, it may have gone to other workers, too.
+            let is_inherited = matches!(state, Some(State::Given(None, _)));
+            match why {
+                FailureKind::Unseen if !is_inherited => owned.take_back(id, worker_id),
+                _ => owned.redeliver(context, id, Some(worker_id), (why, &reason)),
+            }
+        }
+        owned.give(context);
+    }
+
+    /// Gives the dead letters of a queue to workers again. Returns their number.
+    pub(super) fn retry(&mut self, context: &mut Context, queue: &Bytes) -> usize {
+        let Some(owned) = self.queues.get_mut(queue) else {
+            return 0;
+        };
+        let dead: Vec<TaskId> = owned.copy.store.dead_tasks().map(|(id, _)| id).collect();
+        for id in &dead {
+            // A group without members keeps them for a while, like new messages.
+            owned.attended_at = context.now;
+            let (id, attempt, dead) = (*id, 1, false);
+            owned.change(context, Change::Attempt { id, attempt, dead });
+        }
+        owned.give(context);
+        dead.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::command::Command;
+    use crate::mesh::ClientId;
+    use crate::output::Grouped;
+    use crate::queues::{Limits, Queues};
+    use crate::wire::queues::Registration;
+
+    fn message(queue: &Bytes) -> Grouped {
+        Grouped {
+            queue: queue.clone(),
+            body: Bytes::from_static(b"\0\x01A"),
+            receipt: None,
+        }
+    }
+
+    /// Passes the time between two seconds, in steps that are no pause of the node.
+    fn pass(queues: &mut Queues, from: u64, to: u64) {
+        (10 * from..=10 * to)
+            .for_each(|tenth| queues.handle_timeout(Time::from_millis(100 * tenth)));
+    }
+
+    #[test]
+    fn a_late_task_whose_worker_then_disconnects_counts_as_one_failure() {
+        let mut queues = Queues::new(Instance(1), Limits::default());
+        let (queue, client) = (Bytes::from_static(b"q"), ClientId(7));
+        let second = Time::from_secs;
+        let (name, credit) = (queue.clone(), 1);
+        queues.handle_command(
+            client,
+            Command::Work {
+                queue: name,
+                credit,
+            },
+            second(0),
+        );
+        queues.handle_grouped(&[message(&queue)], second(0));
+        let attempts = |queues: &Queues| {
+            let tasks = queues.owner.queues[&queue].copy.store.iter();
+            tasks.map(|(_, task)| task.attempt).collect::<Vec<_>>()
+        };
+        assert_eq!(attempts(&queues), [0]);
+        pass(&mut queues, 0, 31);
+        assert_eq!(attempts(&queues), [1]);
+        queues.handle_client_closed(client, second(32));
+        assert_eq!(attempts(&queues), [1]);
+    }
+
+    #[test]
+    fn a_silent_worker_that_returns_does_not_keep_tasks_that_it_never_got() {
+        let mut queues = Queues::new(Instance(1), Limits::default());
+        let (queue, node, client) = (Bytes::from_static(b"$group.g A"), Instance(2), ClientId(7));
+        let ring = Arc::clone(queues.context.mesh.ring());
+        queues.handle_topology([node].into(), ring, Time::ZERO);
+        let busy = |queues: &Queues| {
+            let workers = &queues.owner.queues[&queue].workers;
+            workers.get(&(node, client)).map(|it| it.busy())
+        };
+        let register = |queues: &mut Queues, now| {
+            let registration = Registration {
+                credit: 9,
+                silent: true,
+                ..Registration::end(queue.clone(), client, Vec::new(), 0)
+            };
+            queues.handle_message(node, Message::Registration(registration), now);
+            busy(queues)
+        };
+        let second = Time::from_secs;
+        assert_eq!(register(&mut queues, second(0)), Some(0));
+        queues.handle_grouped(&[message(&queue)], second(1));
+        // The report that it did not take this task is lost, and that of another one arrives.
+        let unseen = Message::Failed {
+            queue: queue.clone(),
+            worker: (node, client),
+            tasks: Vec::new(),
+            why: FailureKind::Unseen,
+            reason: Bytes::new(),
+        };
+        queues.handle_message(node, unseen, second(2));
+        assert_eq!(register(&mut queues, second(3)), Some(0));
+        pass(&mut queues, 3, 40);
+        assert_eq!(busy(&queues), Some(1));
+    }
+}

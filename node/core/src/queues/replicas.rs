@@ -1,0 +1,182 @@
+//! Replicas of other nodes' queues, from which a new owner continues if the old one dies.
+
+use std::collections::{BTreeMap, HashSet};
+
+use bincode::serde::Compat;
+use bytes::Bytes;
+
+use super::context::Context;
+use super::copy::{QueueCopy, pieces_of};
+use super::store::Store;
+use crate::mesh::{Instance, Time};
+use crate::wire::queues::{Change, Piece};
+
+/// The ack of a node that has no replica. The owner then sends everything.
+pub(super) const NO_REPLICA: u64 = 0;
+
+/// The ack of a node that has removed its replica on request.
+pub(super) const FORGOTTEN: u64 = u64::MAX;
+
+/// An owner that is considered dead can still send changes. If it stops for this long, it is dead
+/// after all.
+const ORPHANED_AFTER: Time = Time::from_secs(2);
+
+/// The replica of one queue.
+#[derive(Debug, Default)]
+pub(super) struct Replica {
+    copy: QueueCopy,
+    /// Whether the owner has sent all its tasks.
+    is_complete: bool,
+    /// The last change that is included, and when it came.
+    seq: u64,
+    changed_at: Time,
+    /// The tasks of the last complete replica, in case the owner dies before this one is complete.
+    former: Option<Store>,
+    /// Whether the owner has got an ack for it, if only [`NO_REPLICA`].
+    is_reported: bool,
+}
+
+/// All replicas at this node, by owner and queue.
+#[derive(Debug, Default)]
+pub(super) struct Replicas {
+    queues: BTreeMap<(Instance, Bytes), Replica>,
+}
+
+impl Replicas {
+    pub(super) fn is_empty(&self) -> bool {
+        self.queues.is_empty()
+    }
+
+    pub(super) fn copies(&mut self) -> impl Iterator<Item = &mut QueueCopy> {
+        self.queues.values_mut().map(|it| &mut it.copy)
+    }
+
+    /// Whether no owner needs this node any more. An owner releases a replica when the next one is
+    /// complete. An older owner does not do so if no other node stays.
+    pub(super) fn are_released(&self, context: &Context) -> bool {
+        let mesh = &context.mesh;
+        let mut owners = self.queues.keys().map(|(owner, _)| *owner);
+        owners.all(|owner| mesh.is_live(owner) && !mesh.merges(owner))
+    }
+
+    /// The number of tasks whose owners cannot be reached, so that these may be their only copies.
+    pub(super) fn tasks_at_risk(&self, context: &Context) -> usize {
+        let replicas = self.queues.iter();
+        let at_risk = replicas.filter(|((owner, _), _)| !context.mesh.is_reachable(*owner));
+        at_risk.map(|(_, it)| it.copy.store.len()).sum()
+    }
+
+    /// Sends all acks again, because the owner may have missed some with the old link.
+    pub(super) fn handle_link_up(&self, context: &mut Context, peer: Instance) {
+        let replicas = self.queues.iter().filter(|((owner, _), _)| *owner == peer);
+        let acks = replicas.map(|(key, replica)| (key.clone(), replica.seq));
+        context.replicated.extend(acks);
+        context.wake_link(peer);
+    }
+
+    /// An owner lists the replicas that belong here. Returns its other ones, to be merged: it may
+    /// have considered this node dead, and have no other replica.
+    pub(super) fn handle_list(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        queues: &[Compat<Bytes>],
+    ) -> Vec<(Bytes, Replica)> {
+        let listed: HashSet<&Bytes> = queues.iter().map(|it| &it.0).collect();
+        let mut others = self.take(|(owner, queue), _| *owner == from && !listed.contains(queue));
+        // An older owner would take finished tasks for new ones.
+        others.retain(|_| context.mesh.merges(from));
+        for Compat(queue) in queues {
+            let key = (from, queue.clone());
+            if !self.queues.contains_key(&key) {
+                context.replicated.insert(key, NO_REPLICA);
+            }
+        }
+        context.wake_link(from);
+        others
+    }
+
+    /// An older owner sends message ids, which have no sequence number.
+    pub(super) fn handle_ids(&mut self, context: &mut Context, key: (Instance, Bytes), ids: Piece) {
+        let replica = self.queues.entry(key).or_default();
+        replica.apply(&Change::Merge(ids), context.now);
+        context.start_ticking();
+    }
+
+    /// An owner sends a change, with the sequence number of the previous one.
+    pub(super) fn handle_change(
+        &mut self,
+        context: &mut Context,
+        key: (Instance, Bytes),
+        (after, seq): (u64, u64),
+        change: &Change,
+    ) {
+        let owner = key.0;
+        let ack = if matches!(change, Change::Forget) {
+            self.queues.remove(&key);
+            FORGOTTEN
+        } else {
+            let replica = self.queues.entry(key.clone()).or_default();
+            if matches!(change, Change::Reset) || after == replica.seq {
+                replica.apply(change, context.now);
+                replica.seq = seq;
+            } else if replica.seq != NO_REPLICA || replica.is_reported {
+                return;
+            }
+            // Without a replica, this node considered the owner dead, and has continued with it.
+            replica.is_reported = true;
+            replica.seq
+        };
+        context.replicated.insert(key, ack);
+        context.wake_link(owner);
+        context.start_ticking();
+    }
+
+    /// Removes and returns the replicas of owners that have just gone.
+    pub(super) fn take_of(&mut self, gone: &[Instance]) -> Vec<(Bytes, Replica)> {
+        self.take(|(owner, _), _| gone.contains(owner))
+    }
+
+    /// Removes and returns the replicas that arrived after their owner was reported dead, once that
+    /// owner has stopped. As long as it answers, it may deliver these tasks without a mark.
+    pub(super) fn take_orphans(&mut self, context: &Context) -> Vec<(Bytes, Replica)> {
+        let mesh = &context.mesh;
+        self.take(|(owner, _), replica| {
+            let is_quiet = context.now >= replica.changed_at + ORPHANED_AFTER;
+            is_quiet && !mesh.is_live(*owner) && !mesh.is_answering(*owner)
+        })
+    }
+
+    fn take(
+        &mut self,
+        is_due: impl Fn(&(Instance, Bytes), &Replica) -> bool,
+    ) -> Vec<(Bytes, Replica)> {
+        let due = self.queues.iter().filter(|(key, it)| is_due(key, it));
+        let due: Vec<(Instance, Bytes)> = due.map(|(key, _)| key.clone()).collect();
+        let take = |key: (Instance, Bytes)| Some((key.1.clone(), self.queues.remove(&key)?));
+        due.into_iter().filter_map(take).collect()
+    }
+}
+
+impl Replica {
+    /// Everything that it has. The former tasks may include some that were handed off.
+    pub(super) fn into_pieces(self, now: Time) -> Vec<Piece> {
+        let mut pieces = self.copy.pieces(now);
+        pieces.extend(self.former.iter().flat_map(pieces_of));
+        pieces
+    }
+
+    fn apply(&mut self, change: &Change, now: Time) {
+        self.changed_at = now;
+        match change {
+            Change::Reset => {
+                let tasks = std::mem::take(&mut self.copy.store);
+                if std::mem::take(&mut self.is_complete) {
+                    self.former = Some(tasks);
+                }
+            }
+            Change::Seen(_) => (self.is_complete, self.former) = (true, None),
+            change => self.copy.apply(change, now),
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! Statistics of queues, for the console and for metrics.
+
+use std::cmp::Reverse;
+
+use bytes::Bytes;
+
+use super::Queues;
+use super::owned::OwnedQueue;
+use super::store::Task;
+use crate::mesh::{ClientId, Instance, Time};
+use crate::names::groups::GROUP;
+use crate::wire::queues::{TaskId, failures};
+use crate::workers::OutboundStats;
+
+/// The outcomes of tasks, counted since the node's start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Tasks that were given to a worker, counted each time.
+    pub given: u64,
+    /// Of these, tasks that may have been given before.
+    pub again: u64,
+    /// Tasks that were done.
+    pub done: u64,
+    /// Tasks that failed too often.
+    pub dead: u64,
+    /// Of these, tasks that were removed to make room for others.
+    pub dead_dropped: u64,
+    /// Messages that were dropped because their group was too slow, or had had no members for long.
+    pub unclaimed: u64,
+    /// Messages from PUSH sockets that were not valid tasks.
+    pub refused: u64,
+}
+
+/// Counters and sizes of a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stats {
+    /// Tasks of this node's pushers that are committed.
+    pub taken: u64,
+    /// Tasks of this node's pushers that are not committed yet.
+    pub uncommitted: usize,
+    /// Clients of this node that are workers.
+    pub workers: usize,
+    /// Tasks of this node's queues that wait for a worker.
+    pub ready: usize,
+    /// Tasks that a worker has.
+    pub given: usize,
+    /// Dead letters.
+    pub dead: usize,
+    /// Ready and given tasks that are messages of groups.
+    pub of_groups: usize,
+    /// Ready tasks of queues without workers.
+    pub unattended: usize,
+    /// Bytes of all tasks.
+    pub bytes: usize,
+    /// Queues that this node owns.
+    pub queues: usize,
+    /// Queues without a complete replica.
+    pub unreplicated: usize,
+    /// The outcomes of the tasks.
+    pub counts: Counts,
+}
+
+/// A queue, as its owner knows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QueueStats {
+    /// Its name.
+    pub name: Bytes,
+    /// Tasks that wait for a worker.
+    pub ready: usize,
+    /// Tasks that a worker has.
+    pub given: usize,
+    /// Dead letters.
+    pub dead: usize,
+    /// Tasks that are not committed yet.
+    pub uncommitted: usize,
+    /// Bytes of all tasks.
+    pub bytes: usize,
+    /// The node with the replica, and whether the replica is complete.
+    pub replica: Option<(Instance, bool)>,
+    /// Since when it is not complete, although there is another node.
+    pub unreplicated_since: Option<Time>,
+    /// Node and client of each worker, its credit, and the number of its tasks.
+    pub workers: Vec<(Instance, ClientId, u32, usize)>,
+    /// The outcomes of its tasks.
+    pub counts: Counts,
+}
+
+/// A dead letter: a task that failed too often.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeadTask {
+    /// The task.
+    pub id: TaskId,
+    /// How often it has failed.
+    pub attempts: u8,
+    /// Its frames with their headers.
+    pub body: Bytes,
+    /// The reason that its last worker gave, or nothing if this owner knows none.
+    pub reason: Bytes,
+}
+
+impl Queues {
+    /// The queues that this node owns, sorted by name, `max` at most.
+    pub fn list(&self, max: usize) -> Vec<QueueStats> {
+        let queues = self.owner.active().take(max);
+        queues.map(OwnedQueue::stats).collect()
+    }
+
+    /// At most `max` queues: first those without workers or replica, then those with the most
+    /// tasks.
+    pub fn busiest(&self, max: usize) -> Vec<QueueStats> {
+        let mut queues: Vec<&OwnedQueue> = self.owner.active().collect();
+        queues.sort_by_cached_key(|owned| Reverse(owned.urgency()));
+        queues
+            .into_iter()
+            .take(max)
+            .map(OwnedQueue::stats)
+            .collect()
+    }
+
+    /// One queue.
+    pub fn queue(&self, name: &[u8]) -> Option<QueueStats> {
+        self.owner.get(name).map(OwnedQueue::stats)
+    }
+
+    /// Counts of the messages that a client was given, and of those that wait for it.
+    pub fn outbound_stats(&self, client: ClientId) -> OutboundStats {
+        let worker = self.workers.clients.get(&client);
+        worker.map(|it| it.outbound_stats()).unwrap_or_default()
+    }
+
+    /// The dead letters of a queue, oldest first, `max` at most.
+    pub fn dead_tasks(&self, name: &[u8], max: usize) -> Vec<DeadTask> {
+        let owned = self.owner.get(name);
+        let tasks = owned.into_iter().flat_map(|it| it.copy.store.dead_tasks());
+        let describe = |(id, task): (TaskId, &Task)| DeadTask {
+            id,
+            attempts: failures(task.attempt),
+            body: task.body.clone(),
+            reason: task.reason(),
+        };
+        tasks.take(max).map(describe).collect()
+    }
+
+    /// Counters and sizes.
+    pub fn stats(&self) -> Stats {
+        let mut stats = Stats {
+            taken: self.pushes.committed,
+            uncommitted: self.pushes.len(),
+            workers: self.workers.len(),
+            queues: self.owner.len(),
+            counts: self.owner.past,
+            ..Stats::default()
+        };
+        stats.counts.add(self.pushes.counts);
+        for owned in self.owner.active() {
+            if owned.name.starts_with(GROUP) {
+                stats.of_groups += owned.copy.store.ready() + owned.copy.store.given();
+            }
+            stats.ready += owned.copy.store.ready();
+            stats.unattended += owned.unattended();
+            stats.given += owned.copy.store.given();
+            stats.dead += owned.copy.store.dead();
+            stats.bytes += owned.copy.store.bytes();
+            stats.unreplicated += usize::from(!owned.is_replicated());
+            stats.counts.add(owned.counts);
+        }
+        stats
+    }
+}
+
+impl Counts {
+    pub(super) fn add(&mut self, other: Self) {
+        self.given += other.given;
+        self.again += other.again;
+        self.done += other.done;
+        self.dead += other.dead;
+        self.dead_dropped += other.dead_dropped;
+        self.unclaimed += other.unclaimed;
+        self.refused += other.refused;
+    }
+}
+
+impl OwnedQueue {
+    /// Ready tasks, if there are no workers.
+    fn unattended(&self) -> usize {
+        match self.workers.is_empty() {
+            true => self.copy.store.ready(),
+            false => 0,
+        }
+    }
+
+    fn urgency(&self) -> (usize, bool, usize) {
+        let is_unreplicated = self.unreplicated_since.is_some();
+        (self.unattended(), is_unreplicated, self.copy.store.len())
+    }
+
+    fn stats(&self) -> QueueStats {
+        let workers = self.workers.iter();
+        let workers = workers.map(|((node, client), it)| (*node, *client, it.credit, it.busy()));
+        QueueStats {
+            name: self.name.clone(),
+            ready: self.copy.store.ready(),
+            given: self.copy.store.given(),
+            dead: self.copy.store.dead(),
+            uncommitted: self.copy.store.uncommitted(),
+            bytes: self.copy.store.bytes(),
+            replica: self.feed.map(|feed| (feed.to, self.is_replicated())),
+            unreplicated_since: self.unreplicated_since,
+            workers: workers.collect(),
+            counts: self.counts,
+        }
+    }
+}

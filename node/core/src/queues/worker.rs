@@ -1,0 +1,216 @@
+//! A client of this node that is a worker: its credits, and the tasks that it has.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
+
+use bytes::Bytes;
+use foldhash::fast::FixedState;
+
+use super::silent::Silent;
+use crate::memory::Shrink;
+use crate::mesh::{Instance, Time};
+use crate::names::groups::GROUP;
+use crate::pubsub::plain;
+use crate::wire::queues::{Carried, ReportedTask, TaskId, mark};
+use crate::workers::{Outbound, OutboundStats, Siblings};
+
+/// Queues of one worker. Further ones are refused.
+pub(super) const MAX_QUEUES: usize = 1000;
+
+/// How many owners of a queue are remembered.
+const MAX_OWNERS: usize = 8;
+
+/// How many bytes of waiting tasks are encoded for one write.
+const WRITE_BYTES: usize = 32 << 10;
+
+#[derive(Debug, Default)]
+pub(super) struct Worker {
+    /// Credit by queue.
+    pub(super) credits: BTreeMap<Bytes, u32>,
+    /// Groups whose messages of a topic it wants together.
+    pub(super) sticky: BTreeSet<Bytes>,
+    pub(super) in_flight: HashMap<TaskId, InFlight, FixedState>,
+    /// The number of tasks that it was given.
+    given: u64,
+    /// For each queue, the last owners that gave it tasks, and the last sequence number from each.
+    /// An owner that was declared dead by mistake returns, and must learn what has arrived.
+    last_seqs: BTreeMap<Bytes, Vec<(Instance, u64)>>,
+    /// Tasks that are not encoded yet, so that they can still be marked, each with the owner that
+    /// gave it.
+    waiting: VecDeque<(Carried, Instance)>,
+    waiting_bytes: usize,
+    pub(super) out: Outbound,
+    /// Too many bytes wait for it, so it gets no tasks until it has read most of them.
+    pub(super) is_backlogged: bool,
+    pub(super) silent: Silent,
+    /// Other connections of its socket.
+    pub(super) siblings: Siblings,
+}
+
+/// A task that a client has.
+#[derive(Debug)]
+pub(super) struct InFlight {
+    pub(super) queue: Bytes,
+    /// Increases with each task.
+    pub(super) number: u64,
+    /// How often the client has received it.
+    times: u32,
+    /// The redelivery marks that its id had, one bit for each.
+    marks: u128,
+    at: Time,
+    /// The client has had it for too long and has asked for other tasks, so it no longer uses
+    /// credit.
+    is_late: bool,
+}
+
+impl Worker {
+    pub(super) fn works_for(&self, queue: &Bytes) -> bool {
+        self.credits.contains_key(queue)
+    }
+
+    /// Notes the sequence number of the last tasks from an owner.
+    pub(super) fn note_seq(&mut self, queue: &Bytes, owner: Instance, seq: u64) {
+        let last_seqs = self.last_seqs.entry(queue.clone()).or_default();
+        last_seqs.retain(|(of, _)| *of != owner);
+        if last_seqs.len() >= MAX_OWNERS {
+            last_seqs.remove(0);
+        }
+        last_seqs.push((owner, seq));
+    }
+
+    /// The last sequence number from an owner, or 0 if it gave no tasks.
+    pub(super) fn last_seq(&self, queue: &Bytes, owner: Instance) -> u64 {
+        let mut last_seqs = self.last_seqs.get(queue).into_iter().flatten();
+        let last = last_seqs.find(|(of, _)| *of == owner);
+        last.map_or(0, |(_, seq)| *seq)
+    }
+
+    /// Unregisters from a queue. Returns whether it was registered.
+    pub(super) fn leave(&mut self, queue: &Bytes) -> bool {
+        self.sticky.remove(queue);
+        self.silent.end(queue);
+        if self.last_seqs.len() > 2 * MAX_QUEUES {
+            let busy: HashSet<&Bytes> = self.in_flight.values().map(|it| &it.queue).collect();
+            let credits = &self.credits;
+            self.last_seqs
+                .retain(|queue, _| credits.contains_key(queue) || busy.contains(queue));
+        }
+        self.credits.remove(queue).is_some()
+    }
+
+    /// Marks tasks of a queue that it has had for longer than `time`. Returns whether any are new.
+    /// A task that is not written yet is not late, because the client will still get it.
+    pub(super) fn note_late(&mut self, queue: &Bytes, time: Time, now: Time) -> bool {
+        let unwritten = self.silent.unwritten();
+        let in_flight = self.in_flight.iter_mut();
+        let written = in_flight.filter(|(id, _)| !unwritten.contains(id));
+        let late = written
+            .map(|(_, it)| it)
+            .filter(|it| !it.is_late && it.queue == *queue && it.at + time <= now);
+        late.map(|it| it.is_late = true).count() > 0
+    }
+
+    /// The tasks of a queue that use its credit, sorted.
+    pub(super) fn holding(&self, queue: &Bytes) -> Vec<TaskId> {
+        let tasks = self.in_flight.iter();
+        let tasks = tasks.filter(|(_, it)| it.queue == *queue && !it.is_late);
+        let mut holding: Vec<TaskId> = tasks.map(|(id, _)| *id).collect();
+        holding.sort_unstable();
+        holding
+    }
+
+    /// Whether it was given a task with this mark.
+    pub(super) fn has(&self, task: ReportedTask) -> bool {
+        let mark = 1u128 << (task.mark & 127);
+        let in_flight = self.in_flight.get(&task.id);
+        in_flight.is_some_and(|it| it.marks & mark != 0)
+    }
+
+    /// Bytes that wait for it.
+    pub(super) fn unread(&self) -> usize {
+        self.out.bytes() + self.waiting_bytes
+    }
+
+    pub(super) fn outbound_stats(&self) -> OutboundStats {
+        let mut stats = self.out.stats();
+        stats.waiting.messages += self.waiting.len() as u64;
+        stats.waiting.bytes += self.waiting_bytes as u64;
+        stats
+    }
+
+    /// The next bytes to write: whole messages.
+    pub(super) fn take_bytes(&mut self) -> Option<Bytes> {
+        self.encode(WRITE_BYTES);
+        let segment = self.out.pop()?;
+        self.silent.take(segment.len());
+        Some(segment)
+    }
+
+    /// Encodes waiting tasks until this many bytes are ready.
+    fn encode(&mut self, bytes: usize) {
+        while self.out.bytes() < bytes
+            && let Some((task, _)) = self.waiting.pop_front()
+        {
+            self.waiting_bytes -= task.body.len();
+            let id = task.id.shown(task.attempt);
+            self.out.push(&[id.as_bytes()], &task.body);
+        }
+        self.waiting.shrink();
+    }
+
+    /// Marks the waiting tasks from some owners.
+    pub(super) fn mark_waiting(&mut self, is_in_doubt: impl Fn(Instance) -> bool) {
+        for (task, _) in self.waiting.iter_mut().filter(|it| is_in_doubt(it.1)) {
+            task.mark();
+            if let Some(in_flight) = self.in_flight.get_mut(&task.id) {
+                in_flight.marks |= 1u128 << (mark(task.attempt) & 127);
+            }
+        }
+    }
+
+    /// An owner gives it a task. Returns whether the driver must be notified that there is
+    /// something to write.
+    pub(super) fn give(
+        &mut self,
+        (owner, queue): (Instance, &Bytes),
+        mut task: Carried,
+        patience: Time,
+        now: Time,
+    ) -> bool {
+        if queue.starts_with(GROUP) {
+            task.body = plain(&task.body).into();
+        }
+        let wakes = self.waiting.is_empty() && self.out.bytes() == 0;
+        self.given += 1;
+        let in_flight = self.in_flight.entry(task.id).or_insert_with(|| InFlight {
+            queue: queue.clone(),
+            number: self.given,
+            times: 0,
+            marks: 0,
+            at: now,
+            is_late: false,
+        });
+        in_flight.times += 1;
+        in_flight.marks |= 1u128 << (mark(task.attempt) & 127);
+        (in_flight.at, in_flight.is_late) = (now, false);
+        if self.silent.is_of(queue) {
+            self.encode(usize::MAX);
+            self.out.push::<&[u8]>(&[], &task.body);
+            self.silent.give(task.id, self.out.bytes(), patience, now);
+        } else {
+            self.waiting_bytes += task.body.len();
+            self.waiting.push_back((task, owner));
+        }
+        wakes
+    }
+
+    /// It no longer has a task. Returns the task's queue.
+    pub(super) fn end(&mut self, id: TaskId) -> Option<Bytes> {
+        let in_flight = self.in_flight.get_mut(&id)?;
+        let queue = in_flight.queue.clone();
+        in_flight.times -= 1;
+        if in_flight.times == 0 {
+            self.in_flight.remove(&id);
+        }
+        Some(queue)
+    }
+}

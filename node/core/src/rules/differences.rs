@@ -1,0 +1,241 @@
+//! Names the settings that differ between members, and which members have which value.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::MeshRules;
+use super::merge::for_each_prefix;
+use crate::mesh::Time;
+use crate::settings::WorkQueueRule;
+use crate::settings::units::{show_duration, show_size};
+use crate::text;
+use crate::wire::rules::{Queue, Settings, Topic};
+
+/// The maximum number of differences that are listed. More have a common cause, such as a missing
+/// file.
+const MOST_LISTED: usize = 32;
+
+/// How many nodes with one value a text names.
+const MOST_NAMED: usize = 5;
+
+/// A member whose settings are compared.
+struct Compared<'a> {
+    name: &'a str,
+    settings: &'a Settings,
+    /// For how long its rules still count, if it is absent.
+    left: Option<Time>,
+}
+
+/// The value of a setting: its rank, by which the highest wins a merge, and its text.
+type Value = (u64, String);
+
+/// What a setting belongs to.
+#[derive(Clone, Copy)]
+enum Subject<'a> {
+    Node,
+    Topics(&'a str),
+    Queue(&'a str),
+}
+
+impl MeshRules {
+    /// The settings that differ between members. An absent member only counts while its rule is
+    /// the one that applies. Nodes of earlier versions tell no rules, and are not compared.
+    pub fn differences(&self, now: Time) -> Vec<Difference> {
+        let others = self.others.values().map(|it| (&it.rules, it.until));
+        let members = others.chain([(&self.own, None)]);
+        let members = members.map(|(rules, until)| Compared {
+            name: &rules.name,
+            settings: &rules.settings,
+            left: until.map(|it| it.saturating_sub(now)),
+        });
+        let mut members: Vec<Compared<'_>> = members.collect();
+        members.sort_by_key(|it| it.name);
+        let mut found = of_topics(&members);
+        members.retain(|it| it.left.is_none());
+        let sizes = members.iter().map(|it| (it, size(it.settings.kept_size)));
+        found.extend(compare(Subject::Node, "kept-size", sizes));
+        found.extend(of_queues(&members).take(MOST_LISTED));
+        found.truncate(MOST_LISTED);
+        found
+    }
+}
+
+fn of_topics(members: &[Compared<'_>]) -> Vec<Difference> {
+    let lists: Vec<&[Topic]> = members.iter().map(|it| &it.settings.topics[..]).collect();
+    let mut found = Vec::new();
+    for_each_prefix(&lists, |prefix, rules| {
+        if found.len() >= MOST_LISTED || rules.iter().all(|it| *it == rules[0]) {
+            return;
+        }
+        let subject = Subject::Topics(prefix);
+        let rules = members.iter().zip(rules.iter().copied());
+        let keep = |rule: Option<&Topic>| number(rule.map_or(0, |it| it.keep.into()));
+        let keeps = rules.clone().map(|(member, rule)| (member, keep(rule)));
+        found.extend(compare(subject, "keep", keeps));
+        let keeping = rules.clone().filter_map(|(member, rule)| {
+            let time = rule.filter(|it| it.keep > 0)?.keep_for_ms;
+            Some((member, time.map_or_else(unset, duration)))
+        });
+        // `keep` implies one order.
+        if keeping.clone().next().is_some() {
+            found.extend(compare(subject, "keep-for", keeping));
+        } else {
+            let orders = rules.map(|(member, rule)| (member, order(rule)));
+            found.extend(compare(subject, "order", orders));
+        }
+    });
+    found
+}
+
+fn of_queues(members: &[Compared<'_>]) -> impl Iterator<Item = Difference> {
+    let rules = members.iter().flat_map(|it| &it.settings.queues);
+    let names: BTreeSet<&str> = rules.map(|it| &*it.name).collect();
+    names.into_iter().flat_map(move |name| {
+        let default = Queue::of(&WorkQueueRule::named(name));
+        let setting = |setting, value: fn(&Queue) -> Value| {
+            let values = members.iter().map(|member| {
+                let rule = member.settings.queues.iter().find(|it| it.name == name);
+                (member, value(rule.unwrap_or(&default)))
+            });
+            compare(Subject::Queue(name), setting, values)
+        };
+        let found = [
+            setting("time", |it| duration(it.time_ms)),
+            setting("attempts", |it| number(it.attempts.into())),
+            setting("tasks", |it| it.tasks.map_or_else(unset, number)),
+            setting("size", |it| it.size.map_or_else(unset, size)),
+        ];
+        found.into_iter().flatten()
+    })
+}
+
+/// The difference between the members' values of one setting, if there is one.
+fn compare<'a>(
+    subject: Subject<'_>,
+    setting: &str,
+    values: impl Iterator<Item = (&'a Compared<'a>, Value)>,
+) -> Option<Difference> {
+    let mut groups: BTreeMap<Value, Vec<&Compared<'_>>> = BTreeMap::new();
+    values.for_each(|(member, value)| groups.entry(value).or_default().push(member));
+    let highest = groups.last_key_value()?.0.clone();
+    let left: Option<Vec<Time>> = groups[&highest].iter().map(|it| it.left).collect();
+    let left = left.and_then(|times| times.into_iter().max());
+    groups.retain(|value, members| {
+        members.retain(|it| it.left.is_none() || left.is_some() && *value == highest);
+        !members.is_empty()
+    });
+    if groups.len() < 2 {
+        return None;
+    }
+    let side = |((_, value), members): (Value, Vec<&Compared<'_>>)| SettingValue {
+        value,
+        absent: members.iter().all(|it| it.left.is_some()),
+        nodes: members.iter().map(|it| shown(it.name)).collect(),
+    };
+    let (prefix, queue) = match subject {
+        Subject::Node => (None, None),
+        Subject::Topics(prefix) => (Some(shown(prefix)), None),
+        Subject::Queue(name) => (None, Some(shown(name))),
+    };
+    let mut difference = Difference {
+        setting: setting.into(),
+        applies: prefix.is_some().then_some(highest.1),
+        prefix,
+        queue,
+        values: groups.into_iter().rev().map(side).collect(),
+        ends_in_seconds: left.map(|it| it.as_secs()),
+        text: String::new(),
+    };
+    difference.text = describe(&difference);
+    Some(difference)
+}
+
+/// A sentence such as `keep differs for the topics "STATE.": 1 at a b, 0 at c; 1 applies`.
+fn describe(difference: &Difference) -> String {
+    let side = |side: &SettingValue| {
+        let named = side.nodes[..side.nodes.len().min(MOST_NAMED)].join(" ");
+        let more = match side.nodes.len().saturating_sub(MOST_NAMED) {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        let absent = if side.absent { " (absent)" } else { "" };
+        format!("{} at {named}{more}{absent}", side.value)
+    };
+    let sides: Vec<String> = difference.values.iter().map(side).collect();
+    let subject = match (&difference.prefix, &difference.queue) {
+        (Some(prefix), _) => format!(" for the topics \"{prefix}\""),
+        (_, Some(queue)) => format!(" for the work queue \"{queue}\""),
+        (None, None) => String::new(),
+    };
+    let result = match (&difference.applies, difference.ends_in_seconds) {
+        (None, _) => String::new(),
+        (Some(value), None) => format!("; {value} applies"),
+        (Some(value), Some(left)) => {
+            format!("; {value} applies for another {} min", left.div_ceil(60))
+        }
+    };
+    let (setting, sides) = (&difference.setting, sides.join(", "));
+    format!("{setting} differs{subject}: {sides}{result}")
+}
+
+fn shown(name: &str) -> String {
+    text::of(name.as_bytes())
+}
+
+fn number(number: u64) -> Value {
+    (number, number.to_string())
+}
+
+fn size(bytes: u64) -> Value {
+    (bytes, show_size(bytes))
+}
+
+fn duration(millis: u64) -> Value {
+    (millis, show_duration(Duration::from_millis(millis)))
+}
+
+fn unset() -> Value {
+    (u64::MAX, "none".into())
+}
+
+fn order(rule: Option<&Topic>) -> Value {
+    match rule.is_some_and(|it| it.has_one_order) {
+        true => (1, "topic".into()),
+        false => (0, "publisher".into()),
+    }
+}
+
+/// A setting that differs between members.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Difference {
+    /// Its name in the configuration file, such as `keep` or `kept-size`.
+    pub setting: String,
+    /// The prefix of the topics, for a setting of `[[topic]]`.
+    pub prefix: Option<String>,
+    /// The name of the queue, for a setting of `[[work-queue]]`.
+    pub queue: Option<String>,
+    /// Each value with its members, the highest first.
+    pub values: Vec<SettingValue>,
+    /// The value that all nodes apply, for a setting of `[[topic]]`. Otherwise, each node applies
+    /// its own.
+    pub applies: Option<String>,
+    /// When that value ends, if only absent members have it.
+    pub ends_in_seconds: Option<u64>,
+    /// A sentence for people, without a full stop.
+    pub text: String,
+}
+
+/// One value of a setting.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SettingValue {
+    /// The value as in the configuration file; `none` if it is not set.
+    pub value: String,
+    /// The names of the members that have it, sorted.
+    pub nodes: Vec<String>,
+    /// Whether these members are dead or have left.
+    pub absent: bool,
+}

@@ -1,0 +1,108 @@
+//! Merges the topic rules of several members, so that no member's rule is weakened.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::settings::{TopicOrder, TopicRule};
+use crate::wire::rules::Topic;
+
+/// One rule for each prefix in the lists: the merge of each list's longest matching rule. So the
+/// longest matching prefix of the result counts, as it does in each list.
+pub(super) fn merge(lists: &[&[Topic]]) -> Vec<TopicRule> {
+    let mut merged = Vec::new();
+    for_each_prefix(lists, |prefix, rules| merged.push(strongest(prefix, rules)));
+    merged
+}
+
+/// Calls `visit` for each prefix in the lists, in order, with the longest matching rule of each
+/// list.
+pub(super) fn for_each_prefix<'a>(
+    lists: &[&'a [Topic]],
+    mut visit: impl FnMut(&'a str, &[Option<&'a Topic>]),
+) {
+    let mut by_prefix: BTreeMap<&str, Vec<(usize, &Topic)>> = BTreeMap::new();
+    for (list, rules) in lists.iter().enumerate() {
+        for rule in *rules {
+            by_prefix
+                .entry(&rule.prefix)
+                .or_default()
+                .push((list, rule));
+        }
+    }
+    // In this order, a prefix directly precedes those that begin with it.
+    let mut wider: Vec<(&str, Vec<Option<&Topic>>)> = Vec::new();
+    for (prefix, exact) in by_prefix {
+        wider.retain(|(wide, _)| prefix.starts_with(wide));
+        let inherited = wider.last().map(|(_, rules)| rules.clone());
+        let mut rules = inherited.unwrap_or_else(|| vec![None; lists.len()]);
+        for (list, rule) in exact {
+            rules[list] = Some(rule);
+        }
+        visit(prefix, &rules);
+        wider.push((prefix, rules));
+    }
+}
+
+/// The rule that does all that any of these does.
+fn strongest(prefix: &str, rules: &[Option<&Topic>]) -> TopicRule {
+    let rules = rules.iter().flatten();
+    let keeping = rules.clone().filter(|it| it.keep > 0);
+    // A rule without `keep-for` keeps for ever.
+    let times: Option<Vec<u64>> = keeping.map(|it| it.keep_for_ms).collect();
+    let longest = times.and_then(|times| times.into_iter().max());
+    TopicRule {
+        prefix: prefix.into(),
+        order: match rules.clone().any(|it| it.has_one_order) {
+            true => TopicOrder::Topic,
+            false => TopicOrder::Publisher,
+        },
+        keep: rules.map(|it| it.keep).max().unwrap_or(0),
+        keep_for: longest.map(Duration::from_millis),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::{btree_map, vec};
+    use proptest::option;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::pubsub::Orders;
+
+    fn list() -> impl Strategy<Value = Vec<Topic>> {
+        let values = (any::<bool>(), 0..3_u32, option::of(1..4_u64));
+        let rule = |(prefix, (has_one_order, keep, keep_for_ms))| Topic {
+            prefix,
+            has_one_order,
+            keep,
+            keep_for_ms,
+        };
+        btree_map("[ab]{0,3}", values, 0..5).prop_map(move |it| it.into_iter().map(rule).collect())
+    }
+
+    proptest! {
+        #[test]
+        fn a_topic_gets_the_strongest_of_each_members_longest_rule(
+            lists in vec(list(), 1..4),
+            topic in "[ab]{0,4}",
+        ) {
+            let own: Vec<&Topic> = lists.iter().filter_map(|list| {
+                let matching = list.iter().filter(|it| topic.starts_with(&it.prefix));
+                matching.max_by_key(|it| it.prefix.len())
+            }).collect();
+            let mut orders = Orders::default();
+            orders.set_rules(&merge(&lists.iter().map(Vec::as_slice).collect::<Vec<_>>()));
+            let merged = orders.rule_of(topic.as_bytes()).cloned();
+            let merged = merged.unwrap_or_else(|| TopicRule::new(""));
+
+            prop_assert_eq!(merged.keep, own.iter().map(|it| it.keep).max().unwrap_or(0));
+            let has_one_order = own.iter().any(|it| it.has_one_order);
+            prop_assert_eq!(merged.order == TopicOrder::Topic, has_one_order);
+            let keeping = own.iter().filter(|it| it.keep > 0);
+            let longest = keeping.map(|it| it.keep_for_ms.unwrap_or(u64::MAX)).max();
+            let longest = longest.filter(|it| *it < u64::MAX);
+            prop_assert_eq!(merged.keep_for, longest.map(Duration::from_millis));
+        }
+    }
+}

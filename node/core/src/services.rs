@@ -1,0 +1,482 @@
+//! Request/reply: requests go from a client at any node to a worker at any node, and the reply goes
+//! directly back to the requester's node.
+//!
+//! [`Services`] is a pure state machine like the forwarding core: pass one input (`handle_*`),
+//! drain [`Services::poll_output`], then wait for the next input or [`Services::next_deadline`].
+//!
+//! Three roles handle a request, each with its own type:
+//!
+//! - `Asks`: the requester's node keeps the request until it has a reply or reaches its deadline,
+//!   whichever nodes die.
+//! - `Pools`: the owner of the service picks a worker.
+//! - `Workers`: the worker's node passes the request to the worker, and sends the reply directly to
+//!   the requester's node.
+//!
+//! They share a `Context`, and only communicate with messages, also within one node.
+
+mod asks;
+mod client;
+mod context;
+mod gets;
+mod links;
+mod majordomo;
+mod management;
+mod pools;
+mod reply;
+mod rights;
+mod shares;
+mod stats;
+mod verbs;
+mod workers;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use zmesh_zmtp::address::Address;
+use zmesh_zmtp::excess::Excess;
+use zmesh_zmtp::frames::{Span, last_frame};
+
+pub use self::asks::AskedStats;
+use self::asks::Asks;
+use self::client::Client;
+use self::context::Context;
+pub use self::context::Limits;
+use self::gets::Gets;
+use self::majordomo::Majordomo;
+use self::pools::Pools;
+use self::reply::Reply;
+pub use self::stats::{ServiceStats, Stats, Step, WorkerStats};
+pub(crate) use self::verbs::NO_PROXY;
+use self::verbs::{Request, Sender, Verb, Wrong};
+use self::workers::Workers;
+use crate::mesh::{ClientId, Instance, Mesh, Ring, Time};
+use crate::output::Output;
+use crate::settings::{ClientRule, Right, Scope, ServiceRule, TopicRule};
+use crate::wire::PartitionSet;
+use crate::wire::services::{Message, RequestId};
+use crate::wire::values::Page;
+
+const NO_REQUEST: &str = "a reply is [request id, body…], with the id that came with the request";
+
+/// The request/reply core of a node, with all its roles.
+#[derive(Debug)]
+pub struct Services {
+    context: Context,
+    asks: Asks,
+    pools: Pools,
+    workers: Workers,
+    majordomo: Majordomo,
+    gets: Gets,
+}
+
+impl Services {
+    /// Creates a core that knows no other node.
+    pub fn new(me: Instance, limits: Limits) -> Self {
+        Self {
+            context: Context::new(me, limits),
+            asks: Asks::default(),
+            pools: Pools::default(),
+            workers: Workers::default(),
+            majordomo: Majordomo::default(),
+            gets: Gets::default(),
+        }
+    }
+
+    /// Replaces the service rules, also for waiting requests.
+    pub fn handle_rules(&mut self, rules: &[ServiceRule]) {
+        self.context.set_rules(rules);
+    }
+
+    /// Replaces the topic rules, which say which topics have kept messages.
+    pub fn handle_topic_rules(&mut self, rules: &[TopicRule]) {
+        self.gets.orders.set_rules(rules);
+    }
+
+    /// Whether all other nodes support kept messages. Otherwise, no messages are kept.
+    pub fn handle_keeping(&mut self, is_supported: bool) {
+        self.gets.orders.keeps = is_supported;
+    }
+
+    /// A node has sent kept messages for a client. If another node is the owner of the `stale`
+    /// partitions, this one is not.
+    pub fn handle_page(&mut self, from: Instance, page: &Page, stale: &PartitionSet, now: Time) {
+        self.context.now = now;
+        self.gets.handle_page(&mut self.context, from, page, stale);
+    }
+
+    /// The next output, oldest first. The driver must drain all outputs after each input.
+    pub fn poll_output(&mut self) -> Option<Output> {
+        self.context.outputs.pop_front()
+    }
+
+    /// When to call [`Services::handle_timeout`], if ever.
+    pub fn next_deadline(&self) -> Option<Time> {
+        let deadlines = [
+            self.asks.next_deadline(),
+            self.pools.next_deadline(),
+            self.majordomo.next_deadline(),
+            self.gets.next_deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// The deadline has passed.
+    pub fn handle_timeout(&mut self, now: Time) {
+        self.context.now = now;
+        self.asks.handle_timeout(&mut self.context);
+        self.majordomo
+            .handle_timeout(&mut self.context, &mut self.workers);
+        self.pools.handle_timeout(&mut self.context);
+        self.gets.handle_timeout(&mut self.context);
+        self.dispatch_local();
+    }
+
+    /// The members or the ring have changed.
+    pub fn handle_topology(&mut self, live: HashSet<Instance>, ring: Arc<Ring>, now: Time) {
+        let mut mesh = self.context.mesh.clone();
+        mesh.handle_members(live, ring, now);
+        self.handle_mesh(&mesh, now);
+    }
+
+    /// The knowledge of the other nodes has changed.
+    pub fn handle_mesh(&mut self, mesh: &Mesh, now: Time) {
+        self.context.now = now;
+        let Some(gone) = self.context.set_mesh(mesh) else {
+            return;
+        };
+        // First the messages that were never sent, because their requests are not lost.
+        for node in &gone {
+            for message in self.context.links.forget(*node, now) {
+                self.take_back(message);
+            }
+        }
+        self.asks.handle_gone(&mut self.context, &gone);
+        self.workers.handle_topology(&mut self.context);
+        self.pools.handle_topology(&mut self.context);
+        self.gets.handle_topology(&mut self.context);
+        self.dispatch_local();
+    }
+
+    /// Sends a request again that was not sent to a node before it went away.
+    fn take_back(&mut self, message: Message) {
+        match message {
+            Message::Ask { ref service, .. } => {
+                let owner = self.context.owner_of(service);
+                self.context.send(owner, message);
+            }
+            Message::Work {
+                id,
+                patience,
+                service,
+                body,
+                ..
+            } => {
+                if id.requester == self.context.me.0 {
+                    self.asks
+                        .set_worker(&self.context, id.number, id.attempt, None);
+                }
+                let message = Message::passed_on(id, patience, service, body);
+                self.context.send(self.context.me, message);
+            }
+            _ => {}
+        }
+    }
+
+    /// A session to a node begins. Earlier messages may be lost.
+    pub fn handle_link_up(&mut self, peer: Instance, now: Time) {
+        let context = &mut self.context;
+        context.now = now;
+        self.workers.send_registrations(context, peer);
+        let links = &mut context.links;
+        links.remove(peer, |message| *message == Message::TellRegistrations);
+        context.send(peer, Message::TellRegistrations);
+        self.workers.release_again(context, peer);
+        self.dispatch_local();
+    }
+
+    /// A message has arrived over the link from a node.
+    pub fn handle_message(&mut self, from: Instance, message: Message, now: Time) {
+        self.context.now = now;
+        self.dispatch(from, message);
+        self.dispatch_local();
+    }
+
+    /// Handles the messages between the roles of this node.
+    fn dispatch_local(&mut self) {
+        while let Some(message) = self.context.inbox.pop_front() {
+            self.dispatch(self.context.me, message);
+        }
+    }
+
+    fn dispatch(&mut self, from: Instance, message: Message) {
+        let (context, asks, pools) = (&mut self.context, &mut self.asks, &mut self.pools);
+        match message {
+            Message::Ask { .. } => pools.handle_ask(context, message),
+            Message::Work { .. } => self.workers.handle_work(context, from, message),
+            Message::Placed {
+                number,
+                attempt,
+                node,
+            } => asks.set_worker(context, number, attempt, Some(Instance(node))),
+            Message::Answer { number, body } => asks.end(context, number, Ok(body.0)),
+            Message::Part { number, body } => asks.write_part(context, number, &body),
+            Message::AnswerWithin {
+                scope,
+                number,
+                is_last,
+                body,
+            } => asks.answer_within(context, &scope, number, (body.0, is_last)),
+            Message::Fail {
+                number,
+                attempt,
+                code,
+                text,
+            } => asks.fail_attempt(context, number, attempt, (code, text)),
+            Message::Registrations(all) => pools.replace_registrations(context, from, all),
+            Message::Registration(registration) => pools.register(context, from, registration),
+            Message::Room {
+                service,
+                worker,
+                count,
+            } => pools.make_room(context, (from, worker), &service, count),
+            Message::TellRegistrations => self.workers.send_registrations(context, from),
+            Message::Relayed(relayed) => self.workers.handle_relayed(context, from, relayed),
+        }
+    }
+
+    /// The next message for the link to a node.
+    pub fn take_message(&mut self, peer: Instance) -> Option<Message> {
+        let now = self.context.now;
+        let links = &mut self.context.links;
+        let next = links.pop(peer, now);
+        next.or_else(|| self.workers.take_message(links, peer))
+    }
+
+    /// A client with a DEALER socket has connected.
+    pub fn handle_client_opened(&mut self, client: ClientId) {
+        let state = Client::new(Sender::Requester);
+        self.context.clients.insert(client, state);
+    }
+
+    /// A client with a REQ socket has connected.
+    pub fn handle_req_opened(&mut self, client: ClientId) {
+        let state = Client::new(Sender::Req);
+        self.context.clients.insert(client, state);
+    }
+
+    /// A REP socket has connected. It is a worker for this service.
+    pub fn handle_rep_opened(&mut self, client: ClientId, service: Bytes, now: Time) {
+        self.context.now = now;
+        let state = Client::new(Sender::Rep);
+        self.context.clients.insert(client, state);
+        self.workers.serve(&mut self.context, client, service, 1);
+        self.dispatch_local();
+    }
+
+    /// Replaces the permissions of a client. Without a rule, everything is allowed.
+    pub(crate) fn handle_client_rule(&mut self, client: ClientId, rule: Option<Arc<ClientRule>>) {
+        if let Some(state) = self.context.clients.get_mut(&client) {
+            let scope = rule.as_ref().and_then(|it| Scope::of(it, Right::Serve));
+            (state.rule, state.scope) = (rule, scope.map(Arc::new));
+        }
+    }
+
+    /// A client has disconnected.
+    pub fn handle_client_closed(&mut self, client: ClientId, now: Time) {
+        self.context.now = now;
+        if let Some(state) = self.context.clients.remove(&client) {
+            self.majordomo.forget(client, state.majordomo);
+        }
+        self.asks.forget(client);
+        self.gets.forget(client);
+        self.workers.lose(&mut self.context, client);
+        self.dispatch_local();
+    }
+
+    /// A client has sent a message.
+    pub fn handle_client_message(
+        &mut self,
+        client: ClientId,
+        chunk: &Bytes,
+        span: &Span,
+        now: Time,
+    ) {
+        self.context.now = now;
+        let sender = self.sender(client);
+        let (context, workers) = (&mut self.context, &mut self.workers);
+        let state = context.clients.get_mut(&client);
+        let rule = state.as_ref().and_then(|it| it.rule.clone());
+        if sender == Sender::Rep {
+            let answer = verbs::behind_envelope(chunk, span);
+            workers.finish_rep(context, client, Ok(answer));
+        } else if !state.is_some_and(|it| it.is_probe(chunk, span)) {
+            match verbs::parse(chunk, span, sender) {
+                Ok(verb) => self.handle_verb(client, rule.as_deref(), verb),
+                Err(wrong) => context.refuse(client, &wrong),
+            }
+        }
+        self.dispatch_local();
+    }
+
+    /// Executes a client's command, as far as the client has the permission.
+    fn handle_verb(&mut self, client: ClientId, rule: Option<&ClientRule>, verb: Verb) {
+        let (context, workers) = (&mut self.context, &mut self.workers);
+        let permitted = match rule {
+            Some(rule) => context.permitted(client, rule, verb),
+            None => Some(verb),
+        };
+        match permitted {
+            Some(Verb::Request(request)) => self.asks.ask(context, client, request),
+            Some(Verb::Get(get)) => self.gets.begin(context, client, get),
+            Some(Verb::Serve { service, credit }) => {
+                workers.serve(context, client, service, credit);
+            }
+            Some(Verb::Unserve { service }) => workers.unserve(context, client, &service),
+            Some(Verb::Answer { id, body }) => match RequestId::parse(&id) {
+                Some(id) => workers.finish(context, client, id, Ok(body)),
+                // A worker has answered an error as if it were a request. Another error could cause
+                // a loop.
+                None if id == "$zmesh.error" => {}
+                None => context.refuse(client, &Wrong::plain(NO_REQUEST.into())),
+            },
+            Some(Verb::Majordomo(format, command)) => {
+                self.majordomo
+                    .handle(context, workers, client, format, command);
+            }
+            None => {}
+        }
+    }
+
+    /// A client's message was over the limits, and only its first frames are known. The sender gets
+    /// the error `text`. If the message was a reply, the requester gets an error, too.
+    pub fn handle_excess(&mut self, client: ClientId, excess: &Excess, text: String, now: Time) {
+        self.context.now = now;
+        let sender = self.sender(client);
+        let (context, workers) = (&mut self.context, &mut self.workers);
+        let lost = format!("the worker's answer was dropped: {text}");
+        if sender == Sender::Rep {
+            workers.finish_rep(context, client, Err(lost));
+            return self.dispatch_local();
+        }
+        let reply = match verbs::parse(&excess.head, &excess.span, sender) {
+            Ok(Verb::Majordomo(format, command)) => {
+                let command = command.lost(lost);
+                self.majordomo
+                    .handle(context, workers, client, format, command);
+                return self.dispatch_local();
+            }
+            Ok(Verb::Answer { id, .. }) => {
+                if let Some(id) = RequestId::parse(&id) {
+                    workers.finish(context, client, id, Err(lost));
+                }
+                Reply::PLAIN
+            }
+            Ok(Verb::Request(Request { reply, .. })) | Err(Wrong { reply, .. }) => reply,
+            Ok(Verb::Get(get)) => get.reply,
+            Ok(Verb::Serve { .. } | Verb::Unserve { .. }) => Reply::PLAIN,
+        };
+        context.refuse(client, &Wrong { reply, text });
+        self.dispatch_local();
+    }
+
+    fn sender(&self, client: ClientId) -> Sender {
+        let state = self.context.clients.get(&client);
+        match state.map(|it| it.sender).unwrap_or_default() {
+            Sender::Rep => Sender::Rep,
+            _ if self.workers.contains(client) => Sender::Worker,
+            sender => sender,
+        }
+    }
+
+    /// Sends these frames to a client with a REQ or DEALER socket, or to the socket behind it with
+    /// this address.
+    pub fn send_to_client(&mut self, client: ClientId, address: &Address, frames: &[&[u8]]) {
+        let context = &mut self.context;
+        let (Some((last, others)), Some(state)) =
+            (frames.split_last(), context.clients.get_mut(&client))
+        else {
+            return;
+        };
+        let others: Vec<&[u8]> = address.frames().chain(others.iter().copied()).collect();
+        if state.out.push(&others, &last_frame(last)) {
+            context.outputs.push_back(Output::Client(client));
+        }
+        if state.out.bytes() >= context.limits.bytes {
+            context.outputs.push_back(Output::CloseClient(client));
+        }
+    }
+
+    /// The next bytes to write to a client: whole messages.
+    pub fn take_segment(&mut self, client: ClientId) -> Option<Bytes> {
+        self.context.clients.get_mut(&client)?.out.pop()
+    }
+
+    /// A client has read some of its waiting messages.
+    pub fn handle_read(&mut self, client: ClientId, now: Time) {
+        self.context.now = now;
+        self.workers.handle_read(&mut self.context, client);
+        self.gets.handle_read(&mut self.context, client);
+        self.dispatch_local();
+    }
+
+    /// Whether a client may be read now. If not, [`Output::Client`] follows when it may. A worker
+    /// at this or another node is always read, because others wait for its replies.
+    pub fn may_read(&self, client: ClientId) -> bool {
+        let most = self.context.limits.client_in_flight;
+        let asks = self.context.clients.get(&client);
+        let has_room = asks.is_some_and(|it| it.in_flight < most || it.siblings.last().is_some());
+        has_room || self.workers.contains(client)
+    }
+
+    /// Whether a client has no open request, and no request to answer.
+    pub fn is_idle(&self, client: ClientId) -> bool {
+        !self.asks(client) && self.in_flight_of(client) == 0
+    }
+
+    /// Whether a client waits for a reply.
+    pub fn asks(&self, client: ClientId) -> bool {
+        let client = self.context.clients.get(&client);
+        client.is_some_and(Client::asks)
+    }
+
+    /// Whether a client is a worker, or still has requests.
+    pub fn serves(&self, client: ClientId) -> bool {
+        self.workers.contains(client)
+    }
+
+    /// Number of requests that a client has received and not answered.
+    pub fn in_flight_of(&self, client: ClientId) -> usize {
+        self.workers.in_flight_of(client)
+    }
+
+    /// Whether this node has finished everything for other nodes. Its own clients may continue to
+    /// send requests: [`Services::is_idle`] returns whether one is waiting.
+    pub fn is_drained(&self) -> bool {
+        let is_idle = self.workers.in_flight() == 0 && self.pools.waiting() == 0;
+        is_idle && self.context.links.are_empty()
+    }
+
+    /// Number of requests that wait here for a worker or for its reply.
+    pub fn unfinished(&self) -> usize {
+        let answers = self.workers.in_flight();
+        self.asks.open.len().max(answers) + self.pools.waiting()
+    }
+
+    /// The node is about to stop, so its workers get no more requests.
+    pub fn handle_leaving(&mut self, now: Time) {
+        self.context.now = now;
+        self.workers.handle_leaving(&mut self.context);
+        self.majordomo
+            .handle_leaving(&mut self.context, &mut self.workers);
+        self.dispatch_local();
+    }
+
+    /// The node is about to disconnect its clients. It still delivers replies to their earlier
+    /// requests, but refuses new ones. Otherwise a client that always waits for a reply could never
+    /// be disconnected.
+    pub fn handle_withdrawal(&mut self) {
+        self.asks.is_withdrawn = true;
+        self.gets.is_withdrawn = true;
+    }
+}

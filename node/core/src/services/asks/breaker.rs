@@ -1,0 +1,200 @@
+//! Circuit breakers (Nygard, *Release It!*): if a service keeps failing, requests to it are refused
+//! for a while. So requesters get an error at once, instead of each waiting for the same failure.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+
+use crate::mesh::Time;
+
+/// How long a breaker is open the first time. The time doubles after each failed probe.
+const FIRST_WAIT: Time = Time::from_secs(1);
+
+/// The longest time that a breaker is open.
+const LONGEST_WAIT: Time = Time::from_secs(30);
+
+/// The lost requests of one worker arrive within this time.
+const ONE_LOSS: Time = Time::from_millis(100);
+
+/// How many services with failures are remembered.
+const MOST: usize = 10_000;
+
+#[derive(Debug)]
+struct Breaker {
+    /// Failures since the last answer.
+    failures: u32,
+    /// When the last of them was counted.
+    failed_at: Time,
+    /// While it is open: when the next probe may go, and how long the wait for it was.
+    open: Option<(Time, Time)>,
+    /// The request that tests whether the workers have recovered.
+    probe: Option<u64>,
+}
+
+/// A breaker for each service with failures, as seen from this node.
+#[derive(Debug, Default)]
+pub(in crate::services) struct Breakers {
+    breakers: HashMap<Bytes, Breaker>,
+}
+
+/// Whether a request is sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Pass,
+    /// The breaker is open.
+    Refuse {
+        /// Failures since the last answer.
+        failures: u32,
+        /// The time until the next probe; zero while one is in flight.
+        wait: Time,
+    },
+}
+
+impl Breakers {
+    /// The number of open breakers.
+    pub(in crate::services) fn open(&self) -> usize {
+        let open = self.breakers.values().filter(|it| it.open.is_some());
+        open.count()
+    }
+
+    /// Whether a new request may be sent. `is_open` returns whether another one has no reply yet.
+    pub(super) fn check(
+        &mut self,
+        service: &Bytes,
+        number: u64,
+        now: Time,
+        is_open: impl Fn(u64) -> bool,
+    ) -> Verdict {
+        let Some(breaker) = self.breakers.get_mut(service) else {
+            return Verdict::Pass;
+        };
+        let Some((until, _)) = breaker.open else {
+            return Verdict::Pass;
+        };
+        if now >= until && !breaker.probe.is_some_and(is_open) {
+            breaker.probe = Some(number);
+            return Verdict::Pass;
+        }
+        Verdict::Refuse {
+            failures: breaker.failures,
+            wait: until.saturating_sub(now),
+        }
+    }
+
+    /// A worker has answered.
+    pub(super) fn succeeded(&mut self, service: &Bytes) {
+        if !self.breakers.is_empty() {
+            self.breakers.remove(service);
+        }
+    }
+
+    /// A worker was lost, or its reply did not come in time. The breaker opens after `most` such
+    /// failures in a row. One lost worker can have many requests. They count once: those after the
+    /// first were sent before its failure, and arrive soon after it.
+    pub(super) fn failed(
+        &mut self,
+        service: &Bytes,
+        number: u64,
+        sent: Time,
+        most: u32,
+        now: Time,
+    ) {
+        if !self.breakers.contains_key(service) && self.breakers.len() >= MOST {
+            return;
+        }
+        let breaker = self.breakers.entry(service.clone()).or_insert(Breaker {
+            failures: 0,
+            failed_at: Time::ZERO,
+            open: None,
+            probe: None,
+        });
+        if sent >= breaker.failed_at || now.saturating_sub(breaker.failed_at) >= ONE_LOSS {
+            breaker.failures = breaker.failures.saturating_add(1);
+            breaker.failed_at = now;
+        }
+        match breaker.open {
+            None if most > 0 && breaker.failures >= most => {
+                breaker.open = Some((now + FIRST_WAIT, FIRST_WAIT));
+            }
+            Some((_, wait)) if breaker.probe == Some(number) => {
+                let wait = (2 * wait).min(LONGEST_WAIT);
+                breaker.open = Some((now + wait, wait));
+                breaker.probe = None;
+            }
+            // The request was sent before the breaker opened.
+            _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RISK: Bytes = Bytes::from_static(b"risk");
+
+    fn at(seconds: f64) -> Time {
+        Time::from_secs_f64(seconds)
+    }
+
+    fn refusal(failures: u32, seconds: f64) -> Verdict {
+        let wait = at(seconds);
+        Verdict::Refuse { failures, wait }
+    }
+
+    #[test]
+    fn the_breaker_opens_after_failures_in_a_row_and_closes_after_a_probe() {
+        let mut breakers = Breakers::default();
+        for number in 0..3 {
+            assert_eq!(
+                breakers.check(&RISK, number, at(0.0), |_| true),
+                Verdict::Pass
+            );
+            breakers.failed(&RISK, number, at(0.0), 3, at(0.0));
+        }
+        assert_eq!(breakers.open(), 1);
+        assert_eq!(breakers.check(&RISK, 3, at(0.5), |_| true), refusal(3, 0.5));
+        // One tries, the others do not wait for it.
+        assert_eq!(breakers.check(&RISK, 4, at(1.0), |_| true), Verdict::Pass);
+        assert_eq!(
+            breakers.check(&RISK, 5, at(1.0), |it| it == 4),
+            refusal(3, 0.0)
+        );
+        breakers.failed(&RISK, 4, at(1.0), 3, at(2.0));
+        assert_eq!(breakers.check(&RISK, 6, at(3.0), |_| true), refusal(4, 1.0));
+        assert_eq!(breakers.check(&RISK, 7, at(4.0), |_| true), Verdict::Pass);
+        breakers.succeeded(&RISK);
+        assert_eq!(breakers.check(&RISK, 8, at(4.0), |_| true), Verdict::Pass);
+        assert_eq!(breakers.open(), 0);
+    }
+
+    #[test]
+    fn a_probe_whose_requester_has_gone_is_followed_by_another() {
+        let mut breakers = Breakers::default();
+        breakers.failed(&RISK, 1, at(0.0), 1, at(0.0));
+        assert_eq!(breakers.check(&RISK, 2, at(1.0), |_| true), Verdict::Pass);
+        assert_eq!(breakers.check(&RISK, 3, at(1.0), |_| false), Verdict::Pass);
+    }
+
+    #[test]
+    fn an_answer_between_failures_resets_the_count() {
+        let mut breakers = Breakers::default();
+        for number in 0..10 {
+            breakers.failed(&RISK, number, at(0.0), 2, at(0.0));
+            breakers.succeeded(&RISK);
+        }
+        assert_eq!(breakers.open(), 0);
+        // 0 is never.
+        (0..100).for_each(|number| breakers.failed(&RISK, number, at(0.0), 0, at(0.0)));
+        assert_eq!(breakers.open(), 0);
+    }
+
+    #[test]
+    fn each_lost_worker_counts_although_its_request_is_older_than_the_last_failure() {
+        let mut breakers = Breakers::default();
+        for (number, lost) in [(0, 1.0), (1, 1.2), (2, 1.4)] {
+            breakers.failed(&RISK, number, at(0.0), 3, at(lost));
+        }
+        assert_eq!(breakers.open(), 1);
+    }
+}

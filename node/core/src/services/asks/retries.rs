@@ -1,0 +1,92 @@
+//! Retries of requests, for services that are configured as idempotent.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
+use super::Asks;
+use crate::mesh::{Time, mix};
+use crate::services::context::Context;
+
+/// The wait before the first retry, which doubles with each further one. Half of it is random, so
+/// that requests that failed together are not retried together.
+const FIRST_WAIT: Time = Time::from_millis(50);
+
+/// When requests are retried. Some may be finished by then.
+#[derive(Debug, Default)]
+pub(in crate::services) struct Retries {
+    due: BinaryHeap<Reverse<(Time, u64)>>,
+    /// Retries that were sent.
+    pub(in crate::services) count: u64,
+}
+
+impl Retries {
+    pub(super) fn next_deadline(&self) -> Option<Time> {
+        self.due.peek().map(|Reverse((at, _))| *at)
+    }
+}
+
+/// The wait after this many attempts: a random time from half of the step to all of it.
+fn wait(attempts: u32, chance: u64) -> Time {
+    let step = FIRST_WAIT.saturating_mul(1 << (attempts - 1).min(10));
+    step / 2 + (step / 2).mul_f64((chance >> 11) as f64 / (1_u64 << 53) as f64)
+}
+
+impl Asks {
+    /// Schedules another attempt, if the request allows it and there is time for it.
+    pub(super) fn retry(&mut self, context: &Context, number: u64) -> bool {
+        let Some(ask) = self.open.get_mut(&number) else {
+            return false;
+        };
+        let attempts = u32::from(ask.id.attempt) + 1;
+        let chance = mix(context.me.0 ^ (number << 8) ^ u64::from(attempts));
+        let at = context.now + wait(attempts, chance);
+        if ask.kept.is_none() || at >= ask.until || ask.id.attempt == u8::MAX {
+            return false;
+        }
+        ask.id.attempt += 1;
+        ask.worker = None;
+        ask.owner = None;
+        self.retries.due.push(Reverse((at, number)));
+        true
+    }
+
+    /// Sends the attempts that are due.
+    pub(super) fn send_retries(&mut self, context: &mut Context) {
+        while let Some(Reverse((at, number))) = self.retries.due.peek().copied()
+            && at <= context.now
+        {
+            self.retries.due.pop();
+            // The request may be finished, because a late reply has arrived or its client has
+            // disconnected.
+            if let Some(ask) = self.open.get(&number)
+                && ask.owner.is_none()
+                && let Some(body) = ask.kept.clone()
+            {
+                self.retries.count += 1;
+                self.send(context, number, body);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waits_double_and_half_of_each_is_jitter() {
+        for attempts in 1..=11 {
+            let step = FIRST_WAIT * (1 << (attempts - 1));
+            let waits = (0..1000).map(|number| wait(attempts, mix(number)));
+            let (least, most) = waits.fold((step, Time::ZERO), |(least, most), it| {
+                (least.min(it), most.max(it))
+            });
+            assert!(least >= step / 2 && most <= step);
+            assert!(
+                most - least > step * 9 / 20,
+                "{least:?} to {most:?} of {step:?}"
+            );
+        }
+        assert_eq!(wait(1000, u64::MAX), wait(11, u64::MAX));
+    }
+}

@@ -1,0 +1,85 @@
+//! A client with a REQ, DEALER or REP socket.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use zmesh_zmtp::address::Address;
+use zmesh_zmtp::frames::Span;
+
+use super::majordomo::ReadyWorker;
+use super::verbs::Sender;
+use crate::settings::{ClientRule, Scope};
+use crate::workers::{Outbound, Siblings};
+
+/// State of one of this node's clients.
+#[derive(Debug, Default)]
+pub(super) struct Client {
+    /// Number of its requests without a reply.
+    pub(super) in_flight: usize,
+    /// Number of requests without a reply of each socket behind it, if it is a proxy.
+    behind: HashMap<Address, usize>,
+    /// Its type of socket.
+    pub(super) sender: Sender,
+    /// Its permissions; `None` if everything is allowed.
+    pub(super) rule: Option<Arc<ClientRule>>,
+    /// The services that it may be a worker for; `None` for all.
+    pub(super) scope: Option<Arc<Scope>>,
+    /// It has sent a message.
+    has_spoken: bool,
+    /// Set if it is a Majordomo worker that is ready.
+    pub(super) majordomo: Option<ReadyWorker>,
+    /// It was a Majordomo worker and was disconnected from the broker. It gets no more messages on
+    /// this connection.
+    pub(super) is_dismissed: bool,
+    /// Other connections of its socket.
+    pub(super) siblings: Siblings,
+    /// Messages that wait for it.
+    pub(super) out: Outbound,
+}
+
+impl Client {
+    pub(super) fn new(sender: Sender) -> Self {
+        Self {
+            sender,
+            ..Self::default()
+        }
+    }
+
+    /// Counts a request of this client or of the socket behind it with this address. Returns how
+    /// many requests without a reply that socket has.
+    pub(super) fn begin(&mut self, address: &Address) -> usize {
+        let in_flight = match address.is_empty() {
+            true => &mut self.in_flight,
+            false => self.behind.entry(address.clone()).or_default(),
+        };
+        *in_flight += 1;
+        *in_flight
+    }
+
+    /// Uncounts a finished request.
+    pub(super) fn end(&mut self, address: &Address) {
+        if address.is_empty() {
+            self.in_flight -= 1;
+        } else if let Some(in_flight) = self.behind.get_mut(address) {
+            *in_flight -= 1;
+            if *in_flight == 0 {
+                self.behind.remove(address);
+            }
+        }
+    }
+
+    /// Whether it waits for a reply.
+    pub(super) fn asks(&self) -> bool {
+        self.in_flight > 0 || !self.behind.is_empty()
+    }
+
+    /// Whether this is the empty message that a socket with `ZMQ_PROBE_ROUTER` sends when it
+    /// connects. It needs no reply. A proxy forwards those of the sockets behind it.
+    pub(super) fn is_probe(&mut self, chunk: &Bytes, span: &Span) -> bool {
+        let (address, content) = Address::take(chunk, span);
+        let is_first = !std::mem::replace(&mut self.has_spoken, true);
+        let is_empty = content.frames == 1 && content.topic(chunk).is_empty();
+        is_empty && (is_first || !address.is_empty())
+    }
+}

@@ -1,0 +1,308 @@
+//! `$zmesh.get`: sends clients the kept messages of topics without a subscription.
+//!
+//! A DEALER socket gets one message for each, as fast as it reads, and then the end. A REQ socket
+//! gets a single reply, so this is a page, from which it can continue.
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::{WIDEST, frames, last_frame, message};
+
+use super::context::Context;
+use super::reply::{Form, Reply};
+use crate::memory::compact;
+use crate::mesh::{ClientId, Instance, Time};
+use crate::output::{Inner, Output};
+use crate::pubsub::{Orders, READ_TICK, Reader, for_each_message};
+use crate::values::NOT_KEPT;
+use crate::wire::PartitionSet;
+use crate::wire::services::Code;
+use crate::wire::values::{FIRST_GET, KEPT, Page};
+
+/// A get fails if it makes no progress for this long.
+const TIMEOUT: Time = Time::from_secs(5);
+
+/// Why a get fails.
+const LATE: &str = "some values have not arrived within 5 s, because a node has died or does not \
+                    answer: ask again";
+const CUT_OFF: &str = "several nodes are cut off, and may have both copies of some values: restore \
+                       the network or restart them. After ten minutes, these values count as lost";
+
+/// How many gets of all clients can be open: each can have a page of every node on its way.
+const MOST_OPEN: usize = 1000;
+
+/// How many of them can belong to one client, because some clients do not read their messages.
+const MOST_OF_CLIENT: usize = 100;
+
+/// More is read only while fewer bytes than this wait for the client, or are in its page.
+const ROOM_BYTES: usize = 256 << 10;
+
+/// A client's request for kept messages.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Get {
+    pub(super) reply: Reply,
+    /// The prefix of the topics.
+    pub(super) prefix: Bytes,
+    /// The partitions to read: all, or those that earlier pages did not contain.
+    pub(super) partitions: PartitionSet,
+}
+
+/// A get that is not finished.
+#[derive(Debug)]
+struct Open {
+    client: ClientId,
+    reply: Reply,
+    reader: Reader,
+    /// When it fails without progress.
+    until: Time,
+    /// Messages that were found.
+    count: u64,
+    /// The messages for a REQ socket, and their bytes.
+    page: Vec<Bytes>,
+    page_bytes: usize,
+}
+
+/// All gets of this node's clients.
+#[derive(Debug, Default)]
+pub(super) struct Gets {
+    open: Vec<Open>,
+    /// How many requests for pages were sent.
+    asked: u64,
+    next_tick: Option<Time>,
+    /// The node is disconnecting its clients, and refuses new gets.
+    pub(super) is_withdrawn: bool,
+    /// The rules that say which topics have kept messages.
+    pub(super) orders: Orders,
+}
+
+impl Open {
+    /// Whether the client gets a single reply.
+    fn is_paged(&self) -> bool {
+        self.reply.delimiter
+    }
+
+    /// Whether the page for a REQ socket has enough messages.
+    fn is_full(&self) -> bool {
+        self.page_bytes >= ROOM_BYTES
+    }
+
+    /// Takes the messages of these partitions from a page.
+    fn take(&mut self, context: &mut Context, page: &Page, read: &PartitionSet) {
+        let taken = page.batch.for_each_record(|header, chunk, range| {
+            if !read.contains(header.partition & !KEPT) {
+                return Ok(());
+            }
+            for_each_message(chunk, range, WIDEST, |span| {
+                let message = compact(&chunk.slice(span.range()));
+                self.count += 1;
+                if self.is_paged() {
+                    self.page_bytes += message.len();
+                    self.page.push(message);
+                } else {
+                    let mut head = self.reply.envelope();
+                    head.push(b"$zmesh.value".into());
+                    context.push(self.client, &head, &message);
+                }
+            })
+        });
+        debug_assert!(taken.is_ok(), "pages contain whole messages");
+    }
+
+    /// Ends it with the messages that were found.
+    fn finish(self, context: &mut Context) {
+        let mut head = self.reply.envelope();
+        let count = self.count.to_string();
+        if !self.is_paged() {
+            head.extend([b"$zmesh.end", &self.reader.prefix[..]].map(Into::into));
+            context.push(self.client, &head, &last_frame(count.as_bytes()));
+            return;
+        }
+        let next = match self.reader.pending.is_empty() {
+            true => Vec::new(),
+            false => self.reader.pending.to_bytes(),
+        };
+        head.extend([b"$zmesh.values", &next[..]].map(Into::into));
+        context.push(self.client, &head, &page_body(&count, &self.page));
+    }
+}
+
+/// The frames of a page after its second one: the number of messages, and then the number of frames
+/// and the frames of each.
+fn page_body(count: &str, messages: &[Bytes]) -> Bytes {
+    let mut all: Vec<Vec<u8>> = vec![count.into()];
+    for message in messages {
+        let frames: Vec<_> = frames(message, 0..message.len()).collect();
+        all.push(frames.len().to_string().into());
+        all.extend(frames.into_iter().map(|(_, body)| message[body].to_vec()));
+    }
+    message(&all).into()
+}
+
+impl Gets {
+    pub(super) fn next_deadline(&self) -> Option<Time> {
+        self.next_tick
+    }
+
+    /// A client asks for kept messages.
+    pub(super) fn begin(&mut self, context: &mut Context, client: ClientId, get: Get) {
+        if let Some((code, text)) = self.refusal(client, &get) {
+            return context.write_error(client, &get.reply, (code, text), "");
+        }
+        if let Some(client) = context.clients.get_mut(&client) {
+            client.begin(&get.reply.address);
+        }
+        self.open.push(Open {
+            client,
+            reply: get.reply,
+            reader: Reader::new(get.prefix.to_vec(), get.partitions),
+            until: context.now + TIMEOUT,
+            count: 0,
+            page: Vec::new(),
+            page_bytes: 0,
+        });
+        self.next_tick.get_or_insert(context.now + READ_TICK);
+        self.advance(context, self.open.len() - 1);
+    }
+
+    fn refusal(&self, client: ClientId, get: &Get) -> Option<(Code, &'static str)> {
+        let of_client = self.open.iter().filter(|it| it.client == client);
+        if !self.orders.may_keep(&get.prefix) {
+            Some((Code::BadRequest, NOT_KEPT))
+        } else if self.is_withdrawn {
+            Some((Code::Busy, "this node is about to stop: ask another one"))
+        } else if of_client.count() >= MOST_OF_CLIENT {
+            let text = "this client has 100 gets without an end: read their messages first";
+            Some((Code::Busy, text))
+        } else if self.open.len() >= MOST_OPEN {
+            Some((Code::Busy, "this node has 1000 open gets: ask later"))
+        } else {
+            None
+        }
+    }
+
+    /// Asks for the next messages, if there is room for them.
+    fn advance(&mut self, context: &mut Context, at: usize) {
+        let open = &mut self.open[at];
+        let client = context.clients.get(&open.client);
+        if client.is_some_and(|it| it.out.bytes() >= ROOM_BYTES) {
+            open.until = context.now + TIMEOUT;
+            return;
+        }
+        if open.is_full() {
+            return;
+        }
+        let nodes = context.mesh.live().iter().copied().chain([context.me]);
+        let mut last_id = FIRST_GET + self.asked;
+        let asked = open.reader.ask(nodes, &mut last_id, context.now);
+        self.asked += asked.len() as u64;
+        let asked = asked.into_iter();
+        let asked = asked.map(|(node, fetch)| Output::Inner(Inner::Fetch(node, fetch)));
+        context.outputs.extend(asked);
+    }
+
+    /// Messages have arrived from a node, which is no longer the owner of the `stale` partitions if
+    /// another one is.
+    pub(super) fn handle_page(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        page: &Page,
+        stale: &PartitionSet,
+    ) {
+        let mut open = self.open.iter_mut();
+        let Some(at) = open.position(|it| it.reader.has_asked_for(from, page)) else {
+            return;
+        };
+        if page.is_refusal() {
+            // Other owners may not know this, and have sent less than they should.
+            return self.fail(context, at, CUT_OFF);
+        }
+        let open = &mut self.open[at];
+        let read = open.reader.take(from, page, stale, context.now);
+        if !read.is_empty() {
+            open.until = context.now + TIMEOUT;
+        }
+        open.take(context, page, &read);
+        let is_full = open.is_full() && !open.reader.is_waiting();
+        match is_full || open.reader.pending.is_empty() {
+            true => self.end(context, at).finish(context),
+            false => self.advance(context, at),
+        }
+    }
+
+    fn fail(&mut self, context: &mut Context, at: usize, text: &str) {
+        let open = self.end(context, at);
+        context.write_error(open.client, &open.reply, (Code::Timeout, text), "");
+    }
+
+    fn end(&mut self, context: &mut Context, at: usize) -> Open {
+        let open = self.open.remove(at);
+        context.end_request(open.client, &open.reply.address);
+        open
+    }
+
+    /// A client has read some of its messages.
+    pub(super) fn handle_read(&mut self, context: &mut Context, client: ClientId) {
+        for at in 0..self.open.len() {
+            if self.open[at].client == client {
+                self.advance(context, at);
+            }
+        }
+    }
+
+    /// The members or the ring have changed. Asks the new owners at once for what the former ones
+    /// did not send.
+    pub(super) fn handle_topology(&mut self, context: &mut Context) {
+        let live = context
+            .mesh
+            .live()
+            .iter()
+            .copied()
+            .chain([context.me])
+            .collect();
+        for at in 0..self.open.len() {
+            self.open[at].reader.handle_ring(&live);
+            self.advance(context, at);
+        }
+    }
+
+    /// Asks again for what had no owner, and ends gets without progress.
+    pub(super) fn handle_timeout(&mut self, context: &mut Context) {
+        if self.next_tick.is_none_or(|at| at > context.now) {
+            return;
+        }
+        for at in (0..self.open.len()).rev() {
+            self.advance(context, at);
+            let open = &self.open[at];
+            let is_late = open.until <= context.now;
+            if open.is_full() || is_late && !open.page.is_empty() {
+                // The next page has the rest, or fails.
+                self.end(context, at).finish(context);
+                continue;
+            }
+            if is_late {
+                self.fail(context, at, LATE);
+            }
+        }
+        let is_open = !self.open.is_empty();
+        self.next_tick = is_open.then_some(context.now + READ_TICK);
+    }
+
+    /// A client has disconnected.
+    pub(super) fn forget(&mut self, client: ClientId) {
+        self.open.retain(|open| open.client != client);
+    }
+}
+
+impl Get {
+    /// A get with this reply. Errors name the prefix, because a DEALER socket can have several
+    /// gets.
+    pub(super) fn new(mut reply: Reply, prefix: Bytes, partitions: PartitionSet) -> Self {
+        if !reply.delimiter {
+            reply.form = Form::Named(prefix.clone());
+        }
+        Self {
+            reply,
+            prefix,
+            partitions,
+        }
+    }
+}

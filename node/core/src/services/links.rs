@@ -1,0 +1,99 @@
+//! Messages that wait for the links to other nodes.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::mesh::{Instance, Time};
+use crate::wire::services::Message;
+
+/// With this many waiting messages, a link is slow, and further messages are copied out of their
+/// buffers.
+const COPY_AFTER: usize = 64;
+
+#[derive(Debug, Default)]
+struct Link {
+    /// The messages, and since when they have waited.
+    waiting: VecDeque<(Time, Message)>,
+    bytes: usize,
+    /// A registration was dropped, because the link was full. All of them are sent when nothing
+    /// else waits.
+    registrations_due: bool,
+}
+
+/// A queue for each node.
+#[derive(Debug, Default)]
+pub(super) struct Links {
+    links: BTreeMap<Instance, Link>,
+}
+
+impl Links {
+    /// Bytes that wait for a node.
+    pub(super) fn bytes(&self, peer: Instance) -> usize {
+        self.links.get(&peer).map_or(0, |link| link.bytes)
+    }
+
+    /// Whether nothing waits for any node.
+    pub(super) fn are_empty(&self) -> bool {
+        self.links.values().all(|link| link.waiting.is_empty())
+    }
+
+    pub(super) fn is_empty(&self, peer: Instance) -> bool {
+        let link = self.links.get(&peer);
+        link.is_none_or(|link| link.waiting.is_empty())
+    }
+
+    pub(super) fn push(&mut self, peer: Instance, message: Message, now: Time) {
+        let link = self.links.entry(peer).or_default();
+        let message = match link.waiting.len() < COPY_AFTER {
+            true => message,
+            false => message.compact(),
+        };
+        link.bytes += message.cost();
+        link.waiting.push_back((now, message));
+    }
+
+    /// The next message for a node. After a long interruption, clients have got errors for the
+    /// requests that waited, so no worker gets these.
+    pub(super) fn pop(&mut self, peer: Instance, now: Time) -> Option<Message> {
+        let link = self.links.get_mut(&peer)?;
+        loop {
+            let (since, mut message) = link.waiting.pop_front()?;
+            link.bytes -= message.cost();
+            let waited = now.saturating_sub(since);
+            match &mut message {
+                Message::Ask { patience, .. } if patience.0 <= waited => continue,
+                Message::Ask { patience, .. } | Message::Work { patience, .. } => {
+                    patience.0 = patience.0.saturating_sub(waited);
+                }
+                _ => {}
+            }
+            return Some(message);
+        }
+    }
+
+    /// A node has gone. Returns the waiting messages, like [`Links::pop`].
+    pub(super) fn forget(&mut self, peer: Instance, now: Time) -> Vec<Message> {
+        let waiting = std::iter::from_fn(|| self.pop(peer, now)).collect();
+        self.links.remove(&peer);
+        waiting
+    }
+
+    /// Removes messages that a newer one is about to replace.
+    pub(super) fn remove(&mut self, peer: Instance, is_old: impl Fn(&Message) -> bool) {
+        if let Some(link) = self.links.get_mut(&peer) {
+            link.waiting.retain(|(_, message)| !is_old(message));
+            link.bytes = link.waiting.iter().map(|(_, it)| it.cost()).sum();
+        }
+    }
+
+    pub(super) fn schedule_registrations(&mut self, peer: Instance) {
+        if let Some(link) = self.links.get_mut(&peer) {
+            link.registrations_due = true;
+        }
+    }
+
+    /// Whether the registrations must be sent to a node again. The caller does so now.
+    pub(super) fn take_due_registrations(&mut self, peer: Instance) -> bool {
+        let link = self.links.get_mut(&peer);
+        link.is_some_and(|link| std::mem::take(&mut link.registrations_due))
+    }
+}

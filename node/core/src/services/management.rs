@@ -1,0 +1,91 @@
+//! Services of the mesh itself: the Majordomo management interface MMI (ZeroMQ RFC 8).
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::{frames, last_frame};
+
+use super::context::Context;
+use super::pools::{GRACE, Pools, TICK};
+use crate::mesh::Instance;
+use crate::wire::services::{Message, OVERHEAD_BYTES, Patience, RequestId};
+
+/// Asks whether a service has a worker.
+const IS_SERVED: &[u8] = b"mmi.service";
+
+/// The service whose owner can answer: the requested one, or the one that the request is about.
+pub(super) fn subject<'a>(service: &'a [u8], body: &'a [u8]) -> &'a [u8] {
+    if service != IS_SERVED {
+        return service;
+    }
+    let first = frames(body, 0..body.len()).next();
+    first
+        .and_then(|(_, range)| body.get(range))
+        .unwrap_or_default()
+}
+
+fn answer(context: &mut Context, id: RequestId, code: &str) {
+    let message = Message::Answer {
+        number: id.number,
+        body: last_frame(code.as_bytes()).into(),
+    };
+    context.send(Instance(id.requester), message);
+}
+
+impl Pools {
+    /// Answers as the owner of the request's [`subject`]. The answer waits while registrations may
+    /// still arrive.
+    pub(super) fn answer_management(
+        &mut self,
+        context: &mut Context,
+        id: RequestId,
+        service: &[u8],
+        body: &Bytes,
+    ) {
+        let asked = subject(service, body);
+        match service {
+            IS_SERVED if self.is_served(asked) => answer(context, id, "200"),
+            // Only the owner knows this, and another node may know the new owner first.
+            IS_SERVED
+                if context.owner_of(asked) == context.me
+                    && !Self::may_miss_registrations(context) =>
+            {
+                answer(context, id, "404");
+            }
+            IS_SERVED => {
+                if self.admit(context, id) {
+                    self.bytes += OVERHEAD_BYTES + asked.len();
+                    self.next_tick.get_or_insert(context.now + TICK);
+                    self.questions.push((id, Bytes::copy_from_slice(asked)));
+                }
+            }
+            _ => answer(context, id, "501"),
+        }
+    }
+
+    /// Answers waiting questions, as far as the answers are known now.
+    pub(super) fn answer_questions(&mut self, context: &mut Context) {
+        for (id, service) in std::mem::take(&mut self.questions) {
+            let is_served = self.is_served(&service);
+            if !is_served && Self::may_miss_registrations(context) {
+                self.questions.push((id, service));
+                continue;
+            }
+            answer(context, id, if is_served { "200" } else { "404" });
+            self.bytes -= OVERHEAD_BYTES + service.len();
+        }
+    }
+
+    /// Sends waiting questions to the new owners.
+    pub(super) fn pass_on_questions(&mut self, context: &mut Context) {
+        for (id, service) in std::mem::take(&mut self.questions) {
+            let owner = context.owner_of(&service);
+            if owner == context.me {
+                self.questions.push((id, service));
+                continue;
+            }
+            self.bytes -= OVERHEAD_BYTES + service.len();
+            let (question, body) = (Bytes::from_static(IS_SERVED), last_frame(&service));
+            let message = Message::passed_on(id, Patience(GRACE), question, body.into());
+            context.send(owner, message);
+        }
+    }
+}

@@ -1,0 +1,420 @@
+//! The owner of a service: knows its workers, and picks one for each request.
+
+mod worker_pool;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap, VecDeque};
+
+use bytes::Bytes;
+
+use self::worker_pool::WorkerPool;
+use super::context::Context;
+use super::{ServiceStats, Step, WorkerStats, management};
+use crate::command;
+use crate::memory::compact;
+use crate::mesh::{Instance, Time, WorkerId};
+use crate::wire::Body;
+use crate::wire::services::{Code, Message, OVERHEAD_BYTES, Patience, Registration, RequestId};
+
+/// How long a new owner waits for registrations before it reports that a service has no workers.
+pub(super) const GRACE: Time = Time::from_secs(2);
+
+/// How often waiting requests are checked.
+pub(super) const TICK: Time = Time::from_millis(100);
+
+/// How long before their deadline requests of a service without workers fail, because the error
+/// `no_worker` says more than `timeout`.
+const MARGIN: Time = Time::from_millis(250);
+
+/// A request that waits for a worker.
+#[derive(Debug)]
+struct Queued {
+    id: RequestId,
+    until: Time,
+    body: Body,
+}
+
+impl Queued {
+    fn cost(&self) -> usize {
+        OVERHEAD_BYTES + self.body.len()
+    }
+}
+
+/// The workers of a service and the requests that wait for them.
+#[derive(Debug, Default)]
+struct Pool {
+    workers: WorkerPool,
+    queue: VecDeque<Queued>,
+    /// When its last worker was removed.
+    deserted: Option<Time>,
+}
+
+impl Pool {
+    /// Whether a worker may return soon, or is registered at the next owner, which this node does
+    /// not know yet.
+    fn may_be_back(&self, now: Time) -> bool {
+        self.deserted.is_some_and(|since| now < since + GRACE)
+    }
+
+    fn is_empty(&self) -> bool {
+        self.workers.is_empty() && self.queue.is_empty()
+    }
+
+    fn in_flight(&self) -> usize {
+        self.workers.outstanding() + self.queue.len()
+    }
+
+    fn describe(&self, name: &Bytes) -> ServiceStats {
+        let workers = self.workers.iter();
+        ServiceStats {
+            name: name.clone(),
+            waiting: self.queue.len(),
+            workers: workers
+                .map(|((node, client), worker)| WorkerStats {
+                    node: *node,
+                    client: *client,
+                    credit: worker.credit,
+                    outstanding: worker.outstanding(),
+                })
+                .collect(),
+        }
+    }
+}
+
+/// All services with workers or requests at this node.
+#[derive(Debug, Default)]
+pub(super) struct Pools {
+    pools: HashMap<Bytes, Pool>,
+    /// Number of requests in all queues.
+    waiting: usize,
+    /// Bytes of these requests and of the questions.
+    pub(super) bytes: usize,
+    /// Requests that ask whether a service has a worker, while registrations may still arrive.
+    pub(super) questions: Vec<(RequestId, Bytes)>,
+    /// When waiting requests are checked next, if there are any.
+    pub(super) next_tick: Option<Time>,
+}
+
+impl Pools {
+    pub(super) fn next_deadline(&self) -> Option<Time> {
+        self.next_tick
+    }
+
+    pub(super) fn waiting(&self) -> usize {
+        self.waiting + self.questions.len()
+    }
+
+    /// Whether a service has a worker.
+    pub(super) fn is_served(&self, service: &[u8]) -> bool {
+        let pool = self.pools.get(service);
+        pool.is_some_and(|pool| !pool.workers.is_empty())
+    }
+
+    fn in_use(&self) -> impl Iterator<Item = (&Bytes, &Pool)> {
+        self.pools.iter().filter(|(_, pool)| !pool.is_empty())
+    }
+
+    /// The number of services.
+    pub(super) fn len(&self) -> usize {
+        self.in_use().count()
+    }
+
+    /// Every service with its workers, sorted by name, `most` at most.
+    pub(super) fn list(&self, most: usize) -> Vec<ServiceStats> {
+        let all: BTreeMap<&Bytes, &Pool> = self.in_use().collect();
+        let first = all.into_iter().take(most);
+        first.map(|(name, pool)| pool.describe(name)).collect()
+    }
+
+    /// The services with the most requests in flight.
+    pub(super) fn busiest(&self, most: usize) -> Vec<ServiceStats> {
+        let mut all: Vec<(&Bytes, &Pool)> = self.in_use().collect();
+        all.sort_unstable_by_key(|(name, pool)| (Reverse(pool.in_flight()), *name));
+        let first = all.into_iter().take(most);
+        first.map(|(name, pool)| pool.describe(name)).collect()
+    }
+
+    /// A requester's node has sent a request, or another node that was not the owner has forwarded
+    /// it.
+    pub(super) fn handle_ask(&mut self, context: &mut Context, message: Message) {
+        let Message::Ask {
+            id,
+            passed_on,
+            patience,
+            service,
+            body,
+        } = message
+        else {
+            return;
+        };
+        let owner = context.cached_owner_of(management::subject(&service, &body));
+        let pool = self.pools.get_mut(&service);
+        // This node may be the owner in an older or newer ring, and still know the workers.
+        let has_room = pool.as_ref().is_some_and(|pool| pool.workers.has_room());
+        if owner != context.me && !passed_on && !has_room {
+            let message = Message::passed_on(id, patience, service, body);
+            return context.send(owner, message);
+        }
+        if command::is_management(&service) {
+            return self.answer_management(context, id, &service, &body);
+        }
+        let until = context.now + patience.0;
+        let request = Queued { id, until, body };
+        let Some(pool) = pool else {
+            return self.wait_for_worker(context, service, request);
+        };
+        let most = context.rule(&service).in_flight;
+        if pool.in_flight() >= most as usize {
+            let text = format!("{most} requests of this service are in flight: ask later");
+            return context.fail(id, Code::Busy, text);
+        }
+        let takes = |node| !context.is_full(node);
+        match pool.workers.pick(Instance(id.requester), takes) {
+            Some(worker) => self.give(context, worker, service, request),
+            None => self.wait_for_worker(context, service, request),
+        }
+    }
+
+    /// Whether this node became the owner so recently that it may not know all workers.
+    pub(super) fn may_miss_registrations(context: &Context) -> bool {
+        context.now < context.owners_since + GRACE
+    }
+
+    /// Whether another request may wait here. If not, this function has failed it.
+    pub(super) fn admit(&self, context: &mut Context, id: RequestId) -> bool {
+        let has_room = self.bytes < context.limits.bytes;
+        if !has_room {
+            let text = "the owner holds too many requests that wait: ask later".into();
+            context.fail(id, Code::Busy, text);
+        }
+        has_room
+    }
+
+    /// Queues a request, because no worker is free. Fails it if there is no worker at all.
+    fn wait_for_worker(&mut self, context: &mut Context, service: Bytes, request: Queued) {
+        let now = context.now;
+        let known = self.pools.get(&service);
+        // The previous owner can learn about the new ring first, and pass its requests on to this
+        // node, which then gets the registrations soon.
+        let is_owner = context.cached_owner_of(&service) == context.me;
+        if is_owner
+            && !Self::may_miss_registrations(context)
+            && known.is_none_or(|it| it.workers.is_empty() && !it.may_be_back(now))
+        {
+            return fail_without_worker(context, request.id, &service);
+        }
+        if !self.admit(context, request.id) {
+            return;
+        }
+        context.note(request.id, Step::Waits);
+        self.waiting += 1;
+        self.next_tick.get_or_insert(now + TICK);
+        let body = compact(&request.body).into();
+        let request = Queued { body, ..request };
+        self.bytes += request.cost();
+        let pool = self.pools.entry(service).or_default();
+        if !is_owner && pool.workers.is_empty() {
+            pool.deserted.get_or_insert(now);
+        }
+        pool.queue.push_back(request);
+    }
+
+    fn give(&mut self, context: &mut Context, worker: WorkerId, service: Bytes, request: Queued) {
+        let Queued { id, until, body } = request;
+        let (node, client) = worker;
+        context.note(id, Step::Given(node));
+        let placed = Message::Placed {
+            number: id.number,
+            attempt: id.attempt,
+            node: node.0,
+        };
+        context.send(Instance(id.requester), placed);
+        if context.is_full(node) {
+            // The message above has filled the node's link.
+            if let Some(pool) = self.pools.get_mut(&service) {
+                pool.workers.make_room(worker, 1);
+            }
+            return context.fail_busy(id);
+        }
+        let work = Message::Work {
+            id,
+            worker: client,
+            patience: Patience(until.saturating_sub(context.now)),
+            service,
+            body,
+        };
+        context.send(node, work);
+    }
+
+    /// A node sends the registrations of all its workers, which replace the previous ones.
+    pub(super) fn replace_registrations(
+        &mut self,
+        context: &mut Context,
+        node: Instance,
+        registrations: Vec<Registration>,
+    ) {
+        for pool in self.pools.values_mut() {
+            pool.workers.keep_nodes(|of| of != node);
+        }
+        for registration in registrations {
+            self.register(context, node, registration);
+        }
+    }
+
+    /// A worker was added, changed its credit or was removed.
+    pub(super) fn register(
+        &mut self,
+        context: &mut Context,
+        node: Instance,
+        registration: Registration,
+    ) {
+        let Registration {
+            service,
+            worker,
+            credit,
+            room,
+        } = registration;
+        if credit > 0 {
+            let pool = self.pools.entry(service.clone()).or_default();
+            pool.workers.insert((node, worker), credit, room);
+            return self.serve_waiting(context, &service);
+        }
+        if let Some(pool) = self.pools.get_mut(&service)
+            && pool.workers.remove((node, worker))
+            && pool.workers.is_empty()
+        {
+            pool.deserted = Some(context.now);
+            self.next_tick.get_or_insert(context.now + TICK);
+        }
+        self.tidy(context, &service);
+    }
+
+    /// A worker can take `count` more requests.
+    pub(super) fn make_room(
+        &mut self,
+        context: &mut Context,
+        worker: WorkerId,
+        service: &Bytes,
+        count: u32,
+    ) {
+        if let Some(pool) = self.pools.get_mut(service) {
+            pool.workers.make_room(worker, count);
+            self.serve_waiting(context, service);
+        }
+    }
+
+    fn serve_waiting(&mut self, context: &mut Context, service: &Bytes) {
+        while let Some(pool) = self.pools.get_mut(service)
+            && let Some(first) = pool.queue.front()
+            && let Some(worker) = pool
+                .workers
+                .pick(Instance(first.id.requester), |node| !context.is_full(node))
+            && let Some(request) = pool.queue.pop_front()
+        {
+            self.release(&request);
+            self.give(context, worker, service.clone(), request);
+        }
+    }
+
+    /// Uncounts a request that no longer waits here.
+    fn release(&mut self, request: &Queued) {
+        self.waiting -= 1;
+        self.bytes -= request.cost();
+    }
+
+    /// Nodes have gone, or services have other owners. Sends waiting requests to the new owners.
+    pub(super) fn handle_topology(&mut self, context: &mut Context) {
+        self.forget_gone(context);
+        self.pass_on_questions(context);
+        let mut passed_on = BTreeMap::new();
+        for (service, pool) in &mut self.pools {
+            if !pool.queue.is_empty() && context.owner_of(service) != context.me {
+                passed_on.insert(service.clone(), std::mem::take(&mut pool.queue));
+            }
+        }
+        for (service, queue) in passed_on {
+            let owner = context.owner_of(&service);
+            for request in queue {
+                self.release(&request);
+                pass_on(context, owner, &service, request);
+            }
+        }
+    }
+
+    /// Removes the workers and the requests of nodes that have gone.
+    fn forget_gone(&mut self, context: &Context) {
+        let is_gone = |node: Instance| node != context.me && !context.mesh.live().contains(&node);
+        for pool in self.pools.values_mut() {
+            pool.workers.keep_nodes(|node| !is_gone(node));
+            pool.queue.retain(|request| {
+                let is_lost = is_gone(Instance(request.id.requester));
+                if is_lost {
+                    self.waiting -= 1;
+                    self.bytes -= request.cost();
+                }
+                !is_lost
+            });
+        }
+        self.pools.retain(|_, pool| !pool.is_empty());
+    }
+
+    /// Ends requests that have reached their deadline or have no worker left.
+    pub(super) fn handle_timeout(&mut self, context: &mut Context) {
+        if self.next_tick.is_none_or(|at| context.now < at) {
+            return;
+        }
+        let mut services: Vec<Bytes> = self.pools.keys().cloned().collect();
+        services.sort_unstable();
+        for service in services {
+            self.tidy(context, &service);
+        }
+        self.pass_on_questions(context);
+        self.answer_questions(context);
+        let deserted = self.pools.values().any(|it| it.deserted.is_some());
+        let waits = deserted || self.waiting() > 0;
+        self.next_tick = waits.then(|| context.now + TICK);
+    }
+
+    fn tidy(&mut self, context: &mut Context, service: &Bytes) {
+        let now = context.now;
+        let owner = context.owner_of(service);
+        let grace = Self::may_miss_registrations(context);
+        while let Some(pool) = self.pools.get_mut(service)
+            && let Some(first) = pool.queue.front()
+            && (first.until <= now
+                || pool.workers.is_empty()
+                    && (!grace && !pool.may_be_back(now) || first.until <= now + MARGIN))
+            && let Some(request) = pool.queue.pop_front()
+        {
+            self.release(&request);
+            if owner != context.me && request.until > now + MARGIN {
+                pass_on(context, owner, service, request);
+            } else if request.until > now {
+                fail_without_worker(context, request.id, service);
+            }
+        }
+        if let Some(pool) = self.pools.get_mut(service)
+            && !pool.may_be_back(now)
+        {
+            pool.deserted = None;
+            if pool.is_empty() {
+                self.pools.remove(service);
+            }
+        }
+    }
+}
+
+fn pass_on(context: &mut Context, owner: Instance, service: &Bytes, request: Queued) {
+    let Queued { id, until, body } = request;
+    let patience = Patience(until.saturating_sub(context.now));
+    let message = Message::passed_on(id, patience, service.clone(), body);
+    context.send(owner, message);
+}
+
+fn fail_without_worker(context: &mut Context, id: RequestId, service: &[u8]) {
+    let text = format!(
+        "no worker serves {:?}: workers register with [$zmesh.serve, service, credit]",
+        String::from_utf8_lossy(service)
+    );
+    context.fail(id, Code::NoWorker, text);
+}

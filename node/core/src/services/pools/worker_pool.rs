@@ -1,0 +1,154 @@
+//! The worker pool of a service, at its owner, which chooses the worker for each request.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::mesh::{ClientId, Instance, WorkerId};
+
+/// A worker's credit, and how much of it is free.
+#[derive(Debug, Default)]
+pub(super) struct PooledWorker {
+    pub(super) credit: u32,
+    room: u32,
+    /// The value of a counter when it last got a request: the lowest has waited longest.
+    picked: u64,
+}
+
+impl PooledWorker {
+    pub(super) fn outstanding(&self) -> u32 {
+        self.credit.saturating_sub(self.room)
+    }
+}
+
+/// Picks the least busy worker, and among equals the one that has waited longest.
+#[derive(Debug, Default)]
+pub(super) struct WorkerPool {
+    workers: BTreeMap<WorkerId, PooledWorker>,
+    /// Workers with free credit, by node: less busy ones first, then those that have waited longer.
+    free: BTreeMap<Instance, BTreeSet<(u32, u64, ClientId)>>,
+    outstanding: usize,
+    picked: u64,
+}
+
+impl WorkerPool {
+    pub(super) fn is_empty(&self) -> bool {
+        self.workers.is_empty()
+    }
+
+    pub(super) fn has_room(&self) -> bool {
+        !self.free.is_empty()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&WorkerId, &PooledWorker)> {
+        self.workers.iter()
+    }
+
+    /// Number of requests that all workers have in flight.
+    pub(super) fn outstanding(&self) -> usize {
+        self.outstanding
+    }
+
+    /// Adds a worker, or changes its credit.
+    pub(super) fn insert(&mut self, worker: WorkerId, credit: u32, room: u32) {
+        let picked = self.picked;
+        self.workers.entry(worker).or_default();
+        self.change(worker, |state| {
+            *state = PooledWorker {
+                credit,
+                room,
+                picked,
+            }
+        });
+    }
+
+    /// Removes a worker. Returns whether it was there.
+    pub(super) fn remove(&mut self, worker: WorkerId) -> bool {
+        self.change(worker, |state| *state = PooledWorker::default());
+        self.workers.remove(&worker).is_some()
+    }
+
+    /// Removes the workers of all other nodes.
+    pub(super) fn keep_nodes(&mut self, stays: impl Fn(Instance) -> bool) {
+        let workers = self.workers.keys().copied();
+        let gone: Vec<WorkerId> = workers.filter(|(node, _)| !stays(*node)).collect();
+        for worker in gone {
+            self.remove(worker);
+        }
+    }
+
+    /// Frees some of a worker's credit.
+    pub(super) fn make_room(&mut self, worker: WorkerId, count: u32) {
+        self.change(worker, |state| {
+            state.room = state.room.saturating_add(count).min(state.credit);
+        });
+    }
+
+    /// Picks the least busy worker. Among equals, it prefers one at the requester's node, and then
+    /// the one that has waited longest. `takes` returns whether a node's link has room.
+    pub(super) fn pick(
+        &mut self,
+        requester: Instance,
+        takes: impl Fn(Instance) -> bool,
+    ) -> Option<WorkerId> {
+        let nodes = self.free.iter().filter(|(node, _)| takes(**node));
+        let firsts = nodes.filter_map(|(node, free)| Some((*node, free.first()?)));
+        let best =
+            firsts.min_by_key(|(node, (busy, picked, _))| (*busy, *node != requester, *picked));
+        let worker = best.map(|(node, (_, _, client))| (node, *client))?;
+        self.picked += 1;
+        let picked = self.picked;
+        self.change(worker, |state| {
+            state.room -= 1;
+            state.picked = picked;
+        });
+        Some(worker)
+    }
+
+    fn change(&mut self, (node, client): WorkerId, change: impl FnOnce(&mut PooledWorker)) {
+        let Some(state) = self.workers.get_mut(&(node, client)) else {
+            return;
+        };
+        let rank = |state: &PooledWorker| (state.outstanding(), state.picked, client);
+        if let Some(free) = self.free.get_mut(&node) {
+            free.remove(&rank(state));
+            if free.is_empty() {
+                self.free.remove(&node);
+            }
+        }
+        self.outstanding -= state.outstanding() as usize;
+        change(state);
+        self.outstanding += state.outstanding() as usize;
+        if state.room > 0 {
+            self.free.entry(node).or_default().insert(rank(state));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn workers_are_picked_by_load_then_by_locality_then_by_waiting_time() {
+        let [here, there, far] = [1, 2, 3].map(Instance);
+        let mut pool = WorkerPool::default();
+        for (node, client, credit) in [(here, 1, 2), (there, 2, 2), (there, 3, 1), (far, 4, 9)] {
+            pool.insert((node, ClientId(client)), credit, credit);
+        }
+        let mut next = |requester| {
+            let worker = pool.pick(requester, |node| node != far);
+            worker.map(|(_, client)| client.0)
+        };
+        assert_eq!([next(there), next(there), next(there)], [2, 3, 1].map(Some));
+        assert_eq!(
+            [next(here), next(here), next(here)],
+            [Some(1), Some(2), None]
+        );
+        assert_eq!(pool.outstanding(), 5);
+        pool.make_room((there, ClientId(2)), 9);
+        assert_eq!(pool.outstanding(), 3);
+        pool.keep_nodes(|node| node == there);
+        assert_eq!((pool.outstanding(), pool.iter().count()), (1, 2));
+        assert!(pool.remove((there, ClientId(2))) && !pool.remove((there, ClientId(2))));
+        assert_eq!(pool.pick(there, |_| true), None);
+    }
+}

@@ -1,0 +1,117 @@
+//! Writes to clients: replies in the format that the requester expects, and errors.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use zmesh_zmtp::address::Address;
+use zmesh_zmtp::frames::last_frame;
+
+use super::context::Context;
+use super::verbs::Wrong;
+use crate::command::ClientFormat;
+use crate::mesh::ClientId;
+use crate::output::Output;
+use crate::wire::services::Code;
+
+/// The frames before the body of a reply.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Reply {
+    /// First, the addresses that the request came with.
+    pub(super) address: Address,
+    /// Then the request's number, because a REQ socket with `ZMQ_REQ_CORRELATE` numbers its
+    /// requests.
+    pub(super) number: Option<Vec<u8>>,
+    /// Then an empty frame, if the request had one: REQ sockets need it.
+    pub(super) delimiter: bool,
+    pub(super) form: Form,
+}
+
+/// The last frames before the body.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Form {
+    /// None.
+    Plain,
+    /// The id that the requester has chosen for the request.
+    Named(Bytes),
+    /// The header of a Majordomo message.
+    Majordomo(ClientFormat),
+}
+
+impl Reply {
+    pub(super) const PLAIN: Self = Self {
+        address: Address::NONE,
+        number: None,
+        delimiter: false,
+        form: Form::Plain,
+    };
+
+    /// The frames that route a reply to the right socket.
+    pub(super) fn envelope(&self) -> Vec<Cow<'_, [u8]>> {
+        let number = self.number.as_deref();
+        let delimiter = self.delimiter.then_some(&b""[..]);
+        let frames = self.address.frames().chain(number).chain(delimiter);
+        frames.map(Cow::Borrowed).collect()
+    }
+
+    /// The frames before the body of a reply, or of a part of one before the `last`.
+    pub(super) fn head(&self, last: bool) -> Vec<Cow<'_, [u8]>> {
+        let mut frames = self.envelope();
+        match &self.form {
+            Form::Plain => {}
+            Form::Named(name) => frames.extend([b"$zmesh.reply", &name[..]].map(Cow::Borrowed)),
+            Form::Majordomo(requester) => frames.extend(requester.begin(last)),
+        }
+        frames
+    }
+}
+
+impl Context {
+    /// Adds a message to those that wait for a client.
+    pub(super) fn write(&mut self, id: ClientId, frames: &[impl AsRef<[u8]>], body: &Bytes) {
+        let Some(client) = self.clients.get(&id) else {
+            return;
+        };
+        if client.out.bytes() >= self.limits.bytes {
+            self.outputs.push_back(Output::CloseClient(id));
+        } else {
+            self.push(id, frames, body);
+        }
+    }
+
+    /// Like [`Context::write`], for messages that are only read while there is room for them.
+    pub(super) fn push(&mut self, id: ClientId, frames: &[impl AsRef<[u8]>], body: &Bytes) {
+        let client = self.clients.get_mut(&id);
+        if client.is_some_and(|it| it.out.push(frames, body)) {
+            self.outputs.push_back(Output::Client(id));
+        }
+    }
+
+    /// Writes an error: `[$zmesh.error, code, text, id]`.
+    pub(super) fn write_error(
+        &mut self,
+        client: ClientId,
+        reply: &Reply,
+        (code, text): (Code, &str),
+        id: &str,
+    ) {
+        self.failed[code as usize] += 1;
+        let text = match &reply.form {
+            Form::Named(_) if !id.is_empty() => format!("{text} (request {id})"),
+            _ => text.into(),
+        };
+        let (mut frames, id) = match &reply.form {
+            // The requester's own id replaces that of the mesh.
+            Form::Named(name) => (reply.envelope(), &name[..]),
+            Form::Plain | Form::Majordomo(_) => (reply.head(true), id.as_bytes()),
+        };
+        let error = [b"$zmesh.error", code.name().as_bytes(), text.as_bytes()];
+        frames.extend(error.map(Cow::Borrowed));
+        self.write(client, &frames, &last_frame(id));
+    }
+
+    /// Answers an invalid message with an error that explains the correct format.
+    pub(super) fn refuse(&mut self, client: ClientId, wrong: &Wrong) {
+        let error = (Code::BadRequest, &wrong.text[..]);
+        self.write_error(client, &wrong.reply, error, "");
+    }
+}

@@ -1,0 +1,115 @@
+//! Statistics of services, and the steps of single requests.
+
+use bytes::Bytes;
+
+use super::{AskedStats, Services};
+use crate::mesh::{ClientId, Instance, Time};
+use crate::stats::Times;
+use crate::wire::services::{Code, RequestId};
+use crate::workers::OutboundStats;
+
+/// The outcomes of requests at this node since its start.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stats {
+    /// How long replies took, for requests of this node's clients.
+    pub answered: Times,
+    /// Failed requests of this node's clients, by [`Code`].
+    pub failed: [u64; Code::ALL.len()],
+    /// Requests without a reply.
+    pub in_flight: usize,
+    /// Retries of requests.
+    pub retries: u64,
+    /// Services with an open circuit breaker.
+    pub breakers_open: usize,
+    /// Services that this node owns.
+    pub services: usize,
+    /// Requests that wait here, at the owner, for a worker.
+    pub waiting: usize,
+    /// Clients of this node that are workers.
+    pub workers: usize,
+}
+
+/// A service, as its owner sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServiceStats {
+    /// Its name.
+    pub name: Bytes,
+    /// Requests that wait for a worker.
+    pub waiting: usize,
+    /// Its workers.
+    pub workers: Vec<WorkerStats>,
+}
+
+/// A worker, as the owner of a service sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WorkerStats {
+    /// Its node.
+    pub node: Instance,
+    /// The client of that node.
+    pub client: ClientId,
+    /// Its credit: how many requests it can have at a time.
+    pub credit: u32,
+    /// Requests that it has in flight.
+    pub outstanding: u32,
+}
+
+/// Something that happened to a request at this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// The requester's node sent it to the owner of its service.
+    Asked(Instance),
+    /// The owner has no free worker for it.
+    Waits,
+    /// The owner gave it to a worker of this node.
+    Given(Instance),
+    /// The worker's node wrote it to the worker.
+    Handed(ClientId),
+    /// The worker answered it.
+    Answered(ClientId),
+    /// The requester got the reply, or an error.
+    Ended(Option<Code>),
+}
+
+impl Services {
+    /// The services that this node owns, sorted by name, `most` at most.
+    pub fn list(&self, most: usize) -> Vec<ServiceStats> {
+        self.pools.list(most)
+    }
+
+    /// The services with the most requests in flight, `most` at most.
+    pub fn busiest(&self, most: usize) -> Vec<ServiceStats> {
+        self.pools.busiest(most)
+    }
+
+    /// The outcomes of this node's requests, for the `most` services with the most requests.
+    pub fn asked(&self, most: usize, now: Time) -> Vec<AskedStats> {
+        self.asks.by_service.list(most, now)
+    }
+
+    /// Counters and sizes.
+    pub fn stats(&self) -> Stats {
+        Stats {
+            answered: self.asks.times.clone(),
+            failed: self.context.failed,
+            in_flight: self.asks.open.len(),
+            retries: self.asks.retries.count,
+            breakers_open: self.asks.breakers.open(),
+            services: self.pools.len(),
+            waiting: self.pools.waiting(),
+            workers: self.workers.len(),
+        }
+    }
+
+    /// Counts of the messages that were written to a client, and of those that wait for it.
+    pub fn outbound_stats(&self, client: ClientId) -> OutboundStats {
+        let client = self.context.clients.get(&client);
+        client.map(|it| it.out.stats()).unwrap_or_default()
+    }
+
+    /// The steps of a request that this node remembers, of all attempts, oldest first.
+    pub fn steps_of(&self, id: RequestId) -> Vec<(Time, RequestId, Step)> {
+        let same = |other: &RequestId| (other.requester, other.number) == (id.requester, id.number);
+        let steps = self.context.steps.iter();
+        steps.filter(|(_, other, _)| same(other)).copied().collect()
+    }
+}

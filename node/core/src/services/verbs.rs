@@ -1,0 +1,261 @@
+//! Parses the messages of clients with REQ and DEALER sockets.
+
+use bytes::Bytes;
+use zmesh_zmtp::address::Address;
+use zmesh_zmtp::frames::{Span, frames};
+use zmesh_zmtp::parts::Parts;
+
+use super::gets::Get;
+use super::majordomo::WorkerCommand;
+use super::reply::{Form, Reply};
+use crate::command::{
+    ClientFormat, Command, Header, MAX_NAME_BYTES, Side, Version, WorkerFormat, wrong_service_name,
+};
+use crate::names::{MAX_SERVICE_BYTES, id};
+use crate::{command, text};
+
+/// A client's request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Request {
+    pub(super) reply: Reply,
+    pub(super) service: Bytes,
+    pub(super) body: Bytes,
+    /// The second meaning of an ambiguous message, which applies if this service has no worker.
+    pub(super) otherwise: Option<Box<Request>>,
+}
+
+/// A client's message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Verb {
+    /// A request to a service.
+    Request(Request),
+    /// The client reads kept messages.
+    Get(Get),
+    /// The client offers a service, with this credit.
+    Serve { service: Bytes, credit: u32 },
+    /// The client no longer offers a service.
+    Unserve { service: Bytes },
+    /// A worker's reply.
+    Answer { id: Bytes, body: Bytes },
+    /// A command of a Majordomo worker.
+    Majordomo(WorkerFormat, WorkerCommand),
+}
+
+/// An invalid message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Wrong {
+    pub(super) reply: Reply,
+    /// The error, and the correct format.
+    pub(super) text: String,
+}
+
+impl Wrong {
+    /// An error for a client that does not wait for a reply.
+    pub(super) fn plain(text: String) -> Self {
+        let reply = Reply::PLAIN;
+        Self { reply, text }
+    }
+}
+
+/// The error for workers behind a proxy.
+pub(crate) const NO_PROXY: &str = "workers and members of groups connect to a node themselves, \
+     not through a proxy: their node has to see when they go";
+
+/// Removes the frames that the reply must begin with, too.
+fn take_envelope(message: &mut Parts<'_>, address: Address, is_numbered: bool) -> Reply {
+    let mut reply = Reply {
+        address,
+        ..Reply::PLAIN
+    };
+    if is_numbered {
+        let number = message.get(0).filter(|it| it.len() <= MAX_NAME_BYTES);
+        reply.number = number.map(|it| it.to_vec());
+        message.skip();
+    }
+    if message.count() > 1 && message.first().is_empty() {
+        reply.delimiter = true;
+        message.skip();
+    }
+    reply
+}
+
+/// The body of a REP socket's reply, after the empty frame that ends its envelope.
+pub(super) fn behind_envelope(chunk: &Bytes, span: &Span) -> Bytes {
+    let range = span.range();
+    let mut all = frames(chunk, range.clone());
+    let empty = all.find(|(_, body)| body.is_empty());
+    let start = empty.map_or(range.start, |(_, body)| body.end);
+    chunk.slice(start..range.end)
+}
+
+/// The kind of client that has sent a message.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Sender {
+    /// A REQ socket. Its messages begin with an empty frame, which may follow a number.
+    Req,
+    /// A REP socket. It only sends replies.
+    Rep,
+    /// A DEALER socket that is not a worker.
+    #[default]
+    Requester,
+    /// A DEALER socket that is a worker. Its messages are replies, not requests.
+    Worker,
+    /// A proxy, for a REQ or DEALER socket behind it.
+    Proxy,
+}
+
+/// Reads a message of a client.
+pub(super) fn parse(chunk: &Bytes, span: &Span, sender: Sender) -> Result<Verb, Wrong> {
+    let (address, content) = Address::take(chunk, span);
+    let mut all = frames(chunk, content.range()).map(|(_, body)| &chunk[body]);
+    let (first, second) = (all.next().unwrap_or_default(), all.next());
+    let may_be_numbered = !first.is_empty() && second == Some(b"");
+    if address.is_empty() {
+        let is_numbered = sender == Sender::Req && may_be_numbered;
+        return read(chunk, &content, (address, is_numbered), sender);
+    }
+    // The type of a socket behind a proxy is unknown. REQ sockets that number their requests use
+    // four bytes, which count up from any value and may look like a name. But `["time", "", "x"]`
+    // can also be a DEALER socket's request to the service `time`.
+    let is_numbered = may_be_numbered && first.len() == 4;
+    let is_text = first.iter().all(u8::is_ascii_graphic);
+    let read = |is_numbered| {
+        read(
+            chunk,
+            &content,
+            (address.clone(), is_numbered),
+            Sender::Proxy,
+        )
+    };
+    if !is_numbered || !is_text {
+        return read(is_numbered);
+    }
+    match (read(false), read(true)) {
+        (Ok(Verb::Request(request)), Ok(Verb::Request(otherwise))) => Ok(Verb::Request(Request {
+            otherwise: Some(Box::new(otherwise)),
+            ..request
+        })),
+        (Err(_), numbered) | (_, numbered @ Ok(Verb::Get(_))) => numbered,
+        (plain, _) => plain,
+    }
+}
+
+/// Reads the frames after the addresses. They may begin with the number of a request.
+fn read(
+    chunk: &Bytes,
+    span: &Span,
+    (address, is_numbered): (Address, bool),
+    sender: Sender,
+) -> Result<Verb, Wrong> {
+    let mut message = Parts::of(chunk, span);
+    let reply = take_envelope(&mut message, address, is_numbered);
+    let header = Header::read(message.first());
+    let is_worker = header.as_ref().is_some_and(|it| it.side == Side::Worker);
+    if sender == Sender::Proxy && (is_worker || is_of_workers(message.first())) {
+        let text = NO_PROXY.into();
+        return Err(Wrong { reply, text });
+    }
+    match header {
+        Some(header) => {
+            message.unpack(&header.packed);
+            majordomo(&message, &header, reply)
+        }
+        None => plain(&message, (reply, sender)),
+    }
+}
+
+/// Whether only workers' messages begin like this.
+fn is_of_workers(first: &[u8]) -> bool {
+    matches!(first, b"$zmesh.serve" | b"$zmesh.unserve") || id::is_like(first)
+}
+
+/// Reads a message that does not belong to the Majordomo protocol.
+fn plain(message: &Parts<'_>, (mut reply, sender): (Reply, Sender)) -> Result<Verb, Wrong> {
+    let first = message.get(0).unwrap_or_default();
+    let is_command = first.starts_with(b"$zmesh.");
+    // A worker may answer an error as if it were a request. Further errors would cause a loop.
+    let is_error = first == "$zmesh.error";
+    // This includes replies of a worker that has reconnected, and has not registered yet.
+    let answers = !is_command && (sender == Sender::Worker || id::is_like(&first));
+    if !reply.delimiter && (is_error || answers) {
+        let body = message.from(1);
+        return Ok(Verb::Answer { id: first, body });
+    }
+    if !is_command {
+        return request(reply, first, message.from(1));
+    }
+    if reply.delimiter && first != "$zmesh.request" && first != "$zmesh.get" {
+        let text = format!(
+            "{} is a command for DEALER sockets, without an empty frame before it; a REQ socket \
+             sends [service, body…] or [$zmesh.get, prefix]",
+            text::of(&first[..first.len().min(64)])
+        );
+        return Err(Wrong { reply, text });
+    }
+    match Command::parse(message) {
+        Ok(Command::Request {
+            name,
+            service,
+            body,
+        }) => {
+            reply.form = Form::Named(name);
+            request(reply, service, body)
+        }
+        Ok(Command::Get { prefix, partitions }) => {
+            Ok(Verb::Get(Get::new(reply, prefix, partitions)))
+        }
+        Ok(Command::Serve { service, credit }) => Ok(Verb::Serve { service, credit }),
+        Ok(Command::Unserve { service }) => Ok(Verb::Unserve { service }),
+        Ok(_) => {
+            let text = "this command is not about requests".into();
+            Err(Wrong { reply, text })
+        }
+        Err(command::Wrong { text, .. }) => Err(Wrong { reply, text }),
+    }
+}
+
+/// Reads a message of a Majordomo client or worker.
+fn majordomo(message: &Parts<'_>, header: &Header, mut reply: Reply) -> Result<Verb, Wrong> {
+    let (version, is_packed) = (header.version, !header.packed.is_empty());
+    if header.side == Side::Worker {
+        let format = WorkerFormat {
+            version,
+            delimiter: reply.delimiter,
+            is_packed,
+        };
+        return Ok(Verb::Majordomo(
+            format,
+            WorkerCommand::read(version, message),
+        ));
+    }
+    // The second version has a command before the service, of which there is one.
+    let at = match version {
+        Version::V1 => 1,
+        Version::V2 => 2,
+    };
+    let service = message.get(at).unwrap_or_default();
+    let service = Bytes::copy_from_slice(&service[..service.len().min(MAX_SERVICE_BYTES + 1)]);
+    reply.form = Form::Majordomo(ClientFormat {
+        version,
+        is_packed,
+        service: service.clone(),
+    });
+    let command = message.get(1).unwrap_or_default();
+    if version == Version::V2 && command[..] != [1] {
+        let text = "a request of MDP/0.2 is [MDPC02, 0x01, service, body…]".into();
+        return Err(Wrong { reply, text });
+    }
+    request(reply, service, message.from(at + 1))
+}
+
+pub(crate) fn request(reply: Reply, service: Bytes, body: Bytes) -> Result<Verb, Wrong> {
+    match wrong_service_name(&service) {
+        Some(text) => Err(Wrong { reply, text }),
+        None => Ok(Verb::Request(Request {
+            reply,
+            service: Bytes::copy_from_slice(&service),
+            body,
+            otherwise: None,
+        })),
+    }
+}

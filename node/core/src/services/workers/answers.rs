@@ -1,0 +1,126 @@
+//! Sends the replies of workers to the requesters' nodes.
+//!
+//! A worker can answer a request that another connection was given. Then only that connection's
+//! node and the requester's node know the service, so they check the right of a restricted client.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::{Answer, Workers};
+use crate::mesh::{ClientId, Instance};
+use crate::services::Step;
+use crate::services::context::Context;
+use crate::services::reply::Reply;
+use crate::settings::{Right, Scope};
+use crate::wire::services::{Code, Message, RequestId};
+
+impl Workers {
+    /// A REP socket has answered its only request.
+    pub(in crate::services) fn finish_rep(
+        &mut self,
+        context: &mut Context,
+        client: ClientId,
+        answer: Answer,
+    ) {
+        let worker = self.workers.get(&client);
+        let id = worker.and_then(|worker| worker.in_flight.keys().next().copied());
+        // A REP socket only replies to requests.
+        if let Some(id) = id {
+            self.finish(context, client, id, answer);
+        }
+    }
+
+    /// A worker has answered a request. Another node may have given it, or the client has
+    /// reconnected since.
+    pub(in crate::services) fn finish(
+        &mut self,
+        context: &mut Context,
+        client: ClientId,
+        id: RequestId,
+        answer: Answer,
+    ) {
+        let answer = answer.and_then(|body| match context.is_full(Instance(id.requester)) {
+            true => {
+                Err("its answer was dropped: too many bytes wait for the requester's node".into())
+            }
+            false => Ok(body),
+        });
+        if self.send(context, client, id, answer, true) && !self.release(context, client, id) {
+            self.release_elsewhere(context, client, id);
+        }
+    }
+
+    /// Sends a reply or a part of one. Returns `false` if the client is known to lack the right.
+    pub(in crate::services) fn send(
+        &self,
+        context: &mut Context,
+        client: ClientId,
+        id: RequestId,
+        answer: Answer,
+        is_last: bool,
+    ) -> bool {
+        let Ok(scope) = self.unchecked_scope(context, client, id) else {
+            let id = Bytes::from(id.to_string());
+            context.deny(client, &Reply::PLAIN, Right::Serve, &id);
+            return false;
+        };
+        let (requester, number) = (Instance(id.requester), id.number);
+        let body = match answer {
+            Ok(body) => body.into(),
+            Err(text) => {
+                // A request that may be of another service ends at its deadline instead.
+                if scope.is_none() {
+                    context.fail(id, Code::WorkerLost, text);
+                }
+                return true;
+            }
+        };
+        if is_last {
+            context.note(id, Step::Answered(client));
+        }
+        // An older node cannot check the scope.
+        let message = match scope.filter(|_| context.mesh.merges(requester)) {
+            Some(scope) => Message::AnswerWithin {
+                scope,
+                number,
+                is_last,
+                body,
+            },
+            None if is_last => Message::Answer { number, body },
+            None => Message::Part { number, body },
+        };
+        context.send(requester, message);
+        true
+    }
+
+    /// The scope of a restricted client, unless this node can check it. Fails if the request is
+    /// outside of it.
+    fn unchecked_scope(
+        &self,
+        context: &Context,
+        client: ClientId,
+        id: RequestId,
+    ) -> Result<Option<Arc<Scope>>, ()> {
+        let Some(scope) = context
+            .clients
+            .get(&client)
+            .and_then(|it| it.scope.as_ref())
+        else {
+            return Ok(None);
+        };
+        match self.service_of(Some(client), id) {
+            Some(service) => scope.allows(service).then_some(None).ok_or(()),
+            None => Ok(Some(Arc::clone(scope))),
+        }
+    }
+
+    /// The service of a request that a client of this node has, probably this one.
+    pub(super) fn service_of(&self, client: Option<ClientId>, id: RequestId) -> Option<&Bytes> {
+        let likely = client.and_then(|it| self.workers.get(&it));
+        let mut workers = likely.into_iter().chain(self.workers.values());
+        workers
+            .find_map(|it| it.in_flight.get(&id))
+            .map(|it| &it.service)
+    }
+}

@@ -1,0 +1,118 @@
+//! Cuts large messages between nodes into parts. So small messages do not wait behind them, and a
+//! broken link only repeats the unacked parts.
+
+use std::collections::VecDeque;
+
+use bytes::BytesMut;
+use zmesh_zmtp::frames::{FrameLimits, Item, WIDEST, item_at};
+use zmesh_zmtp::intake::freeze_tight;
+
+use crate::wire;
+use crate::wire::pubsub::{Message, Part};
+use crate::wire::{BadMessage, Carried, MARGIN_BYTES};
+
+/// Batches with more bytes are cut into parts of this size.
+pub(crate) const PART_BYTES: usize = 1 << 20;
+
+/// Limits of a reassembled message.
+const LIMITS: FrameLimits = FrameLimits {
+    message_bytes: WIDEST.message_bytes + MARGIN_BYTES,
+    frames: 2,
+};
+
+bincode::impl_borrow_decode!(Part);
+
+/// Cuts a message.
+pub(crate) fn cut(message: &Message) -> VecDeque<Part> {
+    let mut parts = VecDeque::new();
+    let (mut body, mut room) = (Vec::new(), PART_BYTES);
+    wire::encode(message, |mut bytes| {
+        while bytes.len() > room {
+            body.push(bytes.split_to(room));
+            let body = std::mem::take(&mut body);
+            parts.push_back(Part { last: false, body });
+            room = PART_BYTES;
+        }
+        room -= bytes.len();
+        body.push(bytes);
+    });
+    parts.push_back(Part { last: true, body });
+    parts
+}
+
+/// Reassembles a message from its parts.
+#[derive(Debug, Default)]
+pub(crate) struct Joined(BytesMut);
+
+impl Joined {
+    /// Returns the message if it is complete, and keeps a part until the last one arrives.
+    pub(crate) fn whole(&mut self, message: Message) -> Result<Option<Message>, BadMessage> {
+        match message {
+            Message::Part(part) => self.add(&part),
+            whole => Ok(Some(whole)),
+        }
+    }
+
+    /// Adds the next part. Returns the message if it is complete.
+    fn add(&mut self, part: &Part) -> Result<Option<Message>, BadMessage> {
+        part.body
+            .iter()
+            .for_each(|bytes| self.0.extend_from_slice(bytes));
+        if self.0.len() > LIMITS.message_bytes {
+            return Err(BadMessage::Records);
+        }
+        if !part.last {
+            return Ok(None);
+        }
+        let whole = freeze_tight(std::mem::take(&mut self.0));
+        let Ok(Item::Message(span)) = item_at(&whole, 0, LIMITS) else {
+            return Err(BadMessage::Records);
+        };
+        match wire::decode(&whole, &span) {
+            Ok(Carried::Core(message)) if !matches!(message, Message::Part(_)) => Ok(Some(message)),
+            _ => Err(BadMessage::Records),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mesh::Instance;
+    use crate::wire::{Batch, DIRECT, Header};
+    use bytes::Bytes;
+
+    #[test]
+    fn a_large_message_is_whole_again_on_the_other_side() {
+        for length in [10, PART_BYTES, 3 * PART_BYTES + 5] {
+            let header = Header {
+                partition: DIRECT,
+                publisher: 4,
+                first: 3,
+                count: 1,
+                messages: 1,
+                length: length as u32,
+            };
+            let body = Bytes::from_iter((0..length).map(|it| it as u8));
+            let message = Message::Deliver(Batch::received(Instance(5), vec![header], body));
+            let mut parts = cut(&message);
+            assert_eq!(parts.len(), length / PART_BYTES + 1);
+            let (last, mut joined) = (parts.pop_back().unwrap(), Joined::default());
+            for part in parts {
+                assert_eq!(joined.add(&part), Ok(None));
+            }
+            assert_eq!(joined.add(&last), Ok(Some(message)));
+        }
+    }
+
+    #[test]
+    fn parts_that_form_no_valid_message_are_refused() {
+        let part = |last, byte| Part {
+            last,
+            body: vec![Bytes::from(vec![byte; 9])],
+        };
+        let mut joined = Joined::default();
+        assert_eq!(joined.add(&part(false, 0)), Ok(None));
+        assert_eq!(joined.add(&part(true, 255)), Err(BadMessage::Records));
+    }
+}

@@ -1,0 +1,15 @@
+//! The settings that the core applies: rules for topics, queues, services and clients.
+
+mod rights;
+mod scope;
+mod subscribers;
+mod topics;
+pub mod units;
+mod workers;
+
+pub use self::rights::{ANY_CLIENT, ClientRule, Right, SHOWN_BYTES};
+pub use self::scope::Scope;
+pub(crate) use self::scope::Shares;
+pub use self::subscribers::{MAX_RULES, QueueConfig, QueuePolicy, QueueRule};
+pub use self::topics::{MAX_KEEP, TopicOrder, TopicRule};
+pub use self::workers::{MAX_DEADLINE, MAX_TASK_TIME, ServiceRule, WorkQueueRule};

@@ -1,0 +1,97 @@
+//! The limits and policies of subscribers' queues.
+
+use crate::names::MAX_PREFIX_BYTES;
+
+/// A subscriber's queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct QueueConfig {
+    /// How many bytes may wait for one subscriber. One message always fits, whatever its size.
+    pub bytes: usize,
+    /// What happens to messages when the queue is full.
+    pub policy: QueuePolicy,
+}
+
+/// A queue rule. A message falls under the rule with the longest prefix that matches its topic, or
+/// under [`Config::queue`] if there is none.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QueueRule {
+    /// The prefix of the topics.
+    pub prefix: String,
+    /// What happens to messages when the queue is full.
+    pub policy: QueuePolicy,
+    /// How many bytes of such messages may wait for one subscriber, in addition to other messages;
+    /// the default of [`Config::queue`] if unset.
+    pub bytes: Option<usize>,
+}
+
+/// The maximum number of queue rules. A subscriber's queue checks all of its lanes for each
+/// message.
+pub const MAX_RULES: usize = 256;
+
+/// What happens to a message for a subscriber whose queue is full.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, bincode::Encode, bincode::Decode)]
+pub enum QueuePolicy {
+    /// The new message is dropped and counted, as in ZeroMQ itself. If all queues together exceed
+    /// their budget, the oldest messages are dropped, too.
+    DropNewest,
+    /// The oldest waiting messages are dropped and counted. This suits readers of live values.
+    DropOldest,
+    /// The subscriber is disconnected; ZeroMQ reconnects it by itself.
+    Disconnect,
+    /// Publishers of the topic are slowed down to this subscriber's speed.
+    Block,
+}
+
+impl QueuePolicy {
+    /// Every policy with its name in configuration files.
+    pub const ALL: [(&'static str, Self); 4] = [
+        ("drop-newest", Self::DropNewest),
+        ("drop-oldest", Self::DropOldest),
+        ("disconnect", Self::Disconnect),
+        ("block", Self::Block),
+    ];
+}
+
+impl Default for QueueConfig {
+    fn default() -> Self {
+        Self {
+            // At full speed, a publisher can be this far ahead of a subscriber that keeps reading.
+            bytes: 256 << 20,
+            policy: QueuePolicy::DropNewest,
+        }
+    }
+}
+
+impl QueueRule {
+    /// The limit and policy for its topics.
+    pub(crate) fn config(&self, default: QueueConfig) -> QueueConfig {
+        QueueConfig {
+            bytes: self.bytes.unwrap_or(default.bytes),
+            policy: self.policy,
+        }
+    }
+
+    /// Why the rule is not valid, if it is not.
+    pub fn problem(&self) -> Option<String> {
+        let prefix = &self.prefix;
+        let wrong = if prefix.is_empty() {
+            "an empty prefix is every topic: set queue-policy and queue-size instead"
+        } else if prefix.len() > MAX_PREFIX_BYTES {
+            "a prefix has at most 4096 bytes"
+        } else if prefix.starts_with('$') {
+            "topics that begin with $ are reserved"
+        } else if self.bytes == Some(0) {
+            "a size is at least 1 byte"
+        } else {
+            return None;
+        };
+        Some(format!("{prefix:?}: {wrong}"))
+    }
+}
+
+impl QueuePolicy {
+    /// Its name in configuration files.
+    pub fn name(self) -> &'static str {
+        Self::ALL[self as usize].0
+    }
+}

@@ -1,0 +1,69 @@
+//! Rules for single topics.
+
+use std::time::Duration;
+
+use crate::names::MAX_PREFIX_BYTES;
+
+/// The scope in which messages stay in order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum TopicOrder {
+    /// Messages of each publisher stay in order, across its topics.
+    #[default]
+    Publisher,
+    /// Messages of a topic have one order: all subscribers receive the messages of several
+    /// publishers in the same order.
+    Topic,
+}
+
+impl TopicOrder {
+    /// Every order with its name.
+    pub const ALL: [(&'static str, Self); 2] =
+        [("publisher", Self::Publisher), ("topic", Self::Topic)];
+
+    /// Its name in configuration files.
+    pub fn name(self) -> &'static str {
+        Self::ALL[self as usize].0
+    }
+}
+
+/// A rule for the topics with a prefix. The longest matching prefix counts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopicRule {
+    /// The prefix; every topic if it is empty.
+    pub prefix: String,
+    /// Their order.
+    pub order: TopicOrder,
+    /// How many messages of each topic are kept for new subscribers. With kept messages, a topic
+    /// has one order.
+    pub keep: u32,
+    /// Kept messages are removed when their topic has been silent for this long.
+    pub keep_for: Option<Duration>,
+}
+
+/// The maximum of [`TopicRule::keep`].
+pub const MAX_KEEP: u32 = 10_000;
+
+impl TopicRule {
+    /// A rule that changes nothing.
+    pub fn new(prefix: &str) -> Self {
+        Self {
+            prefix: prefix.into(),
+            order: TopicOrder::default(),
+            keep: 0,
+            keep_for: None,
+        }
+    }
+
+    /// Why the rule is not valid, if it is not.
+    pub fn problem(&self) -> Option<String> {
+        let prefix = &self.prefix;
+        let wrong = if prefix.len() > MAX_PREFIX_BYTES {
+            "a prefix has at most 4096 bytes"
+        } else if prefix.starts_with('$') {
+            "topics that begin with $ are reserved"
+        } else {
+            return None;
+        };
+        Some(format!("{prefix:?}: {wrong}"))
+    }
+}

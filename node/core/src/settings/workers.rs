@@ -1,0 +1,113 @@
+//! Rules for single services and work queues.
+
+use std::time::Duration;
+
+use crate::names::{MAX_QUEUE_BYTES, MAX_SERVICE_BYTES};
+
+/// The longest deadline of a request.
+pub const MAX_DEADLINE: Duration = Duration::from_secs(3600);
+
+/// The longest time that a worker may have for a task.
+pub const MAX_TASK_TIME: Duration = Duration::from_secs(24 * 3600);
+
+/// A rule for the requests of one service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServiceRule {
+    /// Its name.
+    pub name: String,
+    /// A requester gets a reply or an error within this time.
+    pub deadline: Duration,
+    /// How many requests may wait for a worker or be in flight, in the whole mesh.
+    pub in_flight: u32,
+    /// Whether a request may be done twice. If so, it is retried when a worker is lost.
+    pub idempotent: bool,
+    /// After this many failures in a row, the circuit breaker opens and requests are refused for a
+    /// while; 0 for never.
+    pub breaker: u32,
+    /// A port of the node for REP sockets, which become workers for this service. 0 takes a free
+    /// one.
+    pub rep_port: Option<u16>,
+}
+
+impl ServiceRule {
+    /// The defaults, for a service of this name.
+    pub fn named(name: impl Into<String>) -> Self {
+        Self {
+            name: name.into(),
+            deadline: Duration::from_secs(5),
+            in_flight: 10_000,
+            idempotent: false,
+            breaker: 20,
+            rep_port: None,
+        }
+    }
+
+    /// Why the rule is not valid, if it is not.
+    pub fn problem(&self) -> Option<String> {
+        let name = &self.name;
+        let wrong = if name.is_empty() || name.len() > MAX_SERVICE_BYTES {
+            "a service has a name of 1 to 255 bytes"
+        } else if name.starts_with('$') {
+            "names that begin with $ are reserved"
+        } else if self.deadline.is_zero() || self.deadline > MAX_DEADLINE {
+            "a deadline is longer than 0 and at most 1h"
+        } else if self.in_flight == 0 {
+            "at least 1 request is in flight"
+        } else {
+            return None;
+        };
+        Some(format!("{name:?}: {wrong}"))
+    }
+}
+
+/// A rule for the tasks of one work queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WorkQueueRule {
+    /// Its name.
+    pub name: String,
+    /// Another worker gets a task that is not done within this time.
+    pub time: Duration,
+    /// After this many failures, a task becomes a dead letter.
+    pub attempts: u8,
+    /// How many tasks it can have, without dead letters; a million if unset. Beyond this, pushers
+    /// have to wait.
+    pub tasks: Option<usize>,
+    /// How many bytes these tasks can take, plus 128 for each; 512 MiB if unset.
+    pub bytes: Option<usize>,
+    /// A port of the node for PULL sockets, which become workers for this queue. 0 takes a free
+    /// one.
+    pub pull_port: Option<u16>,
+}
+
+impl WorkQueueRule {
+    /// The defaults, for a queue of this name.
+    pub fn named(name: impl Into<String>) -> Self {
+        Self {
+            name: name.into(),
+            time: Duration::from_secs(30),
+            attempts: 5,
+            tasks: None,
+            bytes: None,
+            pull_port: None,
+        }
+    }
+
+    /// Why the rule is not valid, if it is not.
+    pub fn problem(&self) -> Option<String> {
+        let name = &self.name;
+        let wrong = if name.is_empty() || name.len() > MAX_QUEUE_BYTES {
+            "a queue has a name of 1 to 255 bytes"
+        } else if name.starts_with('$') {
+            "names that begin with $ are reserved"
+        } else if self.time.is_zero() || self.time > MAX_TASK_TIME {
+            "a time is longer than 0 and at most 24h"
+        } else if self.attempts == 0 {
+            "a task is given at least once"
+        } else if self.tasks == Some(0) || self.bytes == Some(0) {
+            "it holds at least 1 task, of at least 1 byte"
+        } else {
+            return None;
+        };
+        Some(format!("{name:?}: {wrong}"))
+    }
+}

@@ -1,0 +1,34 @@
+//! Counters that all patterns use.
+
+mod times;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::times::Times;
+
+/// A number of messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Amount {
+    /// How many.
+    pub messages: u64,
+    /// Their bytes.
+    pub bytes: u64,
+}
+
+impl Amount {
+    /// Adds messages and their bytes.
+    pub fn add(&mut self, messages: u64, bytes: usize) {
+        self.messages += messages;
+        self.bytes += bytes as u64;
+    }
+
+    /// The sum of some.
+    pub fn sum<'a>(all: impl IntoIterator<Item = &'a Self>) -> Self {
+        let mut sum = Self::default();
+        for amount in all {
+            sum.messages += amount.messages;
+            sum.bytes += amount.bytes;
+        }
+        sum
+    }
+}

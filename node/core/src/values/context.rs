@@ -1,0 +1,232 @@
+//! State that the parts share: the other nodes, and the messages for them. It makes no decisions.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
+use std::sync::Arc;
+
+use zmesh_partition::Partition;
+
+use crate::mesh::{Instance, Mesh, Time};
+use crate::output::{Inner, Output};
+use crate::wire::PartitionSet;
+use crate::wire::values::{KEPT, LastRecord, Message, Stamped};
+
+/// How many records, and bytes of them, one message contains at most.
+const MOST_RECORDS: usize = 4096;
+const MOST_BYTES: usize = 256 << 10;
+
+/// How long a node is remembered after it has gone. It may only have been cut off.
+const MEMORY: Time = Time::from_secs(600);
+
+#[derive(Debug)]
+pub(super) struct Context {
+    pub(super) me: Instance,
+    /// The time of the current input.
+    pub(super) now: Time,
+    pub(super) mesh: Mesh,
+    /// The other nodes that are alive. There are none while one of them cannot keep messages.
+    pub(super) live: HashSet<Instance>,
+    /// Nodes that were alive, and may still be running without contact to this one.
+    lost: BTreeSet<Instance>,
+    /// Since when other nodes have not been alive.
+    gone: HashMap<Instance, Time>,
+    /// The partitions that the ring assigns to this node.
+    pub(super) mine: PartitionSet,
+    /// The partitions whose owner has gone. The next ring will have new owners for them.
+    orphaned: PartitionSet,
+    messages: BTreeMap<Instance, VecDeque<Message>>,
+    /// Short messages, which overtake the others.
+    urgent: BTreeMap<Instance, VecDeque<Message>>,
+    /// Bytes of the records in the last message for each node.
+    open: BTreeMap<Instance, usize>,
+    pub(super) outputs: VecDeque<Output>,
+}
+
+impl Context {
+    pub(super) fn new(me: Instance) -> Self {
+        Self {
+            me,
+            now: Time::ZERO,
+            live: HashSet::new(),
+            mesh: Mesh::new(me),
+            lost: BTreeSet::new(),
+            gone: HashMap::new(),
+            mine: PartitionSet::default(),
+            orphaned: PartitionSet::default(),
+            messages: BTreeMap::new(),
+            urgent: BTreeMap::new(),
+            open: BTreeMap::new(),
+            outputs: VecDeque::new(),
+        }
+    }
+
+    /// Replaces the mesh. Returns whether the live nodes or the ring have changed.
+    pub(super) fn set_mesh(&mut self, mesh: &Mesh) -> bool {
+        let live = match mesh.all_keep() {
+            true => mesh.live().clone(),
+            false => HashSet::new(),
+        };
+        self.lost.extend(&self.live);
+        self.lost.retain(|node| mesh.is_cut_off_from(*node));
+        let is_same = self.live == live && Arc::ptr_eq(self.mesh.ring(), mesh.ring());
+        (self.live, self.mesh) = (live, mesh.clone());
+        if is_same {
+            return false;
+        }
+        self.messages.retain(|node, _| self.live.contains(node));
+        self.urgent.retain(|node, _| self.live.contains(node));
+        let is_old = |since: &Time| self.now.saturating_sub(*since) >= 2 * MEMORY;
+        self.gone
+            .retain(|node, since| !self.live.contains(node) && !is_old(since));
+        (self.mine, self.orphaned) = Default::default();
+        let members = mesh.ring().members();
+        let gone = BTreeSet::from_iter(members.filter(|it| !self.live.contains(it)));
+        for partition in PartitionSet::all().iter() {
+            match self.owner_of(partition) {
+                Some(owner) if owner == self.me => self.mine.insert(partition),
+                Some(owner) if gone.contains(&owner) => self.orphaned.insert(partition),
+                _ => false,
+            };
+        }
+        true
+    }
+
+    /// Whether the network may be split, so that other nodes own the same partitions.
+    pub(super) fn may_be_split(&self) -> bool {
+        !self.lost.is_empty()
+    }
+
+    /// Whether some of these partitions, which this node does not own, may soon be its own.
+    pub(super) fn may_get(&self, partitions: &PartitionSet) -> bool {
+        let soon = [&self.mine, &self.orphaned];
+        soon.iter().any(|it| !it.and(partitions).is_empty())
+    }
+
+    /// Whether a node has been gone for so long that it will not send its messages again.
+    pub(super) fn has_gone(&mut self, node: Instance) -> bool {
+        if node == self.me || self.live.contains(&node) {
+            return false;
+        }
+        let since = *self.gone.entry(node).or_insert(self.now);
+        self.now.saturating_sub(since) >= MEMORY
+    }
+
+    /// The node to which the ring assigns a partition.
+    pub(super) fn owner_of(&self, partition: u16) -> Option<Instance> {
+        self.mesh.owner_of(Partition::new(partition)?)
+    }
+
+    /// The other node that is to get this node's copy of a partition, if it takes offers.
+    pub(super) fn heir_of(&self, partition: u16) -> Option<Instance> {
+        let owner = self.owner_of(partition);
+        owner.filter(|it| self.live.contains(it) && self.mesh.merges(*it))
+    }
+
+    /// Whether a partition's owner has gone, so that the next ring will name another one.
+    pub(super) fn is_orphaned(&self, partition: u16) -> bool {
+        self.orphaned.contains(partition)
+    }
+
+    /// The node that stores the replica of a partition of this node.
+    pub(super) fn replica_of(&self, partition: u16) -> Option<Instance> {
+        let replica = self.mesh.replica_of(Partition::new(partition)?);
+        replica.filter(|it| self.live.contains(it))
+    }
+
+    /// Passes something to another part of the core.
+    pub(super) fn output(&mut self, inner: Inner) {
+        self.outputs.push_back(Output::Inner(inner));
+    }
+
+    /// Notifies an origin that a record is done: its last number, and how many nodes have it.
+    pub(super) fn report_done(&mut self, partition: u16, done: LastRecord) {
+        let record = (partition | KEPT, done.number, done.receivers);
+        self.output(Inner::Done(done.origin, record));
+    }
+
+    /// Sends a message, unless its node has gone.
+    pub(super) fn send(&mut self, to: Instance, message: Message) {
+        if self.live.contains(&to) {
+            self.reply(to, message);
+        }
+    }
+
+    /// Sends a message to a node that has sent one, even if it is considered dead.
+    pub(super) fn reply(&mut self, to: Instance, message: Message) {
+        let all = match message.is_urgent() {
+            true => &mut self.urgent,
+            false => {
+                self.open.remove(&to);
+                &mut self.messages
+            }
+        };
+        let waiting = all.entry(to).or_default();
+        if waiting.is_empty() {
+            self.outputs.push_back(Output::Link(to));
+        }
+        waiting.push_back(message);
+    }
+
+    /// Sends a record to a replica, together with its neighbours.
+    pub(super) fn replicate(&mut self, to: Instance, record: Stamped) {
+        let bytes = record.logged.record.body.len();
+        if let Some(open) = self.open.get_mut(&to).filter(|it| **it < MOST_BYTES) {
+            *open += bytes;
+            match self.messages.get_mut(&to).and_then(VecDeque::back_mut) {
+                Some(Message::Append(all)) if all.len() < MOST_RECORDS => return all.push(record),
+                Some(Message::Replicate(all)) if all.len() < MOST_RECORDS => {
+                    return all.push(record.logged);
+                }
+                _ => {}
+            }
+        }
+        let message = match self.mesh.merges(to) {
+            true => Message::Append(vec![record]),
+            false => Message::Replicate(vec![record.logged]),
+        };
+        self.send(to, message);
+        self.open.insert(to, bytes);
+    }
+
+    /// The next short message for a node.
+    pub(super) fn take_urgent(&mut self, to: Instance) -> Option<Message> {
+        self.urgent.get_mut(&to)?.pop_front()
+    }
+
+    /// The next other message for a node.
+    pub(super) fn take_message(&mut self, to: Instance) -> Option<Message> {
+        self.messages.get_mut(&to)?.pop_front()
+    }
+
+    /// Whether messages other than urgent ones wait for a node.
+    pub(super) fn is_sending(&self, to: Instance) -> bool {
+        self.messages.get(&to).is_some_and(|it| !it.is_empty())
+    }
+
+    /// Whether the answer to a node's claim still waits for its link.
+    pub(super) fn is_answering(&self, to: Instance, claim: u64) -> bool {
+        let mut waiting = self.messages.get(&to).into_iter().flatten();
+        waiting.any(|it| matches!(it, Message::Claimed { term, .. } if *term == claim))
+    }
+
+    /// The nodes that parts of copies wait for.
+    pub(super) fn awaiting_copies(&self) -> BTreeSet<Instance> {
+        let is_part = |it: &Message| matches!(it, Message::Merge(_));
+        let all = self.messages.iter();
+        let waiting = all.filter(|(_, messages)| messages.iter().any(is_part));
+        waiting.map(|(node, _)| *node).collect()
+    }
+
+    /// Drops all messages for a node, because a new session begins.
+    pub(super) fn forget_messages(&mut self, to: Instance) {
+        self.messages.remove(&to);
+        self.urgent.remove(&to);
+        self.open.remove(&to);
+    }
+
+    /// Whether messages wait for a node that is alive.
+    pub(super) fn has_messages(&self) -> bool {
+        let all = self.messages.iter().chain(&self.urgent);
+        let mut waiting = all.filter(|(_, it)| !it.is_empty());
+        waiting.any(|(node, _)| self.live.contains(node))
+    }
+}

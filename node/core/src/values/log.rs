@@ -1,0 +1,388 @@
+//! The log of a partition. It puts the records of all origins in one order.
+
+use std::collections::{HashMap, VecDeque};
+
+use bytes::Bytes;
+use foldhash::fast::FixedState;
+
+use super::replication::Replica;
+use crate::memory::compact;
+use crate::mesh::Instance;
+use crate::pubsub::MISSED;
+use crate::wire::values::{End, LastRecord, Logged, Record, Stamped};
+
+/// The records of a partition, and who sent them.
+#[derive(Debug, Default)]
+pub(super) struct Log {
+    /// The number of the last message.
+    pub(super) last: u64,
+    /// The values include the records up to this number.
+    pub(super) stored: u64,
+    /// Records that some subscribers may not have yet, in order.
+    pub(super) unfinished: VecDeque<Entry>,
+    /// How many of `unfinished`, from the front, are published, or only stored in a replica.
+    published: usize,
+    /// The position in `unfinished` after the record that finished last. The next one is probably
+    /// there, even if a slow subscriber has not received the first one.
+    after_finished: usize,
+    /// The last record of each origin, to recognise those that it sends again.
+    last_records: HashMap<Instance, LastRecord, FixedState>,
+    /// How many nodes received the last finished record.
+    receivers: u32,
+    /// Skipped records that are done, until their origins are notified.
+    pub(super) done: Vec<LastRecord>,
+    /// The replica, if this node is the owner and another node stays.
+    pub(super) replica: Option<Replica>,
+    /// The owner, if it is another node.
+    pub(super) owner: Option<Instance>,
+    /// Whether this node has that owner's replica, and so accepts its records.
+    pub(super) is_replica: bool,
+    /// The term of the owner.
+    pub(super) term: u64,
+    /// The term in which the records were written. It is lower than `term` after another node has
+    /// claimed the partition.
+    pub(super) written: u64,
+    /// Whether this is the state of the last owner, not of a replica. It takes precedence when the
+    /// partition gets its next owner.
+    pub(super) is_of_owner: bool,
+}
+
+/// A record in the log.
+#[derive(Clone, Debug)]
+pub(super) struct Entry {
+    pub(super) logged: Logged,
+    /// The stamp of its first message.
+    pub(super) stamp: u64,
+    progress: Progress,
+    age: Age,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Progress {
+    Unfinished,
+    Finished,
+    /// No subscriber gets it. It is done when all earlier records are finished.
+    Skipped,
+}
+
+/// How often [`Log::compact`] has seen a record. Most are finished before the second time, so they
+/// are never copied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Age {
+    New,
+    Waiting,
+    Compact,
+}
+
+/// What to do with a record from an origin.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Added {
+    /// It is new.
+    New,
+    /// It is on its way to the subscribers.
+    Unfinished,
+    /// This many nodes received it. The origin must be notified again.
+    Finished(u32),
+}
+
+impl Entry {
+    fn new(Stamped { stamp, logged }: Stamped) -> Self {
+        Self {
+            logged,
+            stamp,
+            progress: Progress::Unfinished,
+            age: Age::New,
+        }
+    }
+
+    pub(super) fn stamped(&self) -> Stamped {
+        Stamped {
+            stamp: self.stamp,
+            logged: self.logged.clone(),
+        }
+    }
+
+    /// Keeps it from being published.
+    pub(super) fn skip(&mut self) {
+        self.progress = Progress::Skipped;
+    }
+
+    /// The number of its last message in the log.
+    pub(super) fn last(&self) -> u64 {
+        self.logged.first + u64::from(self.logged.record.header.count) - 1
+    }
+}
+
+impl Log {
+    /// Adds a record from an origin, unless it is already here.
+    pub(super) fn add(&mut self, record: Record, stamp: u64) -> Added {
+        let (origin, number) = (record.origin, record.header.last());
+        if let Some(latest) = self.last_records.get(&origin)
+            && number <= latest.number
+        {
+            let mut waiting = self.unfinished.iter().map(|entry| &entry.logged.record);
+            let waits = waiting.any(|it| it.origin == origin && it.header.last() == number);
+            return match waits {
+                true => Added::Unfinished,
+                false => Added::Finished(latest.receivers),
+            };
+        }
+        let first = self.last + 1;
+        let logged = Logged { first, record };
+        self.append(Stamped { stamp, logged });
+        Added::New
+    }
+
+    /// Adds a record at its position. Returns `false` if records before it are missing.
+    pub(super) fn append(&mut self, stamped: Stamped) -> bool {
+        let logged = &stamped.logged;
+        let Record { origin, header, .. } = logged.record;
+        if logged.first != self.last + 1 {
+            return false;
+        }
+        self.note_last(LastRecord {
+            origin,
+            number: header.last(),
+            receivers: self.last_records.get(&origin).map_or(0, |it| it.receivers),
+        });
+        self.last += u64::from(header.count);
+        self.unfinished.push_back(Entry::new(stamped));
+        true
+    }
+
+    /// If two nodes have a log, the one with the higher rank has the newer records: that of a newer
+    /// owner, that of an owner rather than that of its replica, the longer one.
+    pub(super) fn rank(&self) -> (u64, bool, u64) {
+        (self.written, self.is_of_owner, self.last)
+    }
+
+    /// Builds a log from the copy that another node has sent.
+    pub(super) fn of_copy(records: Vec<Stamped>, end: End) -> Self {
+        let mut log = Self {
+            last: end.last,
+            unfinished: records.into_iter().map(Entry::new).collect(),
+            term: end.term,
+            written: end.term,
+            is_of_owner: end.was_owner,
+            ..Self::default()
+        };
+        log.note_stored();
+        let last_records = end.last_records.into_iter();
+        last_records.for_each(|it| log.note_last(it));
+        log
+    }
+
+    /// A new owner publishes all unfinished records again.
+    pub(super) fn rewind(&mut self) {
+        self.published = 0;
+        for entry in &mut self.unfinished {
+            entry.progress = Progress::Unfinished;
+        }
+    }
+
+    /// The values of all records are stored, although this node has not published them.
+    pub(super) fn note_stored(&mut self) {
+        (self.published, self.stored) = (self.unfinished.len(), self.last);
+    }
+
+    /// The records that this node has not published.
+    pub(super) fn unpublished(&self) -> impl Iterator<Item = &Record> {
+        let waiting = self.unfinished.iter().skip(self.published);
+        waiting.map(|entry| &entry.logged.record)
+    }
+
+    fn note_last(&mut self, record: LastRecord) {
+        self.last_records.insert(record.origin, record);
+    }
+
+    /// The next number of an origin, if it is known.
+    pub(super) fn next_of(&self, origin: Instance) -> Option<u64> {
+        self.last_records
+            .get(&origin)
+            .map(|latest| latest.number + 1)
+    }
+
+    /// The last record of each origin.
+    pub(super) fn last_records(&self) -> Vec<LastRecord> {
+        let mut last_records: Vec<LastRecord> = self.last_records.values().copied().collect();
+        last_records.sort_unstable_by_key(|it| it.origin);
+        last_records
+    }
+
+    /// The last published record of each origin.
+    pub(super) fn published_of(&self) -> impl Iterator<Item = (Instance, u64)> {
+        let mut first: HashMap<Instance, u64, FixedState> = HashMap::default();
+        for record in self.unpublished() {
+            first.entry(record.origin).or_insert(record.header.first);
+        }
+        self.last_records.values().map(move |latest| {
+            let unpublished = first.get(&latest.origin);
+            let last = unpublished.map_or(latest.number, |first| first - 1);
+            (latest.origin, last)
+        })
+    }
+
+    /// Forgets the numbers of origins that have gone.
+    pub(super) fn forget_origins(&mut self, mut has_gone: impl FnMut(Instance) -> bool) {
+        self.last_records.retain(|origin, _| !has_gone(*origin));
+    }
+
+    /// The next records to publish, up to this number.
+    pub(super) fn take_unpublished(&mut self, number: u64) -> impl Iterator<Item = &mut Entry> {
+        let start = self.published;
+        let waiting = self.unfinished.range(start..);
+        self.published += waiting.take_while(|entry| entry.last() <= number).count();
+        let next = self.unfinished.get(self.published);
+        let published = next.map_or(self.last, |entry| entry.logged.first - 1);
+        self.stored = self.stored.max(published);
+        self.unfinished.range_mut(start..self.published)
+    }
+
+    /// All subscribers have the record of an origin that ends with this number.
+    pub(super) fn finish(&mut self, origin: Instance, number: u64, receivers: u32) {
+        let is_it = |entry: &Entry| {
+            let record = &entry.logged.record;
+            record.origin == origin && record.header.last() == number
+        };
+        let start = self.after_finished.min(self.unfinished.len());
+        let behind = self.unfinished.range(start..).position(is_it);
+        let found = behind.map(|at| start + at);
+        let found = found.or_else(|| self.unfinished.range(..start).position(is_it));
+        let Some(at) = found else { return };
+        self.unfinished[at].progress = Progress::Finished;
+        self.receivers = if receivers == MISSED { 0 } else { receivers };
+        self.after_finished = at + 1;
+        if let Some(latest) = self.last_records.get_mut(&origin) {
+            latest.receivers = receivers;
+        }
+        self.drop_finished();
+    }
+
+    /// Removes the finished and the skipped records from the front.
+    pub(super) fn drop_finished(&mut self) {
+        self.drop_while(|it| it.progress != Progress::Unfinished);
+    }
+
+    /// Removes records from the front.
+    fn drop_while(&mut self, is_done: impl Fn(&Entry) -> bool) {
+        while self.unfinished.front().is_some_and(&is_done)
+            && let Some(entry) = self.unfinished.pop_front()
+        {
+            if entry.progress == Progress::Skipped {
+                self.done.push(LastRecord {
+                    origin: entry.logged.record.origin,
+                    number: entry.logged.record.header.last(),
+                    receivers: self.receivers,
+                });
+            }
+            self.published = self.published.saturating_sub(1);
+            self.after_finished = self.after_finished.saturating_sub(1);
+        }
+    }
+
+    /// All records up to this number are finished.
+    pub(super) fn finished(&self) -> u64 {
+        let first = self.unfinished.front();
+        first.map_or(self.last, |entry| entry.logged.first - 1)
+    }
+
+    /// The owner reports that all records up to this number are finished.
+    pub(super) fn forget_finished(&mut self, number: u64) {
+        self.drop_while(|it| it.last() <= number);
+    }
+
+    /// Copies records out of their buffers that have waited since the last call.
+    pub(super) fn compact(&mut self) {
+        for entry in self.unfinished.iter_mut().rev() {
+            match entry.age {
+                Age::New => entry.age = Age::Waiting,
+                Age::Waiting => {
+                    entry.age = Age::Compact;
+                    let body: &Bytes = &entry.logged.record.body;
+                    entry.logged.record.body = compact(body).into();
+                }
+                Age::Compact => break,
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use crate::wire::Header;
+
+    /// A record with `count` messages that begins with number `first` of this origin.
+    pub(crate) fn record(origin: u64, first: u64, count: u32) -> Record {
+        Record {
+            origin: Instance(origin),
+            header: Header {
+                partition: 7,
+                publisher: 1,
+                first,
+                count,
+                messages: count,
+                length: 0,
+            },
+            body: Bytes::new().into(),
+        }
+    }
+
+    #[test]
+    fn records_of_all_origins_are_numbered_in_one_order() {
+        let mut log = Log::default();
+        for (origin, first, count) in [(1, 1, 3), (2, 1, 1), (1, 4, 2)] {
+            assert_eq!(log.add(record(origin, first, count), 1), Added::New);
+        }
+        let taken = log.take_unpublished(5);
+        let ends: Vec<u64> = taken.map(|it| it.logged.record.header.last()).collect();
+        assert_eq!((log.last, ends), (6, vec![3, 1]));
+        assert_eq!(log.take_unpublished(6).count(), 1);
+    }
+
+    #[test]
+    fn a_record_that_comes_again_is_recognised() {
+        let mut log = Log::default();
+        log.add(record(1, 1, 3), 1);
+        log.add(record(1, 4, 1), 1);
+        assert_eq!(log.add(record(1, 1, 3), 1), Added::Unfinished);
+        log.finish(Instance(1), 3, 2);
+        assert_eq!(log.add(record(1, 1, 3), 1), Added::Finished(2));
+        assert_eq!((log.finished(), log.unfinished.len()), (3, 1));
+    }
+
+    #[test]
+    fn records_finish_in_any_order() {
+        let mut log = Log::default();
+        (1..=3).for_each(|first| {
+            log.add(record(1, first, 1), 1);
+        });
+        assert_eq!(log.take_unpublished(3).count(), 3);
+        log.finish(Instance(1), 2, 1);
+        assert_eq!((log.finished(), log.published), (0, 3));
+        log.finish(Instance(1), 1, 1);
+        assert_eq!((log.finished(), log.published), (2, 1));
+        for first in 4..=6 {
+            log.add(record(2, first, 1), 1);
+        }
+        for number in [5, 4, 6] {
+            log.finish(Instance(2), number, 1);
+        }
+        assert_eq!((log.finished(), log.unfinished.len()), (2, 4));
+        log.finish(Instance(1), 3, 1);
+        assert_eq!((log.finished(), log.unfinished.len()), (6, 0));
+    }
+
+    #[test]
+    fn a_replica_notices_a_gap() {
+        let mut log = Log::default();
+        let logged = |first| Stamped {
+            stamp: first,
+            logged: Logged {
+                first,
+                record: record(1, first, 1),
+            },
+        };
+        assert!(log.append(logged(1)) && !log.append(logged(3)));
+    }
+}

@@ -1,0 +1,152 @@
+//! The way of a record through its owner: into the log, to the replica, to the subscribers.
+
+use std::collections::BTreeMap;
+
+use super::Kept;
+use super::log::{Added, Log};
+use super::replication::Change;
+use super::store::FirstAttempt;
+use crate::mesh::Instance;
+use crate::output::Inner;
+use crate::wire::RESENT;
+use crate::wire::values::{KEPT, LastRecord, Message, Record};
+
+impl Kept {
+    /// Adds a record to its log, or keeps it until this node is the owner. If another node is the
+    /// owner, the origin must send it there.
+    pub(super) fn route(&mut self, record: Record) {
+        let partition = record.partition();
+        if self.owned.contains(partition) {
+            let refused = self.refused.get(&(record.origin, partition));
+            if follows_a_gap(&record, self.logs.get(&partition), refused) {
+                return self.refuse(&record);
+            }
+            self.refused.remove(&(record.origin, partition));
+            self.add(partition, record);
+        } else if self.context.mine.contains(partition) {
+            let key = (record.origin, partition, record.header.first);
+            self.claims.held.insert(key, record);
+        } else {
+            self.refuse(&record);
+        }
+    }
+
+    /// Notifies an origin that another node owns the partition of a record.
+    pub(super) fn refuse(&mut self, record: &Record) {
+        let (origin, partition) = (record.origin, record.partition());
+        self.refused
+            .insert((origin, partition), record.header.first);
+        if origin == self.context.me {
+            self.context.output(Inner::Elsewhere(partition | KEPT));
+        } else {
+            self.context.reply(origin, Message::Elsewhere(partition));
+        }
+    }
+
+    /// Adds a record to the log of a partition that this node owns.
+    fn add(&mut self, partition: u16, record: Record) {
+        let (origin, number, now) = (record.origin, record.header.last(), self.context.now);
+        let stamp = self.values.stamp(&record, now);
+        let log = self.logs.entry(partition).or_default();
+        match log.add(record, stamp) {
+            Added::Unfinished => {}
+            Added::Finished(receivers) => {
+                let done = LastRecord {
+                    origin,
+                    number,
+                    receivers,
+                };
+                self.context.report_done(partition, done);
+            }
+            Added::New => {
+                self.busy.insert(partition);
+                // A new log has no replica yet. It gets the record with the copy.
+                let Some((replica, entry)) = log.replica.zip(log.unfinished.back()) else {
+                    return self.replicate(partition);
+                };
+                self.context.replicate(replica.node, entry.stamped());
+                let change = Change {
+                    partition,
+                    last: log.last,
+                    copy: replica.copy,
+                };
+                self.replication.note_sent(replica.node, change, now);
+            }
+        }
+    }
+
+    /// The replica has a partition up to a number. Publishes these records, and stores their last
+    /// messages.
+    pub(super) fn publish(&mut self, partition: u16, number: u64) {
+        assert!(self.owned.contains(partition), "only an owner publishes");
+        let log = self.logs.get_mut(&partition).expect("it was replicated");
+        let is_replicated = log.replica.is_none_or(|it| it.is_complete);
+        assert!(is_replicated, "the replica has the copy before the records");
+        let (stored, mut is_behind) = (log.stored, self.unannounced.remove(partition));
+        for entry in log.take_unpublished(number) {
+            let record = &entry.logged.record;
+            if entry.logged.first > stored {
+                is_behind |= !self.values.store(record, entry.stamp, self.context.now);
+            }
+            let mut header = record.header;
+            match self.values.first_attempt(record) {
+                // A subscriber that has missed the first attempt would end with this old message.
+                Some(FirstAttempt::Outdated) => {
+                    entry.skip();
+                    continue;
+                }
+                Some(FirstAttempt::Current) => header.publisher |= RESENT,
+                None => {}
+            }
+            self.context.output(Inner::Publish {
+                origin: record.origin,
+                header,
+                body: record.body.0.clone(),
+            });
+        }
+        log.drop_finished();
+        for done in log.done.drain(..) {
+            self.context.report_done(partition, done);
+        }
+        self.withheld.remove(partition);
+        if is_behind {
+            self.announce_merged(partition);
+        }
+    }
+
+    /// The last number of each origin that the values of a partition include: published by this
+    /// node, or by an owner whose copy it has merged.
+    pub(super) fn heard_in(&mut self, partition: u16) -> BTreeMap<Instance, u64> {
+        let log = self.logs.get(&partition).into_iter();
+        let mut heard: BTreeMap<Instance, u64> = log.flat_map(Log::published_of).collect();
+        for (origin, number) in self.values.last_seen(partition) {
+            if !self.context.has_gone(origin) {
+                let last = heard.entry(origin).or_default();
+                *last = number.max(*last);
+            }
+        }
+        heard
+    }
+
+    /// All interested nodes have a record of an origin: its partition, its last number, and how
+    /// many nodes these are.
+    pub fn handle_finished(&mut self, origin: Instance, record: (u16, u64, u32)) {
+        let (partition, number, receivers) = (record.0 & !KEPT, record.1, record.2);
+        if let Some(log) = self.logs.get_mut(&partition) {
+            log.finish(origin, number, receivers);
+            for done in log.done.drain(..) {
+                self.context.report_done(partition, done);
+            }
+        }
+    }
+}
+
+/// Whether earlier records of the origin can be missing, because this node has refused them.
+/// The origin then sends all records again that are not done, in order. So if it begins with
+/// this one, the earlier ones are done, and went to another owner.
+fn follows_a_gap(record: &Record, known: Option<&Log>, refused: Option<&u64>) -> bool {
+    let next = known.and_then(|log| log.next_of(record.origin));
+    let is_next = next.map_or(refused.is_none(), |next| record.header.first <= next);
+    let begins_again = refused.is_some_and(|last| record.header.first <= *last);
+    !is_next && !begins_again
+}

@@ -1,0 +1,358 @@
+//! The kept messages of all partitions that this node stores.
+//!
+//! A copy of a partition has the last entries of each topic, and the ids of all messages that it
+//! has seen. Those without an entry are finished. `merging` joins two copies, and `forgetting`
+//! keeps them within their limits.
+
+mod forgetting;
+mod index;
+mod keys;
+mod merging;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
+use std::ops::Bound;
+
+use bytes::Bytes;
+use foldhash::fast::FixedState;
+use zmesh_partition::Partition;
+use zmesh_zmtp::frames::{Item, Span, WIDEST, item_at};
+
+use self::index::{Index, Topics};
+use self::keys::{Attempt, Keys};
+use super::ids::{Id, Ids};
+use super::topic::{Entry, Topic};
+use super::{Stats, topic};
+use crate::mesh::Time;
+use crate::names;
+use crate::pubsub::{Mark, Orders, for_each_message, marked, plain};
+use crate::settings::{MAX_KEEP, TopicRule};
+use crate::wire::values::Record;
+
+/// Values from other nodes can be older than this node. So the times of topics begin long before
+/// its start.
+const PAST: Time = Time::from_secs(10 * 365 * 24 * 3600);
+
+fn clock(now: Time) -> Time {
+    now + PAST
+}
+
+/// The kept messages of a node.
+#[derive(Debug, Default)]
+pub(super) struct Values {
+    rules: Orders,
+    /// The memory that messages may take, once the rules are known.
+    limit: Option<usize>,
+    /// The wall clock, and the time at which it was read.
+    wall: (Time, Time),
+    copies: HashMap<u16, PartitionCopy, FixedState>,
+    index: Index,
+    keys: Keys,
+    /// The memory of the ids in all copies.
+    id_bytes: usize,
+    /// Memory for neighbouring messages of one topic, empty between calls.
+    run: Vec<Span>,
+    /// Topics that lost their messages to stay within the limit.
+    evicted: u64,
+}
+
+/// What this node knows about one partition.
+#[derive(Debug, Default)]
+struct PartitionCopy {
+    topics: Topics,
+    /// The ids of the entries, and the finished ones.
+    seen: Ids,
+    /// What `seen` adds to [`Values::id_bytes`].
+    id_bytes: usize,
+    /// The highest stamp that was seen or given out.
+    latest: u64,
+    /// See the same fields of [`Contents`](crate::wire::values::Contents).
+    forgotten: u64,
+    converted: u64,
+    /// When another copy was last merged into it.
+    merged_at: Time,
+    /// When its ids were last checked for their age.
+    renewed_at: Time,
+}
+
+/// Neighbouring messages of one topic in a record.
+struct Run<'a> {
+    record: &'a Record,
+    spans: &'a [Span],
+    /// The number and the stamp of the first one.
+    number: u64,
+    stamp: u64,
+    /// Whether a merge may have brought them already.
+    may_be_seen: bool,
+    clock: Time,
+}
+
+/// How many entries of a topic are kept. Without a rule, all are, because it may be on its way.
+fn keep_of(rules: &mut Orders, name: &[u8]) -> usize {
+    keep_in(rules.rule_of(name))
+}
+
+fn keep_in(rule: Option<&TopicRule>) -> usize {
+    let keep = rule.map(|rule| rule.keep);
+    keep.filter(|keep| *keep > 0).unwrap_or(MAX_KEEP) as usize
+}
+
+/// The key and the topic of a record with an acked message. Such a record has no other message.
+fn key_of(record: &Record) -> Option<(u128, &[u8])> {
+    if record.header.count != 1 {
+        return None;
+    }
+    let Ok(Item::Message(span)) = item_at(&record.body, 0, WIDEST) else {
+        return None;
+    };
+    match marked(span.topic(&record.body))? {
+        (Mark::Acked(key), name) if span.frames == 1 => Some((key, names::stem(name))),
+        (Mark::Acked(key), name) => Some((key, name)),
+        _ => None,
+    }
+}
+
+/// The first attempt of a message that was resent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FirstAttempt {
+    /// It is the last message of its topic.
+    Current,
+    /// A later message has followed it.
+    Outdated,
+}
+
+impl Values {
+    pub(super) fn set_wall(&mut self, wall: Time, now: Time) {
+        self.wall = (wall, now);
+    }
+
+    /// The wall clock as a stamp.
+    pub(super) fn wall(&self, now: Time) -> u64 {
+        let wall = self.wall.0.saturating_add(now.saturating_sub(self.wall.1));
+        u64::try_from(wall.as_nanos()).unwrap_or(u64::MAX)
+    }
+
+    /// The stamp for a new record: the wall clock, or higher if this node has seen a higher one.
+    pub(super) fn stamp(&mut self, record: &Record, now: Time) -> u64 {
+        let wall = self.wall(now);
+        let copy = self.copies.entry(record.partition()).or_default();
+        let stamp = wall.max(copy.latest.saturating_add(1));
+        copy.latest = stamp.saturating_add(record.header.count.into());
+        stamp
+    }
+
+    /// Stores the last messages of each topic in a record. Returns `false` if later ones are
+    /// already here, so that subscribers who get this record do not have the last values.
+    pub(super) fn store(&mut self, record: &Record, stamp: u64, now: Time) -> bool {
+        let (partition, header, body) = (record.partition(), record.header, &record.body);
+        let numbers = header.first..=header.last();
+        let copy = self.copies.entry(partition).or_default();
+        let mut spans = std::mem::take(&mut self.run);
+        let may_be_seen = copy.seen.contains_any(record.origin, numbers.clone());
+        let (mut index, mut is_last) = (0, true);
+        let mut store_run = |spans: &[Span]| {
+            let run = Run {
+                record,
+                spans,
+                number: header.first + index,
+                stamp: stamp.saturating_add(index),
+                may_be_seen,
+                clock: clock(now),
+            };
+            is_last &= copy.store(&run, &mut self.rules, &mut self.index, &mut self.keys);
+            index += spans.len() as u64;
+        };
+        // If another node has sent broken bytes, the messages before them are stored.
+        let _ = for_each_message(body, 0..body.len(), WIDEST, |span| {
+            let name = names::name_of(&span, body);
+            if (spans.last()).is_some_and(|last| names::name_of(last, body) != name) {
+                store_run(&spans);
+                spans.clear();
+            }
+            spans.push(span);
+        });
+        store_run(&spans);
+        spans.clear();
+        self.run = spans;
+        copy.latest = copy.latest.max(stamp.saturating_add(index));
+        copy.seen.insert(record.origin, numbers, clock(now));
+        if copy.seen.cost() != copy.id_bytes {
+            self.count_ids(partition, now);
+        }
+        self.make_room(now);
+        is_last
+    }
+
+    /// What has become of the first attempt, if a stored record repeats an acked message.
+    pub(super) fn first_attempt(&self, record: &Record) -> Option<FirstAttempt> {
+        let (key, name) = key_of(record)?;
+        let first = self.keys.get(record.partition(), key).map(|it| it.id);
+        let first = first.filter(|it| *it != (record.origin, record.header.first))?;
+        let last = self.topic(name).and_then(|it| it.entries().back());
+        Some(match last.is_some_and(|it| it.id() == first) {
+            true => FirstAttempt::Current,
+            false => FirstAttempt::Outdated,
+        })
+    }
+
+    fn topic(&self, name: &[u8]) -> Option<&Topic> {
+        let copy = self.copies.get(&Partition::of_topic(name).get())?;
+        copy.topics.get(name)
+    }
+
+    /// The names of the topics whose messages can match a prefix, after this one, in order. Some
+    /// have no messages any more.
+    pub(super) fn names<'a>(
+        &'a self,
+        prefix: &'a [u8],
+        after: Bound<&'a [u8]>,
+    ) -> impl Iterator<Item = &'a Bytes> {
+        // A message with one frame has more in it than the name of its topic.
+        let stem = names::stem(prefix);
+        let from = match after {
+            Bound::Unbounded => Bound::Included(stem),
+            after => after,
+        };
+        let names = self.index.names.range::<[u8], _>((from, Bound::Unbounded));
+        names.take_while(move |name| name.starts_with(stem))
+    }
+
+    /// The messages of a topic that match a prefix, unless it has been silent for too long.
+    pub(super) fn read<'a>(
+        &'a mut self,
+        name: &[u8],
+        prefix: &'a [u8],
+        now: Time,
+    ) -> impl Iterator<Item = &'a Bytes> {
+        let entries = self.entries(name, prefix, now);
+        entries.filter(|it| !it.is_deletion()).map(|it| &it.message)
+    }
+
+    /// The same with their ids, oldest first. The first one can be a deletion.
+    pub(super) fn entries<'a>(
+        &'a mut self,
+        name: &[u8],
+        prefix: &'a [u8],
+        now: Time,
+    ) -> impl Iterator<Item = &'a Entry> {
+        let keep = keep_of(&mut self.rules, name);
+        let keep_for = self.rules.rule_of(name).and_then(|rule| rule.keep_for);
+        let is_fresh = |topic: &&Topic| !has_expired(topic, keep_for, now);
+        let topic = self.topic(name).filter(is_fresh).into_iter();
+        let entries = topic.flat_map(move |topic| {
+            let entries = topic.entries();
+            entries.range(entries.len().saturating_sub(keep)..)
+        });
+        entries.filter(move |it| topic::matches(&it.message, prefix))
+    }
+
+    /// The names of a partition's topics.
+    pub(super) fn names_in(&self, partition: u16) -> Vec<Bytes> {
+        let copy = self.copies.get(&partition);
+        copy.map_or_else(Vec::new, |it| it.topics.keys().cloned().collect())
+    }
+
+    /// The highest number of each origin that was stored in a partition.
+    pub(super) fn last_seen(&self, partition: u16) -> impl Iterator<Item = Id> {
+        let copy = self.copies.get(&partition).into_iter();
+        copy.flat_map(|it| it.seen.highest())
+    }
+
+    /// Number of a partition's topics, including deleted ones.
+    pub(super) fn topics_in(&self, partition: u16) -> usize {
+        self.copies.get(&partition).map_or(0, |it| it.topics.len())
+    }
+
+    pub(super) fn stats(&self) -> Stats {
+        Stats {
+            topics: self.index.live.by_silence.len(),
+            messages: self.index.messages,
+            bytes: self.index.live.bytes,
+            limit: self.limit.unwrap_or_default(),
+            evicted: self.evicted,
+        }
+    }
+}
+
+/// Whether the messages of a topic have been silent for too long. Deletions do not expire so.
+fn has_expired(topic: &Topic, keep_for: Option<Time>, now: Time) -> bool {
+    let silence = clock(now).saturating_sub(topic.touched);
+    topic.messages() > 0 && keep_for.is_some_and(|most| silence >= most)
+}
+
+impl PartitionCopy {
+    /// Stores a run. Returns `false` if its topic has a later message.
+    fn store(&mut self, run: &Run, rules: &mut Orders, index: &mut Index, keys: &mut Keys) -> bool {
+        let (record, body) = (run.record, &run.record.body);
+        let Some(last) = run.spans.last() else {
+            return true;
+        };
+        let key = match marked(last.topic(body)) {
+            None => return self.store_plain(run, body, rules, index),
+            Some((Mark::Trace(_), _)) => return true,
+            Some((Mark::Acked(key), _)) => key,
+        };
+        let message = plain(&body.slice(last.range()));
+        let Ok(Item::Message(span)) = item_at(&message, 0, WIDEST) else {
+            return true;
+        };
+        let topic = self.topics.get(names::name_of(&span, &message));
+        let before = topic.and_then(|it| it.entries().back());
+        let attempt = Attempt {
+            stamp: run.stamp,
+            id: (record.origin, run.number),
+            follows: before.map_or(0, |it| it.stamp),
+            at: run.clock,
+        };
+        if !keys.admit(record.partition(), key, attempt) {
+            return true;
+        }
+        let spans = &[span];
+        self.store_plain(&Run { spans, ..*run }, &message, rules, index)
+    }
+
+    /// Stores a run of messages without marks, which are in `body`.
+    fn store_plain(
+        &mut self,
+        run: &Run,
+        body: &[u8],
+        rules: &mut Orders,
+        index: &mut Index,
+    ) -> bool {
+        let name = names::name_of(&run.spans[0], body);
+        let rule = rules.rule_of(name);
+        let (keep, keep_for) = (keep_in(rule), rule.and_then(|it| it.keep_for));
+        let deletion = run.spans.iter().rposition(|it| names::deletes(it, body));
+        let first = run.spans.len().saturating_sub(keep);
+        let (origin, seen) = (run.record.origin, &self.seen);
+        index.change(&mut self.topics, name, |topic| {
+            // Another node has chosen the partition, so it can be wrong.
+            if topic.is_void() && Partition::of_topic(name).get() != run.record.partition() {
+                return true;
+            }
+            // Expired messages wait for the next search. A new one must not bring them back.
+            let silence = run.clock.saturating_sub(topic.touched);
+            if keep_for.is_some_and(|most| silence >= most) && run.stamp > topic.stamp() {
+                topic.trim(0);
+            }
+            for (at, span) in run.spans.iter().enumerate().skip(first) {
+                let number = run.number + at as u64;
+                if Some(at) < deletion || run.may_be_seen && seen.contains((origin, number)) {
+                    continue;
+                }
+                let entry = Entry {
+                    origin,
+                    number,
+                    stamp: run.stamp.saturating_add(at as u64),
+                    message: Bytes::copy_from_slice(&body[span.range()]),
+                };
+                if topic.add(entry, Some(at) == deletion, keep) {
+                    topic.touched = run.clock;
+                }
+            }
+            let last = (origin, run.number + run.spans.len() as u64 - 1);
+            topic.entries().back().is_some_and(|it| it.id() == last)
+        })
+    }
+}

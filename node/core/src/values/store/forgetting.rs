@@ -1,0 +1,177 @@
+//! Keeps the copies within their limits of memory and time.
+//!
+//! What a node forgets is not finished: another copy can bring it back. But the topic remembers the
+//! stamp, so that no older message takes its place.
+
+use bytes::Bytes;
+use zmesh_partition::Partition;
+
+use super::{Values, clock, has_expired, keep_of};
+use crate::mesh::Time;
+use crate::pubsub::Orders;
+use crate::settings::{Shares, TopicRule};
+use crate::values::topic::Topic;
+
+/// How long finished ids and deletions are remembered, in running time.
+const HISTORY: Time = Time::from_secs(7 * 24 * 3600);
+
+/// They take at most this fraction of `kept-size` in addition, but may always have [`LEAST_BYTES`].
+/// Ids get at most half of it.
+const HISTORY_SHARE: usize = 4;
+const LEAST_BYTES: usize = 1 << 20;
+
+/// The ids of an origin stay in use while one of its entries is here. This is checked so often.
+const RENEW_EVERY: Time = Time::from_secs(3600);
+
+/// Messages that arrive without a rule stay for this long. A rule of another member arrives within
+/// seconds, so by then no member has one.
+const AWAIT_RULE: Time = Time::from_secs(600);
+
+fn is_kept(rules: &mut Orders, name: &[u8]) -> bool {
+    rules.rule_of(name).is_some_and(|rule| rule.keep > 0)
+}
+
+impl Values {
+    /// Replaces the rules, and forgets the topics that have lost theirs.
+    pub(crate) fn set_rules(&mut self, rules: &[TopicRule], limit: usize, now: Time) {
+        let mut before = Orders::default();
+        before.set_rules(rules);
+        std::mem::swap(&mut before, &mut self.rules);
+        self.limit = Some(limit);
+        let live = self.index.live.by_silence.iter();
+        let names: Vec<Bytes> = live.map(|(_, name)| name.clone()).collect();
+        for name in names {
+            let keep = keep_of(&mut self.rules, &name);
+            if is_kept(&mut before, &name) && !is_kept(&mut self.rules, &name) {
+                self.forget_topic(&name, now);
+            } else if keep < keep_of(&mut before, &name) {
+                let copy = self.copies.get_mut(&Partition::of_topic(&name).get());
+                let copy = copy.expect("each topic is in its partition");
+                self.index.change(&mut copy.topics, &name, |topic| {
+                    let older = topic.entries().iter().rev().skip(keep);
+                    older.for_each(|it| copy.seen.remove(it.id()));
+                    topic.trim(keep);
+                });
+            }
+        }
+        self.make_room(now);
+    }
+
+    /// Replaces the topics of restricted clients.
+    pub(crate) fn set_shares(&mut self, shares: Shares) {
+        let topics = self.copies.values().flat_map(|it| it.topics.values());
+        self.index.set_shares(shares, topics);
+    }
+
+    fn history_limit(&self) -> usize {
+        let limit = self.limit.unwrap_or(usize::MAX);
+        (limit / HISTORY_SHARE).max(LEAST_BYTES)
+    }
+
+    /// Forgets the topics that have been silent longest, if a limit is exceeded.
+    pub(super) fn make_room(&mut self, now: Time) {
+        while let Some(limit) = self.limit.filter(|it| self.index.live.bytes > *it)
+            && let Some(name) = self.index.next_evicted(limit)
+        {
+            self.forget_topic(&name, now);
+            self.evicted += 1;
+        }
+        while self.index.ended.bytes + self.id_bytes > self.history_limit()
+            && let Some((_, name)) = self.index.ended.oldest()
+        {
+            self.remove_ended(&name);
+        }
+    }
+
+    /// Counts the ids of a partition after a change. If there are too many, it forgets its oldest.
+    pub(super) fn count_ids(&mut self, partition: u16, now: Time) {
+        let (limit, wall) = (self.history_limit() / 2, self.wall(now));
+        let Some(copy) = self.copies.get_mut(&partition) else {
+            return;
+        };
+        let others = self.id_bytes - copy.id_bytes;
+        while others + copy.seen.cost() > limit
+            && let Some(oldest) = copy.seen.oldest()
+        {
+            copy.forget_ids(oldest, wall, now);
+        }
+        copy.id_bytes = copy.seen.cost();
+        self.id_bytes = others + copy.id_bytes;
+    }
+
+    fn forget_topic(&mut self, name: &[u8], now: Time) {
+        let partition = Partition::of_topic(name).get();
+        let copy = self.copies.get_mut(&partition);
+        let copy = copy.expect("each topic is in its partition");
+        self.index.change(&mut copy.topics, name, |topic| {
+            topic.forget(&mut copy.seen);
+            topic.touched = clock(now);
+        });
+        self.count_ids(partition, now);
+    }
+
+    /// Removes the last trace of a topic without messages.
+    fn remove_ended(&mut self, name: &[u8]) {
+        let copy = self.copies.get_mut(&Partition::of_topic(name).get());
+        let copy = copy.expect("each topic is in its partition");
+        let stamp = self.index.remove(&mut copy.topics, name);
+        copy.forgotten = copy.forgotten.max(stamp);
+    }
+
+    /// Forgets old deletions. Also forgets old keys, unless copies may arrive that have them, too.
+    pub(crate) fn expire_history(&mut self, may_be_split: bool, now: Time) {
+        while let Some((since, name)) = self.index.ended.oldest()
+            && since + HISTORY <= clock(now)
+        {
+            self.remove_ended(&name);
+        }
+        self.keys.expire(may_be_split, clock(now));
+    }
+
+    /// Forgets the topics of a partition that have been silent for too long, and its old ids.
+    pub(crate) fn expire(&mut self, partition: u16, now: Time) {
+        let wall = self.wall(now);
+        let Some(copy) = self.copies.get_mut(&partition) else {
+            return;
+        };
+        let is_over = |topic: &&Topic| match self.rules.rule_of(&topic.name) {
+            Some(rule) if rule.keep > 0 => has_expired(topic, rule.keep_for, now),
+            _ => copy.merged_at + AWAIT_RULE <= now && has_expired(topic, Some(AWAIT_RULE), now),
+        };
+        let over = copy.topics.values().filter(is_over);
+        let over: Vec<Bytes> = over.map(|topic| topic.name.clone()).collect();
+        if copy.renewed_at + RENEW_EVERY <= now {
+            copy.renewed_at = now;
+            for entry in copy.topics.values().flat_map(Topic::entries) {
+                let number = entry.number..=entry.number;
+                copy.seen.insert(entry.origin, number, clock(now));
+            }
+            copy.forget_ids(clock(now) - HISTORY - RENEW_EVERY, wall, now);
+            self.count_ids(partition, now);
+        }
+        over.iter().for_each(|name| self.forget_topic(name, now));
+    }
+
+    /// Forgets a whole partition, because other nodes have it.
+    pub(crate) fn forget(&mut self, partition: u16) {
+        let Some(mut copy) = self.copies.remove(&partition) else {
+            return;
+        };
+        while let Some(name) = copy.topics.keys().next().cloned() {
+            self.index.remove(&mut copy.topics, &name);
+        }
+        self.id_bytes -= copy.id_bytes;
+        self.keys.forget(partition);
+    }
+}
+
+impl super::PartitionCopy {
+    /// Forgets the ids that were last in use at this time or earlier, and records how far.
+    fn forget_ids(&mut self, until: Time, wall: u64, now: Time) {
+        if self.seen.oldest().is_some_and(|oldest| oldest <= until) {
+            self.seen.forget_until(until);
+            let age = clock(now).saturating_sub(until).as_nanos() as u64;
+            self.forgotten = self.forgotten.max(wall.saturating_sub(age));
+        }
+    }
+}

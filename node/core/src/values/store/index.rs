@@ -1,0 +1,152 @@
+//! Finds the topics of all partitions by name and by silence, and counts their memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use crate::mesh::Time;
+use crate::settings::Shares;
+use crate::values::topic::Topic;
+
+/// The order of topics by their silence is only renewed after this time, so that busy topics cost
+/// less.
+const PRECISION: Time = Time::from_secs(1);
+
+/// The topics of one partition, by name.
+pub(super) type Topics = BTreeMap<Bytes, Topic>;
+
+/// All topics. Each change of a topic goes through [`Index::change`].
+#[derive(Debug, Default)]
+pub(super) struct Index {
+    pub(super) names: BTreeSet<Bytes>,
+    /// Topics with messages.
+    pub(super) live: List,
+    /// Topics whose messages are deleted or forgotten.
+    pub(super) ended: List,
+    pub(super) messages: usize,
+    /// The topics with messages that each restricted client may publish on.
+    shares: Shares,
+    shared: Vec<List>,
+}
+
+/// Topics by [`Topic::listed`], and their memory.
+#[derive(Debug, Default)]
+pub(super) struct List {
+    pub(super) by_silence: BTreeSet<(Time, Bytes)>,
+    pub(super) bytes: usize,
+}
+
+impl Index {
+    /// Changes a topic. It is created if it is missing, and removed if nothing is left of it.
+    pub(super) fn change<T>(
+        &mut self,
+        topics: &mut Topics,
+        name: &[u8],
+        change: impl FnOnce(&mut Topic) -> T,
+    ) -> T {
+        let topic = match topics.get_mut(name) {
+            Some(topic) => topic,
+            None => {
+                let name = Bytes::copy_from_slice(name);
+                topics.entry(name.clone()).or_insert(Topic::new(name))
+            }
+        };
+        let (was_void, messages, cost) = (topic.is_void(), topic.messages(), topic.cost());
+        let result = change(topic);
+        self.messages = self.messages + topic.messages() - messages;
+        let (was_live, is_live) = (messages > 0, topic.messages() > 0);
+        let is_moved = was_void
+            || topic.is_void()
+            || was_live != is_live
+            || topic.touched.abs_diff(topic.listed) >= PRECISION;
+        let share = self.shares.find(name);
+        if let Some(list) = share.filter(|_| was_live).map(|it| &mut self.shared[it]) {
+            list.bytes -= cost;
+            if is_moved {
+                list.by_silence.remove(&(topic.listed, topic.name.clone()));
+            }
+        }
+        if !was_void {
+            let list = self.list(was_live);
+            list.bytes -= cost;
+            if is_moved {
+                let was_listed = list.by_silence.remove(&(topic.listed, topic.name.clone()));
+                assert!(was_listed, "each topic is in the list of its kind");
+            }
+        }
+        if topic.is_void() {
+            if !was_void {
+                self.names.remove(name);
+            }
+            topics.remove(name);
+            return result;
+        }
+        if was_void {
+            self.names.insert(topic.name.clone());
+        }
+        if is_moved {
+            topic.listed = topic.touched;
+        }
+        self.list(is_live).add(topic, is_moved);
+        if let Some(share) = share.filter(|_| is_live) {
+            self.shared[share].add(topic, is_moved);
+        }
+        result
+    }
+
+    /// Replaces the names of restricted clients. `topics` are all topics.
+    pub(super) fn set_shares<'a>(
+        &mut self,
+        shares: Shares,
+        topics: impl Iterator<Item = &'a Topic>,
+    ) {
+        if shares == self.shares {
+            return;
+        }
+        self.shared = (0..shares.len()).map(|_| List::default()).collect();
+        for topic in topics.filter(|it| it.messages() > 0) {
+            if let Some(share) = shares.find(&topic.name) {
+                self.shared[share].add(topic, true);
+            }
+        }
+        self.shares = shares;
+    }
+
+    /// The topic that loses its messages if the limit is exceeded: the one that has been silent
+    /// longest, but one of a restricted client if that has more than half of the limit.
+    pub(super) fn next_evicted(&self, limit: usize) -> Option<Bytes> {
+        let greedy = self.shared.iter().find(|it| it.bytes > limit / 2);
+        greedy.unwrap_or(&self.live).oldest().map(|(_, name)| name)
+    }
+
+    /// Removes a topic without a trace. Returns its stamp.
+    pub(super) fn remove(&mut self, topics: &mut Topics, name: &[u8]) -> u64 {
+        self.change(topics, name, |topic| {
+            let stamp = topic.stamp();
+            topic.trim(0);
+            topic.forgotten = 0;
+            stamp
+        })
+    }
+
+    fn list(&mut self, is_live: bool) -> &mut List {
+        match is_live {
+            true => &mut self.live,
+            false => &mut self.ended,
+        }
+    }
+}
+
+impl List {
+    fn add(&mut self, topic: &Topic, is_new: bool) {
+        self.bytes += topic.cost();
+        if is_new {
+            self.by_silence.insert((topic.listed, topic.name.clone()));
+        }
+    }
+
+    /// The topic that has been silent longest, and since when.
+    pub(super) fn oldest(&self) -> Option<(Time, Bytes)> {
+        self.by_silence.first().cloned()
+    }
+}

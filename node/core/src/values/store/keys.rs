@@ -1,0 +1,123 @@
+//! The idempotency keys of acked messages, so that a resent one changes no value.
+
+use std::collections::{HashMap, VecDeque};
+
+use foldhash::fast::FixedState;
+
+use crate::memory::Shrink;
+use crate::mesh::Time;
+use crate::pubsub::REMEMBERED;
+use crate::values::ids::Id;
+
+/// How many keys a node remembers at most. Subscribers' nodes have the same limit.
+const MOST_KEYS: usize = 1_000_000;
+
+/// An attempt to publish an acked message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Attempt {
+    pub(super) stamp: u64,
+    pub(super) id: Id,
+    /// The stamp of the topic's last message before it, or 0.
+    pub(super) follows: u64,
+    /// When it was stored.
+    pub(super) at: Time,
+}
+
+/// The first attempt of each message, by partition and key.
+#[derive(Debug, Default)]
+pub(super) struct Keys {
+    attempts: HashMap<u16, HashMap<u128, Attempt, FixedState>, FixedState>,
+    /// The attempts in the order of their arrival at this node.
+    order: VecDeque<(Time, u16, u128)>,
+    /// When the network was last found to be split.
+    split_at: Time,
+}
+
+/// What an attempt means for its key.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Noted {
+    /// Whether the key now has this attempt, and did not before.
+    pub(super) is_new: bool,
+    /// The later one of two attempts for one message.
+    pub(super) duplicate: Option<Attempt>,
+}
+
+impl Keys {
+    /// Notes an attempt that is about to be stored. Returns `false` if another one was before it.
+    pub(super) fn admit(&mut self, partition: u16, key: u128, attempt: Attempt) -> bool {
+        // Whatever the stamps are, the attempt that is here may already have been published.
+        let is_other = |it: &Attempt| it.id != attempt.id && attempt.at < it.at + REMEMBERED;
+        let is_first = !self.get(partition, key).is_some_and(is_other);
+        if is_first {
+            self.note(partition, key, attempt);
+        }
+        is_first
+    }
+
+    /// Notes an attempt from any copy. Of two attempts, the one with the earlier stamp counts.
+    pub(super) fn note(&mut self, partition: u16, key: u128, attempt: Attempt) -> Noted {
+        let attempts = self.attempts.entry(partition).or_default();
+        let rank = |it: &Attempt| (it.stamp, it.id);
+        let (is_new, duplicate) = match attempts.get(&key) {
+            None => (true, None),
+            // After this time, a publisher may use its id for another message.
+            Some(known) if known.at.abs_diff(attempt.at) >= REMEMBERED => {
+                (attempt.at > known.at, None)
+            }
+            Some(known) => {
+                let is_first = rank(&attempt) < rank(known);
+                let later = if is_first { *known } else { attempt };
+                (is_first, (known.id != attempt.id).then_some(later))
+            }
+        };
+        if is_new {
+            attempts.insert(key, attempt);
+            self.order.push_back((attempt.at, partition, key));
+            if self.order.len() > MOST_KEYS {
+                self.forget_oldest();
+            }
+        }
+        Noted { is_new, duplicate }
+    }
+
+    /// The first attempt of a message.
+    pub(super) fn get(&self, partition: u16, key: u128) -> Option<&Attempt> {
+        self.attempts.get(&partition)?.get(&key)
+    }
+
+    /// The keys of a partition.
+    pub(super) fn of(&self, partition: u16) -> impl Iterator<Item = (u128, Attempt)> {
+        let all = self.attempts.get(&partition).into_iter().flatten();
+        all.map(|(key, attempt)| (*key, *attempt))
+    }
+
+    /// Forgets the keys of a partition.
+    pub(super) fn forget(&mut self, partition: u16) {
+        self.attempts.remove(&partition);
+    }
+
+    /// Forgets old keys. Two attempts on two sides of a split meet only after it, so keys wait.
+    pub(super) fn expire(&mut self, may_be_split: bool, clock: Time) {
+        if may_be_split {
+            self.split_at = clock;
+        }
+        let is_old = |at: Time, split_at: Time| at.max(split_at) + REMEMBERED <= clock;
+        while (self.order.front()).is_some_and(|it| is_old(it.0, self.split_at)) {
+            self.forget_oldest();
+        }
+        self.order.shrink();
+    }
+
+    fn forget_oldest(&mut self) {
+        if let Some((at, partition, key)) = self.order.pop_front()
+            && let Some(attempts) = self.attempts.get_mut(&partition)
+            && attempts.get(&key).is_some_and(|it| it.at == at)
+        {
+            attempts.remove(&key);
+            attempts.shrink();
+            if attempts.is_empty() {
+                self.attempts.remove(&partition);
+            }
+        }
+    }
+}

@@ -1,0 +1,282 @@
+//! Merges two copies of a partition: it unites their entries and their finished ids, and drops the
+//! finished entries. Of the others, each topic keeps those with the latest stamps.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use zmesh_partition::Partition;
+
+use super::keys::Attempt;
+use super::{Values, clock, keep_of};
+use crate::mesh::Time;
+use crate::values::ids::{Id, Ids};
+use crate::values::topic::{self, Entry, Topic};
+use crate::wire::values::{Contents, FinishedIds, Key, TopicEntries};
+
+/// The ids that decide which entries of two copies stay.
+struct Merge<'a> {
+    /// What this copy has seen, and what the other one has finished.
+    seen: &'a mut Ids,
+    finished: &'a Ids,
+    /// Later attempts of acked messages.
+    duplicates: &'a Ids,
+    /// The stamp of each of them, and that of the message before it.
+    follows: &'a BTreeMap<u64, u64>,
+    now: Time,
+}
+
+fn age_ms(since: Time, now: Time) -> u64 {
+    clock(now).saturating_sub(since).as_millis() as u64
+}
+
+fn since(age_ms: u64, now: Time) -> Time {
+    clock(now).saturating_sub(Time::from_millis(age_ms))
+}
+
+impl Values {
+    /// The copy of a partition, for another node.
+    pub(crate) fn export(&self, partition: u16, now: Time) -> Contents {
+        let Some(copy) = self.copies.get(&partition) else {
+            return Contents::default();
+        };
+        let mut finished = copy.seen.clone();
+        let entries = copy.topics.values().flat_map(Topic::entries);
+        let mut live: Vec<Id> = entries.map(Entry::id).collect();
+        // In this order, only the last ranges move.
+        live.sort_unstable();
+        live.into_iter().for_each(|id| finished.remove(id));
+        let topics = copy.topics.values().map(|topic| TopicEntries {
+            name: topic.name.to_vec(),
+            silent_ms: age_ms(topic.touched, now),
+            forgotten: topic.forgotten,
+            entries: topic.entries().iter().cloned().map(Into::into).collect(),
+        });
+        let finished = finished.iter().map(|(origin, numbers, at)| FinishedIds {
+            origin,
+            first: *numbers.start(),
+            last: *numbers.end(),
+            age_ms: age_ms(at, now),
+        });
+        let keys = self.keys.of(partition).map(|(key, it)| Key {
+            key,
+            origin: it.id.0,
+            number: it.id.1,
+            stamp: it.stamp,
+            age_ms: age_ms(it.at, now),
+            follows: it.follows,
+        });
+        let mut keys: Vec<Key> = keys.collect();
+        keys.sort_unstable_by_key(|it| (it.stamp, it.key));
+        Contents {
+            topics: topics.collect(),
+            finished: finished.collect(),
+            keys,
+            forgotten: copy.forgotten,
+            converted: copy.converted,
+        }
+    }
+
+    /// Merges another copy of a partition into this node's. Returns whether it had anything new.
+    pub(crate) fn merge(&mut self, partition: u16, mut other: Contents, now: Time) -> bool {
+        other.topics.retain(|it| is_sound(it, partition));
+        let (attempts, mut is_new) = self.merge_keys(partition, &other.keys, now);
+        let mut duplicates = Ids::default();
+        for (origin, number) in attempts.iter().map(|it| it.id) {
+            duplicates.insert(origin, number..=number, clock(now));
+        }
+        let follows = attempts.iter().map(|it| (it.stamp, it.follows)).collect();
+        let finished = finished_of(&mut other.finished, now);
+        let copy = self.copies.entry(partition).or_default();
+        let mut merge = Merge {
+            seen: &mut copy.seen,
+            finished: &finished,
+            duplicates: &duplicates,
+            follows: &follows,
+            now,
+        };
+        // Their ids can also finish entries of topics that they do not have.
+        let is_hit = |it: &&Topic| it.entries().iter().any(|it| merge.drops_ours(it));
+        let hit = copy.topics.values().filter(is_hit);
+        let hit: Vec<TopicEntries> = hit.map(|it| without_entries(&it.name)).collect();
+        let mut arrived = Vec::new();
+        for theirs in other.topics.iter().chain(&hit) {
+            let keep = keep_of(&mut self.rules, &theirs.name);
+            self.index.change(&mut copy.topics, &theirs.name, |topic| {
+                is_new |= merge.topic(topic, theirs, keep);
+                copy.latest = copy.latest.max(topic.stamp());
+                // Entries that lose are finished. Only a forgotten topic finishes nothing.
+                if !topic.entries().is_empty() {
+                    arrived.extend(theirs.entries.iter().map(|it| (it.origin, it.number)));
+                }
+            });
+        }
+        let arrived = arrived.into_iter();
+        let arrived = arrived.map(|(origin, number)| (origin, number..=number, clock(now)));
+        let mut ids: Vec<_> = finished.iter().chain(duplicates.iter()).collect();
+        ids.extend(arrived);
+        ids.sort_unstable_by_key(|(origin, numbers, _)| (*origin, *numbers.start()));
+        for (origin, numbers, at) in ids {
+            is_new |= copy.seen.insert(origin, numbers, at);
+        }
+        copy.forgotten = copy.forgotten.max(other.forgotten);
+        copy.converted = copy.converted.max(other.converted);
+        copy.latest = copy.latest.max(copy.converted).max(copy.forgotten);
+        copy.merged_at = now;
+        self.count_ids(partition, now);
+        self.make_room(now);
+        is_new
+    }
+
+    /// Returns the duplicates that the keys reveal, and whether any key is new.
+    fn merge_keys(&mut self, partition: u16, keys: &[Key], now: Time) -> (Vec<Attempt>, bool) {
+        let (mut duplicates, mut is_new) = (Vec::new(), false);
+        for it in keys {
+            let attempt = Attempt {
+                stamp: it.stamp,
+                id: (it.origin, it.number),
+                follows: it.follows,
+                at: since(it.age_ms, now),
+            };
+            let noted = self.keys.note(partition, it.key, attempt);
+            is_new |= noted.is_new;
+            duplicates.extend(noted.duplicate);
+        }
+        (duplicates, is_new)
+    }
+
+    /// The highest stamp of a partition, and up to which stamp it has passed through older nodes.
+    pub(crate) fn stamps_of(&self, partition: u16) -> (u64, u64) {
+        let copy = self.copies.get(&partition);
+        copy.map_or((0, 0), |it| (it.latest, it.converted))
+    }
+
+    /// Makes way for a successor of this copy that has passed through an older node: removes the
+    /// entries up to its stamp `converted`. Deletions stay, unless it has their topics.
+    pub(crate) fn give_way(&mut self, partition: u16, successor: &Contents) {
+        let Some(copy) = self.copies.get_mut(&partition) else {
+            return;
+        };
+        let live = copy.topics.values().filter(|it| it.messages() > 0);
+        let mut names: Vec<Vec<u8>> = live.map(|it| it.name.to_vec()).collect();
+        names.extend(successor.topics.iter().map(|it| it.name.clone()));
+        for name in names {
+            self.index.change(&mut copy.topics, &name, |topic| {
+                let entries = topic.entries().iter();
+                let old = entries.take_while(|it| it.stamp <= successor.converted);
+                let old = old.inspect(|it| copy.seen.remove(it.id())).count();
+                topic.trim(topic.entries().len() - old);
+            });
+        }
+    }
+}
+
+impl Merge<'_> {
+    fn drops_ours(&self, entry: &Entry) -> bool {
+        self.finished.contains(entry.id()) || self.duplicates.contains(entry.id())
+    }
+
+    /// What stays of two entries if each has finished the other. The first owner's order counts:
+    /// the later stamps are those of a resend, and must not beat messages that came in between.
+    fn survivor(&self, one: &Entry, other: &Entry) -> Entry {
+        let number = |it: &Entry| (one.origin == other.origin).then_some(it.number);
+        let rank = |it: &Entry| (!self.duplicates.contains(it.id()), number(it));
+        let first = std::cmp::max_by_key(one, other, |it| (rank(it), Reverse(it.rank())));
+        // Subscribers must not go back to a message that its own publisher has replaced.
+        let successors = |it: &Entry| {
+            let all = self.seen.highest().chain(self.finished.highest());
+            let own = all.filter(|id| id.0 == it.origin);
+            own.fold(0, |most, id| id.1.saturating_sub(it.number).max(most))
+        };
+        let is_newer = |it: &&Entry| rank(it) == rank(first) && successors(it) < successors(first);
+        match [one, other].into_iter().find(is_newer) {
+            // Its id must differ from that of a stand-in with the other message.
+            Some(newer) => Entry {
+                stamp: first.stamp,
+                ..Entry::stand_in(first.stamp ^ newer.stamp, newer.message.clone(), false)
+            },
+            None => Entry::stand_in(first.stamp, first.message.clone(), false),
+        }
+    }
+
+    /// The stamp of the message that a duplicate has overwritten, apart from other duplicates.
+    fn overwritten_by(&self, duplicate: &Entry) -> u64 {
+        let mut stamp = duplicate.stamp;
+        while let Some(before) = self.follows.get(&stamp).filter(|it| **it < stamp) {
+            stamp = *before;
+        }
+        if stamp < duplicate.stamp { stamp } else { 0 }
+    }
+
+    /// Merges the entries of a topic. Returns whether this has changed it.
+    fn topic(&mut self, topic: &mut Topic, other: &TopicEntries, keep: usize) -> bool {
+        let ours: Vec<Entry> = topic.entries().iter().cloned().collect();
+        let theirs: Vec<Entry> = other.entries.iter().map(Entry::from).collect();
+        let mut here: Vec<Id> = ours.iter().map(Entry::id).collect();
+        here.sort_unstable();
+        let drops_theirs = |it: &Entry| {
+            let is_finished = self.seen.contains(it.id()) && here.binary_search(&it.id()).is_err();
+            is_finished || self.drops_ours(it)
+        };
+        let mut united: Vec<Entry> = ours.clone();
+        united.retain(|it| !self.drops_ours(it));
+        united.extend(theirs.iter().filter(|it| !drops_theirs(it)).cloned());
+        // Two owners can order the same messages differently, so that each has finished the last
+        // one of the other. Unless a later message stays, one of them must, with a new id.
+        if let Some((one, other)) = ours.last().zip(theirs.last())
+            && self.drops_ours(one)
+            && drops_theirs(other)
+            && united
+                .iter()
+                .all(|it| it.stamp < one.stamp.min(other.stamp))
+        {
+            united.push(self.survivor(one, other));
+        }
+        // A duplicate may have overwritten a later message than all that stay. It then takes that
+        // message's place, because the topic must not go back to an older one.
+        let lasts = ours.last().into_iter().chain(theirs.last());
+        for last in lasts.filter(|it| self.duplicates.contains(it.id())) {
+            let stamp = self.overwritten_by(last);
+            if united.iter().all(|it| it.stamp < stamp) && stamp > 0 {
+                united.push(Entry::stand_in(stamp + 1, last.message.clone(), false));
+            }
+        }
+        // Another member's rule may keep more, and not have arrived yet.
+        topic.set(united, keep.max(ours.len()).max(theirs.len()));
+        let is_later = other.forgotten > topic.forgotten;
+        topic.forgotten = topic.forgotten.max(other.forgotten);
+        if (topic.entries().back()).is_some_and(|it| it.stamp < topic.forgotten) {
+            topic.forget(self.seen);
+        }
+        let last = topic.entries().back().map(Entry::id);
+        let is_replaced = last != ours.last().map(Entry::id) || last.is_none() && is_later;
+        if is_replaced && !(theirs.is_empty() && other.forgotten == 0) {
+            topic.touched = since(other.silent_ms, self.now);
+        }
+        let ranks = topic.entries().iter().map(Entry::rank);
+        is_replaced || !ranks.eq(ours.iter().map(Entry::rank))
+    }
+}
+
+/// Whether a topic from another node belongs to this partition, and its messages belong to it.
+fn is_sound(topic: &TopicEntries, partition: u16) -> bool {
+    let mut names = topic.entries.iter().map(|it| topic::name_in(&it.message));
+    Partition::of_topic(&topic.name).get() == partition && names.all(|it| it == Some(&topic.name))
+}
+
+fn without_entries(name: &[u8]) -> TopicEntries {
+    TopicEntries {
+        name: name.to_vec(),
+        silent_ms: 0,
+        forgotten: 0,
+        entries: Vec::new(),
+    }
+}
+
+fn finished_of(ranges: &mut [FinishedIds], now: Time) -> Ids {
+    ranges.sort_unstable_by_key(|it| (it.origin, it.first));
+    let mut ids = Ids::default();
+    for it in ranges {
+        ids.insert(it.origin, it.first..=it.last, since(it.age_ms, now));
+    }
+    ids
+}

@@ -1,0 +1,329 @@
+//! Tests of storing, merging and forgetting values.
+
+use zmesh_zmtp::frames::message;
+
+use super::*;
+use crate::mesh::{Instance, mix};
+use crate::settings::TopicRule;
+use crate::wire::Header;
+use crate::wire::values::Contents;
+
+const NOW: Time = Time::from_secs(100);
+const DAY: Time = Time::from_secs(24 * 3600);
+
+/// Topics of one partition.
+const TOPICS: [&str; 3] = ["t a", "t b", "t c"];
+
+fn partition() -> u16 {
+    Partition::of_topic(b"t").get()
+}
+
+fn rule(keep: u32) -> TopicRule {
+    TopicRule {
+        keep,
+        ..TopicRule::new("")
+    }
+}
+
+fn keeping(keep: u32) -> Values {
+    let mut values = Values::default();
+    values.set_rules(&[rule(keep)], 1 << 20, NOW);
+    values
+}
+
+/// Stores a message with this id at this second.
+fn write(values: &mut Values, id: (u64, u64), (topic, value): (&str, &str), second: u64) {
+    let body = Bytes::from(message(&[topic, value]));
+    let header = Header {
+        partition: Partition::of_topic(topic.as_bytes()).get(),
+        publisher: 1,
+        first: id.1,
+        count: 1,
+        messages: 1,
+        length: body.len() as u32,
+    };
+    let record = Record {
+        origin: Instance(id.0),
+        header,
+        body: body.into(),
+    };
+    values.set_wall(Time::from_secs(second), NOW);
+    let stamp = values.stamp(&record, NOW);
+    values.store(&record, stamp, NOW);
+}
+
+fn read_at(values: &mut Values, topic: &str, now: Time) -> Vec<String> {
+    let messages = values.read(topic.as_bytes(), b"", now);
+    let text = |it: &Bytes| String::from_utf8_lossy(&it[topic.len() + 4..]).into_owned();
+    messages.map(text).collect()
+}
+
+fn read(values: &mut Values) -> Vec<String> {
+    read_at(values, TOPICS[0], NOW)
+}
+
+fn export(values: &Values) -> Contents {
+    values.export(partition(), NOW)
+}
+
+fn merged(keep: u32, copies: impl IntoIterator<Item = Contents>) -> Values {
+    let mut values = keeping(keep);
+    for copy in copies {
+        values.merge(partition(), copy, NOW);
+    }
+    values
+}
+
+/// The copies of three nodes at random moments, while they write and merge. Their clocks differ.
+fn history(keep: u32, random: &mut impl FnMut(u64) -> u64) -> Vec<Contents> {
+    let mut nodes = [(); 3].map(|()| keeping(keep));
+    let (mut numbers, mut copies) = ([0; 2], Vec::new());
+    for step in 0..40 {
+        let (node, origin) = (random(3) as usize, random(2) as usize);
+        if random(4) == 0 {
+            let copy = export(&nodes[random(3) as usize]);
+            nodes[node].merge(partition(), copy.clone(), NOW);
+            copies.push(copy);
+            continue;
+        }
+        numbers[origin] += 1;
+        let value = [step.to_string(), String::new()];
+        let message = (
+            TOPICS[random(3) as usize],
+            &*value[(random(5) / 4) as usize],
+        );
+        let id = (origin as u64 + 1, numbers[origin]);
+        write(&mut nodes[node], id, message, 50 + step + 10 * node as u64);
+    }
+    copies.extend(nodes.iter().map(export));
+    copies
+}
+
+/// Each entry and each range of a copy on its own.
+fn pieces(copy: &Contents) -> Vec<Contents> {
+    let mut pieces = Vec::new();
+    for topic in &copy.topics {
+        for entry in &topic.entries {
+            let mut piece = Contents::default();
+            piece.topics.push(topic.clone());
+            piece.topics[0].entries = vec![entry.clone()];
+            pieces.push(piece);
+        }
+    }
+    pieces.extend(copy.finished.iter().map(|range| Contents {
+        finished: vec![*range],
+        ..Contents::default()
+    }));
+    pieces
+}
+
+#[test]
+fn copies_merge_in_any_order_twice_and_in_pieces() {
+    for seed in 0..150 {
+        let mut count = seed << 32;
+        let mut random = |below: u64| {
+            count += 1;
+            mix(count) % below
+        };
+        let keep = 1 + seed as u32 % 3;
+        let copies = history(keep, &mut random);
+        let mut all = merged(keep, copies.clone());
+        let expected = export(&all);
+        assert!(!expected.topics.is_empty() && !expected.finished.is_empty());
+        for copy in &copies {
+            assert!(!all.merge(partition(), copy.clone(), NOW), "seed {seed}");
+        }
+        let reversed = merged(keep, copies.iter().rev().cloned());
+        assert_eq!(export(&reversed), expected, "seed {seed}");
+        let (left, right) = copies.split_at(copies.len() / 2);
+        let halves = [right, left].map(|it| export(&merged(keep, it.to_vec())));
+        assert_eq!(export(&merged(keep, halves)), expected, "seed {seed}");
+        let mut pieces: Vec<Contents> = copies.iter().flat_map(pieces).collect();
+        pieces.sort_by_cached_key(|_| random(u64::MAX));
+        assert_eq!(export(&merged(keep, pieces)), expected, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_message_wins_over_those_that_its_owner_has_seen_whatever_the_clocks_say() {
+    let mut fast = keeping(1);
+    write(&mut fast, (1, 1), (TOPICS[0], "old"), 900);
+    let mut slow = merged(1, [export(&fast)]);
+    write(&mut slow, (2, 1), (TOPICS[0], "new"), 10);
+    let mut entries_only = export(&slow);
+    entries_only.finished.clear();
+    assert_eq!(read(&mut merged(1, [export(&fast), entries_only])), ["new"]);
+}
+
+#[test]
+fn a_deletion_ends_all_older_messages() {
+    let (mut one, mut other) = (keeping(5), keeping(5));
+    write(&mut one, (1, 1), (TOPICS[0], "before"), 1);
+    write(&mut other, (2, 1), (TOPICS[0], ""), 2);
+    write(&mut one, (1, 2), (TOPICS[0], "after"), 3);
+    let mut all = merged(5, [export(&one), export(&other)]);
+    assert_eq!(read(&mut all), ["after"]);
+}
+
+#[test]
+fn a_finished_message_does_not_return_with_a_later_stamp() {
+    let (mut owner, mut paused) = (keeping(1), keeping(1));
+    write(&mut owner, (1, 1), (TOPICS[0], "old"), 1);
+    write(&mut owner, (2, 1), (TOPICS[0], "new"), 2);
+    write(&mut paused, (1, 1), (TOPICS[0], "old"), 3);
+    for copies in [[&owner, &paused], [&paused, &owner]] {
+        assert_eq!(read(&mut merged(1, copies.map(export))), ["new"]);
+    }
+}
+
+#[test]
+fn two_owners_that_order_the_same_messages_differently_keep_one() {
+    let (mut one, mut other) = (keeping(1), keeping(1));
+    write(&mut one, (1, 1), (TOPICS[0], "x"), 1);
+    write(&mut one, (2, 1), (TOPICS[0], "y"), 2);
+    write(&mut other, (2, 1), (TOPICS[0], "y"), 3);
+    write(&mut other, (1, 1), (TOPICS[0], "x"), 4);
+    for copies in [[&one, &other, &one, &other], [&other, &one, &other, &one]] {
+        assert_eq!(read(&mut merged(1, copies.map(export))), ["y"]);
+    }
+    let mut later = merged(1, [export(&one)]);
+    write(&mut later, (1, 2), (TOPICS[0], "z"), 3);
+    for copies in [[&one, &other, &later], [&later, &other, &one]] {
+        assert_eq!(read(&mut merged(1, copies.map(export))), ["z"]);
+    }
+}
+
+#[test]
+fn a_late_resend_does_not_revive_a_message_that_its_publisher_has_replaced() {
+    let (mut paused, mut owner) = (keeping(1), keeping(1));
+    write(&mut paused, (1, 1), (TOPICS[0], "resent"), 1);
+    write(&mut paused, (2, 1), (TOPICS[0], "replaced"), 2);
+    write(&mut owner, (2, 1), (TOPICS[0], "replaced"), 3);
+    write(&mut owner, (2, 2), (TOPICS[0], "next"), 4);
+    write(&mut owner, (1, 1), (TOPICS[0], "resent"), 5);
+    for copies in [[&paused, &owner], [&owner, &paused]] {
+        assert_eq!(read(&mut merged(1, copies.map(export))), ["resent"]);
+    }
+}
+
+#[test]
+fn of_two_messages_of_one_origin_in_different_orders_the_second_stays() {
+    let (mut one, mut other) = (keeping(1), keeping(1));
+    write(&mut one, (1, 2), (TOPICS[0], "second"), 1);
+    write(&mut one, (1, 1), (TOPICS[0], "first"), 2);
+    write(&mut other, (1, 1), (TOPICS[0], "first"), 3);
+    write(&mut other, (1, 2), (TOPICS[0], "second"), 4);
+    let copies = [&one, &other].map(export);
+    assert_eq!(read(&mut merged(1, copies)), ["second"]);
+}
+
+#[test]
+fn a_message_that_a_second_owner_stamps_again_does_not_replace_a_later_one() {
+    let (mut first, mut second) = (keeping(2), keeping(2));
+    write(&mut first, (1, 1), (TOPICS[0], "resent"), 1);
+    for (number, value) in [(1, "a"), (2, "b")] {
+        write(&mut first, (2, number), (TOPICS[0], value), 1 + number);
+    }
+    for (number, value) in [(1, "a"), (2, "b"), (3, "c")] {
+        write(&mut second, (2, number), (TOPICS[0], value), 1 + number);
+    }
+    write(&mut second, (1, 1), (TOPICS[0], "resent"), 9);
+    for copies in [[&first, &second], [&second, &first]] {
+        assert_eq!(read(&mut merged(2, copies.map(export))), ["c"]);
+    }
+}
+
+#[test]
+fn an_evicted_value_can_return_but_an_older_one_cannot() {
+    let (mut values, mut stale) = (keeping(1), keeping(1));
+    write(&mut stale, (1, 1), (TOPICS[0], "old"), 1);
+    write(&mut values, (2, 1), (TOPICS[0], "new"), 2);
+    let replica = export(&values);
+    values.set_rules(&[rule(1)], 0, NOW);
+    assert_eq!((values.stats().evicted, values.stats().bytes), (1, 0));
+    let mut next = merged(1, [export(&values), export(&stale)]);
+    assert_eq!(read(&mut next), [""; 0]);
+    next.merge(partition(), replica, NOW);
+    assert_eq!(read(&mut next), ["new"]);
+}
+
+#[test]
+fn a_changed_rule_finishes_nothing() {
+    for rules in [&[rule(1)][..], &[]] {
+        let mut values = keeping(2);
+        write(&mut values, (1, 1), (TOPICS[0], "1"), 1);
+        write(&mut values, (1, 2), (TOPICS[0], "2"), 2);
+        let replica = export(&values);
+        values.set_rules(rules, 1 << 20, NOW);
+        assert_eq!(values.stats().messages, rules.len());
+        assert_eq!(read(&mut merged(2, [replica, export(&values)])), ["1", "2"]);
+    }
+}
+
+#[test]
+fn values_wait_for_their_rule() {
+    let mut owner = keeping(2);
+    write(&mut owner, (1, 1), (TOPICS[0], "1"), 1);
+    write(&mut owner, (1, 2), (TOPICS[0], "2"), 2);
+    let mut values = Values::default();
+    values.set_rules(&[], 1 << 20, NOW);
+    values.merge(partition(), export(&owner), NOW);
+    values.expire(partition(), NOW + Time::from_secs(60));
+    values.set_rules(&[rule(2)], 1 << 20, NOW);
+    assert_eq!(read(&mut values), ["1", "2"]);
+}
+
+#[test]
+fn a_value_does_not_stay_longer_because_it_moves_to_a_new_node() {
+    let rule = TopicRule {
+        keep_for: Some(Time::from_secs(60)),
+        ..rule(1)
+    };
+    let mut owner = keeping(1);
+    write(&mut owner, (1, 1), (TOPICS[0], "x"), 1);
+    let copy = owner.export(partition(), NOW + Time::from_secs(50));
+    // The node started ten seconds ago.
+    let mut values = Values::default();
+    values.set_rules(&[rule], 1 << 20, Time::ZERO);
+    values.merge(partition(), copy, Time::from_secs(10));
+    let mut count = |at| read_at(&mut values, TOPICS[0], Time::from_secs(at)).len();
+    assert_eq!([count(19), count(21)], [1, 0]);
+}
+
+#[test]
+fn deletions_and_finished_ids_stay_for_a_week() {
+    let mut values = keeping(1);
+    write(&mut values, (1, 1), (TOPICS[0], "x"), 1);
+    write(&mut values, (2, 1), (TOPICS[0], ""), 2);
+    let mut after = |days| {
+        let now = NOW + days * DAY;
+        values.expire_history(false, now);
+        values.expire(partition(), now);
+        let copy = values.export(partition(), now);
+        let has_first = copy.finished.iter().any(|it| it.origin == Instance(1));
+        (
+            copy.topics.len(),
+            has_first,
+            copy.forgotten >= 2_000_000_000,
+        )
+    };
+    assert_eq!(after(6), (1, true, false));
+    assert_eq!(after(8), (0, false, true));
+}
+
+#[test]
+fn deletions_and_finished_ids_stay_within_their_memory() {
+    let mut values = keeping(1);
+    write(&mut values, (1, 1), (TOPICS[0], "x"), 1);
+    let stale = export(&values);
+    write(&mut values, (1, 2), (TOPICS[0], ""), 2);
+    for number in 1..10_000 {
+        write(&mut values, (2, number), (&format!("u{number}"), ""), 3);
+        assert!(values.index.ended.bytes + values.id_bytes <= 1 << 20);
+    }
+    let copy = export(&values);
+    assert!(copy.topics.is_empty() && copy.forgotten >= 2_000_000_000);
+    // The ids take less memory than the deletion, and still keep the value from returning.
+    values.merge(partition(), stale, NOW);
+    assert_eq!(read(&mut values), [""; 0]);
+}

@@ -1,0 +1,415 @@
+//! The wire format of links (docs/protocol.md, "Links"). Each link message is one ZMTP message. The
+//! first frame begins with the kind. An optional second frame has the clients' messages, unchanged.
+
+mod batch;
+mod body;
+mod partitions;
+pub mod pubsub;
+pub mod queues;
+pub mod rules;
+pub mod services;
+pub mod values;
+
+use std::collections::BTreeMap;
+
+use bincode::config::{Configuration, Fixint, Limit, LittleEndian};
+use bincode::de::Decoder;
+use bincode::error::DecodeError;
+use bincode::{Decode, Encode};
+use bytes::Bytes;
+use zmesh_zmtp::frames::{Span, put_header};
+
+pub(crate) use self::batch::RESENT;
+pub use self::batch::{Batch, DIRECT, Header};
+pub use self::body::{Body, Frame};
+pub use self::partitions::PartitionSet;
+use self::pubsub::{Message, Part};
+use self::values::Page;
+use crate::mesh::Instance;
+
+/// The newest version of the link protocol. Two nodes use the newest that both support.
+pub const PROTOCOL: u16 = 10;
+
+/// The oldest version that this node supports: that of the release before this one, from 8 on.
+pub const OLDEST: u16 = 8;
+
+/// The maximum size of a first frame. Only clients' messages can be larger.
+const MAX_HEAD_BYTES: usize = 128 << 20;
+
+/// Limits for most first frames, see [`decode_head`].
+const SMALL_HEAD_BYTES: usize = 4 << 10;
+const LARGE_HEAD_BYTES: usize = 256 << 10;
+
+/// Space for everything in a batch except its last message.
+pub const MARGIN_BYTES: usize = MAX_HEAD_BYTES;
+
+/// Identifies a node: the first message in both directions. Nodes of all versions can read it.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Hello {
+    /// The newest version of the link protocol that the node supports.
+    pub protocol: u16,
+    /// Number of partitions.
+    pub partitions: u16,
+    /// Its cluster.
+    pub cluster: String,
+    /// Its name.
+    pub name: String,
+    /// Its id.
+    pub id: [u8; 16],
+    /// The process.
+    pub instance: u64,
+    /// Fields that versions before 8 do not send.
+    pub more: More,
+}
+
+/// Fields of a [`Hello`] that were added in version 8 and later.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode)]
+pub struct More {
+    /// The oldest version of the link protocol that the node supports; 0 if it supports only one.
+    pub oldest: u16,
+    /// Fields of later versions, by number. Nodes ignore those that they do not know.
+    pub fields: BTreeMap<u16, Vec<u8>>,
+}
+
+impl<Context> Decode<Context> for More {
+    fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let oldest = match u16::decode(decoder) {
+            Err(DecodeError::UnexpectedEnd { .. }) => return Ok(Self::default()),
+            oldest => oldest?,
+        };
+        let fields = BTreeMap::decode(decoder)?;
+        Ok(Self { oldest, fields })
+    }
+}
+
+bincode::impl_borrow_decode!(More);
+
+impl Hello {
+    /// The hello of this process.
+    pub fn new(cluster: String, name: String, id: [u8; 16], instance: Instance) -> Self {
+        Self {
+            protocol: PROTOCOL,
+            partitions: zmesh_partition::PARTITIONS,
+            cluster,
+            name,
+            id,
+            instance: instance.0,
+            more: More {
+                oldest: OLDEST,
+                fields: BTreeMap::new(),
+            },
+        }
+    }
+
+    /// Whether both nodes support a common version of the link protocol.
+    pub fn is_understood(&self) -> bool {
+        let oldest = match self.more.oldest {
+            0 => self.protocol,
+            oldest => oldest,
+        };
+        self.protocol >= OLDEST && oldest <= PROTOCOL
+    }
+}
+
+/// The first frame of a link message.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[bincode(decode_context = "Frame")]
+pub enum Head {
+    /// Identifies the sender: the first message in both directions.
+    Hello(Hello),
+    /// Refuses a hello that does not match.
+    Refused {
+        /// The values of both sides.
+        reason: String,
+    },
+    /// About members and published messages. Batches and parts have a second frame.
+    Core(Message),
+    /// About requests. Some have a second frame.
+    Request(services::Message),
+    /// About work queues. Some have a second frame.
+    Queue(queues::Message),
+    /// About kept messages. Some have a second frame.
+    Kept(values::Message),
+}
+
+/// A link message after the hello, by the part of the core that handles it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Carried {
+    /// For the forwarding core.
+    Core(Message),
+    /// For requests.
+    Request(services::Message),
+    /// For work queues.
+    Queue(queues::Message),
+    /// For kept messages.
+    Kept(values::Message),
+}
+
+/// Bytes that are not a link message.
+#[derive(Debug, thiserror::Error)]
+pub enum WireError {
+    /// The first frame cannot be read.
+    #[error("malformed link message; a --seed names the gossip port, not this one")]
+    Malformed(#[from] bincode::error::DecodeError),
+    /// The number or length of the frames does not match the kind.
+    #[error("a link message has one frame, or two if it carries records")]
+    Frames,
+}
+
+/// Fixed-width numbers make encoding and decoding of records, the most common messages, fast.
+/// `LIMIT` is the memory that a decoded message may take.
+fn config<const LIMIT: usize>() -> Configuration<LittleEndian, Fixint, Limit<LIMIT>> {
+    bincode::config::standard()
+        .with_fixed_int_encoding()
+        .with_limit::<LIMIT>()
+}
+
+/// The variant numbers of [`Head`] for messages about members and published messages, requests,
+/// work queues, and kept messages.
+const CORE: u32 = 2;
+const REQUEST: u32 = 3;
+const QUEUE: u32 = 4;
+const KEPT: u32 = 5;
+
+/// Encodes a first frame.
+pub fn encode_head(head: &impl Encode, more: bool) -> Vec<u8> {
+    let body = bincode::encode_to_vec(head, config::<MAX_HEAD_BYTES>())
+        .expect("encoding into memory fails only above a limit that the core stays far below");
+    let mut out = Vec::with_capacity(body.len() + 9);
+    put_header(&mut out, more, body.len());
+    out.extend_from_slice(&body);
+    out
+}
+
+/// Encodes a message, and passes its slices to `put` in order. Returns how many clients' messages
+/// it contains, not counting published ones.
+pub fn encode_carried(carried: &Carried, put: impl FnMut(Bytes)) -> usize {
+    match carried {
+        Carried::Core(message) => encode(message, put),
+        Carried::Request(it) => return body::encode(&(REQUEST, it), it.body().into_iter(), put),
+        Carried::Queue(it) => return body::encode(&(QUEUE, it), it.bodies(), put),
+        Carried::Kept(it) => return body::encode(&(KEPT, it), it.bodies(), put),
+    }
+    0
+}
+
+/// Encodes a message of the forwarding core, and passes its slices to `put` in order.
+pub fn encode(message: &Message, mut put: impl FnMut(Bytes)) {
+    let body = match message {
+        Message::Publish(batch) | Message::Deliver(batch) => Some(&batch.body),
+        Message::Page(page) => Some(&page.batch.body),
+        Message::Part(part) => Some(&part.body),
+        _ => None,
+    };
+    // This gives the same bytes as `Head::Core`, which would have to own the message.
+    let mut start = encode_head(&(CORE, message), body.is_some());
+    if let Some(body) = body {
+        put_header(&mut start, false, body.iter().map(Bytes::len).sum());
+    }
+    put(Bytes::from(start));
+    body.into_iter()
+        .flatten()
+        .for_each(|bytes| put(bytes.clone()));
+}
+
+/// Decodes the first frame of a message in a buffer.
+///
+/// A list allocates its memory when its length is read, before its entries. A short frame that
+/// announces a long list, maybe from an unknown sender, must not cause a large allocation. So the
+/// limit depends on the frame's length: an entry takes at most four times the memory of its
+/// shortest encoding.
+pub fn decode_head(chunk: &Bytes, span: &Span) -> Result<Head, WireError> {
+    let (bytes, second) = (span.topic(chunk), second_frame(chunk, span));
+    if bytes.len() <= SMALL_HEAD_BYTES {
+        decode_within::<{ 4 * SMALL_HEAD_BYTES }>(bytes, second)
+    } else if bytes.len() <= LARGE_HEAD_BYTES {
+        decode_within::<{ 4 * LARGE_HEAD_BYTES }>(bytes, second)
+    } else {
+        decode_within::<MAX_HEAD_BYTES>(bytes, second)
+    }
+}
+
+fn decode_within<const LIMIT: usize>(bytes: &[u8], second: Frame) -> Result<Head, WireError> {
+    // The rest of the frame is ignored: a later version may add fields to its hello, and is refused
+    // because of its version.
+    let read = bincode::decode_from_slice_with_context(bytes, config::<LIMIT>(), second);
+    Ok(read.map_err(body::error)?.0)
+}
+
+/// Decodes a message that arrived from a node.
+pub fn decode(chunk: &Bytes, span: &Span) -> Result<Carried, WireError> {
+    if span.frames > 2 {
+        return Err(WireError::Frames);
+    }
+    match (decode_head(chunk, span)?, second_frame(chunk, span)) {
+        (Head::Request(message), second) if body::fill(message.body().into_iter(), &second) => {
+            Ok(Carried::Request(message))
+        }
+        (Head::Queue(message), second) if body::fill(message.bodies(), &second) => {
+            Ok(Carried::Queue(message))
+        }
+        (Head::Kept(message), second) if body::fill(message.bodies(), &second) => {
+            Ok(Carried::Kept(message))
+        }
+        (Head::Core(Message::Publish(batch)), Some(body)) => {
+            Ok(Carried::Core(Message::Publish(batch.with_body(body))))
+        }
+        (Head::Core(Message::Deliver(batch)), Some(body)) => {
+            Ok(Carried::Core(Message::Deliver(batch.with_body(body))))
+        }
+        (Head::Core(Message::Page(page)), Some(body)) => {
+            let batch = page.batch.clone().with_body(body);
+            Ok(Carried::Core(Message::Page(Page { batch, ..page })))
+        }
+        (Head::Core(Message::Part(part)), Some(body)) => {
+            let body = vec![body];
+            Ok(Carried::Core(Message::Part(Part { body, ..part })))
+        }
+        (
+            Head::Core(
+                Message::Publish(_) | Message::Deliver(_) | Message::Part(_) | Message::Page(_),
+            ),
+            None,
+        ) => Err(WireError::Frames),
+        (Head::Core(message), None) => Ok(Carried::Core(message)),
+        _ => Err(WireError::Frames),
+    }
+}
+
+/// The body of the second frame, if there is one. The flags say whether its header is short or
+/// long.
+fn second_frame(chunk: &Bytes, span: &Span) -> Frame {
+    let header = span.topic_end as usize;
+    (span.frames == 2).then(|| {
+        let long = chunk[header] & 2 != 0;
+        chunk.slice(header + if long { 9 } else { 2 }..span.end as usize)
+    })
+}
+
+/// A peer broke the protocol: its link is closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BadMessage {
+    /// The headers of a batch do not match its messages.
+    #[error("the headers of a batch do not match its messages")]
+    Records,
+    /// The first message of a link was not [`Message::Begin`].
+    #[error("the link did not begin with a sequence number")]
+    Unnumbered,
+    /// The session continues after a gap.
+    #[error("messages are missing: the next sequence number is too high")]
+    Missing,
+    /// The message is only allowed in the other direction.
+    #[error("a message that is only allowed in the other direction")]
+    Direction,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::batch::{Batch, Header};
+    use super::*;
+    use proptest::prelude::*;
+    use zmesh_zmtp::frames::{FrameLimits, Item, item_at};
+
+    const LIMITS: FrameLimits = FrameLimits {
+        message_bytes: 1 << 20,
+        frames: 2,
+    };
+
+    fn through(message: &Message) -> Message {
+        let mut bytes = Vec::new();
+        encode(message, |part| bytes.extend_from_slice(&part));
+        let chunk = Bytes::from(bytes);
+        let Item::Message(span) = item_at(&chunk, 0, LIMITS).unwrap() else {
+            panic!("no message")
+        };
+        assert_eq!(span.end as usize, chunk.len());
+        match decode(&chunk, &span).unwrap() {
+            Carried::Core(message) => message,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn a_batch_arrives_as_it_was() {
+        let header = Header {
+            partition: 7,
+            publisher: 4,
+            first: 3,
+            count: 2,
+            messages: 2,
+            length: 300,
+        };
+        let body = Bytes::from(vec![9; 300]);
+        let batch = Batch::received(Instance(5), vec![header], body);
+        for message in [Message::Deliver(batch.clone()), Message::Publish(batch)] {
+            assert_eq!(through(&message), message);
+        }
+    }
+
+    fn read(head: &[u8]) -> Result<Head, WireError> {
+        let mut bytes = Vec::new();
+        put_header(&mut bytes, false, head.len());
+        bytes.extend_from_slice(head);
+        let Item::Message(span) = item_at(&bytes, 0, LIMITS).unwrap() else {
+            panic!("no message")
+        };
+        decode_head(&bytes.into(), &span)
+    }
+
+    #[test]
+    fn a_short_message_that_announces_a_long_list_gets_no_memory_for_it() {
+        let refused = |bytes: u64| [&1u32.to_le_bytes()[..], &bytes.to_le_bytes()].concat();
+        let error = read(&refused(64 << 20)).unwrap_err();
+        assert!(
+            matches!(
+                error,
+                WireError::Malformed(bincode::error::DecodeError::LimitExceeded)
+            ),
+            "{error:?}"
+        );
+    }
+
+    #[test]
+    fn nodes_detect_that_they_have_no_common_version() {
+        let hello = Hello::new("c".into(), "n".into(), [1; 16], Instance(7));
+        let body = bincode::encode_to_vec(Head::Hello(hello.clone()), config::<1000>()).unwrap();
+        // Before version 8 a hello ended with the instance, and had one version.
+        let fields = size_of::<u16>() + size_of::<u64>();
+        let old = read(&body[..body.len() - fields]).unwrap();
+        let Head::Hello(mut old) = old else {
+            panic!("{old:?}")
+        };
+        assert_eq!((old.instance, old.more.clone()), (7, More::default()));
+        old.protocol = 7;
+        let spoken = |protocol, oldest| {
+            let mut later = hello.clone();
+            (later.protocol, later.more.oldest) = (protocol, oldest);
+            later.more.fields.insert(1, vec![1]);
+            later.is_understood()
+        };
+        assert!(!old.is_understood() && hello.is_understood());
+        assert!(spoken(PROTOCOL + 1, PROTOCOL) && !spoken(PROTOCOL + 2, PROTOCOL + 1));
+    }
+
+    #[test]
+    fn a_long_list_is_read_whole() {
+        for prefixes in [400, 30_000] {
+            let head = Head::Core(Message::Interest {
+                version: 1,
+                changes: vec![(true, Vec::new()); prefixes],
+            });
+            let body = bincode::encode_to_vec(&head, config::<MAX_HEAD_BYTES>()).unwrap();
+            assert_eq!(read(&body).unwrap(), head);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn no_bytes_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+            let chunk = Bytes::from(bytes);
+            if let Ok(Item::Message(span)) = item_at(&chunk, 0, LIMITS) {
+                let _ = decode(&chunk, &span);
+            }
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! Records for one node, gathered into one link message. Neighbouring bytes stay one slice.
+
+use std::ops::Range;
+
+use bincode::de::Decoder;
+use bincode::enc::Encoder;
+use bincode::error::{DecodeError, EncodeError};
+use bincode::{Decode, Encode};
+use bytes::Bytes;
+use zmesh_zmtp::frames::FrameError;
+
+use super::BadMessage;
+use crate::memory::compact;
+use crate::mesh::Instance;
+
+/// A link message with this much is full. Beyond some hundred kilobytes, larger writes gain nothing
+/// and a broken link costs more.
+const BATCH_BYTES: usize = 256 << 10;
+const BATCH_RECORDS: usize = 4096;
+
+/// The stream of all topics that have no order of their own. Its messages are in the order in which
+/// the origin read them.
+pub const DIRECT: u16 = u16::MAX;
+
+/// Set in [`Header::publisher`] by an owner if the record repeats an acked message that is the last
+/// value of its topic. No client has such a number.
+pub(crate) const RESENT: u32 = 1 << 31;
+
+/// Describes a record: neighbouring messages of one publisher and one stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Header {
+    /// The partition, if its topics have one order for all publishers, or [`DIRECT`].
+    pub partition: u16,
+    /// The publisher's connection at the origin.
+    pub publisher: u32,
+    /// Sequence number of the first message: 1, 2, 3 … for each origin and partition.
+    pub first: u64,
+    /// Sequence numbers that the record takes up.
+    pub count: u32,
+    /// Messages in the body: fewer than `count` if the receiver wants only some of them.
+    pub messages: u32,
+    /// Length of the messages in bytes.
+    pub length: u32,
+}
+
+impl Header {
+    /// Sequence number of the last message.
+    pub fn last(&self) -> u64 {
+        self.first + u64::from(self.count) - 1
+    }
+
+    /// Whether the numbers are consistent. Another node sent them, so they can be anything.
+    fn is_sound(&self) -> bool {
+        let is_numbered = self.first > 0 && self.count > 0 && self.messages <= self.count;
+        is_numbered && self.first.checked_add(u64::from(self.count)).is_some()
+    }
+}
+
+/// Records of one origin, and their messages in one body.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Batch {
+    /// The node that took the messages from its clients.
+    pub origin: Instance,
+    /// The records, in order.
+    pub headers: Vec<Header>,
+    /// The messages of all records, in order.
+    pub body: Vec<Bytes>,
+    bytes: usize,
+    /// A range of the buffer that is being cut up, not yet in `body`.
+    open: Option<Range<usize>>,
+    compacted: bool,
+}
+
+/// Encodes the headers only: the messages are a frame of their own.
+impl Encode for Batch {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        self.origin.encode(encoder)?;
+        self.headers.encode(encoder)
+    }
+}
+
+impl<Context> Decode<Context> for Batch {
+    fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let origin = Instance::decode(decoder)?;
+        let headers = Vec::decode(decoder)?;
+        Ok(Self {
+            headers,
+            ..Self::new(origin)
+        })
+    }
+}
+
+bincode::impl_borrow_decode!(Batch);
+
+impl Batch {
+    pub(crate) fn new(origin: Instance) -> Self {
+        Self {
+            origin,
+            headers: Vec::new(),
+            body: Vec::new(),
+            bytes: 0,
+            open: None,
+            compacted: false,
+        }
+    }
+
+    /// A batch that was received over a link.
+    pub fn received(origin: Instance, headers: Vec<Header>, body: Bytes) -> Self {
+        Self {
+            origin,
+            headers,
+            bytes: body.len(),
+            body: vec![body],
+            open: None,
+            compacted: false,
+        }
+    }
+
+    /// The buffer that holds the messages of a received batch.
+    pub(crate) fn chunk(&self) -> Bytes {
+        self.body.first().cloned().unwrap_or_default()
+    }
+
+    /// Calls `each` for every record of a received batch, with the range of its messages.
+    pub(crate) fn for_each_record(
+        &self,
+        mut each: impl FnMut(Header, &Bytes, Range<usize>) -> Result<(), FrameError>,
+    ) -> Result<(), BadMessage> {
+        let (chunk, mut at) = (self.chunk(), 0);
+        for header in &self.headers {
+            let end = at + header.length as usize;
+            if !header.is_sound() || each(*header, &chunk, at..end).is_err() {
+                return Err(BadMessage::Records);
+            }
+            at = end;
+        }
+        match at == chunk.len() {
+            true => Ok(()),
+            false => Err(BadMessage::Records),
+        }
+    }
+
+    /// Sets the origin.
+    pub(crate) fn with_origin(self, origin: Instance) -> Self {
+        Self { origin, ..self }
+    }
+
+    /// Adds the messages, which arrive in the frame after the headers.
+    pub(crate) fn with_body(self, body: Bytes) -> Self {
+        Self::received(self.origin, self.headers, body)
+    }
+
+    /// Bytes of all messages.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Messages of all records.
+    pub fn messages(&self) -> u64 {
+        self.headers
+            .iter()
+            .map(|header| u64::from(header.messages))
+            .sum()
+    }
+
+    pub(crate) fn has_room(&self) -> bool {
+        !self.compacted && self.bytes < BATCH_BYTES && self.headers.len() < BATCH_RECORDS
+    }
+
+    /// Adds a record, whose messages are ranges of `source`. Call [`Batch::close`] before adding
+    /// anything from another buffer.
+    pub(crate) fn add(&mut self, header: Header, source: &Bytes, ranges: &[Range<usize>]) {
+        self.headers.push(header);
+        for range in ranges {
+            self.bytes += range.len();
+            match &mut self.open {
+                Some(open) if open.end == range.start => open.end = range.end,
+                _ => {
+                    self.close(source);
+                    self.open = Some(range.clone());
+                }
+            }
+        }
+    }
+
+    /// Copies the messages out of their buffers, because the batch waits for a slow link.
+    pub(crate) fn compact(&mut self) {
+        if !std::mem::replace(&mut self.compacted, true) {
+            self.body.iter_mut().for_each(|part| *part = compact(part));
+        }
+    }
+
+    pub(crate) fn close(&mut self, source: &Bytes) {
+        if let Some(range) = self.open.take() {
+            self.body.push(source.slice(range));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn neighbours_in_a_buffer_become_one_slice() {
+        let source = Bytes::from_static(b"0123456789");
+        let header = Header {
+            partition: 1,
+            publisher: 1,
+            first: 1,
+            count: 1,
+            messages: 1,
+            length: 2,
+        };
+        let mut batch = Batch::new(Instance(1));
+        for range in [0..2, 2..4, 6..8, 8..10] {
+            batch.add(header, &source, &[range]);
+        }
+        batch.close(&source);
+        assert_eq!(batch.body, [&b"0123"[..], b"6789"]);
+        assert_eq!(batch.bytes(), 8);
+    }
+}

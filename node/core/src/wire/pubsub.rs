@@ -1,0 +1,208 @@
+//! The messages between nodes about members, subscriptions and published messages.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use bincode::de::Decoder;
+use bincode::enc::Encoder;
+use bincode::error::{DecodeError, EncodeError};
+use bincode::{Decode, Encode};
+use bytes::Bytes;
+
+use super::batch::Batch;
+use super::partitions::PartitionSet;
+use super::rules::MemberRules;
+use super::values::Page;
+use crate::mesh::Instance;
+use crate::settings::QueuePolicy;
+
+/// A message between two nodes. All except [`Message::Begin`] and [`Message::Ack`] have sequence
+/// numbers.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum Message {
+    /// Begins a link: the sequence number of its next message.
+    Begin {
+        /// Sessions between two processes have rising epochs.
+        epoch: u64,
+        /// The number.
+        next: u64,
+    },
+    /// Acks the peer's session up to a sequence number. It is sent back over the peer's link.
+    Ack {
+        /// The session's epoch.
+        epoch: u64,
+        /// The number.
+        number: u64,
+    },
+    /// All subscriptions of the sender, which expects an answer.
+    Greeting {
+        /// The sender's membership record.
+        record: Vec<u8>,
+        /// The version of the subscriptions.
+        version: u64,
+        /// Whether the sender knows the receiver's subscriptions.
+        knows: bool,
+        /// The subscriptions. The greetings of all peers share one list.
+        prefixes: Rc<Vec<Vec<u8>>>,
+    },
+    /// The answer to a greeting.
+    Answer {
+        /// The version that the greeting had.
+        version: u64,
+        /// Whether the sender has joined the mesh itself.
+        joined: bool,
+        /// Other members that it knows.
+        members: Vec<KnownMember>,
+    },
+    /// Changes of the subscriptions since the last greeting or interest.
+    Interest {
+        /// The version after the changes.
+        version: u64,
+        /// Prefixes added (`true`) or removed, in order.
+        changes: Vec<Change>,
+    },
+    /// Messages on topics with one order, for the receiver to match as their owner.
+    Publish(Batch),
+    /// Messages for the receiver's clients.
+    Deliver(Batch),
+    /// A part of a batch that is large.
+    Part(Part),
+    /// Reports to an origin that messages are done: all interested nodes have them.
+    Done {
+        /// The partition of each record, its last sequence number, and how many nodes got it.
+        records: Vec<(u16, u64, u32)>,
+    },
+    /// These publishers have to wait, because queues with the policy `block` are full. The list
+    /// replaces the previous one.
+    Pause {
+        /// Numbers of the publishers' connections at the receiver.
+        publishers: Vec<u32>,
+        /// The queues are so far over their limits that new publishers have to wait, too.
+        is_full: bool,
+    },
+    /// About clients that are connected to both nodes.
+    Clients(Vec<ClientState>),
+    /// Kept messages for a new subscriber.
+    Page(Page),
+    /// The rules of the sender, or of other members.
+    Rules(Vec<MemberRules>),
+    /// The values of these partitions of the sender have changed by a merge. Subscribers may lack
+    /// them.
+    Merged(PartitionSet),
+    /// The state of the sender.
+    Pace {
+        /// The state.
+        pace: Pace,
+        /// The policies of its subscribers' queues, if they are new.
+        policies: Option<Vec<Policy>>,
+    },
+    /// Takes the place of messages that were dropped, because the link is slow.
+    Gap(Gap),
+}
+
+/// A member, as another one knows it.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct KnownMember {
+    /// Which process.
+    pub instance: Instance,
+    /// Its membership record.
+    pub record: Vec<u8>,
+    /// For how many milliseconds it has accepted nothing. Without this, nodes that join one after
+    /// the other would keep naming a dead member to each other.
+    pub silent_ms: u32,
+}
+
+/// A part of a message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Part {
+    /// Whether it is the last part.
+    pub last: bool,
+    /// A range of the encoded message, in a frame of its own.
+    pub body: Vec<Bytes>,
+}
+
+impl Encode for Part {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        self.last.encode(encoder)
+    }
+}
+
+impl<Context> Decode<Context> for Part {
+    fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let (last, body) = (bool::decode(decoder)?, Vec::new());
+        Ok(Self { last, body })
+    }
+}
+
+/// The messages that an origin numbers together: those of a partition, or [`super::batch::DIRECT`].
+pub(crate) type Stream = (Instance, u16);
+
+/// A position in a stream, as one client sees it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub struct Position {
+    /// The last sequence number of a record.
+    pub last: u64,
+    /// How many messages of the record the client has received.
+    pub messages: u32,
+}
+
+/// The right to deliver the messages of a client. The highest claim counts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub struct Claim {
+    /// Each claim has a higher term than the one that it replaces.
+    pub term: u64,
+    /// The node that delivers; `None` if the last one has given up.
+    pub node: Option<Instance>,
+}
+
+/// What a node knows about a client that is connected to it and to the receiver.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct ClientState {
+    /// The client's name.
+    pub name: Vec<u8>,
+    /// The highest claim that the sender knows.
+    pub claim: Claim,
+    /// For how long the client has been connected to the sender, in milliseconds.
+    pub connected_ms: u64,
+    /// Whether the sender expects an answer.
+    pub asks: bool,
+    /// Whether this is an answer.
+    pub answers: bool,
+    /// Up to which position the client has received each stream, as far as this has changed.
+    pub received: Vec<(Stream, Position)>,
+}
+
+/// Messages that a node has dropped instead of sending them here.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub struct Gap {
+    /// Their numbers, by the longest prefix of their topic that is a subscription or a queue rule
+    /// of the receiver. It matches the same clients as the topic.
+    pub counts: BTreeMap<Vec<u8>, u64>,
+    /// The partitions of those that are last values.
+    pub kept: BTreeSet<u16>,
+}
+
+/// The state of a node. It is sent whenever it changes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub struct Pace {
+    /// Its data thread is hardly ever idle, so it may be slower than its links.
+    pub is_busy: bool,
+    /// One of the links that it has dialed is slow.
+    pub has_slow_link: bool,
+    /// Its PUB sockets, if the receiver has a slow link.
+    pub lossy: Rc<BTreeSet<u32>>,
+}
+
+/// The limit of subscribers' queues for the topics with a prefix.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Policy {
+    /// The prefix; empty for topics without a rule.
+    pub prefix: Vec<u8>,
+    /// The size of a queue.
+    pub bytes: u64,
+    /// What happens when it is full.
+    pub when_full: QueuePolicy,
+}
+
+/// A prefix that was added (`true`) or removed.
+pub(crate) type Change = (bool, Vec<u8>);

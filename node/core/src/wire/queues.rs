@@ -1,0 +1,423 @@
+//! Messages between nodes about work queues.
+
+mod piece;
+mod relayed;
+
+use bincode::serde::Compat;
+use bincode::{Decode, Encode};
+use bytes::Bytes;
+
+pub use self::piece::{Entry, FinishedIds, MessageId, NewEntry, Piece};
+pub use self::relayed::{Outcome, Relayed, ReportedTask};
+use super::{Body, Frame};
+use crate::memory::compact;
+use crate::mesh::{ClientId, WorkerId};
+use crate::names::id;
+
+/// A task, unique in the mesh: the process that took it from its pusher, and its number there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+pub struct TaskId {
+    /// The instance of the pusher's node.
+    pub origin: u64,
+    /// The task's number at that node, from 1 on.
+    pub number: u64,
+}
+
+/// Set in the attempts of a task that may have been given to a worker although it has not failed.
+pub(crate) const AGAIN: u8 = 0x80;
+
+/// The number of failures in the attempts of a task.
+pub(crate) fn failures(attempts: u8) -> u8 {
+    attempts & !AGAIN
+}
+
+/// The redelivery mark, which follows the task's id: the number of failures, but at least 1.
+pub(crate) fn mark(attempts: u8) -> u8 {
+    failures(attempts).max(u8::from(attempts > 0))
+}
+
+/// Combines the attempts of a task that two nodes have counted.
+pub(crate) fn merge(one: u8, other: u8) -> u8 {
+    failures(one).max(failures(other)) | (one | other) & AGAIN
+}
+
+impl TaskId {
+    /// The id that the worker gets, with its [`mark`].
+    pub fn shown(self, attempts: u8) -> String {
+        id::show((self.origin, self.number, mark(attempts)))
+    }
+
+    /// Reads what [`TaskId::shown`] writes, with or without the mark.
+    pub fn parse(text: &[u8]) -> Option<Self> {
+        Self::parse_named(text).map(|named| named.id)
+    }
+
+    /// Like [`TaskId::parse`], but also returns the mark.
+    pub(crate) fn parse_named(text: &[u8]) -> Option<ReportedTask> {
+        let (origin, number, mark) = id::parse(text)?;
+        let id = Self { origin, number };
+        Some(ReportedTask { id, mark })
+    }
+}
+
+/// A hash of a message's publisher and id, and the task that had this id first.
+pub type FirstTask = (u128, TaskId);
+
+/// The state of a task in messages between nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum Standing {
+    /// It waits for a worker.
+    Ready,
+    /// A worker has it.
+    Given,
+    /// It is a dead letter, because it failed too often.
+    Dead,
+}
+
+/// A task in messages from owners.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[bincode(decode_context = "Frame")]
+pub struct Carried {
+    /// Its id.
+    pub id: TaskId,
+    /// How often it has failed, plus 0x80 if a worker may have had it without a failure.
+    pub attempt: u8,
+    /// Its state.
+    pub standing: Standing,
+    /// Its frames with their headers.
+    pub body: Body,
+}
+
+impl Carried {
+    /// Sets the redelivery flag.
+    pub(crate) fn mark(&mut self) {
+        self.attempt |= AGAIN;
+    }
+}
+
+/// A task in messages from its pusher's node.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[bincode(decode_context = "Frame")]
+pub struct Pushed {
+    /// [`TaskId::number`].
+    pub number: u64,
+    /// Another owner may have received it, and given it to a worker.
+    pub again: bool,
+    /// Its frames with their headers.
+    pub body: Body,
+}
+
+/// A worker of a queue, in messages from its node to the owner.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Registration {
+    /// The queue.
+    #[bincode(with_serde)]
+    pub queue: Bytes,
+    /// The worker, a client of the sender.
+    pub worker: ClientId,
+    /// Its credit: how many tasks it can have at a time, or 0 if it takes no more.
+    pub credit: u32,
+    /// Whether the messages of a topic stay together. Only for groups.
+    pub sticky: bool,
+    /// Whether it does not report outcomes. Then a task is done when its node has written it.
+    pub silent: bool,
+    /// It takes no tasks at the moment, because its node is about to stop or it has too much to
+    /// read.
+    pub leaves: bool,
+    /// Tasks of the queue that it has.
+    pub holding: Vec<TaskId>,
+    /// The last [`Message::Give`] from this owner that its node has received.
+    pub heard: u64,
+}
+
+impl Registration {
+    /// A worker that takes no more tasks, and holds these.
+    pub(crate) fn end(queue: Bytes, worker: ClientId, holding: Vec<TaskId>, heard: u64) -> Self {
+        Self {
+            queue,
+            worker,
+            credit: 0,
+            sticky: false,
+            silent: false,
+            leaves: false,
+            holding,
+            heard,
+        }
+    }
+}
+
+/// Why a worker has not done a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum FailureKind {
+    /// The worker had gone before it got the task. So the task was not delivered.
+    Unseen,
+    /// The task waited behind others, or a node died. It is marked as redelivered, but has not
+    /// failed.
+    Unlucky,
+    /// The worker disconnected or took too long, and this was its oldest task, so it may be the
+    /// cause.
+    Stuck,
+    /// The worker has failed it.
+    Failed,
+}
+
+/// A change of a queue, for its replica.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[bincode(decode_context = "Frame")]
+pub enum Change {
+    /// Starts the replica again from the beginning.
+    Reset,
+    /// The replica is complete. Older nodes list the last number from each pusher's node.
+    Seen(Vec<(u64, u64)>),
+    /// [`Change::Merge`] of older nodes.
+    Add(Vec<Carried>),
+    /// Tasks that the owner has forgotten. Older nodes also list those that are done.
+    Gone(Vec<TaskId>),
+    /// The attempts of a task have changed.
+    Attempt {
+        /// The task.
+        id: TaskId,
+        /// Its new [`Carried::attempt`].
+        attempt: u8,
+        /// Whether it is a dead letter now.
+        dead: bool,
+    },
+    /// The replica is to be removed.
+    Forget,
+    /// New tasks, finished ids or message ids.
+    Merge(Piece),
+    /// Tasks that are finished.
+    Done(Vec<TaskId>),
+}
+
+/// A message from one node to another. The wire format numbers the variants in this order.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[bincode(decode_context = "Frame")]
+pub enum Message {
+    /// [`Message::Tasks`] of older nodes.
+    Push {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+        /// The number of the task before them, or 0 if they begin with the first uncommitted one.
+        after: u64,
+        /// The tasks.
+        tasks: Vec<Pushed>,
+    },
+    /// Owner → pusher's node: tasks are missing. Asks for all uncommitted ones.
+    PushAgain {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+    },
+    /// Owner → pusher's node: its tasks up to this number are committed.
+    Committed {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+        /// The number.
+        number: u64,
+    },
+    /// Owner → replica.
+    Replicate {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+        /// The change before it, or 0 for a [`Change::Reset`].
+        after: u64,
+        /// Increases with every change of any queue, so that each has a different number.
+        seq: u64,
+        /// What has changed.
+        change: Change,
+    },
+    /// Replica → owner: the replica includes everything up to this change.
+    Replicated {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+        /// The change, or 0 if there is no replica.
+        seq: u64,
+    },
+    /// Worker's node → owner: all its workers for queues of this owner.
+    Registrations(Vec<Registration>),
+    /// Worker's node → owner: a worker was added, changed or removed.
+    Registration(Registration),
+    /// Owner → worker's node: asks for [`Message::Registrations`].
+    TellRegistrations,
+    /// Owner → worker's node: tasks for a worker.
+    Give {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+        /// The worker.
+        worker: ClientId,
+        /// Increases with every message for this worker and queue.
+        seq: u64,
+        /// The tasks.
+        tasks: Vec<Carried>,
+    },
+    /// Worker's node → owner: a worker has done these.
+    Done {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+        /// The worker. A former owner relays this, so it need not be a client of the sender.
+        worker: WorkerId,
+        /// The tasks.
+        tasks: Vec<TaskId>,
+    },
+    /// Worker's node → owner: a worker has not done these, and no longer has them.
+    Failed {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+        /// The worker. A former owner relays this, so it need not be a client of the sender.
+        worker: WorkerId,
+        /// The tasks.
+        tasks: Vec<TaskId>,
+        /// The cause.
+        why: FailureKind,
+        /// The reason that the worker gave, if any.
+        #[bincode(with_serde)]
+        reason: Bytes,
+    },
+    /// [`Message::Handoff`] of older nodes.
+    Move {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+        /// Increases with every part of any queue.
+        seq: u64,
+        /// Whether it is the last part.
+        last: bool,
+        /// The last committed number of each pusher's node, with the last part.
+        seen: Vec<(u64, u64)>,
+        /// The tasks.
+        tasks: Vec<Carried>,
+    },
+    /// New owner → former owner: it and its replica have a part.
+    Moved {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+        /// The part.
+        seq: u64,
+    },
+    /// Owner → replica or new owner: [`Piece::message_ids`] of older nodes.
+    Ids {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+        /// Whether the receiver is the new owner.
+        moves: bool,
+        /// The ids, each with its first task.
+        tasks: Vec<FirstTask>,
+    },
+    /// Owner → replica: all queues whose replica belongs to the receiver.
+    Replicas(Vec<Compat<Bytes>>),
+    /// A worker's command that was sent to another node than the one it concerns.
+    Relayed(Relayed),
+    /// Pusher's node → owner: tasks in order.
+    Tasks {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+        /// The number of the task before them, or 0 if they begin with the first uncommitted one.
+        after: u64,
+        /// The tasks.
+        tasks: Vec<NewEntry>,
+    },
+    /// Former owner → new owner: a part of the hand-off of a queue.
+    Handoff {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+        /// Increases with every part of any queue.
+        seq: u64,
+        /// Whether it is the last part.
+        last: bool,
+        /// Its content.
+        piece: Piece,
+    },
+}
+
+impl Message {
+    /// The bodies of all tasks in order. They form the second frame.
+    pub(crate) fn bodies(&self) -> impl Iterator<Item = &Body> + Clone {
+        let (mut pushed, mut carried): (&[Pushed], &[Carried]) = Default::default();
+        let (mut new, mut entries): (&[NewEntry], &[Entry]) = Default::default();
+        match self {
+            Self::Push { tasks, .. } => pushed = tasks,
+            Self::Tasks { tasks, .. } => new = tasks,
+            Self::Give { tasks, .. } | Self::Move { tasks, .. } => carried = tasks,
+            Self::Handoff { piece, .. } => entries = &piece.tasks,
+            Self::Replicate { change, .. } => match change {
+                Change::Add(tasks) => carried = tasks,
+                Change::Merge(piece) => entries = &piece.tasks,
+                _ => {}
+            },
+            _ => {}
+        }
+        let pushed = pushed.iter().chain(new.iter().map(|it| &it.task));
+        let carried = carried.iter().chain(entries.iter().map(|it| &it.task));
+        pushed.map(|it| &it.body).chain(carried.map(|it| &it.body))
+    }
+
+    /// Copies tasks that will wait here out of their buffer.
+    pub(crate) fn compact(&mut self) {
+        let compact = |body: &mut Body| *body = compact(body).into();
+        match self {
+            Self::Tasks { tasks, .. } => tasks.iter_mut().for_each(|it| compact(&mut it.task.body)),
+            Self::Handoff { piece, .. }
+            | Self::Replicate {
+                change: Change::Merge(piece),
+                ..
+            } => (piece.tasks.iter_mut()).for_each(|it| compact(&mut it.task.body)),
+            _ => {}
+        }
+    }
+}
+
+/// Tasks in one message, and their bytes.
+const BATCH_TASKS: usize = 512;
+const BATCH_BYTES: usize = 256 << 10;
+
+/// Ids without their tasks in one message.
+pub(crate) const BATCH_IDS: usize = 16_384;
+
+/// Splits tasks into messages of moderate size, so that other messages can be sent in between.
+pub(crate) fn batches<T>(
+    tasks: impl IntoIterator<Item = T>,
+    bytes_of: impl Fn(&T) -> usize,
+) -> Vec<Vec<T>> {
+    let (mut all, mut batch, mut bytes) = (Vec::new(), Vec::new(), 0);
+    for task in tasks {
+        bytes += bytes_of(&task);
+        batch.push(task);
+        if batch.len() >= BATCH_TASKS || bytes >= BATCH_BYTES {
+            all.push(std::mem::take(&mut batch));
+            bytes = 0;
+        }
+    }
+    if !batch.is_empty() {
+        all.push(batch);
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tasks_go_in_messages_of_moderate_size() {
+        let cut = |count, bytes: usize| {
+            let batches = batches(vec![bytes; count], |it| *it);
+            batches.iter().map(Vec::len).collect::<Vec<_>>()
+        };
+        assert!(cut(0, 1).is_empty());
+        assert_eq!(cut(1000, 1), [512, 488]);
+        assert_eq!(cut(5, 100 << 10), [3, 2]);
+        assert_eq!(cut(2, 1 << 20), [1, 1]);
+    }
+}

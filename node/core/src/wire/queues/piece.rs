@@ -1,0 +1,106 @@
+//! A piece of a queue's copy, as nodes send it. Each piece is a valid copy, so pieces can be merged
+//! in any order, twice or late.
+
+use bincode::{Decode, Encode};
+
+use super::{Carried, Pushed, TaskId};
+use crate::wire::Frame;
+
+/// Some of the finished ids, message ids and tasks of a queue.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[bincode(decode_context = "Frame")]
+pub struct Piece {
+    /// Tasks that are done.
+    pub finished: Vec<FinishedIds>,
+    /// Ids of messages that a group has received.
+    pub message_ids: Vec<MessageId>,
+    /// Tasks that are not done, in order.
+    pub tasks: Vec<Entry>,
+}
+
+/// Finished tasks of one origin.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct FinishedIds {
+    /// [`TaskId::origin`].
+    pub origin: u64,
+    /// How long ago the last of them was done.
+    pub age_ms: u64,
+    /// The first and the last number of each range.
+    pub ranges: Vec<(u64, u64)>,
+}
+
+/// The id of an acked message, and the tasks that it has created in a group. They count as one.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct MessageId {
+    /// A hash of the publisher and its id.
+    pub key: u128,
+    /// How long ago the first of these tasks arrived.
+    pub age_ms: u32,
+    /// Whether an older node has accepted the message. Such a node does not report which tasks are
+    /// done, so the id accepts no further task.
+    pub is_closed: bool,
+    /// The tasks. If the sender has one of them, it is the first.
+    pub tasks: Vec<TaskId>,
+}
+
+/// A task in a copy.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[bincode(decode_context = "Frame")]
+pub struct Entry {
+    /// The numbers between this one and the task's own belong to other queues. They are finished
+    /// with the task, so that the finished ids of a queue form few ranges.
+    pub previous: u64,
+    /// The task.
+    pub task: Carried,
+}
+
+/// A task from its pusher's node.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[bincode(decode_context = "Frame")]
+pub struct NewEntry {
+    /// See [`Entry::previous`].
+    pub previous: u64,
+    /// The task.
+    pub task: Pushed,
+}
+
+impl Piece {
+    pub(crate) fn of_tasks(tasks: Vec<Entry>) -> Self {
+        Self {
+            tasks,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn of_finished(finished: Vec<FinishedIds>) -> Self {
+        Self {
+            finished,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn of_message_ids(message_ids: Vec<MessageId>) -> Self {
+        Self {
+            message_ids,
+            ..Self::default()
+        }
+    }
+
+    /// Sets the redelivery flag of all tasks.
+    pub(crate) fn mark(&mut self) {
+        self.tasks.iter_mut().for_each(|it| it.task.mark());
+    }
+}
+
+impl Entry {
+    /// An entry that stands only for its own number.
+    pub(crate) fn alone(task: Carried) -> Self {
+        let previous = task.id.number.saturating_sub(1);
+        Self { previous, task }
+    }
+
+    /// The first number that it stands for.
+    pub(crate) fn first(&self) -> u64 {
+        self.previous.saturating_add(1).min(self.task.id.number)
+    }
+}

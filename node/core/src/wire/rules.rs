@@ -1,0 +1,164 @@
+//! The rules of a member, as nodes send them to each other.
+
+use std::time::Duration;
+
+use bincode::{Decode, Encode};
+
+use crate::mesh::Instance;
+use crate::names::{MAX_PREFIX_BYTES, MAX_QUEUE_BYTES};
+use crate::settings::{MAX_KEEP, MAX_RULES, TopicOrder, TopicRule, WorkQueueRule};
+
+/// Gossip allows no longer name of a node.
+const MAX_NAME_BYTES: usize = 64;
+
+/// The rules of one member.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct MemberRules {
+    /// Its id, which stays the same after restarts.
+    pub id: [u8; 16],
+    /// Its name.
+    pub name: String,
+    /// The higher version replaces the lower one.
+    pub version: Version,
+    /// For how many milliseconds it has been absent; 0 if it is present. Without this, nodes that
+    /// join one after the other would remember it for ever.
+    pub absent_ms: u32,
+    /// The rules.
+    pub settings: Settings,
+}
+
+/// The version of a member's rules. Processes have the same precedence as in gossip.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub struct Version {
+    /// The epoch of the process.
+    pub epoch: u64,
+    /// The process.
+    pub instance: Instance,
+    /// Rises with each change in this process.
+    pub revision: u64,
+}
+
+/// The settings that members compare. Only the topic rules are merged.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub struct Settings {
+    /// The `[[topic]]` rules, sorted by prefix.
+    pub topics: Vec<Topic>,
+    /// `kept-size`, in bytes.
+    pub kept_size: u64,
+    /// The `[[work-queue]]` rules.
+    pub queues: Vec<Queue>,
+}
+
+/// A `[[topic]]` rule.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub struct Topic {
+    /// The prefix.
+    pub prefix: String,
+    /// Whether `order` is `topic`.
+    pub has_one_order: bool,
+    /// `keep`.
+    pub keep: u32,
+    /// `keep-for`, in milliseconds.
+    pub keep_for_ms: Option<u64>,
+}
+
+/// A `[[work-queue]]` rule, without its port.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Queue {
+    /// The name of the queue.
+    pub name: String,
+    /// `time`, in milliseconds.
+    pub time_ms: u64,
+    /// `attempts`.
+    pub attempts: u8,
+    /// `tasks`.
+    pub tasks: Option<u64>,
+    /// `size`, in bytes.
+    pub size: Option<u64>,
+}
+
+impl MemberRules {
+    /// A process without rules, which does not know its membership record yet.
+    pub(crate) fn unnamed(instance: Instance) -> Self {
+        Self {
+            id: u128::from(instance.0).to_le_bytes(),
+            name: format!("{:016x}", instance.0),
+            version: Version {
+                epoch: 0,
+                instance,
+                revision: 0,
+            },
+            absent_ms: 0,
+            settings: Settings::default(),
+        }
+    }
+
+    /// Removes from received rules what no configuration allows.
+    pub(crate) fn make_valid(&mut self) {
+        if self.name.len() > MAX_NAME_BYTES {
+            self.name = Self::unnamed(self.version.instance).name;
+        }
+        let Settings { topics, queues, .. } = &mut self.settings;
+        topics.retain(|it| it.prefix.len() <= MAX_PREFIX_BYTES && !it.prefix.starts_with('$'));
+        topics.truncate(MAX_RULES);
+        topics.shrink_to_fit();
+        topics
+            .iter_mut()
+            .for_each(|it| it.keep = it.keep.min(MAX_KEEP));
+        queues.retain(|it| it.name.len() <= MAX_QUEUE_BYTES);
+        queues.truncate(MAX_RULES);
+        queues.shrink_to_fit();
+    }
+}
+
+impl Settings {
+    pub(crate) fn new(topics: &[TopicRule], kept_size: usize, queues: &[WorkQueueRule]) -> Self {
+        let mut topics: Vec<Topic> = topics.iter().map(Topic::of).collect();
+        topics.sort_by(|a, b| a.prefix.cmp(&b.prefix));
+        Self {
+            topics,
+            kept_size: kept_size as u64,
+            queues: queues.iter().map(Queue::of).collect(),
+        }
+    }
+
+    /// About how many bytes they take in a message.
+    pub(crate) fn bytes(&self) -> usize {
+        let topics = self
+            .topics
+            .iter()
+            .map(|it| it.prefix.len() + size_of::<Topic>());
+        let queues = self
+            .queues
+            .iter()
+            .map(|it| it.name.len() + size_of::<Queue>());
+        size_of::<MemberRules>() + topics.chain(queues).sum::<usize>()
+    }
+}
+
+impl Topic {
+    fn of(rule: &TopicRule) -> Self {
+        Self {
+            prefix: rule.prefix.clone(),
+            has_one_order: rule.order == TopicOrder::Topic,
+            keep: rule.keep,
+            keep_for_ms: rule.keep_for.map(millis),
+        }
+    }
+}
+
+impl Queue {
+    pub(crate) fn of(rule: &WorkQueueRule) -> Self {
+        Self {
+            name: rule.name.clone(),
+            time_ms: millis(rule.time),
+            attempts: rule.attempts,
+            tasks: rule.tasks.map(|it| it as u64),
+            size: rule.bytes.map(|it| it as u64),
+        }
+    }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,268 @@
+//! Messages between nodes about requests, and the error codes that requesters get.
+
+mod relayed;
+
+use std::sync::Arc;
+
+use bincode::de::Decoder;
+use bincode::enc::Encoder;
+use bincode::error::{DecodeError, EncodeError};
+use bincode::{Decode, Encode};
+use bytes::Bytes;
+
+pub use self::relayed::Relayed;
+use super::{Body, Frame};
+use crate::memory::compact;
+use crate::mesh::{ClientId, Time};
+use crate::names::id;
+use crate::settings::Scope;
+
+/// A request id, unique in the mesh: the requester's process, and the request's number there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+pub struct RequestId {
+    /// The instance of the requester's node.
+    pub requester: u64,
+    /// The request's number at that node, from 1 on.
+    pub number: u64,
+    /// Attempts before this one.
+    pub attempt: u8,
+}
+
+impl std::fmt::Display for RequestId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&id::show((self.requester, self.number, self.attempt)))
+    }
+}
+
+impl RequestId {
+    /// Reads what [`RequestId::to_string`] writes.
+    pub fn parse(text: &[u8]) -> Option<Self> {
+        let (requester, number, attempt) = id::parse(text)?;
+        Some(Self {
+            requester,
+            number,
+            attempt,
+        })
+    }
+}
+
+/// Why a request has no reply from a worker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum Code {
+    /// The service has no worker.
+    NoWorker,
+    /// It has reached its deadline.
+    Timeout,
+    /// Its worker or a node was lost. It may have been done.
+    WorkerLost,
+    /// Too many requests or bytes are waiting.
+    Busy,
+    /// The message was not valid.
+    BadRequest,
+    /// The client has no permission.
+    Denied,
+}
+
+impl Code {
+    /// Every code with its name.
+    pub const ALL: [(&'static str, Self); 6] = [
+        ("no_worker", Self::NoWorker),
+        ("timeout", Self::Timeout),
+        ("worker_lost", Self::WorkerLost),
+        ("busy", Self::Busy),
+        ("bad_request", Self::BadRequest),
+        ("denied", Self::Denied),
+    ];
+
+    /// Its name, as requesters see it.
+    pub fn name(self) -> &'static str {
+        Self::ALL[self as usize].0
+    }
+}
+
+/// A worker of a service, in messages from its node to the owner.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Registration {
+    /// The service.
+    #[bincode(with_serde)]
+    pub service: Bytes,
+    /// The worker, a client of the sender.
+    pub worker: ClientId,
+    /// Its credit: how many requests it can have at a time, or 0 if it takes no more.
+    pub credit: u32,
+    /// Its free credit: how many requests it can take now.
+    pub room: u32,
+}
+
+/// The time until a request's deadline, measured when this is sent. On a link, it is in whole
+/// milliseconds, and an hour at most: [`crate::settings::MAX_DEADLINE`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Patience(pub Time);
+
+impl Encode for Patience {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        let milliseconds = u32::try_from(self.0.as_millis()).unwrap_or(u32::MAX);
+        milliseconds.encode(encoder)
+    }
+}
+
+impl<Context> Decode<Context> for Patience {
+    fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let milliseconds = u32::decode(decoder)?;
+        Ok(Self(Time::from_millis(milliseconds.into())))
+    }
+}
+
+bincode::impl_borrow_decode!(Patience);
+
+/// A message from one node to another. The wire format numbers the variants in this order. A body
+/// contains frames with their headers, as they came from a client.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[bincode(decode_context = "Frame")]
+pub enum Message {
+    /// Requester's node → owner of the service.
+    Ask {
+        /// The request.
+        id: RequestId,
+        /// Whether another node has forwarded it, because it was not the owner.
+        passed_on: bool,
+        /// The time until its deadline.
+        patience: Patience,
+        /// The service that it asks.
+        #[bincode(with_serde)]
+        service: Bytes,
+        /// Its frames behind the name of the service.
+        body: Body,
+    },
+    /// Owner → requester's node: a worker of this node was picked.
+    Placed {
+        /// [`RequestId::number`].
+        number: u64,
+        /// [`RequestId::attempt`].
+        attempt: u8,
+        /// The instance of that node.
+        node: u64,
+    },
+    /// Owner → worker's node.
+    Work {
+        /// The request.
+        id: RequestId,
+        /// The worker that the owner has picked.
+        worker: ClientId,
+        /// The time until its deadline.
+        patience: Patience,
+        /// The service that it asks.
+        #[bincode(with_serde)]
+        service: Bytes,
+        /// Its frames behind the name of the service.
+        body: Body,
+    },
+    /// Worker's node → requester's node.
+    Answer {
+        /// [`RequestId::number`].
+        number: u64,
+        /// The frames of the reply.
+        body: Body,
+    },
+    /// Owner or worker's node → requester's node.
+    Fail {
+        /// [`RequestId::number`].
+        number: u64,
+        /// [`RequestId::attempt`].
+        attempt: u8,
+        /// The error code.
+        code: Code,
+        /// The error text.
+        text: String,
+    },
+    /// Worker's node → owner: all its workers for services of this owner.
+    Registrations(Vec<Registration>),
+    /// Worker's node → owner: a worker was added, changed its credit or was removed.
+    Registration(Registration),
+    /// Worker's node → owner: a worker has done requests, so their credit is free again.
+    Room {
+        /// The service.
+        #[bincode(with_serde)]
+        service: Bytes,
+        /// The worker.
+        worker: ClientId,
+        /// The number of requests.
+        count: u32,
+    },
+    /// Owner → worker's node: asks for [`Message::Registrations`].
+    TellRegistrations,
+    /// Worker's node → requester's node: a part of the reply.
+    Part {
+        /// [`RequestId::number`].
+        number: u64,
+        /// The frames of this part.
+        body: Body,
+    },
+    /// Node → node: a worker's message that concerns another of its connections.
+    Relayed(Relayed),
+    /// Like [`Message::Answer`] or [`Message::Part`], from a restricted client whose node does not
+    /// know the service of the request.
+    AnswerWithin {
+        /// The services that the client may answer for.
+        scope: Arc<Scope>,
+        /// [`RequestId::number`].
+        number: u64,
+        /// Whether it ends the reply.
+        is_last: bool,
+        /// The frames.
+        body: Body,
+    },
+}
+
+impl Message {
+    /// A request that is forwarded, because this node is not its owner or has no worker for it.
+    pub(crate) fn passed_on(id: RequestId, patience: Patience, service: Bytes, body: Body) -> Self {
+        Self::Ask {
+            id,
+            passed_on: true,
+            patience,
+            service,
+            body,
+        }
+    }
+
+    /// Copies the body out of its buffer.
+    pub(crate) fn compact(mut self) -> Self {
+        if let Self::Ask { body, .. }
+        | Self::Work { body, .. }
+        | Self::Answer { body, .. }
+        | Self::AnswerWithin { body, .. }
+        | Self::Part { body, .. } = &mut self
+        {
+            *body = compact(body).into();
+        }
+        self
+    }
+
+    /// The second frame, if there is one.
+    pub(crate) fn body(&self) -> Option<&Body> {
+        match self {
+            Self::Ask { body, .. }
+            | Self::Work { body, .. }
+            | Self::Answer { body, .. }
+            | Self::AnswerWithin { body, .. }
+            | Self::Part { body, .. } => Some(body),
+            _ => None,
+        }
+    }
+
+    /// The memory that it takes while it waits.
+    pub(crate) fn cost(&self) -> usize {
+        let held = match self {
+            Self::Registrations(registrations) => registrations.len() * OVERHEAD_BYTES,
+            Self::Relayed(
+                Relayed::Answered { requests, .. } | Relayed::AnsweredWithin { requests, .. },
+            ) => requests.len() * size_of::<RequestId>(),
+            _ => self.body().map_or(0, |body| body.len()),
+        };
+        OVERHEAD_BYTES + held
+    }
+}
+
+/// Memory that a message takes in addition to its body.
+pub(crate) const OVERHEAD_BYTES: usize = 256;

@@ -1,0 +1,56 @@
+//! A worker's messages about requests, relayed between the nodes that it is connected to.
+
+use std::sync::Arc;
+
+use bincode::{Decode, Encode};
+use bytes::Bytes;
+
+use super::RequestId;
+use crate::mesh::{ClientId, WorkerId};
+use crate::settings::Scope;
+
+/// A worker's message that arrived at one node, but concerns its connection to another.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum Relayed {
+    /// It has answered these requests.
+    Answered {
+        /// The connection over which the replies came.
+        at: WorkerId,
+        /// The connection over which the requests were probably given. Its node relays those that
+        /// it has not given. Without a connection, this message goes to all nodes.
+        worker: Option<ClientId>,
+        /// The requests.
+        requests: Vec<RequestId>,
+    },
+    /// The answer to [`Relayed::Answered`]: both connections belong to one socket.
+    Sibling {
+        /// The connection over which the replies came.
+        client: ClientId,
+        /// The connection to the sender of this answer.
+        sibling: ClientId,
+    },
+    /// It no longer offers a service.
+    Unserve {
+        /// Its connection to the receiver of this message.
+        worker: ClientId,
+        /// The service.
+        #[bincode(with_serde)]
+        service: Bytes,
+    },
+    /// A Majordomo worker is alive.
+    Heartbeat {
+        /// Its connection to the receiver of this message.
+        worker: ClientId,
+    },
+    /// Like [`Relayed::Answered`], from a restricted client.
+    AnsweredWithin {
+        /// The services that it may answer for.
+        scope: Arc<Scope>,
+        /// As there.
+        at: WorkerId,
+        /// As there.
+        worker: Option<ClientId>,
+        /// As there.
+        requests: Vec<RequestId>,
+    },
+}

@@ -1,0 +1,276 @@
+//! Messages between nodes about kept messages.
+
+mod contents;
+mod page;
+
+use bincode::{Decode, Encode};
+
+pub use self::contents::{Contents, FinishedIds, Key, StoredEntry, TopicEntries};
+pub use self::page::Page;
+pub(crate) use self::page::{FIRST_GET, FIRST_REFRESH, is_refresh};
+use super::batch::Header;
+use super::partitions::PartitionSet;
+use super::{Body, Frame};
+use crate::mesh::Instance;
+
+/// No sequence number gets this high, so adding to one cannot overflow.
+const HIGHEST: u64 = u64::MAX / 2;
+
+/// Published messages of one publisher in one partition.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[bincode(decode_context = "Frame")]
+pub struct Record {
+    /// The node that received them from the publisher.
+    pub origin: Instance,
+    /// Their partition, and their sequence numbers at the origin.
+    pub header: Header,
+    /// The messages.
+    pub body: Body,
+}
+
+/// A record with its position in the log of its partition.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[bincode(decode_context = "Frame")]
+pub struct Logged {
+    /// The number of its first message in the log.
+    pub first: u64,
+    /// The record.
+    pub record: Record,
+}
+
+/// The kept messages of one topic.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[bincode(decode_context = "Frame")]
+pub struct Values {
+    /// For how long the topic has been silent.
+    pub silent_ms: u64,
+    /// Its messages, oldest first.
+    pub messages: Vec<Body>,
+}
+
+/// The last record that an owner has received from an origin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct LastRecord {
+    /// The origin.
+    pub origin: Instance,
+    /// The sequence number of its last message.
+    pub number: u64,
+    /// How many nodes received the last finished record.
+    pub receivers: u32,
+}
+
+/// A part of the state of a partition.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[bincode(decode_context = "Frame")]
+pub struct State {
+    /// The partition.
+    pub partition: u16,
+    /// Whether this is the first part. It replaces what the receiver has.
+    pub begins: bool,
+    /// Whether the receiver is to store it as the replica. Otherwise, it has claimed the partition.
+    pub is_replica: bool,
+    /// The kept messages of some topics.
+    pub topics: Vec<Values>,
+    /// Records that some subscribers may not have yet, in the order of the log.
+    pub unfinished: Vec<Logged>,
+    /// Set in the last part.
+    pub end: Option<End>,
+}
+
+/// The end of a partition's state.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct End {
+    /// Whether the sender was the owner until now.
+    pub was_owner: bool,
+    /// The term of the owner that wrote the records.
+    pub term: u64,
+    /// The number of the last message in the log.
+    pub last: u64,
+    /// The kept messages include those of all records up to this number.
+    pub stored: u64,
+    /// The last record of each origin.
+    pub last_records: Vec<LastRecord>,
+}
+
+/// A record with its stamp. Its next messages have the next stamps.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[bincode(decode_context = "Frame")]
+pub struct Stamped {
+    /// The stamp of its first message.
+    pub stamp: u64,
+    /// The record.
+    pub logged: Logged,
+}
+
+/// A part of a node's copy of a partition.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[bincode(decode_context = "Frame")]
+pub struct Part {
+    /// The partition.
+    pub partition: u16,
+    /// Parts count from 0.
+    pub index: u32,
+    /// The number that the owner repeats in its receipt. Without one, the sender is the owner, and
+    /// the receiver is to store the replica.
+    pub offer: Option<u64>,
+    /// Entries and finished ids.
+    pub contents: Contents,
+    /// Records that some subscribers may not have yet, in the order of the log.
+    pub unfinished: Vec<Stamped>,
+    /// Set in the last part.
+    pub end: Option<End>,
+}
+
+/// Confirms that the owner and its replica have merged a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Receipt {
+    /// The partition.
+    pub partition: u16,
+    /// The number of the offer.
+    pub offer: u64,
+    /// Whether the receiver has the replica. Otherwise, it can forget its copy.
+    pub is_replica: bool,
+}
+
+/// A message from one node to another. The wire format numbers the variants in this order.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[bincode(decode_context = "Frame")]
+pub enum Message {
+    /// Owner → replica: a new stream of changes begins.
+    Begin {
+        /// Its number. Numbers of one owner rise.
+        stream: u64,
+    },
+    /// Owner → replica: records to store.
+    Replicate(Vec<Logged>),
+    /// Owner → replica, or former owner → new owner: a partition.
+    State(State),
+    /// Owner → replica: all subscribers have the records of these partitions up to these numbers.
+    Finished(Vec<(u16, u64)>),
+    /// Replica → owner: how many records and partitions of the stream it has stored.
+    Replicated {
+        /// The stream.
+        stream: u64,
+        /// Their number.
+        count: u64,
+    },
+    /// Replica → owner: a record does not follow the last one. Asks for the whole partition.
+    Incomplete(u16),
+    /// The sender, or a node that has claimed them from it, owns these partitions, since these
+    /// terms.
+    Superseded(Vec<(u16, u64)>),
+    /// New owner → other nodes: asks for everything about these partitions.
+    Claim {
+        /// The term of the new owner, which is higher than all that it knows.
+        term: u64,
+        /// The partitions.
+        partitions: PartitionSet,
+    },
+    /// The answer, after the states of these partitions.
+    Claimed {
+        /// The term.
+        term: u64,
+        /// Partitions that the sender does not hand over, because its ring has another owner for
+        /// them.
+        refused: PartitionSet,
+    },
+    /// To an origin: the sender does not own this partition.
+    Elsewhere(u16),
+    /// Subscriber's node → all nodes: asks for kept messages.
+    Fetch(Fetch),
+    /// Owner → replica: records to store. Older nodes get [`Message::Replicate`].
+    Append(Vec<Stamped>),
+    /// Owner → replica, or any node → owner: a copy. Older nodes get [`Message::State`].
+    Merge(Part),
+    /// Owner → nodes that have offered copies.
+    Merged(Vec<Receipt>),
+    /// Owner → former replica: another node gets the replicas of these partitions.
+    Dismissed(PartitionSet),
+}
+
+/// A request for the kept messages of topics with a prefix.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Fetch {
+    /// Identifies the answer.
+    pub id: u64,
+    /// The prefix.
+    pub prefix: Vec<u8>,
+    /// The partitions that are still to be read.
+    pub partitions: PartitionSet,
+}
+
+impl Message {
+    /// Whether this message overtakes those with values. Otherwise, a node could not publish while
+    /// it sends many values, because acks would come late.
+    pub(crate) fn is_urgent(&self) -> bool {
+        match self {
+            Self::Incomplete(_)
+            | Self::Superseded(_)
+            | Self::Claim { .. }
+            | Self::Elsewhere(_)
+            | Self::Fetch(_) => true,
+            Self::Begin { .. }
+            | Self::Replicate(_)
+            | Self::State(_)
+            | Self::Finished(_)
+            | Self::Replicated { .. }
+            | Self::Claimed { .. }
+            | Self::Append(_)
+            | Self::Merge(_)
+            | Self::Merged(_)
+            | Self::Dismissed(_) => false,
+        }
+    }
+
+    /// The bodies in the second frame, in order.
+    pub fn bodies(&self) -> impl Iterator<Item = &Body> + Clone {
+        let (values, logged): (&[Values], &[Logged]) = match self {
+            Self::State(state) => (&state.topics, &state.unfinished),
+            Self::Replicate(records) => (&[], records),
+            _ => (&[], &[]),
+        };
+        let (topics, stamped): (&[TopicEntries], &[Stamped]) = match self {
+            Self::Merge(part) => (&part.contents.topics, &part.unfinished),
+            Self::Append(records) => (&[], records),
+            _ => (&[], &[]),
+        };
+        let messages = values.iter().flat_map(|it| &it.messages);
+        let entries = topics.iter().flat_map(|it| &it.entries);
+        let messages = messages.chain(entries.map(|it| &it.message));
+        let records = logged.iter().chain(stamped.iter().map(|it| &it.logged));
+        messages.chain(records.map(|it| &it.record.body))
+    }
+}
+
+impl Record {
+    /// Its partition.
+    pub(crate) fn partition(&self) -> u16 {
+        self.header.partition & !KEPT
+    }
+}
+
+impl Logged {
+    /// Whether its numbers are consistent. Another node sent them, so they can be anything.
+    pub(crate) fn is_sound(&self) -> bool {
+        let header = &self.record.header;
+        let is_number = |number| (1..=HIGHEST).contains(&number);
+        header.count > 0 && is_number(header.first) && is_number(self.first)
+    }
+}
+
+impl End {
+    /// Whether its numbers leave room to count on.
+    pub(crate) fn is_sound(&self) -> bool {
+        let numbers = self.last_records.iter().map(|it| it.number);
+        numbers.chain([self.last]).all(|it| it <= HIGHEST)
+    }
+}
+
+/// Set in the number of a partition to mark the messages of topics with kept messages. They have
+/// streams of their own.
+pub const KEPT: u16 = 1 << 14;
+
+/// Whether this is the number of a partition with that mark.
+pub(crate) fn is_kept(partition: u16) -> bool {
+    (KEPT..2 * KEPT).contains(&partition)
+}

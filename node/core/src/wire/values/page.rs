@@ -1,0 +1,52 @@
+//! The answer to a request for last values.
+
+use bincode::{Decode, Encode};
+use bytes::Bytes;
+
+use crate::mesh::Instance;
+use crate::wire::batch::Batch;
+use crate::wire::partitions::PartitionSet;
+
+/// The lowest id of a request for a client's `$zmesh.get`. Those for subscribers have lower ones.
+pub(crate) const FIRST_GET: u64 = 1 << 63;
+
+/// The lowest id of a request for values that subscribers may have missed.
+pub(crate) const FIRST_REFRESH: u64 = 1 << 62;
+
+/// Whether a request with this id is for such values. Its page includes deletions.
+pub(crate) fn is_refresh(id: u64) -> bool {
+    (FIRST_REFRESH..FIRST_GET).contains(&id)
+}
+
+/// Kept messages in whole partitions, for a subscriber or for a client's `$zmesh.get`.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Page {
+    /// The request that it answers.
+    pub id: u64,
+    /// The partitions that are completely read with this page.
+    pub partitions: PartitionSet,
+    /// Whether the sender has more of the requested partitions.
+    pub more: bool,
+    /// The messages.
+    pub batch: Batch,
+    /// The last published messages in these partitions: partition, origin, and number there.
+    pub heard: Vec<(u16, Instance, u64)>,
+}
+
+impl Page {
+    /// Answers a get while both copies of some values may be out of reach. No other page has `more`
+    /// without a partition.
+    pub(crate) fn refusal(owner: Instance, id: u64) -> Self {
+        Self {
+            id,
+            partitions: PartitionSet::default(),
+            more: true,
+            batch: Batch::received(owner, Vec::new(), Bytes::new()),
+            heard: Vec::new(),
+        }
+    }
+
+    pub(crate) fn is_refusal(&self) -> bool {
+        self.more && self.partitions.is_empty()
+    }
+}

@@ -1,0 +1,8 @@
+//! What services and work queues have in common about their workers.
+
+mod outbound;
+mod siblings;
+
+pub(crate) use self::outbound::Outbound;
+pub use self::outbound::OutboundStats;
+pub(crate) use self::siblings::Siblings;

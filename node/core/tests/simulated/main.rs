@@ -1,0 +1,45 @@
+//! Tests of the cores in memory. Services and work queues have random faults, which a seed
+//! determines. `chaos-tests/src/sim` simulates whole nodes.
+
+mod many_subscribers;
+mod mesh;
+mod placement;
+mod pubsub;
+mod recorded;
+mod rights;
+mod rules;
+mod services;
+mod slow_links;
+mod subscriber_queues;
+mod support;
+mod values;
+mod work_queues;
+
+use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+/// Number of seeds of a normal test. `make check` runs fewer. After a change of a protocol, run
+/// more with `ZMESH_SEEDS` and `ZMESH_FIRST_SEED`.
+const SEEDS: u64 = 300;
+
+fn seeds() -> Range<u64> {
+    let number = |name| std::env::var(name).ok()?.parse().ok();
+    let first = number("ZMESH_FIRST_SEED").unwrap_or(0);
+    first..first + number("ZMESH_SEEDS").unwrap_or(SEEDS)
+}
+
+/// Runs each seed. A failure prints the command that repeats the run.
+fn each_seed<T>(run: impl Fn(u64) -> T) -> Vec<T> {
+    let one = |seed| {
+        let result = catch_unwind(AssertUnwindSafe(|| run(seed)));
+        result.unwrap_or_else(|_| {
+            let thread = std::thread::current();
+            let test = thread.name().unwrap_or_default();
+            panic!(
+                "ZMESH_FIRST_SEED={seed} ZMESH_SEEDS=1 cargo test -p zmesh-node --test simulated \
+                 -- {test}"
+            )
+        })
+    };
+    seeds().map(one).collect()
+}

@@ -1,0 +1,233 @@
+//! Members whose link is open, but that send nothing over it.
+
+use std::collections::HashSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use zmesh_core::mesh::{ClientId, Time, Topology};
+use zmesh_core::pubsub::{DropReason, Router};
+use zmesh_core::settings::{QueueConfig, QueuePolicy, TopicOrder, TopicRule};
+use zmesh_core::wire::pubsub::{Message, Part};
+use zmesh_core::wire::{self, Batch, Carried, DIRECT, Header};
+
+use super::linked::{CLIENT, PEER, linked, topology};
+use crate::support::{message, spans};
+
+/// Passes the greeting of the peer, with a subscription to all topics.
+fn greet(router: &mut Router, now: Time) {
+    let greeting = Message::Greeting {
+        record: Vec::new(),
+        version: 1,
+        knows: true,
+        prefixes: Rc::new(vec![Vec::new()]),
+    };
+    take(
+        router,
+        [Message::Begin { epoch: 1, next: 1 }, greeting],
+        now,
+    );
+}
+
+/// Passes messages of the peer.
+fn take<const COUNT: usize>(router: &mut Router, messages: [Message; COUNT], now: Time) {
+    for message in messages {
+        let taken = router.handle_message(PEER, Carried::Core(message), now);
+        assert_eq!(taken, Ok(None));
+    }
+}
+
+/// The view while the peer is reported dead.
+fn without_peer() -> Topology {
+    Topology {
+        peers: Vec::new(),
+        dead: HashSet::from([PEER]),
+        ..topology()
+    }
+}
+
+fn publish(router: &mut Router, now: Time) {
+    publish_on(router, b"a", now);
+}
+
+fn publish_on(router: &mut Router, topic: &[u8], now: Time) {
+    let message = message(&[topic]);
+    router.handle_publish(CLIENT, &message, &spans(&message), now);
+}
+
+/// Whether the link has to send a published message.
+fn carries_messages(router: &mut Router) -> bool {
+    let again: Vec<_> = std::iter::from_fn(|| router.take_resend(PEER)).collect();
+    let new = std::iter::from_fn(|| router.take_message(PEER));
+    let mut all = again.into_iter().chain(new);
+    all.any(|message| matches!(*message, Carried::Core(Message::Deliver(_))))
+}
+
+/// A paused process keeps its connections. When it continues, it may have nothing to send.
+#[test]
+fn a_member_whose_session_ended_gets_messages_again_when_it_answers_a_ping() {
+    let mut router = linked();
+    greet(&mut router, Time::ZERO);
+    router.handle_joined(Time::ZERO);
+    let mut now = Time::ZERO;
+    while router.queries().is_linked(PEER) {
+        assert!(now < Duration::from_secs(30), "its session ends after 20 s");
+        now = router.queries().next_deadline();
+        router.handle_timeout(now);
+    }
+    router.handle_link_alive(PEER, now);
+    publish(&mut router, now);
+    assert!(carries_messages(&mut router));
+}
+
+#[test]
+fn messages_for_a_member_that_did_not_greet_in_time_are_counted() {
+    let unknown =
+        |router: &Router| router.queries().stats().dropped[DropReason::InterestUnknown as usize];
+    let mut router = linked();
+    // The node joins without waiting any longer.
+    router.handle_joined(Time::ZERO);
+    publish(&mut router, Time::ZERO);
+    assert_eq!(unknown(&router), 1);
+    greet(&mut router, Time::ZERO);
+    publish(&mut router, Time::ZERO);
+    assert_eq!(unknown(&router), 1);
+    assert!(carries_messages(&mut router));
+}
+
+/// The same input makes the node the owner of a topic, and ends a pause of its publishers.
+#[test]
+fn messages_of_a_pause_follow_those_that_a_dead_owner_had() {
+    const SUBSCRIBER: ClientId = ClientId(2);
+    let mut router = linked();
+    router.handle_topic_rules(&[TopicRule {
+        order: TopicOrder::Topic,
+        ..TopicRule::new("")
+    }]);
+    router.handle_client_opened(SUBSCRIBER);
+    router
+        .handle_subscribe(SUBSCRIBER, b"", Time::ZERO)
+        .unwrap();
+    greet(&mut router, Time::ZERO);
+    router.handle_joined(Time::ZERO);
+    let mut topics = (b'a'..=b'z').map(|letter| [letter]);
+    let owned = topics.find(|it| router.explain(it, Time::ZERO).sends_to == PEER);
+    let topic = owned.expect("the peer owns half of the topics");
+    publish_on(&mut router, &topic, Time::ZERO);
+    let now = router.queries().next_deadline() + Duration::from_secs(2);
+    publish_on(&mut router, &topic, now);
+    assert!(!router.may_read(CLIENT), "the peer has yet to answer");
+    router.handle_refused(PEER, now);
+    router.handle_topology(without_peer(), now);
+    let segments = std::iter::from_fn(|| router.take_segment(SUBSCRIBER, now));
+    assert_eq!(segments.map(|it| it.messages).sum::<u32>(), 2);
+}
+
+/// The peer does not repeat what this node has acked.
+#[test]
+fn a_forgotten_member_can_continue_its_session() {
+    let mut router = linked();
+    let none = Message::Greeting {
+        record: Vec::new(),
+        version: 1,
+        knows: true,
+        prefixes: Rc::default(),
+    };
+    let change = Message::Interest {
+        version: 2,
+        changes: vec![(true, b"a".to_vec())],
+    };
+    let mut bytes = Vec::new();
+    wire::encode(&change, |it| bytes.extend_from_slice(&it));
+    let rest = bytes.split_off(bytes.len() / 2);
+    let [first, last] = [(false, bytes), (true, rest)].map(|(last, bytes)| {
+        let body = vec![bytes.into()];
+        Message::Part(Part { last, body })
+    });
+    take(
+        &mut router,
+        [Message::Begin { epoch: 1, next: 1 }, none, first],
+        Time::ZERO,
+    );
+    router.handle_joined(Time::ZERO);
+    router.handle_link_down(PEER, Time::ZERO);
+    router.handle_accepted_closed(PEER);
+    router.handle_topology(without_peer(), Time::ZERO);
+    let mut now = Time::ZERO;
+    while now < Duration::from_secs(60) {
+        now = router.queries().next_deadline();
+        router.handle_timeout(now);
+    }
+    assert!(!router.queries().has_member(PEER));
+    router.handle_accepted(PEER, now);
+    take(
+        &mut router,
+        [Message::Begin { epoch: 1, next: 3 }, last],
+        now,
+    );
+    router.handle_link_up(PEER, now);
+    publish(&mut router, now);
+    assert!(carries_messages(&mut router));
+}
+
+/// The peer has ended its session to this node, and resumed its publishers.
+#[test]
+fn a_new_session_announces_the_paused_publishers_again() {
+    let mut router = linked();
+    let block = QueueConfig {
+        bytes: 1,
+        policy: QueuePolicy::Block,
+    };
+    router.handle_queue_rules(block, &[], Time::ZERO);
+    router.handle_subscribe(CLIENT, b"a", Time::ZERO).unwrap();
+    greet(&mut router, Time::ZERO);
+    let body = message(&[b"a"]);
+    let delivery = |first: u64| {
+        let header = Header {
+            partition: DIRECT,
+            publisher: 7,
+            first,
+            count: 1,
+            messages: 1,
+            length: body.len() as u32,
+        };
+        Message::Deliver(Batch::received(PEER, vec![header], body.clone()))
+    };
+    take(&mut router, [delivery(1), delivery(2)], Time::ZERO);
+    assert_eq!(paused(&mut router), [vec![7]]);
+    take(
+        &mut router,
+        [Message::Begin { epoch: 2, next: 1 }],
+        Time::ZERO,
+    );
+    assert_eq!(paused(&mut router), [vec![7]]);
+}
+
+/// The lists of waiting publishers that the link has to send, without empty ones.
+fn paused(router: &mut Router) -> Vec<Vec<u32>> {
+    while router.take_resend(PEER).is_some() {}
+    let new = std::iter::from_fn(|| router.take_message(PEER));
+    let paused = new.filter_map(|message| match &*message {
+        Carried::Core(Message::Pause { publishers, .. }) => Some(publishers.clone()),
+        _ => None,
+    });
+    paused.filter(|it| !it.is_empty()).collect()
+}
+
+#[test]
+fn no_publisher_waits_for_a_member_that_has_left() {
+    let mut router = linked();
+    greet(&mut router, Time::ZERO);
+    router.handle_joined(Time::ZERO);
+    let left = Topology {
+        peers: Vec::new(),
+        left: HashSet::from([PEER]),
+        ..topology()
+    };
+    router.handle_topology(left, Time::ZERO);
+    let pause = Message::Pause {
+        publishers: vec![CLIENT.0],
+        is_full: true,
+    };
+    take(&mut router, [pause], Time::ZERO);
+    assert!(router.may_read(CLIENT));
+}

@@ -1,0 +1,72 @@
+//! How a node announces many subscriptions to the others.
+
+use zmesh_core::mesh::{ClientId, Time};
+use zmesh_core::names::groups::name;
+use zmesh_core::pubsub::Router;
+use zmesh_core::wire::Carried;
+use zmesh_core::wire::pubsub::Message;
+
+use super::linked::{CLIENT, PEER, linked};
+
+/// The announcements that the link sends now: the number of prefixes in each message, and the
+/// resulting version.
+fn carried(router: &mut Router) -> Vec<(usize, u64)> {
+    while router.take_resend(PEER).is_some() {}
+    let messages = std::iter::from_fn(|| router.take_message(PEER));
+    let prefixes = messages.filter_map(|message| match &*message {
+        Carried::Core(Message::Greeting {
+            prefixes, version, ..
+        }) => Some((prefixes.len(), *version)),
+        Carried::Core(Message::Interest { changes, version }) => Some((changes.len(), *version)),
+        _ => None,
+    });
+    prefixes.collect()
+}
+
+#[test]
+fn each_subscription_is_announced_once() {
+    let mut router = linked();
+    assert_eq!(carried(&mut router), [(0, 0)]);
+    let mut announced = 0;
+    for round in 1..=5 {
+        for number in 0..11_000 {
+            let prefix = format!("{round}.{number}");
+            let taken = router.handle_subscribe(CLIENT, prefix.as_bytes(), Time::ZERO);
+            taken.expect("there is room");
+        }
+        for (prefixes, version) in carried(&mut router) {
+            announced += prefixes;
+            assert_eq!(version, announced as u64, "each prefix is a version");
+        }
+        assert_eq!(announced, round * 11_000);
+    }
+}
+
+#[test]
+fn a_group_stays_while_its_members_node_drains() {
+    let mut router = linked();
+    router.handle_joined(Time::ZERO);
+    for member in [ClientId(2), ClientId(3)] {
+        router.handle_client_opened(member);
+        let joined = router.handle_group_joined(member, &name(b"bills", b"a"), Time::ZERO);
+        joined.expect("there is room");
+    }
+    // One member is disconnected for a moment when the node starts to drain.
+    router.handle_client_closed(ClientId(2), Time::ZERO);
+    carried(&mut router);
+    router.handle_withdrawal();
+    router.handle_client_closed(ClientId(3), Time::ZERO);
+    assert_eq!(carried(&mut router), [], "the group still wants messages");
+}
+
+#[test]
+fn repeated_changes_need_no_more_memory_than_the_subscriptions() {
+    let mut router = linked();
+    carried(&mut router);
+    for _ in 0..10_000 {
+        let taken = router.handle_subscribe(CLIENT, b"a", Time::ZERO);
+        taken.expect("there is room");
+        router.handle_unsubscribe(CLIENT, b"a");
+    }
+    assert_eq!(carried(&mut router), [(0, 20_000)]);
+}

@@ -1,0 +1,111 @@
+//! Recorded link messages of versions 8 and 9 must stay readable.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use zmesh_core::wire::{Carried, decode, decode_head, encode_carried};
+use zmesh_zmtp::frames::{FrameLimits, Item, Span, item_at};
+
+const RECORDED: [&str; 7] = [
+    include_str!("recorded/links-8.txt"),
+    include_str!("recorded/links-9.txt"),
+    include_str!("recorded/links-10-rules.txt"),
+    include_str!("recorded/links-10-kept.txt"),
+    include_str!("recorded/links-10-queues.txt"),
+    include_str!("recorded/links-10-subscribers.txt"),
+    include_str!("recorded/links-10-local-faults.txt"),
+];
+
+const LIMITS: FrameLimits = FrameLimits {
+    message_bytes: 1 << 20,
+    frames: 2,
+};
+
+/// The recorded messages in hexadecimal, each with its meaning.
+fn recorded() -> impl Iterator<Item = (Bytes, &'static str)> {
+    let lines = RECORDED.into_iter().flat_map(str::lines);
+    let mut lines = lines.filter(|line| !line.starts_with('#'));
+    std::iter::from_fn(move || Some((unhex(lines.next()?), lines.next()?)))
+}
+
+fn unhex(text: &str) -> Bytes {
+    let digits = text.as_bytes().chunks(2);
+    let byte = |it| u8::from_str_radix(std::str::from_utf8(it).unwrap(), 16).unwrap();
+    digits.map(byte).collect()
+}
+
+fn whole(message: &Bytes) -> Span {
+    match item_at(message, 0, LIMITS) {
+        Ok(Item::Message(span)) if span.end as usize == message.len() => span,
+        other => panic!("{message:?} is not one message: {other:?}"),
+    }
+}
+
+fn written(carried: &Carried) -> Bytes {
+    let mut bytes = Vec::new();
+    encode_carried(carried, |part| bytes.extend_from_slice(&part));
+    bytes.into()
+}
+
+#[test]
+fn every_recorded_message_has_the_same_meaning_and_encoding() {
+    for (message, meaning) in recorded() {
+        let span = whole(&message);
+        let read = match decode(&message, &span) {
+            Ok(carried) => {
+                assert_eq!(written(&carried), message, "{carried:?}");
+                format!("{carried:?}")
+            }
+            // A link begins with these messages, so `decode` rejects them.
+            Err(_) => format!("{:?}", decode_head(&message, &span).unwrap()),
+        };
+        assert_eq!(read, meaning);
+    }
+}
+
+#[test]
+fn no_wrong_byte_panics() {
+    for (message, _) in recorded() {
+        for at in 0..message.len() {
+            let mut wrong = message.to_vec();
+            wrong[at] ^= 0xff;
+            if let Ok(Item::Message(span)) = item_at(&wrong, 0, LIMITS) {
+                let _ = decode(&wrong.into(), &span);
+            }
+        }
+    }
+}
+
+/// The variants of each kind have successive numbers, and the next number must be invalid.
+#[test]
+fn every_variant_is_recorded() {
+    // The byte at this position after the header of a short frame.
+    let number = |message: &Bytes, at: usize| {
+        let digits = message[2 + 4 * at..].first_chunk().unwrap();
+        u32::from_le_bytes(*digits)
+    };
+    let mut next: BTreeMap<u32, u32> = BTreeMap::new();
+    for (message, _) in recorded() {
+        let kind = number(&message, 0);
+        if kind < 2 {
+            continue;
+        }
+        let variant = number(&message, 1);
+        let next = next.entry(kind).or_default();
+        assert!(variant <= *next, "{variant} of {kind} comes too early");
+        *next = (*next).max(variant + 1);
+    }
+    assert_eq!(next.keys().copied().collect::<Vec<_>>(), [2, 3, 4, 5]);
+    for (kind, variant) in next {
+        let mut head = vec![0, 8];
+        head.extend([kind, variant].map(u32::to_le_bytes).concat());
+        let head = Bytes::from(head);
+        let error = decode(&head, &whole(&head)).unwrap_err();
+        let error = format!("{error:?}");
+        let unknown = format!("found: {variant}");
+        assert!(
+            error.contains("UnexpectedVariant") && error.contains(&unknown),
+            "message {variant} of {kind} is not recorded: {error}"
+        );
+    }
+}

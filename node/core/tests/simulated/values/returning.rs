@@ -1,0 +1,211 @@
+//! Owners that were paused or cut off, and return.
+
+use zmesh_core::mesh::{Instance, Time};
+use zmesh_core::values::Kept;
+use zmesh_core::wire::PartitionSet;
+use zmesh_core::wire::values::{Fetch, Message, State};
+use zmesh_partition::Partition;
+
+use super::{ORIGIN, Owners, SECOND, owners, published_by};
+
+pub(super) const ALL: [u64; 3] = [1, 2, 3];
+
+/// The origins of other messages than those of `ORIGIN`.
+pub(super) const OTHER: Instance = Instance(101);
+
+pub(super) fn others(node: u64) -> Vec<u64> {
+    ALL.into_iter().filter(|it| *it != node).collect()
+}
+
+/// A node stops, and the others consider it dead.
+pub(super) fn pause(mesh: &mut Owners, node: u64) {
+    for other in others(node) {
+        mesh.separated.extend([(node, other), (other, node)]);
+        mesh.view(other, &others(node));
+    }
+    mesh.pass(SECOND);
+}
+
+/// It continues. All nodes know this soon after.
+pub(super) fn resume(mesh: &mut Owners, node: u64) {
+    mesh.separated.clear();
+    ALL.iter().for_each(|it| mesh.view(*it, &ALL));
+    assert!(others(node).len() == 2);
+    mesh.pass(SECOND);
+}
+
+#[test]
+fn many_late_messages_at_a_paused_owner_do_not_replace_newer_ones() {
+    let mut mesh = Owners::new(3);
+    let [owner, next] = owners(&ALL);
+    mesh.publish(owner, ORIGIN, 1, "old");
+    pause(&mut mesh, owner);
+    mesh.publish(next, ORIGIN, 2, "new");
+    // These were in its sockets.
+    (1..=9).for_each(|number| mesh.publish(owner, OTHER, number, "late"));
+    resume(&mut mesh, owner);
+    assert_eq!(mesh.value(owner).as_deref(), Some("new"));
+}
+
+#[test]
+fn a_restarted_node_can_become_the_owner_before_a_paused_one_returns() {
+    let mut mesh = Owners::new(3);
+    let [owner, next] = owners(&ALL);
+    mesh.publish(owner, ORIGIN, 1, "old");
+    // Each time, the owner gets a higher term.
+    for _ in 0..3 {
+        pause(&mut mesh, owner);
+        resume(&mut mesh, owner);
+    }
+    mesh.start(next);
+    ALL.iter().for_each(|it| mesh.view(*it, &ALL));
+    mesh.at(next, Kept::handle_joined);
+    mesh.pass(SECOND);
+    pause(&mut mesh, owner);
+    mesh.publish(next, ORIGIN, 2, "new");
+    resume(&mut mesh, owner);
+    assert_eq!(mesh.value(owner).as_deref(), Some("new"));
+}
+
+#[test]
+fn a_refused_message_is_published_before_the_next_ones_however_late_they_are() {
+    let mut mesh = Owners::new(3);
+    let [owner, next] = owners(&ALL);
+    let origin = others(owner).into_iter().find(|it| *it != next);
+    let origin = Instance(origin.expect("there are three nodes"));
+    mesh.publish(next, origin, 1, "1");
+    pause(&mut mesh, owner);
+    mesh.pass(SECOND);
+    mesh.pass(SECOND);
+    mesh.publish(next, origin, 2, "2");
+    assert_eq!(mesh.published(), []);
+    mesh.publish(next, origin, 1, "1");
+    mesh.publish(next, origin, 2, "2");
+    assert_eq!(mesh.published(), published_by(next, &["1", "2"]));
+}
+
+#[test]
+fn an_origin_continues_after_some_of_its_messages_were_lost_with_an_owner() {
+    let mut mesh = Owners::new(3);
+    let [owner, _] = owners(&ALL);
+    mesh.publish(owner, ORIGIN, 1, "1");
+    mesh.published();
+    // The owner asks for earlier messages first. The origin has none that are not done.
+    mesh.publish(owner, ORIGIN, 5, "5");
+    assert_eq!(mesh.published(), []);
+    mesh.publish(owner, ORIGIN, 5, "5");
+    assert_eq!(mesh.published(), published_by(owner, &["5"]));
+}
+
+#[test]
+fn an_owner_waits_for_its_only_peer_rather_than_publish_alone() {
+    let mut mesh = Owners::new(3);
+    let [owner, next] = owners(&ALL);
+    mesh.nodes.remove(&owner);
+    let cut = others(owner).into_iter().find(|it| *it != next);
+    let cut = cut.expect("there are three nodes");
+    mesh.separated.extend([(next, cut), (cut, next)]);
+    mesh.view(next, &others(owner));
+    mesh.publish(next, ORIGIN, 1, "1");
+    assert_eq!(mesh.published(), [], "the other node could be the owner");
+    (0..31).for_each(|_| mesh.pass(SECOND));
+    assert_eq!((mesh.published(), mesh.value(next)), (Vec::new(), None));
+    // The connection is back, so the other node gets the replica.
+    mesh.separated.clear();
+    mesh.carry_all();
+    assert_eq!(mesh.published(), published_by(next, &["1"]));
+    mesh.publish(next, ORIGIN, 2, "2");
+    mesh.nodes.remove(&next);
+    mesh.view(cut, &[cut]);
+    mesh.pass(SECOND);
+    assert_eq!(mesh.values(cut), ["1", "2"]);
+}
+
+#[test]
+fn a_claim_is_repeated_less_and_less_often_while_copies_arrive() {
+    let mut mesh = Owners::new(2);
+    mesh.start(3);
+    mesh.separated.extend([(3, 1), (3, 2)]);
+    mesh.view(3, &ALL);
+    mesh.at(3, Kept::handle_joined);
+    let claims = |mesh: &mut Owners| {
+        let kept = mesh.nodes.get_mut(&3).expect("it lives");
+        let sent = std::iter::from_fn(|| kept.take_message(Instance(1)));
+        sent.filter(|it| matches!(it, Message::Claim { .. }))
+            .count()
+    };
+    assert!(claims(&mut mesh) > 0);
+    for part in 0..20 {
+        mesh.now += Time::from_millis(900);
+        let state = State {
+            partition: 0,
+            begins: part == 0,
+            is_replica: false,
+            topics: Vec::new(),
+            unfinished: Vec::new(),
+            end: None,
+        };
+        let now = mesh.now;
+        let kept = mesh.nodes.get_mut(&3).expect("it lives");
+        kept.handle_message(Instance(1), Message::State(state), now);
+        kept.handle_timeout(now);
+        let expected = usize::from([5, 17].contains(&part));
+        assert_eq!(claims(&mut mesh), expected, "part {part}");
+    }
+    mesh.now += Time::from_secs(1);
+    mesh.at(3, Kept::handle_timeout);
+    assert_eq!(claims(&mut mesh), 1);
+}
+
+#[test]
+fn acks_of_a_replica_do_not_wait_behind_values() {
+    let mut mesh = Owners::new(3);
+    let [owner, replica] = owners(&ALL);
+    mesh.publish(owner, ORIGIN, 1, "1");
+    mesh.separated.insert((replica, owner));
+    mesh.publish(owner, ORIGIN, 2, "2");
+    let now = mesh.now;
+    let kept = mesh.nodes.get_mut(&replica).expect("it lives");
+    let partition = Partition::of_topic(b"a").get();
+    let partitions: PartitionSet = [partition].into_iter().collect();
+    let claim = Message::Claim {
+        term: 99,
+        partitions,
+    };
+    kept.handle_message(Instance(owner), claim, now);
+    let mut sent = std::iter::from_fn(|| kept.take_message(Instance(owner)));
+    assert!(matches!(sent.next(), Some(Message::Replicated { .. })));
+    assert!(matches!(sent.next(), Some(Message::Merge(_))));
+    assert_eq!(mesh.published(), published_by(owner, &["1"]));
+}
+
+#[test]
+fn a_paused_owner_answers_readers_when_it_knows_the_newest_value() {
+    let mut mesh = Owners::new(3);
+    let [owner, next] = owners(&ALL);
+    mesh.publish(owner, ORIGIN, 1, "old");
+    let paused = mesh.nodes.remove(&owner).expect("it lives");
+    others(owner)
+        .iter()
+        .for_each(|it| mesh.view(*it, &others(owner)));
+    mesh.pass(SECOND);
+    mesh.pass(SECOND);
+    mesh.publish(next, ORIGIN, 2, "new");
+    mesh.nodes.insert(owner, paused);
+    let fetch = Fetch {
+        id: 1,
+        prefix: Vec::new(),
+        partitions: [Partition::of_topic(b"a").get()].into_iter().collect(),
+    };
+    let now = mesh.now;
+    let kept = mesh.nodes.get_mut(&owner).expect("it lives");
+    kept.handle_message(ORIGIN, Message::Fetch(fetch), now);
+    mesh.carry_all();
+    assert_eq!(mesh.pages(), []);
+    ALL.iter().for_each(|it| mesh.view(*it, &ALL));
+    (0..3).for_each(|_| mesh.pass(SECOND));
+    let [page] = &mesh.pages()[..] else {
+        panic!("not one page: {:?}", mesh.pages())
+    };
+    assert!(page.batch.body.concat().ends_with(b"new"), "{page:?}");
+}

@@ -1,0 +1,185 @@
+//! Whole cores that are paused or cut off. Others may have delivered their tasks meanwhile, so
+//! they mark all that they have not written to a worker.
+
+use std::time::Duration;
+
+use zmesh_core::core::{ClientKind, Core, Input, Rules};
+use zmesh_core::mesh::{ClientId, Instance};
+use zmesh_core::settings::WorkQueueRule;
+
+use super::net::{nodes, owners};
+use crate::mesh::Mesh;
+use crate::support::{member, plain_rules, topology, wide_limits};
+
+const PUSHER: ClientId = ClientId(1);
+const WORKER: ClientId = ClientId(2);
+
+/// A mesh with three tasks, the owner of their queue, the node of its replica and the third node.
+fn with_tasks() -> (Mesh<Core>, [u64; 3]) {
+    let mut mesh = Mesh::of_seed(0, 3, |me| Core::new(me, wide_limits(), crate::mesh::START));
+    mesh.accept_links();
+    for node in mesh.ids() {
+        mesh.input(node, Input::Joined);
+        mesh.open(node, PUSHER, ClientKind::Pusher);
+        mesh.open(node, WORKER, ClientKind::Dealer);
+    }
+    mesh.pass(Duration::from_secs(5));
+    let roles = owners("jobs", &nodes(3));
+    (0..3).for_each(|_| mesh.send_frames(roles[2], PUSHER, &[b"jobs", b"a"]));
+    mesh.pass(Duration::from_secs(1));
+    (mesh, [roles[0], roles[1], roles[2]])
+}
+
+fn work(mesh: &mut Mesh<Core>, node: u64) {
+    mesh.send_frames(node, WORKER, &[b"$zmesh.work", b"jobs", b"10"]);
+}
+
+/// Whether each task that a worker reads has a mark.
+fn marks(mesh: &mut Mesh<Core>, node: u64) -> Vec<bool> {
+    mesh.pass(Duration::from_millis(100));
+    let tasks = mesh.read(node, WORKER).into_iter();
+    tasks.map(|task| task[0].contains(&b'.')).collect()
+}
+
+/// Lets three seconds pass, in which one node hears nothing from another. Gossip reports nothing.
+fn cut(mesh: &mut Mesh<Core>, ends: (u64, u64)) {
+    for _ in 0..30 {
+        for (node, other) in mesh.pairs().into_iter().filter(|it| *it != ends) {
+            mesh.input(node, Input::LinkHeard(Instance(other)));
+        }
+        mesh.wait(Duration::from_millis(100));
+    }
+}
+
+#[test]
+fn an_owner_marks_its_tasks_only_if_it_has_lost_contact_to_their_replica() {
+    for (role, is_marked) in [(1, true), (2, false)] {
+        let (mut mesh, roles) = with_tasks();
+        cut(&mut mesh, (roles[0], roles[role]));
+        work(&mut mesh, roles[0]);
+        assert_eq!(marks(&mut mesh, roles[0]), [is_marked; 3]);
+    }
+}
+
+#[test]
+fn an_owner_marks_its_tasks_when_it_refutes_a_suspicion() {
+    for was_ready in [true, false] {
+        let (mut mesh, [owner, ..]) = with_tasks();
+        for (incarnation, ready) in [(1, was_ready), (2, true)] {
+            let mut record = member(owner);
+            (record.incarnation, record.ready) = (incarnation, ready);
+            let mut topology = topology(owner, &mesh.ids(), &mesh.ids());
+            topology.record = record.encode().into();
+            mesh.input(owner, Input::Topology(topology));
+        }
+        mesh.pass(Duration::from_secs(3));
+        work(&mut mesh, owner);
+        assert_eq!(marks(&mut mesh, owner), [was_ready; 3]);
+    }
+}
+
+#[test]
+fn a_replica_is_not_promoted_while_an_owner_that_was_reported_dead_earlier_answers() {
+    let (mut mesh, [owner, next, other]) = with_tasks();
+    mesh.view_of(next, &[next, other], &[next, other]);
+    work(&mut mesh, next);
+    mesh.pass(Duration::from_secs(5));
+    assert_eq!(marks(&mut mesh, next), [true; 3]);
+    // The owner has not learned of the report, and begins a new replica.
+    mesh.send_frames(owner, PUSHER, &[b"jobs", b"b"]);
+    mesh.pass(Duration::from_secs(5));
+    assert_eq!(marks(&mut mesh, next), [true; 0]);
+    mesh.end(owner);
+    mesh.pass(Duration::from_secs(5));
+    assert_eq!(marks(&mut mesh, next), [true]);
+}
+
+#[test]
+fn an_owner_marks_nothing_if_the_process_of_the_replica_has_ended() {
+    let (mut mesh, [owner, next, _]) = with_tasks();
+    mesh.input(owner, Input::LinkRefused(Instance(next)));
+    mesh.end(next);
+    mesh.pass(Duration::from_secs(3));
+    work(&mut mesh, owner);
+    assert_eq!(marks(&mut mesh, owner), [false; 3]);
+}
+
+#[test]
+fn tasks_that_wait_for_a_worker_or_on_a_link_are_marked_after_a_pause_or_a_cut() {
+    for (is_paused, has_arrived) in [(true, true), (true, false), (false, true), (false, false)] {
+        let (mut mesh, [owner, _, other]) = with_tasks();
+        work(&mut mesh, other);
+        mesh.carry(other, owner);
+        if has_arrived {
+            mesh.carry_all();
+        }
+        match is_paused {
+            true => mesh.now += Duration::from_secs(3),
+            false => cut(&mut mesh, (other, owner)),
+        }
+        assert_eq!(marks(&mut mesh, other), [true; 3]);
+        mesh.pass(Duration::from_secs(3));
+        mesh.send_frames(other, PUSHER, &[b"jobs", b"b"]);
+        assert_eq!(marks(&mut mesh, other), [false], "a new task");
+    }
+}
+
+#[test]
+fn tasks_are_marked_after_a_stall_of_the_link_that_carries_them() {
+    let (mut mesh, [owner, _, other]) = with_tasks();
+    mesh.input(other, Input::LinkReceived(Instance(owner)));
+    mesh.separated.insert((owner, other));
+    work(&mut mesh, other);
+    // The other link between the two nodes still answers pings.
+    mesh.pass(Duration::from_secs(3));
+    mesh.separated.clear();
+    mesh.input(other, Input::LinkReceived(Instance(owner)));
+    assert_eq!(marks(&mut mesh, other), [true; 3]);
+}
+
+#[test]
+fn a_short_stall_marks_tasks_if_it_outlasts_their_time() {
+    for (seconds, is_marked) in [(1, true), (30, false)] {
+        let (mut mesh, [owner, _, other]) = with_tasks();
+        let rule = WorkQueueRule {
+            time: Duration::from_secs(seconds),
+            ..WorkQueueRule::named("jobs")
+        };
+        let rules = Rules {
+            queues: &[rule],
+            ..plain_rules(&wide_limits())
+        };
+        mesh.input(other, Input::Rules(rules));
+        mesh.input(other, Input::LinkReceived(Instance(owner)));
+        mesh.separated.insert((owner, other));
+        work(&mut mesh, other);
+        mesh.pass(Duration::from_millis(1500));
+        mesh.separated.clear();
+        mesh.input(other, Input::LinkReceived(Instance(owner)));
+        assert_eq!(marks(&mut mesh, other), [is_marked; 3]);
+    }
+}
+
+#[test]
+fn a_task_does_not_time_out_before_it_has_reached_the_node_of_its_worker() {
+    let (mut mesh, [owner, _, other]) = with_tasks();
+    let rule = WorkQueueRule {
+        time: Duration::from_millis(300),
+        ..WorkQueueRule::named("jobs")
+    };
+    let rules = Rules {
+        queues: &[rule],
+        ..plain_rules(&wide_limits())
+    };
+    mesh.input(owner, Input::Rules(rules));
+    mesh.separated.insert((owner, other));
+    work(&mut mesh, other);
+    mesh.pass(Duration::from_millis(100));
+    work(&mut mesh, owner);
+    mesh.pass(Duration::from_secs(1));
+    assert_eq!(marks(&mut mesh, owner), [true; 0]);
+    mesh.separated.clear();
+    assert_eq!(marks(&mut mesh, other), [false; 3]);
+    mesh.pass(Duration::from_millis(400));
+    assert_eq!(marks(&mut mesh, owner), [true; 3]);
+}

@@ -1,0 +1,132 @@
+//! Nodes that are paused for so long that the others declare them dead, and then return. They have
+//! not noticed anything themselves.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use zmesh_core::mesh::Instance;
+use zmesh_core::queues::Limits;
+
+use super::net::{Net, nodes, owners};
+
+/// The owner of the queue `jobs` in a mesh of three, the node of its replica, and the third node.
+fn roles() -> [u64; 3] {
+    let owners = owners("jobs", &nodes(3));
+    [owners[0], owners[1], owners[2]]
+}
+
+/// Pauses a node of three. The others declare it dead, and go on for some seconds.
+fn pause(net: &mut Net, paused: u64, mut go_on: impl FnMut(&mut Net)) {
+    let others: BTreeSet<u64> = nodes(3).into_iter().filter(|it| *it != paused).collect();
+    others.iter().for_each(|it| net.view(*it, &others));
+    for _ in 0..60 {
+        net.now += Duration::from_millis(100);
+        for node in &others {
+            net.at(*node, |it, now| it.handle_timeout(now));
+        }
+        for from in &others {
+            others.iter().filter(|to| *to != from).for_each(|to| {
+                net.carry(*from, *to);
+            });
+        }
+        go_on(net);
+    }
+}
+
+/// The others see that a paused node is alive. They replace their links to it.
+fn resume(net: &mut Net, paused: u64) {
+    for node in nodes(3).into_iter().filter(|it| *it != paused) {
+        net.view(node, &nodes(3));
+        net.link(node, paused);
+    }
+}
+
+/// A client does all tasks that it has got. Returns their ids and bodies.
+fn finish_tasks(net: &mut Net, node: u64, client: u32) -> Vec<[String; 2]> {
+    let tasks = net.receive(node, client);
+    for [id, _] in &tasks {
+        net.send(node, client, &["$zmesh.done", id]);
+    }
+    tasks
+}
+
+#[test]
+fn a_worker_gets_more_tasks_after_the_owner_was_paused() {
+    let mut net = Net::new(3, Limits::default());
+    let [owner, next, other] = roles();
+    net.send(other, 7, &["$zmesh.work", "jobs", "1"]);
+    net.push(owner, 1, "jobs", b"a");
+    net.carry_all();
+    let mut done = Vec::new();
+    net.push(next, 1, "jobs", b"b");
+    pause(&mut net, owner, |net| {
+        done.extend(finish_tasks(net, other, 7))
+    });
+    assert_eq!(done.len(), 2, "{done:?}");
+    resume(&mut net, owner);
+    net.push(other, 1, "jobs", b"c");
+    for _ in 0..50 {
+        net.pass(Duration::from_millis(100));
+        done.extend(finish_tasks(&mut net, other, 7));
+    }
+    assert!(done.iter().any(|[_, body]| body == "c"), "{done:?}");
+}
+
+#[test]
+fn a_paused_owner_marks_tasks_that_others_may_have_delivered() {
+    let mut net = Net::new(3, Limits::default());
+    let [owner, _, other] = roles();
+    (0..10).for_each(|_| net.push(owner, 1, "jobs", b"a"));
+    net.carry_all();
+    net.send(other, 7, &["$zmesh.work", "jobs", "5"]);
+    let mut done = Vec::new();
+    pause(&mut net, owner, |net| {
+        done.extend(finish_tasks(net, other, 7))
+    });
+    assert_eq!(done.len(), 10);
+    resume(&mut net, owner);
+    for _ in 0..50 {
+        for [id, _] in finish_tasks(&mut net, other, 7) {
+            assert!(id.contains('.'), "{id} has no redelivery mark");
+        }
+        net.pass(Duration::from_millis(100));
+    }
+    // New tasks have no mark.
+    net.push(owner, 1, "jobs", b"b");
+    net.carry_all();
+    let [[id, _]] = &net.receive(other, 7)[..] else {
+        panic!("one task")
+    };
+    assert!(!id.contains('.'), "{id}");
+}
+
+#[test]
+fn a_replica_stays_until_the_next_one_is_complete() {
+    let all = nodes(2);
+    let [owner, next] = owners("jobs", &all)[..] else {
+        panic!("two nodes")
+    };
+    for is_declared_dead in [false, true] {
+        // The owner dies after this number of messages.
+        for count in 0..8 {
+            let mut net = Net::new(2, Limits::default());
+            (0..3).for_each(|_| net.push(owner, 1, "jobs", b"a"));
+            net.carry_all();
+            if is_declared_dead {
+                net.view(owner, &BTreeSet::from([owner]));
+                net.view(owner, &all);
+            }
+            net.link(owner, next);
+            for _ in 0..count {
+                if let Some(message) = net.at(owner, |it, _| it.take_message(Instance(next))) {
+                    net.at(next, |it, now| {
+                        it.handle_message(Instance(owner), message, now)
+                    });
+                }
+            }
+            net.kill(owner);
+            let ready = net.nodes[&next].stats().ready;
+            assert_eq!(ready, 3, "{is_declared_dead}, {count} messages");
+        }
+    }
+}

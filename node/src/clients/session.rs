@@ -1,0 +1,347 @@
+//! A client's ZMTP connection after the handshake: carries messages and subscriptions to and from
+//! the core.
+
+mod ahead;
+mod alive;
+mod excess;
+mod lifecycle;
+mod reading;
+mod receipts;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::time::{Instant, Interval, MissedTickBehavior};
+use zmesh_core::core::{ClientKind, Input, Segment};
+use zmesh_core::mesh::ClientId;
+use zmesh_core::stats::Amount;
+
+use self::ahead::Ahead;
+use self::alive::{Absent, HELD_PONG_EVERY};
+use self::lifecycle::{report_disconnected, subscribe_all};
+use self::receipts::Receipts;
+use super::listener::Shaken;
+use super::socket_types::{Port, kind};
+use crate::driver::frame_limits;
+use crate::driver::{ClientInfo, DrainPhase, Handle, Hold, Hub};
+use crate::zmtp::frames::FrameLimits;
+use crate::zmtp::intake::Scanned;
+use crate::zmtp::pipe::Pipe;
+use crate::zmtp::{CloseReason, heartbeat};
+
+/// How long a publisher may continue to send after the node has half-closed the connection. ZeroMQ
+/// closes its side at once.
+const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How often a client with a large incomplete message is checked for progress.
+const PROGRESS_EVERY: Duration = Duration::from_millis(500);
+
+/// How many writes one connection may do before others get their turn.
+const WRITES_PER_TURN: usize = 16;
+
+struct Session<'a> {
+    hub: &'a Hub,
+    id: ClientId,
+    peer: SocketAddr,
+    handle: Rc<Handle>,
+    pipe: Pipe,
+    limits: FrameLimits,
+    scanned: Scanned,
+    kind: ClientKind,
+    /// Whether it is known to answer PINGs.
+    answers_pings: bool,
+    /// Whether it sends PINGs itself, and closes the connection if they are not answered.
+    sends_pings: bool,
+    ahead: Ahead<'a>,
+    hold: Hold<'a>,
+    /// The written bytes at the last check that found more of them, and its time.
+    idle_since: (u64, Instant),
+    pulse: heartbeat::Pulse,
+    /// Bytes that had been written when the last PING was due.
+    written_by_tick: u64,
+    absent: Option<Absent>,
+    /// Whether the last read left nothing.
+    drained: bool,
+    /// Published messages in the pipe: the position of their end in all bytes so far, their number,
+    /// and their bytes.
+    unwritten: VecDeque<(u64, u32, usize)>,
+    receipts: Receipts,
+    /// Whether it has sent its first subscriptions. Before that it gets nothing: with one of them,
+    /// it may take a name, and then another node may deliver.
+    has_subscribed: bool,
+    /// The routing id of its socket, or a unique one.
+    identity: Vec<u8>,
+    /// Tasks in the pipe: the position of their end in all bytes so far, and how many of their
+    /// bytes are not written yet.
+    tasks: VecDeque<(u64, usize)>,
+    /// Set while the node is stopping: when a publisher that is still connected will be closed.
+    close_at: Option<Instant>,
+}
+
+/// Serves a client until its connection ends. Returns the reason.
+pub(super) async fn run(hub: &Hub, shaken: Shaken, peer: SocketAddr, port: Port) -> CloseReason {
+    let remote = shaken.remote;
+    tracing::debug!(%peer, socket_type = remote.socket_type, "client connected");
+    hub.metrics.connection_opened(&remote.socket_type);
+    let info = ClientInfo {
+        handle: Rc::default(),
+        peer,
+        kind: kind(&remote.socket_type, port),
+        socket_type: remote.socket_type,
+        zmtp_minor: remote.minor,
+        since: hub.now(),
+        rule: hub.guards.borrow().rule(remote.key.as_ref()),
+        key: remote.key,
+        server_key: remote.server_key,
+        denied: BTreeMap::new(),
+    };
+    let pipe = Pipe::lenient(shaken.stream, shaken.cipher, frame_limits(&hub.limits));
+    let mut session = Session::new(hub, &info, pipe, remote.answers_pings);
+    if !remote.identity.is_empty() {
+        session.identity = remote.identity;
+    }
+    hub.clients.borrow_mut().insert(session.id, info);
+    session.enter();
+    if shaken.is_lossy {
+        hub.handle(Input::ClientLossy(session.id));
+    }
+    if session.kind == ClientKind::Publisher {
+        session.pipe.queue(subscribe_all(remote.minor));
+    }
+    let reason = match session.serve().await {
+        Ok(()) => session.asked_to_close(),
+        Err(CloseReason::PeerClosed) if session.half_closed() => CloseReason::Leaving,
+        Err(reason) => reason,
+    };
+    session.give_up_unwritten();
+    // The id has changed if a stopped worker was replaced.
+    let id = session.id;
+    hub.clients.borrow_mut().remove(&id);
+    hub.handle(Input::ClientClosed(id));
+    report_disconnected(hub, peer, reason);
+    reason
+}
+
+impl<'a> Session<'a> {
+    fn new(hub: &'a Hub, info: &ClientInfo, pipe: Pipe, answers_pings: bool) -> Self {
+        let id = hub.next_client();
+        Self {
+            hub,
+            id,
+            peer: info.peer,
+            handle: Rc::clone(&info.handle),
+            pipe,
+            limits: frame_limits(&hub.limits),
+            scanned: Scanned::default(),
+            kind: info.kind.clone(),
+            answers_pings,
+            sends_pings: false,
+            ahead: Ahead::new(hub, answers_pings),
+            hold: Hold::new(&hub.incomplete, info.rule.is_some()),
+            idle_since: (0, Instant::now()),
+            pulse: heartbeat::Pulse::default(),
+            written_by_tick: 0,
+            absent: None,
+            drained: true,
+            unwritten: VecDeque::new(),
+            receipts: Receipts::default(),
+            has_subscribed: info.kind != ClientKind::Subscriber,
+            identity: format!("{:016x} {}", hub.me.instance.0, id.0).into_bytes(),
+            tasks: VecDeque::new(),
+            close_at: None,
+        }
+    }
+
+    /// Why the core closed the connection.
+    fn asked_to_close(&self) -> CloseReason {
+        let refused = self.handle.refused.get();
+        refused.unwrap_or(CloseReason::SlowSubscriber)
+    }
+
+    /// Carries messages. Returns `Ok` if the core closes the connection.
+    async fn serve(&mut self) -> Result<(), CloseReason> {
+        let mut check = interval(self.check_every());
+        let mut held = interval(HELD_PONG_EVERY);
+        let mut receipts = interval(receipts::CHECK_EVERY);
+        let mut arrival = interval(receipts::ARRIVAL_EVERY);
+        let mut progress = interval(PROGRESS_EVERY);
+        let (hub, mut writes) = (self.hub, 0);
+        loop {
+            let is_within_budget = self.may_read();
+            self.hold.set_throttled(!is_within_budget);
+            let fits = self.hold.may_grow()?;
+            let may_read = is_within_budget && fits;
+            self.fill();
+            if self.write()? && self.fill() {
+                writes += 1;
+                if writes % WRITES_PER_TURN == 0 {
+                    tokio::task::yield_now().await;
+                }
+                continue;
+            }
+            if is_within_budget && self.take_ahead()? {
+                tokio::task::yield_now().await;
+                continue;
+            }
+            self.half_close(may_read)?;
+            let handle = Rc::clone(&self.handle);
+            let reads_ahead = !may_read && fits && self.ahead.is_reading();
+            tokio::select! {
+                ready = self.pipe.ready(may_read || reads_ahead) => {
+                    let ready = ready?;
+                    if ready.is_readable() || ready.is_read_closed() {
+                        match (may_read, reads_ahead) {
+                            (true, _) => self.read().await?,
+                            (false, true) => self.read_ahead()?,
+                            (false, false) => {}
+                        }
+                    }
+                }
+                () = handle.wake.notified() => {}
+                () = hub.incomplete.freed.notified(), if self.hold.is_waiting() => {}
+                _ = progress.tick(), if self.hold.is_large() => self.hold.check(may_read)?,
+                _ = check.tick() => self.keep_alive(may_read)?,
+                _ = held.tick(), if !may_read => self.answer_held(),
+                _ = receipts.tick(), if self.receipts.is_waiting() => self.check_receipts(),
+                _ = arrival.tick(), if self.is_arriving() => self.check_arrival(),
+                () = until(self.close_at) => {}
+            }
+            if self.handle.closing.get() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Whether the client is within its budgets for published messages and requests.
+    fn may_read(&self) -> bool {
+        let need = self.ahead.next_bytes().or(self.hold.need());
+        let need = need.filter(|_| self.kind == ClientKind::Publisher);
+        self.hub.ask(|core| {
+            core.may_read(self.id) && need.is_none_or(|it| core.router().has_room_for(it))
+        })
+    }
+
+    /// If the node is stopping, half-closes the connection once there are no more messages for this
+    /// client. ZeroMQ then closes the other side after all its buffered data. So the node receives
+    /// everything that a publisher has sent, and a subscriber reads everything. Call this only if
+    /// no messages wait in the core, or the pipe is full.
+    fn half_close(&mut self, may_read: bool) -> Result<(), CloseReason> {
+        let phase = self.hub.drain_phase.get();
+        let is_publisher = self.kind.only_sends();
+        let stays = phase == DrainPhase::Running || !is_publisher && phase == DrainPhase::Leaving;
+        if stays || !self.hub.read(|core| core.is_idle(self.id)) {
+            return Ok(());
+        }
+        if self.pipe.unwritten() == 0 && !self.half_closed() {
+            self.pipe.end();
+            self.handle.half_closed.set(Some(self.hub.now()));
+        }
+        if !is_publisher {
+            return Ok(());
+        }
+        let now = Instant::now();
+        match self.close_at {
+            Some(until) if may_read && now >= until => Err(CloseReason::Leaving),
+            Some(_) if may_read => Ok(()),
+            // The time starts when the publisher is read.
+            _ => {
+                self.close_at = Some(now + HALF_CLOSE_TIMEOUT);
+                Ok(())
+            }
+        }
+    }
+
+    /// Whether this side of the connection has ended.
+    fn half_closed(&self) -> bool {
+        self.handle.half_closed.get().is_some()
+    }
+
+    /// Writes once. Returns whether everything is written.
+    fn write(&mut self) -> Result<bool, CloseReason> {
+        let all = self.pipe.write()?;
+        let mut left = self.handle.unwritten.get();
+        while let Some((end, messages, bytes)) = self.unwritten.front().copied()
+            && end <= self.pipe.written()
+        {
+            self.unwritten.pop_front();
+            left.messages -= u64::from(messages);
+            left.bytes -= bytes as u64;
+            self.receipts.push(self.pipe.sent(), || self.hub.now());
+        }
+        self.handle.unwritten.set(left);
+        self.end_written_tasks();
+        Ok(all)
+    }
+
+    /// Reports written bytes of tasks, because a silent worker's task is done when it is written.
+    fn end_written_tasks(&mut self) {
+        let (mut written, so_far) = (0, self.pipe.written());
+        // Parts of tasks are reported, too, because a large one takes time.
+        while let Some((end, left)) = self.tasks.front_mut() {
+            let still = (*left).min(end.saturating_sub(so_far) as usize);
+            written += *left - still;
+            *left = still;
+            if still > 0 {
+                break;
+            }
+            self.tasks.pop_front();
+        }
+        if written > 0 {
+            self.hub.handle(Input::TasksWritten(self.id, written));
+        }
+    }
+
+    /// The client has disconnected. Unwritten messages no longer count as delivered.
+    fn give_up_unwritten(&mut self) {
+        let Amount { messages, bytes } = self.handle.unwritten.take();
+        let bytes = bytes as usize;
+        self.hub.handle(Input::Unwritten { messages, bytes });
+    }
+
+    /// Moves messages from the core to the socket's queue. Returns whether there were any.
+    fn fill(&mut self) -> bool {
+        let mut any = false;
+        if !self.has_subscribed {
+            return any;
+        }
+        let Self { hub, id, pipe, .. } = self;
+        hub.input(|core, now| {
+            while pipe.has_room()
+                && let Some(segment) = core.take_segment(*id, now)
+            {
+                let bytes = segment.bytes().len();
+                pipe.queue(segment.bytes().clone());
+                let end = pipe.written() + pipe.unwritten() as u64;
+                match segment {
+                    Segment::Published(segment) => {
+                        self.unwritten.push_back((end, segment.messages, bytes));
+                        let mut left = self.handle.unwritten.get();
+                        left.add(segment.messages.into(), bytes);
+                        self.handle.unwritten.set(left);
+                    }
+                    Segment::Replies(_) => {}
+                    Segment::Tasks(_) => self.tasks.push_back((end, bytes)),
+                }
+                any = true;
+            }
+        });
+        any
+    }
+}
+
+/// Creates a timer that does not catch up on missed ticks.
+fn interval(every: Duration) -> Interval {
+    let mut interval = tokio::time::interval_at(Instant::now() + every, every);
+    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    interval
+}
+
+/// Waits until this time, or for ever.
+async fn until(at: Option<Instant>) {
+    match at {
+        Some(at) => tokio::time::sleep_until(at).await,
+        None => std::future::pending().await,
+    }
+}

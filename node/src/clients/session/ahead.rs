@@ -1,0 +1,140 @@
+//! Reads ahead from a paused client, to learn whether it sends PINGs.
+//!
+//! Such a client closes the connection if it gets no answer, and its first PING may come after
+//! megabytes of earlier data. Other clients must not get a PONG while their data wait: if the
+//! program has ended, its kernel would drop all unsent data as soon as something arrives.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use zmesh_core::memory::compact;
+
+use super::Session;
+use crate::driver::Hub;
+use crate::zmtp::CloseReason;
+use crate::zmtp::intake::{Read, Scanned};
+
+/// When a paused client is first checked, counted from its connection.
+const FIRST_CHECK: Duration = Duration::from_millis(1600);
+
+/// How much later each check is than the one before, in tenths. By default, libzmq waits for an
+/// answer as long as its PINGs are apart. So one check falls between the first PING and the end of
+/// the connection.
+const LATER: u32 = 18;
+
+/// A check reads the data that has arrived and this much more, which the client's kernel may hold.
+const CHECK_BYTES: usize = 3 << 20;
+
+/// The data that was read ahead from one client.
+pub(super) struct Ahead<'a> {
+    hub: &'a Hub,
+    waiting: VecDeque<(Scanned, usize)>,
+    /// The bytes of an incomplete message after them.
+    partial: usize,
+    since: Instant,
+    next_check: Duration,
+    /// Bytes that the current check may still read.
+    left: usize,
+    /// No more checks are necessary.
+    over: bool,
+}
+
+impl<'a> Ahead<'a> {
+    /// Creates the state for a new client.
+    pub(super) fn new(hub: &'a Hub, worthwhile: bool) -> Self {
+        Self {
+            hub,
+            waiting: VecDeque::new(),
+            partial: 0,
+            since: Instant::now(),
+            next_check: FIRST_CHECK,
+            left: 0,
+            over: !worthwhile,
+        }
+    }
+
+    /// Whether to read from a client although it is paused.
+    pub(super) fn is_reading(&self) -> bool {
+        self.left > 0 && !self.over && self.hub.ahead.get() < self.hub.most_ahead
+    }
+
+    /// The size of the data that is processed next.
+    pub(super) fn next_bytes(&self) -> Option<usize> {
+        self.waiting.front().map(|it| it.1)
+    }
+
+    fn set_partial(&mut self, bytes: usize) {
+        let others = self.hub.ahead.get() - std::mem::replace(&mut self.partial, bytes);
+        self.hub.ahead.set(others + bytes);
+    }
+
+    /// Starts a check when it is time.
+    pub(super) fn tick(&mut self, arrived: usize) {
+        if self.since.elapsed() >= self.next_check {
+            self.next_check = self.next_check * LATER / 10;
+            let room = self.hub.most_ahead.saturating_sub(self.hub.ahead.get());
+            self.left = room.min(arrived + CHECK_BYTES);
+        }
+    }
+
+    /// Ends the checks, because it is known whether the client sends PINGs.
+    pub(super) fn end(&mut self) {
+        self.over = true;
+    }
+
+    fn push(&mut self, scanned: Scanned, bytes: usize) {
+        self.left = self.left.saturating_sub(bytes);
+        self.hub.ahead.set(self.hub.ahead.get() + bytes);
+        self.waiting.push_back((scanned, bytes));
+    }
+
+    fn pop(&mut self) -> Option<Scanned> {
+        let (scanned, bytes) = self.waiting.pop_front()?;
+        self.hub.ahead.set(self.hub.ahead.get() - bytes);
+        Some(scanned)
+    }
+}
+
+impl Drop for Ahead<'_> {
+    fn drop(&mut self) {
+        self.set_partial(0);
+        while self.pop().is_some() {}
+    }
+}
+
+impl Session<'_> {
+    /// Reads once from a paused client. The data waits until the client is resumed.
+    pub(super) fn read_ahead(&mut self) -> Result<(), CloseReason> {
+        match self.read_once() {
+            Ok(Read::Data(data)) => {
+                let bytes = data.len();
+                self.scan(data)?;
+                let mut scanned = std::mem::take(&mut self.scanned);
+                // Otherwise a small message would keep a whole buffer that no limit counts.
+                scanned.chunk = compact(&scanned.chunk);
+                self.ahead.push(scanned, bytes);
+            }
+            Ok(Read::Blocked) => {}
+            Ok(Read::More) => self.hold.update(self.pipe.incomplete(), false),
+            // The end of the connection is found again after the waiting data.
+            Ok(Read::Closed) | Err(_) => self.ahead.end(),
+        }
+        self.ahead.set_partial(self.pipe.incomplete().0);
+        Ok(())
+    }
+
+    /// Processes the data that was read ahead. Returns whether there was any.
+    pub(super) fn take_ahead(&mut self) -> Result<bool, CloseReason> {
+        self.ahead.set_partial(0);
+        let mut any = false;
+        while self.may_read()
+            && let Some(scanned) = self.ahead.pop()
+        {
+            self.take(scanned)?;
+            any = true;
+        }
+        Ok(any)
+    }
+}

@@ -1,0 +1,222 @@
+//! Heartbeats. Clients that send PINGs get an answer even while the node does not read them.
+//! Workers get PINGs to check whether they still run, and waiting clients to keep proxies open.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::Instant;
+use zmesh_core::core::{ClientKind, Core, Input};
+
+use super::Session;
+use crate::driver::DrainPhase;
+use crate::zmtp::{CloseReason, heartbeat};
+
+/// How often a worker gets a PING. The tasks and requests of a stopped one must go to others within
+/// seconds.
+const WORKER_PING_EVERY: Duration = Duration::from_millis(2500);
+
+/// How often the host of another client is checked while data wait for it.
+const CHECK_EVERY: Duration = Duration::from_secs(5);
+
+/// A waiting client gets a PING after this time without data, at the next check. Load balancers
+/// close idle connections after half a minute or more.
+const IDLE: Duration = Duration::from_secs(4);
+
+/// How often a client that sends PINGs gets a PONG while the node does not read it. The client
+/// closes the connection if it receives nothing for its `ZMQ_HEARTBEAT_TIMEOUT`, which the node
+/// does not know.
+pub(super) const HELD_PONG_EVERY: Duration = Duration::from_millis(100);
+
+/// How long the host of a subscriber that blocks publishers may be silent before the subscriber is
+/// disconnected. Most network failures are shorter; TCP would wait for a quarter of an hour.
+const HOST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// With up to this many requests and tasks, a worker's queue certainly has room for a PING.
+const MOST_UNREAD: usize = 500;
+
+/// A REP socket that did not answer PINGs. It may still answer its last request, and this reply
+/// must not count as that to the next one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Absent {
+    /// It had no request.
+    Idle,
+    /// It had one.
+    Answering,
+}
+
+impl Session<'_> {
+    /// How often [`Session::keep_alive`] must be called.
+    pub(super) fn check_every(&self) -> Duration {
+        match self.kind.uses_requests() {
+            true => WORKER_PING_EVERY,
+            false => CHECK_EVERY,
+        }
+    }
+
+    /// Checks whether the client's host is there, and whether a worker answers.
+    pub(super) fn keep_alive(&mut self, reading: bool) -> Result<(), CloseReason> {
+        if self.blocks_in_vain() {
+            return Err(CloseReason::HostUnreachable);
+        }
+        if self.idle_since.0 == self.pipe.written() {
+            self.pipe.compact();
+        }
+        self.ping_if_idle();
+        if !reading || self.half_closed() || !self.is_awaited() || self.may_be_behind() {
+            self.pulse.heard();
+            return Ok(());
+        }
+        // A silent worker may be too busy to read the PING. Its host acks it all the same.
+        let is_silent = self.hub.read(|core| core.queues().is_silent(self.id));
+        if is_silent && self.pipe.silence().is_none() {
+            if self.drained && self.pipe.unwritten() == 0 {
+                self.ping();
+            }
+            self.pulse.heard();
+            return Ok(());
+        }
+        if self.pulse.has_stopped() {
+            return self.give_up_worker();
+        }
+        // If unread data has arrived, the client is alive, and needs no PING.
+        if self.drained {
+            self.ping();
+        }
+        Ok(())
+    }
+
+    /// Only clients that wait for the node get such PINGs. If a program has ended after sending, a
+    /// PING would make its kernel drop the unsent data.
+    fn ping_if_idle(&mut self) {
+        let (written, since) = self.idle_since;
+        if written != self.pipe.written() {
+            self.idle_since = (self.pipe.written(), Instant::now());
+            return;
+        }
+        let waits = match self.kind {
+            ClientKind::Subscriber | ClientKind::Puller(_) => true,
+            ClientKind::Publisher | ClientKind::Pusher => false,
+            _ => self.hub.read(|core| {
+                let (id, services) = (self.id, core.services());
+                let works = services.serves(id) || core.queues().works(id);
+                works || services.asks(id) || !core.router().has_published_all(id)
+            }),
+        };
+        let is_open = !self.half_closed() && !self.pipe.peer_has_ended();
+        let is_idle = self.drained && self.pipe.unwritten() == 0 && since.elapsed() >= IDLE;
+        if self.answers_pings && waits && is_open && is_idle {
+            let ping = heartbeat::ping(Duration::ZERO);
+            self.pipe.queue(Bytes::from(ping));
+        }
+    }
+
+    /// Answers PINGs of a client that the node does not read at the moment.
+    pub(super) fn answer_held(&mut self) {
+        if !self.sends_pings {
+            self.ahead.tick(self.pipe.arrived());
+        } else if self.pipe.unwritten() == 0 && !self.half_closed() && !self.pipe.peer_has_ended() {
+            self.pipe.queue(Bytes::from(heartbeat::pong(&[])));
+        }
+    }
+
+    fn ping(&mut self) {
+        let written = self.pipe.written();
+        let gets_on = std::mem::replace(&mut self.written_by_tick, written) < written;
+        if !self.pipe.has_room() {
+            // The client does not even read the data before a PING.
+            match gets_on {
+                true => self.pulse.heard(),
+                false => self.pulse.asked(),
+            }
+        } else if self.answers_pings && !self.pipe.peer_has_ended() {
+            self.pipe
+                .queue(Bytes::from(heartbeat::ping(Duration::ZERO)));
+            self.pulse.asked();
+        }
+    }
+
+    /// Whether publishers wait for this subscriber although its host is gone.
+    fn blocks_in_vain(&self) -> bool {
+        self.kind == ClientKind::Subscriber
+            && self.pipe.unwritten() > 0
+            && self.hub.read(|core| core.router().holds_back(self.id))
+            && self.pipe.silence().is_some_and(|it| it >= HOST_TIMEOUT)
+    }
+
+    /// Whether others depend on the client, because it is a worker or the node is about to stop.
+    fn is_awaited(&self) -> bool {
+        let (hub, id) = (self.hub, self.id);
+        let works = hub.read(|core| core.services().serves(id) || core.queues().works(id));
+        self.kind.uses_requests() && (works || hub.drain_phase.get() != DrainPhase::Running)
+    }
+
+    /// Whether a client may have more to read than its queue can take (1000 messages in libzmq), so
+    /// that it would not reach a PING. The node cannot know which replies a client has read, but it
+    /// knows which requests and tasks a worker has finished.
+    fn may_be_behind(&self) -> bool {
+        let id = self.id;
+        self.hub.read(|core| {
+            let (services, queues) = (core.services(), core.queues());
+            let work = services.in_flight_of(id) + queues.in_flight_of(id);
+            let publishes = !core.router().has_published_all(id);
+            services.asks(id) || publishes || work > MOST_UNREAD
+        })
+    }
+
+    /// A worker has stopped: its tasks and requests go to others, and it gets no more until it
+    /// registers again. Its connection stays, because its program may continue.
+    fn give_up_worker(&mut self) -> Result<(), CloseReason> {
+        // Unwritten messages would reach it after others have done the work.
+        if self.pipe.unwritten() > 0 || self.hub.drain_phase.get() != DrainPhase::Running {
+            return Err(CloseReason::HeartbeatTimeout);
+        }
+        let requests = |core: &Core| core.services().in_flight_of(self.id);
+        let had_request = self.hub.read(requests) > 0;
+        self.hub.handle(Input::ClientClosed(self.id));
+        // Messages for the old client id must not reach the worker when it registers again.
+        let info = self.hub.clients.borrow_mut().remove(&self.id);
+        self.id = self.hub.next_client();
+        if let Some(info) = info {
+            if self.hub.should_log("worker stopped") {
+                tracing::warn!(peer = %info.peer, "a worker does not answer PINGs: its work goes \
+                 to others");
+            }
+            self.hub.clients.borrow_mut().insert(self.id, info);
+        }
+        self.pulse.heard();
+        self.absent = match (&self.kind, had_request) {
+            (ClientKind::Rep(_), true) => Some(Absent::Answering),
+            (ClientKind::Rep(_), false) => Some(Absent::Idle),
+            _ => None,
+        };
+        self.enter();
+        Ok(())
+    }
+
+    /// An absent REP socket has sent something. It becomes a worker again, unless it still has to
+    /// answer its last request. Returns whether the message is the reply to that request.
+    pub(super) fn return_absent(&mut self, has_answered: bool) -> bool {
+        match self.absent {
+            Some(Absent::Answering) if !has_answered => return false,
+            Some(_) => self.absent = None,
+            None => return false,
+        }
+        self.enter();
+        has_answered
+    }
+
+    /// Registers the client with the core.
+    pub(super) fn enter(&self) {
+        let kind = match self.absent {
+            Some(_) => ClientKind::Absent,
+            None => self.kind.clone(),
+        };
+        let clients = self.hub.clients.borrow();
+        let rule = clients.get(&self.id).and_then(|it| it.rule.clone());
+        drop(clients);
+        if rule.is_some() {
+            self.hub.handle(Input::ClientAllowed(self.id, rule));
+        }
+        self.hub.handle(Input::ClientOpened(self.id, kind));
+    }
+}

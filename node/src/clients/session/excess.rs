@@ -1,0 +1,27 @@
+//! Drops messages over the limits, and sends an error if the client can receive one.
+
+use zmesh_core::core::Input;
+
+use super::Session;
+use crate::zmtp::excess::Excess;
+use crate::zmtp::frames::FrameError;
+
+impl Session<'_> {
+    pub(super) fn refuse_excess(&self, excess: &Excess) {
+        let said = &self.handle.received_messages;
+        said.set(said.get() + 1);
+        let text = match excess.limit {
+            FrameError::TooManyFrames => format!(
+                "a message has at most {} frames: send fewer, or raise --max-frames of the node",
+                self.limits.frames
+            ),
+            FrameError::TooLarge | FrameError::BadFlags => format!(
+                "a message has at most {} bytes, all frames with their headers: send less at \
+                 once, or raise --max-message of the node",
+                self.limits.message_bytes
+            ),
+        };
+        self.hub
+            .handle(Input::ClientExceeded(self.id, excess, text));
+    }
+}

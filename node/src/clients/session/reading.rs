@@ -1,0 +1,160 @@
+//! Reads a client, and passes its messages and subscriptions to the core.
+
+use std::io;
+use std::ops::ControlFlow;
+
+use bytes::{Bytes, BytesMut};
+use zmesh_core::core::{ClientKind, ClientMessages, Input};
+use zmesh_core::names::is_name;
+use zmesh_core::pubsub::SubscribeError;
+use zmesh_core::text;
+use zmesh_gossip::MAX_PACKET_IN;
+
+use super::Session;
+use crate::clients::request::Request;
+use crate::driver::ReadTurn;
+use crate::zmtp::frames::{FrameError, Span};
+use crate::zmtp::intake::{Read, Scanned};
+use crate::zmtp::{CloseReason, heartbeat};
+
+impl Session<'_> {
+    pub(super) async fn read(&mut self) -> Result<(), CloseReason> {
+        let mut turn = ReadTurn::begin(self.hub);
+        loop {
+            if !self.may_read() || !self.hold.may_grow()? {
+                return Ok(());
+            }
+            let read = self.read_once()?;
+            self.drained = matches!(read, Read::Blocked);
+            match read {
+                Read::Blocked => return Ok(()),
+                Read::Closed => return Err(CloseReason::PeerClosed),
+                Read::More => {
+                    self.pulse.heard();
+                    self.hold.update(self.pipe.incomplete(), false);
+                }
+                Read::Data(data) => {
+                    self.pulse.heard();
+                    self.scan(data)?;
+                    let scanned = std::mem::take(&mut self.scanned);
+                    self.take(scanned)?;
+                }
+            }
+            if self.pipe.is_drained() {
+                (self.drained, self.has_subscribed) = (true, true);
+                return Ok(());
+            }
+            if !turn.continues(self.hub) {
+                tokio::task::yield_now().await;
+                return Ok(());
+            }
+        }
+    }
+
+    pub(super) fn read_once(&mut self) -> io::Result<Read> {
+        let limit = self.hub.incomplete.read_limit();
+        let limit = limit.filter(|_| !self.hold.is_large());
+        let arena = &mut self.hub.arena.borrow_mut();
+        self.pipe.read_at_most(arena, limit.unwrap_or(usize::MAX))
+    }
+
+    /// Finds the messages in the received data, and executes ZMTP commands.
+    pub(super) fn scan(&mut self, data: BytesMut) -> Result<(), CloseReason> {
+        let (mut requests, mut pong) = (Vec::new(), None);
+        let Self {
+            pipe,
+            scanned,
+            limits,
+            ..
+        } = self;
+        pipe.scan::<FrameError>(data, *limits, scanned, |body| {
+            requests.extend(Request::of_command(body));
+            pong = pong.max(heartbeat::pong_number(body));
+            ControlFlow::Continue(())
+        })?;
+        let has_ended = !self.scanned.spans.is_empty();
+        self.hold.update(self.pipe.incomplete(), has_ended);
+        if let Some(number) = pong {
+            self.take_pong(number);
+        }
+        for request in requests {
+            self.handle_request(request)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn take(&mut self, scanned: Scanned) -> Result<(), CloseReason> {
+        let (spans, chunk) = (scanned.spans, scanned.chunk);
+        if self.return_absent(!spans.is_empty() || !scanned.excess.is_empty()) {
+            self.scanned.spans = spans;
+            return Ok(());
+        }
+        let received = &self.handle.received_messages;
+        if received.get() == 0 && spans.first().is_some_and(|it| self.is_gossip(&chunk, it)) {
+            return Err(CloseReason::WrongPort);
+        }
+        received.set(received.get() + spans.len() as u64);
+        if self.kind == ClientKind::Subscriber {
+            for span in &spans {
+                for request in Request::of_message(&chunk, span) {
+                    self.handle_request(request)?;
+                }
+            }
+        } else if !spans.is_empty() {
+            let messages = ClientMessages {
+                identity: &self.identity,
+                chunk: &chunk,
+                spans: &spans,
+            };
+            self.hub.handle(Input::ClientSent(self.id, messages));
+        }
+        for excess in &scanned.excess {
+            self.refuse_excess(excess);
+        }
+        // The list of positions is reused; the bytes are not kept.
+        self.scanned.spans = spans;
+        Ok(())
+    }
+
+    /// Whether this is a packet of a node that has the client port as its seed.
+    fn is_gossip(&self, chunk: &[u8], span: &Span) -> bool {
+        let packet = span.topic(chunk);
+        if self.kind != ClientKind::Dealer || span.frames > 1 || packet.len() > MAX_PACKET_IN {
+            return false;
+        }
+        let opened = self.hub.guards.borrow().open(packet);
+        let packet = opened.as_ref().map_or(packet, |(opened, _)| opened);
+        zmesh_gossip::decode(packet).is_ok()
+    }
+
+    fn handle_request(&mut self, request: Request) -> Result<(), CloseReason> {
+        match request {
+            Request::Subscribe(prefix) => self.subscribe(&prefix)?,
+            Request::Cancel(prefix) => {
+                self.hub.handle(Input::Unsubscribe(self.id, &prefix));
+            }
+            Request::Ping(data) => {
+                self.sends_pings = true;
+                self.ahead.end();
+                // A client that does not read its PONGs gets no more of them.
+                if self.pipe.has_room() && !self.half_closed() && !self.pipe.peer_has_ended() {
+                    self.pipe.queue(Bytes::from(heartbeat::pong(&data)));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn subscribe(&mut self, prefix: &[u8]) -> Result<(), SubscribeError> {
+        if is_name(prefix) {
+            self.begin_receipts();
+        }
+        if let Some(hint) = text::wildcard_hint(prefix)
+            && self.hub.should_log("wildcard")
+        {
+            tracing::warn!(peer = %self.peer, "a client subscribes to a pattern: {hint}");
+        }
+        self.hub
+            .input(|core, now| core.subscribe(self.id, prefix, now))
+    }
+}

@@ -1,0 +1,191 @@
+//! Finds out which messages the host of a named client has acked. Other nodes that the client is
+//! connected to keep them until then.
+//!
+//! Linux reports the acks of TCP. On other systems, a PONG shows what the client has received. If
+//! it answers no PINGs either, a message counts as acked when the system can no longer hold it.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use zmesh_core::core::Input;
+use zmesh_core::mesh::Time;
+
+use super::Session;
+use crate::driver::DrainPhase;
+use crate::zmtp::heartbeat;
+use crate::zmtp::host::Acks;
+
+/// How often the system is asked while acks are missing.
+pub(super) const CHECK_EVERY: Duration = Duration::from_millis(10);
+
+/// How often the system is asked before a stopping node exits.
+pub(super) const ARRIVAL_EVERY: Duration = Duration::from_millis(100);
+
+/// If a host that should ack something does not answer for this long, another node tries.
+const HOST_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// The send buffer of a client whose acks are estimated. Linux doubles it.
+const BUFFER_BYTES: usize = 128 << 10;
+
+/// By default, Windows has ended a connection whose data have had no ack for this long.
+const ACKED_AFTER: Time = Time::from_secs(30);
+
+/// The segments that were written to a client.
+#[derive(Debug, Default)]
+pub(super) struct Receipts {
+    /// Whether the client has a name.
+    is_wanted: bool,
+    /// How many segments were written.
+    written: u64,
+    /// The number of each segment without an ack, the position of its end in the sent bytes, and
+    /// when it was written.
+    unacked: VecDeque<(u64, u64, Time)>,
+    /// The last segment before a PING.
+    asked: u64,
+    /// The sent bytes before the last write, and after it.
+    last_write: (u64, u64),
+    /// By how much the system counts more acked bytes than this connection has sent, because of the
+    /// handshake. It is known when everything was acked once.
+    ahead: Option<u64>,
+}
+
+impl Receipts {
+    /// Another segment was written, with this many bytes sent so far.
+    pub(super) fn push(&mut self, sent: u64, now: impl FnOnce() -> Time) {
+        self.written += 1;
+        if self.is_wanted {
+            self.unacked.push_back((self.written, sent, now()));
+            if sent > self.last_write.1 {
+                self.last_write = (self.last_write.1, sent);
+            }
+        }
+    }
+
+    /// Whether acks are missing.
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.unacked.is_empty()
+    }
+
+    /// Returns the number of the last segment that was acked, if there are new ones.
+    fn take_acked(&mut self, acks: Acks, sent: u64) -> Option<u64> {
+        let acked = if acks.is_all {
+            self.ahead = acks.bytes.checked_sub(sent);
+            sent
+        } else {
+            acks.bytes.saturating_sub(self.ahead?)
+        };
+        self.take_while(|(_, end, _)| *end <= acked)
+    }
+
+    /// Like [`Receipts::take_acked`], without the help of the system or the client. Windows accepts
+    /// a write of any size while its buffer has room.
+    fn take_estimated(&mut self, now: Time) -> Option<u64> {
+        let acked = self.last_write.0.saturating_sub(2 * BUFFER_BYTES as u64);
+        self.take_while(|(_, end, at)| *end <= acked || at.saturating_add(ACKED_AFTER) <= now)
+    }
+
+    fn take_while(&mut self, is_acked: impl Fn(&(u64, u64, Time)) -> bool) -> Option<u64> {
+        let count = self.unacked.partition_point(is_acked);
+        self.unacked.drain(..count).next_back().map(|it| it.0)
+    }
+}
+
+impl Session<'_> {
+    /// The client has a name: its acks are wanted from now on.
+    pub(super) fn begin_receipts(&mut self) {
+        self.receipts.is_wanted = true;
+        if self.pipe.acks().is_none() && !self.answers_pings {
+            self.pipe.limit_unacked(BUFFER_BYTES);
+            self.hub.handle(Input::ClientAcksLate(self.id));
+        }
+    }
+
+    /// The client has answered the PING after this segment.
+    pub(super) fn take_pong(&mut self, number: u64) {
+        if let Some(number) = self.receipts.take_while(|it| it.0 <= number) {
+            self.hub.handle(Input::ClientAcked(self.id, number));
+        }
+    }
+
+    /// Whether the last data of a stopping node are on their way to the client's host.
+    pub(super) fn is_arriving(&self) -> bool {
+        self.half_closed() && !self.handle.arrived.get()
+    }
+
+    /// Checks whether they have arrived, or the host does not answer.
+    pub(super) fn check_arrival(&self) {
+        let is_over = self.pipe.acks().is_none_or(|it| it.is_all) || self.pipe.silence().is_some();
+        self.handle.arrived.set(is_over);
+    }
+
+    /// Reports to the core which messages the client's host has acked, or that it does not answer.
+    pub(super) fn check_receipts(&mut self) {
+        let is_running = self.hub.drain_phase.get() == DrainPhase::Running;
+        let acked = match self.pipe.acks() {
+            Some(acks) => self.receipts.take_acked(acks, self.pipe.sent()),
+            None if self.answers_pings && !self.half_closed() => {
+                let Receipts { asked, written, .. } = &mut self.receipts;
+                if self.pipe.has_room() && std::mem::replace(asked, *written) < *written {
+                    let ping = heartbeat::numbered_ping(*written);
+                    self.pipe.queue(Bytes::from(ping));
+                }
+                None
+            }
+            None if self.pipe.silence().is_some() => None,
+            None if is_running => self.receipts.take_estimated(self.hub.now()),
+            // A drain cannot wait that long.
+            None => self.receipts.take_estimated(Time::MAX),
+        };
+        if let Some(number) = acked {
+            self.hub.handle(Input::ClientAcked(self.id, number));
+        } else if self.pipe.silence().is_some_and(|it| it >= HOST_TIMEOUT) {
+            self.hub.handle(Input::ClientSilent(self.id));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_segment_counts_when_its_last_byte_is_acked() {
+        let mut receipts = Receipts::default();
+        receipts.push(100, Time::default);
+        receipts.is_wanted = true;
+        receipts.push(200, Time::default);
+        receipts.push(300, Time::default);
+        let partly = |bytes| Acks {
+            is_all: false,
+            bytes,
+        };
+        // It is not known yet how many bytes the handshake had.
+        assert_eq!(receipts.take_acked(partly(250), 300), None);
+        let all = Acks {
+            is_all: true,
+            bytes: 340,
+        };
+        assert_eq!(receipts.take_acked(all, 300), Some(3));
+        receipts.push(400, Time::default);
+        receipts.push(500, Time::default);
+        assert_eq!(receipts.take_acked(partly(439), 500), None);
+        assert_eq!(receipts.take_acked(partly(440), 500), Some(4));
+        assert!(receipts.is_waiting());
+    }
+
+    #[test]
+    fn an_estimate_waits_until_the_system_cannot_have_the_segment() {
+        let mut receipts = Receipts {
+            is_wanted: true,
+            ..Receipts::default()
+        };
+        let buffer = 2 * BUFFER_BYTES as u64;
+        for sent in [100, 200, 100 + buffer, 10 * buffer] {
+            receipts.push(sent, Time::default);
+        }
+        assert_eq!(receipts.take_estimated(Time::ZERO), Some(1));
+        assert_eq!(receipts.take_estimated(ACKED_AFTER / 2), None);
+        assert_eq!(receipts.take_estimated(ACKED_AFTER), Some(4));
+    }
+}

@@ -1,0 +1,469 @@
+//! The centre of the data thread: it owns the node's core, and wakes the tasks of connections
+//! according to the core's outputs.
+//!
+//! All of this stays on one thread. A task borrows the core for one input at a time, and never
+//! across an `await`.
+
+mod admission;
+mod differing;
+mod handle;
+mod http;
+mod incomplete;
+mod outputs;
+pub(crate) mod settings;
+mod turn;
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use tokio::sync::{Notify, Semaphore, watch};
+use zmesh_core::core::{ClientKind, Core, Input};
+use zmesh_core::mesh::{ClientId, Instance, Time};
+use zmesh_core::output::Hop;
+use zmesh_core::pubsub::{LAST_CLIENT, Stats};
+use zmesh_core::settings::Right;
+use zmesh_core::stats::Amount;
+
+pub(crate) use self::differing::report;
+pub(crate) use self::handle::{DataHandle, Query};
+pub(crate) use self::http::{HEADER_BYTES, HEADER_TIMEOUT, HttpReceiver, HttpSender, http_channel};
+pub(crate) use self::incomplete::{Hold, Incomplete};
+pub(crate) use self::settings::frame_limits;
+pub(crate) use self::turn::ReadTurn;
+use crate::auth::Guards;
+use crate::clock::uptime;
+use crate::config::{ClientRule, Config, Limits};
+use crate::events::Events;
+use crate::gossip::GossipCommands;
+use crate::keys::PublicKey;
+use crate::listen::Pending;
+use crate::metrics::Metrics;
+use crate::zmtp::CloseReason;
+use crate::zmtp::intake::Arena;
+
+/// How many stages of trace messages are remembered.
+const HOPS: usize = 1024;
+
+/// How often the log repeats the same reason for closed connections.
+const LOG_AGAIN: Time = Time::from_secs(10);
+
+/// How many HTTP connections are accepted beyond `max-connections`, so that a full node can be
+/// observed, and how many connections may wait for this.
+const HTTP_PERMITS: usize = 64;
+const MOST_EXCESS: usize = 512;
+
+/// One of the two connections between two nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Side {
+    /// This node dialed it: messages go out, and acks come in.
+    Dialed,
+    /// The peer dialed it: messages come in, and acks go out.
+    Accepted,
+}
+
+/// Shared state of the core and the task of a connection.
+#[derive(Debug, Default)]
+pub(crate) struct Handle {
+    pub(crate) wake: Notify,
+    /// When a link last received anything.
+    pub(crate) received_at: Cell<Time>,
+    /// The round-trip time of a link's last ping.
+    pub(crate) rtt: Cell<Option<Time>>,
+    /// Set if the connection must be closed.
+    pub(crate) closing: Cell<bool>,
+    /// Number of messages that a client has sent, of any kind.
+    pub(crate) received_messages: Cell<u64>,
+    /// Messages that a client's session took from the core and has not written.
+    pub(crate) unwritten: Cell<Amount>,
+    /// The reason for closing, if the settings no longer allow the client.
+    pub(crate) refused: Cell<Option<CloseReason>>,
+    /// The key that the peer of an encrypted link has proved to own.
+    pub(crate) key: Cell<Option<PublicKey>>,
+    /// When the session half-closed the connection, because the node is stopping.
+    pub(crate) half_closed: Cell<Option<Time>>,
+    /// Whether the client's host has everything that was written before.
+    pub(crate) arrived: Cell<bool>,
+}
+
+/// A client connection, for the HTTP API.
+#[derive(Debug)]
+pub(crate) struct ClientInfo {
+    pub(crate) handle: Rc<Handle>,
+    pub(crate) peer: SocketAddr,
+    pub(crate) socket_type: String,
+    pub(crate) kind: ClientKind,
+    pub(crate) zmtp_minor: u8,
+    pub(crate) since: Time,
+    /// The key that it has proved to own, if the connection is encrypted.
+    pub(crate) key: Option<PublicKey>,
+    /// The key that it expects from this node.
+    pub(crate) server_key: Option<PublicKey>,
+    /// Its permissions; `None` if everything is allowed.
+    pub(crate) rule: Option<Arc<ClientRule>>,
+    /// Requests that were refused for lack of a permission.
+    pub(crate) denied: BTreeMap<Right, Denied>,
+}
+
+/// Refused requests of a client that lack the same permission.
+#[derive(Debug, Default)]
+pub(crate) struct Denied {
+    /// How often.
+    pub(crate) count: u64,
+    /// The first distinct names, as text: at most `MOST_DENIED`.
+    pub(crate) names: Vec<String>,
+}
+
+/// The progress of stopping, as seen by clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum DrainPhase {
+    /// The node is not stopping.
+    Running,
+    /// The node disconnects its publishers.
+    Leaving,
+    /// Subscribers get no new messages. They are disconnected when they have read the waiting ones.
+    Withdrawn,
+}
+
+/// The phase of a node's life.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// It learns the members and their subscriptions.
+    Joining,
+    /// It accepts clients and messages.
+    Ready,
+    /// It hands over its messages and accepts no more clients.
+    Leaving,
+}
+
+impl Phase {
+    /// Its name in the HTTP API.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Joining => "joining",
+            Self::Ready => "ready",
+            Self::Leaving => "leaving",
+        }
+    }
+}
+
+/// This process.
+#[derive(Clone, Debug)]
+pub(crate) struct Me {
+    pub(crate) instance: Instance,
+    pub(crate) id: [u8; 16],
+    pub(crate) name: String,
+    pub(crate) cluster: String,
+}
+
+/// State of the data thread, shared by the tasks of all its connections.
+pub(crate) struct Hub {
+    pub(crate) me: Me,
+    pub(crate) limits: Limits,
+    pub(crate) metrics: Metrics,
+    pub(crate) events: Events,
+    pub(crate) gossip: GossipCommands,
+    pub(crate) guards: Guards,
+    /// Passes on HTTP connections from the client address.
+    pub(crate) http: HttpSender,
+    /// Clients are accepted while the phase is `Ready`.
+    pub(crate) phase: watch::Receiver<Phase>,
+    pub(crate) arena: RefCell<Arena>,
+    /// Bytes that were read ahead from paused clients, and their limit.
+    pub(crate) ahead: Cell<usize>,
+    pub(crate) most_ahead: usize,
+    pub(crate) incomplete: Incomplete,
+    pub(crate) clients: RefCell<BTreeMap<ClientId, ClientInfo>>,
+    /// Permits for connections on the client address, whatever their protocol.
+    pub(crate) permits: Arc<Semaphore>,
+    /// Permits for HTTP connections when there are no `permits`.
+    pub(crate) http_permits: Arc<Semaphore>,
+    /// Connections on the client address without a finished handshake.
+    pub(crate) pending: Pending,
+    /// Connections beyond `max-connections` that may turn out to be HTTP.
+    pub(crate) excess: Pending,
+    pub(crate) drain_phase: Cell<DrainPhase>,
+    core: RefCell<Core>,
+    /// The deadline that the timer task waits for. `due` wakes it if there is an earlier one.
+    alarm: Cell<Time>,
+    pub(crate) due: Notify,
+    /// When each reason for a closed connection was last logged.
+    logged_at: RefCell<HashMap<&'static str, Time>>,
+    /// When a refused client at this address was last logged for this reason.
+    refused: RefCell<HashMap<(IpAddr, CloseReason), Time>>,
+    /// The last stages of trace messages at this node, and when they were reached.
+    hops: RefCell<VecDeque<(u64, Hop, SystemTime)>>,
+    links: RefCell<HashMap<(Instance, Side), Rc<Handle>>>,
+    /// The value of [`uptime`] when the hub was created.
+    start: Time,
+    last_client: Cell<ClientId>,
+    /// How often the task of a client was woken.
+    woken_clients: Cell<u64>,
+}
+
+/// Handles to other parts of the node that the hub needs.
+pub(crate) struct Handles {
+    pub(crate) me: Me,
+    pub(crate) metrics: Metrics,
+    pub(crate) events: Events,
+    pub(crate) gossip: GossipCommands,
+    pub(crate) guards: Guards,
+    pub(crate) http: HttpSender,
+    pub(crate) phase: watch::Receiver<Phase>,
+}
+
+impl Hub {
+    pub(crate) fn new(config: &Config, parts: Handles) -> Self {
+        let mut core = Core::new(parts.me.instance, settings::limits(config), Time::ZERO);
+        core.handle(Input::Clock(crate::clock::wall()), Time::ZERO);
+        settings::apply(config, &mut core, Time::ZERO);
+        Self {
+            core: RefCell::new(core),
+            alarm: Cell::new(Time::ZERO),
+            due: Notify::new(),
+            me: parts.me,
+            limits: config.limits.clone(),
+            metrics: parts.metrics,
+            events: parts.events,
+            hops: RefCell::default(),
+            gossip: parts.gossip,
+            guards: parts.guards,
+            http: parts.http,
+            phase: parts.phase,
+            arena: RefCell::default(),
+            ahead: Cell::default(),
+            most_ahead: config.fitted(settings::AHEAD_BYTES, 32),
+            incomplete: Incomplete::new(config.fitted(settings::INCOMPLETE_BYTES, 64)),
+            clients: RefCell::default(),
+            permits: Arc::new(Semaphore::new(config.limits.max_connections)),
+            http_permits: Arc::new(Semaphore::new(HTTP_PERMITS)),
+            pending: Pending::new(config.limits.max_connections / 2),
+            excess: Pending::new(MOST_EXCESS),
+            drain_phase: Cell::new(DrainPhase::Running),
+            links: RefCell::default(),
+            logged_at: RefCell::default(),
+            refused: RefCell::default(),
+            start: uptime(),
+            last_client: Cell::new(ClientId(0)),
+            woken_clients: Cell::default(),
+        }
+    }
+
+    pub(crate) fn now(&self) -> Time {
+        uptime().saturating_sub(self.start)
+    }
+
+    /// Gives the core inputs, and then acts on its outputs.
+    pub(crate) fn input<T>(&self, input: impl FnOnce(&mut Core, Time) -> T) -> T {
+        let mut core = self.core.borrow_mut();
+        let result = input(&mut core, self.now());
+        while let Some(output) = core.poll_output() {
+            self.act_on(output);
+        }
+        if core.next_deadline() < self.alarm.get() {
+            self.alarm.set(Time::ZERO);
+            self.due.notify_one();
+        }
+        result
+    }
+
+    /// Passes one input to the core.
+    pub(crate) fn handle(&self, input: Input<'_>) {
+        self.input(|core, now| core.handle(input, now));
+    }
+
+    /// The core's next deadline. `due` is notified if an earlier one appears before that.
+    pub(crate) fn next_alarm(&self) -> Time {
+        let next = self.read(Core::next_deadline);
+        self.alarm.set(next);
+        next
+    }
+
+    /// Calls a method of the core that has no outputs.
+    pub(crate) fn ask<T>(&self, question: impl FnOnce(&mut Core) -> T) -> T {
+        question(&mut self.core.borrow_mut())
+    }
+
+    /// Reads from the core.
+    pub(crate) fn read<T>(&self, query: impl FnOnce(&Core) -> T) -> T {
+        query(&self.core.borrow())
+    }
+
+    /// The core's counters. Messages that sessions have taken count as waiting until they are
+    /// written, and as delivered only then, so that this number never decreases.
+    pub(crate) fn stats(&self) -> Stats {
+        let mut stats = self.read(|core| core.router().stats());
+        for client in self.clients.borrow().values() {
+            let Amount { messages, bytes } = client.handle.unwritten.get();
+            stats.delivered_messages -= messages;
+            stats.delivered_bytes -= bytes;
+            stats.queued_messages += messages;
+            stats.queued_bytes += bytes as usize;
+        }
+        stats
+    }
+
+    /// Starts to drain: publishers are disconnected.
+    pub(crate) fn leave(&self) {
+        self.handle(Input::Leaving);
+        self.enter(DrainPhase::Leaving);
+    }
+
+    /// Removes the clients' subscriptions. They are disconnected when they have read their
+    /// messages.
+    pub(crate) fn withdraw(&self) {
+        self.handle(Input::Withdrawal);
+        self.enter(DrainPhase::Withdrawn);
+    }
+
+    fn enter(&self, phase: DrainPhase) {
+        self.drain_phase.set(phase.max(self.drain_phase.get()));
+        for client in self.clients.borrow().values() {
+            client.handle.wake.notify_one();
+        }
+    }
+
+    /// Whether a reason was not logged for a while. A refused client returns ten times a second;
+    /// the counters include each time.
+    pub(crate) fn should_log(&self, reason: &'static str) -> bool {
+        let now = self.now();
+        let mut logged_at = self.logged_at.borrow_mut();
+        let last = logged_at.get(reason).copied();
+        let is_due = last.is_none_or(|last| now.saturating_sub(last) >= LOG_AGAIN);
+        if is_due {
+            logged_at.insert(reason, now);
+        }
+        is_due
+    }
+
+    fn note_hop(&self, id: u64, hop: Hop) {
+        let mut hops = self.hops.borrow_mut();
+        if hops.len() >= HOPS {
+            hops.pop_front();
+        }
+        hops.push_back((id, hop, SystemTime::now()));
+    }
+
+    /// The stages of a trace message at this node, in order.
+    pub(crate) fn hops(&self, id: u64) -> Vec<(Hop, SystemTime)> {
+        let hops = self.hops.borrow();
+        let those = hops.iter().filter(|(of, _, _)| *of == id);
+        those.map(|(_, hop, at)| (hop.clone(), *at)).collect()
+    }
+
+    /// The round-trip time of the last ping, by peer, on links that this node dialed.
+    pub(crate) fn link_rtts(&self) -> BTreeMap<Instance, Time> {
+        let links = self.links.borrow();
+        let dialed = links.iter().filter(|((_, side), _)| *side == Side::Dialed);
+        dialed
+            .filter_map(|((peer, _), handle)| Some((*peer, handle.rtt.get()?)))
+            .collect()
+    }
+
+    fn wake_client(&self, id: ClientId, close: bool) {
+        self.woken_clients.set(self.woken_clients.get() + 1);
+        if let Some(client) = self.clients.borrow().get(&id) {
+            client
+                .handle
+                .closing
+                .set(client.handle.closing.get() || close);
+            client.handle.wake.notify_one();
+        }
+    }
+
+    fn wake_link(&self, peer: Instance, side: Side) {
+        if let Some(handle) = self.links.borrow().get(&(peer, side)) {
+            handle.wake.notify_one();
+        }
+    }
+
+    /// The time since the open links last received anything, by peer.
+    pub(crate) fn link_activity(&self) -> BTreeMap<u64, Time> {
+        let now = self.now();
+        let mut idle = BTreeMap::new();
+        for ((peer, _), handle) in self.links.borrow().iter() {
+            let ago = now.saturating_sub(handle.received_at.get());
+            idle.entry(peer.0)
+                .and_modify(|least: &mut Time| *least = ago.min(*least))
+                .or_insert(ago);
+        }
+        idle
+    }
+
+    /// An id for a new client.
+    pub(crate) fn next_client(&self) -> ClientId {
+        let id = unused_after(self.last_client.get(), &self.clients.borrow());
+        self.last_client.set(id);
+        id
+    }
+
+    /// Registers a link, and closes the one that it replaces.
+    pub(crate) fn add_link(
+        &self,
+        peer: Instance,
+        side: Side,
+        key: Option<PublicKey>,
+    ) -> Rc<Handle> {
+        let handle = Rc::new(Handle::default());
+        handle.key.set(key);
+        handle.received_at.set(self.now());
+        if let Some(old) = self
+            .links
+            .borrow_mut()
+            .insert((peer, side), Rc::clone(&handle))
+        {
+            old.closing.set(true);
+            old.wake.notify_one();
+        }
+        // The settings may have changed during the handshake.
+        if !self.guards.borrow().keeps_link(handle.key.get().as_ref()) {
+            handle.closing.set(true);
+            handle.wake.notify_one();
+        }
+        handle
+    }
+
+    /// Removes a link that cannot have been replaced.
+    pub(crate) fn forget_link(&self, peer: Instance, side: Side) {
+        self.links.borrow_mut().remove(&(peer, side));
+    }
+
+    /// Removes a link. Returns `false` if another one has replaced it.
+    pub(crate) fn remove_link(&self, peer: Instance, side: Side, handle: &Rc<Handle>) -> bool {
+        let mut links = self.links.borrow_mut();
+        let current = links
+            .get(&(peer, side))
+            .is_some_and(|known| Rc::ptr_eq(known, handle));
+        if current {
+            links.remove(&(peer, side));
+        }
+        current
+    }
+}
+
+/// The next id that no client has. Ids start again at 1 after [`LAST_CLIENT`], when clients that
+/// connected long ago may still be there.
+fn unused_after<T>(ClientId(mut id): ClientId, clients: &BTreeMap<ClientId, T>) -> ClientId {
+    loop {
+        id = id % LAST_CLIENT + 1;
+        if !clients.contains_key(&ClientId(id)) {
+            return ClientId(id);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_of_connected_clients_are_not_given_again() {
+        let clients = [1, 2, 4, LAST_CLIENT].map(|id| (ClientId(id), ()));
+        let clients = BTreeMap::from(clients);
+        let after = |id| unused_after(ClientId(id), &clients).0;
+        assert_eq!([after(0), after(3), after(LAST_CLIENT - 1)], [3, 5, 3]);
+    }
+}

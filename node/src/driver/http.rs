@@ -1,0 +1,41 @@
+//! Passes HTTP connections from the client port to the control thread.
+
+use std::time::Duration;
+
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+
+/// How many may wait.
+const BACKLOG: usize = 256;
+
+/// How long a request's header may take to arrive.
+pub(crate) const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The maximum size of a request's header.
+pub(crate) const HEADER_BYTES: usize = 16 << 10;
+
+/// An HTTP connection, with its permit among the connections of the client address.
+type Connection = (std::net::TcpStream, OwnedSemaphorePermit);
+
+/// Passes HTTP connections to the control thread.
+#[derive(Clone, Debug)]
+pub(crate) struct HttpSender {
+    /// Connections whose request for `/livez` or `/readyz` has arrived.
+    pub(crate) probes: mpsc::Sender<std::net::TcpStream>,
+    pub(crate) others: mpsc::Sender<Connection>,
+}
+
+/// The other end.
+pub(crate) struct HttpReceiver {
+    pub(crate) probes: mpsc::Receiver<std::net::TcpStream>,
+    pub(crate) others: mpsc::Receiver<Connection>,
+}
+
+pub(crate) fn http_channel() -> (HttpSender, HttpReceiver) {
+    let (probes, others) = (mpsc::channel(BACKLOG), mpsc::channel(BACKLOG));
+    let receiver = HttpReceiver {
+        probes: probes.1,
+        others: others.1,
+    };
+    let (probes, others) = (probes.0, others.0);
+    (HttpSender { probes, others }, receiver)
+}

@@ -1,0 +1,298 @@
+//! Limits the memory of the messages that clients have begun to send.
+//!
+//! A client is only read if its whole message fits. The oldest message is always read, so that
+//! each completes in its turn, whatever its size. A throttled client does not count, because it may
+//! wait for the very clients that would wait for it.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+
+use tokio::sync::Notify;
+
+use crate::zmtp::CloseReason;
+
+/// Messages up to this size are always read.
+const SMALL_BYTES: usize = 64 << 10;
+
+/// Messages up to this size may take [`MEDIUM_BUDGETS`], so that large ones leave room for them.
+const MEDIUM_BYTES: usize = 1 << 20;
+const MEDIUM_BUDGETS: usize = 3;
+
+/// While clients wait, one read takes at most this much. It is all that a new message gets before
+/// its size is known.
+const READ_BYTES: usize = 16 << 10;
+
+/// A message with fewer bytes has only just begun.
+const BEGUN_BYTES: usize = 512 << 10;
+
+/// While others wait, a client is disconnected if this many checks in a row find less than
+/// [`READ_BYTES`] more.
+const STALLED_CHECKS: u32 = 6;
+
+/// The incomplete messages of all clients.
+#[derive(Debug, Default)]
+pub(crate) struct Incomplete {
+    budget: usize,
+    /// The bytes of each message that is not small, by its number, and their sum.
+    held: RefCell<BTreeMap<u64, usize>>,
+    bytes: Cell<usize>,
+    /// How many clients are not read.
+    waiting: Cell<usize>,
+    last_number: Cell<u64>,
+    /// Notified when a message completes, or its client goes.
+    pub(crate) freed: Notify,
+}
+
+/// The incomplete message of one client.
+#[derive(Debug)]
+pub(crate) struct Hold<'a> {
+    all: &'a Incomplete,
+    /// Restricted clients get a smaller budget.
+    is_restricted: bool,
+    /// Its number among all messages; 0 while it is small.
+    number: u64,
+    /// The bytes that have arrived, and those that are announced.
+    bytes: usize,
+    need: usize,
+    is_waiting: bool,
+    is_throttled: bool,
+    /// It has waited or was throttled since this message began.
+    was_held: bool,
+    /// The bytes at the last progress, and the checks since then.
+    progress: (usize, u32),
+}
+
+impl Incomplete {
+    pub(crate) fn new(budget: usize) -> Self {
+        Self {
+            budget,
+            ..Self::default()
+        }
+    }
+
+    /// The limit for one read, if there is one.
+    pub(crate) fn read_limit(&self) -> Option<usize> {
+        (self.waiting.get() > 0).then_some(READ_BYTES)
+    }
+}
+
+impl<'a> Hold<'a> {
+    pub(crate) fn new(all: &'a Incomplete, is_restricted: bool) -> Self {
+        Self {
+            all,
+            is_restricted,
+            number: 0,
+            bytes: 0,
+            need: 0,
+            is_waiting: false,
+            is_throttled: false,
+            was_held: false,
+            progress: (0, 0),
+        }
+    }
+
+    /// Whether its message is not small.
+    pub(crate) fn is_large(&self) -> bool {
+        self.number > 0
+    }
+
+    /// The size that its message has at least, if it is not small.
+    pub(crate) fn need(&self) -> Option<usize> {
+        self.is_large().then_some(self.need)
+    }
+
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.is_waiting
+    }
+
+    /// A read has left this many bytes of a message, which needs at least `need`. `is_next` says
+    /// that another message has ended.
+    pub(crate) fn update(&mut self, (bytes, need): (usize, usize), is_next: bool) {
+        let (all, is_large) = (self.all, need > SMALL_BYTES);
+        self.withdraw();
+        if self.is_large() && (is_next || !is_large) {
+            (self.number, self.progress, self.was_held) = (0, (0, 0), false);
+            all.freed.notify_waiters();
+        }
+        if is_large && !self.is_large() {
+            all.last_number.set(all.last_number.get() + 1);
+            self.number = all.last_number.get();
+        }
+        (self.bytes, self.need) = (bytes, need);
+        self.enter();
+    }
+
+    /// Whether the client is not read, because too many of its earlier messages are in flight.
+    pub(crate) fn set_throttled(&mut self, is_throttled: bool) {
+        if is_throttled != self.is_throttled {
+            self.withdraw();
+            self.is_throttled = is_throttled;
+            self.enter();
+            if is_throttled && self.is_large() {
+                self.all.freed.notify_waiters();
+            }
+        }
+    }
+
+    fn counts(&self) -> bool {
+        self.is_large() && !self.is_throttled
+    }
+
+    fn enter(&self) {
+        if self.counts() {
+            self.all.held.borrow_mut().insert(self.number, self.bytes);
+            self.all.bytes.set(self.all.bytes.get() + self.bytes);
+        }
+    }
+
+    fn withdraw(&self) {
+        if self.counts() {
+            self.all.held.borrow_mut().remove(&self.number);
+            self.all.bytes.set(self.all.bytes.get() - self.bytes);
+        }
+    }
+
+    /// Whether the client may be read. It fails if even the waiting clients take too much.
+    pub(crate) fn may_grow(&mut self) -> Result<bool, CloseReason> {
+        let fits = !self.counts() || self.fits()?;
+        self.was_held |= !fits || self.is_throttled && self.is_large();
+        self.set_waiting(!fits);
+        Ok(fits)
+    }
+
+    fn fits(&self) -> Result<bool, CloseReason> {
+        let held = self.all.held.borrow();
+        let Some((_, oldest)) = held.first_key_value().filter(|it| *it.0 != self.number) else {
+            return Ok(true);
+        };
+        let others = self.all.bytes.get() - oldest - self.bytes;
+        let budget = self.all.budget / if self.is_restricted { 4 } else { 1 };
+        let limit = match self.need {
+            ..=MEDIUM_BYTES => MEDIUM_BUDGETS * budget,
+            _ => budget,
+        };
+        let fits = others + self.need <= limit;
+        // Only a message that has just begun is given up.
+        let has_begun = self.was_held || self.bytes >= BEGUN_BYTES;
+        match fits || has_begun || self.all.waiting.get() * READ_BYTES < limit {
+            true => Ok(fits),
+            false => Err(CloseReason::IncompleteMessage),
+        }
+    }
+
+    fn set_waiting(&mut self, is_waiting: bool) {
+        let was = usize::from(std::mem::replace(&mut self.is_waiting, is_waiting));
+        let waiting = &self.all.waiting;
+        waiting.set(waiting.get() - was + usize::from(is_waiting));
+    }
+
+    /// Fails if others wait while the client does not send the rest. Call it twice a second.
+    pub(crate) fn check(&mut self, is_read: bool) -> Result<(), CloseReason> {
+        let (bytes, checks) = self.progress;
+        self.progress = match !is_read || self.bytes >= bytes + READ_BYTES {
+            true => (self.bytes, 0),
+            false => (bytes, checks.saturating_add(1)),
+        };
+        match self.progress.1 >= STALLED_CHECKS && self.all.waiting.get() > 0 {
+            true => Err(CloseReason::IncompleteMessage),
+            false => Ok(()),
+        }
+    }
+}
+
+impl Drop for Hold<'_> {
+    fn drop(&mut self) {
+        self.set_waiting(false);
+        self.update((0, 0), true);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn begun(all: &Incomplete, bytes: usize, need: usize) -> Hold<'_> {
+        let mut hold = Hold::new(all, false);
+        hold.update((bytes, need), false);
+        hold
+    }
+
+    #[test]
+    fn messages_beyond_the_budget_complete_one_at_a_time_in_their_order() {
+        let all = Incomplete::new(8 * MIB);
+        let mut holds: Vec<Hold<'_>> = (0..5).map(|it| begun(&all, 100 + it, 60 * MIB)).collect();
+        while !holds.is_empty() {
+            let read: Vec<bool> = holds.iter_mut().map(|it| it.may_grow().unwrap()).collect();
+            assert_eq!(read.iter().rposition(|it| *it), Some(0));
+            assert_eq!(begun(&all, 100, MIB).may_grow(), Ok(true));
+            holds.remove(0);
+        }
+        assert_eq!((all.bytes.get(), all.read_limit()), (0, None));
+    }
+
+    #[test]
+    fn a_stalled_client_is_disconnected_only_if_another_one_waits() {
+        let all = Incomplete::new(8 * MIB);
+        let mut stalled = begun(&all, 50 * MIB, 60 * MIB);
+        assert!((0..100).all(|_| stalled.check(true).is_ok()));
+        let mut waiting = begun(&all, 100, 60 * MIB);
+        assert_eq!(waiting.may_grow(), Ok(false));
+        assert!((0..100).all(|_| waiting.check(false).is_ok()));
+        assert_eq!(stalled.check(true), Err(CloseReason::IncompleteMessage));
+        stalled.update((51 * MIB, 60 * MIB), false);
+        assert_eq!(stalled.check(true), Ok(()));
+    }
+
+    #[test]
+    fn later_messages_do_not_overtake_one_that_exceeds_the_budget() {
+        let all = Incomplete::new(8 * MIB);
+        let first = begun(&all, MIB, 2 * MIB);
+        let mut large = begun(&all, 100, 10 * MIB);
+        let _later = begun(&all, MIB, 2 * MIB);
+        assert_eq!(large.may_grow(), Ok(false));
+        drop(first);
+        assert_eq!(large.may_grow(), Ok(true));
+    }
+
+    #[test]
+    fn a_throttled_client_holds_nobody_up() {
+        let all = Incomplete::new(8 * MIB);
+        let mut throttled = begun(&all, 100, MIB);
+        let mut other = begun(&all, 100, 10 * MIB);
+        assert_eq!(other.may_grow(), Ok(false));
+        throttled.set_throttled(true);
+        assert_eq!(other.may_grow(), Ok(true));
+        drop((throttled, other));
+        assert_eq!(all.bytes.get(), 0);
+    }
+
+    #[test]
+    fn the_messages_of_others_delay_a_client_but_do_not_disconnect_it() {
+        let all = Incomplete::new(8 * MIB);
+        let _others: Vec<Hold<'_>> = (0..24).map(|_| begun(&all, MIB - 1, MIB)).collect();
+        for is_restricted in [false, true] {
+            let mut hold = Hold::new(&all, is_restricted);
+            hold.update((100, 2 * MIB), false);
+            assert_eq!(hold.may_grow(), Ok(false));
+        }
+    }
+
+    #[test]
+    fn waiting_clients_have_a_limit_which_restricted_ones_reach_first() {
+        let admitted = |is_restricted| {
+            let (all, mut holds) = (Incomplete::new(8 * MIB), Vec::new());
+            loop {
+                let mut hold = Hold::new(&all, is_restricted);
+                hold.update((READ_BYTES, 60 * MIB), false);
+                if hold.may_grow().is_err() {
+                    assert_eq!(begun(&all, 100, MIB).may_grow(), Ok(true));
+                    return all.bytes.get() / MIB;
+                }
+                holds.push(hold);
+            }
+        };
+        assert_eq!([admitted(false), admitted(true)], [8, 2]);
+    }
+}

@@ -1,0 +1,174 @@
+//! Executes the core's outputs, and logs the events among them.
+
+use zmesh_core::mesh::{ClientId, Instance};
+use zmesh_core::output::{Output, Slow};
+use zmesh_core::settings::Right;
+use zmesh_core::text;
+use zmesh_core::wire::services::{Code, RequestId};
+use zmesh_gossip::Member;
+
+use super::{Hub, Side};
+use crate::config::SHOWN_BYTES;
+use crate::metrics::{DENIED, SUBSCRIPTION_READY};
+use crate::report::EventKind;
+use crate::zmtp::CloseReason;
+
+/// How many refused names are kept for each client and permission.
+const MOST_DENIED: usize = 5;
+
+impl Hub {
+    pub(super) fn act_on(&self, output: Output) {
+        match output {
+            Output::Client(id) => self.wake_client(id, false),
+            Output::CloseClient(id) => self.wake_client(id, true),
+            Output::Replaced(id) => self.replace_client(id),
+            Output::Link(peer) => self.wake_link(peer, Side::Dialed),
+            Output::Accepted(peer) => self.wake_link(peer, Side::Accepted),
+            Output::Learned(record) => match Member::decode(&record) {
+                Ok(member) => self.gossip.record(member),
+                Err(error) => tracing::warn!(%error, "a link carried a malformed member record"),
+            },
+            Output::SubscriptionReady(waited) => {
+                self.metrics.observe(&SUBSCRIPTION_READY, waited);
+            }
+            Output::Slow(client, change) => self.report_slow(client, &change),
+            Output::Hop(id, hop) => self.note_hop(id, hop),
+            // The core has handled these.
+            Output::Grouped(_) | Output::Inner(_) => {}
+            Output::Failed {
+                id,
+                service,
+                code,
+                text,
+            } => self.log_failed(id, &service, code, &text),
+            Output::TooManyQueues(queue) => self.log_too_many_queues(&queue),
+            Output::Dropped(client, text) => self.log_dropped(client, &text),
+            Output::Denied(client, right, name) => self.note_denied(client, right, &name),
+            Output::PassedOver(peer) => log_peer(
+                peer,
+                "a node sends no acks: messages for it are dropped until it does",
+            ),
+            Output::SlowLink(peer) if self.should_log("slow link") => log_peer(
+                peer,
+                "the link to a node is too slow: its subscribers miss messages of PUB sockets. \
+                 Subscribe to less there, or make publishers wait with the policy block",
+            ),
+            Output::SlowLink(_) => {}
+            Output::JoinedWithout(peer) => log_peer(
+                peer,
+                "a node has not sent its subscriptions, because there is no link from it: its \
+                 clients miss messages from this node until there is one",
+            ),
+        }
+    }
+
+    /// Disconnects a client whose name another connection has taken.
+    fn replace_client(&self, id: ClientId) {
+        if let Some(client) = self.clients.borrow().get(&id) {
+            client.handle.refused.set(Some(CloseReason::Replaced));
+        }
+        self.wake_client(id, true);
+    }
+
+    /// Counts a missing permission. It is logged once for each client and permission.
+    fn note_denied(&self, id: ClientId, right: Right, name: &[u8]) {
+        self.metrics.add(&DENIED, &[right.name()], 1);
+        let mut clients = self.clients.borrow_mut();
+        let Some(client) = clients.get_mut(&id) else {
+            return;
+        };
+        let denied = client.denied.entry(right).or_default();
+        denied.count += 1;
+        if denied.names.len() < MOST_DENIED {
+            let name = text::of(&name[..name.len().min(SHOWN_BYTES)]);
+            if !denied.names.contains(&name) {
+                denied.names.push(name);
+            }
+        }
+        if denied.count == 1 {
+            let guard = self.guards.borrow();
+            let known = client.key.as_ref().and_then(|key| guard.client_name(key));
+            tracing::warn!(
+                peer = %client.peer,
+                client = known.unwrap_or("without a name"),
+                right = right.name(),
+                name = denied.names[0],
+                "a client has no permission: see [[client]] in the settings"
+            );
+        }
+    }
+
+    /// Logs a dropped message, because its sender gets no error.
+    fn log_dropped(&self, client: ClientId, text: &str) {
+        let clients = self.clients.borrow();
+        if let Some(client) = clients.get(&client)
+            && self.should_log("dropped")
+        {
+            let (peer, socket_type) = (client.peer, &client.socket_type);
+            tracing::warn!(%peer, "a message of a {socket_type} socket was dropped: {text}");
+        }
+    }
+
+    /// Reports a subscriber that does not keep up, or does so again.
+    fn report_slow(&self, id: ClientId, change: &Slow) {
+        let clients = self.clients.borrow();
+        let Some(peer) = clients.get(&id).map(|client| client.peer.to_string()) else {
+            return;
+        };
+        match change {
+            Slow::Full {
+                policy,
+                prefix,
+                queue_bytes,
+            } => {
+                let (policy, prefix) = (policy.name(), text::of(prefix));
+                let text = format!(
+                    "the queue of subscriber {peer} is full ({queue_bytes} bytes): {policy}"
+                );
+                let fields = [
+                    ("policy", policy.to_string()),
+                    ("prefix", prefix),
+                    ("queue_bytes", queue_bytes.to_string()),
+                ];
+                self.events.emit(EventKind::SlowFull, &peer, &text, &fields);
+            }
+            Slow::Relieved { dropped, after } => {
+                let seconds = format!("{:.1}", after.as_secs_f64());
+                let text = format!(
+                    "subscriber {peer} keeps up again after {seconds} s: {dropped} messages dropped"
+                );
+                let fields = [("dropped", dropped.to_string()), ("seconds", seconds)];
+                self.events
+                    .emit(EventKind::SlowRelieved, &peer, &text, &fields);
+            }
+        }
+    }
+
+    /// Logs every refused queue at `debug`, and the first one for a while at `warn`.
+    fn log_too_many_queues(&self, queue: &[u8]) {
+        let queue = text::of(queue);
+        let text = "this node has too many work queues: tasks of another queue wait at their \
+                    pushers' nodes until one has had no workers and nothing but dead letters for \
+                    a minute; push to fewer queues, or start more nodes";
+        if self.should_log("too_many_queues") {
+            tracing::warn!(?queue, "{text}");
+        } else {
+            tracing::debug!(?queue, "{text}");
+        }
+    }
+
+    /// Logs every failed request at `debug`, and the first one of a kind for a while at `warn`.
+    fn log_failed(&self, id: RequestId, service: &[u8], code: Code, text: &str) {
+        let service = text::of(service);
+        let matters = matches!(code, Code::Timeout | Code::WorkerLost);
+        if matters && self.should_log(code.name()) {
+            tracing::warn!(request = %id, ?service, code = code.name(), "request failed: {text}");
+        } else {
+            tracing::debug!(request = %id, ?service, code = code.name(), "request failed: {text}");
+        }
+    }
+}
+
+fn log_peer(peer: Instance, text: &str) {
+    tracing::warn!(instance = %format_args!("{:016x}", peer.0), "{text}");
+}

@@ -1,0 +1,69 @@
+//! Turns the settings into the limits and rules of the core.
+
+use zmesh_core::core::{self, Core, Input, Rules};
+use zmesh_core::mesh::Time;
+use zmesh_core::{pubsub, queues, services};
+
+use crate::config::{Config, Limits};
+use crate::zmtp::frames::{FrameLimits, WIDEST};
+
+/// How much may be read ahead from all clients together. This is enough for fifty that send as fast
+/// as they can from the start and have heartbeats of 5 s.
+pub(super) const AHEAD_BYTES: usize = 512 << 20;
+
+/// The budget of large messages that have not arrived completely.
+pub(super) const INCOMPLETE_BYTES: usize = 128 << 20;
+
+pub(super) fn limits(config: &Config) -> core::Limits {
+    let limits = &config.limits;
+    let (requests, tasks) = (services::Limits::default(), queues::Limits::default());
+    // What waits for one client or link must have room for the largest message.
+    let one_message = |default: usize| {
+        let fitted = config.fitted(default, 16);
+        default.min(fitted.max(limits.max_message_bytes))
+    };
+    core::Limits {
+        router: pubsub::Limits {
+            frames: WIDEST,
+            connection_budget: limits.connection_budget_bytes,
+            node_budget: limits.node_budget_bytes,
+            subscriptions: limits.max_subscriptions,
+            queue: config.queue,
+            queue_budget: limits.queue_budget_bytes,
+        },
+        services: services::Limits {
+            bytes: one_message(requests.bytes),
+            ..requests
+        },
+        queues: queues::Limits {
+            all_bytes: limits.tasks_budget_bytes,
+            all_dead_bytes: config.fitted(tasks.all_dead_bytes, 32),
+            uncommitted_bytes: config.fitted(tasks.uncommitted_bytes, 32),
+            client_bytes: one_message(tasks.client_bytes),
+            ..tasks
+        },
+    }
+}
+
+/// Passes the settings that can change while the core runs.
+pub(crate) fn apply(config: &Config, core: &mut Core, now: Time) {
+    let rules = Rules {
+        queue: config.queue,
+        queue_budget: config.limits.queue_budget_bytes,
+        queue_rules: &config.queue_rules,
+        topics: &config.topic_rules,
+        kept_size: config.limits.kept_bytes,
+        services: &config.service_rules,
+        queues: &config.work_queue_rules,
+    };
+    core.handle(Input::ClientRules(&config.security.rules), now);
+    core.handle(Input::Rules(rules), now);
+}
+
+/// Limits of one message on a client connection.
+pub(crate) fn frame_limits(limits: &Limits) -> FrameLimits {
+    FrameLimits {
+        message_bytes: limits.max_message_bytes,
+        frames: limits.max_frames,
+    }
+}

@@ -1,0 +1,104 @@
+//! How long a connection with a backlog is read before the others get their turn.
+
+use zmesh_core::mesh::Time;
+
+use super::Hub;
+
+/// The number of reads in a turn. More would only let messages wait longer in the queues.
+const READS: usize = 4;
+
+/// The number of reads in a turn whose messages go to many different subscribers.
+const MOST_READS: usize = 32;
+
+/// Each subscriber that got messages needs a system call after the turn. While they have fewer
+/// bytes on average, these calls take more time than everything else, so reading goes on.
+const WRITE_BYTES: u64 = 8 << 10;
+
+/// A turn ends after this time in any case. One read can contain ten thousand subscriptions.
+const LONGEST: Time = Time::from_millis(20);
+
+/// The reads of one connection between two waits.
+#[derive(Debug)]
+pub(crate) struct ReadTurn {
+    start: Totals,
+    reads: usize,
+}
+
+/// What the data thread has done since its start.
+#[derive(Clone, Copy, Debug, Default)]
+struct Totals {
+    time: Time,
+    woken_clients: u64,
+    /// Bytes that were put into the queues of subscribers.
+    matched_bytes: u64,
+}
+
+impl ReadTurn {
+    pub(crate) fn begin(hub: &Hub) -> Self {
+        let start = Totals::of(hub);
+        Self { start, reads: 0 }
+    }
+
+    /// Counts a read that left more data. Returns whether the connection may be read again.
+    pub(crate) fn continues(&mut self, hub: &Hub) -> bool {
+        self.count_read(Totals::of(hub))
+    }
+
+    fn count_read(&mut self, now: Totals) -> bool {
+        self.reads += 1;
+        let woken = now.woken_clients - self.start.woken_clients;
+        let bytes = now.matched_bytes - self.start.matched_bytes;
+        let has_small_writes = bytes > 0 && bytes < woken * WRITE_BYTES;
+        let most = if has_small_writes { MOST_READS } else { READS };
+        self.reads < most && now.time < self.start.time + LONGEST
+    }
+}
+
+impl Totals {
+    fn of(hub: &Hub) -> Self {
+        Self {
+            time: hub.now(),
+            woken_clients: hub.woken_clients.get(),
+            matched_bytes: hub.read(|core| core.router().matched_bytes()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const READ_BYTES: u64 = 256 << 10;
+
+    /// The reads of a turn, if each takes this time and queues these bytes for these subscribers.
+    fn reads(time: Time, bytes: u64, subscribers: u64) -> usize {
+        let start = Totals::default();
+        let mut turn = ReadTurn { start, reads: 0 };
+        let after = |reads: u32| Totals {
+            time: time * reads,
+            woken_clients: subscribers,
+            matched_bytes: bytes * u64::from(reads),
+        };
+        (1..).find(|reads| !turn.count_read(after(*reads)));
+        turn.reads
+    }
+
+    #[test]
+    fn a_turn_is_short_if_each_subscriber_has_enough_for_a_write() {
+        assert_eq!(reads(Time::ZERO, READ_BYTES, 1), READS);
+        assert_eq!(reads(Time::ZERO, 1000 * READ_BYTES, 1000), READS);
+        assert_eq!(reads(Time::ZERO, 0, 1000), READS);
+    }
+
+    #[test]
+    fn a_turn_goes_on_while_many_subscribers_have_few_messages_each() {
+        assert_eq!(reads(Time::ZERO, READ_BYTES, 256), 8);
+        assert_eq!(reads(Time::ZERO, READ_BYTES, 10_000), MOST_READS);
+    }
+
+    #[test]
+    fn slow_reads_end_a_turn() {
+        assert_eq!(reads(LONGEST, 0, 0), 1);
+        assert_eq!(reads(LONGEST / 10, READ_BYTES, 10_000), 10);
+    }
+}

@@ -1,0 +1,262 @@
+//! The data thread: serves clients and links, and runs the core, on a single-threaded tokio
+//! runtime.
+
+use std::collections::HashMap;
+use std::net::TcpListener as StdListener;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{io, thread};
+
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::{JoinHandle, LocalSet, spawn_local};
+use tokio::time::Instant;
+use zmesh_core::core::{Core, Input};
+use zmesh_core::mesh::Instance;
+use zmesh_gossip::NodeId;
+
+use crate::config::Config;
+use crate::driver::{DataHandle, Handles, Hub, Phase, Query};
+use crate::gossip::view::View;
+use crate::link::Target;
+use crate::link::timing::JOIN_TIMEOUT;
+use crate::metrics::DATA_LAG;
+use crate::report::Event;
+use crate::{clients, driver, link};
+
+/// How many queries may wait for the data thread.
+const QUERIES: usize = 64;
+
+/// How often a joining node checks whether it may join.
+const JOIN_POLL: Duration = Duration::from_millis(10);
+
+/// How long to wait for the data thread to end before the process exits without it.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// If the node does not become ready within this time, it repeats the command to the gossip thread.
+const READY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The data thread is busy if it works for this fraction of the time.
+const BUSY: f64 = 0.8;
+
+/// The running data thread.
+pub(crate) struct DataThread {
+    queries: DataHandle,
+    stop: oneshot::Sender<()>,
+    thread: thread::JoinHandle<()>,
+}
+
+/// The settings and sockets of the data thread.
+pub(crate) struct Settings {
+    pub(crate) config: Config,
+    pub(crate) clients: StdListener,
+    pub(crate) links: StdListener,
+    /// The listeners for REP and PULL sockets, each with its service or queue.
+    pub(crate) workers: Vec<(StdListener, clients::Port)>,
+    pub(crate) view: watch::Receiver<Arc<View>>,
+    /// Events, for clients that subscribe to them.
+    pub(crate) events: mpsc::Receiver<Event>,
+}
+
+impl DataThread {
+    /// Starts the thread. Its sockets are already listening.
+    pub(crate) fn start(settings: Settings, parts: Handles) -> io::Result<Self> {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        let (sender, receiver) = mpsc::channel(QUERIES);
+        let queries = DataHandle { queries: sender };
+        let (stop, stopped) = oneshot::channel();
+        let thread = thread::Builder::new().name("data".into()).spawn(move || {
+            let local = LocalSet::new();
+            let result = local.block_on(&runtime, run(settings, parts, receiver, stopped));
+            if let Err(error) = result {
+                tracing::error!(%error, "the data thread has ended");
+            }
+        })?;
+        Ok(Self {
+            queries,
+            stop,
+            thread,
+        })
+    }
+
+    pub(crate) fn handle(&self) -> DataHandle {
+        self.queries.clone()
+    }
+
+    /// Ends the thread, which closes its connections.
+    pub(crate) fn stop(self) {
+        drop(self.stop);
+        let asked = std::time::Instant::now();
+        while !self.thread.is_finished() {
+            if asked.elapsed() > STOP_TIMEOUT {
+                tracing::error!("the data thread hangs, exiting without it: this is a bug");
+                return;
+            }
+            thread::sleep(JOIN_POLL);
+        }
+        if self.thread.join().is_err() {
+            tracing::error!("the data thread has panicked");
+        }
+    }
+}
+
+async fn run(
+    settings: Settings,
+    parts: Handles,
+    mut queries: mpsc::Receiver<Query>,
+    mut stopped: oneshot::Receiver<()>,
+) -> io::Result<()> {
+    let hub = Rc::new(Hub::new(&settings.config, parts));
+    let clients = TcpListener::from_std(settings.clients)?;
+    let links = TcpListener::from_std(settings.links)?;
+    spawn_local(clients::listen(Rc::clone(&hub), clients));
+    for (listener, port) in settings.workers {
+        let listener = TcpListener::from_std(listener)?;
+        spawn_local(clients::listen_for_workers(Rc::clone(&hub), listener, port));
+    }
+    spawn_local(link::listen(Rc::clone(&hub), links));
+    spawn_local(follow_view(Rc::clone(&hub), settings.view.clone()));
+    spawn_local(keep_time(Rc::clone(&hub)));
+    spawn_local(pass_events(Rc::clone(&hub), settings.events));
+    spawn_local(driver::report(Rc::clone(&hub)));
+    spawn_local(join(Rc::clone(&hub), settings.view));
+    loop {
+        tokio::select! {
+            _ = &mut stopped => return Ok(()),
+            query = queries.recv() => match query {
+                Some(query) => query(&hub),
+                None => return Ok(()),
+            },
+        }
+    }
+}
+
+/// Passes each view to the core, and keeps a link to every live member.
+async fn follow_view(hub: Rc<Hub>, mut views: watch::Receiver<Arc<View>>) {
+    let mut dialing: HashMap<Instance, (Target, JoinHandle<()>)> = HashMap::new();
+    // A link carries this node's record, which would replace a running node with the same name.
+    if views.wait_for(|it| it.membership.joined).await.is_err() {
+        return;
+    }
+    loop {
+        let view = Arc::clone(&views.borrow_and_update());
+        let topology = view.topology(NodeId(hub.me.id));
+        hub.handle(Input::Topology(topology));
+        let targets = targets(&view, &hub);
+        dialing.retain(|instance, (target, task)| {
+            let keep = match targets.get(instance) {
+                Some(now) => now == target,
+                // Gossip knows a newer process of this node. The link shows whether this one is
+                // gone.
+                None => hub.read(|core| core.router().has_member(*instance)),
+            };
+            if !keep {
+                task.abort();
+            }
+            keep
+        });
+        for (instance, target) in targets {
+            dialing.entry(instance).or_insert_with(|| {
+                (
+                    target.clone(),
+                    spawn_local(link::dial(Rc::clone(&hub), target)),
+                )
+            });
+        }
+        if views.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// The members to keep a link to: all live ones, and those whose session has not ended, because a
+/// reported death may be wrong.
+fn targets(view: &View, hub: &Hub) -> HashMap<Instance, Target> {
+    let members = view.membership.members.iter().map(|known| &known.member);
+    let is_target = |member: &&zmesh_gossip::Member| {
+        let counts = |core: &Core| core.router().has_member(Instance(member.nonce));
+        member.id.0 != hub.me.id && (member.is_live() || hub.read(counts))
+    };
+    let target = |member: &zmesh_gossip::Member| Target {
+        instance: Instance(member.nonce),
+        name: member.name.clone(),
+        address: member.link.clone(),
+    };
+    members
+        .filter(is_target)
+        .map(|member| (Instance(member.nonce), target(member)))
+        .collect()
+}
+
+/// Triggers the core's timeouts. The delay of this task is the lag of the data thread. Gossip
+/// spreads it, so that other nodes notice a data thread that hangs. Gossip also learns which peers'
+/// links have received data.
+async fn keep_time(hub: Rc<Hub>) {
+    let runtime = tokio::runtime::Handle::current().metrics();
+    let mut measured = (Instant::now(), Duration::ZERO);
+    loop {
+        let due = Instant::now() + hub.next_alarm().saturating_sub(hub.now());
+        tokio::select! {
+            () = tokio::time::sleep_until(due) => {}
+            () = hub.due.notified() => continue,
+        }
+        hub.metrics.observe(&DATA_LAG, due.elapsed());
+        hub.gossip.lag(due.elapsed());
+        // This is too expensive for each deadline of a request.
+        if hub.read(|core| core.router().next_deadline()) <= hub.now() {
+            hub.gossip.link_activity(hub.link_activity());
+            let now = (Instant::now(), runtime.worker_total_busy_duration(0));
+            let (at, busy) = std::mem::replace(&mut measured, now);
+            hub.handle(Input::Busy(now.1 - busy >= (now.0 - at).mul_f64(BUSY)));
+        }
+        hub.handle(Input::Clock(crate::clock::wall()));
+        hub.handle(Input::Timeout);
+    }
+}
+
+/// Passes events to the core, for clients that subscribe to them.
+async fn pass_events(hub: Rc<Hub>, mut events: mpsc::Receiver<Event>) {
+    while let Some(event) = events.recv().await {
+        if let Ok(json) = serde_json::to_vec(&event) {
+            let (name, json) = (&event.event, &json);
+            hub.handle(Input::Event { name, json });
+        }
+    }
+}
+
+/// Joins the mesh: once the node knows the members and their subscriptions, it can own partitions.
+async fn join(hub: Rc<Hub>, mut views: watch::Receiver<Arc<View>>) {
+    let joined = views.wait_for(|view| view.membership.joined).await;
+    let Ok(view) = joined.map(|view| Arc::clone(&view)) else {
+        return;
+    };
+    // The task that follows views may run later than this one, and a core without members would not
+    // wait for their subscriptions.
+    let topology = view.topology(NodeId(hub.me.id));
+    hub.handle(Input::Topology(topology));
+    let waited = Instant::now();
+    while !hub.read(|core| core.router().may_join(hub.now())) {
+        if waited.elapsed() > JOIN_TIMEOUT {
+            tracing::warn!(
+                "joining without the subscriptions of some nodes, because there is no link from \
+                 them"
+            );
+            break;
+        }
+        tokio::time::sleep(JOIN_POLL).await;
+    }
+    hub.handle(Input::Joined);
+    let mut phase = hub.phase.clone();
+    loop {
+        // The gossip thread drops commands if it has too many, so this repeats until it has an
+        // effect.
+        hub.gossip.set_ready();
+        let shown = phase.wait_for(|phase| *phase != Phase::Joining);
+        if tokio::time::timeout(READY_TIMEOUT, shown).await.is_ok() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Reloads the settings while the node runs.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
+
+use tokio::sync::{mpsc, oneshot};
+
+use crate::config::Config;
+use crate::control::Shared;
+use crate::driver::settings;
+use crate::metrics::CONFIG_RELOADS;
+use crate::report::EventKind;
+
+/// How many reloads may wait.
+const WAITING: usize = 8;
+
+/// The result of reading the settings again.
+#[derive(Clone, Debug)]
+pub enum Reload {
+    /// The settings have changed. The node applies `queue`, `queue_rules`, `topic_rules`,
+    /// `service_rules`, `work_queue_rules`, `security`, `drain_timeout`, `http_hosts` and the
+    /// budget of queues.
+    Changed {
+        /// All settings.
+        config: Box<Config>,
+        /// Each setting that has changed, with its old and its new value, for people.
+        changes: String,
+    },
+    /// The settings are unchanged.
+    Unchanged,
+    /// The settings are invalid, for this reason. Nothing changes.
+    Refused(String),
+}
+
+/// A reload, and who waits for it.
+pub(crate) struct Asked {
+    reload: Reload,
+    done: oneshot::Sender<()>,
+}
+
+/// Passes reloaded settings to a node.
+#[derive(Clone, Debug)]
+pub struct ReloadHandle {
+    sender: mpsc::Sender<Asked>,
+}
+
+impl ReloadHandle {
+    /// Creates a handle, and the receiver of its requests.
+    pub(crate) fn new() -> (Self, mpsc::Receiver<Asked>) {
+        let (sender, receiver) = mpsc::channel(WAITING);
+        (Self { sender }, receiver)
+    }
+
+    /// Applies the changed settings, and logs the result in any case. Returns after that.
+    pub fn reload(&self, reload: Reload) {
+        let (done, wait) = oneshot::channel();
+        // Both fail only if the node has ended.
+        let _ = self.sender.blocking_send(Asked { reload, done });
+        let _ = wait.blocking_recv();
+    }
+}
+
+/// Takes over settings for as long as the node runs.
+pub(crate) async fn follow(shared: Arc<Shared>, mut reloads: mpsc::Receiver<Asked>) {
+    while let Some(Asked { reload, done }) = reloads.recv().await {
+        let result = match reload {
+            Reload::Changed { config, changes } => {
+                take_over(&shared, *config, changes).await;
+                "applied"
+            }
+            Reload::Unchanged => {
+                tracing::info!("settings reloaded: nothing has changed");
+                "unchanged"
+            }
+            Reload::Refused(why) => {
+                tracing::warn!("new settings refused, the old ones stay: {why}");
+                "refused"
+            }
+        };
+        shared.metrics.add(&CONFIG_RELOADS, &[result], 1);
+        // It waits no longer if its thread has ended.
+        let _ = done.send(());
+    }
+}
+
+async fn take_over(shared: &Shared, config: Config, changes: String) {
+    shared.drain.set_timeout(config.drain_timeout);
+    shared.config_hash.store(config.digest(), Ordering::Relaxed);
+    let hosts = shared.http_hosts.lock();
+    *hosts.unwrap_or_else(PoisonError::into_inner) = config.http_hosts.clone();
+    let guard = shared.guard.borrow().changed(config.security.clone());
+    shared.guard.send_replace(Arc::new(guard));
+    // This only fails if the data thread has ended, because the node is stopping.
+    let _ = shared
+        .data
+        .ask(move |hub| {
+            hub.input(|core, now| settings::apply(&config, core, now));
+            hub.check_connections();
+        })
+        .await;
+    let text = format!("{} has new settings: {changes}", shared.name);
+    let fields = [("changes", changes)];
+    shared
+        .events
+        .emit(EventKind::NodeReloaded, &shared.name, &text, &fields);
+}
