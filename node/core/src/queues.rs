@@ -15,31 +15,25 @@
 //!   owner. `registering` moves workers to a new owner.
 //!
 //! The owner and the replica each have a `copy` of a queue: its tasks and its finished ids. When
-//! two copies meet, they are merged (`merge`), never replaced.
+//! two copies meet, they are merged (`owned/merge.rs`), never replaced.
 //!
 //! The roles only communicate with messages, also within a node. They share only the `Context`.
 
 mod capacity;
-mod commits;
 mod context;
 mod copy;
 mod deduplication;
+mod failure;
 mod finished;
-mod groups;
-mod handoff;
 mod limits;
-mod merge;
 mod older;
 mod owned;
 mod owner;
 mod pushed;
 mod pushes;
-mod redelivery;
 mod registering;
-mod registrations;
 mod relayed;
 mod replicas;
-mod replication;
 mod restricted;
 mod silent;
 mod standalone;
@@ -56,7 +50,9 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::Span;
 
 use self::context::Context;
+use self::failure::Failure;
 pub use self::limits::Limits;
+use self::owned::OwnedQueue;
 use self::owner::QueueOwner;
 use self::pushes::Pushes;
 use self::replicas::Replicas;
@@ -132,7 +128,8 @@ impl Queues {
                 self.next_expiry = now + EXPIRY;
                 let orphans = self.replicas.take_orphans(context);
                 self.owner.adopt(context, orphans);
-                let owned = self.owner.queues.values_mut().map(|it| &mut it.copy);
+                let owned = self.owner.queues.values_mut();
+                let owned = owned.map(OwnedQueue::copy_to_expire);
                 copy::forget_old(owned.chain(self.replicas.copies()).collect(), now);
             }
             self.owner.check(context);
@@ -370,7 +367,7 @@ impl Queues {
     /// Tasks that would be lost if the node ended now and had no replica.
     pub fn tasks_left(&self) -> usize {
         let queues = self.owner.queues.values();
-        let owned: usize = queues.map(|owned| owned.copy.store.len()).sum();
+        let owned: usize = queues.map(|owned| owned.copy().store.len()).sum();
         self.pushes.len() + owned + self.replicas.tasks_at_risk(&self.context)
     }
 
@@ -389,7 +386,7 @@ impl Queues {
                 queue,
                 after,
                 tasks,
-            } => owner.handle_push(context, from, (queue, after), tasks),
+            } => owner.handle_push(context, from, &queue, after, tasks),
             Message::PushAgain { queue } => self.pushes.handle_missing(context, from, &queue),
             Message::Committed { queue, number } => self.pushes.handle_ack(context, &queue, number),
             Message::Replicate {
@@ -399,7 +396,7 @@ impl Queues {
                 change,
             } => self
                 .replicas
-                .handle_change(context, (from, queue), (after, seq), &change),
+                .handle_change(context, (from, queue), after, seq, &change),
             Message::Replicated { queue, seq } => owner.handle_ack(context, from, &queue, seq),
             Message::Replicas(queues) => {
                 let unlisted = self.replicas.handle_list(context, from, &queues);
@@ -418,7 +415,7 @@ impl Queues {
                 tasks,
             } => self
                 .workers
-                .handle_give(context, from, (queue, worker), (seq, tasks)),
+                .handle_give(context, from, queue, worker, seq, tasks),
             Message::Done {
                 queue,
                 worker,
@@ -430,13 +427,16 @@ impl Queues {
                 tasks,
                 why,
                 reason,
-            } => owner.handle_failed(context, from, (&queue, worker), tasks, (why, reason)),
+            } => {
+                let failure = Failure { why, reason };
+                owner.handle_failed(context, from, &queue, worker, tasks, &failure);
+            }
             Message::Handoff {
                 queue,
                 seq,
                 last,
                 piece,
-            } => owner.handle_part(context, from, (&queue, seq, last), piece),
+            } => owner.handle_piece(context, from, &queue, seq, last, piece),
             Message::Moved { queue, seq } => owner.handle_moved(context, from, &queue, seq),
             Message::Ids { queue, tasks, .. } => {
                 let ids = older::message_ids(tasks);

@@ -1,6 +1,7 @@
 //! What services and work queues have in common about their workers.
 
 mod outbound;
+pub(crate) mod relay;
 mod siblings;
 
 pub(crate) use self::outbound::Outbound;

@@ -50,7 +50,7 @@ pub(super) struct Context {
     pub(super) outputs: VecDeque<Output>,
     /// When the queues are checked next.
     pub(super) next_tick: Option<Time>,
-    /// The last sequence number. Changes, given tasks and parts of hand-offs share these numbers.
+    /// The last sequence number. Changes, given tasks and pieces of hand-offs share these numbers.
     pub(super) seq: u64,
     /// Given tasks that may not have reached their worker's node yet.
     pub(super) in_transit: HashSet<TaskId>,
@@ -240,15 +240,15 @@ impl Context {
         self.messages.get(&to).is_some_and(|it| !it.is_empty())
     }
 
-    /// Whether the link to a node has not taken all parts of hand-offs yet. A repetition would only
+    /// Whether the link to a node has not taken all pieces of hand-offs yet. A repetition would only
     /// add to its backlog.
     pub(super) fn is_handing_off(&self, to: Instance) -> bool {
         let waiting = self.messages.get(&to).into_iter().flatten();
-        let is_part = |it: &Message| matches!(it, Message::Handoff { .. } | Message::Move { .. });
+        let is_piece = |it: &Message| matches!(it, Message::Handoff { .. } | Message::Move { .. });
         // A longer backlog is not searched, because each queue asks several times a second.
         (0..)
             .zip(waiting)
-            .any(|(at, it)| at >= LONG_BACKLOG || is_part(it))
+            .any(|(at, it)| at >= LONG_BACKLOG || is_piece(it))
     }
 
     pub(super) fn has_messages(&self) -> bool {

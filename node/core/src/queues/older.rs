@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::handoff::UNACKED;
+use super::owned::UNACKED;
 use crate::wire::queues::{
     Carried, Change, Entry, FirstTask, Message, MessageId, NewEntry, Piece, Pushed,
 };
@@ -100,14 +100,14 @@ pub(super) fn downgrade(message: Message) -> impl Iterator<Item = Message> {
             piece,
         } => {
             let (ids, tasks) = split(&queue, true, piece);
-            let part = Message::Move {
+            let piece = Message::Move {
                 queue,
                 seq,
                 last,
                 seen: Vec::new(),
                 tasks,
             };
-            (ids, part)
+            (ids, piece)
         }
         Message::Replicate {
             queue,

@@ -1,63 +1,59 @@
-//! One queue at its owner: its state, and how it gives tasks to workers.
+//! One queue at its owner. The files in `owned/` have its components, each with the methods that
+//! concern it.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
+mod arrival;
+mod commits;
+mod delivery;
+mod feed;
+mod handoff;
+mod merge;
+mod redelivery;
+mod registrations;
+mod replication;
+mod stats;
+
+use std::collections::HashSet;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
+use self::arrival::Arrival;
+pub(super) use self::arrival::UNACKED;
+use self::commits::Commits;
+use self::feed::Feeds;
+use self::handoff::Phase;
+use self::registrations::LeavingWorkers;
+pub(super) use self::replication::Replication;
 use super::Counts;
-use super::commits::Commits;
-use super::context::{Context, HANDOFF_TIMEOUT};
+use super::capacity::Capacity;
+use super::context::Context;
 use super::copy::QueueCopy;
-use super::handoff::{Handoff, UnackedPiece};
-use super::registrations::Leaving;
-use super::replication::Feed;
-use super::sticky::{Buckets, Round};
-use super::store::State;
+use super::sticky::Buckets;
 use super::worker_pool::WorkerPool;
-use crate::mesh::{Instance, Time, WorkerId};
+use crate::mesh::{Instance, Pause, Time};
 use crate::names::groups::GROUP;
-use crate::wire::queues::{Carried, Message, TaskId, batches};
+use crate::wire::queues::{Change, TaskId};
 
-/// How long the next owner waits for workers' registrations after the death of an owner.
-const REGISTRATION_TIMEOUT: Time = Time::from_millis(500);
-
-/// How long a redelivered task waits for a worker that has not had it.
-const OTHER_WORKER_TIMEOUT: Time = Time::from_secs(10);
-
-/// How many redelivered tasks are examined to find one for the free workers.
-const MAX_TRIED_TASKS: usize = 64;
-
+/// A queue at the node that owns it, or that still has to hand it off.
 #[derive(Debug, Default)]
 pub(super) struct OwnedQueue {
-    pub(super) name: Bytes,
+    name: Bytes,
     /// Only [`OwnedQueue::change`] adds or removes anything. Who has a task is not replicated.
-    pub(super) copy: QueueCopy,
-    pub(super) commits: Commits,
-    pub(super) workers: WorkerPool,
-    /// Workers that take no more tasks, but still have some or will take tasks again.
-    pub(super) leaving: BTreeMap<WorkerId, Leaving>,
-    pub(super) feed: Option<Feed>,
-    /// The nodes that had the replica before. They keep it until the new one is complete.
-    pub(super) former_replicas: BTreeSet<Instance>,
-    /// Since when there is no complete replica, although there is another node.
-    pub(super) unreplicated_since: Option<Time>,
-    /// Unacked parts of hand-offs to this node, in order.
-    pub(super) parts: VecDeque<UnackedPiece>,
-    /// The former owner has handed off everything.
-    pub(super) is_handed_off: bool,
-    /// When a whole copy last arrived, from a former owner or from a replica.
-    pub(super) arrived_at: Option<Time>,
+    copy: QueueCopy,
+    commits: Commits,
+    workers: WorkerPool,
+    leaving: LeavingWorkers,
+    feeds: Feeds,
+    arrival: Arrival,
     /// Tasks that workers have failed while a hand-off was on its way.
-    pub(super) failed_early: HashSet<TaskId, FixedState>,
-    /// The hand-off to the next owner.
-    pub(super) handoff: Option<Handoff>,
+    failed_early: HashSet<TaskId, FixedState>,
+    phase: Phase,
     /// It is no longer used, and stays only for its finished ids. Users do not see it.
-    pub(super) is_dormant: bool,
-    pub(super) used_at: Time,
+    is_dormant: bool,
+    used_at: Time,
     /// When it last had a worker, or when it came here.
-    pub(super) attended_at: Time,
-    pub(super) counts: Counts,
+    attended_at: Time,
+    counts: Counts,
 }
 
 impl OwnedQueue {
@@ -66,109 +62,183 @@ impl OwnedQueue {
             attended_at: now,
             ..Self::default()
         };
-        owned.copy.store.lanes = name.starts_with(GROUP).then(Buckets::default);
+        owned.copy.store.buckets = name.starts_with(GROUP).then(Buckets::default);
         owned.name = name;
         owned
     }
 
-    /// Whether nothing in it waits for a time to pass, or for another node.
-    pub(super) fn is_idle(&self) -> bool {
-        let waits = self.commits.len() > 0 || !self.parts.is_empty();
-        self.copy.store.len() == 0 && !waits && self.handoff.is_none()
+    pub(super) fn name(&self) -> &Bytes {
+        &self.name
     }
 
-    /// Panics if its parts contradict each other.
-    pub(super) fn assert_invariants(&self, context: &Context) {
+    pub(super) fn copy(&self) -> &QueueCopy {
+        &self.copy
+    }
+
+    /// The copy, to forget its old ids. Each node does that by itself, so it is not replicated.
+    pub(super) fn copy_to_expire(&mut self) -> &mut QueueCopy {
+        &mut self.copy
+    }
+
+    pub(super) fn workers(&self) -> &WorkerPool {
+        &self.workers
+    }
+
+    /// Whether a node has its replica, or a former one.
+    pub(super) fn has_replica_at(&self, node: Instance) -> bool {
+        self.feeds.nodes().any(|it| it == node)
+    }
+
+    pub(super) fn is_dormant(&self) -> bool {
+        self.is_dormant
+    }
+
+    pub(super) fn used_at(&self) -> Time {
+        self.used_at
+    }
+
+    /// For how long it has had no worker.
+    pub(super) fn unattended_for(&self, now: Time) -> Time {
+        now.saturating_sub(self.attended_at)
+    }
+
+    /// Whether nothing in it waits for a time to pass, or for another node.
+    pub(super) fn is_idle(&self) -> bool {
+        let waits = self.commits.len() > 0 || self.arrival.has_unacked();
+        self.copy.store.len() == 0 && !waits && self.phase.is_staying()
+    }
+
+    /// Whether it has no workers and no tasks. Dead letters do not count if they `may_be_dropped`.
+    pub(super) fn is_empty(&self, may_be_dropped: bool) -> bool {
+        let store = &self.copy.store;
+        let only_dead = may_be_dropped && self.phase.is_staying() && store.len() == store.dead();
+        (store.len() == 0 || only_dead) && self.workers.is_empty()
+    }
+
+    /// Whether no other node needs this one for the queue.
+    pub(super) fn is_drained(&self, context: &Context) -> bool {
+        match context.owns(&self.name) {
+            true => self.copy.store.len() == 0,
+            // Workers' nodes may still report tasks of queues that were handed off.
+            false => self.phase.has_moved() && self.workers.is_empty(),
+        }
+    }
+
+    /// It is used now. Returns whether it was dormant.
+    pub(super) fn wake(&mut self, now: Time) -> bool {
+        if self.is_dormant {
+            self.attended_at = now;
+        }
+        self.used_at = now;
+        std::mem::take(&mut self.is_dormant)
+    }
+
+    /// It is no longer used. Returns whether it was active.
+    pub(super) fn make_dormant(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_dormant, true)
+    }
+
+    /// Its time without workers begins again.
+    pub(super) fn attend(&mut self, now: Time) {
+        self.attended_at = now;
+    }
+
+    /// Drops its dead letters, and takes its counts.
+    pub(super) fn clear(&mut self, context: &mut Context) -> Counts {
+        let dead: Vec<TaskId> = self.copy.store.dead_tasks().map(|(id, _)| id).collect();
+        self.forget(context, &dead);
+        self.counts.dead_dropped += dead.len() as u64;
+        std::mem::take(&mut self.counts)
+    }
+
+    /// Acks what the replica has, as far as there is room, and gives tasks to workers.
+    pub(super) fn advance(&mut self, context: &mut Context, capacity: &mut Capacity) {
+        let (acked, store) = (self.feeds.acked_change(), &mut self.copy.store);
+        self.commits
+            .commit(context, &self.name, store, acked, capacity);
+        if self.arrival.has_unacked() && context.owns(&self.name) {
+            self.stop_handoff();
+            self.arrival.ack(context, &self.name, acked);
+        }
+        self.give(context);
+    }
+
+    /// This node has not run for a while. If the whole machine was suspended, the workers have not
+    /// run either, so they get this time in addition.
+    pub(super) fn handle_pause(&mut self, pause: Pause, now: Time) {
+        self.copy.store.skip_pause(pause.length, now);
+        self.attended_at = (self.attended_at + pause.length).min(now);
+    }
+
+    /// Marks the tasks that a replica or a pusher's node may have passed on without this node.
+    pub(super) fn mark_cut_off(&mut self, context: &Context, was_away: bool) {
+        let is_cut_off = |node| was_away || context.mesh.is_cut_off_from(node);
+        if self.feeds.nodes().any(is_cut_off) {
+            self.copy.store.mark_all();
+        } else if context.mesh.is_split() {
+            self.commits.mark_unacked(context, &mut self.copy.store);
+        }
+    }
+
+    /// There is a new link to a node. Messages on the old one may be lost.
+    pub(super) fn handle_link_up(
+        &mut self,
+        context: &mut Context,
+        replication: &mut Replication,
+        peer: Instance,
+    ) {
+        self.commits.answer_again(context, peer, &self.name);
+        // Tasks that its workers do not report were lost with the old link.
+        for worker_id in self.workers.of_node(peer) {
+            self.workers.change(&worker_id, |it| it.is_link_new = true);
+        }
+        if self.phase.is_moving_to(peer) {
+            self.stop_handoff();
+        }
+        if self.feeds.replica() == Some(peer) {
+            replication.begin_replica(context, self);
+        }
+        self.hand_off(context);
+    }
+
+    /// Notes whether it has a replica and workers now.
+    pub(super) fn observe(&mut self, context: &Context) {
+        self.feeds.observe(context);
+        if !self.workers.is_empty() || self.leaving.is_any_active() {
+            self.attended_at = context.now;
+        }
+    }
+
+    /// Ends everything whose time has passed.
+    pub(super) fn check(&mut self, context: &mut Context) {
+        self.assert_invariants(context);
+        if !context.has_ring_changed_lately() {
+            // Unlike `clear`, this frees its memory.
+            self.failed_early = HashSet::default();
+        }
+        self.commits.expire(context);
+        self.redeliver_late(context);
+        self.copy.store.end_pauses(context.now);
+    }
+
+    /// Applies a change, and sends it to the replica. Nothing else adds or removes tasks.
+    fn change(&mut self, context: &mut Context, change: Change) {
+        self.copy.apply(&change, context.now);
+        if matches!(change, Change::Merge(_)) {
+            self.phase.grow();
+        }
+        self.feeds.send(context, &self.name, change);
+    }
+
+    /// Panics if its components contradict each other.
+    fn assert_invariants(&self, context: &Context) {
         let store = &self.copy.store;
         store.assert_indexed();
         let is_awaited = store.uncommitted() <= self.commits.len();
         assert!(is_awaited, "each uncommitted task waits for its ack");
-        let replica = self.feed.map(|feed| feed.to);
-        assert_eq!(replica, context.replica_of(&self.name));
-        let next_owner = self.handoff.as_ref().map(|it| it.to);
+        assert_eq!(self.feeds.replica(), context.replica_of(&self.name));
+        let next_owner = self.phase.next_owner();
         assert!(next_owner.is_none_or(|it| it == context.owner_of(&self.name)));
         assert!(!self.is_dormant || store.len() == 0 && self.workers.is_empty());
-    }
-
-    /// Gives tasks to workers.
-    pub(super) fn give(&mut self, context: &mut Context) {
-        let is_idle = !self.copy.store.has_ready() || self.workers.is_empty();
-        if is_idle || context.cached_owner_of(&self.name) != context.me {
-            return;
-        }
-        if self.waits_for_others(context) {
-            return;
-        }
-        let mut given: BTreeMap<WorkerId, Vec<Carried>> = BTreeMap::new();
-        let mut round = self.round();
-        while let Some((id, worker_id)) = self.next(&mut round, context.now) {
-            // Sequence numbers never repeat, so a worker that returns has only received lower ones.
-            let (number, bytes) = (context.next_seq(), self.copy.store.cost(id));
-            self.workers
-                .change(&worker_id, |it| it.give(id, number, bytes));
-            self.copy
-                .store
-                .set(id, State::Given(Some(worker_id), context.now));
-            if let Some(task) = self.copy.store.get(id) {
-                self.counts.given += 1;
-                self.counts.again += u64::from(task.attempt > 0);
-                given.entry(worker_id).or_default().push(task.carried(id));
-            }
-        }
-        for (worker_id, tasks) in given {
-            let worker = self.workers.get(&worker_id);
-            for tasks in batches(tasks, |task| task.body.len()) {
-                let last = tasks.last().map(|task| task.id);
-                let seq = worker.zip(last).and_then(|(it, last)| it.number(last));
-                let message = Message::Give {
-                    queue: self.name.clone(),
-                    worker: worker_id.1,
-                    // A worker's node that has received this has received all lower numbers.
-                    seq: seq.unwrap_or(0),
-                    tasks,
-                };
-                context.send(worker_id.0, message);
-            }
-        }
-    }
-
-    /// Whether a new owner still waits for the former owner's tasks, or for registrations.
-    fn waits_for_others(&self, context: &Context) -> bool {
-        let Some((former, since)) = context.last_other_owner_of(&self.name) else {
-            return false;
-        };
-        // A node that has just started does not know who owned the queue before.
-        let is_live = former.map_or(!context.mesh.live().is_empty(), |it| {
-            context.mesh.live().contains(&it)
-        });
-        // The replica of a dead owner can be at a third node.
-        let has_arrived = (self.arrived_at).is_some_and(|at| since < at + HANDOFF_TIMEOUT);
-        let is_awaited = match is_live {
-            true => !self.is_handed_off,
-            false => !has_arrived && !context.mesh.live().is_empty(),
-        };
-        let timeout = match is_awaited {
-            true => HANDOFF_TIMEOUT,
-            false => REGISTRATION_TIMEOUT,
-        };
-        context.now < since + timeout
-    }
-
-    /// The next task and its worker.
-    fn next(&mut self, round: &mut Option<Round>, now: Time) -> Option<(TaskId, WorkerId)> {
-        if let Some(round) = round {
-            return self.next_of(round);
-        }
-        for (id, task) in self.copy.store.next_ready(MAX_TRIED_TASKS) {
-            let tried = task.tried.as_deref();
-            let waits = tried.is_some_and(|it| now < it.at + OTHER_WORKER_TIMEOUT);
-            match self.workers.pick(task.cost(), task.tried_by(), waits) {
-                Some(worker_id) => return Some((id, worker_id)),
-                // This task waits for workers that are busy. The next one may not.
-                None if waits => {}
-                None => return None,
-            }
-        }
-        None
     }
 }

@@ -2,18 +2,22 @@
 //!
 //! [`QueueOwner`] has the state that all queues share, and [`OwnedQueue`] that of one queue.
 
+mod copies;
+mod groups;
+mod limits;
+mod reports;
+
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
 use super::context::Context;
-use super::owned::OwnedQueue;
+use super::owned::{OwnedQueue, Replication};
 use super::replicas::Replica;
-use super::replication::Replication;
 use super::{Counts, Limits};
 use crate::mesh::{Instance, Pause, Time};
-use crate::wire::queues::{Piece, TaskId};
+use crate::wire::queues::{NewEntry, Piece};
 
 /// When an empty queue becomes dormant.
 const DORMANT_AFTER: Time = Time::from_secs(600);
@@ -25,21 +29,21 @@ const IDLE_SHARE: usize = 10;
 #[derive(Debug)]
 pub(super) struct QueueOwner {
     pub(super) queues: BTreeMap<Bytes, OwnedQueue>,
-    pub(super) replication: Replication,
+    replication: Replication,
     /// How many of the queues are dormant.
     dormant: usize,
     /// The last number of a task that has moved to another queue of its group.
-    pub(super) last_moved: u64,
+    last_moved: u64,
     /// Bytes that tasks may still take, without those of tasks removed since the last check.
-    pub(super) free_bytes: usize,
+    free_bytes: usize,
     /// Queues that were refused, and the nodes that have tasks or workers for them.
-    pub(super) refused: BTreeMap<Bytes, BTreeSet<Instance>>,
+    refused: BTreeMap<Bytes, BTreeSet<Instance>>,
     /// How many queues belong to the share of each restricted client.
     pub(super) shared: Vec<usize>,
     /// Counts of queues that are no longer here.
     pub(super) past: Counts,
     /// When this node was last cut off from another one.
-    pub(super) split_at: Option<Time>,
+    split_at: Option<Time>,
     /// Which idle queues are checked next, below [`IDLE_SHARE`].
     turn: usize,
 }
@@ -62,7 +66,7 @@ impl QueueOwner {
 
     /// The queues that users see.
     pub(super) fn active(&self) -> impl Iterator<Item = &OwnedQueue> {
-        self.queues.values().filter(|it| !it.is_dormant)
+        self.queues.values().filter(|it| !it.is_dormant())
     }
 
     /// Their number.
@@ -72,11 +76,11 @@ impl QueueOwner {
 
     /// One of them.
     pub(super) fn get(&self, queue: &[u8]) -> Option<&OwnedQueue> {
-        self.queues.get(queue).filter(|it| !it.is_dormant)
+        self.queues.get(queue).filter(|it| !it.is_dormant())
     }
 
     /// The queue with this name, which is created if necessary.
-    pub(super) fn open(&mut self, context: &mut Context, queue: &Bytes) -> &mut OwnedQueue {
+    fn open(&mut self, context: &mut Context, queue: &Bytes) -> &mut OwnedQueue {
         let owned = match self.queues.entry(queue.clone()) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
@@ -85,17 +89,37 @@ impl QueueOwner {
                 owned
             }
         };
-        if std::mem::take(&mut owned.is_dormant) {
-            self.dormant -= 1;
-            owned.attended_at = context.now;
-        }
+        self.dormant -= usize::from(owned.wake(context.now));
         context.start_ticking();
-        owned.used_at = context.now;
         owned
     }
 
+    /// A pusher's node sends tasks. `after` is the number of the task before them.
+    pub(super) fn handle_push(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        queue: &Bytes,
+        after: u64,
+        tasks: Vec<NewEntry>,
+    ) {
+        if !self.accepts(context, queue, from) {
+            // The tasks stay at their pusher's node, which then stops reading from the pusher.
+            return;
+        }
+        if self.open(context, queue).push(context, from, after, tasks) {
+            self.advance(context, queue);
+        }
+    }
+
+    /// Gives the dead letters of a queue to workers again. Returns their number.
+    pub(super) fn retry(&mut self, context: &mut Context, queue: &Bytes) -> usize {
+        let owned = self.queues.get_mut(queue);
+        owned.map_or(0, |it| it.retry(context))
+    }
+
     /// Merges pieces of another copy into a queue. Old finished ids alone do not wake it.
-    pub(super) fn merge(
+    fn merge(
         &mut self,
         context: &mut Context,
         queue: &Bytes,
@@ -106,32 +130,30 @@ impl QueueOwner {
         for piece in pieces {
             owned.merge(context, piece);
         }
-        let age = owned.copy.finished.age(context.now);
+        let age = owned.copy().finished.age(context.now);
         let is_old = age.is_some_and(|age| age >= DORMANT_AFTER_IF_MANY);
-        let is_dormant = !was_active && is_old && owned.copy.store.len() == 0;
+        let is_dormant = !was_active && is_old && owned.copy().store.len() == 0;
         self.dormant += usize::from(is_dormant);
         let owned = self.queues.get_mut(queue).expect("it was just opened");
-        owned.is_dormant = is_dormant;
+        if is_dormant {
+            owned.make_dormant();
+        }
         owned
     }
 
     /// Acks what the replica has, as far as there is room, and gives tasks to workers.
-    pub(super) fn advance(&mut self, context: &mut Context, queue: &Bytes) {
-        let mut room = self.room_of(context, queue);
+    fn advance(&mut self, context: &mut Context, queue: &Bytes) {
+        let mut capacity = self.capacity_of(context, queue);
         if let Some(owned) = self.queues.get_mut(queue) {
-            owned.commit(context, &mut room);
-            self.free_bytes = room.free;
-            owned.ack_parts(context);
-            owned.give(context);
+            owned.advance(context, &mut capacity);
+            self.free_bytes = capacity.free;
         }
     }
 
-    /// This node has not run for a while. If the whole machine was suspended, the workers have not
-    /// run either, so they get this time in addition.
+    /// This node has not run for a while.
     pub(super) fn handle_pause(&mut self, context: &mut Context, pause: Pause) {
         for owned in self.queues.values_mut() {
-            owned.copy.store.skip_pause(pause.length, context.now);
-            owned.attended_at = (owned.attended_at + pause.length).min(context.now);
+            owned.handle_pause(pause, context.now);
         }
     }
 
@@ -139,22 +161,14 @@ impl QueueOwner {
     pub(super) fn mark_cut_off(&mut self, context: &Context, was_paused: bool) {
         let was_away = was_paused || context.mesh.may_be_replaced(context.now);
         for owned in self.queues.values_mut() {
-            let replicas = owned.feed.iter().map(|feed| &feed.to);
-            let mut replicas = replicas.chain(&owned.former_replicas);
-            if replicas.any(|node| was_away || context.mesh.is_cut_off_from(*node)) {
-                owned.copy.store.mark_all();
-            } else if context.mesh.is_split() {
-                owned.mark_unacked(context);
-            }
+            owned.mark_cut_off(context, was_away);
         }
     }
 
     /// The ring has changed.
     pub(super) fn handle_ring(&mut self, context: &Context) {
         for owned in self.queues.values_mut() {
-            // A completed hand-off to this node stays complete, whichever nodes have joined or left
-            // since.
-            owned.is_handed_off &= context.former_owner_of(&owned.name) == Some(context.me);
+            owned.handle_ring(context);
         }
     }
 
@@ -182,15 +196,7 @@ impl QueueOwner {
     /// There is a new link to a node. Messages on the old one may be lost.
     pub(super) fn handle_link_up(&mut self, context: &mut Context, peer: Instance) {
         for owned in self.queues.values_mut() {
-            owned.commits.answer_again(context, peer, &owned.name);
-            owned.expect_registrations(peer);
-            if owned.is_moving_to(peer) {
-                owned.stop_handoff();
-            }
-            if owned.feed.is_some_and(|feed| feed.to == peer) {
-                self.replication.begin_replica(context, owned);
-            }
-            owned.hand_off(context);
+            owned.handle_link_up(context, &mut self.replication, peer);
         }
         self.replication.forget_again(context, peer);
         // This must come after the new replicas above, so that the peer only reports those that it
@@ -201,10 +207,8 @@ impl QueueOwner {
     /// A node has a new link to this one, so that it can receive lists and hand-offs again.
     pub(super) fn handle_linked_back(&mut self, context: &mut Context, peer: Instance) {
         self.list_replicas(context, peer);
-        let queues = self.queues.values_mut();
-        for owned in queues.filter(|owned| owned.is_moving_to(peer)) {
-            owned.stop_handoff();
-            owned.hand_off(context);
+        for owned in self.queues.values_mut() {
+            owned.repeat_handoff(context, peer);
         }
     }
 
@@ -215,24 +219,12 @@ impl QueueOwner {
             self.split_at = Some(context.now);
         }
         for owned in self.queues.values_mut() {
-            let since = owned.unreplicated_since.unwrap_or(context.now);
-            let is_missing = !context.mesh.live().is_empty() && !owned.is_replicated();
-            owned.unreplicated_since = is_missing.then_some(since);
-            if owned.has_workers() {
-                owned.attended_at = context.now;
-            }
+            owned.observe(context);
         }
-        self.check_room(context);
+        self.count_usage(context);
         for queue in self.due(context) {
             if let Some(owned) = self.queues.get_mut(&queue) {
-                owned.assert_invariants(context);
-                if !context.has_ring_changed_lately() {
-                    // Unlike `clear`, this frees its memory.
-                    owned.failed_early = HashSet::default();
-                }
-                owned.commits.expire(context);
-                owned.redeliver_late(context);
-                owned.copy.store.end_pauses(context.now);
+                owned.check(context);
             }
             self.drop_abandoned(context, &queue);
             self.advance(context, &queue);
@@ -255,12 +247,7 @@ impl QueueOwner {
 
     /// Whether everything is handed over, so that no other node needs this one as an owner.
     pub(super) fn is_drained(&self, context: &Context) -> bool {
-        let is_left = |owned: &OwnedQueue| match context.owns(&owned.name) {
-            true => owned.copy.store.len() == 0,
-            // Workers' nodes may still report tasks of queues that were handed off.
-            false => owned.has_moved() && owned.workers.is_empty(),
-        };
-        self.replication.is_idle() && self.queues.values().all(is_left)
+        self.replication.is_idle() && self.queues.values().all(|it| it.is_drained(context))
     }
 
     /// The queues to check now.
@@ -271,7 +258,7 @@ impl QueueOwner {
         let queues = self.queues.values().enumerate();
         let due =
             queues.filter(|(index, it)| all || !it.is_idle() || index % IDLE_SHARE == self.turn);
-        due.map(|(_, it)| it.name.clone()).collect()
+        due.map(|(_, it)| it.name().clone()).collect()
     }
 
     fn names(&self) -> Vec<Bytes> {
@@ -286,10 +273,7 @@ impl QueueOwner {
         // Dead letters do not keep a queue while others wait for its slot.
         let is_full = self.len() + self.refused.len() > context.limits.queues;
         self.get(queue).is_some_and(|owned| {
-            let store = &owned.copy.store;
-            let only_dead = is_full && owned.handoff.is_none() && store.len() == store.dead();
-            let is_empty = (store.len() == 0 || only_dead) && owned.workers.is_empty();
-            !is_empty || context.now < owned.used_at + dormant_after
+            !owned.is_empty(is_full) || context.now < owned.used_at() + dormant_after
         })
     }
 
@@ -298,14 +282,11 @@ impl QueueOwner {
         let Some(owned) = self.queues.get_mut(queue) else {
             return;
         };
-        if !std::mem::replace(&mut owned.is_dormant, true) {
+        if owned.make_dormant() {
             self.dormant += 1;
-            let dead: Vec<TaskId> = owned.copy.store.dead_tasks().map(|(id, _)| id).collect();
-            owned.forget(context, &dead);
-            self.past.add(std::mem::take(&mut owned.counts));
-            self.past.dead_dropped += dead.len() as u64;
+            self.past.add(owned.clear(context));
         }
-        if owned.copy.is_empty() && owned.is_idle() {
+        if owned.copy().is_empty() && owned.is_idle() {
             self.drop_queue(context, queue);
         }
     }
@@ -318,8 +299,10 @@ impl QueueOwner {
         let dormant = self
             .queues
             .values()
-            .filter(|it| it.is_dormant && it.is_idle());
-        let mut dormant: Vec<_> = dormant.map(|it| (it.used_at, it.name.clone())).collect();
+            .filter(|it| it.is_dormant() && it.is_idle());
+        let mut dormant: Vec<_> = dormant
+            .map(|it| (it.used_at(), it.name().clone()))
+            .collect();
         dormant.sort_unstable();
         for (_, queue) in dormant.into_iter().take(excess) {
             self.drop_queue(context, &queue);
@@ -327,11 +310,11 @@ impl QueueOwner {
     }
 
     /// Removes a queue without tasks.
-    pub(super) fn drop_queue(&mut self, context: &mut Context, queue: &Bytes) {
+    fn drop_queue(&mut self, context: &mut Context, queue: &Bytes) {
         if let Some(mut owned) = self.queues.remove(queue) {
-            assert_eq!(owned.copy.store.len(), 0, "no task is dropped unnoticed");
-            self.dormant -= usize::from(owned.is_dormant);
-            self.past.add(owned.counts);
+            assert_eq!(owned.copy().store.len(), 0, "no task is dropped unnoticed");
+            self.dormant -= usize::from(owned.is_dormant());
+            self.past.add(owned.clear(context));
             self.replication.release_all(context, &mut owned);
         }
     }
@@ -341,7 +324,7 @@ impl QueueOwner {
 mod tests {
     use super::*;
     use crate::wire;
-    use crate::wire::queues::{Carried, Standing};
+    use crate::wire::queues::{Carried, Standing, TaskId};
 
     #[test]
     fn idle_queues_are_checked_in_turn() {

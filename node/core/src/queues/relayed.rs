@@ -1,36 +1,21 @@
-//! Workers with connections to several nodes. ZeroMQ sends a socket's messages over its connections
-//! in turn. So a worker may report a task to another node than the one that gave it. See
-//! [`crate::workers::siblings`].
-//!
-//! That node relays the report to the node that gave the task. If it does not know which one that
-//! is, it asks all nodes, and the right one answers.
+//! Outcomes of tasks that a worker reports at another node than the one that gave them. See
+//! [`crate::workers::relay`]. They wait here until the link is ready, so that they go in batches.
 
-use std::collections::{BTreeMap, HashSet, VecDeque};
-use std::sync::Arc;
+use std::collections::{BTreeMap, HashSet};
 
 use bytes::Bytes;
 
 use super::context::Context;
 use super::workers::Workers;
-use crate::mesh::{ClientId, Instance, WorkerId};
+use crate::mesh::{ClientId, Instance, Mesh, WorkerId};
 use crate::names::groups::GROUP;
 use crate::output::{Inner, Output};
 use crate::settings::Scope;
 use crate::wire::queues::{Message, Outcome, Relayed, ReportedTask};
-
-/// The connection over which a worker has reported tasks, and the queues that it has the right for.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Reporter {
-    pub(super) at: WorkerId,
-    pub(super) scope: Option<Arc<Scope>>,
-}
+use crate::workers::relay::{self, Pattern, Recent, Reporter};
 
 /// How many outcomes may wait for links. Further ones are dropped, so their tasks are redelivered.
 const MAX_WAITING: usize = 100_000;
-
-/// How many finished tasks are reported again when a new session begins, because the old one may
-/// have lost the reports.
-const MAX_REPEATED: usize = 4096;
 
 /// The receiving node, and the connections in [`Relayed::Ended`].
 type Key = (Instance, Reporter, Option<ClientId>);
@@ -41,8 +26,8 @@ pub(super) struct Relay {
     waiting: BTreeMap<Key, Vec<(ReportedTask, Outcome)>>,
     /// The number of all waiting outcomes.
     count: usize,
-    /// The last tasks that were done, each with the connection over which it was named.
-    done: VecDeque<(Reporter, ReportedTask)>,
+    /// The last tasks that were done.
+    done: Recent<ReportedTask>,
 }
 
 impl Relay {
@@ -60,26 +45,10 @@ impl Relay {
         }
     }
 
-    fn send_to_all(
-        &mut self,
-        context: &mut Context,
-        by: &Reporter,
-        tasks: &[(ReportedTask, Outcome)],
-    ) {
-        let others = context.mesh.live().iter().filter(|node| **node != by.at.0);
-        let mut others: Vec<Instance> = others.copied().collect();
-        others.sort_unstable();
-        for node in others {
-            self.send(context, (node, by.clone(), None), tasks.to_vec());
-        }
-    }
-
     /// Reports the last tasks again.
     pub(super) fn handle_link_up(&mut self, context: &mut Context, peer: Instance) {
-        for (by, task) in self.done.clone() {
-            if by.at.0 != peer {
-                self.send(context, (peer, by, None), vec![(task, Outcome::Done)]);
-            }
+        for (by, task) in self.done.for_peer(peer) {
+            self.send(context, (peer, by, None), vec![(task, Outcome::Done)]);
         }
     }
 
@@ -90,9 +59,9 @@ impl Relay {
         let key = (key.0 == to).then(|| key.clone())?;
         let tasks = self.waiting.remove(&key)?;
         self.count -= tasks.len();
-        let (_, Reporter { at, scope }, worker) = key;
-        // An older node cannot check the scope.
-        let relayed = match scope.filter(|_| context.mesh.merges(to)) {
+        let (_, by, worker) = key;
+        let at = by.at;
+        let relayed = match by.scope_for(&context.mesh, to) {
             None => Relayed::Ended { at, worker, tasks },
             Some(scope) => Relayed::EndedWithin {
                 scope,
@@ -109,17 +78,6 @@ impl Relay {
         self.waiting.retain(|(node, ..), _| live.contains(node));
         self.count = self.waiting.values().map(Vec::len).sum();
     }
-
-    /// Remembers finished tasks. Failed ones are not remembered, because the worker may get them
-    /// again.
-    fn note(&mut self, by: &Reporter, (task, outcome): &(ReportedTask, Outcome)) {
-        if *outcome == Outcome::Done {
-            if self.done.len() >= MAX_REPEATED {
-                self.done.pop_front();
-            }
-            self.done.push_back((by.clone(), *task));
-        }
-    }
 }
 
 impl Workers {
@@ -132,7 +90,7 @@ impl Workers {
     ) {
         match relayed {
             Relayed::Ended { at, worker, tasks } => {
-                self.end_relayed(context, &Reporter { at, scope: None }, worker, tasks);
+                relay::handle_reports(self, context, &Reporter { at, scope: None }, worker, tasks);
             }
             Relayed::EndedWithin {
                 scope,
@@ -141,7 +99,7 @@ impl Workers {
                 tasks,
             } => {
                 let scope = Some(scope);
-                self.end_relayed(context, &Reporter { at, scope }, worker, tasks);
+                relay::handle_reports(self, context, &Reporter { at, scope }, worker, tasks);
             }
             Relayed::Sibling { client, sibling } => self.note_sibling(client, (from, sibling)),
             Relayed::Unwork { worker, queue } => {
@@ -154,7 +112,7 @@ impl Workers {
         }
     }
 
-    /// A client names a task that it was not given over this connection.
+    /// A client reports a task that it was not given over this connection.
     pub(super) fn end_elsewhere(
         &mut self,
         context: &mut Context,
@@ -163,7 +121,7 @@ impl Workers {
         outcome: Outcome,
     ) {
         let (client, ended) = (by.at.1, (task, outcome));
-        self.relay.note(&by, &ended);
+        self.remember(&by, &ended);
         // This may be the client's first command.
         let worker = self.clients.entry(client).or_default();
         let sibling = worker.siblings.last();
@@ -171,57 +129,12 @@ impl Workers {
         {
             self.relay
                 .send(context, (node, by, Some(worker)), vec![ended]);
-        } else if let Some(holder) = self.holder(task) {
+        } else if let Some(holder) = self.holder_of(&ended) {
             // A socket may have two connections to one node, through different names of the host.
             self.end(context, holder, task.id, &ended.1);
         } else {
-            self.relay.send_to_all(context, &by, &[ended]);
+            relay::send_to_all(self, context, &by, &[ended]);
         }
-    }
-
-    /// Another node relays outcomes that a worker reported there.
-    fn end_relayed(
-        &mut self,
-        context: &mut Context,
-        by: &Reporter,
-        worker: Option<ClientId>,
-        mut tasks: Vec<(ReportedTask, Outcome)>,
-    ) {
-        if let Some(scope) = &by.scope {
-            let workers = || self.clients.values();
-            let queue_of = |id| {
-                workers()
-                    .find_map(|it| it.in_flight.get(&id))
-                    .map(|it| &it.queue)
-            };
-            tasks.retain(|(task, _)| queue_of(task.id).is_none_or(|it| scope.allows(it)));
-        }
-        let (at, mut found) = (by.at, None);
-        tasks.retain(|(task, outcome)| {
-            if worker.is_some_and(|it| self.end(context, it, task.id, outcome)) {
-                return false;
-            }
-            let holder = self.holder(*task);
-            found = holder.or(found);
-            holder.is_none_or(|holder| !self.end(context, holder, task.id, outcome))
-        });
-        if let Some(sibling) = found {
-            self.note_sibling(sibling, at);
-            let (node, client) = at;
-            let relayed = Relayed::Sibling { client, sibling };
-            context.send(node, Message::Relayed(relayed));
-        }
-        if worker.is_some() && !tasks.is_empty() {
-            // The worker has a third connection.
-            tasks.iter().for_each(|ended| self.relay.note(by, ended));
-            self.relay.send_to_all(context, by, &tasks);
-        }
-    }
-
-    /// The client that was given a task with this mark.
-    fn holder(&self, task: ReportedTask) -> Option<ClientId> {
-        let holder = self.clients.iter().find(|(_, worker)| worker.has(task));
-        holder.map(|(client, _)| *client)
     }
 
     fn note_sibling(&mut self, client: ClientId, sibling: WorkerId) {
@@ -248,5 +161,55 @@ impl Workers {
             context.send(*node, Message::Relayed(relayed));
         }
         !siblings.is_empty()
+    }
+}
+
+impl Pattern for Workers {
+    type Context = Context;
+    type Report = (ReportedTask, Outcome);
+
+    fn mesh(context: &Context) -> &Mesh {
+        &context.mesh
+    }
+
+    fn is_within(&self, scope: &Scope, _: Option<ClientId>, (task, _): &Self::Report) -> bool {
+        let mut workers = self.clients.values();
+        let in_flight = workers.find_map(|it| it.in_flight.get(&task.id));
+        in_flight.is_none_or(|it| scope.allows(&it.queue))
+    }
+
+    /// The client that was given the task with this mark.
+    fn holder_of(&self, (task, _): &Self::Report) -> Option<ClientId> {
+        let holder = self.clients.iter().find(|(_, worker)| worker.has(*task));
+        holder.map(|(client, _)| *client)
+    }
+
+    fn apply(&mut self, context: &mut Context, client: ClientId, report: &Self::Report) -> bool {
+        let (task, outcome) = report;
+        self.end(context, client, task.id, outcome)
+    }
+
+    fn pair(&mut self, context: &mut Context, sibling: ClientId, other: WorkerId) {
+        self.note_sibling(sibling, other);
+        let (node, client) = other;
+        context.send(node, Message::Relayed(Relayed::Sibling { client, sibling }));
+    }
+
+    /// Failed tasks are not remembered, because the worker may get them again.
+    fn remember(&mut self, by: &Reporter, (task, outcome): &Self::Report) {
+        if *outcome == Outcome::Done {
+            self.relay.done.note(by, *task);
+        }
+    }
+
+    fn send_reports(
+        &mut self,
+        context: &mut Context,
+        to: Instance,
+        by: &Reporter,
+        worker: Option<ClientId>,
+        tasks: Vec<Self::Report>,
+    ) {
+        self.relay.send(context, (to, by.clone(), worker), tasks);
     }
 }

@@ -108,7 +108,8 @@ impl Replicas {
         &mut self,
         context: &mut Context,
         key: (Instance, Bytes),
-        (after, seq): (u64, u64),
+        after: u64,
+        seq: u64,
         change: &Change,
     ) {
         let owner = key.0;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Queues;
-use super::relayed::Reporter;
 use crate::command::Command;
 use crate::mesh::{ClientId, Time};
 use crate::settings::{Scope, Shares};
 use crate::wire::queues::{Outcome, TaskId};
+use crate::workers::relay::Reporter;
 
 impl Queues {
     /// Like [`Queues::handle_command`]. Other nodes only accept the client's reports within its

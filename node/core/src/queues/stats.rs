@@ -8,7 +8,6 @@ use super::Queues;
 use super::owned::OwnedQueue;
 use super::store::Task;
 use crate::mesh::{ClientId, Instance, Time};
-use crate::names::groups::GROUP;
 use crate::wire::queues::{TaskId, failures};
 use crate::workers::OutboundStats;
 
@@ -131,7 +130,9 @@ impl Queues {
     /// The dead letters of a queue, oldest first, `max` at most.
     pub fn dead_tasks(&self, name: &[u8], max: usize) -> Vec<DeadTask> {
         let owned = self.owner.get(name);
-        let tasks = owned.into_iter().flat_map(|it| it.copy.store.dead_tasks());
+        let tasks = owned
+            .into_iter()
+            .flat_map(|it| it.copy().store.dead_tasks());
         let describe = |(id, task): (TaskId, &Task)| DeadTask {
             id,
             attempts: failures(task.attempt),
@@ -153,16 +154,7 @@ impl Queues {
         };
         stats.counts.add(self.pushes.counts);
         for owned in self.owner.active() {
-            if owned.name.starts_with(GROUP) {
-                stats.of_groups += owned.copy.store.ready() + owned.copy.store.given();
-            }
-            stats.ready += owned.copy.store.ready();
-            stats.unattended += owned.unattended();
-            stats.given += owned.copy.store.given();
-            stats.dead += owned.copy.store.dead();
-            stats.bytes += owned.copy.store.bytes();
-            stats.unreplicated += usize::from(!owned.is_replicated());
-            stats.counts.add(owned.counts);
+            owned.add_to(&mut stats);
         }
         stats
     }
@@ -177,37 +169,5 @@ impl Counts {
         self.dead_dropped += other.dead_dropped;
         self.unclaimed += other.unclaimed;
         self.refused += other.refused;
-    }
-}
-
-impl OwnedQueue {
-    /// Ready tasks, if there are no workers.
-    fn unattended(&self) -> usize {
-        match self.workers.is_empty() {
-            true => self.copy.store.ready(),
-            false => 0,
-        }
-    }
-
-    fn urgency(&self) -> (usize, bool, usize) {
-        let is_unreplicated = self.unreplicated_since.is_some();
-        (self.unattended(), is_unreplicated, self.copy.store.len())
-    }
-
-    fn stats(&self) -> QueueStats {
-        let workers = self.workers.iter();
-        let workers = workers.map(|((node, client), it)| (*node, *client, it.credit, it.busy()));
-        QueueStats {
-            name: self.name.clone(),
-            ready: self.copy.store.ready(),
-            given: self.copy.store.given(),
-            dead: self.copy.store.dead(),
-            uncommitted: self.copy.store.uncommitted(),
-            bytes: self.copy.store.bytes(),
-            replica: self.feed.map(|feed| (feed.to, self.is_replicated())),
-            unreplicated_since: self.unreplicated_since,
-            workers: workers.collect(),
-            counts: self.counts,
-        }
     }
 }

@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use zmesh_partition::Partition;
 use zmesh_zmtp::frames::frames;
 
-use super::owned::OwnedQueue;
-use super::store::{Order, State, Task};
+use super::store::{Order, State, Store, Task};
+use super::worker_pool::WorkerPool;
 use crate::mesh::{WorkerId, mix};
 use crate::pubsub::subject;
 use crate::wire::queues::TaskId;
 
-/// The number of lanes that topics are spread over. One member has all messages of a lane.
+/// The number of buckets that topics are spread over. One member has all messages of a bucket.
 const BUCKETS: u16 = 256;
 
 /// A number below [`BUCKETS`].
@@ -25,21 +25,21 @@ pub(super) fn topic_of(body: &[u8]) -> &[u8] {
     subject(topic.unwrap_or_default())
 }
 
-/// The ready tasks of each lane, and the workers that have other tasks of it.
+/// The ready tasks of each bucket, and the workers that have other tasks of it.
 #[derive(Debug, Default)]
 pub(super) struct Buckets {
     ready: BTreeMap<(Bucket, Order), TaskId>,
-    /// How many tasks each worker has, by lane. `None` is an unknown worker.
+    /// How many tasks each worker has, by bucket. `None` is an unknown worker.
     given: BTreeMap<Bucket, BTreeMap<Option<WorkerId>, u32>>,
-    /// Where the next [`Round`] begins, so that each lane gets its turn.
+    /// Where the next [`Round`] begins, so that each bucket gets its turn.
     next: Bucket,
-    /// The worker of each idle lane, for this version of the worker pool.
+    /// The worker of each idle bucket, for this version of the worker pool.
     chosen: BTreeMap<Bucket, WorkerId>,
     chosen_among: u64,
 }
 
 impl Buckets {
-    /// The lane of a message, by its topic.
+    /// The bucket of a message, by its topic.
     pub(super) fn of(body: &[u8]) -> Bucket {
         Partition::of_topic(topic_of(body)).get() % BUCKETS
     }
@@ -47,33 +47,34 @@ impl Buckets {
     /// The state of a task has changed.
     pub(super) fn change(
         &mut self,
-        lane: Bucket,
+        bucket: Bucket,
         order: Order,
         id: TaskId,
-        (before, now): (State, State),
+        before: State,
+        now: State,
     ) {
         match before {
-            State::Ready => drop(self.ready.remove(&(lane, order))),
-            State::Given(worker_id, _) => self.take(lane, worker_id),
-            State::Later(_) => self.take(lane, None),
+            State::Ready => drop(self.ready.remove(&(bucket, order))),
+            State::Given(worker_id, _) => self.take(bucket, worker_id),
+            State::Later(_) => self.take(bucket, None),
             State::Uncommitted | State::Dead => {}
         }
         match now {
-            State::Ready => drop(self.ready.insert((lane, order), id)),
-            State::Given(worker_id, _) => self.put(lane, worker_id),
+            State::Ready => drop(self.ready.insert((bucket, order), id)),
+            State::Given(worker_id, _) => self.put(bucket, worker_id),
             // The next messages of its topic have to wait for it.
-            State::Later(_) => self.put(lane, None),
+            State::Later(_) => self.put(bucket, None),
             State::Uncommitted | State::Dead => {}
         }
     }
 
-    fn put(&mut self, lane: Bucket, worker_id: Option<WorkerId>) {
-        let holders = self.given.entry(lane).or_default();
+    fn put(&mut self, bucket: Bucket, worker_id: Option<WorkerId>) {
+        let holders = self.given.entry(bucket).or_default();
         *holders.entry(worker_id).or_default() += 1;
     }
 
-    fn take(&mut self, lane: Bucket, worker_id: Option<WorkerId>) {
-        let Some(holders) = self.given.get_mut(&lane) else {
+    fn take(&mut self, bucket: Bucket, worker_id: Option<WorkerId>) {
+        let Some(holders) = self.given.get_mut(&bucket) else {
             return;
         };
         if let Some(count) = holders.get_mut(&worker_id) {
@@ -83,19 +84,19 @@ impl Buckets {
             }
         }
         if holders.is_empty() {
-            self.given.remove(&lane);
+            self.given.remove(&bucket);
         }
     }
 
-    /// The first ready task, from this lane on.
-    fn first_from(&self, lane: Bucket) -> Option<(Bucket, TaskId)> {
-        let (key, id) = self.ready.range((lane, (0, 0))..).next()?;
+    /// The first ready task, from this bucket on.
+    fn first_from(&self, bucket: Bucket) -> Option<(Bucket, TaskId)> {
+        let (key, id) = self.ready.range((bucket, (0, 0))..).next()?;
         Some((key.0, *id))
     }
 
-    /// The only worker that may have the next task of a lane, if the lane is not idle.
-    fn holder(&self, lane: Bucket) -> Option<Option<WorkerId>> {
-        let holders = self.given.get(&lane)?;
+    /// The only worker that may have the next task of a bucket, if the bucket is not idle.
+    fn holder(&self, bucket: Bucket) -> Option<Option<WorkerId>> {
+        let holders = self.given.get(&bucket)?;
         match holders.len() {
             1 => holders.keys().next().copied(),
             _ => Some(None),
@@ -103,12 +104,12 @@ impl Buckets {
     }
 }
 
-/// A pseudorandom number for a worker and a lane, for rendezvous hashing.
-fn rank((node, client): WorkerId, lane: Bucket) -> u64 {
-    mix(node.0 ^ u64::from(client.0) << 16 ^ u64::from(lane))
+/// A pseudorandom number for a worker and a bucket, for rendezvous hashing.
+fn rank((node, client): WorkerId, bucket: Bucket) -> u64 {
+    mix(node.0 ^ u64::from(client.0) << 16 ^ u64::from(bucket))
 }
 
-/// Visits the lanes in turn, each until it has no task that a worker can take.
+/// Visits the buckets in turn, each until it has no task that a worker can take.
 #[derive(Debug)]
 pub(super) struct Round {
     at: Bucket,
@@ -116,80 +117,77 @@ pub(super) struct Round {
     wrapped: bool,
 }
 
-impl OwnedQueue {
-    /// Begins to give tasks by lane, if a worker asks for this.
-    pub(super) fn round(&self) -> Option<Round> {
-        let sticky = self.workers.is_any_sticky();
-        let lanes = self.copy.store.lanes.as_ref().filter(|_| sticky)?;
-        Some(Round {
-            at: lanes.next,
-            end: lanes.next,
+impl Round {
+    /// Begins to give tasks by bucket, if a worker asks for this.
+    pub(super) fn begin(store: &Store, workers: &WorkerPool) -> Option<Self> {
+        let sticky = workers.is_any_sticky();
+        let buckets = store.buckets.as_ref().filter(|_| sticky)?;
+        Some(Self {
+            at: buckets.next,
+            end: buckets.next,
             wrapped: false,
         })
     }
 
-    /// The worker for a task of an idle lane: the same one until the pool changes or it has failed.
-    fn choose(&mut self, lane: Bucket, id: TaskId) -> Option<WorkerId> {
-        let worker_ids = self.workers.iter().map(|(worker_id, _)| *worker_id);
-        let tried = self
-            .copy
-            .store
-            .get(id)
-            .map(Task::tried_by)
-            .unwrap_or_default();
-        if !tried.is_empty() {
-            let when = |worker_id| tried.iter().position(|it| *it == worker_id);
-            let late = |worker_id: &WorkerId| self.workers.is_late(worker_id);
-            return worker_ids.min_by_key(|it| (late(it), when(*it), rank(*it, lane)));
-        }
-        let lanes = self.copy.store.lanes.as_mut()?;
-        if lanes.chosen_among != self.workers.version() {
-            lanes.chosen_among = self.workers.version();
-            lanes.chosen.clear();
-        }
-        if let Some(worker_id) = lanes.chosen.get(&lane) {
-            return Some(*worker_id);
-        }
-        let worker_id = worker_ids.max_by_key(|it| (!self.workers.is_late(it), rank(*it, lane)))?;
-        lanes.chosen.insert(lane, worker_id);
-        Some(worker_id)
-    }
-
-    /// The next task of a round, and its worker.
-    pub(super) fn next_of(&mut self, round: &mut Round) -> Option<(TaskId, WorkerId)> {
+    /// The next task, and its worker.
+    pub(super) fn next(
+        &mut self,
+        store: &mut Store,
+        workers: &WorkerPool,
+    ) -> Option<(TaskId, WorkerId)> {
         loop {
-            let lanes = self.copy.store.lanes.as_ref()?;
-            let found = lanes.first_from(round.at);
-            let Some((lane, id)) = found.filter(|(lane, _)| !round.wrapped || *lane < round.end)
+            let buckets = store.buckets.as_ref()?;
+            let found = buckets.first_from(self.at);
+            let Some((bucket, id)) =
+                found.filter(|(bucket, _)| !self.wrapped || *bucket < self.end)
             else {
-                if round.wrapped {
+                if self.wrapped {
                     return None;
                 }
-                (round.at, round.wrapped) = (0, true);
+                (self.at, self.wrapped) = (0, true);
                 continue;
             };
-            round.at = lane;
-            let worker_id = match (lanes.holder(lane), self.copy.store.get(id)) {
+            self.at = bucket;
+            let worker_id = match (buckets.holder(bucket), store.get(id)) {
                 // Another worker should try it, once this one has no more messages of the topic.
                 (Some(Some(holder)), Some(task))
-                    if task.tried_by().contains(&holder) && self.workers.len() > 1 =>
+                    if task.tried_by().contains(&holder) && workers.len() > 1 =>
                 {
                     None
                 }
                 (Some(holder), _) => holder,
-                (None, _) => self.choose(lane, id),
+                (None, _) => choose(store, workers, bucket, id),
             };
-            let bytes = self.copy.store.cost(id);
-            let takes = |worker_id: &WorkerId| {
-                self.workers
-                    .get(worker_id)
-                    .is_some_and(|it| it.takes(bytes))
-            };
+            let bytes = store.cost(id);
+            let takes =
+                |worker_id: &WorkerId| workers.get(worker_id).is_some_and(|it| it.takes(bytes));
             if let Some(worker_id) = worker_id.filter(takes) {
-                self.copy.store.lanes.as_mut()?.next = (lane + 1) % BUCKETS;
+                store.buckets.as_mut()?.next = (bucket + 1) % BUCKETS;
                 return Some((id, worker_id));
             }
-            round.at += 1;
+            self.at += 1;
         }
     }
+}
+
+/// The worker for a task of an idle bucket: the same one until the pool changes or it has failed.
+fn choose(store: &mut Store, workers: &WorkerPool, bucket: Bucket, id: TaskId) -> Option<WorkerId> {
+    let worker_ids = workers.iter().map(|(worker_id, _)| *worker_id);
+    let tried = store.get(id).map(Task::tried_by).unwrap_or_default();
+    if !tried.is_empty() {
+        let when = |worker_id| tried.iter().position(|it| *it == worker_id);
+        let late = |worker_id: &WorkerId| workers.is_late(worker_id);
+        return worker_ids.min_by_key(|it| (late(it), when(*it), rank(*it, bucket)));
+    }
+    let buckets = store.buckets.as_mut()?;
+    if buckets.chosen_among != workers.version() {
+        buckets.chosen_among = workers.version();
+        buckets.chosen.clear();
+    }
+    if let Some(worker_id) = buckets.chosen.get(&bucket) {
+        return Some(*worker_id);
+    }
+    let worker_id = worker_ids.max_by_key(|it| (!workers.is_late(it), rank(*it, bucket)))?;
+    buckets.chosen.insert(bucket, worker_id);
+    Some(worker_id)
 }

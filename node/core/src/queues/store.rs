@@ -56,7 +56,7 @@ pub(super) struct Task {
     pub(super) state: State,
     /// The workers that had it and have not done it, if any.
     pub(super) tried: Option<Box<Tried>>,
-    lane: Bucket,
+    bucket: Bucket,
     pub(super) body: Bytes,
 }
 
@@ -122,7 +122,7 @@ pub(super) struct Store {
     /// The last position that was used.
     last: u64,
     /// Only for groups, whose members may want the messages of a topic together.
-    pub(super) lanes: Option<Buckets>,
+    pub(super) buckets: Option<Buckets>,
 }
 
 impl Store {
@@ -221,7 +221,7 @@ impl Store {
             attempt: entry.task.attempt,
             state: State::Uncommitted,
             tried: None,
-            lane: self.lanes.as_ref().map_or(0, |_| Buckets::of(body)),
+            bucket: self.buckets.as_ref().map_or(0, |_| Buckets::of(body)),
             body: body.clone(),
         };
         self.bytes += task.cost();
@@ -266,8 +266,8 @@ impl Store {
         let Some(task) = self.tasks.get_mut(&id) else {
             return;
         };
-        if let Some(lanes) = &mut self.lanes {
-            lanes.change(task.lane, task.order, id, (task.state, state));
+        if let Some(buckets) = &mut self.buckets {
+            buckets.change(task.bucket, task.order, id, task.state, state);
         }
         let ready = match task.tried {
             None => &mut self.fresh,

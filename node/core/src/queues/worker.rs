@@ -171,7 +171,8 @@ impl Worker {
     /// something to write.
     pub(super) fn give(
         &mut self,
-        (owner, queue): (Instance, &Bytes),
+        owner: Instance,
+        queue: &Bytes,
         mut task: Carried,
         patience: Time,
         now: Time,

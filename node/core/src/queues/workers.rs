@@ -6,11 +6,13 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::last_frame;
 
 use super::context::Context;
-use super::relayed::{Relay, Reporter};
+use super::failure::Failure;
+use super::relayed::Relay;
 use super::worker::{InFlight, Worker};
 use crate::mesh::{ClientId, Instance};
 use crate::output::Output;
 use crate::wire::queues::{Carried, FailureKind, Message, Outcome, Registration, TaskId};
+use crate::workers::relay::Reporter;
 
 /// An owner, one of its queues, and a worker of that queue.
 pub(super) type Key = (Instance, Bytes, ClientId);
@@ -100,8 +102,10 @@ impl Workers {
         &mut self,
         context: &mut Context,
         from: Instance,
-        (queue, client): (Bytes, ClientId),
-        (seq, tasks): (u64, Vec<Carried>),
+        queue: Bytes,
+        client: ClientId,
+        seq: u64,
+        tasks: Vec<Carried>,
     ) {
         let time = context.rule(&queue).time;
         let patience = time * 3 / 4;
@@ -115,7 +119,7 @@ impl Workers {
         }
         let Some(worker) = worker.filter(|it| !it.is_backlogged && it.works_for(&queue)) else {
             let tasks = tasks.into_iter().map(|task| task.id).collect();
-            let unseen = (FailureKind::Unseen, Bytes::new());
+            let unseen = Failure::new(FailureKind::Unseen, "");
             send_failed(context, (from, queue, client), tasks, unseen);
             // The worker may still be connected, and take other tasks.
             return self.update_all(context, client);
@@ -131,7 +135,7 @@ impl Workers {
             if is_in_doubt {
                 task.mark();
             }
-            wakes |= worker.give((from, &queue), task, patience, context.now);
+            wakes |= worker.give(from, &queue, task, patience, context.now);
         }
         if wakes {
             context.outputs.push_back(Output::Client(client));
@@ -201,7 +205,12 @@ impl Workers {
             }
             Outcome::Failed(reason) => {
                 let (why, reason) = (FailureKind::Failed, reason.clone());
-                send_failed(context, (owner, queue, client), vec![id], (why, reason));
+                send_failed(
+                    context,
+                    (owner, queue, client),
+                    vec![id],
+                    Failure { why, reason },
+                );
             }
         }
         true
@@ -251,8 +260,8 @@ impl Workers {
             let (first, others): (Vec<_>, Vec<_>) = tasks.into_iter().partition(is_first);
             for (why, tasks) in [(FailureKind::Stuck, first), (FailureKind::Unlucky, others)] {
                 if !tasks.is_empty() {
-                    let reason = Bytes::from_static(b"its worker went");
-                    send_failed(context, key.clone(), tasks, (why, reason));
+                    let failure = Failure::new(why, "its worker went");
+                    send_failed(context, key.clone(), tasks, failure);
                 }
             }
         }
@@ -263,14 +272,14 @@ fn send_failed(
     context: &mut Context,
     (owner, queue, client): Key,
     tasks: Vec<TaskId>,
-    (why, reason): (FailureKind, Bytes),
+    failure: Failure,
 ) {
     let message = Message::Failed {
         queue,
         worker: (context.me, client),
         tasks,
-        why,
-        reason,
+        why: failure.why,
+        reason: failure.reason,
     };
     context.send(owner, message);
 }
@@ -287,7 +296,7 @@ mod tests {
         let (client, queue, owner) = (ClientId(1), Bytes::from_static(b"q"), Instance(2));
         workers.work(context, client, queue.clone(), 1);
         workers.unwork(context, client, queue.clone());
-        workers.handle_give(context, owner, (queue.clone(), client), (7, Vec::new()));
+        workers.handle_give(context, owner, queue.clone(), client, 7, Vec::new());
         workers.work(context, client, queue.clone(), 1);
         let registration = workers.registration((owner, queue, client));
         assert_eq!(registration.heard, 7);

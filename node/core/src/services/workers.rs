@@ -11,7 +11,6 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 
 use self::credit::FreeCredit;
-use self::relayed::Answered;
 use super::Step;
 use super::context::Context;
 use super::links::Links;
@@ -19,6 +18,7 @@ use super::verbs::{Sender, Wrong};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::wire::Body;
 use crate::wire::services::{Code, Message, Patience, Registration, Relayed, RequestId};
+use crate::workers::relay::Recent;
 
 /// How many services a client may offer. Further ones are refused.
 const MAX_SERVICES: usize = 1000;
@@ -67,7 +67,8 @@ struct Worker {
 pub(super) struct Workers {
     workers: BTreeMap<ClientId, Worker>,
     free: FreeCredit,
-    answered: Answered,
+    /// The last requests whose replies were reported to other nodes.
+    answered: Recent<RequestId>,
     /// The node is about to stop, so its workers get no more requests.
     pub(super) is_leaving: bool,
 }

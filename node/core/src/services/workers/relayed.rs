@@ -1,47 +1,20 @@
-//! Workers with connections to several nodes. They may send a reply to another node than the one
-//! that gave them the request. See [`crate::workers::siblings`].
+//! Replies that a worker sends to another node than the one that gave it the request. See
+//! [`crate::workers::relay`].
 //!
 //! The reply itself goes to the requester's node as usual, because the request's id contains this
-//! node. But the node that gave the request must release the worker's credit. When a worker replies
-//! like this for the first time, that node is unknown. So all nodes are asked, and the right one
-//! answers that both connections belong to one socket.
+//! node. But the node that gave the request must release the worker's credit.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
 use super::{InFlight, Workers};
-use crate::mesh::{ClientId, Instance, WorkerId};
+use crate::mesh::{ClientId, Instance, Mesh, WorkerId};
 use crate::services::context::Context;
 use crate::services::majordomo;
 use crate::settings::Scope;
 use crate::wire::services::{Message, Relayed, RequestId};
-
-/// The connection over which replies came, and the services that its client has the right for.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Reporter {
-    at: WorkerId,
-    scope: Option<Arc<Scope>>,
-}
-
-/// How many answered requests are reported again on a new link, because the old one may have lost
-/// the reports. Otherwise they would use the worker's credit until its connection ends.
-const SENT_AGAIN: usize = 4096;
-
-/// The last requests that were reported to other nodes, each with the connection over which the
-/// reply came.
-#[derive(Debug, Default)]
-pub(super) struct Answered(VecDeque<(Reporter, RequestId)>);
-
-impl Answered {
-    fn note(&mut self, by: &Reporter, id: RequestId) {
-        if self.0.len() >= SENT_AGAIN {
-            self.0.pop_front();
-        }
-        self.0.push_back((by.clone(), id));
-    }
-}
+use crate::workers::relay::{self, Pattern, Reporter};
 
 impl Workers {
     /// A worker of this node has sent a message to another node, which relays it.
@@ -56,7 +29,13 @@ impl Workers {
                 at,
                 worker,
                 requests,
-            } => self.release_answered(context, &Reporter { at, scope: None }, worker, requests),
+            } => relay::handle_reports(
+                self,
+                context,
+                &Reporter { at, scope: None },
+                worker,
+                requests,
+            ),
             Relayed::AnsweredWithin {
                 scope,
                 at,
@@ -64,7 +43,7 @@ impl Workers {
                 requests,
             } => {
                 let scope = Some(scope);
-                self.release_answered(context, &Reporter { at, scope }, worker, requests);
+                relay::handle_reports(self, context, &Reporter { at, scope }, worker, requests);
             }
             Relayed::Sibling { client, sibling } => {
                 note_sibling(context, client, (from, sibling));
@@ -94,44 +73,8 @@ impl Workers {
         self.answered.note(&by, id);
         let sibling = client.and_then(|it| it.siblings.last());
         match sibling.filter(|(node, _)| context.mesh.live().contains(node)) {
-            Some((node, worker)) => by.report(context, node, Some(worker), vec![id]),
-            None => by.report_to_all(context, &[id]),
-        }
-    }
-
-    /// Requests were answered at another node.
-    fn release_answered(
-        &mut self,
-        context: &mut Context,
-        by: &Reporter,
-        worker: Option<ClientId>,
-        mut requests: Vec<RequestId>,
-    ) {
-        if let Some(scope) = &by.scope {
-            requests.retain(|id| {
-                self.service_of(worker, *id)
-                    .is_none_or(|it| scope.allows(it))
-            });
-        }
-        let (at, mut found) = (by.at, None);
-        requests.retain(|id| {
-            if worker.is_some_and(|worker| self.release(context, worker, *id)) {
-                return false;
-            }
-            let holder = self.holder(*id);
-            found = holder.or(found);
-            holder.is_none_or(|holder| !self.release(context, holder, *id))
-        });
-        if let Some(sibling) = found {
-            note_sibling(context, sibling, at);
-            let (node, client) = at;
-            let relayed = Relayed::Sibling { client, sibling };
-            context.send(node, Message::Relayed(relayed));
-        }
-        if worker.is_some() && !requests.is_empty() {
-            // The worker has a third connection.
-            requests.iter().for_each(|id| self.answered.note(by, *id));
-            by.report_to_all(context, &requests);
+            Some((node, worker)) => self.send_reports(context, node, &by, Some(worker), vec![id]),
+            None => relay::send_to_all(self, context, &by, &[id]),
         }
     }
 
@@ -156,43 +99,60 @@ impl Workers {
         }
     }
 
-    /// A session to a node begins. Earlier reports may be lost, so they are sent again.
-    pub(in crate::services) fn release_again(&self, context: &mut Context, peer: Instance) {
-        let mut connections: BTreeMap<&Reporter, Vec<RequestId>> = BTreeMap::new();
-        for (by, id) in self.answered.0.iter().filter(|(by, _)| by.at.0 != peer) {
-            connections.entry(by).or_default().push(*id);
+    /// A session to a node begins. Earlier reports may be lost, so they are sent again. Otherwise
+    /// their requests would use the worker's credit until its connection ends.
+    pub(in crate::services) fn release_again(&mut self, context: &mut Context, peer: Instance) {
+        let mut connections: BTreeMap<Reporter, Vec<RequestId>> = BTreeMap::new();
+        for (by, id) in self.answered.for_peer(peer) {
+            connections.entry(by).or_default().push(id);
         }
         for (by, requests) in connections {
-            by.report(context, peer, None, requests);
+            self.send_reports(context, peer, &by, None, requests);
         }
     }
 }
 
-/// Notes another connection of a client's socket.
-fn note_sibling(context: &mut Context, client: ClientId, sibling: WorkerId) {
-    if let Some(client) = context.clients.get_mut(&client) {
-        client.siblings.note(sibling);
-    }
-}
+impl Pattern for Workers {
+    type Context = Context;
+    type Report = RequestId;
 
-impl Reporter {
-    fn report_to_all(&self, context: &mut Context, requests: &[RequestId]) {
-        let others = context.mesh.live().iter().filter(|it| **it != self.at.0);
-        for node in others.copied().collect::<BTreeSet<Instance>>() {
-            self.report(context, node, None, requests.to_vec());
-        }
+    fn mesh(context: &Context) -> &Mesh {
+        &context.mesh
     }
 
-    fn report(
-        &self,
+    fn is_within(&self, scope: &Scope, worker: Option<ClientId>, id: &RequestId) -> bool {
+        let service = self.service_of(worker, *id);
+        service.is_none_or(|it| scope.allows(it))
+    }
+
+    fn holder_of(&self, id: &RequestId) -> Option<ClientId> {
+        self.holder(*id)
+    }
+
+    fn apply(&mut self, context: &mut Context, client: ClientId, id: &RequestId) -> bool {
+        self.release(context, client, *id)
+    }
+
+    fn pair(&mut self, context: &mut Context, sibling: ClientId, other: WorkerId) {
+        note_sibling(context, sibling, other);
+        let (node, client) = other;
+        context.send(node, Message::Relayed(Relayed::Sibling { client, sibling }));
+    }
+
+    fn remember(&mut self, by: &Reporter, id: &RequestId) {
+        self.answered.note(by, *id);
+    }
+
+    fn send_reports(
+        &mut self,
         context: &mut Context,
         to: Instance,
+        by: &Reporter,
         worker: Option<ClientId>,
         requests: Vec<RequestId>,
     ) {
-        let at = self.at;
-        // An older node cannot check the scope.
-        let relayed = match self.scope.clone().filter(|_| context.mesh.merges(to)) {
+        let at = by.at;
+        let relayed = match by.scope_for(&context.mesh, to) {
             None => Relayed::Answered {
                 at,
                 worker,
@@ -206,5 +166,12 @@ impl Reporter {
             },
         };
         context.send(to, Message::Relayed(relayed));
+    }
+}
+
+/// Notes another connection of a client's socket.
+fn note_sibling(context: &mut Context, client: ClientId, sibling: WorkerId) {
+    if let Some(client) = context.clients.get_mut(&client) {
+        client.siblings.note(sibling);
     }
 }

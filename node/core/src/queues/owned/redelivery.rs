@@ -3,15 +3,13 @@
 
 use std::collections::HashMap;
 
-use bytes::Bytes;
-
-use super::context::Context;
-use super::owned::OwnedQueue;
-use super::owner::QueueOwner;
-use super::store::State;
-use super::worker_pool::Worker;
+use super::OwnedQueue;
 use crate::mesh::{Instance, Time, WorkerId};
-use crate::wire::queues::{AGAIN, Change, FailureKind, Message, TaskId, failures};
+use crate::queues::context::Context;
+use crate::queues::failure::Failure;
+use crate::queues::store::State;
+use crate::queues::worker_pool::Worker;
+use crate::wire::queues::{AGAIN, Change, FailureKind, TaskId, failures};
 
 /// How long a task pauses after its first failure. The pause doubles with each further one.
 const PAUSE: Time = Time::from_millis(100);
@@ -21,6 +19,60 @@ const MAX_PAUSE: Time = Time::from_secs(10);
 const MAX_FAILED_EARLY: usize = 100_000;
 
 impl OwnedQueue {
+    /// Whether a worker has failed this task before it arrived here.
+    pub(in crate::queues) fn has_failed_early(&self, id: TaskId) -> bool {
+        self.failed_early.contains(&id)
+    }
+
+    /// A node reports that a worker has not done some tasks. `is_passed_on` says that the next
+    /// owner got the report, too.
+    pub(in crate::queues) fn handle_failed(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        worker_id: WorkerId,
+        tasks: Vec<TaskId>,
+        failure: &Failure,
+        is_passed_on: bool,
+    ) {
+        let is_unseen = failure.why == FailureKind::Unseen;
+        self.take_from_worker(&worker_id, &tasks);
+        if is_unseen && from == worker_id.0 {
+            // The worker's other tasks will be sent back, too. A relayed report does not show this,
+            // because it can be older than the worker's registration.
+            self.workers.remove(&worker_id);
+        }
+        for id in tasks {
+            let state = self.copy.store.state(id);
+            let is_early = is_passed_on || state.is_none_or(|it| it == State::Uncommitted);
+            if is_early && self.failed_early.len() < MAX_FAILED_EARLY {
+                self.failed_early.insert(id);
+            }
+            // If a former owner gave the task, it may have gone to other workers, too.
+            let is_inherited = matches!(state, Some(State::Given(None, _)));
+            if !is_unseen || is_inherited {
+                self.redeliver(context, id, Some(worker_id), failure);
+            } else if matches!(state, Some(State::Given(Some(by), _)) if by == worker_id) {
+                // The task did not reach its worker, so it does not count as delivered.
+                self.copy.store.set(id, State::Ready);
+            }
+        }
+        self.give(context);
+    }
+
+    /// Gives the dead letters to workers again. Returns their number.
+    pub(in crate::queues) fn retry(&mut self, context: &mut Context) -> usize {
+        let dead: Vec<TaskId> = self.copy.store.dead_tasks().map(|(id, _)| id).collect();
+        for id in &dead {
+            // A group without members keeps them for a while, like new messages.
+            self.attended_at = context.now;
+            let (id, attempt, dead) = (*id, 1, false);
+            self.change(context, Change::Attempt { id, attempt, dead });
+        }
+        self.give(context);
+        dead.len()
+    }
+
     /// A worker has not done a task. Makes it ready for other workers, unless one of them already
     /// has it.
     pub(super) fn redeliver(
@@ -28,14 +80,14 @@ impl OwnedQueue {
         context: &mut Context,
         id: TaskId,
         from: Option<WorkerId>,
-        (why, reason): (FailureKind, &Bytes),
+        failure: &Failure,
     ) {
         let now = context.now;
         let Some((state, attempt)) = self.copy.store.get(id).map(|it| (it.state, it.attempt))
         else {
             return;
         };
-        let (attempt, dead) = match why {
+        let (attempt, dead) = match failure.why {
             FailureKind::Unseen | FailureKind::Unlucky => (attempt | AGAIN, false),
             FailureKind::Failed | FailureKind::Stuck => {
                 let failed = failures(attempt) + 1;
@@ -46,12 +98,12 @@ impl OwnedQueue {
         match state {
             State::Given(by, _) if by == from || by.is_none() || from.is_none() => {
                 let pause = PAUSE * 2u32.pow(failures(attempt).clamp(1, 10).into()) / 2;
-                let state = match why {
+                let state = match failure.why {
                     _ if dead => State::Dead,
                     FailureKind::Failed => State::Later(now + pause.min(MAX_PAUSE)),
                     _ => State::Ready,
                 };
-                self.copy.store.note_tried(id, from, reason, now);
+                self.copy.store.note_tried(id, from, &failure.reason, now);
                 self.copy.store.set(id, state);
             }
             _ => return,
@@ -64,15 +116,12 @@ impl OwnedQueue {
         }
     }
 
-    /// A task did not reach its worker, which had disconnected. So it does not count as delivered.
-    fn take_back(&mut self, id: TaskId, from: WorkerId) {
-        if matches!(self.copy.store.state(id), Some(State::Given(Some(by), _)) if by == from) {
-            self.copy.store.set(id, State::Ready);
-        }
-    }
-
     /// Removes the oldest dead letters until the others have at most `max_bytes`.
-    pub(super) fn limit_dead_letters(&mut self, context: &mut Context, max_bytes: usize) {
+    pub(in crate::queues) fn limit_dead_letters(
+        &mut self,
+        context: &mut Context,
+        max_bytes: usize,
+    ) {
         let max = context.limits.dead_tasks;
         while (self.copy.store.dead() > max || self.copy.store.dead_bytes() > max_bytes)
             && let Some(id) = self.copy.store.first_dead()
@@ -110,74 +159,12 @@ impl OwnedQueue {
             });
             if let Some(by) = by {
                 self.workers.note_late(&by, true);
-                self.take_from_leaving(&by, &[id]);
+                self.leaving.take_from(&by, &[id]);
             }
             // The task uses the worker's credit until the worker reports something.
-            let reason = Bytes::from_static(b"it was not done in time");
-            self.redeliver(context, id, by, (why, &reason));
+            let failure = Failure::new(why, "it was not done in time");
+            self.redeliver(context, id, by, &failure);
         }
-    }
-}
-
-impl QueueOwner {
-    /// A worker's node or a former owner reports that the worker has not done some tasks.
-    pub(super) fn handle_failed(
-        &mut self,
-        context: &mut Context,
-        from: Instance,
-        (queue, worker_id): (&Bytes, WorkerId),
-        tasks: Vec<TaskId>,
-        (why, reason): (FailureKind, Bytes),
-    ) {
-        let is_news = |it: &OwnedQueue| tasks.iter().any(|id| !it.failed_early.contains(id));
-        let next = self.next_owner(context, queue, (from, worker_id), is_news);
-        if let Some(to) = next {
-            let message = Message::Failed {
-                queue: queue.clone(),
-                worker: worker_id,
-                tasks: tasks.clone(),
-                why,
-                reason: reason.clone(),
-            };
-            context.send(to, message);
-        }
-        let owned = self.open(context, queue);
-        owned.take_from_worker(&worker_id, &tasks);
-        if why == FailureKind::Unseen && from == worker_id.0 {
-            // The worker's other tasks will be sent back, too. A relayed report does not show this,
-            // because it can be older than the worker's registration.
-            owned.workers.remove(&worker_id);
-        }
-        for id in tasks {
-            let state = owned.copy.store.state(id);
-            let is_early = next.is_some() || state.is_none_or(|it| it == State::Uncommitted);
-            if is_early && owned.failed_early.len() < MAX_FAILED_EARLY {
-                owned.failed_early.insert(id);
-            }
-            // If a former owner gave the task, it may have gone to other workers, too.
-            let is_inherited = matches!(state, Some(State::Given(None, _)));
-            match why {
-                FailureKind::Unseen if !is_inherited => owned.take_back(id, worker_id),
-                _ => owned.redeliver(context, id, Some(worker_id), (why, &reason)),
-            }
-        }
-        owned.give(context);
-    }
-
-    /// Gives the dead letters of a queue to workers again. Returns their number.
-    pub(super) fn retry(&mut self, context: &mut Context, queue: &Bytes) -> usize {
-        let Some(owned) = self.queues.get_mut(queue) else {
-            return 0;
-        };
-        let dead: Vec<TaskId> = owned.copy.store.dead_tasks().map(|(id, _)| id).collect();
-        for id in &dead {
-            // A group without members keeps them for a while, like new messages.
-            owned.attended_at = context.now;
-            let (id, attempt, dead) = (*id, 1, false);
-            owned.change(context, Change::Attempt { id, attempt, dead });
-        }
-        owned.give(context);
-        dead.len()
     }
 }
 
@@ -185,12 +172,14 @@ impl QueueOwner {
 mod tests {
     use std::sync::Arc;
 
+    use bytes::Bytes;
+
     use super::*;
     use crate::command::Command;
     use crate::mesh::ClientId;
     use crate::output::Grouped;
     use crate::queues::{Limits, Queues};
-    use crate::wire::queues::Registration;
+    use crate::wire::queues::{Message, Registration};
 
     fn message(queue: &Bytes) -> Grouped {
         Grouped {

@@ -1,17 +1,17 @@
 //! Groups, at the owner. A group's messages are tasks of a queue with the group's name, and its
-//! members are the workers of that queue. See [`crate::pubsub::interest::groups`].
+//! members are the workers of that queue. See `pubsub/interest/groups.rs`.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::context::Context;
-use super::owner::QueueOwner;
-use super::sticky::topic_of;
-use super::store::State;
+use super::QueueOwner;
 use crate::mesh::{Time, mix};
 use crate::names::groups::{GROUP, name, parts};
 use crate::pubsub::PrefixIndex;
+use crate::queues::context::Context;
+use crate::queues::sticky::topic_of;
+use crate::queues::store::State;
 use crate::wire::queues::{Entry, Piece, Standing, TaskId, batches};
 
 /// How long a group without members keeps its messages.
@@ -24,11 +24,11 @@ impl QueueOwner {
             return;
         };
         let now = context.now;
-        let is_abandoned = now.saturating_sub(owned.attended_at) >= ABANDONED_AFTER;
+        let is_abandoned = owned.unattended_for(now) >= ABANDONED_AFTER;
         if !queue.starts_with(GROUP) || !is_abandoned || !context.owns(queue) {
             return;
         }
-        let tasks = owned.copy.store.iter();
+        let tasks = owned.copy().store.iter();
         let committed =
             tasks.filter(|(_, task)| !matches!(task.state, State::Uncommitted | State::Dead));
         let waiting: Vec<TaskId> = committed.map(|(id, _)| id).collect();
@@ -40,7 +40,7 @@ impl QueueOwner {
         let mut gone = Vec::new();
         for (fallback, tasks) in self.by_fallback(queue, &waiting) {
             match fallback {
-                Some(fallback) => self.move_tasks(context, (queue, &fallback), &tasks),
+                Some(fallback) => self.move_tasks(context, queue, &fallback, &tasks),
                 None if may_return => continue,
                 None => self.past.unclaimed += tasks.len() as u64,
             }
@@ -50,15 +50,15 @@ impl QueueOwner {
         if let Some(owned) = self.queues.get_mut(queue) {
             owned.forget(context, &gone);
             if gone.len() < waiting.len() {
-                owned.attended_at = now;
+                owned.attend(now);
             }
         }
     }
 
     /// Adds tasks to another queue of their group, which has the same owner and replica. They get
     /// new ids, because that queue's finished ids may include the old numbers.
-    fn move_tasks(&mut self, context: &mut Context, (from, to): (&Bytes, &Bytes), ids: &[TaskId]) {
-        let copy = &self.queues[from].copy;
+    fn move_tasks(&mut self, context: &mut Context, from: &Bytes, to: &Bytes, ids: &[TaskId]) {
+        let copy = self.queues[from].copy();
         let tasks = ids
             .iter()
             .filter_map(|id| Some((*id, copy.store.get(*id)?)));
@@ -90,7 +90,7 @@ impl QueueOwner {
         let all = name(parts(queue).unwrap_or_default().0, b"");
         let others = self.queues.range(all.clone()..);
         let others = others.take_while(|(name, _)| name.starts_with(&all));
-        let others = others.filter(|(name, it)| *name != queue && !it.workers.is_empty());
+        let others = others.filter(|(name, it)| *name != queue && !it.workers().is_empty());
         let others: Vec<&Bytes> = others.map(|(name, _)| name).collect();
         // There can be many prefixes and many messages.
         let mut index = PrefixIndex::default();
@@ -98,7 +98,7 @@ impl QueueOwner {
             index.insert(&name[all.len()..], number);
         }
         let mut by_fallback: BTreeMap<_, Vec<TaskId>> = BTreeMap::new();
-        let store = &self.queues[queue].copy.store;
+        let store = &self.queues[queue].copy().store;
         for (id, task) in tasks.iter().filter_map(|id| Some((*id, store.get(*id)?))) {
             let found = index.find(topic_of(&task.body));
             // The last one is the longest, because they are sorted.

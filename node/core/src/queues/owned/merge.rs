@@ -3,10 +3,12 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use super::context::Context;
-use super::owned::OwnedQueue;
-use super::store::{State, Task};
+use super::OwnedQueue;
 use crate::mesh::WorkerId;
+use crate::queues::context::Context;
+use crate::queues::copy::QueueCopy;
+use crate::queues::store::{State, Task};
+use crate::queues::worker_pool::WorkerPool;
 use crate::wire::queues::{
     AGAIN, BATCH_IDS, Carried, Change, Entry, FinishedIds, Piece, Standing, TaskId, failures, merge,
 };
@@ -14,17 +16,20 @@ use crate::wire::queues::{
 impl OwnedQueue {
     /// Merges a piece of another copy. Its tasks come before those that were pushed here. Workers
     /// can get them at once, because the sender keeps them until the replica has them.
-    pub(super) fn merge(&mut self, context: &mut Context, mut piece: Piece) {
+    pub(in crate::queues) fn merge(&mut self, context: &mut Context, mut piece: Piece) {
         let mut keys: BTreeSet<u128> = piece.message_ids.iter().map(|it| it.key).collect();
         if !piece.finished.is_empty() {
             self.merge_finished(context, std::mem::take(&mut piece.finished));
-            keys.extend(self.keys_of(self.copy.store.iter().map(|(id, _)| id)));
+            keys.extend(keys_of(
+                &self.copy,
+                self.copy.store.iter().map(|(id, _)| id),
+            ));
         }
         let mut arrived: Vec<Carried> = Vec::new();
         for entry in std::mem::take(&mut piece.tasks) {
             let id = entry.task.id;
             if self.copy.finished.contains(id) {
-                piece.finished.extend(self.rest_of(&entry));
+                piece.finished.extend(rest_of(&self.copy, &entry));
                 continue;
             }
             arrived.push(entry.task.clone());
@@ -34,11 +39,11 @@ impl OwnedQueue {
         }
         // Even an empty change is sent. Its ack shows that the replica still exists.
         self.change(context, Change::Merge(piece));
-        let holders = self.holders(&arrived);
+        let holders = holders(&self.workers, &arrived);
         for task in &arrived {
             self.take_over(context, task, holders.get(&task.id).copied());
         }
-        keys.extend(self.keys_of(arrived.iter().map(|it| it.id)));
+        keys.extend(keys_of(&self.copy, arrived.iter().map(|it| it.id)));
         self.deduplicate(context, keys);
         // A group's members may not have registered here yet.
         self.attended_at = context.now;
@@ -49,30 +54,6 @@ impl OwnedQueue {
         let tasks = self.copy.store.iter().map(|(id, _)| id);
         let done = tasks.filter(|id| self.copy.finished.contains(*id));
         self.finish(context, done.collect());
-    }
-
-    /// The other numbers that a finished task stands for, if it was done before it arrived here.
-    fn rest_of(&self, entry: &Entry) -> Option<FinishedIds> {
-        let (TaskId { origin, number }, first) = (entry.task.id, entry.first());
-        let is_known = self.copy.finished.contains(TaskId {
-            origin,
-            number: first,
-        });
-        (!is_known).then(|| FinishedIds {
-            origin,
-            age_ms: 0,
-            ranges: vec![(first, number)],
-        })
-    }
-
-    /// The workers that have registered with these tasks, which another owner gave them.
-    fn holders(&self, tasks: &[Carried]) -> HashMap<TaskId, WorkerId> {
-        let mut holders = HashMap::new();
-        for (worker_id, worker) in self.workers.iter().filter(|(_, it)| it.busy() > 0) {
-            let held = tasks.iter().filter(|it| worker.number(it.id).is_some());
-            holders.extend(held.map(|it| (it.id, *worker_id)));
-        }
-        holders
     }
 
     /// Combines the state of a task with that in another copy.
@@ -107,7 +88,7 @@ impl OwnedQueue {
     pub(super) fn finish(&mut self, context: &mut Context, mut tasks: Vec<TaskId>) {
         let ids = &self.copy.deduplication;
         if !ids.is_empty() {
-            let keys = self.keys_of(tasks.iter().copied());
+            let keys = keys_of(&self.copy, tasks.iter().copied());
             let same: Vec<TaskId> = keys.flat_map(|key| ids.tasks(key)).copied().collect();
             tasks.extend(same);
             tasks.sort_unstable();
@@ -119,14 +100,10 @@ impl OwnedQueue {
     }
 
     /// Removes tasks from this copy. They are not finished: another copy may still have them.
-    pub(super) fn forget(&mut self, context: &mut Context, tasks: &[TaskId]) {
+    pub(in crate::queues) fn forget(&mut self, context: &mut Context, tasks: &[TaskId]) {
         for tasks in tasks.chunks(BATCH_IDS) {
             self.change(context, Change::Gone(tasks.to_vec()));
         }
-    }
-
-    fn keys_of(&self, tasks: impl Iterator<Item = TaskId>) -> impl Iterator<Item = u128> {
-        tasks.filter_map(|id| self.copy.deduplication.key_of(id))
     }
 
     /// Leaves one task of each of these message ids, or none if one of them is done.
@@ -154,6 +131,34 @@ impl OwnedQueue {
         self.finish(context, done);
         self.forget(context, &duplicates);
     }
+}
+
+/// The other numbers that a finished task stands for, if it was done before it arrived here.
+fn rest_of(copy: &QueueCopy, entry: &Entry) -> Option<FinishedIds> {
+    let (TaskId { origin, number }, first) = (entry.task.id, entry.first());
+    let is_known = copy.finished.contains(TaskId {
+        origin,
+        number: first,
+    });
+    (!is_known).then(|| FinishedIds {
+        origin,
+        age_ms: 0,
+        ranges: vec![(first, number)],
+    })
+}
+
+fn keys_of(copy: &QueueCopy, tasks: impl Iterator<Item = TaskId>) -> impl Iterator<Item = u128> {
+    tasks.filter_map(|id| copy.deduplication.key_of(id))
+}
+
+/// The workers that have registered with these tasks, which another owner gave them.
+fn holders(workers: &WorkerPool, tasks: &[Carried]) -> HashMap<TaskId, WorkerId> {
+    let mut holders = HashMap::new();
+    for (worker_id, worker) in workers.iter().filter(|(_, it)| it.busy() > 0) {
+        let held = tasks.iter().filter(|it| worker.number(it.id).is_some());
+        holders.extend(held.map(|it| (it.id, *worker_id)));
+    }
+    holders
 }
 
 /// Which of two tasks with one message id stays: the one with the lower number.

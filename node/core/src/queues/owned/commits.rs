@@ -4,15 +4,14 @@ use std::collections::{BTreeMap, HashSet, VecDeque};
 
 use bytes::Bytes;
 
-use super::capacity::Capacity;
-use super::context::Context;
-use super::deduplication::key_in;
-use super::owned::OwnedQueue;
-use super::owner::QueueOwner;
-use super::store::State;
+use super::OwnedQueue;
 use crate::memory::Shrink;
 use crate::mesh::{Instance, Time};
 use crate::names::groups::GROUP;
+use crate::queues::capacity::Capacity;
+use crate::queues::context::Context;
+use crate::queues::deduplication::key_in;
+use crate::queues::store::{State, Store};
 use crate::wire::queues::{
     AGAIN, Carried, Change, Entry, Message, MessageId, NewEntry, Piece, Standing, TaskId,
 };
@@ -61,6 +60,78 @@ impl Commits {
         }
     }
 
+    /// Marks the unacked tasks of nodes that are cut off, which send them to the next owner.
+    pub(super) fn mark_unacked(&self, context: &Context, store: &mut Store) {
+        for (id, _) in &self.unacked {
+            if context.mesh.is_cut_off_from(Instance(id.origin))
+                && let Some(task) = store.get(*id)
+            {
+                store.set_attempt(*id, task.attempt | AGAIN);
+            }
+        }
+    }
+
+    /// Commits the tasks up to the `acked` change, as far as there is capacity.
+    pub(super) fn commit(
+        &mut self,
+        context: &mut Context,
+        queue: &Bytes,
+        store: &mut Store,
+        acked: u64,
+        capacity: &mut Capacity,
+    ) {
+        let Self { origins, unacked } = self;
+        let mut numbers: BTreeMap<Instance, u64> = BTreeMap::new();
+        while let Some((id, _)) = unacked.front().copied().filter(|(_, seq)| *seq <= acked) {
+            if store.state(id) == Some(State::Uncommitted) {
+                if capacity.is_full(store) {
+                    break;
+                }
+                capacity.take(store.cost(id));
+                store.set(id, State::Ready);
+            }
+            unacked.pop_front();
+            let last = numbers.entry(Instance(id.origin)).or_default();
+            *last = id.number.max(*last);
+        }
+        unacked.shrink();
+        for (node, number) in numbers {
+            let origin = origins.entry(node).or_default();
+            origin.committed = origin.committed.max(number);
+            context.ack_committed(node, queue.clone(), number);
+        }
+    }
+
+    /// The tasks that a node has not sent before, or `None` if some before them are missing.
+    fn receive(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        queue: &Bytes,
+        after: u64,
+        mut tasks: Vec<NewEntry>,
+    ) -> Option<Vec<NewEntry>> {
+        let origin = self.origins.entry(from).or_default();
+        if after > origin.received {
+            // An ack includes all earlier tasks, so none may be missing. The node is asked for them
+            // once, since more messages may be on their way.
+            if !std::mem::replace(&mut origin.is_asked, true) {
+                let queue = queue.clone();
+                context.send(from, Message::PushAgain { queue });
+            }
+            return None;
+        }
+        origin.is_asked = false;
+        let first = tasks.first();
+        if first.is_some_and(|it| it.task.number <= origin.committed) {
+            // The ack was lost.
+            context.ack_committed(from, queue.clone(), origin.committed);
+        }
+        tasks.retain(|it| it.task.number > origin.received);
+        origin.received = tasks.last().map_or(origin.received, |it| it.task.number);
+        Some(tasks)
+    }
+
     /// Forgets nodes that have been gone for long.
     pub(super) fn expire(&mut self, context: &Context) {
         self.origins.retain(|node, origin| {
@@ -72,8 +143,19 @@ impl Commits {
 }
 
 impl OwnedQueue {
-    /// Adds the tasks that are not here or finished yet. All of them get an ack.
-    fn push(&mut self, context: &mut Context, from: Instance, tasks: Vec<NewEntry>) {
+    /// Adds the tasks that are not here or finished yet. All of them get an ack. Returns
+    /// `false` if tasks before them are missing.
+    pub(in crate::queues) fn push(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        after: u64,
+        tasks: Vec<NewEntry>,
+    ) -> bool {
+        let commits = &mut self.commits;
+        let Some(tasks) = commits.receive(context, from, &self.name, after, tasks) else {
+            return false;
+        };
         // If the pusher's node has lost contact, it may have sent them to another owner, too.
         let is_in_doubt = context.is_in_doubt(from);
         let (is_group, origin) = (self.name.starts_with(GROUP), from.0);
@@ -107,82 +189,9 @@ impl OwnedQueue {
         if !piece.tasks.is_empty() {
             self.change(context, Change::Merge(piece));
         }
-        let seq = self.last_change();
+        let seq = self.feeds.last_change();
         let new = self.commits.unacked.range_mut(first..);
         new.for_each(|it| it.1 = seq);
-    }
-
-    /// Marks the unacked tasks of nodes that are cut off, which send them to the next owner.
-    pub(super) fn mark_unacked(&mut self, context: &Context) {
-        for (id, _) in &self.commits.unacked {
-            if context.mesh.is_cut_off_from(Instance(id.origin))
-                && let Some(task) = self.copy.store.get(*id)
-            {
-                self.copy.store.set_attempt(*id, task.attempt | AGAIN);
-            }
-        }
-    }
-
-    /// Commits the tasks that the replica has, as far as there is room.
-    pub(super) fn commit(&mut self, context: &mut Context, room: &mut Capacity) {
-        let (acked, store) = (self.acked_change(), &mut self.copy.store);
-        let Commits { origins, unacked } = &mut self.commits;
-        let mut numbers: BTreeMap<Instance, u64> = BTreeMap::new();
-        while let Some((id, _)) = unacked.front().copied().filter(|(_, seq)| *seq <= acked) {
-            if store.state(id) == Some(State::Uncommitted) {
-                if room.is_full(store) {
-                    break;
-                }
-                room.take(store.cost(id));
-                store.set(id, State::Ready);
-            }
-            unacked.pop_front();
-            let last = numbers.entry(Instance(id.origin)).or_default();
-            *last = id.number.max(*last);
-        }
-        unacked.shrink();
-        for (node, number) in numbers {
-            let origin = origins.entry(node).or_default();
-            origin.committed = origin.committed.max(number);
-            context.ack_committed(node, self.name.clone(), number);
-        }
-    }
-}
-
-impl QueueOwner {
-    /// A pusher's node sends tasks. `after` is the number of the task before them.
-    pub(super) fn handle_push(
-        &mut self,
-        context: &mut Context,
-        from: Instance,
-        (queue, after): (Bytes, u64),
-        mut tasks: Vec<NewEntry>,
-    ) {
-        if !self.accepts(context, &queue, from) {
-            // The tasks stay at their pusher's node, which then stops reading from the pusher.
-            return;
-        }
-        let owned = self.open(context, &queue);
-        let origin = owned.commits.origins.entry(from).or_default();
-        if after > origin.received {
-            // An ack includes all earlier tasks, so none may be missing. The node is asked for them
-            // once, since more messages may be on their way.
-            if !std::mem::replace(&mut origin.is_asked, true) {
-                context.send(from, Message::PushAgain { queue });
-            }
-            return;
-        }
-        origin.is_asked = false;
-        if tasks
-            .first()
-            .is_some_and(|it| it.task.number <= origin.committed)
-        {
-            // The ack was lost.
-            context.ack_committed(from, queue.clone(), origin.committed);
-        }
-        tasks.retain(|it| it.task.number > origin.received);
-        origin.received = tasks.last().map_or(origin.received, |it| it.task.number);
-        owned.push(context, from, tasks);
-        self.advance(context, &queue);
+        true
     }
 }

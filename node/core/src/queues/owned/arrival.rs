@@ -1,0 +1,136 @@
+//! How a queue arrives at a new owner, and the acks for the pieces of its hand-off.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use super::OwnedQueue;
+use crate::mesh::{Instance, Time};
+use crate::queues::context::{Context, HANDOFF_TIMEOUT};
+use crate::wire::queues::Message;
+
+/// The number of a piece that needs no ack.
+pub(in crate::queues) const UNACKED: u64 = 0;
+
+/// How long the next owner waits for workers' registrations after the death of an owner.
+const REGISTRATION_TIMEOUT: Time = Time::from_millis(500);
+
+/// What has arrived from former owners and from replicas.
+#[derive(Debug, Default)]
+pub(super) struct Arrival {
+    /// Unacked pieces of hand-offs to this node, in order.
+    unacked: VecDeque<UnackedPiece>,
+    /// The former owner has handed off everything.
+    is_handed_off: bool,
+    /// When a whole copy last arrived, from a former owner or from a replica.
+    arrived_at: Option<Time>,
+}
+
+/// A piece of another node's hand-off, which is merged but not acked yet.
+#[derive(Debug)]
+struct UnackedPiece {
+    from: Instance,
+    seq: u64,
+    at: Time,
+    /// The change that the replica must include.
+    change: u64,
+}
+
+impl Arrival {
+    pub(super) fn has_unacked(&self) -> bool {
+        !self.unacked.is_empty()
+    }
+
+    /// Whether an unacked piece has just arrived from this node.
+    pub(super) fn is_recent_from(&self, node: Instance, now: Time) -> bool {
+        let mut pieces = self.unacked.iter();
+        pieces.any(|it| it.from == node && now < it.at + HANDOFF_TIMEOUT)
+    }
+
+    /// Whether a new owner still waits for the former owner's tasks, or for registrations.
+    pub(super) fn is_awaited(&self, context: &Context, queue: &Bytes) -> bool {
+        let Some((former, since)) = context.last_other_owner_of(queue) else {
+            return false;
+        };
+        // A node that has just started does not know who owned the queue before.
+        let is_live = former.map_or(!context.mesh.live().is_empty(), |it| {
+            context.mesh.live().contains(&it)
+        });
+        // The replica of a dead owner can be at a third node.
+        let has_arrived = (self.arrived_at).is_some_and(|at| since < at + HANDOFF_TIMEOUT);
+        let is_missing = match is_live {
+            true => !self.is_handed_off,
+            false => !has_arrived && !context.mesh.live().is_empty(),
+        };
+        let timeout = match is_missing {
+            true => HANDOFF_TIMEOUT,
+            false => REGISTRATION_TIMEOUT,
+        };
+        context.now < since + timeout
+    }
+
+    /// A new replica has all pieces when it includes this change.
+    pub(super) fn wait_for(&mut self, change: u64) {
+        self.unacked.iter_mut().for_each(|it| it.change = change);
+    }
+
+    /// Acks the pieces up to the change that the replica has acked.
+    pub(super) fn ack(&mut self, context: &mut Context, queue: &Bytes, acked: u64) {
+        while self.unacked.front().is_some_and(|it| it.change <= acked)
+            && let Some(UnackedPiece { from, seq, .. }) = self.unacked.pop_front()
+        {
+            let queue = queue.clone();
+            context.send(from, Message::Moved { queue, seq });
+        }
+    }
+
+    /// This node has passed tasks on, so it can no longer vouch for the pieces that it has
+    /// received. Their senders repeat them, to whichever node owns the queue by then.
+    pub(super) fn abandon(&mut self, context: &mut Context) {
+        let mut senders: Vec<Instance> = self.unacked.drain(..).map(|it| it.from).collect();
+        senders.sort_unstable();
+        senders.dedup();
+        for node in senders {
+            if !context.mesh.merges(node) {
+                // Only this makes an older node repeat a hand-off.
+                context.send(node, Message::TellRegistrations);
+            }
+        }
+    }
+}
+
+impl OwnedQueue {
+    /// A piece of a hand-off was just merged.
+    pub(in crate::queues) fn note_piece(
+        &mut self,
+        from: Instance,
+        seq: u64,
+        last: bool,
+        now: Time,
+    ) {
+        let arrival = &mut self.arrival;
+        if last {
+            (arrival.is_handed_off, arrival.arrived_at) = (true, Some(now));
+        }
+        if seq != UNACKED {
+            arrival.unacked.push_back(UnackedPiece {
+                from,
+                seq,
+                at: now,
+                change: self.feeds.last_change(),
+            });
+        }
+    }
+
+    /// The replica of a dead owner was just merged.
+    pub(in crate::queues) fn note_promoted(&mut self, now: Time) {
+        self.feeds.set_begun();
+        self.arrival.arrived_at = Some(now);
+    }
+
+    /// The ring has changed. A completed hand-off to this node stays complete, whichever nodes have
+    /// joined or left since.
+    pub(in crate::queues) fn handle_ring(&mut self, context: &Context) {
+        self.arrival.is_handed_off &= context.former_owner_of(&self.name) == Some(context.me);
+    }
+}

@@ -1,0 +1,55 @@
+//! What one queue contributes to the statistics.
+
+use super::OwnedQueue;
+use crate::names::groups::GROUP;
+use crate::queues::{QueueStats, Stats};
+
+impl OwnedQueue {
+    /// Ready tasks, if there are no workers.
+    fn unattended(&self) -> usize {
+        match self.workers.is_empty() {
+            true => self.copy.store.ready(),
+            false => 0,
+        }
+    }
+
+    /// Greater for queues that need attention sooner.
+    pub(in crate::queues) fn urgency(&self) -> (usize, bool, usize) {
+        let is_unreplicated = self.feeds.missing_since().is_some();
+        (self.unattended(), is_unreplicated, self.copy.store.len())
+    }
+
+    /// Adds its sizes and counts to those of the node.
+    pub(in crate::queues) fn add_to(&self, stats: &mut Stats) {
+        if self.name.starts_with(GROUP) {
+            stats.of_groups += self.copy.store.ready() + self.copy.store.given();
+        }
+        stats.ready += self.copy.store.ready();
+        stats.unattended += self.unattended();
+        stats.given += self.copy.store.given();
+        stats.dead += self.copy.store.dead();
+        stats.bytes += self.copy.store.bytes();
+        stats.unreplicated += usize::from(!self.feeds.is_complete());
+        stats.counts.add(self.counts);
+    }
+
+    pub(in crate::queues) fn stats(&self) -> QueueStats {
+        let workers = self.workers.iter();
+        let workers = workers.map(|((node, client), it)| (*node, *client, it.credit, it.busy()));
+        QueueStats {
+            name: self.name.clone(),
+            ready: self.copy.store.ready(),
+            given: self.copy.store.given(),
+            dead: self.copy.store.dead(),
+            uncommitted: self.copy.store.uncommitted(),
+            bytes: self.copy.store.bytes(),
+            replica: self
+                .feeds
+                .replica()
+                .map(|to| (to, self.feeds.is_complete())),
+            unreplicated_since: self.feeds.missing_since(),
+            workers: workers.collect(),
+            counts: self.counts,
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! What workers' nodes report to the owner: registrations, and the outcomes of tasks.
+
+use std::collections::HashSet;
+
+use bytes::Bytes;
+
+use super::QueueOwner;
+use crate::mesh::{Instance, WorkerId};
+use crate::queues::context::Context;
+use crate::queues::failure::Failure;
+use crate::queues::owned::OwnedQueue;
+use crate::wire::queues::{Message, Registration, TaskId};
+
+impl QueueOwner {
+    /// A worker's node reports that a worker was added, changed or removed.
+    pub(in crate::queues) fn handle_registration(
+        &mut self,
+        context: &mut Context,
+        node: Instance,
+        registration: Registration,
+    ) {
+        let queue = registration.queue.clone();
+        let is_news = registration.credit > 0 || self.get(&queue).is_some();
+        if is_news && self.accepts(context, &queue, node) {
+            self.open(context, &queue)
+                .register(context, node, registration);
+        }
+    }
+
+    /// A node sends the registrations of all its workers for queues of this owner.
+    pub(in crate::queues) fn handle_registrations(
+        &mut self,
+        context: &mut Context,
+        node: Instance,
+        registrations: Vec<Registration>,
+    ) {
+        let listed = registrations.iter().map(|it| (&it.queue, it.worker));
+        let listed: HashSet<_> = listed.collect();
+        let mut gone = Vec::new();
+        for (queue, owned) in &self.queues {
+            let workers = owned.workers().of_node(node).into_iter().map(|it| it.1);
+            let missing = workers.filter(|worker| !listed.contains(&(queue, *worker)));
+            let end = |worker| Registration::end(queue.clone(), worker, Vec::new(), u64::MAX);
+            gone.extend(missing.map(end));
+        }
+        for registration in gone.into_iter().chain(registrations) {
+            self.handle_registration(context, node, registration);
+        }
+    }
+
+    /// A worker's node or a former owner reports that the worker has done some tasks.
+    pub(in crate::queues) fn handle_done(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        queue: &Bytes,
+        worker_id: WorkerId,
+        tasks: Vec<TaskId>,
+    ) {
+        let is_news = |it: &OwnedQueue| tasks.iter().any(|id| !it.copy().finished.contains(*id));
+        if let Some(to) = self.next_owner(context, queue, from, worker_id, is_news) {
+            let message = Message::Done {
+                queue: queue.clone(),
+                worker: worker_id,
+                tasks: tasks.clone(),
+            };
+            context.send(to, message);
+        }
+        let owned = self.open(context, queue);
+        owned.handle_done(context, worker_id, tasks);
+        self.advance(context, queue);
+    }
+
+    /// A worker's node or a former owner reports that the worker has not done some tasks.
+    pub(in crate::queues) fn handle_failed(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        queue: &Bytes,
+        worker_id: WorkerId,
+        tasks: Vec<TaskId>,
+        failure: &Failure,
+    ) {
+        let is_news = |it: &OwnedQueue| tasks.iter().any(|id| !it.has_failed_early(*id));
+        let next = self.next_owner(context, queue, from, worker_id, is_news);
+        if let Some(to) = next {
+            let message = Message::Failed {
+                queue: queue.clone(),
+                worker: worker_id,
+                tasks: tasks.clone(),
+                why: failure.why,
+                reason: failure.reason.clone(),
+            };
+            context.send(to, message);
+        }
+        let owned = self.open(context, queue);
+        owned.handle_failed(context, from, worker_id, tasks, failure, next.is_some());
+    }
+
+    /// The next owner, if it must also learn the outcome of a task, because it may have the task
+    /// before the worker's node knows it. A relayed report is not sent back, and is only passed on
+    /// if it `is_news` here. Otherwise it would circle among nodes whose rings differ.
+    fn next_owner(
+        &self,
+        context: &Context,
+        queue: &Bytes,
+        from: Instance,
+        worker_id: WorkerId,
+        is_news: impl FnOnce(&OwnedQueue) -> bool,
+    ) -> Option<Instance> {
+        let to = Some(context.owner_of(queue)).filter(|to| *to != context.me)?;
+        let passes_on = || to != from && self.queues.get(queue).is_none_or(is_news);
+        (worker_id.0 == from || passes_on()).then_some(to)
+    }
+}
