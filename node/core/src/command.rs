@@ -19,11 +19,17 @@ pub(crate) const MAX_NAME_BYTES: usize = 255;
 /// The maximum length of a group's name.
 const MAX_GROUP_BYTES: usize = 255;
 
+/// The highest credit: how many tasks of a queue, or requests of a service, a worker can have.
+pub const MAX_CREDIT: u32 = 10_000;
+
 /// The first frame of an acked message.
 pub(crate) const PUBLISH: &[u8] = b"$zmesh.publish";
 
 /// Longer reasons of failed tasks are cut to this length.
 const MAX_REASON_BYTES: usize = 1024;
+const GROUPS: &str = "a member of a group sends [$zmesh.subscribe, prefix, group, credit, \
+     \"sticky\"] or [$zmesh.unsubscribe, prefix, group]; the last two frames of the first are \
+     optional";
 
 /// A client's command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,22 +133,6 @@ impl From<&str> for Wrong {
     }
 }
 
-/// Whether the request core handles a message that begins like this. It handles everything except
-/// the commands of other cores, and so also answers invalid commands, in the format that the client
-/// expects.
-pub(crate) fn is_about_requests(first: &[u8]) -> bool {
-    !matches!(
-        first,
-        b"$zmesh.publish"
-            | b"$zmesh.subscribe"
-            | b"$zmesh.unsubscribe"
-            | b"$zmesh.work"
-            | b"$zmesh.unwork"
-            | b"$zmesh.done"
-            | b"$zmesh.failed"
-    )
-}
-
 impl Command {
     /// Parses a command. The error explains the correct format.
     pub fn parse(message: &Parts<'_>) -> Result<Self, Wrong> {
@@ -166,6 +156,22 @@ impl Command {
             .into()),
         }
     }
+}
+
+/// Whether the request core handles a message that begins like this. It handles everything except
+/// the commands of other cores, and so also answers invalid commands, in the format that the client
+/// expects.
+pub(crate) fn is_about_requests(first: &[u8]) -> bool {
+    !matches!(
+        first,
+        b"$zmesh.publish"
+            | b"$zmesh.subscribe"
+            | b"$zmesh.unsubscribe"
+            | b"$zmesh.work"
+            | b"$zmesh.unwork"
+            | b"$zmesh.done"
+            | b"$zmesh.failed"
+    )
 }
 
 fn publish(message: &Parts<'_>) -> Result<Command, Wrong> {
@@ -223,10 +229,6 @@ fn leave(message: &Parts<'_>) -> Result<Command, Wrong> {
         _ => Err(GROUPS.into()),
     }
 }
-
-const GROUPS: &str = "a member of a group sends [$zmesh.subscribe, prefix, group, credit, \
-     \"sticky\"] or [$zmesh.unsubscribe, prefix, group]; the last two frames of the first are \
-     optional";
 
 fn group_name(group: &[u8], prefix: &[u8]) -> Result<Bytes, String> {
     let fits = (1..=MAX_GROUP_BYTES).contains(&group.len()) && !group.contains(&b' ');
@@ -333,9 +335,6 @@ fn number(frame: &[u8], most: u32) -> Option<u32> {
     let number = std::str::from_utf8(frame).ok()?.parse().ok()?;
     (1..=most).contains(&number).then_some(number)
 }
-
-/// The highest credit: how many tasks of a queue, or requests of a service, a worker can have.
-pub const MAX_CREDIT: u32 = 10_000;
 
 #[cfg(test)]
 mod tests {

@@ -13,11 +13,20 @@ pub const MAX_SERVICE_BYTES: usize = 255;
 /// The maximum length of a queue's name.
 pub const MAX_QUEUE_BYTES: usize = 255;
 
+/// The longest prefix that a client may subscribe to.
+pub const MAX_PREFIX_BYTES: usize = 4096;
+
 /// A client names itself by subscribing to this topic, followed by its name.
 const NAME_TOPIC: &[u8] = b"$zmesh.client.";
 
 /// The prefix of announced clients, among subscriptions. No topic begins with it.
 pub(crate) const CLIENT: &[u8] = b"$client.";
+
+/// Notifies a client that a subscription is not allowed.
+pub const DENIED_TOPIC: &[u8] = b"$zmesh.denied";
+
+/// The prefix of system topics, which each node publishes to its own clients.
+pub(crate) const SYSTEM: &[u8] = b"$zmesh.";
 
 /// Whether a subscription to this prefix names the client.
 pub fn is_name(prefix: &[u8]) -> bool {
@@ -29,15 +38,6 @@ pub(crate) fn announced(prefix: &[u8]) -> Option<Vec<u8>> {
     let name = prefix.strip_prefix(NAME_TOPIC)?;
     (!name.is_empty()).then(|| [CLIENT, name].concat())
 }
-
-/// The longest prefix that a client may subscribe to.
-pub const MAX_PREFIX_BYTES: usize = 4096;
-
-/// Notifies a client that a subscription is not allowed.
-pub const DENIED_TOPIC: &[u8] = b"$zmesh.denied";
-
-/// The prefix of system topics, which each node publishes to its own clients.
-pub(crate) const SYSTEM: &[u8] = b"$zmesh.";
 
 /// Whether a subscription to this prefix asks for a system topic. It may be a part of the topic's
 /// name, but must begin with `$zmesh.`, so that a subscription to all topics does not match.

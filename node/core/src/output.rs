@@ -60,6 +60,9 @@ pub enum Output {
     Inner(Inner),
 }
 
+/// Outputs are moved several times for each message.
+const _: () = assert!(size_of::<Output>() <= 96);
+
 /// What one part of the core passes to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Inner {
@@ -119,9 +122,6 @@ pub enum Inner {
     Merged(u16),
 }
 
-/// Outputs are moved several times for each message.
-const _: () = assert!(size_of::<Output>() <= 96);
-
 /// Identifies an acked message: its partition, and its sequence number there.
 pub type Receipt = (u16, u64);
 
@@ -170,7 +170,7 @@ pub enum Slow {
     Full {
         /// What happens to new messages.
         policy: QueuePolicy,
-        /// Prefix of the rule whose part of the queue is full; empty for topics without a rule.
+        /// Prefix of the rule whose lane is full; empty for topics without a rule.
         prefix: Vec<u8>,
         /// Bytes that wait.
         queue_bytes: usize,

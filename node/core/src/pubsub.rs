@@ -1,5 +1,5 @@
-//! The forwarding core: it carries messages from the publishers' nodes to the subscribers' nodes,
-//! once and in order. A slow subscriber can lose messages: see `slow`.
+//! Publish/subscribe: carries messages from the publishers' nodes to the subscribers' nodes,
+//! once and in order. A slow subscriber can lose messages: see `subscribers/slow.rs`.
 //!
 //! [`Router`] is a pure state machine: pass one input (`handle_*` with the time), drain
 //! [`Router::poll_output`], then wait for the next input or [`Router::next_deadline`]. It uses no
@@ -15,6 +15,15 @@
 //!
 //! `Members` knows the other nodes, and `Subscriptions` this node's subscriptions. All of them
 //! share a `Context`. [`Router`] takes the inputs and passes them to the roles.
+//!
+//! The folders:
+//!
+//! - `publish/`: the origin and the owner.
+//! - `peers/`: the other nodes, and the messages that wait for their links.
+//! - `subscribers/`: the receiver, and the queues of its clients.
+//! - `interest/`: the subscriptions and groups of this node's clients.
+//! - `named/`: clients with connections to several nodes, of which one delivers.
+//! - `last_values/`: brings subscribers of topics with `keep` to the current values.
 
 mod context;
 mod explain;

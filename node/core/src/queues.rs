@@ -1,7 +1,7 @@
 //! Work queues: two nodes store each task from a PUSH socket until a worker at any node has done
 //! it.
 //!
-//! [`Queues`] is a pure state machine like the forwarding core: pass one input (`handle_*`), drain
+//! [`Queues`] is a pure state machine like the router: pass one input (`handle_*`), drain
 //! [`Queues::poll_output`], then wait for the next input or [`Queues::next_deadline`].
 //!
 //! A node has four roles, each with its own type. A task passes them in this order:

@@ -1,7 +1,7 @@
 //! Request/reply: requests go from a client at any node to a worker at any node, and the reply goes
 //! directly back to the requester's node.
 //!
-//! [`Services`] is a pure state machine like the forwarding core: pass one input (`handle_*`),
+//! [`Services`] is a pure state machine like the router: pass one input (`handle_*`),
 //! drain [`Services::poll_output`], then wait for the next input or [`Services::next_deadline`].
 //!
 //! Three roles handle a request, each with its own type:
@@ -239,7 +239,7 @@ impl Services {
                 service,
                 worker,
                 count,
-            } => pools.make_room(context, (from, worker), &service, count),
+            } => pools.free_credit(context, (from, worker), &service, count),
             Message::TellRegistrations => self.workers.send_registrations(context, from),
             Message::Relayed(relayed) => self.workers.handle_relayed(context, from, relayed),
         }

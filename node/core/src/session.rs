@@ -1,4 +1,4 @@
-//! A session: everything that one process sends another. Messages are numbered, and kept until the
+//! A session: everything that one process sends another. Messages are numbered, and stay until the
 //! peer has acked them. So a broken link loses nothing.
 //!
 //! A session ends when its peer is gone, or has accepted nothing for too long. The next one has a

@@ -1,6 +1,6 @@
 //! Kept messages: the last messages of a topic, for new subscribers.
 //!
-//! [`Kept`] is a pure state machine like the forwarding core: pass one input (`handle_*`), drain
+//! [`Kept`] is a pure state machine like the router: pass one input (`handle_*`), drain
 //! [`Kept::poll_output`], then wait for the next input or [`Kept::next_deadline`].
 //!
 //! Origins send the messages of these topics to the owner of their partition. The owner gives each
@@ -220,7 +220,7 @@ impl Kept {
             Message::Finished(records) => replicas::handle_finished(&mut self.logs, from, records),
             Message::Replicated { stream, count } => {
                 let are_waiting = !self.claims.fetches.is_empty() && !self.withheld.is_empty();
-                self.handle_ack(from, (stream, count));
+                self.handle_ack(from, stream, count);
                 if are_waiting {
                     self.check_claims();
                 }

@@ -43,6 +43,13 @@ const LARGE_HEAD_BYTES: usize = 256 << 10;
 /// Space for everything in a batch except its last message.
 pub const MARGIN_BYTES: usize = MAX_HEAD_BYTES;
 
+/// The variant numbers of [`Head`] for messages about members and published messages, requests,
+/// work queues, and kept messages.
+const CORE: u32 = 2;
+const REQUEST: u32 = 3;
+const QUEUE: u32 = 4;
+const KEPT: u32 = 5;
+
 /// Identifies a node: the first message in both directions. Nodes of all versions can read it.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Hello {
@@ -135,7 +142,7 @@ pub enum Head {
 /// A link message after the hello, by the part of the core that handles it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Carried {
-    /// For the forwarding core.
+    /// For publish/subscribe.
     Core(Message),
     /// For requests.
     Request(services::Message),
@@ -156,20 +163,22 @@ pub enum WireError {
     Frames,
 }
 
-/// Fixed-width numbers make encoding and decoding of records, the most common messages, fast.
-/// `LIMIT` is the memory that a decoded message may take.
-fn config<const LIMIT: usize>() -> Configuration<LittleEndian, Fixint, Limit<LIMIT>> {
-    bincode::config::standard()
-        .with_fixed_int_encoding()
-        .with_limit::<LIMIT>()
+/// A peer broke the protocol: its link is closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BadMessage {
+    /// The headers of a batch do not match its messages.
+    #[error("the headers of a batch do not match its messages")]
+    Records,
+    /// The first message of a link was not [`Message::Begin`].
+    #[error("the link did not begin with a sequence number")]
+    Unnumbered,
+    /// The session continues after a gap.
+    #[error("messages are missing: the next sequence number is too high")]
+    Missing,
+    /// The message is only allowed in the other direction.
+    #[error("a message that is only allowed in the other direction")]
+    Direction,
 }
-
-/// The variant numbers of [`Head`] for messages about members and published messages, requests,
-/// work queues, and kept messages.
-const CORE: u32 = 2;
-const REQUEST: u32 = 3;
-const QUEUE: u32 = 4;
-const KEPT: u32 = 5;
 
 /// Encodes a first frame.
 pub fn encode_head(head: &impl Encode, more: bool) -> Vec<u8> {
@@ -193,7 +202,7 @@ pub fn encode_carried(carried: &Carried, put: impl FnMut(Bytes)) -> usize {
     0
 }
 
-/// Encodes a message of the forwarding core, and passes its slices to `put` in order.
+/// Encodes a message of publish/subscribe, and passes its slices to `put` in order.
 pub fn encode(message: &Message, mut put: impl FnMut(Bytes)) {
     let body = match message {
         Message::Publish(batch) | Message::Deliver(batch) => Some(&batch.body),
@@ -286,21 +295,12 @@ fn second_frame(chunk: &Bytes, span: &Span) -> Frame {
     })
 }
 
-/// A peer broke the protocol: its link is closed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadMessage {
-    /// The headers of a batch do not match its messages.
-    #[error("the headers of a batch do not match its messages")]
-    Records,
-    /// The first message of a link was not [`Message::Begin`].
-    #[error("the link did not begin with a sequence number")]
-    Unnumbered,
-    /// The session continues after a gap.
-    #[error("messages are missing: the next sequence number is too high")]
-    Missing,
-    /// The message is only allowed in the other direction.
-    #[error("a message that is only allowed in the other direction")]
-    Direction,
+/// Fixed-width numbers make encoding and decoding of records, the most common messages, fast.
+/// `LIMIT` is the memory that a decoded message may take.
+fn config<const LIMIT: usize>() -> Configuration<LittleEndian, Fixint, Limit<LIMIT>> {
+    bincode::config::standard()
+        .with_fixed_int_encoding()
+        .with_limit::<LIMIT>()
 }
 
 #[cfg(test)]

@@ -10,6 +10,9 @@ use bytes::Bytes;
 
 use crate::mesh::Time;
 
+/// The first bytes of a zproto frame of this protocol: 0xAAA and the protocol's number.
+const SIGNATURE: [u8; 2] = [0xAA, 0xA4];
+
 /// The version of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Version {
@@ -78,9 +81,6 @@ impl Header {
     }
 }
 
-/// The first bytes of a zproto frame of this protocol: 0xAAA and the protocol's number.
-const SIGNATURE: [u8; 2] = [0xAA, 0xA4];
-
 /// Reads the part after the signature: the message's number, the protocol's name with its length,
 /// the command, and an optional service with its length. Returns the name, and the positions of
 /// command and service in the frame.
@@ -115,7 +115,8 @@ fn number_of(side: Side, command: u8) -> u8 {
 
 /// The first frames of a message from the broker.
 fn begin<'a>(
-    (version, side): (Version, Side),
+    version: Version,
+    side: Side,
     is_packed: bool,
     command: u8,
     service: Option<&'a [u8]>,
@@ -150,7 +151,7 @@ impl WorkerFormat {
     /// The first frames of a message to it.
     pub(crate) fn begin(self, command: u8) -> Vec<Cow<'static, [u8]>> {
         let delimiter = self.delimiter.then_some(Cow::Borrowed(&b""[..]));
-        let head = begin((self.version, Side::Worker), self.is_packed, command, None);
+        let head = begin(self.version, Side::Worker, self.is_packed, command, None);
         delimiter.into_iter().chain(head).collect()
     }
 
@@ -182,8 +183,13 @@ impl ClientFormat {
             return head.map(Cow::Borrowed).into();
         }
         let command = if last { 3 } else { 2 };
-        let who = (self.version, Side::Client);
-        begin(who, self.is_packed, command, Some(&self.service))
+        begin(
+            self.version,
+            Side::Client,
+            self.is_packed,
+            command,
+            Some(&self.service),
+        )
     }
 }
 

@@ -3,6 +3,12 @@
 use super::majordomo::Header;
 use crate::names::{MAX_QUEUE_BYTES, MAX_SERVICE_BYTES, id};
 
+/// Names of services must not begin like this.
+const RESERVED: &[u8] = b"$";
+
+/// The prefix of the broker's own services.
+const MANAGEMENT: &[u8] = b"mmi.";
+
 /// Why a service's name is not valid, if it is not.
 pub(crate) fn wrong_service_name(service: &[u8]) -> Option<String> {
     if service.is_empty() || service.len() > MAX_SERVICE_BYTES {
@@ -29,17 +35,6 @@ pub fn wrong_worker_name(service: &[u8]) -> Option<String> {
     })
 }
 
-/// Names of services must not begin like this.
-const RESERVED: &[u8] = b"$";
-
-/// The prefix of the broker's own services.
-const MANAGEMENT: &[u8] = b"mmi.";
-
-/// Whether this is a service of the mesh itself.
-pub(crate) fn is_management(service: &[u8]) -> bool {
-    service.starts_with(MANAGEMENT)
-}
-
 /// What is wrong with the name of a queue.
 pub fn wrong_queue_name(queue: &[u8]) -> Option<String> {
     if queue.is_empty() || queue.len() > MAX_QUEUE_BYTES {
@@ -51,4 +46,9 @@ pub fn wrong_queue_name(queue: &[u8]) -> Option<String> {
     }
     let reserved = queue.starts_with(b"$");
     reserved.then(|| "names that begin with $ are reserved".into())
+}
+
+/// Whether this is a service of the mesh itself.
+pub(crate) fn is_management(service: &[u8]) -> bool {
+    service.starts_with(MANAGEMENT)
 }

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 
 /// A collection that was large keeps room for this many items. Otherwise, a queue that is often
 /// empty would allocate memory each time.
-const KEPT: usize = 64;
+const MIN_CAPACITY: usize = 64;
 
 /// A collection that can have much unused capacity.
 pub(crate) trait Shrink {
@@ -17,7 +17,7 @@ pub(crate) trait Shrink {
 /// The capacity that a collection should keep, if it has far more.
 fn fewer(items: usize, capacity: usize) -> Option<usize> {
     // Many items are added or removed between two changes, so each of them pays for little.
-    (capacity > 8 * KEPT.max(items)).then_some(KEPT.max(2 * items))
+    (capacity > 8 * MIN_CAPACITY.max(items)).then_some(MIN_CAPACITY.max(2 * items))
 }
 
 impl<T> Shrink for VecDeque<T> {
@@ -56,7 +56,7 @@ mod tests {
             map.remove(&id);
             queue.shrink();
             map.shrink();
-            let most = 8 * KEPT.max(queue.len());
+            let most = 8 * MIN_CAPACITY.max(queue.len());
             assert!(queue.capacity() <= most && map.capacity() <= most);
         }
     }

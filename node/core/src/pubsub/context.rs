@@ -155,12 +155,13 @@ impl Context {
         &mut self,
         slot: Slot,
         addition: Addition<'_>,
-        messages: (&Bytes, &[Range<usize>]),
+        chunk: &Bytes,
+        ranges: &[Range<usize>],
     ) {
         let header = addition.header;
         let bytes = header.length as usize;
         let is_stalled = self.peers.get_mut(slot).stalled;
-        let may_park = is_stalled && bytes <= self.room_to_park(slot);
+        let may_park = is_stalled && bytes <= self.parkable_bytes(slot);
         let peer = self.peers.get_mut(slot);
         if peer.ended {
             // The outbox sends them when the next session begins.
@@ -174,7 +175,7 @@ impl Context {
         if !self.open_batches.contains(&slot) {
             self.open_batches.push(slot);
         }
-        peer.add(addition, messages, may_park);
+        peer.add(addition, chunk, ranges, may_park);
     }
 
     /// Closes the batches that refer to this buffer.
@@ -194,7 +195,7 @@ impl Context {
 
     /// How many more bytes may wait for a stalled node without counting towards publishers'
     /// budgets.
-    pub(super) fn room_to_park(&self, slot: Slot) -> usize {
+    pub(super) fn parkable_bytes(&self, slot: Slot) -> usize {
         let budget = self.limits.node_budget;
         let all: usize = self.peers.iter().map(|peer| peer.parked_bytes).sum();
         let own = self.peers.get(slot).map_or(0, |peer| peer.parked_bytes);

@@ -9,7 +9,7 @@ use crate::settings::{QueuePolicy, TopicOrder};
 use crate::wire::DIRECT;
 
 /// How many prefixes and clients are listed at most.
-const NAMED: usize = 20;
+const LISTED: usize = 20;
 
 /// Who subscribes to a topic, and what happens to its messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl Router {
         };
         let mut prefixes: Vec<Vec<u8>> = all.filter(wanted).map(<[u8]>::to_vec).collect();
         prefixes.sort_unstable();
-        prefixes.truncate(NAMED);
+        prefixes.truncate(LISTED);
         let is_ordered = stream != DIRECT;
         let (undone_messages, moving) = match is_ordered {
             true => self.origin.in_flight.outbox.standing(stream),
@@ -66,7 +66,7 @@ impl Router {
         Explained {
             prefixes,
             subscribers: ids.len(),
-            clients: ids.iter().take(NAMED).copied().map(ClientId).collect(),
+            clients: ids.iter().take(LISTED).copied().map(ClientId).collect(),
             policy: context.clients.policy(lane),
             sends_to: match is_ordered {
                 true => context.owner_of(partition),

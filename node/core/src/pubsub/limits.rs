@@ -1,4 +1,4 @@
-//! The limits of the forwarding core.
+//! The limits of publish/subscribe.
 
 use zmesh_zmtp::frames::FrameLimits;
 

@@ -27,13 +27,6 @@ pub(super) const RECHECK_AFTER: Time = Time::from_secs(1);
 /// How many stream positions one message reports at most.
 const MAX_POSITIONS: usize = 4096;
 
-impl Claim {
-    fn next(self, node: Option<Instance>) -> Self {
-        let term = self.term.saturating_add(1);
-        Self { term, node }
-    }
-}
-
 /// The named clients of this node.
 #[derive(Debug, Default)]
 pub(super) struct NamedClients {
@@ -59,7 +52,7 @@ impl NamedClients {
         client: ClientId,
         name: Vec<u8>,
     ) {
-        if context.clients.is_withdrawn() || !context.clients.follow(client, &name) {
+        if context.clients.is_withdrawn() || !context.clients.set_name(client, &name) {
             return;
         }
         let mut named = NamedClient::new(client, context.now);
@@ -85,7 +78,7 @@ impl NamedClients {
     ) {
         let Some(name) = context
             .clients
-            .track_mut(client)
+            .progress_mut(client)
             .and_then(|it| it.name.take())
         else {
             return;
@@ -111,7 +104,7 @@ impl NamedClients {
     ) {
         if context.clients.name_of(client) == Some(name) {
             subscriptions.release(context, name);
-            context.clients.unfollow(client);
+            context.clients.remove_name(client);
             let is_ready = |prefix: &[u8]| subscriptions.interest.is_ready(prefix);
             catching_up::review(context, client, is_ready);
             if self.clients.get(name).is_some_and(|it| it.client == client) {
@@ -209,12 +202,12 @@ impl NamedClients {
         subscriptions.release(context, name);
         context
             .clients
-            .track_mut(client)
+            .progress_mut(client)
             .and_then(|it| it.name.take());
         self.clients.remove(name);
         match how {
             End::Replaced => context.clients.hand_over(client),
-            End::Alone => context.clients.unfollow(client),
+            End::Alone => context.clients.remove_name(client),
         }
         context.outputs.push_back(Output::Client(client));
         self.released.push(client);
@@ -274,22 +267,22 @@ impl NamedClients {
     /// The next message for another node.
     pub(super) fn next_due(&mut self, context: &Context, node: Instance) -> Option<Message> {
         let names = self.due.remove(&node)?;
-        let mut room = MAX_POSITIONS;
+        let mut left = MAX_POSITIONS;
         let mut states = Vec::new();
         for name in names {
             let Some(named) = self.clients.get_mut(&name) else {
                 continue;
             };
-            if room > 0
-                && let Some(state) = named.state_for(context, &name, node, room)
+            if left > 0
+                && let Some(state) = named.state_for(context, &name, node, left)
             {
-                room -= state.received.len();
+                left -= state.received.len();
                 states.push(state);
             }
             if named.is_leaving() {
                 self.changed.insert(name.clone());
             }
-            if room == 0 {
+            if left == 0 {
                 self.due.entry(node).or_default().insert(name);
             }
         }
@@ -301,5 +294,12 @@ impl NamedClients {
         let name = context.clients.name_of(client)?;
         let named = self.clients.get_mut(name)?;
         (named.client == client).then(|| (name.to_vec(), named))
+    }
+}
+
+impl Claim {
+    fn next(self, node: Option<Instance>) -> Self {
+        let term = self.term.saturating_add(1);
+        Self { term, node }
     }
 }

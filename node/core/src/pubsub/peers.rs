@@ -48,7 +48,7 @@ pub(crate) type Prefixes = BTreeSet<Prefix>;
 /// The state of a process according to gossip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// Unknown to gossip: another node has named it, or it has dialed this node.
+    /// Unknown to gossip: another node has listed it, or it has dialed this node.
     Unknown(Time),
     Alive,
     /// It does not answer. The report may be wrong.
@@ -189,7 +189,7 @@ impl Peers {
     }
 
     /// Forgets a peer. If its process may still run, its own session can continue, and does not
-    /// repeat what this node has acked: its subscriptions, and parts of a message. They are kept
+    /// repeat what this node has acked: its subscriptions, and parts of a message. They stay
     /// until [`Peers::expire`].
     pub(crate) fn forget(&mut self, slot: Slot) {
         let peer = &mut self.slots[slot as usize];
@@ -385,10 +385,11 @@ impl PeerState {
     pub(crate) fn add(
         &mut self,
         mut addition: Addition<'_>,
-        messages: (&Bytes, &[Range<usize>]),
+        chunk: &Bytes,
+        ranges: &[Range<usize>],
         may_park: bool,
     ) {
-        let (header, is_droppable) = (addition.header, addition.lane.is_some());
+        let (header, is_droppable) = (addition.header, addition.policy.is_some());
         self.messages += u64::from(header.messages);
         self.bytes += u64::from(header.length);
         let parked = may_park && addition.flight.is_some() && !is_droppable;
@@ -400,7 +401,7 @@ impl PeerState {
         };
         self.parked_bytes += if parked { header.length as usize } else { 0 };
         let keeps_order = || has_named_clients(&self.prefixes);
-        self.outgoing.add(addition, messages, keeps_order);
+        self.outgoing.add(addition, chunk, ranges, keeps_order);
     }
 
     /// Ends the open range of the last batch.

@@ -2,6 +2,7 @@
 
 pub(super) mod acked;
 pub(super) mod budgets;
+pub(super) mod buffered;
 pub(super) mod flight;
 pub(super) mod gather;
 pub(super) mod in_flight;

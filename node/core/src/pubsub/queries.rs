@@ -51,7 +51,7 @@ impl<'a> Queries<'a> {
 
     /// The busiest topics that this node owns, the busiest first; at most 20.
     pub fn topics(self) -> Vec<TopicStats> {
-        self.0.owner.topics.named()
+        self.0.owner.topics.listed()
     }
 
     /// Counters and sizes of one client.
@@ -76,13 +76,13 @@ impl<'a> Queries<'a> {
     /// Whether a node that is about to stop may disconnect a client: it has no name, or another
     /// node delivers its messages.
     pub fn is_free(self, client: ClientId) -> bool {
-        let track = self.0.context.clients.track(client);
-        track.is_none_or(|track| track.is_over)
+        let progress = self.0.context.clients.progress(client);
+        progress.is_none_or(|progress| progress.is_over)
     }
 
     /// Whether publishers wait for a client whose queue is full.
     pub fn holds_back(self, client: ClientId) -> bool {
-        self.0.receiver.blocked.parts().any(|(id, _)| id == client)
+        self.0.receiver.blocked.lanes().any(|(id, _)| id == client)
     }
 
     /// Whether all messages that a client has published are done.

@@ -18,7 +18,7 @@ use super::peers::slow_links;
 use super::publish::origin::{Acked, Origin, Waiting};
 use super::publish::owner::Owner;
 use super::queries::Queries;
-use super::subscribers::budget::make_room;
+use super::subscribers::budget::enforce_budget;
 use super::subscribers::queue::Segment;
 use super::subscribers::receiver::Receiver;
 use super::subscribers::stalled;
@@ -29,7 +29,7 @@ use crate::names;
 use crate::output::{Output, Receipt};
 use crate::settings::{QueueConfig, QueueRule, TopicRule};
 
-/// The forwarding core of a node, with all its roles.
+/// Publish/subscribe at one node, with all its roles.
 #[derive(Debug)]
 pub struct Router {
     pub(super) context: Context,
@@ -38,7 +38,7 @@ pub struct Router {
     pub(super) origin: Origin,
     pub(super) owner: Owner,
     pub(super) receiver: Receiver,
-    pub(super) standby: NamedClients,
+    pub(super) named: NamedClients,
 }
 
 impl Router {
@@ -59,7 +59,7 @@ impl Router {
             origin: Origin::default(),
             owner: Owner::new(now),
             receiver: Receiver::new(now),
-            standby: NamedClients::default(),
+            named: NamedClients::default(),
         }
     }
 
@@ -74,7 +74,7 @@ impl Router {
         context.clients.set_rules(queue, rules);
         context.peers.iter_mut().for_each(|it| it.told.repeat());
         self.receiver.blocked.handle_rules(context);
-        make_room(context);
+        enforce_budget(context);
         self.propagate();
     }
 
@@ -83,7 +83,7 @@ impl Router {
     pub fn handle_queue_budget(&mut self, bytes: usize, now: Time) {
         let context = self.context.at(now);
         context.limits.queue_budget = bytes;
-        make_room(context);
+        enforce_budget(context);
     }
 
     /// Replaces the rules that say which topics have one order for all publishers.
@@ -110,7 +110,7 @@ impl Router {
             origin,
             owner,
             receiver,
-            standby,
+            named,
         } = self;
         let in_flight = &mut origin.in_flight;
         let late = now.saturating_sub(context.next_tick);
@@ -151,7 +151,7 @@ impl Router {
         }
         stalled::handle_tick(context);
         receiver.expire(context);
-        standby.handle_tick(context.me, was_paused, now);
+        named.handle_tick(context.me, was_paused, now);
         self.propagate();
     }
 
@@ -164,7 +164,7 @@ impl Router {
             origin,
             owner,
             receiver,
-            standby,
+            named,
         } = self;
         let groups = std::mem::take(&mut context.peers.orphaned_groups);
         subscriptions.inherit_groups(context, groups);
@@ -173,11 +173,11 @@ impl Router {
             for node in ended {
                 receiver.blocked.forget_node(node);
             }
-            standby.touch();
+            named.touch();
             subscriptions.check_ready(context);
         }
-        standby.review_changed(context, subscriptions);
-        for client in standby.take_released() {
+        named.review_changed(context, subscriptions);
+        for client in named.take_released() {
             receiver.release(context, client);
         }
         origin.give_due(context, owner, receiver);
@@ -193,7 +193,7 @@ impl Router {
         context.feed_mesh(|mesh| mesh.handle_topology(&topology, now));
         let before = Arc::clone(&context.ring);
         self.members.handle_topology(context, in_flight, topology);
-        self.standby.touch();
+        self.named.touch();
         if !Arc::ptr_eq(&before, &context.ring) {
             context.refresh.handle_ring(&before, &context.ring);
             catching_up::handle_ring(context);
@@ -238,7 +238,7 @@ impl Router {
         context.slow_links.set_lossy(client, false);
         context.catching_up.forget(client);
         context.refresh.forget(client);
-        self.standby.close(context, &mut self.subscriptions, client);
+        self.named.close(context, &mut self.subscriptions, client);
         self.receiver.release(context, client);
         self.subscriptions.handle_closed(context, client);
         self.origin.in_flight.acked.forget(client);
@@ -256,10 +256,10 @@ impl Router {
     ) -> Result<(), SubscribeError> {
         let context = self.context.at(now);
         self.subscriptions.subscribe(context, client, prefix)?;
-        self.standby.handle_subscribe(context, client);
+        self.named.handle_subscribe(context, client);
         if let Some(name) = names::announced(prefix) {
             let subscriptions = &mut self.subscriptions;
-            self.standby.open(context, subscriptions, client, name);
+            self.named.open(context, subscriptions, client, name);
         }
         Ok(())
     }
@@ -269,7 +269,7 @@ impl Router {
         let (context, subscriptions) = (&mut self.context, &mut self.subscriptions);
         subscriptions.unsubscribe(context, client, prefix);
         if let Some(name) = names::announced(prefix) {
-            self.standby
+            self.named
                 .forget_name(context, subscriptions, client, &name);
         }
     }
@@ -290,7 +290,7 @@ impl Router {
     /// messages in their queues.
     pub fn handle_withdrawal(&mut self) {
         self.subscriptions.withdraw(&mut self.context);
-        self.standby.withdraw();
+        self.named.withdraw();
         self.propagate();
     }
 
@@ -400,7 +400,7 @@ impl Router {
         let context = self.context.at(now);
         let is_catching_up = context.catching_up.contains(client);
         let was_full = is_catching_up && !catching_up::has_room(context, client);
-        if context.clients.followed.contains(&client) {
+        if context.clients.named.contains(&client) {
             if context.pause().is_some() {
                 // This node has just stood still: another one may have taken over.
                 return None;
@@ -410,7 +410,7 @@ impl Router {
         let taken = context.clients.pop(client, &mut context.stats, now)?;
         if let Some(lane) = taken.freed {
             let blocked = &mut self.receiver.blocked;
-            blocked.unblock(context, |part| *part == (client, lane));
+            blocked.unblock(context, |it| *it == (client, lane));
         }
         if was_full {
             catching_up::ask(context, client, None);
@@ -425,13 +425,13 @@ impl Router {
     /// number.
     pub fn handle_client_acked(&mut self, client: ClientId, number: u64, now: Time) {
         let context = self.context.at(now);
-        self.standby.handle_acked(context, client, number);
+        self.named.handle_acked(context, client, number);
         self.propagate();
     }
 
     /// A client's host has not acked anything for a while, and does not answer.
     pub fn handle_client_silent(&mut self, client: ClientId, now: Time) {
-        self.standby.handle_silent(self.context.at(now), client);
+        self.named.handle_silent(self.context.at(now), client);
         self.propagate();
     }
 

@@ -80,8 +80,8 @@ impl Context {
 
     pub(super) fn set_rules(&mut self, rules: &[WorkQueueRule]) {
         let rules = rules.iter();
-        let named = rules.map(|rule| (Bytes::from(rule.name.clone()), rule.clone()));
-        self.rules = named.collect();
+        let by_name = rules.map(|rule| (Bytes::from(rule.name.clone()), rule.clone()));
+        self.rules = by_name.collect();
     }
 
     pub(super) fn rule(&self, queue: &[u8]) -> &WorkQueueRule {
@@ -240,8 +240,8 @@ impl Context {
         self.messages.get(&to).is_some_and(|it| !it.is_empty())
     }
 
-    /// Whether the link to a node has not taken all pieces of hand-offs yet. A repetition would only
-    /// add to its backlog.
+    /// Whether the link to a node has not taken all pieces of hand-offs yet. A repetition would
+    /// only add to its backlog.
     pub(super) fn is_handing_off(&self, to: Instance) -> bool {
         let waiting = self.messages.get(&to).into_iter().flatten();
         let is_piece = |it: &Message| matches!(it, Message::Handoff { .. } | Message::Move { .. });

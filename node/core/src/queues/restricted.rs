@@ -28,9 +28,9 @@ impl Queues {
         match command {
             Command::Work { queue, credit } => workers.work(context, client, queue, credit),
             Command::Unwork { queue } => workers.unwork(context, client, queue),
-            Command::Done { id } => workers.end_named(context, reporter, &id, Outcome::Done),
+            Command::Done { id } => workers.end_reported(context, reporter, &id, Outcome::Done),
             Command::Failed { id, reason } => {
-                workers.end_named(context, reporter, &id, Outcome::Failed(reason));
+                workers.end_reported(context, reporter, &id, Outcome::Failed(reason));
             }
             // Other commands are not about queues.
             _ => {}

@@ -164,7 +164,7 @@ impl Workers {
 
     /// A worker reports that it has done or failed a task. It need not have the task: another node
     /// may have given it, or the worker has reconnected since.
-    pub(super) fn end_named(
+    pub(super) fn end_reported(
         &mut self,
         context: &mut Context,
         reporter: Reporter,
@@ -172,7 +172,7 @@ impl Workers {
         outcome: Outcome,
     ) {
         let client = reporter.at.1;
-        if let Some(task) = TaskId::parse_named(id) {
+        if let Some(task) = TaskId::parse_reported(id) {
             if !self.end(context, client, task.id, &outcome) {
                 self.end_elsewhere(context, reporter, task, outcome);
             }

@@ -18,7 +18,7 @@ use crate::wire::rules::{Queue, Settings, Topic};
 const MOST_LISTED: usize = 32;
 
 /// How many nodes with one value a text names.
-const MOST_NAMED: usize = 5;
+const MOST_NODES: usize = 5;
 
 /// A member whose settings are compared.
 struct Compared<'a> {
@@ -155,13 +155,13 @@ fn compare<'a>(
 /// A sentence such as `keep differs for the topics "STATE.": 1 at a b, 0 at c; 1 applies`.
 fn describe(difference: &Difference) -> String {
     let side = |side: &SettingValue| {
-        let named = side.nodes[..side.nodes.len().min(MOST_NAMED)].join(" ");
-        let more = match side.nodes.len().saturating_sub(MOST_NAMED) {
+        let nodes = side.nodes[..side.nodes.len().min(MOST_NODES)].join(" ");
+        let more = match side.nodes.len().saturating_sub(MOST_NODES) {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
         let absent = if side.absent { " (absent)" } else { "" };
-        format!("{} at {named}{more}{absent}", side.value)
+        format!("{} at {nodes}{more}{absent}", side.value)
     };
     let sides: Vec<String> = difference.values.iter().map(side).collect();
     let subject = match (&difference.prefix, &difference.queue) {

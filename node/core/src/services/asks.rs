@@ -47,7 +47,7 @@ pub(super) struct Ask {
     /// Its deadline.
     until: Time,
     /// Its body, if the request may be retried.
-    kept: Option<Bytes>,
+    retry_body: Option<Bytes>,
     /// The request to send instead if the service has no worker.
     otherwise: Option<Box<Request>>,
     /// The owner that this attempt was sent to. `None` while it waits for a retry.
@@ -68,8 +68,8 @@ pub(super) struct Asks {
     /// Deadlines, including some of finished requests.
     deadlines: BinaryHeap<Reverse<(Time, u64)>>,
     last: u64,
-    /// Bytes of the bodies that are kept for retries.
-    kept: usize,
+    /// Bytes of the bodies that are stored for retries.
+    retry_bytes: usize,
     shares: Shares,
     pub(super) breakers: Breakers,
     pub(super) retries: Retries,
@@ -104,9 +104,9 @@ impl Asks {
         let is_over = !reply.address.is_empty() && in_flight > context.limits.proxied_in_flight;
         let rule = context.rule(&service);
         let until = context.now + rule.deadline;
-        let may_keep = rule.idempotent && self.kept + body.len() <= context.limits.bytes;
-        let kept = may_keep.then(|| compact(&body));
-        self.kept += kept.as_ref().map_or(0, Bytes::len);
+        let may_keep = rule.idempotent && self.retry_bytes + body.len() <= context.limits.bytes;
+        let retry_body = may_keep.then(|| compact(&body));
+        self.retry_bytes += retry_body.as_ref().map_or(0, Bytes::len);
         let id = RequestId {
             requester: context.me.0,
             number,
@@ -119,7 +119,7 @@ impl Asks {
             service: service.clone(),
             since: context.now,
             until,
-            kept,
+            retry_body,
             otherwise,
             owner: None,
             sent: context.now,
@@ -290,7 +290,7 @@ impl Asks {
             && format.version == Version::V2
         {
             // A retry would repeat the part.
-            self.kept -= ask.kept.take().map_or(0, |body| body.len());
+            self.retry_bytes -= ask.retry_body.take().map_or(0, |body| body.len());
             context.write(ask.client, &ask.reply.head(false), body);
         }
     }
@@ -340,8 +340,8 @@ impl Asks {
         let is_gone = |node: Option<Instance>| node.is_some_and(|it| gone.contains(&it));
         let lost = self.attempts(|ask| is_gone(ask.worker));
         // If the owner has gone, nobody knows whether a worker has the request.
-        let unsure =
-            self.attempts(|ask| ask.kept.is_some() && ask.worker.is_none() && is_gone(ask.owner));
+        let unsure = self
+            .attempts(|ask| ask.retry_body.is_some() && ask.worker.is_none() && is_gone(ask.owner));
         for id in lost {
             let text = "the node of its worker has gone: it may have been executed".into();
             self.fail_attempt(context, id.number, id.attempt, (Code::WorkerLost, text));
@@ -372,7 +372,7 @@ impl Asks {
         if let Some((client, bytes)) = &ask.share {
             self.shares.remove(&client.name, (&ask.service, *bytes));
         }
-        self.kept -= ask.kept.as_ref().map_or(0, Bytes::len);
+        self.retry_bytes -= ask.retry_body.as_ref().map_or(0, Bytes::len);
     }
 
     /// Removes deadlines of finished requests if there are too many, and those at the front.

@@ -33,7 +33,7 @@ const MOST_OPEN: usize = 1000;
 const MOST_OF_CLIENT: usize = 100;
 
 /// More is read only while fewer bytes than this wait for the client, or are in its page.
-const ROOM_BYTES: usize = 256 << 10;
+const READ_AHEAD_BYTES: usize = 256 << 10;
 
 /// A client's request for kept messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,7 +81,7 @@ impl Open {
 
     /// Whether the page for a REQ socket has enough messages.
     fn is_full(&self) -> bool {
-        self.page_bytes >= ROOM_BYTES
+        self.page_bytes >= READ_AHEAD_BYTES
     }
 
     /// Takes the messages of these partitions from a page.
@@ -182,7 +182,7 @@ impl Gets {
     fn advance(&mut self, context: &mut Context, at: usize) {
         let open = &mut self.open[at];
         let client = context.clients.get(&open.client);
-        if client.is_some_and(|it| it.out.bytes() >= ROOM_BYTES) {
+        if client.is_some_and(|it| it.out.bytes() >= READ_AHEAD_BYTES) {
             open.until = context.now + TIMEOUT;
             return;
         }

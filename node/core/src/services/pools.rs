@@ -232,7 +232,7 @@ impl Pools {
         if context.is_full(node) {
             // The message above has filled the node's link.
             if let Some(pool) = self.pools.get_mut(&service) {
-                pool.workers.make_room(worker, 1);
+                pool.workers.free_credit(worker, 1);
             }
             return context.fail_busy(id);
         }
@@ -290,7 +290,7 @@ impl Pools {
     }
 
     /// A worker can take `count` more requests.
-    pub(super) fn make_room(
+    pub(super) fn free_credit(
         &mut self,
         context: &mut Context,
         worker: WorkerId,
@@ -298,7 +298,7 @@ impl Pools {
         count: u32,
     ) {
         if let Some(pool) = self.pools.get_mut(service) {
-            pool.workers.make_room(worker, count);
+            pool.workers.free_credit(worker, count);
             self.serve_waiting(context, service);
         }
     }

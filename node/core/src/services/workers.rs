@@ -74,23 +74,22 @@ pub(super) struct Workers {
 }
 
 impl Service {
-    /// Free credit.
-    fn room(&self) -> u32 {
+    fn free_credit(&self) -> u32 {
         let used = self.in_flight + self.refused + self.queue.len() as u32;
         self.credit.saturating_sub(used)
     }
 
     fn registration(&self, worker: ClientId, service: &Bytes) -> Registration {
-        registration(worker, service, self.credit, self.room())
+        registration(worker, service, self.credit, self.free_credit())
     }
 }
 
-fn registration(worker: ClientId, service: &Bytes, credit: u32, room: u32) -> Registration {
+fn registration(worker: ClientId, service: &Bytes, credit: u32, free: u32) -> Registration {
     Registration {
         service: service.clone(),
         worker,
         credit,
-        room,
+        room: free,
     }
 }
 
@@ -288,7 +287,7 @@ impl Workers {
         self.hand_over(context, client, &service);
         // If the worker's credit was reduced, it may still have too many requests.
         if let Some(served) = self.service(client, &service)
-            && served.room() > 0
+            && served.free_credit() > 0
         {
             let free = (served.owner, service, client);
             self.free.add(context, free);

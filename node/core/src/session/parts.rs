@@ -25,15 +25,15 @@ bincode::impl_borrow_decode!(Part);
 /// Cuts a message.
 pub(crate) fn cut(message: &Message) -> VecDeque<Part> {
     let mut parts = VecDeque::new();
-    let (mut body, mut room) = (Vec::new(), PART_BYTES);
+    let (mut body, mut left) = (Vec::new(), PART_BYTES);
     wire::encode(message, |mut bytes| {
-        while bytes.len() > room {
-            body.push(bytes.split_to(room));
+        while bytes.len() > left {
+            body.push(bytes.split_to(left));
             let body = std::mem::take(&mut body);
             parts.push_back(Part { last: false, body });
-            room = PART_BYTES;
+            left = PART_BYTES;
         }
-        room -= bytes.len();
+        left -= bytes.len();
         body.push(bytes);
     });
     parts.push_back(Part { last: true, body });

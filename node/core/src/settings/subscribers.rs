@@ -2,6 +2,10 @@
 
 use crate::names::MAX_PREFIX_BYTES;
 
+/// The maximum number of queue rules. A subscriber's queue checks all of its lanes for each
+/// message.
+pub const MAX_RULES: usize = 256;
+
 /// A subscriber's queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueConfig {
@@ -9,6 +13,16 @@ pub struct QueueConfig {
     pub bytes: usize,
     /// What happens to messages when the queue is full.
     pub policy: QueuePolicy,
+}
+
+impl Default for QueueConfig {
+    fn default() -> Self {
+        Self {
+            // At full speed, a publisher can be this far ahead of a subscriber that keeps reading.
+            bytes: 256 << 20,
+            policy: QueuePolicy::DropNewest,
+        }
+    }
 }
 
 /// A queue rule. A message falls under the rule with the longest prefix that matches its topic, or
@@ -22,44 +36,6 @@ pub struct QueueRule {
     /// How many bytes of such messages may wait for one subscriber, in addition to other messages;
     /// the default of [`Config::queue`] if unset.
     pub bytes: Option<usize>,
-}
-
-/// The maximum number of queue rules. A subscriber's queue checks all of its lanes for each
-/// message.
-pub const MAX_RULES: usize = 256;
-
-/// What happens to a message for a subscriber whose queue is full.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, bincode::Encode, bincode::Decode)]
-pub enum QueuePolicy {
-    /// The new message is dropped and counted, as in ZeroMQ itself. If all queues together exceed
-    /// their budget, the oldest messages are dropped, too.
-    DropNewest,
-    /// The oldest waiting messages are dropped and counted. This suits readers of live values.
-    DropOldest,
-    /// The subscriber is disconnected; ZeroMQ reconnects it by itself.
-    Disconnect,
-    /// Publishers of the topic are slowed down to this subscriber's speed.
-    Block,
-}
-
-impl QueuePolicy {
-    /// Every policy with its name in configuration files.
-    pub const ALL: [(&'static str, Self); 4] = [
-        ("drop-newest", Self::DropNewest),
-        ("drop-oldest", Self::DropOldest),
-        ("disconnect", Self::Disconnect),
-        ("block", Self::Block),
-    ];
-}
-
-impl Default for QueueConfig {
-    fn default() -> Self {
-        Self {
-            // At full speed, a publisher can be this far ahead of a subscriber that keeps reading.
-            bytes: 256 << 20,
-            policy: QueuePolicy::DropNewest,
-        }
-    }
 }
 
 impl QueueRule {
@@ -89,7 +65,29 @@ impl QueueRule {
     }
 }
 
+/// What happens to a message for a subscriber whose queue is full.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, bincode::Encode, bincode::Decode)]
+pub enum QueuePolicy {
+    /// The new message is dropped and counted, as in ZeroMQ itself. If all queues together exceed
+    /// their budget, the oldest messages are dropped, too.
+    DropNewest,
+    /// The oldest waiting messages are dropped and counted. This suits readers of live values.
+    DropOldest,
+    /// The subscriber is disconnected; ZeroMQ reconnects it by itself.
+    Disconnect,
+    /// Publishers of the topic are slowed down to this subscriber's speed.
+    Block,
+}
+
 impl QueuePolicy {
+    /// Every policy with its name in configuration files.
+    pub const ALL: [(&'static str, Self); 4] = [
+        ("drop-newest", Self::DropNewest),
+        ("drop-oldest", Self::DropOldest),
+        ("disconnect", Self::Disconnect),
+        ("block", Self::Block),
+    ];
+
     /// Its name in configuration files.
     pub fn name(self) -> &'static str {
         Self::ALL[self as usize].0

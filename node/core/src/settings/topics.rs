@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use crate::names::MAX_PREFIX_BYTES;
 
+/// The maximum of [`TopicRule::keep`].
+pub const MAX_KEEP: u32 = 10_000;
+
 /// The scope in which messages stay in order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TopicOrder {
@@ -39,9 +42,6 @@ pub struct TopicRule {
     /// Kept messages are removed when their topic has been silent for this long.
     pub keep_for: Option<Duration>,
 }
-
-/// The maximum of [`TopicRule::keep`].
-pub const MAX_KEEP: u32 = 10_000;
 
 impl TopicRule {
     /// A rule that changes nothing.

@@ -182,22 +182,22 @@ impl Splitter {
         for topic in contents.topics {
             let entries = topic.entries.iter().map(|it| it.message.len() + ITEM_BYTES);
             let bytes = topic.name.len() + entries.sum::<usize>();
-            self.with_room(bytes).contents.topics.push(topic);
+            self.part_for(bytes).contents.topics.push(topic);
         }
         for range in contents.finished {
-            self.with_room(0).contents.finished.push(range);
+            self.part_for(0).contents.finished.push(range);
         }
         for key in contents.keys {
-            self.with_room(0).contents.keys.push(key);
+            self.part_for(0).contents.keys.push(key);
         }
         for record in records {
             let bytes = record.logged.record.body.len();
-            self.with_room(bytes).unfinished.push(record);
+            self.part_for(bytes).unfinished.push(record);
         }
     }
 
     /// The part for the next item.
-    fn with_room(&mut self, bytes: usize) -> &mut Part {
+    fn part_for(&mut self, bytes: usize) -> &mut Part {
         if self.bytes >= PART_BYTES {
             let mut next = Self::new(self.next.partition, self.next.offer).next;
             next.index = self.next.index + 1;

@@ -63,8 +63,9 @@ impl Kept {
     }
 
     /// A replica has stored a number of changes.
-    pub(super) fn handle_ack(&mut self, from: Instance, ack: (u64, u64)) {
-        for change in self.replication.handle_ack(from, ack, self.context.now) {
+    pub(super) fn handle_ack(&mut self, from: Instance, stream: u64, count: u64) {
+        let now = self.context.now;
+        for change in self.replication.handle_ack(from, stream, count, now) {
             let log = self.logs.get_mut(&change.partition);
             let replica = log.and_then(|log| log.replica.as_mut());
             let Some(replica) = replica.filter(|it| it.copy == change.copy) else {

@@ -139,7 +139,8 @@ impl Replication {
     pub(super) fn handle_ack(
         &mut self,
         from: Instance,
-        (stream, count): (u64, u64),
+        stream: u64,
+        count: u64,
         now: Time,
     ) -> Vec<Change> {
         let Some(sending) = self.sending.get_mut(&from).filter(|it| it.stream == stream) else {

@@ -180,7 +180,7 @@ impl Values {
         if copy.seen.cost() != copy.id_bytes {
             self.count_ids(partition, now);
         }
-        self.make_room(now);
+        self.enforce_limits(now);
         is_last
     }
 

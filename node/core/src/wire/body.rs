@@ -19,6 +19,9 @@ use super::{WireError, encode_head};
 /// slices.
 const COPIED_BYTES: usize = 4 << 10;
 
+/// The error if a body is not in the second frame.
+const MISSING: &str = "the second frame is missing or too short";
+
 /// The second frame, if there is one. During decoding, this is the rest of it.
 pub type Frame = Option<Bytes>;
 
@@ -45,9 +48,6 @@ impl Encode for Body {
         (self.len() as u32).encode(encoder)
     }
 }
-
-/// The error if a body is not in the second frame.
-const MISSING: &str = "the second frame is missing or too short";
 
 impl Decode<Frame> for Body {
     fn decode<D: Decoder<Context = Frame>>(decoder: &mut D) -> Result<Self, DecodeError> {

@@ -100,6 +100,9 @@ pub enum Message {
     Gap(Gap),
 }
 
+/// A prefix that was added (`true`) or removed.
+pub(crate) type Change = (bool, Vec<u8>);
+
 /// A member, as another one knows it.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct KnownMember {
@@ -203,6 +206,3 @@ pub struct Policy {
     /// What happens when it is full.
     pub when_full: QueuePolicy,
 }
-
-/// A prefix that was added (`true`) or removed.
-pub(crate) type Change = (bool, Vec<u8>);

@@ -14,6 +14,16 @@ use crate::memory::compact;
 use crate::mesh::{ClientId, WorkerId};
 use crate::names::id;
 
+/// Set in the attempts of a task that may have been given to a worker although it has not failed.
+pub(crate) const AGAIN: u8 = 0x80;
+
+/// Tasks in one message, and their bytes.
+const BATCH_TASKS: usize = 512;
+const BATCH_BYTES: usize = 256 << 10;
+
+/// Ids without their tasks in one message.
+pub(crate) const BATCH_IDS: usize = 16_384;
+
 /// A task, unique in the mesh: the process that took it from its pusher, and its number there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct TaskId {
@@ -23,8 +33,24 @@ pub struct TaskId {
     pub number: u64,
 }
 
-/// Set in the attempts of a task that may have been given to a worker although it has not failed.
-pub(crate) const AGAIN: u8 = 0x80;
+impl TaskId {
+    /// The id that the worker gets, with its [`mark`].
+    pub fn shown(self, attempts: u8) -> String {
+        id::show((self.origin, self.number, mark(attempts)))
+    }
+
+    /// Reads what [`TaskId::shown`] writes, with or without the mark.
+    pub fn parse(text: &[u8]) -> Option<Self> {
+        Self::parse_reported(text).map(|task| task.id)
+    }
+
+    /// Like [`TaskId::parse`], but also returns the mark.
+    pub(crate) fn parse_reported(text: &[u8]) -> Option<ReportedTask> {
+        let (origin, number, mark) = id::parse(text)?;
+        let id = Self { origin, number };
+        Some(ReportedTask { id, mark })
+    }
+}
 
 /// The number of failures in the attempts of a task.
 pub(crate) fn failures(attempts: u8) -> u8 {
@@ -39,25 +65,6 @@ pub(crate) fn mark(attempts: u8) -> u8 {
 /// Combines the attempts of a task that two nodes have counted.
 pub(crate) fn merge(one: u8, other: u8) -> u8 {
     failures(one).max(failures(other)) | (one | other) & AGAIN
-}
-
-impl TaskId {
-    /// The id that the worker gets, with its [`mark`].
-    pub fn shown(self, attempts: u8) -> String {
-        id::show((self.origin, self.number, mark(attempts)))
-    }
-
-    /// Reads what [`TaskId::shown`] writes, with or without the mark.
-    pub fn parse(text: &[u8]) -> Option<Self> {
-        Self::parse_named(text).map(|named| named.id)
-    }
-
-    /// Like [`TaskId::parse`], but also returns the mark.
-    pub(crate) fn parse_named(text: &[u8]) -> Option<ReportedTask> {
-        let (origin, number, mark) = id::parse(text)?;
-        let id = Self { origin, number };
-        Some(ReportedTask { id, mark })
-    }
 }
 
 /// A hash of a message's publisher and id, and the task that had this id first.
@@ -286,21 +293,21 @@ pub enum Message {
         /// The queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// Increases with every part of any queue.
+        /// Increases with every piece of any queue.
         seq: u64,
-        /// Whether it is the last part.
+        /// Whether it is the last piece.
         last: bool,
-        /// The last committed number of each pusher's node, with the last part.
+        /// The last committed number of each pusher's node, with the last piece.
         seen: Vec<(u64, u64)>,
         /// The tasks.
         tasks: Vec<Carried>,
     },
-    /// New owner → former owner: it and its replica have a part.
+    /// New owner → former owner: it and its replica have a piece.
     Moved {
         /// The queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The part.
+        /// The piece.
         seq: u64,
     },
     /// Owner → replica or new owner: [`Piece::message_ids`] of older nodes.
@@ -327,14 +334,14 @@ pub enum Message {
         /// The tasks.
         tasks: Vec<NewEntry>,
     },
-    /// Former owner → new owner: a part of the hand-off of a queue.
+    /// Former owner → new owner: a piece of the hand-off of a queue.
     Handoff {
         /// The queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// Increases with every part of any queue.
+        /// Increases with every piece of any queue.
         seq: u64,
-        /// Whether it is the last part.
+        /// Whether it is the last piece.
         last: bool,
         /// Its content.
         piece: Piece,
@@ -377,13 +384,6 @@ impl Message {
         }
     }
 }
-
-/// Tasks in one message, and their bytes.
-const BATCH_TASKS: usize = 512;
-const BATCH_BYTES: usize = 256 << 10;
-
-/// Ids without their tasks in one message.
-pub(crate) const BATCH_IDS: usize = 16_384;
 
 /// Splits tasks into messages of moderate size, so that other messages can be sent in between.
 pub(crate) fn batches<T>(

@@ -17,6 +17,9 @@ use crate::mesh::{ClientId, Time};
 use crate::names::id;
 use crate::settings::Scope;
 
+/// Memory that a message takes in addition to its body.
+pub(crate) const OVERHEAD_BYTES: usize = 256;
+
 /// A request id, unique in the mesh: the requester's process, and the request's number there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct RequestId {
@@ -263,6 +266,3 @@ impl Message {
         OVERHEAD_BYTES + held
     }
 }
-
-/// Memory that a message takes in addition to its body.
-pub(crate) const OVERHEAD_BYTES: usize = 256;

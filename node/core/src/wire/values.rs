@@ -13,6 +13,10 @@ use super::partitions::PartitionSet;
 use super::{Body, Frame};
 use crate::mesh::Instance;
 
+/// Set in the number of a partition to mark the messages of topics with kept messages. They have
+/// streams of their own.
+pub const KEPT: u16 = 1 << 14;
+
 /// No sequence number gets this high, so adding to one cannot overflow.
 const HIGHEST: u64 = u64::MAX / 2;
 
@@ -265,10 +269,6 @@ impl End {
         numbers.chain([self.last]).all(|it| it <= HIGHEST)
     }
 }
-
-/// Set in the number of a partition to mark the messages of topics with kept messages. They have
-/// streams of their own.
-pub const KEPT: u16 = 1 << 14;
 
 /// Whether this is the number of a partition with that mark.
 pub(crate) fn is_kept(partition: u16) -> bool {

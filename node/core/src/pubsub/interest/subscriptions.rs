@@ -94,7 +94,7 @@ impl Subscriptions {
         } else {
             // This node may learn of a rule later than the owners.
             let (all, none) = (PartitionSet::all(), BTreeSet::new());
-            refresh::note_unread(context, (client, prefix), &all, &none);
+            refresh::note_unread(context, client, prefix, &all, &none);
         }
         self.hold(context, client, prefix);
         Ok(())
@@ -110,7 +110,7 @@ impl Subscriptions {
         if name.len() > MAX_PREFIX_BYTES {
             return Err(SubscribeError::TooLong);
         }
-        let room = self.has_room_for(context, client, name);
+        let has_room = self.has_room_for(context, client, name);
         let withdrawn = context.clients.is_withdrawn();
         let Some(state) = context.clients.get_mut(client) else {
             return Ok(());
@@ -118,7 +118,7 @@ impl Subscriptions {
         if state.subscriptions.contains(name) || withdrawn {
             return Ok(());
         }
-        if !room {
+        if !has_room {
             return Err(SubscribeError::TooMany);
         }
         state.subscribe(name);
@@ -159,8 +159,8 @@ impl Subscriptions {
         }
         context.clients.index.remove(prefix, client.0);
         context.catching_up.end(client, prefix);
-        if let Some(track) = context.clients.track_mut(client) {
-            track.forget_read(prefix);
+        if let Some(progress) = context.clients.progress_mut(client) {
+            progress.forget_read(prefix);
         }
         self.interest.forget_prefix(client, prefix);
         self.release(context, prefix);

@@ -30,7 +30,7 @@ use crate::wire::PartitionSet;
 use crate::wire::values::{KEPT, Page};
 
 /// The next page is read when fewer bytes than this wait for the client.
-const ROOM_BYTES: usize = 256 << 10;
+const READ_AHEAD_BYTES: usize = 256 << 10;
 
 /// A subscription that does not have all kept messages yet.
 #[derive(Debug)]
@@ -193,16 +193,16 @@ pub(crate) fn review(context: &mut Context, client: ClientId, is_ready: impl Fn(
 /// Another node reads the kept messages for a client. If this one takes over before the client has
 /// received them, it reads them from the start.
 fn stand_by(context: &mut Context, client: ClientId) {
-    let track = context.clients.track_mut(client);
-    for prefix in track.map_or_else(Vec::new, Progress::take_unread) {
+    let progress = context.clients.progress_mut(client);
+    for prefix in progress.map_or_else(Vec::new, Progress::take_unread) {
         context.catching_up.begin(client, &prefix);
     }
     let Some(readings) = context.catching_up.clients.get_mut(&client) else {
         return;
     };
-    let track = context.clients.track(client);
+    let progress = context.clients.progress(client);
     let before = readings.len();
-    readings.retain(|prefix, _| !track.is_some_and(|it| it.has_read(prefix)));
+    readings.retain(|prefix, _| !progress.is_some_and(|it| it.has_read(prefix)));
     if readings.len() < before {
         context.refresh.note_read_elsewhere(client);
     }
@@ -227,14 +227,14 @@ pub(crate) fn read_again(context: &mut Context, client: ClientId) {
     let Some(state) = context.clients.clients.get_mut(&client) else {
         return;
     };
-    let Some(track) = &mut state.track else {
+    let Some(progress) = &mut state.progress else {
         return;
     };
     for prefix in &state.subscriptions {
-        if track.has_read(prefix) && !track.has_read_here(prefix) {
-            track.forget_read(prefix);
+        if progress.has_read(prefix) && !progress.has_read_here(prefix) {
+            progress.forget_read(prefix);
             // What the other connection lacked is among them.
-            track.take_over_missed();
+            progress.take_over_missed();
             state.queue.missed.record_written();
             let reading = Reading {
                 is_again: true,
@@ -260,7 +260,7 @@ pub(crate) fn start(context: &mut Context, client: ClientId, prefix: &[u8]) {
 
 /// Whether the next pages for a client can be read.
 pub(crate) fn has_room(context: &Context, client: ClientId) -> bool {
-    context.clients.waiting(client).1 < ROOM_BYTES
+    context.clients.waiting(client).1 < READ_AHEAD_BYTES
 }
 
 /// If a client has room, requests the next pages for all its subscriptions, or for `only` one.
@@ -313,24 +313,26 @@ pub(crate) fn retry(context: &mut Context) {
 /// Whether a client has read a message of a topic with another subscription than this one.
 pub(crate) fn has_read_other(
     context: &Context,
-    (client, prefix): (ClientId, &[u8]),
+    client: ClientId,
+    prefix: &[u8],
     topic: &Topic<'_>,
     at: usize,
 ) -> bool {
     let subject = topic.spans[at].topic(topic.chunk);
-    has_read_except(context, client, (topic.partition, subject), Some(prefix))
+    has_read_except(context, client, topic.partition, subject, Some(prefix))
 }
 
 /// Whether a subscriber of a topic has read its partition.
 pub(crate) fn has_read(context: &Context, client: ClientId, partition: u16, topic: &[u8]) -> bool {
-    has_read_except(context, client, (partition, topic), None)
+    has_read_except(context, client, partition, topic, None)
 }
 
 /// The same, with another subscription than `except`.
 pub(crate) fn has_read_except(
     context: &Context,
     client: ClientId,
-    (partition, topic): (u16, &[u8]),
+    partition: u16,
+    topic: &[u8],
     except: Option<&[u8]>,
 ) -> bool {
     let subscribes = |it: &[u8]| Some(it) != except && context.clients.subscribes(client, it);

@@ -1,11 +1,10 @@
-//! The connection between forwarding and kept messages.
-
-use std::ops::Range;
+//! The connection between publish/subscribe and kept messages.
 
 use bytes::Bytes;
 
 use super::refresh;
 use crate::mesh::{Instance, Mesh, Time};
+use crate::pubsub::publish::buffered::Buffered;
 use crate::pubsub::publish::flight::Source;
 use crate::pubsub::router::Router;
 use crate::wire::Header;
@@ -45,9 +44,8 @@ impl Router {
         context.clients.index.trim();
         let partition = header.partition;
         let source = Source::Stream { origin, partition };
-        let whole: Range<usize> = 0..body.len();
-        let record = (origin, header);
-        let served = owner.serve(context, receiver, in_flight, source, record, (body, whole));
+        let record = Buffered::whole(origin, header, body);
+        let served = owner.serve(context, receiver, in_flight, source, record);
         debug_assert!(served.is_ok(), "records contain whole messages");
         receiver.end_buffer(context, body);
         context.close_batches(body);

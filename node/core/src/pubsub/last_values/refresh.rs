@@ -30,7 +30,7 @@ use crate::wire::PartitionSet;
 use crate::wire::values::{FIRST_REFRESH, Fetch};
 
 /// About this many bytes of missed values wait for a subscriber at a time.
-const ROOM_BYTES: usize = 256 << 10;
+const READ_AHEAD_BYTES: usize = 256 << 10;
 
 /// A request without an answer is repeated after this time, which doubles up to [`MOST_PATIENCE`].
 /// Requests are rarely lost, but a large page can take long.
@@ -248,7 +248,7 @@ fn choose(context: &mut Context, id: ClientId) -> bool {
     let waiting = context.refresh.waiting.entry(id).or_default();
     if !std::mem::take(&mut waiting.was_full) {
         let start = queue.start();
-        let next = queue.missed.next_partitions(start, ROOM_BYTES);
+        let next = queue.missed.next_partitions(start, READ_AHEAD_BYTES);
         waiting.partitions.extend(next.iter());
     }
     !waiting.partitions.is_empty()

@@ -229,9 +229,9 @@ impl NamedClient {
         }
         let is_active = is_mine && self.recheck_since.is_none();
         let is_elsewhere = self.claim.node.is_some_and(|it| it != me);
-        if let Some(track) = context.clients.track_mut(self.client) {
-            track.set_elsewhere(is_elsewhere);
-            if is_mine && self.is_leaving && track.set_leaving(self.claim.term) {
+        if let Some(progress) = context.clients.progress_mut(self.client) {
+            progress.set_elsewhere(is_elsewhere);
+            if is_mine && self.is_leaving && progress.set_leaving(self.claim.term) {
                 self.report_to_all();
             }
         }
@@ -248,10 +248,10 @@ impl NamedClient {
         let Some(node) = self.claim.node else {
             return true;
         };
-        let track = context.clients.track(self.client);
+        let progress = context.clients.progress(self.client);
         // Older nodes do not report that they are about to stop.
-        let stays =
-            context.mesh.merges(node) && track.is_some_and(|it| !it.was_leaving(self.claim.term));
+        let stays = context.mesh.merges(node)
+            && progress.is_some_and(|it| !it.was_leaving(self.claim.term));
         let is_new = self.is_younger && context.now.saturating_sub(self.since) < FORMER;
         stays && (is_new || is_reachable(context, node))
     }
@@ -326,10 +326,10 @@ impl NamedClient {
         let is_older = since + EQUAL < self.since;
         let is_former = self.has_replaced && is_older;
         self.is_younger |= is_older;
-        if let Some(track) = context.clients.track_mut(self.client) {
+        if let Some(progress) = context.clients.progress_mut(self.client) {
             for (stream, position) in &state.received {
                 if !is_former || stream.1 != READ {
-                    track.received.learn(*stream, *position);
+                    progress.received.learn(*stream, *position);
                 }
             }
         }
@@ -363,8 +363,8 @@ impl NamedClient {
         most: usize,
     ) -> Option<ClientState> {
         let other = self.others.get_mut(&node)?;
-        let track = context.clients.track(self.client);
-        let (received, reported) = track.map_or((Vec::new(), other.reported), |it| {
+        let progress = context.clients.progress(self.client);
+        let (received, reported) = progress.map_or((Vec::new(), other.reported), |it| {
             it.received.after(other.reported, most)
         });
         other.reported = reported;

@@ -312,101 +312,101 @@ mod tests {
     }
 
     /// Queues messages of a record, unless the client has received them.
-    fn push(track: &mut Progress, at: u64, last: u64, messages: u64) -> bool {
-        let is_new = track.admit(Some((STREAM, last)), messages);
+    fn push(progress: &mut Progress, at: u64, last: u64, messages: u64) -> bool {
+        let is_new = progress.admit(Some((STREAM, last)), messages);
         if is_new {
-            track.queued(at, Some(0));
+            progress.queued(at, Some(0));
         }
         is_new
     }
 
     #[test]
     fn the_rest_of_a_record_is_sent_if_another_node_has_sent_its_beginning() {
-        let mut track = Progress::new(b"$client.a");
-        assert!(push(&mut track, 0, 9, 2) && push(&mut track, 1, 9, 3));
+        let mut progress = Progress::new(b"$client.a");
+        assert!(push(&mut progress, 0, 9, 2) && push(&mut progress, 1, 9, 3));
         let position = |messages| Position { last: 9, messages };
-        track.received.learn(STREAM, position(1));
-        assert!(!track.is_received(0));
-        assert_eq!(track.send(0, 1, segment(2), NOW), segment(1));
-        track.received.learn(STREAM, position(4));
-        assert!(!track.is_received(1));
-        assert_eq!(track.send(1, 2, segment(3), NOW), segment(1));
-        track.handle_acked(1, NOW);
-        assert_eq!(track.received.after(0, 9).0, [(STREAM, position(4))]);
-        track.handle_acked(2, NOW);
-        assert_eq!(track.received.after(0, 9).0, [(STREAM, position(5))]);
-        assert!(!push(&mut track, 2, 9, 0) && push(&mut track, 2, 10, 1));
+        progress.received.learn(STREAM, position(1));
+        assert!(!progress.is_received(0));
+        assert_eq!(progress.send(0, 1, segment(2), NOW), segment(1));
+        progress.received.learn(STREAM, position(4));
+        assert!(!progress.is_received(1));
+        assert_eq!(progress.send(1, 2, segment(3), NOW), segment(1));
+        progress.handle_acked(1, NOW);
+        assert_eq!(progress.received.after(0, 9).0, [(STREAM, position(4))]);
+        progress.handle_acked(2, NOW);
+        assert_eq!(progress.received.after(0, 9).0, [(STREAM, position(5))]);
+        assert!(!push(&mut progress, 2, 9, 0) && push(&mut progress, 2, 10, 1));
     }
 
     #[test]
     fn a_message_that_came_under_another_number_is_reported_with_the_ones_before_it() {
-        let mut track = Progress::new(b"$client.a");
-        push(&mut track, 0, 1, 1);
-        track.send(0, 1, segment(1), NOW);
-        track.admit(Some((STREAM, 2)), 1);
-        track.skip();
-        assert_eq!(track.received.get(STREAM), Position::default());
-        track.handle_acked(1, NOW);
-        assert_eq!(track.received.get(STREAM).last, 2);
-        track.admit(Some((STREAM, 3)), 1);
-        track.skip();
-        assert_eq!(track.received.get(STREAM).last, 3);
+        let mut progress = Progress::new(b"$client.a");
+        push(&mut progress, 0, 1, 1);
+        progress.send(0, 1, segment(1), NOW);
+        progress.admit(Some((STREAM, 2)), 1);
+        progress.skip();
+        assert_eq!(progress.received.get(STREAM), Position::default());
+        progress.handle_acked(1, NOW);
+        assert_eq!(progress.received.get(STREAM).last, 2);
+        progress.admit(Some((STREAM, 3)), 1);
+        progress.skip();
+        assert_eq!(progress.received.get(STREAM).last, 3);
     }
 
     #[test]
     fn a_node_sends_only_a_little_ahead_of_the_acks() {
-        let mut track = Progress::new(b"$client.a");
-        assert!(!track.may_write(None, false));
-        track.is_active = true;
+        let mut progress = Progress::new(b"$client.a");
+        assert!(!progress.may_write(None, false));
+        progress.is_active = true;
         let mut number = 0;
-        while track.may_write(None, false) {
+        while progress.may_write(None, false) {
             number += 1;
-            track.send(number, number, segment(1000), NOW);
+            progress.send(number, number, segment(1000), NOW);
         }
         assert!(number as usize <= WINDOW_BYTES / segment(1000).bytes.len() + 1);
-        track.handle_acked(1, NOW);
-        assert!(track.may_write(None, false));
+        progress.handle_acked(1, NOW);
+        assert!(progress.may_write(None, false));
     }
 
     #[test]
     fn kept_messages_are_received_when_the_host_has_acked_all_of_them() {
-        let mut track = Progress::new(b"$client.a");
-        track.note_read(b"a", 2);
-        track.confirm_read(Some(0));
-        track.send(0, 1, segment(1), NOW);
-        track.send(1, 2, segment(1), NOW);
-        track.handle_acked(1, NOW);
-        track.confirm_read(None);
-        assert!(!track.has_read(b"a"));
-        track.handle_acked(2, NOW);
-        track.confirm_read(None);
-        assert!(track.has_read(b"a"));
-        track.forget_read(b"a");
-        assert!(!track.has_read(b"a"));
+        let mut progress = Progress::new(b"$client.a");
+        progress.note_read(b"a", 2);
+        progress.confirm_read(Some(0));
+        progress.send(0, 1, segment(1), NOW);
+        progress.send(1, 2, segment(1), NOW);
+        progress.handle_acked(1, NOW);
+        progress.confirm_read(None);
+        assert!(!progress.has_read(b"a"));
+        progress.handle_acked(2, NOW);
+        progress.confirm_read(None);
+        assert!(progress.has_read(b"a"));
+        progress.forget_read(b"a");
+        assert!(!progress.has_read(b"a"));
     }
 
     #[test]
     fn kept_messages_of_a_node_that_delivers_no_longer_must_be_read_again() {
-        let mut track = Progress::new(b"$client.a");
-        track.note_read(b"a", 2);
-        assert_eq!(track.take_unread(), [b"a"]);
-        track.confirm_read(None);
-        assert!(!track.has_read(b"a"));
+        let mut progress = Progress::new(b"$client.a");
+        progress.note_read(b"a", 2);
+        assert_eq!(progress.take_unread(), [b"a"]);
+        progress.confirm_read(None);
+        assert!(!progress.has_read(b"a"));
     }
 
     #[test]
     fn messages_covered_by_kept_ones_count_as_received_after_earlier_queued_ones() {
-        let mut track = Progress::new(b"$client.a");
+        let mut progress = Progress::new(b"$client.a");
         let other = (Instance(1), 8);
-        push(&mut track, 0, 4, 1);
-        track.cover(&[(STREAM, 9), (other, 5)]);
+        push(&mut progress, 0, 4, 1);
+        progress.cover(&[(STREAM, 9), (other, 5)]);
         // A former owner sends an older page.
-        track.cover(&[(STREAM, 3)]);
-        assert_eq!(track.received.get(STREAM), Position::default());
-        assert_eq!(track.received.get(other).last, 5);
-        track.send(0, 1, segment(1), NOW);
-        track.handle_acked(1, NOW);
-        assert_eq!(track.received.get(STREAM).last, 9);
+        progress.cover(&[(STREAM, 3)]);
+        assert_eq!(progress.received.get(STREAM), Position::default());
+        assert_eq!(progress.received.get(other).last, 5);
+        progress.send(0, 1, segment(1), NOW);
+        progress.handle_acked(1, NOW);
+        assert_eq!(progress.received.get(STREAM).last, 9);
     }
 
     #[test]
@@ -422,13 +422,13 @@ mod tests {
         };
         let mut clients = Clients::new(budgets, queue);
         clients.open(id);
-        clients.follow(id, b"$client.a");
+        clients.set_name(id, b"$client.a");
         let held = clients.hold(segment(1), lane);
         for last in 1..100 {
             clients.record = Some((STREAM, last));
             clients.push(id, &held, lane, &mut Stats::default(), NOW);
         }
-        let track = clients.clients[&id].track.as_ref();
-        assert!(track.is_some_and(|it| it.waiting.len() <= 2));
+        let progress = clients.clients[&id].progress.as_ref();
+        assert!(progress.is_some_and(|it| it.waiting.len() <= 2));
     }
 }

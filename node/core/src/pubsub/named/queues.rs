@@ -8,61 +8,62 @@ use crate::pubsub::subscribers::clients::Clients;
 use crate::pubsub::subscribers::lane::LaneId;
 
 impl Clients {
-    /// Begins to follow which messages a client receives. Returns `false` if it has a name already.
-    pub(crate) fn follow(&mut self, id: ClientId, name: &[u8]) -> bool {
+    /// Names a client, and begins to note its progress. Returns `false` if it has a name already.
+    pub(crate) fn set_name(&mut self, id: ClientId, name: &[u8]) -> bool {
         let client = self.clients.get_mut(&id);
-        let Some(client) = client.filter(|it| it.track.is_none()) else {
+        let Some(client) = client.filter(|it| it.progress.is_none()) else {
             return false;
         };
-        client.track = Some(Box::new(Progress::new(name)));
-        self.followed.insert(id);
+        client.progress = Some(Box::new(Progress::new(name)));
+        self.named.insert(id);
         true
     }
 
     /// The client becomes an ordinary one.
-    pub(crate) fn unfollow(&mut self, id: ClientId) {
-        self.followed.remove(&id);
+    pub(crate) fn remove_name(&mut self, id: ClientId) {
+        self.named.remove(&id);
         if let Some(client) = self.clients.get_mut(&id) {
-            client.track = None;
+            client.progress = None;
         }
     }
 
     /// Another node delivers all messages that this one still has.
     pub(crate) fn hand_over(&mut self, id: ClientId) {
-        if let Some(track) = self.track_mut(id) {
-            (track.is_active, track.is_over) = (false, true);
+        if let Some(progress) = self.progress_mut(id) {
+            (progress.is_active, progress.is_over) = (false, true);
         }
     }
 
     /// The announced name of a client.
     pub(crate) fn name_of(&self, id: ClientId) -> Option<&[u8]> {
-        let track = self.clients.get(&id)?.track.as_ref()?;
-        track.name.as_deref()
+        let progress = self.clients.get(&id)?.progress.as_ref()?;
+        progress.name.as_deref()
     }
 
     /// Whether a client gets messages of this node itself, which are not delivered by another one.
     pub(crate) fn takes_own(&mut self, id: ClientId) -> bool {
         self.record = None;
-        self.track_mut(id).is_none_or(|track| track.is_active)
+        self.progress_mut(id)
+            .is_none_or(|progress| progress.is_active)
     }
 
-    /// Whether a followed client is in a set of matches.
-    pub(crate) fn has_followed(&self, set: SetId) -> bool {
-        if self.followed.is_empty() {
+    /// Whether a named client is in a set of matches.
+    pub(crate) fn has_named(&self, set: SetId) -> bool {
+        if self.named.is_empty() {
             return false;
         }
         let (ids, _) = self.wanted_by(set);
-        if ids.len() < self.followed.len() {
-            return ids.iter().any(|id| self.followed.contains(&ClientId(*id)));
+        if ids.len() < self.named.len() {
+            return ids.iter().any(|id| self.named.contains(&ClientId(*id)));
         }
-        let mut followed = self.followed.iter();
-        followed.any(|id| ids.binary_search(&id.0).is_ok())
+        let mut named = self.named.iter();
+        named.any(|id| ids.binary_search(&id.0).is_ok())
     }
 
     /// Sets whether this node delivers a client's messages. Returns whether it begins to.
     pub(crate) fn set_active(&mut self, id: ClientId, is_active: bool) -> bool {
-        let track = self.track_mut(id);
-        track.is_some_and(|it| !std::mem::replace(&mut it.is_active, is_active) && is_active)
+        let progress = self.progress_mut(id);
+        progress.is_some_and(|it| !std::mem::replace(&mut it.is_active, is_active) && is_active)
     }
 
     /// A client of this node alone has connected to another one, which does not have the messages
@@ -71,11 +72,11 @@ impl Clients {
         let Some(client) = self.clients.get_mut(&id) else {
             return;
         };
-        if let Some(track) = &mut client.track {
+        if let Some(progress) = &mut client.progress {
             if had {
-                track.alone_until = 0;
-            } else if track.is_active && !client.queue.is_empty() {
-                track.alone_until = client.queue.last() + 1;
+                progress.alone_until = 0;
+            } else if progress.is_active && !client.queue.is_empty() {
+                progress.alone_until = client.queue.last() + 1;
             }
         }
     }
@@ -84,8 +85,8 @@ impl Clients {
     pub(crate) fn is_only_here(&self, id: ClientId) -> bool {
         let client = self.clients.get(&id);
         client.is_some_and(|client| {
-            let track = client.track.as_ref();
-            track.is_some_and(|it| it.is_only_here(client.queue.first()))
+            let progress = client.progress.as_ref();
+            progress.is_some_and(|it| it.is_only_here(client.queue.first()))
         })
     }
 
@@ -93,14 +94,14 @@ impl Clients {
     /// that it has received.
     pub(crate) fn has_delivered_all(&self, id: ClientId) -> Option<u64> {
         let client = self.clients.get(&id)?;
-        let track = client.track.as_ref().filter(|it| it.has_acked_all())?;
-        client.queue.is_empty().then(|| track.received.version())
+        let progress = client.progress.as_ref().filter(|it| it.has_acked_all())?;
+        client.queue.is_empty().then(|| progress.received.version())
     }
 
     /// For how long a client's host has acked nothing although it should.
     pub(crate) fn stuck_for(&self, id: ClientId, now: Time) -> Time {
-        let track = self.track(id);
-        track.map_or(Time::ZERO, |track| track.stuck_for(now))
+        let progress = self.progress(id);
+        progress.map_or(Time::ZERO, |progress| progress.stuck_for(now))
     }
 
     /// A client's host has acked all segments up to this one. Returns whether other nodes want to
@@ -109,36 +110,36 @@ impl Clients {
         let Some(client) = self.clients.get_mut(&id) else {
             return false;
         };
-        let before = client.track.as_ref().map(|it| it.received.version());
+        let before = client.progress.as_ref().map(|it| it.received.version());
         // The next positions must not hide dropped values from the other nodes.
         client.report_missed();
-        let Some(track) = &mut client.track else {
+        let Some(progress) = &mut client.progress else {
             return false;
         };
-        track.handle_acked(number, now);
-        track.confirm_read(client.queue.first());
-        Some(track.received.version()) != before
+        progress.handle_acked(number, now);
+        progress.confirm_read(client.queue.first());
+        Some(progress.received.version()) != before
     }
 
     /// Whether this node does not deliver a client's messages, or not yet.
     pub(crate) fn stands_by(&self, id: ClientId) -> bool {
-        let track = self.track(id);
-        track.is_some_and(|it| !it.is_active)
+        let progress = self.progress(id);
+        progress.is_some_and(|it| !it.is_active)
     }
 
     /// Whether another node has the right to deliver a client's messages.
     pub(crate) fn is_elsewhere(&self, id: ClientId) -> bool {
-        let track = self.track(id);
-        track.is_some_and(|it| it.is_elsewhere)
+        let progress = self.progress(id);
+        progress.is_some_and(|it| it.is_elsewhere)
     }
 
     /// All kept messages of a subscription are in a client's queue.
     pub(crate) fn note_read(&mut self, id: ClientId, prefix: &[u8]) {
         if let Some(client) = self.clients.get_mut(&id)
-            && let Some(track) = &mut client.track
+            && let Some(progress) = &mut client.progress
         {
-            track.note_read(prefix, client.queue.end());
-            track.confirm_read(client.queue.first());
+            progress.note_read(prefix, client.queue.end());
+            progress.confirm_read(client.queue.first());
         }
     }
 
@@ -149,11 +150,11 @@ impl Clients {
         let Some(client) = self.clients.get_mut(&id) else {
             return freed;
         };
-        let Some(track) = &mut client.track else {
+        let Some(progress) = &mut client.progress else {
             return freed;
         };
         while let Some(first) = client.queue.first()
-            && (track.is_over || track.is_received(first))
+            && (progress.is_over || progress.is_received(first))
             && let Some(popped) = client.queue.pop()
         {
             client.read_at = now;
@@ -166,34 +167,34 @@ impl Clients {
 
     /// Forgets what is no longer needed to compare with other nodes, see [`Progress::forget_old`].
     pub(crate) fn forget_old(&mut self, is_here: impl Fn(Instance) -> bool) {
-        for id in self.followed.clone() {
-            if let Some(track) = self.track_mut(id) {
-                track.forget_old(&is_here);
+        for id in self.named.clone() {
+            if let Some(progress) = self.progress_mut(id) {
+                progress.forget_old(&is_here);
             }
         }
     }
 
     /// Ignores messages that the client received under another number.
     pub(crate) fn skip(&mut self, set: SetId) {
-        if self.has_followed(set) {
+        if self.has_named(set) {
             let ids = self.wanted_by(set).0.to_vec();
             for id in ids.into_iter().map(ClientId) {
                 let record = self.record;
-                if let Some(track) = self.track_mut(id) {
-                    track.admit(record, 1);
-                    track.skip();
+                if let Some(progress) = self.progress_mut(id) {
+                    progress.admit(record, 1);
+                    progress.skip();
                 }
             }
         }
     }
 
     /// What is known about a client with a name.
-    pub(crate) fn track(&self, id: ClientId) -> Option<&Progress> {
-        self.clients.get(&id)?.track.as_deref()
+    pub(crate) fn progress(&self, id: ClientId) -> Option<&Progress> {
+        self.clients.get(&id)?.progress.as_deref()
     }
 
     /// The state of a client with a name, to change it.
-    pub(crate) fn track_mut(&mut self, id: ClientId) -> Option<&mut Progress> {
-        self.clients.get_mut(&id)?.track.as_deref_mut()
+    pub(crate) fn progress_mut(&mut self, id: ClientId) -> Option<&mut Progress> {
+        self.clients.get_mut(&id)?.progress.as_deref_mut()
     }
 }

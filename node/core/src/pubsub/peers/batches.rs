@@ -1,4 +1,4 @@
-//! A queue of batches for a link. Those that may be dropped count towards the lane of their policy.
+//! A queue of batches for a link. Those that may be dropped count towards the quota of a policy.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -28,12 +28,13 @@ pub(crate) struct Batches {
     /// The number of the last one, and of the last one that was copied out of its buffer.
     last: u64,
     compacted: u64,
-    /// By the prefix of their policy. Only lanes with batches are here.
-    lanes: BTreeMap<Vec<u8>, Lane>,
+    /// By the prefix of their policy. Only quotas with batches are here.
+    quotas: BTreeMap<Vec<u8>, Quota>,
 }
 
+/// The waiting messages under one policy, which limits their bytes.
 #[derive(Debug, Default)]
-struct Lane {
+struct Quota {
     bytes: usize,
     /// The messages that were dropped after its last batch, and their policy if there are any.
     gap: Gap,
@@ -48,8 +49,8 @@ struct Waiting {
     batch: Batch,
     kind: Kind,
     tally: Tally,
-    /// Its lane, and what it adds to the bytes there.
-    lane: Option<Rc<Policy>>,
+    /// Its policy, and what it adds to the quota of that.
+    policy: Option<Rc<Policy>>,
     cost: usize,
     /// The unsent parts of a large batch.
     parts: VecDeque<Part>,
@@ -77,7 +78,7 @@ pub(crate) struct Addition<'a> {
     /// The tally of a new batch.
     pub(crate) tally: Tally,
     /// The policy, if the messages may be dropped.
-    pub(crate) lane: Option<Rc<Policy>>,
+    pub(crate) policy: Option<Rc<Policy>>,
 }
 
 impl<'a> Addition<'a> {
@@ -87,7 +88,7 @@ impl<'a> Addition<'a> {
             origin,
             header,
             tally: Tally::default(),
-            lane: None,
+            policy: None,
         }
     }
 }
@@ -100,7 +101,7 @@ impl Waiting {
             batch: Batch::new(origin),
             kind,
             tally: Tally::default(),
-            lane: None,
+            policy: None,
             cost: 0,
             parts: VecDeque::new(),
         }
@@ -108,7 +109,7 @@ impl Waiting {
 
     fn of_gap(number: u64, gap: Gap, policy: &Rc<Policy>) -> Self {
         Self {
-            lane: Some(Rc::clone(policy)),
+            policy: Some(Rc::clone(policy)),
             cost: BATCH_BYTES + gap.cost(),
             ..Self::new(number, Instance(0), Kind::Gap(gap))
         }
@@ -132,7 +133,7 @@ impl Waiting {
     }
 
     fn is_in(&self, policy: &Policy) -> bool {
-        self.lane
+        self.policy
             .as_ref()
             .is_some_and(|it| it.prefix == policy.prefix)
     }
@@ -159,20 +160,21 @@ impl Batches {
         self.queue.front().is_some_and(|it| !it.parts.is_empty())
     }
 
-    pub(crate) fn lanes(&self) -> usize {
-        self.lanes.len()
+    pub(crate) fn quotas(&self) -> usize {
+        self.quotas.len()
     }
 
-    /// The bytes in the lane of a policy.
+    /// The bytes in the quota of a policy.
     pub(crate) fn bytes_of(&self, policy: &Policy) -> usize {
-        self.lanes.get(&policy.prefix).map_or(0, |it| it.bytes)
+        self.quotas.get(&policy.prefix).map_or(0, |it| it.bytes)
     }
 
     /// Adds messages to the last batch if they are alike, otherwise to a new one.
     pub(crate) fn add(
         &mut self,
         addition: Addition<'_>,
-        (chunk, ranges): (&Bytes, &[Range<usize>]),
+        chunk: &Bytes,
+        ranges: &[Range<usize>],
         after: u64,
     ) {
         let Addition {
@@ -180,16 +182,20 @@ impl Batches {
             origin,
             header,
             tally,
-            lane,
+            policy,
         } = addition;
         let kind = flight.map_or(Kind::Publish, |_| Kind::Deliver);
-        if !self.lanes.is_empty() && flight.is_some() {
-            self.end_gaps(lane.as_deref(), chunk);
+        if !self.quotas.is_empty() && flight.is_some() {
+            self.end_gaps(policy.as_deref(), chunk);
         }
         let joins = self.queue.back().is_some_and(|it| {
             let is_alike = (it.tally.parked, it.tally.excused) == (tally.parked, tally.excused);
             let has_room = it.batch.has_room() && it.parts.is_empty();
-            is_alike && it.kind == kind && it.batch.origin == origin && it.lane == lane && has_room
+            is_alike
+                && it.kind == kind
+                && it.batch.origin == origin
+                && it.policy == policy
+                && has_room
         });
         if !joins {
             self.close_batch(chunk);
@@ -197,7 +203,7 @@ impl Batches {
             let waiting = Waiting::new(self.last, origin, kind);
             self.queue.push_back(Waiting {
                 tally,
-                lane,
+                policy,
                 ..waiting
             });
         }
@@ -209,20 +215,20 @@ impl Batches {
         if let Some(flight) = flight {
             last.tally.add(flight, header.messages, header.length);
         }
-        if let Some(policy) = &last.lane {
+        if let Some(policy) = &last.policy {
             let cost = header.length as usize + RECORD_BYTES + usize::from(!joins) * BATCH_BYTES;
             last.cost += cost;
-            self.lanes.entry(policy.prefix.clone()).or_default().bytes += cost;
+            self.quotas.entry(policy.prefix.clone()).or_default().bytes += cost;
         }
     }
 
-    /// Queues the gap of a lane before its next messages. Messages without a lane can be of any.
+    /// Queues the gap of a quota before its next messages. Messages without a policy can be of any.
     fn end_gaps(&mut self, policy: Option<&Policy>, chunk: &Bytes) {
-        let lanes = self
-            .lanes
+        let quotas = self
+            .quotas
             .iter()
-            .filter(|(_, lane)| lane.gap_policy.is_some());
-        let due = lanes.filter(|(prefix, _)| policy.is_none_or(|it| it.prefix == **prefix));
+            .filter(|(_, quota)| quota.gap_policy.is_some());
+        let due = quotas.filter(|(prefix, _)| policy.is_none_or(|it| it.prefix == **prefix));
         for prefix in due.map(|it| it.0.clone()).collect::<Vec<_>>() {
             self.close_batch(chunk);
             self.end_gap(&prefix);
@@ -230,18 +236,18 @@ impl Batches {
     }
 
     fn end_gap(&mut self, prefix: &[u8]) {
-        let Some(lane) = self.lanes.get_mut(prefix) else {
+        let Some(quota) = self.quotas.get_mut(prefix) else {
             return;
         };
-        if let Some(policy) = lane.gap_policy.take() {
+        if let Some(policy) = quota.gap_policy.take() {
             self.last += 1;
-            let waiting = Waiting::of_gap(self.last, std::mem::take(&mut lane.gap), &policy);
-            lane.bytes += waiting.cost;
+            let waiting = Waiting::of_gap(self.last, std::mem::take(&mut quota.gap), &policy);
+            quota.bytes += waiting.cost;
             self.queue.push_back(waiting);
         }
     }
 
-    /// Drops new messages of a full lane.
+    /// Drops new messages of a full quota.
     pub(crate) fn refuse<'a>(
         &mut self,
         policy: &Rc<Policy>,
@@ -249,13 +255,13 @@ impl Batches {
         partition: u16,
         messages: impl Iterator<Item = &'a [u8]>,
     ) {
-        let lane = self.lanes.get_mut(&policy.prefix).expect("it is full");
-        messages.for_each(|it| lane.gap.add(&policy.prefix, subscriptions, it));
-        lane.gap.note_partition(partition);
-        lane.gap_policy = Some(Rc::clone(policy));
+        let quota = self.quotas.get_mut(&policy.prefix).expect("it is full");
+        messages.for_each(|it| quota.gap.add(&policy.prefix, subscriptions, it));
+        quota.gap.note_partition(partition);
+        quota.gap_policy = Some(Rc::clone(policy));
     }
 
-    /// Replaces the oldest batches of a lane by gaps, until at most `most` bytes are left. Returns
+    /// Replaces the oldest batches of a quota by gaps, until at most `most` bytes are left. Returns
     /// their messages.
     pub(crate) fn drop_oldest(
         &mut self,
@@ -263,19 +269,19 @@ impl Batches {
         subscriptions: &Prefixes,
         most: usize,
     ) -> Vec<(Vec<Bytes>, Tally)> {
-        let lane = self.lanes.get_mut(&policy.prefix).expect("it is full");
+        let quota = self.quotas.get_mut(&policy.prefix).expect("it is full");
         let (mut dropped, mut passed) = (Vec::new(), Vec::<Waiting>::new());
         // The gaps, by their position among the passed batches.
         let (mut gaps, mut is_open) = (Vec::<(usize, Gap)>::new(), false);
-        while lane.bytes > most
+        while quota.bytes > most
             && let Some(oldest) = self.queue.pop_front()
         {
             if !oldest.is_in(policy) || !oldest.parts.is_empty() {
-                is_open &= oldest.lane.is_some() || oldest.kind != Kind::Deliver;
+                is_open &= oldest.policy.is_some() || oldest.kind != Kind::Deliver;
                 passed.push(oldest);
                 continue;
             }
-            lane.bytes -= oldest.cost;
+            quota.bytes -= oldest.cost;
             if !std::mem::replace(&mut is_open, true) {
                 gaps.push((passed.len(), Gap::default()));
                 let placeholder = Waiting::of_gap(oldest.number, Gap::default(), policy);
@@ -299,7 +305,7 @@ impl Batches {
         }
         for (at, gap) in gaps {
             passed[at].cost += gap.cost();
-            lane.bytes += passed[at].cost;
+            quota.bytes += passed[at].cost;
             passed[at].kind = Kind::Gap(gap);
         }
         passed
@@ -329,7 +335,7 @@ impl Batches {
             return Some((Message::Part(part), OnAck::Other));
         }
         let first = self.queue.pop_front()?;
-        if let Some(policy) = &first.lane {
+        if let Some(policy) = &first.policy {
             self.release(&policy.prefix, first.cost);
         }
         let on_ack = match first.kind {
@@ -346,12 +352,12 @@ impl Batches {
         Some((message, on_ack))
     }
 
-    /// A batch has left its lane. After the last one, the lane's gap is due.
+    /// A batch has left its quota. After the last one, the quota's gap is due.
     fn release(&mut self, prefix: &[u8], cost: usize) {
-        let lane = self.lanes.get_mut(prefix).expect("it had the batch");
-        lane.bytes -= cost;
-        match (lane.bytes, &lane.gap_policy) {
-            (0, None) => drop(self.lanes.remove(prefix)),
+        let quota = self.quotas.get_mut(prefix).expect("it had the batch");
+        quota.bytes -= cost;
+        match (quota.bytes, &quota.gap_policy) {
+            (0, None) => drop(self.quotas.remove(prefix)),
             (0, Some(_)) => self.end_gap(prefix),
             _ => {}
         }

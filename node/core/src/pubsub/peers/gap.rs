@@ -94,7 +94,7 @@ pub(crate) fn handle(context: &mut Context, gap: &Gap) {
             let reports_drops = client.wants_dropped();
             client
                 .queue
-                .note_gap(count, (lane, config), reports_drops, context.now);
+                .note_gap(count, lane, config, reports_drops, context.now);
             context.outputs.push_back(Output::Client(id));
         }
     }

@@ -42,7 +42,7 @@ impl Router {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         if let Some(slot) = context.peers.find(peer) {
             context.peers.get_mut(slot).refused = true;
-            self.standby.touch();
+            self.named.touch();
             self.members.review(context, in_flight, slot);
             self.propagate();
         }
@@ -122,7 +122,7 @@ impl Router {
         let (interest, blocked) = (&mut self.subscriptions.interest, &self.receiver.blocked);
         let context = &mut self.context;
         let next = self.members.next_due(context, interest, blocked, slot);
-        let mut clients = || self.standby.next_due(context, peer);
+        let mut clients = || self.named.next_due(context, peer);
         let next = next.or_else(|| Some((clients()?, OnAck::Other)));
         let (state, now) = (self.context.peers.get_mut(slot), self.context.now);
         let (message, on_ack) = next.or_else(|| state.outgoing.take(now))?;
@@ -156,7 +156,7 @@ impl Router {
         (peer.progress_at, peer.taken_at) = (now, now);
         peer.stalled = false;
         if peer.note_received(now) {
-            self.standby.touch();
+            self.named.touch();
         }
         for on_ack in peer.session.take_acked(epoch, number) {
             match on_ack {
@@ -201,7 +201,7 @@ impl Router {
         self.members.revive(context, in_flight, slot);
         context.schedule_ack(slot);
         if context.peers.get_mut(slot).note_received(now) {
-            self.standby.touch();
+            self.named.touch();
         }
         let received = &mut self.receiver.received;
         if let Carried::Core(Message::Begin { epoch, next }) = message {
@@ -239,8 +239,8 @@ impl Router {
             Message::Gap(gap) => gap::handle(context, &gap),
             Message::Merged(partitions) => context.refresh.doubt(partitions.iter()),
             Message::Done { records } => {
-                for record in records {
-                    in_flight.finish(context, record);
+                for (partition, last, receivers) in records {
+                    in_flight.finish(context, partition, last, receivers);
                 }
             }
             Message::Pause {
@@ -256,9 +256,9 @@ impl Router {
             Message::Pace { pace, policies } => {
                 context.peers.get_mut(slot).told.handle(pace, policies);
             }
-            Message::Clients(states) => self.standby.handle_message(context, from, states),
+            Message::Clients(states) => self.named.handle_message(context, from, states),
             other => {
-                self.standby.handle_interest(&other);
+                self.named.handle_interest(&other);
                 return self.members.handle_message(context, in_flight, slot, other);
             }
         }

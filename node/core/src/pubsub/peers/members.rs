@@ -274,13 +274,13 @@ impl Members {
                 version,
                 knows,
                 prefixes,
-            } => take_greeting(context, slot, (record, version, knows), prefixes),
+            } => take_greeting(context, slot, record, version, knows, prefixes),
             Message::Interest { version, changes } => take_changes(context, slot, version, changes),
             Message::Answer {
                 version,
                 joined,
                 members,
-            } => self.take_answer(context, in_flight, slot, (version, joined), members),
+            } => self.take_answer(context, in_flight, slot, version, joined, members),
             _ => return Err(BadMessage::Direction),
         }
         Ok(())
@@ -291,15 +291,16 @@ impl Members {
         context: &mut Context,
         in_flight: &mut InFlight,
         slot: Slot,
-        (version, joined): (u64, bool),
+        version: u64,
+        joined: bool,
         members: Vec<KnownMember>,
     ) {
         let now = context.now;
         let peer = context.peers.get_mut(slot);
         peer.answered = peer.answered.max(Some(version));
         peer.joined = joined;
-        for named in members {
-            let instance = named.instance;
+        for member in members {
+            let instance = member.instance;
             let unknown = Standing::Unknown(now);
             let standing = self.topology.standing_of(instance, unknown, now);
             let is_known = instance == context.me || context.peers.find(instance).is_some();
@@ -308,9 +309,9 @@ impl Members {
             }
             let slot = self.meet(context, in_flight, instance);
             let peer = context.peers.get_mut(slot);
-            peer.record = Bytes::from(named.record);
+            peer.record = Bytes::from(member.record);
             peer.standing = standing;
-            let silent = Time::from_millis(named.silent_ms.into());
+            let silent = Time::from_millis(member.silent_ms.into());
             peer.progress_at = now.saturating_sub(silent);
             let record = peer.record.clone();
             context.outputs.push_back(Output::Learned(record));
@@ -328,7 +329,7 @@ fn answer_for(context: &mut Context, slot: Slot, version: u64) -> Message {
         .members()
         .filter(|it| it.instance != requester);
     let known = others.filter(|it| !it.record.is_empty());
-    let named = known.map(|it| KnownMember {
+    let members = known.map(|it| KnownMember {
         instance: it.instance,
         record: it.record.to_vec(),
         silent_ms: now.saturating_sub(it.progress_at).as_millis() as u32,
@@ -336,7 +337,7 @@ fn answer_for(context: &mut Context, slot: Slot, version: u64) -> Message {
     Message::Answer {
         version,
         joined: context.has_joined,
-        members: named.collect(),
+        members: members.collect(),
     }
 }
 
@@ -344,7 +345,9 @@ fn answer_for(context: &mut Context, slot: Slot, version: u64) -> Message {
 fn take_greeting(
     context: &mut Context,
     slot: Slot,
-    (record, version, knows): (Vec<u8>, u64, bool),
+    record: Vec<u8>,
+    version: u64,
+    knows: bool,
     prefixes: Rc<Vec<Vec<u8>>>,
 ) {
     let (peers, nodes) = (&mut context.peers, &mut context.nodes);
@@ -384,17 +387,17 @@ fn take_changes(context: &mut Context, slot: Slot, version: u64, changes: Vec<Ch
 /// whether there was room for all of them.
 pub(crate) fn park(context: &mut Context, slot: Slot) -> bool {
     let mut resumed = Vec::new();
-    let mut room = context.room_to_park(slot);
+    let mut parkable = context.parkable_bytes(slot);
     let (peer, clients) = (context.peers.get_mut(slot), &mut context.clients);
     let mut parked = 0;
     let mut is_full = false;
     for tally in peer.tallies_mut().filter(|tally| !tally.parked) {
-        if tally.bytes > room {
+        if tally.bytes > parkable {
             is_full = true;
             break;
         }
         tally.parked = true;
-        room -= tally.bytes;
+        parkable -= tally.bytes;
         parked += tally.bytes;
         let flights = tally.flights.iter();
         flights.for_each(|flight| flight.await_less(clients, &mut resumed));

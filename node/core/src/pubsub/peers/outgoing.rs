@@ -38,6 +38,17 @@ pub(crate) struct Outgoing {
     pub(crate) recent: usize,
 }
 
+/// What to update when a message is acked or lost.
+#[derive(Debug)]
+pub(crate) enum OnAck {
+    /// Nothing.
+    Other,
+    /// The peer then knows this version of this node's subscriptions.
+    Interest(u64),
+    /// The published messages of a batch.
+    Published(Tally),
+}
+
 /// Limits the bytes of the backlog that are on the link, by the delay of their acks.
 #[derive(Debug)]
 struct Window {
@@ -61,7 +72,8 @@ impl Outgoing {
     pub(crate) fn add(
         &mut self,
         addition: Addition<'_>,
-        messages: (&Bytes, &[Range<usize>]),
+        chunk: &Bytes,
+        ranges: &[Range<usize>],
         keeps_order: impl FnOnce() -> bool,
     ) {
         let (header, first) = (addition.header, self.backlog.first());
@@ -69,12 +81,12 @@ impl Outgoing {
             let last = self.publishers.get(&header.publisher);
             last.is_some_and(|last| *last >= first) || keeps_order()
         };
-        if header.partition == DIRECT && (addition.lane.is_some() || first.is_some_and(follows)) {
-            self.backlog.add(addition, messages, self.main.last());
+        if header.partition == DIRECT && (addition.policy.is_some() || first.is_some_and(follows)) {
+            self.backlog.add(addition, chunk, ranges, self.main.last());
             self.publishers
                 .insert(header.publisher, self.backlog.last());
         } else {
-            self.main.add(addition, messages, 0);
+            self.main.add(addition, chunk, ranges, 0);
         }
     }
 
@@ -83,7 +95,7 @@ impl Outgoing {
         self.main.add_page(page);
     }
 
-    /// The queue that has the lanes of a partition.
+    /// The queue that has the quotas of a partition.
     pub(crate) fn queue_of(&mut self, partition: u16) -> &mut Batches {
         match partition {
             DIRECT => &mut self.backlog,
@@ -91,9 +103,9 @@ impl Outgoing {
         }
     }
 
-    /// The number of lanes that have messages.
-    pub(crate) fn lanes(&self) -> usize {
-        self.main.lanes() + self.backlog.lanes()
+    /// The number of quotas that have messages.
+    pub(crate) fn quotas(&self) -> usize {
+        self.main.quotas() + self.backlog.quotas()
     }
 
     /// Ends the open ranges of the last batches.
@@ -185,15 +197,4 @@ impl Outgoing {
             self.window = Window::default();
         }
     }
-}
-
-/// What to update when a message is acked or lost.
-#[derive(Debug)]
-pub(crate) enum OnAck {
-    /// Nothing.
-    Other,
-    /// The peer then knows this version of this node's subscriptions.
-    Interest(u64),
-    /// The published messages of a batch.
-    Published(Tally),
 }

@@ -36,7 +36,7 @@ const SHARED_FOR: Time = Time::from_secs(60);
 /// All backlogs together may take this fraction of `queue-budget`, in addition to it.
 const BACKLOGS: usize = 4;
 
-/// With the policy `drop-oldest`, this fraction of a full lane is freed at a time.
+/// With the policy `drop-oldest`, this fraction of a full quota is freed at a time.
 const FREED: usize = 8;
 
 /// A publisher's node, and its connection there.
@@ -71,9 +71,9 @@ pub(crate) struct SlowLinks {
     pub(crate) is_busy: Option<bool>,
     /// This node's clients that drop messages when they are not read.
     pub(crate) lossy: Rc<BTreeSet<u32>>,
-    /// The slow links, and the lanes of all backlogs, at the last tick.
+    /// The slow links, and the quotas of all backlogs, at the last tick.
     links: usize,
-    lanes: usize,
+    quotas: usize,
     /// When each publisher last had a receiver that is not behind a slow link.
     shared_at: HashMap<Publisher, Time, FixedState>,
     /// Batches that were dropped during this input. Their flights have to be released.
@@ -121,7 +121,7 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
     }
     let (own, peers) = (&mut context.slow_links, &context.peers);
     own.links = peers.iter().filter(|peer| peer.is_slow()).count();
-    own.lanes = peers.iter().map(|peer| peer.outgoing.lanes()).sum();
+    own.quotas = peers.iter().map(|peer| peer.outgoing.quotas()).sum();
     own.shared_at.retain(|_, at| now < *at + SHARED_FOR);
     // An owner reports a record as done only when its backlog has sent or dropped it.
     let has_slow_link =
@@ -179,7 +179,8 @@ pub(crate) fn policies_of(context: &Context, topic: &[u8]) -> u64 {
 /// messages match.
 pub(crate) fn must_not_wait(
     context: &mut Context,
-    (origin, header): (Instance, &Header),
+    origin: Instance,
+    header: &Header,
     mut sets: impl Iterator<Item = SetId>,
 ) -> bool {
     let (publisher, peers) = ((origin, header.publisher & !RESENT), &context.peers);
@@ -211,7 +212,8 @@ pub(crate) fn judge(
     context: &mut Context,
     slot: Slot,
     header: &Header,
-    (chunk, ranges): (&Bytes, &[Range<usize>]),
+    chunk: &Bytes,
+    ranges: &[Range<usize>],
 ) -> Verdict {
     let (limit, peer) = (limit_of(context, slot, header), context.peers.get_mut(slot));
     if !peer.is_slow() {
@@ -246,7 +248,7 @@ pub(crate) fn judge(
     Verdict::Queue(policy)
 }
 
-/// The most bytes that one lane of a backlog may have, whatever its policy says.
+/// The most bytes that one quota of a backlog may have, whatever its policy says.
 fn limit_of(context: &Context, slot: Slot, header: &Header) -> usize {
     let limits = &context.limits;
     let mut all = match header.partition {
@@ -257,10 +259,10 @@ fn limit_of(context: &Context, slot: Slot, header: &Header) -> usize {
     if let Some(peer) = context.peers.get(slot)
         && (header.partition != DIRECT || has_named_clients(&peer.prefixes))
     {
-        // Acked messages wait behind this lane, and must not time out.
+        // Acked messages wait behind this quota, and must not time out.
         all = all.min(peer.outgoing.recent.max(limits.connection_budget));
     }
-    all / context.slow_links.lanes.max(1)
+    all / context.slow_links.quotas.max(1)
 }
 
 /// The peer's policy for these messages, if it is the same for all of them.

@@ -60,7 +60,8 @@ impl AckedPublishing {
     pub(crate) fn is_full_for(
         &self,
         context: &mut Context,
-        (topic, bytes): (&[u8], usize),
+        topic: &[u8],
+        bytes: usize,
         partition: u16,
     ) -> bool {
         let publishing = &context.clients.publishing;

@@ -119,7 +119,7 @@ impl Flight {
     /// interested nodes have acked them. Returns it only once.
     pub(crate) fn take_answer(&self) -> Option<u32> {
         // When these messages are done, the next ones of the stream can go to another owner. They
-        // would overtake messages that are kept for nodes considered dead.
+        // would overtake messages that wait for nodes considered dead.
         let is_stream = matches!(self.source, Source::Stream { .. });
         let has_dead = is_stream && self.dead.get() > 0;
         if self.open.get() > 0 || has_dead || self.answered.replace(true) {

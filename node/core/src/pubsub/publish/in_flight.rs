@@ -55,7 +55,9 @@ impl InFlight {
     pub(crate) fn finish(
         &mut self,
         context: &mut Context,
-        (partition, last, receivers): (u16, u64, u32),
+        partition: u16,
+        last: u64,
+        receivers: u32,
     ) {
         let (record, is_free) = self.outbox.done(partition, last);
         if let Some(record) = record {
@@ -90,8 +92,8 @@ impl InFlight {
         since: Time,
         is_meant: impl Fn(Instance, ClientId) -> bool,
     ) {
-        let room = context.limits.node_budget / PARKED;
-        let parked = self.outbox.park(since, room, is_meant);
+        let max_bytes = context.limits.node_budget / PARKED;
+        let parked = self.outbox.park(since, max_bytes, is_meant);
         discharge(context, parked);
     }
 
@@ -108,10 +110,10 @@ impl InFlight {
         let desired = context.owner_of(partition);
         let (me, now, peers, mesh) = (context.me, context.now, &context.peers, &context.mesh);
         let gone = |target| target != me && !peers.is_usable(target, mesh);
-        let waited = (now, &mut context.stats.move_times);
+        let waited = &mut context.stats.move_times;
         let moved = self
             .outbox
-            .revise(partition, desired, self.ring_version, gone, waited);
+            .revise(partition, desired, self.ring_version, gone, now, waited);
         if let Some((target, records)) = moved {
             self.due
                 .extend(records.into_iter().map(|record| (target, record)));
@@ -227,7 +229,8 @@ impl InFlight {
         record: (u16, u64, u32),
     ) {
         if origin == context.me {
-            self.finish(context, record);
+            let (partition, last, receivers) = record;
+            self.finish(context, partition, last, receivers);
         } else if let Some(peer) = context.peers.by_instance(origin)
             && !peer.ended
         {

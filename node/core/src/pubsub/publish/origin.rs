@@ -2,12 +2,12 @@
 //! their topic if that has one order for all publishers.
 
 use std::collections::VecDeque;
-use std::ops::Range;
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::Span;
 
 use super::acked::Awaited;
+use super::buffered::{Buffered, Messages};
 use super::flight::Source;
 use super::gather::{Gathered, Run};
 use super::in_flight::InFlight;
@@ -51,6 +51,15 @@ pub(crate) enum Waiting {
     Given(Batch),
 }
 
+/// An acked message as it is sent.
+#[derive(Debug)]
+struct Encoded<'a> {
+    topic: &'a [u8],
+    /// The partition of its topic.
+    of_topic: u16,
+    bytes: &'a Bytes,
+}
+
 /// An acked message.
 #[derive(Clone, Debug)]
 pub(crate) struct Acked {
@@ -73,7 +82,7 @@ impl Origin {
     ) {
         context.nodes.trim();
         context.clients.index.trim();
-        let mut direct: Option<(Range<usize>, u32)> = None;
+        let mut direct: Option<Messages<'_>> = None;
         let mut policies = 0;
         for span in spans {
             let topic = span.topic(chunk);
@@ -93,25 +102,25 @@ impl Origin {
                 std::mem::replace(&mut policies, next) == next
             };
             match &mut direct {
-                Some((range, messages)) if range.end == span.range().start && is_alike => {
-                    range.end = span.range().end;
-                    *messages += 1;
+                Some(run) if run.range.end == span.range().start && is_alike => {
+                    run.range.end = span.range().end;
+                    run.count += 1;
                 }
                 _ => {
-                    if let Some(run) = direct.replace((span.range(), 1)) {
-                        self.publish(context, owner, receiver, client, (chunk, run));
+                    if let Some(run) = direct.replace(Messages::one(chunk, span.range())) {
+                        self.publish(context, owner, receiver, client, run);
                     }
                 }
             }
         }
         if let Some(run) = direct {
-            self.publish(context, owner, receiver, client, (chunk, run));
+            self.publish(context, owner, receiver, client, run);
         }
         self.end_buffer(context, owner, receiver, chunk);
         if !self.ordered.is_empty() {
             let (buffer, runs) = self.ordered.take(chunk);
             for run in runs {
-                self.publish_ordered(context, owner, receiver, client, (&buffer, run));
+                self.publish_ordered(context, owner, receiver, client, &buffer, run);
             }
             self.end_buffer(context, owner, receiver, &buffer);
         }
@@ -130,14 +139,14 @@ impl Origin {
         owner: &mut Owner,
         receiver: &mut Receiver,
         client: ClientId,
-        (chunk, (range, count)): (&Bytes, (Range<usize>, u32)),
+        messages: Messages<'_>,
     ) {
         let source = Source::Client {
             client,
             acked_on: None,
             trace: None,
         };
-        self.send_all(context, owner, receiver, source, (chunk, range), count);
+        self.send_all(context, owner, receiver, source, messages);
     }
 
     /// Sends messages on topics with one order to their owner.
@@ -147,7 +156,8 @@ impl Origin {
         owner: &mut Owner,
         receiver: &mut Receiver,
         client: ClientId,
-        (chunk, run): (&Bytes, Run),
+        chunk: &Bytes,
+        run: Run,
     ) {
         let new = New {
             partition: run.partition,
@@ -159,8 +169,13 @@ impl Origin {
         };
         let assigned = self.in_flight.assign(context, new);
         if let Some(target) = assigned.to {
-            let record = (target, assigned.header);
-            self.give(context, owner, receiver, record, (chunk, run.range));
+            let record = Buffered {
+                origin: context.me,
+                header: assigned.header,
+                chunk,
+                range: run.range,
+            };
+            self.give(context, owner, receiver, target, record);
         }
     }
 
@@ -183,7 +198,7 @@ impl Origin {
         let acked = &mut self.in_flight.acked;
         let refused = if context.clients.is_withdrawn() {
             Some(PublishError::Leaving)
-        } else if acked.is_full_for(context, (&topic, rest.len()), of_topic) {
+        } else if acked.is_full_for(context, &topic, rest.len(), of_topic) {
             Some(PublishError::Full)
         } else {
             None
@@ -198,8 +213,12 @@ impl Origin {
         let groups = self.groups.queues_of(&context.nodes, &topic);
         let awaited = Awaited::new(client, id, groups.len() as u32, context.now);
         self.in_flight.acked.charge(of_topic, bytes.len());
-        let message = (&topic[..], of_topic, &bytes);
-        let receipt = self.send_acked(context, owner, receiver, (client, awaited), message);
+        let message = Encoded {
+            topic: &topic,
+            of_topic,
+            bytes: &bytes,
+        };
+        let receipt = self.send_acked(context, owner, receiver, client, awaited, message);
         self.end_buffer(context, owner, receiver, &bytes);
         if !groups.is_empty() {
             let grouped = groups.into_iter().map(|queue| Grouped {
@@ -220,9 +239,15 @@ impl Origin {
         context: &mut Context,
         owner: &mut Owner,
         receiver: &mut Receiver,
-        (client, awaited): (ClientId, Awaited),
-        (topic, of_topic, bytes): (&[u8], u16, &Bytes),
+        client: ClientId,
+        awaited: Awaited,
+        message: Encoded<'_>,
     ) -> Receipt {
+        let Encoded {
+            topic,
+            of_topic,
+            bytes,
+        } = message;
         let partition = Self::stream_of(context, topic);
         let range = 0..bytes.len();
         if partition == DIRECT {
@@ -233,7 +258,13 @@ impl Origin {
                 acked_on: Some(of_topic),
                 trace: None,
             };
-            self.send_all(context, owner, receiver, source, (bytes, range), 1);
+            self.send_all(
+                context,
+                owner,
+                receiver,
+                source,
+                Messages::one(bytes, range),
+            );
             return receipt;
         }
         let new = New {
@@ -248,8 +279,8 @@ impl Origin {
         let receipt = (partition, assigned.header.last());
         self.in_flight.acked.wait_for(receipt, awaited);
         if let Some(target) = assigned.to {
-            let record = (target, assigned.header);
-            self.give(context, owner, receiver, record, (bytes, range));
+            let record = Buffered::whole(context.me, assigned.header, bytes);
+            self.give(context, owner, receiver, target, record);
         }
         receipt
     }
@@ -274,7 +305,13 @@ impl Origin {
                 acked_on: None,
                 trace: Some(id),
             };
-            self.send_all(context, owner, receiver, source, (&bytes, range), 1);
+            self.send_all(
+                context,
+                owner,
+                receiver,
+                source,
+                Messages::one(&bytes, range),
+            );
         } else {
             let new = New {
                 partition,
@@ -288,8 +325,8 @@ impl Origin {
             let taken = Hop::Taken(assigned.to);
             context.outputs.push_back(Output::Hop(id, taken));
             if let Some(target) = assigned.to {
-                let record = (target, assigned.header);
-                self.give(context, owner, receiver, record, (&bytes, range));
+                let record = Buffered::whole(context.me, assigned.header, &bytes);
+                self.give(context, owner, receiver, target, record);
             }
         }
         self.end_buffer(context, owner, receiver, &bytes);
@@ -316,9 +353,13 @@ impl Origin {
         owner: &mut Owner,
         receiver: &mut Receiver,
         source: Source,
-        (chunk, range): (&Bytes, Range<usize>),
-        count: u32,
+        messages: Messages<'_>,
     ) {
+        let Messages {
+            chunk,
+            range,
+            count,
+        } = messages;
         let publisher = match source {
             Source::Client { client, .. } => client.0,
             Source::Stream { .. } => 0,
@@ -333,8 +374,13 @@ impl Origin {
         };
         context.stats.taken_messages += u64::from(count);
         context.stats.taken_bytes += range.len() as u64;
-        let (record, in_flight) = ((context.me, header), &mut self.in_flight);
-        let served = owner.serve(context, receiver, in_flight, source, record, (chunk, range));
+        let record = Buffered {
+            origin: context.me,
+            header,
+            chunk,
+            range,
+        };
+        let served = owner.serve(context, receiver, &mut self.in_flight, source, record);
         debug_assert!(
             served.is_ok(),
             "messages were found whole when they were taken"
@@ -347,29 +393,34 @@ impl Origin {
         context: &mut Context,
         owner: &mut Owner,
         receiver: &mut Receiver,
-        (target, header): (Instance, Header),
-        (chunk, range): (&Bytes, Range<usize>),
+        target: Instance,
+        record: Buffered<'_>,
     ) {
+        let Buffered { header, chunk, .. } = record;
         let (me, in_flight) = (context.me, &mut self.in_flight);
         if target == me && wire::values::is_kept(header.partition) {
             context.outputs.push_back(Output::Inner(Inner::Keep(Record {
                 origin: me,
                 header,
-                body: chunk.slice(range).into(),
+                body: chunk.slice(record.range).into(),
             })));
         } else if target == me {
             let source = Source::Stream {
                 origin: me,
                 partition: header.partition,
             };
-            let record = (me, header);
-            let served = owner.serve(context, receiver, in_flight, source, record, (chunk, range));
+            let served = owner.serve(context, receiver, in_flight, source, record);
             debug_assert!(
                 served.is_ok(),
                 "messages were found whole when they were taken"
             );
         } else if let Some(slot) = context.peers.find(target) {
-            context.send(slot, Addition::new(None, me, header), (chunk, &[range]));
+            context.send(
+                slot,
+                Addition::new(None, me, header),
+                chunk,
+                &[record.range],
+            );
         }
     }
 
@@ -395,8 +446,8 @@ impl Origin {
         receiver: &mut Receiver,
     ) {
         while let Some((target, record)) = self.in_flight.next_due() {
-            let messages = (&record.body, 0..record.body.len());
-            self.give(context, owner, receiver, (target, record.header), messages);
+            let whole = Buffered::whole(context.me, record.header, &record.body);
+            self.give(context, owner, receiver, target, whole);
             receiver.end_buffer(context, &record.body);
             context.close_batches(&record.body);
         }

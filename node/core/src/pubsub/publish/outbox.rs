@@ -159,12 +159,12 @@ impl Outbox {
         (record, stream.moving.is_some() && stream.assigned == 0)
     }
 
-    /// Parks records that have waited since this time, if all parked ones take at most `room`
-    /// bytes. Returns the publishers and lengths of the records.
+    /// Parks records that have waited since this time, if all parked ones take at most
+    /// `max_bytes`. Returns the publishers and lengths of the records.
     pub(crate) fn park(
         &mut self,
         since: Time,
-        room: usize,
+        max_bytes: usize,
         is_meant: impl Fn(Instance, ClientId) -> bool,
     ) -> Vec<(ClientId, usize)> {
         let mut parked = Vec::new();
@@ -174,7 +174,7 @@ impl Outbox {
             records.filter(move |it| is_meant(owner, ClientId(it.header.publisher)))
         });
         for record in records.filter(|record| !record.parked && record.taken_at <= since) {
-            if self.parked_bytes + record.cost() > room {
+            if self.parked_bytes + record.cost() > max_bytes {
                 break;
             }
             record.parked = true;
@@ -192,7 +192,8 @@ impl Outbox {
         desired: Instance,
         version: u64,
         gone: impl FnOnce(Instance) -> bool,
-        (now, waited): (Time, &mut Times),
+        now: Time,
+        waited: &mut Times,
     ) -> Option<(Instance, Vec<Undone>)> {
         let stream = self.streams.get_mut(&partition)?;
         stream.checked = version;
@@ -346,8 +347,7 @@ mod tests {
         gone: bool,
     ) -> Option<(Instance, Vec<Undone>)> {
         let mut waited = Times::default();
-        let now = (Time::ZERO, &mut waited);
-        outbox.revise(9, desired, version, |_| gone, now)
+        outbox.revise(9, desired, version, |_| gone, Time::ZERO, &mut waited)
     }
 
     fn firsts(moved: Option<(Instance, Vec<Undone>)>) -> (Instance, Vec<u64>) {
@@ -405,17 +405,17 @@ mod tests {
         let (mut outbox, mut waited) = (Outbox::default(), Times::default());
         let at = Time::from_secs;
         add(&mut outbox, A);
-        outbox.revise(9, B, 2, |_| false, (at(1), &mut waited));
+        outbox.revise(9, B, 2, |_| false, at(1), &mut waited);
         add(&mut outbox, B);
-        outbox.revise(9, B, 3, |_| false, (at(2), &mut waited));
+        outbox.revise(9, B, 3, |_| false, at(2), &mut waited);
         assert_eq!(waited, Times::default(), "it waits still");
         outbox.done(9, 2);
-        outbox.revise(9, B, 3, |_| false, (at(4), &mut waited));
+        outbox.revise(9, B, 3, |_| false, at(4), &mut waited);
         assert_eq!(waited.sum(), at(3));
         assert_eq!(waited.counts().iter().sum::<u64>(), 1);
         // An idle stream moves at once, which does not count as a wait.
         outbox.done(9, 4);
-        outbox.revise(9, A, 4, |_| false, (at(9), &mut waited));
+        outbox.revise(9, A, 4, |_| false, at(9), &mut waited);
         assert_eq!(waited.sum(), at(3));
     }
 

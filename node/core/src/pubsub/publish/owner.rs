@@ -10,6 +10,7 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::{FrameError, FrameLimits, Item, Span, item_at};
 
 use super::acked::MISSED;
+use super::buffered::Buffered;
 use super::flight::{Flight, Source};
 use super::in_flight::InFlight;
 use super::topics::Topics;
@@ -35,6 +36,15 @@ pub(crate) struct Owner {
     /// Memory for matching, reused for each record.
     runs: Vec<Run>,
     slots: Vec<Slot>,
+}
+
+/// A record for one node, with only the messages that this node wants.
+#[derive(Clone, Copy, Debug)]
+struct Routed<'a> {
+    origin: Instance,
+    header: Header,
+    chunk: &'a Bytes,
+    ranges: &'a [Range<usize>],
 }
 
 /// Neighbouring messages of a record that match the same nodes.
@@ -88,8 +98,13 @@ impl Owner {
                 return Ok(());
             }
             let source = Source::Stream { origin, partition };
-            let record = (origin, header);
-            self.serve(context, receiver, in_flight, source, record, (chunk, range))
+            let record = Buffered {
+                origin,
+                header,
+                chunk,
+                range,
+            };
+            self.serve(context, receiver, in_flight, source, record)
         });
         let chunk = batch.chunk();
         receiver.end_buffer(context, &chunk);
@@ -104,9 +119,14 @@ impl Owner {
         receiver: &mut Receiver,
         in_flight: &mut InFlight,
         source: Source,
-        (origin, header): (Instance, Header),
-        (chunk, range): (&Bytes, Range<usize>),
+        record: Buffered<'_>,
     ) -> Result<(), FrameError> {
+        let Buffered {
+            origin,
+            header,
+            chunk,
+            range,
+        } = record;
         let mark = self.match_messages(context, chunk, range.clone())?;
         count_for_the_unknown(context, &header);
         self.count_topic(context.limits.frames, &header, chunk, &range);
@@ -121,14 +141,17 @@ impl Owner {
         let mut flight = Flight::new(source, &header, receivers, context.now);
         let sets = self.runs.iter().map(|run| run.set);
         flight.is_droppable = context.slow_links.is_any()
-            && slow_links::must_not_wait(context, (origin, &header), sets);
-        let (flight, record) = (Rc::new(flight), (origin, header));
+            && slow_links::must_not_wait(context, origin, &header, sets);
+        let flight = Rc::new(flight);
+        let whole = Routed {
+            origin,
+            header,
+            chunk,
+            ranges: std::slice::from_ref(&range),
+        };
         match &self.runs[..] {
-            [run] => {
-                let (set, whole) = (run.set, std::slice::from_ref(&range));
-                self.route_whole(context, receiver, set, &flight, record, (chunk, whole));
-            }
-            _ => self.route_parts(context, receiver, &flight, record, chunk),
+            [run] => self.route_whole(context, receiver, run.set, &flight, whole),
+            _ => self.route_selections(context, receiver, &flight, whole),
         }
         while let Some(tally) = context.slow_links.dropped.pop() {
             in_flight.release_batch(context, tally);
@@ -200,35 +223,37 @@ impl Owner {
         receiver: &mut Receiver,
         set: SetId,
         flight: &Rc<Flight>,
-        record: (Instance, Header),
-        messages: (&Bytes, &[Range<usize>]),
+        record: Routed<'_>,
     ) {
         self.slots.clear();
         self.slots.extend_from_slice(context.nodes.ids(set));
         for slot in &self.slots {
-            route(context, receiver, *slot, flight, record, messages);
+            route(context, receiver, *slot, flight, record);
         }
     }
 
     /// Sends each node the messages in `runs` that match its subscriptions.
-    fn route_parts(
+    fn route_selections(
         &mut self,
         context: &mut Context,
         receiver: &mut Receiver,
         flight: &Rc<Flight>,
-        (origin, header): (Instance, Header),
-        chunk: &Bytes,
+        whole: Routed<'_>,
     ) {
-        let mut parts: BTreeMap<Slot, Selection> = BTreeMap::new();
+        let mut selections: BTreeMap<Slot, Selection> = BTreeMap::new();
         for run in &self.runs {
             for slot in context.nodes.ids(run.set) {
-                let part = parts.entry(*slot).or_default();
-                part.add(run.range.clone(), run.messages);
+                let selection = selections.entry(*slot).or_default();
+                selection.add(run.range.clone(), run.messages);
             }
         }
-        for (slot, part) in parts {
-            let (record, messages) = ((origin, part.header(header)), (chunk, &part.ranges[..]));
-            route(context, receiver, slot, flight, record, messages);
+        for (slot, selection) in selections {
+            let record = Routed {
+                header: selection.header(whole.header),
+                ranges: &selection.ranges,
+                ..whole
+            };
+            route(context, receiver, slot, flight, record);
         }
     }
 }
@@ -258,14 +283,19 @@ fn route(
     receiver: &mut Receiver,
     slot: Slot,
     flight: &Rc<Flight>,
-    (origin, header): (Instance, Header),
-    (chunk, ranges): (&Bytes, &[Range<usize>]),
+    record: Routed<'_>,
 ) {
+    let Routed {
+        origin,
+        header,
+        chunk,
+        ranges,
+    } = record;
     let (messages, bytes) = (u64::from(header.messages), header.length as usize);
     context.stats.routed_messages += messages;
     if slot == SELF {
         context.stats.acked_messages += messages;
-        let delivered = receiver.deliver(context, (origin, header), chunk, ranges);
+        let delivered = receiver.deliver(context, origin, header, chunk, ranges);
         return debug_assert!(delivered.is_ok(), "messages are matched before");
     }
     let peer = context.peers.get_mut(slot);
@@ -280,10 +310,10 @@ fn route(
         return;
     }
     let verdict = match flight.is_droppable {
-        true => slow_links::judge(context, slot, &header, (chunk, ranges)),
+        true => slow_links::judge(context, slot, &header, chunk, ranges),
         false => Verdict::Wait,
     };
-    let lane = match verdict {
+    let policy = match verdict {
         Verdict::Wait => None,
         Verdict::Queue(policy) => Some(policy),
         Verdict::Dropped => return,
@@ -291,8 +321,8 @@ fn route(
     context.stats.unacked_messages += messages;
     context.stats.unacked_bytes += bytes;
     let mut addition = Addition::new(Some(flight), origin, header);
-    addition.lane = lane;
-    context.send(slot, addition, (chunk, ranges));
+    addition.policy = policy;
+    context.send(slot, addition, chunk, ranges);
 }
 
 /// Counts messages for nodes whose subscriptions are unknown, because their clients may have missed

@@ -18,7 +18,7 @@ const EXACT_A_TICK: u32 = 2000;
 const REMEMBERED: usize = 4096;
 
 /// How many topics are listed.
-pub(crate) const NAMED: usize = 20;
+pub(crate) const LISTED: usize = 20;
 
 /// Bytes of a key that are remembered.
 const KEY_BYTES: usize = 64;
@@ -62,8 +62,8 @@ pub(crate) struct Topics {
 #[derive(Debug, Default)]
 struct Traffic {
     partition: u16,
-    named: bool,
-    named_messages: u64,
+    listed: bool,
+    listed_messages: u64,
     /// Since the last update of the rates.
     messages: u64,
     bytes: u64,
@@ -125,8 +125,8 @@ impl Topics {
         };
         traffic.messages += messages;
         traffic.bytes += bytes;
-        if traffic.named {
-            traffic.named_messages += messages;
+        if traffic.listed {
+            traffic.listed_messages += messages;
         } else {
             self.others += messages;
         }
@@ -176,31 +176,31 @@ impl Topics {
             right.rank().total_cmp(&left.rank()).then(a.cmp(b))
         });
         for (rank, (_, traffic)) in all.into_iter().enumerate() {
-            let named = rank < NAMED && traffic.messages_per_second >= FORGOTTEN_BELOW;
-            if !named {
-                traffic.named_messages = 0;
+            let listed = rank < LISTED && traffic.messages_per_second >= FORGOTTEN_BELOW;
+            if !listed {
+                traffic.listed_messages = 0;
             }
-            traffic.named = named;
+            traffic.listed = listed;
         }
     }
 
     /// The listed topics, the busiest first.
-    pub(crate) fn named(&self) -> Vec<TopicStats> {
-        let named = self.topics.iter().filter(|(_, traffic)| traffic.named);
-        let mut named: Vec<TopicStats> = named
+    pub(crate) fn listed(&self) -> Vec<TopicStats> {
+        let listed = self.topics.iter().filter(|(_, traffic)| traffic.listed);
+        let mut listed: Vec<TopicStats> = listed
             .map(|(key, traffic)| TopicStats {
                 key: key.to_vec(),
                 partition: traffic.partition,
-                messages: traffic.named_messages,
+                messages: traffic.listed_messages,
                 messages_per_second: traffic.messages_per_second,
                 bytes_per_second: traffic.bytes_per_second,
             })
             .collect();
-        named.sort_unstable_by(|a, b| {
+        listed.sort_unstable_by(|a, b| {
             let rates = b.messages_per_second.total_cmp(&a.messages_per_second);
             rates.then_with(|| a.key.cmp(&b.key))
         });
-        named
+        listed
     }
 
     /// Messages on topics that were not listed when they arrived.
@@ -211,7 +211,7 @@ impl Topics {
 
 impl Traffic {
     fn rank(&self) -> f64 {
-        if self.named {
+        if self.listed {
             self.messages_per_second * TAKE_OVER
         } else {
             self.messages_per_second
@@ -231,11 +231,11 @@ mod tests {
     }
 
     fn names(topics: &Topics) -> Vec<Vec<u8>> {
-        topics.named().into_iter().map(|topic| topic.key).collect()
+        topics.listed().into_iter().map(|topic| topic.key).collect()
     }
 
     #[test]
-    fn the_busiest_are_named_and_everything_is_counted_once() {
+    fn the_busiest_are_listed_and_everything_is_counted_once() {
         let mut topics = Topics::new(Time::ZERO);
         let mut all = 0;
         seconds(&mut topics, 0, 60, |topics| {
@@ -248,11 +248,11 @@ mod tests {
         });
         let expected = (0..20).map(|it| format!("topic {it:02}").into_bytes());
         assert_eq!(names(&topics), expected.collect::<Vec<_>>());
-        let first = &topics.named()[0];
+        let first = &topics.listed()[0];
         assert!((first.messages_per_second - 400.0).abs() < 1.0, "{first:?}");
         assert!((first.bytes_per_second - 4000.0).abs() < 10.0, "{first:?}");
-        let named: u64 = topics.named().iter().map(|topic| topic.messages).sum();
-        assert_eq!(named + topics.others(), all);
+        let listed: u64 = topics.listed().iter().map(|topic| topic.messages).sum();
+        assert_eq!(listed + topics.others(), all);
     }
 
     #[test]
@@ -267,9 +267,9 @@ mod tests {
                 }
             }
         });
-        let named = topics.named();
-        assert_eq!(named.len(), 16);
-        for topic in named {
+        let listed = topics.listed();
+        assert_eq!(listed.len(), 16);
+        for topic in listed {
             // Each has 25,000 a second.
             let wrong = (topic.messages_per_second - 25_000.0).abs() / 25_000.0;
             assert!(wrong < 0.1, "{topic:?}");

@@ -15,11 +15,11 @@ use crate::wire::pubsub::Message;
 /// A publisher's connection, and its node.
 type Publisher = (Instance, ClientId);
 
-/// Full parts of queues, and the publishers with messages in them.
+/// Full lanes, and the publishers with messages in them.
 #[derive(Debug, Default)]
 pub(crate) struct Blocked {
-    parts: BTreeMap<ClientLane, BTreeSet<Publisher>>,
-    /// For how many of these parts each publisher waits.
+    lanes: BTreeMap<ClientLane, BTreeSet<Publisher>>,
+    /// For how many of these lanes each publisher waits.
     waiting: BTreeMap<Publisher, usize>,
     /// The queues are so far over their limits that new publishers have to wait, too. Otherwise,
     /// publishers that send a little and disconnect could fill them without end.
@@ -27,7 +27,7 @@ pub(crate) struct Blocked {
 }
 
 impl Blocked {
-    /// A publisher's messages went into these parts of queues, which are full.
+    /// A publisher's messages went into these lanes, which are full.
     pub(crate) fn block(
         &mut self,
         context: &mut Context,
@@ -35,8 +35,8 @@ impl Blocked {
         full: Vec<ClientLane>,
     ) {
         let is_new = !self.waiting.contains_key(&publisher);
-        for part in full {
-            if self.parts.entry(part).or_default().insert(publisher) {
+        for lane in full {
+            if self.lanes.entry(lane).or_default().insert(publisher) {
                 *self.waiting.entry(publisher).or_default() += 1;
             }
         }
@@ -46,11 +46,11 @@ impl Blocked {
         self.check_budget(context);
     }
 
-    /// Some parts of queues have room again, or no longer exist.
+    /// Some lanes have room again, or no longer exist.
     pub(crate) fn unblock(&mut self, context: &mut Context, is_free: impl Fn(&ClientLane) -> bool) {
         let mut freed = Vec::new();
-        self.parts.retain(|part, publishers| {
-            let stays = !is_free(part);
+        self.lanes.retain(|lane, publishers| {
+            let stays = !is_free(lane);
             if !stays {
                 freed.extend(std::mem::take(publishers));
             }
@@ -74,27 +74,27 @@ impl Blocked {
         self.check_budget(context);
     }
 
-    /// The queue rules have changed: parts whose rule no longer blocks publishers are free.
+    /// The queue rules have changed: lanes whose rule no longer blocks publishers are free.
     pub(crate) fn handle_rules(&mut self, context: &mut Context) {
-        let parts = self.parts().filter(|(client, lane)| {
+        let lanes = self.lanes().filter(|(client, lane)| {
             // A deleted rule blocks nobody.
             context.clients.is_blocking(*client, *lane)
         });
-        let blocking: BTreeSet<ClientLane> = parts.collect();
-        self.unblock(context, |part| !blocking.contains(part));
+        let blocking: BTreeSet<ClientLane> = lanes.collect();
+        self.unblock(context, |lane| !blocking.contains(lane));
     }
 
     /// A node has gone, and so have its publishers.
     pub(crate) fn forget_node(&mut self, origin: Instance) {
-        for publishers in self.parts.values_mut() {
+        for publishers in self.lanes.values_mut() {
             publishers.retain(|(at, _)| *at != origin);
         }
         self.waiting.retain(|(at, _), _| *at != origin);
     }
 
-    /// Parts of queues that publishers wait for.
-    pub(crate) fn parts(&self) -> impl Iterator<Item = ClientLane> {
-        self.parts.keys().copied()
+    /// Lanes that publishers wait for.
+    pub(crate) fn lanes(&self) -> impl Iterator<Item = ClientLane> {
+        self.lanes.keys().copied()
     }
 
     /// The message that tells a node which of its publishers have to wait.
@@ -121,8 +121,8 @@ impl Blocked {
     /// Compares the excess of all blocking queues with the node's budget, and notifies all nodes if
     /// `is_full` has changed.
     fn check_budget(&mut self, context: &mut Context) {
-        let parts = self.parts.keys();
-        let excess: usize = parts.map(|part| context.clients.excess_of(part)).sum();
+        let lanes = self.lanes.keys();
+        let excess: usize = lanes.map(|lane| context.clients.excess_of(lane)).sum();
         let is_full = excess / MOST_LEFT_BEHIND >= context.limits.node_budget;
         if std::mem::replace(&mut self.is_full, is_full) != is_full {
             let members = context.peers.members().map(|peer| peer.instance);

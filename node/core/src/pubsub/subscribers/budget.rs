@@ -17,23 +17,23 @@ const FREED: usize = 8;
 ///
 /// Subscribers lose messages in the order of queue size × time since their last read. So a
 /// subscriber that keeps reading loses nothing because of others.
-pub(crate) fn make_room(context: &mut Context) {
+pub(crate) fn enforce_budget(context: &mut Context) {
     let budget = context.limits.queue_budget;
     if context.clients.memory.bytes() <= budget {
         return;
     }
-    let mut parts: BinaryHeap<(u128, ClientLane)> =
+    let mut lanes: BinaryHeap<(u128, ClientLane)> =
         context.clients.droppable(context.now).collect();
     while context.clients.memory.bytes() > budget - budget / FREED
-        && let Some((weight, part)) = parts.pop()
+        && let Some((weight, lane)) = lanes.pop()
     {
-        if halve(context, part) {
-            parts.push((weight / 2, part));
+        if halve(context, lane) {
+            lanes.push((weight / 2, lane));
         }
     }
 }
 
-/// Drops the older half of a part of a queue, or disconnects its subscriber if that is the policy.
+/// Drops the older half of a lane, or disconnects its subscriber if that is the policy.
 /// Returns whether there is more to drop.
 fn halve(context: &mut Context, (id, lane): ClientLane) -> bool {
     let (now, policy) = (context.now, context.clients.policy(lane));
@@ -55,7 +55,7 @@ fn halve(context: &mut Context, (id, lane): ClientLane) -> bool {
     let pushed = Pushed::Queued { dropped };
     context
         .clients
-        .watch(id, lane, (pushed, 0), &mut context.stats, now);
+        .watch(id, lane, pushed, 0, &mut context.stats, now);
     note_drop(context, &oldest, lane);
     true
 }

@@ -30,7 +30,7 @@ pub(crate) struct Client {
     /// Set while it does not keep up.
     pub(crate) slow: Option<Episode>,
     /// Set if it is connected to several nodes.
-    pub(crate) track: Option<Box<Progress>>,
+    pub(crate) progress: Option<Box<Progress>>,
     /// When it last read from its queue, or when the queue was last empty.
     pub(crate) read_at: Time,
     /// The large message that it has last taken, until it asks for the next one.
@@ -63,7 +63,7 @@ impl Client {
             dropped_prefixes: 0,
             event_prefixes: BTreeSet::new(),
             slow: None,
-            track: None,
+            progress: None,
             read_at: Time::ZERO,
             writing: None,
             reported: 0,
@@ -97,15 +97,15 @@ impl Client {
     /// Lets the other nodes of a named client know whether it lacks values that this node has
     /// dropped. If another node has left it behind, it may lack any value.
     pub(crate) fn report_missed(&mut self) {
-        let Some(track) = self.track.as_mut().filter(|it| it.is_active) else {
+        let Some(progress) = self.progress.as_mut().filter(|it| it.is_active) else {
             return;
         };
         let queue = &mut self.queue;
-        if track.take_over_missed() {
+        if progress.take_over_missed() {
             queue.missed.add_all();
         }
-        let is_sending = queue.refill_bytes() > 0 || !track.has_acked(queue.refilled_until());
-        track.set_behind(!queue.missed.is_empty() || is_sending);
+        let is_sending = queue.refill_bytes() > 0 || !progress.has_acked(queue.refilled_until());
+        progress.set_behind(!queue.missed.is_empty() || is_sending);
     }
 
     /// Drops the queue of a client that has gone or must be disconnected.

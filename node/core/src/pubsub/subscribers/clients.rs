@@ -39,7 +39,7 @@ pub(crate) struct Clients {
     pub(crate) slow: BTreeSet<ClientId>,
     withdrawn: bool,
     /// Clients that are connected to several nodes.
-    pub(crate) followed: BTreeSet<ClientId>,
+    pub(crate) named: BTreeSet<ClientId>,
     /// The record that is being delivered. Messages of the node itself have none.
     pub(crate) record: Option<Record>,
     /// Memory of all queues, except those with the policy `block`.
@@ -80,7 +80,7 @@ impl Clients {
             rules: Rules::new(queue),
             slow: BTreeSet::new(),
             withdrawn: false,
-            followed: BTreeSet::new(),
+            named: BTreeSet::new(),
             record: None,
             memory: Memory::default(),
             missed: Count::default(),
@@ -102,8 +102,7 @@ impl Clients {
         self.rules.free_unused(&used);
     }
 
-    /// Whether publishers wait for this part of a queue. Nobody waits for the part of a deleted
-    /// rule.
+    /// Whether publishers wait for this lane. Nobody waits for the lane of a deleted rule.
     pub(crate) fn is_blocking(&self, id: ClientId, lane: LaneId) -> bool {
         let is_in_force = self.rules.config_in_force(lane).is_some();
         let lanes = self.clients.get(&id).map(|client| client.queue.lanes());
@@ -111,7 +110,7 @@ impl Clients {
         is_in_force && lane.is_some_and(Lane::is_blocking)
     }
 
-    /// By how many bytes a part of a queue exceeds its limit.
+    /// By how many bytes a lane exceeds its limit.
     pub(crate) fn excess_of(&self, (id, lane): &ClientLane) -> usize {
         let lanes = self.clients.get(id).map(|client| client.queue.lanes());
         let lane = lanes.and_then(|lanes| lanes.iter().find(|it| it.id() == *lane));
@@ -171,7 +170,7 @@ impl Clients {
         let Some(mut client) = self.clients.remove(&id) else {
             return Vec::new();
         };
-        self.followed.remove(&id);
+        self.named.remove(&id);
         self.publishing.leave_behind(&client);
         client.give_up(stats);
         let mut prefixes: Vec<_> = client.subscriptions.into_iter().collect();
@@ -217,8 +216,8 @@ impl Clients {
             stats.drop(DropReason::SubscriberGone, messages, bytes);
             return Asked::Nothing;
         }
-        if let Some(track) = &mut client.track
-            && !track.admit(self.record, messages)
+        if let Some(progress) = &mut client.progress
+            && !progress.admit(self.record, messages)
         {
             stats.deliver_elsewhere(messages, bytes);
             return Asked::Nothing;
@@ -231,9 +230,9 @@ impl Clients {
         let queue = &mut client.queue;
         let was_empty = queue.is_empty();
         let pushed = queue.push(held, lane, config, options);
-        if let Some(track) = &mut client.track {
-            track.queued(queue.last(), queue.first());
-            track.compact(queue.len(), |at| queue.holds(at));
+        if let Some(progress) = &mut client.progress {
+            progress.queued(queue.last(), queue.first());
+            progress.compact(queue.len(), |at| queue.holds(at));
         }
         let asked = if was_empty && !queue.is_empty() {
             if client.writing.is_none() {
@@ -243,7 +242,7 @@ impl Clients {
         } else {
             Asked::Nothing
         };
-        self.watch(id, lane, (pushed, messages), stats, now);
+        self.watch(id, lane, pushed, messages, stats, now);
         match pushed {
             Pushed::Queued { dropped } => {
                 stats.drop(DropReason::QueueOldest, dropped.messages, dropped.bytes);
@@ -269,8 +268,8 @@ impl Clients {
     pub(crate) fn pop(&mut self, id: ClientId, stats: &mut Stats, now: Time) -> Option<Taken> {
         let client = self.clients.get_mut(&id)?;
         client.writing = None;
-        if let Some(track) = &client.track
-            && !track.may_write(client.queue.first(), client.acks_late)
+        if let Some(progress) = &client.progress
+            && !progress.may_write(client.queue.first(), client.acks_late)
         {
             return None;
         }
@@ -308,8 +307,8 @@ impl Clients {
         stats.delivered_messages += messages;
         stats.delivered_bytes += segment.bytes.len() as u64;
         client.segments += 1;
-        let segment = match &mut client.track {
-            Some(track) => track.send(at, client.segments, segment, now),
+        let segment = match &mut client.progress {
+            Some(progress) => progress.send(at, client.segments, segment, now),
             None => segment,
         };
         stats.elsewhere_messages += messages - u64::from(segment.messages);
@@ -321,7 +320,7 @@ impl Clients {
         })
     }
 
-    /// What happens if the part of a queue for this rule is full.
+    /// What happens if this lane is full.
     pub(crate) fn policy(&self, lane: LaneId) -> QueuePolicy {
         self.rules.config(lane).policy
     }
@@ -366,7 +365,7 @@ impl Clients {
         queues.sum()
     }
 
-    /// Parts of queues whose messages may be dropped, each with its weight: the more memory it
+    /// Lanes whose messages may be dropped, each with its weight: the more memory it
     /// takes and the longer its subscriber has not read, the greater the weight.
     pub(crate) fn droppable(&self, now: Time) -> impl Iterator<Item = (u128, ClientLane)> {
         self.clients.iter().flat_map(move |(id, client)| {
@@ -411,7 +410,7 @@ impl Clients {
             full_since: lanes.iter().filter_map(|lane| lane.full_since).min(),
             undone_bytes: client.undone,
             paused: client.paused,
-            name: client.track.as_ref().map(|it| it.shown()),
+            name: client.progress.as_ref().map(|it| it.shown()),
             lanes,
         })
     }

@@ -109,7 +109,8 @@ impl Lane {
             self.full_since.get_or_insert(push.now);
             match self.config.policy {
                 QueuePolicy::DropNewest => {
-                    self.refuse(held.size(), push);
+                    let (messages, bytes) = held.size();
+                    self.refuse(messages, bytes, push);
                     missed.note_refused(held, push.at);
                     return Pushed::Refused;
                 }
@@ -260,7 +261,7 @@ impl Lane {
     }
 
     /// These messages, with these bytes, are missing at its end.
-    pub(crate) fn refuse(&mut self, (messages, bytes): (u64, usize), push: Push) {
+    pub(crate) fn refuse(&mut self, messages: u64, bytes: usize, push: Push) {
         self.count(messages, bytes, push.now);
         if !push.reports_drops {
             return;

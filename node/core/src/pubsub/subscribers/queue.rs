@@ -12,15 +12,6 @@ use crate::mesh::Time;
 use crate::pubsub::last_values::missed::{Count, Missed};
 use crate::settings::{QueueConfig, QueuePolicy};
 
-/// Neighbouring whole messages in a buffer.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Segment {
-    /// ZMTP bytes of the messages.
-    pub bytes: Bytes,
-    /// How many messages.
-    pub messages: u32,
-}
-
 /// From this many waiting segments, the next ones will wait long and are copied out of their
 /// buffers.
 const COPY_AFTER: usize = 64;
@@ -31,6 +22,15 @@ const REFILLS: QueueConfig = QueueConfig {
     bytes: usize::MAX,
     policy: QueuePolicy::Block,
 };
+
+/// Neighbouring whole messages in a buffer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Segment {
+    /// ZMTP bytes of the messages.
+    pub bytes: Bytes,
+    /// How many messages.
+    pub messages: u32,
+}
 
 /// The queue of one subscriber.
 #[derive(Debug)]
@@ -121,7 +121,8 @@ impl Queue {
     pub(crate) fn note_gap(
         &mut self,
         messages: u64,
-        (lane, config): (LaneId, QueueConfig),
+        lane: LaneId,
+        config: QueueConfig,
         reports_drops: bool,
         now: Time,
     ) {
@@ -131,7 +132,7 @@ impl Queue {
         );
         let lane = &mut self.lanes[index];
         let before = lane.len();
-        lane.refuse((messages, 0), push);
+        lane.refuse(messages, 0, push);
         (self.next, self.len) = (self.next + 1, self.len - before + lane.len());
     }
 
@@ -322,19 +323,19 @@ mod tests {
     }
 
     /// Room for two segments in each lane.
-    fn room(policy: QueuePolicy) -> QueueConfig {
+    fn config_of(policy: QueuePolicy) -> QueueConfig {
         QueueConfig { bytes: 200, policy }
     }
 
     fn push_all(queue: &mut Queue, all: &[(u8, LaneId, QueuePolicy)]) -> Vec<Pushed> {
         let push = |(number, lane, policy): &(u8, LaneId, QueuePolicy)| {
-            queue.push(&held(*number), *lane, room(*policy), CALM)
+            queue.push(&held(*number), *lane, config_of(*policy), CALM)
         };
         all.iter().map(push).collect()
     }
 
     fn filled(policy: QueuePolicy) -> (Queue, Vec<Pushed>) {
-        let mut queue = Queue::new(room(policy), &Count::default());
+        let mut queue = Queue::new(config_of(policy), &Count::default());
         let pushed = push_all(&mut queue, &[0, 1, 2].map(|number| (number, A, policy)));
         (queue, pushed)
     }
@@ -357,9 +358,9 @@ mod tests {
             bytes: Bytes::from_owner(Arc::clone(&buffer)).slice(..100),
             messages: 1,
         };
-        let mut queue = Queue::new(room(Block), &Count::default());
+        let mut queue = Queue::new(config_of(Block), &Count::default());
         let held = Held::new(segment, &Memory::default(), true);
-        queue.push(&held, A, room(Block), CALM);
+        queue.push(&held, A, config_of(Block), CALM);
         queue.compact();
         assert_eq!(Arc::strong_count(&buffer), 2, "it has just arrived");
         queue.compact();
@@ -416,13 +417,13 @@ mod tests {
 
     #[test]
     fn a_queue_without_drop_reports_has_no_gap_entries() {
-        let mut queue = Queue::new(room(DropNewest), &Count::default());
+        let mut queue = Queue::new(config_of(DropNewest), &Count::default());
         let quiet = PushOptions {
             reports_drops: false,
             ..CALM
         };
         for number in 0..4 {
-            queue.push(&held(number), A, room(DropNewest), quiet);
+            queue.push(&held(number), A, config_of(DropNewest), quiet);
         }
         assert_eq!((queue.dropped(), queue.unreported()), (4, 0));
         assert_eq!(drained(&mut queue), [0, 1]);
@@ -447,7 +448,7 @@ mod tests {
 
     #[test]
     fn lanes_keep_one_order_and_take_no_room_from_each_other() {
-        let mut queue = Queue::new(room(Block), &Count::default());
+        let mut queue = Queue::new(config_of(Block), &Count::default());
         let flood = [
             (0, A, Block),
             (1, B, DropOldest),
@@ -465,8 +466,8 @@ mod tests {
             .collect();
         assert_eq!(dropped[0], 0);
         let all = drained(&mut queue);
-        let kept: Vec<i64> = all.iter().copied().filter(|number| *number >= 0).collect();
-        assert!(kept.is_sorted() && kept.contains(&0) && kept.contains(&3) && kept.contains(&5));
+        let left: Vec<i64> = all.iter().copied().filter(|number| *number >= 0).collect();
+        assert!(left.is_sorted() && left.contains(&0) && left.contains(&3) && left.contains(&5));
         assert_eq!(
             -all.iter().filter(|n| **n < 0).sum::<i64>(),
             dropped[1] as i64

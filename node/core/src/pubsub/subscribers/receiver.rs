@@ -6,7 +6,7 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::{FrameError, Item, item_at};
 
 use super::blocked::Blocked;
-use super::budget::{make_room, note_drop};
+use super::budget::{enforce_budget, note_drop};
 use super::clients::Asked;
 use super::delivered::Delivered;
 use super::lane::LaneId;
@@ -27,7 +27,7 @@ use crate::wire::{BadMessage, Batch, DIRECT, Header, RESENT};
 /// How often old sequence numbers are cleaned up.
 const EXPIRY: Time = Time::from_secs(30);
 
-/// A part of a subscriber's queue.
+/// A lane in the queue of one subscriber.
 pub(crate) type ClientLane = (ClientId, LaneId);
 
 /// Deduplicates messages and puts them into queues.
@@ -70,7 +70,7 @@ impl Receiver {
     ) -> Result<(), BadMessage> {
         context.clients.index.trim();
         let delivered = batch.for_each_record(|header, chunk, range| {
-            self.deliver(context, (batch.origin, header), chunk, &[range])
+            self.deliver(context, batch.origin, header, chunk, &[range])
         });
         self.end_buffer(context, &batch.chunk());
         delivered
@@ -93,7 +93,8 @@ impl Receiver {
     pub(crate) fn deliver(
         &mut self,
         context: &mut Context,
-        (origin, header): (Instance, Header),
+        origin: Instance,
+        header: Header,
         chunk: &Bytes,
         ranges: &[Range<usize>],
     ) -> Result<(), FrameError> {
@@ -107,11 +108,11 @@ impl Receiver {
         let mut full = Vec::new();
         let is_resent = header.publisher & RESENT != 0;
         for range in ranges {
-            self.deliver_range(context, kept, is_resent, (chunk, range.clone()), &mut full)?;
+            self.deliver_range(context, kept, is_resent, chunk, range.clone(), &mut full)?;
         }
         let run = self.local_run.as_ref();
         let clients = &context.clients;
-        if run.is_some_and(|run| clients.may_block(run.set) || clients.has_followed(run.set)) {
+        if run.is_some_and(|run| clients.may_block(run.set) || clients.has_named(run.set)) {
             // The run must end with the record, because the next record can have another publisher
             // and another position. Otherwise it would be unknown which publisher has to wait, and
             // up to which position a client has received the messages.
@@ -129,7 +130,8 @@ impl Receiver {
         context: &mut Context,
         kept: Option<u16>,
         is_resent: bool,
-        (chunk, range): (&Bytes, Range<usize>),
+        chunk: &Bytes,
+        range: Range<usize>,
         full: &mut Vec<ClientLane>,
     ) -> Result<(), FrameError> {
         let (mut at, mut last) = (range.start, None);
@@ -223,8 +225,7 @@ impl Receiver {
             ..
         } = context;
         for lane in clients.release(client, stats, *now) {
-            self.blocked
-                .unblock(context, |part| *part == (client, lane));
+            self.blocked.unblock(context, |it| *it == (client, lane));
         }
     }
 
@@ -252,7 +253,7 @@ fn put(context: &mut Context, set: SetId, kept: Option<u16>, segment: Segment) -
     }
     match kept {
         Some(partition) if context.catching_up.is_any_of(&ids) => {
-            put_new(context, (&ids, lane), partition, &segment)
+            put_new(context, &ids, lane, partition, &segment)
         }
         _ => push(context, &ids, lane, kept, segment),
     }
@@ -261,7 +262,8 @@ fn put(context: &mut Context, set: SetId, kept: Option<u16>, segment: Segment) -
 /// Puts messages into the queues of those clients that have the kept messages of the partition.
 fn put_new(
     context: &mut Context,
-    (ids, lane): (&[u32], LaneId),
+    ids: &[u32],
+    lane: LaneId,
     partition: u16,
     segment: &Segment,
 ) -> Vec<ClientLane> {
@@ -311,7 +313,7 @@ pub(crate) fn push(
         note_drop(context, &held.segment(), lane);
     }
     drop(held);
-    make_room(context);
+    enforce_budget(context);
     full
 }
 

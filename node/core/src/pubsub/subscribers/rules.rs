@@ -89,12 +89,12 @@ impl Rules {
     ) {
         self.slots[0].config = queue;
         for (slot, rule) in self.slots.iter_mut().enumerate().skip(1) {
-            let kept = rules
+            let current = rules
                 .iter()
                 .find(|it| it.prefix.as_bytes() == &*rule.prefix);
-            match kept {
-                Some(kept) if rule.state != State::Free => {
-                    rule.config = kept.config(queue);
+            match current {
+                Some(current) if rule.state != State::Free => {
+                    rule.config = current.config(queue);
                     if rule.state == State::Gone {
                         rule.state = State::InForce;
                         index.insert(&rule.prefix, number(slot));

@@ -1,5 +1,5 @@
 //! Slow subscribers: reports when a queue becomes full, and when it has recovered. `Lane::push`
-//! drops the messages if a queue is full, and `room` if all queues together take too much memory.
+//! drops the messages if a queue is full, and `enforce_budget` if all queues take too much memory.
 //! The messages of a slow group are dropped in `queues/pushes.rs`.
 //!
 //! The queue of a slow subscriber can become full and have room again thousands of times a second.
@@ -39,7 +39,8 @@ impl Clients {
         &mut self,
         id: ClientId,
         lane: LaneId,
-        (pushed, messages): (Pushed, u64),
+        pushed: Pushed,
+        messages: u64,
         stats: &mut Stats,
         now: Time,
     ) {

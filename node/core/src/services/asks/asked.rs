@@ -107,12 +107,12 @@ impl Asked {
         if command::is_management(service) {
             return;
         }
-        self.make_room();
+        self.forget_oldest();
         let counts = self.services.entry(compact(service)).or_default();
         counts.add(failed, now);
     }
 
-    fn make_room(&mut self) {
+    fn forget_oldest(&mut self) {
         if self.services.len() < REMEMBERED {
             return;
         }

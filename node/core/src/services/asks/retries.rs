@@ -40,7 +40,7 @@ impl Asks {
         let attempts = u32::from(ask.id.attempt) + 1;
         let chance = mix(context.me.0 ^ (number << 8) ^ u64::from(attempts));
         let at = context.now + wait(attempts, chance);
-        if ask.kept.is_none() || at >= ask.until || ask.id.attempt == u8::MAX {
+        if ask.retry_body.is_none() || at >= ask.until || ask.id.attempt == u8::MAX {
             return false;
         }
         ask.id.attempt += 1;
@@ -60,7 +60,7 @@ impl Asks {
             // disconnected.
             if let Some(ask) = self.open.get(&number)
                 && ask.owner.is_none()
-                && let Some(body) = ask.kept.clone()
+                && let Some(body) = ask.retry_body.clone()
             {
                 self.retries.count += 1;
                 self.send(context, number, body);

@@ -8,14 +8,14 @@ use crate::mesh::{ClientId, Instance, WorkerId};
 #[derive(Debug, Default)]
 pub(super) struct PooledWorker {
     pub(super) credit: u32,
-    room: u32,
+    free: u32,
     /// The value of a counter when it last got a request: the lowest has waited longest.
     picked: u64,
 }
 
 impl PooledWorker {
     pub(super) fn outstanding(&self) -> u32 {
-        self.credit.saturating_sub(self.room)
+        self.credit.saturating_sub(self.free)
     }
 }
 
@@ -48,13 +48,13 @@ impl WorkerPool {
     }
 
     /// Adds a worker, or changes its credit.
-    pub(super) fn insert(&mut self, worker: WorkerId, credit: u32, room: u32) {
+    pub(super) fn insert(&mut self, worker: WorkerId, credit: u32, free: u32) {
         let picked = self.picked;
         self.workers.entry(worker).or_default();
         self.change(worker, |state| {
             *state = PooledWorker {
                 credit,
-                room,
+                free,
                 picked,
             }
         });
@@ -76,9 +76,9 @@ impl WorkerPool {
     }
 
     /// Frees some of a worker's credit.
-    pub(super) fn make_room(&mut self, worker: WorkerId, count: u32) {
+    pub(super) fn free_credit(&mut self, worker: WorkerId, count: u32) {
         self.change(worker, |state| {
-            state.room = state.room.saturating_add(count).min(state.credit);
+            state.free = state.free.saturating_add(count).min(state.credit);
         });
     }
 
@@ -97,7 +97,7 @@ impl WorkerPool {
         self.picked += 1;
         let picked = self.picked;
         self.change(worker, |state| {
-            state.room -= 1;
+            state.free -= 1;
             state.picked = picked;
         });
         Some(worker)
@@ -117,7 +117,7 @@ impl WorkerPool {
         self.outstanding -= state.outstanding() as usize;
         change(state);
         self.outstanding += state.outstanding() as usize;
-        if state.room > 0 {
+        if state.free > 0 {
             self.free.entry(node).or_default().insert(rank(state));
         }
     }
@@ -144,7 +144,7 @@ mod tests {
             [Some(1), Some(2), None]
         );
         assert_eq!(pool.outstanding(), 5);
-        pool.make_room((there, ClientId(2)), 9);
+        pool.free_credit((there, ClientId(2)), 9);
         assert_eq!(pool.outstanding(), 3);
         pool.keep_nodes(|node| node == there);
         assert_eq!((pool.outstanding(), pool.iter().count()), (1, 2));

@@ -54,7 +54,7 @@ impl Values {
                 });
             }
         }
-        self.make_room(now);
+        self.enforce_limits(now);
     }
 
     /// Replaces the topics of restricted clients.
@@ -69,7 +69,7 @@ impl Values {
     }
 
     /// Forgets the topics that have been silent longest, if a limit is exceeded.
-    pub(super) fn make_room(&mut self, now: Time) {
+    pub(super) fn enforce_limits(&mut self, now: Time) {
         while let Some(limit) = self.limit.filter(|it| self.index.live.bytes > *it)
             && let Some(name) = self.index.next_evicted(limit)
         {

@@ -123,7 +123,7 @@ impl Values {
         copy.latest = copy.latest.max(copy.converted).max(copy.forgotten);
         copy.merged_at = now;
         self.count_ids(partition, now);
-        self.make_room(now);
+        self.enforce_limits(now);
         is_new
     }
 

@@ -32,7 +32,7 @@ fn keeping(keep: u32) -> Values {
 }
 
 /// Stores a message with this id at this second.
-fn write(values: &mut Values, id: (u64, u64), (topic, value): (&str, &str), second: u64) {
+fn write(values: &mut Values, id: (u64, u64), topic: &str, value: &str, second: u64) {
     let body = Bytes::from(message(&[topic, value]));
     let header = Header {
         partition: Partition::of_topic(topic.as_bytes()).get(),
@@ -88,12 +88,18 @@ fn history(keep: u32, random: &mut impl FnMut(u64) -> u64) -> Vec<Contents> {
         }
         numbers[origin] += 1;
         let value = [step.to_string(), String::new()];
-        let message = (
+        let (topic, value) = (
             TOPICS[random(3) as usize],
             &*value[(random(5) / 4) as usize],
         );
         let id = (origin as u64 + 1, numbers[origin]);
-        write(&mut nodes[node], id, message, 50 + step + 10 * node as u64);
+        write(
+            &mut nodes[node],
+            id,
+            topic,
+            value,
+            50 + step + 10 * node as u64,
+        );
     }
     copies.extend(nodes.iter().map(export));
     copies
@@ -147,9 +153,9 @@ fn copies_merge_in_any_order_twice_and_in_pieces() {
 #[test]
 fn a_message_wins_over_those_that_its_owner_has_seen_whatever_the_clocks_say() {
     let mut fast = keeping(1);
-    write(&mut fast, (1, 1), (TOPICS[0], "old"), 900);
+    write(&mut fast, (1, 1), TOPICS[0], "old", 900);
     let mut slow = merged(1, [export(&fast)]);
-    write(&mut slow, (2, 1), (TOPICS[0], "new"), 10);
+    write(&mut slow, (2, 1), TOPICS[0], "new", 10);
     let mut entries_only = export(&slow);
     entries_only.finished.clear();
     assert_eq!(read(&mut merged(1, [export(&fast), entries_only])), ["new"]);
@@ -158,9 +164,9 @@ fn a_message_wins_over_those_that_its_owner_has_seen_whatever_the_clocks_say() {
 #[test]
 fn a_deletion_ends_all_older_messages() {
     let (mut one, mut other) = (keeping(5), keeping(5));
-    write(&mut one, (1, 1), (TOPICS[0], "before"), 1);
-    write(&mut other, (2, 1), (TOPICS[0], ""), 2);
-    write(&mut one, (1, 2), (TOPICS[0], "after"), 3);
+    write(&mut one, (1, 1), TOPICS[0], "before", 1);
+    write(&mut other, (2, 1), TOPICS[0], "", 2);
+    write(&mut one, (1, 2), TOPICS[0], "after", 3);
     let mut all = merged(5, [export(&one), export(&other)]);
     assert_eq!(read(&mut all), ["after"]);
 }
@@ -168,9 +174,9 @@ fn a_deletion_ends_all_older_messages() {
 #[test]
 fn a_finished_message_does_not_return_with_a_later_stamp() {
     let (mut owner, mut paused) = (keeping(1), keeping(1));
-    write(&mut owner, (1, 1), (TOPICS[0], "old"), 1);
-    write(&mut owner, (2, 1), (TOPICS[0], "new"), 2);
-    write(&mut paused, (1, 1), (TOPICS[0], "old"), 3);
+    write(&mut owner, (1, 1), TOPICS[0], "old", 1);
+    write(&mut owner, (2, 1), TOPICS[0], "new", 2);
+    write(&mut paused, (1, 1), TOPICS[0], "old", 3);
     for copies in [[&owner, &paused], [&paused, &owner]] {
         assert_eq!(read(&mut merged(1, copies.map(export))), ["new"]);
     }
@@ -179,15 +185,15 @@ fn a_finished_message_does_not_return_with_a_later_stamp() {
 #[test]
 fn two_owners_that_order_the_same_messages_differently_keep_one() {
     let (mut one, mut other) = (keeping(1), keeping(1));
-    write(&mut one, (1, 1), (TOPICS[0], "x"), 1);
-    write(&mut one, (2, 1), (TOPICS[0], "y"), 2);
-    write(&mut other, (2, 1), (TOPICS[0], "y"), 3);
-    write(&mut other, (1, 1), (TOPICS[0], "x"), 4);
+    write(&mut one, (1, 1), TOPICS[0], "x", 1);
+    write(&mut one, (2, 1), TOPICS[0], "y", 2);
+    write(&mut other, (2, 1), TOPICS[0], "y", 3);
+    write(&mut other, (1, 1), TOPICS[0], "x", 4);
     for copies in [[&one, &other, &one, &other], [&other, &one, &other, &one]] {
         assert_eq!(read(&mut merged(1, copies.map(export))), ["y"]);
     }
     let mut later = merged(1, [export(&one)]);
-    write(&mut later, (1, 2), (TOPICS[0], "z"), 3);
+    write(&mut later, (1, 2), TOPICS[0], "z", 3);
     for copies in [[&one, &other, &later], [&later, &other, &one]] {
         assert_eq!(read(&mut merged(1, copies.map(export))), ["z"]);
     }
@@ -196,11 +202,11 @@ fn two_owners_that_order_the_same_messages_differently_keep_one() {
 #[test]
 fn a_late_resend_does_not_revive_a_message_that_its_publisher_has_replaced() {
     let (mut paused, mut owner) = (keeping(1), keeping(1));
-    write(&mut paused, (1, 1), (TOPICS[0], "resent"), 1);
-    write(&mut paused, (2, 1), (TOPICS[0], "replaced"), 2);
-    write(&mut owner, (2, 1), (TOPICS[0], "replaced"), 3);
-    write(&mut owner, (2, 2), (TOPICS[0], "next"), 4);
-    write(&mut owner, (1, 1), (TOPICS[0], "resent"), 5);
+    write(&mut paused, (1, 1), TOPICS[0], "resent", 1);
+    write(&mut paused, (2, 1), TOPICS[0], "replaced", 2);
+    write(&mut owner, (2, 1), TOPICS[0], "replaced", 3);
+    write(&mut owner, (2, 2), TOPICS[0], "next", 4);
+    write(&mut owner, (1, 1), TOPICS[0], "resent", 5);
     for copies in [[&paused, &owner], [&owner, &paused]] {
         assert_eq!(read(&mut merged(1, copies.map(export))), ["resent"]);
     }
@@ -209,10 +215,10 @@ fn a_late_resend_does_not_revive_a_message_that_its_publisher_has_replaced() {
 #[test]
 fn of_two_messages_of_one_origin_in_different_orders_the_second_stays() {
     let (mut one, mut other) = (keeping(1), keeping(1));
-    write(&mut one, (1, 2), (TOPICS[0], "second"), 1);
-    write(&mut one, (1, 1), (TOPICS[0], "first"), 2);
-    write(&mut other, (1, 1), (TOPICS[0], "first"), 3);
-    write(&mut other, (1, 2), (TOPICS[0], "second"), 4);
+    write(&mut one, (1, 2), TOPICS[0], "second", 1);
+    write(&mut one, (1, 1), TOPICS[0], "first", 2);
+    write(&mut other, (1, 1), TOPICS[0], "first", 3);
+    write(&mut other, (1, 2), TOPICS[0], "second", 4);
     let copies = [&one, &other].map(export);
     assert_eq!(read(&mut merged(1, copies)), ["second"]);
 }
@@ -220,14 +226,14 @@ fn of_two_messages_of_one_origin_in_different_orders_the_second_stays() {
 #[test]
 fn a_message_that_a_second_owner_stamps_again_does_not_replace_a_later_one() {
     let (mut first, mut second) = (keeping(2), keeping(2));
-    write(&mut first, (1, 1), (TOPICS[0], "resent"), 1);
+    write(&mut first, (1, 1), TOPICS[0], "resent", 1);
     for (number, value) in [(1, "a"), (2, "b")] {
-        write(&mut first, (2, number), (TOPICS[0], value), 1 + number);
+        write(&mut first, (2, number), TOPICS[0], value, 1 + number);
     }
     for (number, value) in [(1, "a"), (2, "b"), (3, "c")] {
-        write(&mut second, (2, number), (TOPICS[0], value), 1 + number);
+        write(&mut second, (2, number), TOPICS[0], value, 1 + number);
     }
-    write(&mut second, (1, 1), (TOPICS[0], "resent"), 9);
+    write(&mut second, (1, 1), TOPICS[0], "resent", 9);
     for copies in [[&first, &second], [&second, &first]] {
         assert_eq!(read(&mut merged(2, copies.map(export))), ["c"]);
     }
@@ -236,8 +242,8 @@ fn a_message_that_a_second_owner_stamps_again_does_not_replace_a_later_one() {
 #[test]
 fn an_evicted_value_can_return_but_an_older_one_cannot() {
     let (mut values, mut stale) = (keeping(1), keeping(1));
-    write(&mut stale, (1, 1), (TOPICS[0], "old"), 1);
-    write(&mut values, (2, 1), (TOPICS[0], "new"), 2);
+    write(&mut stale, (1, 1), TOPICS[0], "old", 1);
+    write(&mut values, (2, 1), TOPICS[0], "new", 2);
     let replica = export(&values);
     values.set_rules(&[rule(1)], 0, NOW);
     assert_eq!((values.stats().evicted, values.stats().bytes), (1, 0));
@@ -251,8 +257,8 @@ fn an_evicted_value_can_return_but_an_older_one_cannot() {
 fn a_changed_rule_finishes_nothing() {
     for rules in [&[rule(1)][..], &[]] {
         let mut values = keeping(2);
-        write(&mut values, (1, 1), (TOPICS[0], "1"), 1);
-        write(&mut values, (1, 2), (TOPICS[0], "2"), 2);
+        write(&mut values, (1, 1), TOPICS[0], "1", 1);
+        write(&mut values, (1, 2), TOPICS[0], "2", 2);
         let replica = export(&values);
         values.set_rules(rules, 1 << 20, NOW);
         assert_eq!(values.stats().messages, rules.len());
@@ -263,8 +269,8 @@ fn a_changed_rule_finishes_nothing() {
 #[test]
 fn values_wait_for_their_rule() {
     let mut owner = keeping(2);
-    write(&mut owner, (1, 1), (TOPICS[0], "1"), 1);
-    write(&mut owner, (1, 2), (TOPICS[0], "2"), 2);
+    write(&mut owner, (1, 1), TOPICS[0], "1", 1);
+    write(&mut owner, (1, 2), TOPICS[0], "2", 2);
     let mut values = Values::default();
     values.set_rules(&[], 1 << 20, NOW);
     values.merge(partition(), export(&owner), NOW);
@@ -280,7 +286,7 @@ fn a_value_does_not_stay_longer_because_it_moves_to_a_new_node() {
         ..rule(1)
     };
     let mut owner = keeping(1);
-    write(&mut owner, (1, 1), (TOPICS[0], "x"), 1);
+    write(&mut owner, (1, 1), TOPICS[0], "x", 1);
     let copy = owner.export(partition(), NOW + Time::from_secs(50));
     // The node started ten seconds ago.
     let mut values = Values::default();
@@ -293,8 +299,8 @@ fn a_value_does_not_stay_longer_because_it_moves_to_a_new_node() {
 #[test]
 fn deletions_and_finished_ids_stay_for_a_week() {
     let mut values = keeping(1);
-    write(&mut values, (1, 1), (TOPICS[0], "x"), 1);
-    write(&mut values, (2, 1), (TOPICS[0], ""), 2);
+    write(&mut values, (1, 1), TOPICS[0], "x", 1);
+    write(&mut values, (2, 1), TOPICS[0], "", 2);
     let mut after = |days| {
         let now = NOW + days * DAY;
         values.expire_history(false, now);
@@ -314,11 +320,11 @@ fn deletions_and_finished_ids_stay_for_a_week() {
 #[test]
 fn deletions_and_finished_ids_stay_within_their_memory() {
     let mut values = keeping(1);
-    write(&mut values, (1, 1), (TOPICS[0], "x"), 1);
+    write(&mut values, (1, 1), TOPICS[0], "x", 1);
     let stale = export(&values);
-    write(&mut values, (1, 2), (TOPICS[0], ""), 2);
+    write(&mut values, (1, 2), TOPICS[0], "", 2);
     for number in 1..10_000 {
-        write(&mut values, (2, number), (&format!("u{number}"), ""), 3);
+        write(&mut values, (2, number), &format!("u{number}"), "", 3);
         assert!(values.index.ended.bytes + values.id_bytes <= 1 << 20);
     }
     let copy = export(&values);

@@ -65,14 +65,14 @@ pub(crate) fn handle_page(
             let is_behind = received.is_ahead_of(&heard, partition);
             let topics = PageTopics::new(partition, chunk, range, context.limits.frames)?;
             for topic in topics.iter() {
-                deliver(context, (client, &prefix), &topic, &queued);
-                refresh::note_first_read(context, (client, &prefix), &topic, is_behind);
+                deliver(context, client, &prefix, &topic, &queued);
+                refresh::note_first_read(context, client, &prefix, &topic, is_behind);
                 got.insert(topic.key());
             }
         }
         Ok(())
     })?;
-    refresh::note_unread(context, (client, &prefix), &read, &got);
+    refresh::note_unread(context, client, &prefix, &read, &got);
     // A former owner may not know yet that another one has newer values.
     let owner = |it: &u16| Partition::new(*it).and_then(|it| context.ring.owner(it));
     let moved = read.iter().filter(|it| owner(it) != Some(from));
@@ -80,19 +80,19 @@ pub(crate) fn handle_page(
     read.iter().for_each(|it| received.include(&heard, it));
     // After the withdrawal, only other nodes have the new messages of other subscriptions.
     if !context.clients.is_withdrawn()
-        && let Some(track) = context.clients.track_mut(client)
+        && let Some(progress) = context.clients.progress_mut(client)
     {
-        track.cover(&last);
+        progress.cover(&last);
     }
     match is_complete {
-        true => finish(context, (client, &prefix)),
+        true => finish(context, client, &prefix),
         false => ask(context, client, Some(&prefix)),
     }
     Ok(())
 }
 
 /// A subscription has all kept messages.
-fn finish(context: &mut Context, (client, prefix): (ClientId, &[u8])) {
+fn finish(context: &mut Context, client: ClientId, prefix: &[u8]) {
     context.catching_up.end(client, prefix);
     context.clients.note_read(client, prefix);
     let state = context.clients.get_mut(client);
@@ -106,9 +106,13 @@ fn finish(context: &mut Context, (client, prefix): (ClientId, &[u8])) {
 fn queued_values(context: &Context, client: ClientId) -> BTreeMap<Key, Digest> {
     let mut queued = BTreeMap::new();
     if let Some(client) = context.clients.clients.get(&client)
-        && let Some(track) = &client.track
+        && let Some(progress) = &client.progress
     {
-        for (_, held) in client.queue.positions().filter(|it| !track.will_skip(it.0)) {
+        for (_, held) in client
+            .queue
+            .positions()
+            .filter(|it| !progress.will_skip(it.0))
+        {
             for_each_key(held, |key, _, last| {
                 _ = queued.insert(key, Digest::of(last))
             });
@@ -120,7 +124,8 @@ fn queued_values(context: &Context, client: ClientId) -> BTreeMap<Key, Digest> {
 /// Puts the kept messages of a topic into a client's queue, except those that it has already.
 fn deliver(
     context: &mut Context,
-    (client, prefix): (ClientId, &[u8]),
+    client: ClientId,
+    prefix: &[u8],
     topic: &Topic<'_>,
     queued: &BTreeMap<Key, Digest>,
 ) {
@@ -137,7 +142,7 @@ fn deliver(
     context.clients.record = None;
     for (at, span) in topic.spans.iter().enumerate().skip(first) {
         let subject = span.topic(topic.chunk);
-        if !subject.starts_with(prefix) || has_read_other(context, (client, prefix), topic, at) {
+        if !subject.starts_with(prefix) || has_read_other(context, client, prefix, topic, at) {
             continue;
         }
         let set = context.clients.index.find(subject);

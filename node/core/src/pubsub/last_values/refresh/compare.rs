@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use zmesh_zmtp::frames::{FrameError, FrameLimits, Span};
 
-use super::{ROOM_BYTES, ask, choose};
+use super::{READ_AHEAD_BYTES, ask, choose};
 use crate::memory::extract;
 use crate::mesh::{ClientId, Instance};
 use crate::names::{deletes, name_of};
@@ -252,7 +252,7 @@ impl Pass {
     fn has_room(&mut self, context: &Context, id: ClientId) -> bool {
         *self.has_room.entry(id).or_insert_with(|| {
             let client = context.clients.clients.get(&id);
-            let has_room = client.is_some_and(|it| it.queue.refill_bytes() < ROOM_BYTES);
+            let has_room = client.is_some_and(|it| it.queue.refill_bytes() < READ_AHEAD_BYTES);
             has_room && !context.clients.stands_by(id)
         })
     }

@@ -19,7 +19,8 @@ use crate::wire::PartitionSet;
 /// owner lacks a message that this node has received.
 pub(crate) fn note_first_read(
     context: &mut Context,
-    (client, prefix): (ClientId, &[u8]),
+    client: ClientId,
+    prefix: &[u8],
     topic: &Topic<'_>,
     is_behind: bool,
 ) {
@@ -32,7 +33,7 @@ pub(crate) fn note_first_read(
     if topic.is_known(known.as_ref()) {
         return context.refresh.latest.set(name, topic.value());
     }
-    let has_read = catching_up::has_read_other(context, (client, prefix), topic, topic.last());
+    let has_read = catching_up::has_read_other(context, client, prefix, topic, topic.last());
     if !is_behind {
         pass_on(context, topic, (!has_read).then_some(client));
         return;
@@ -44,7 +45,7 @@ pub(crate) fn note_first_read(
     }
     let others = known
         .as_ref()
-        .map(|it| holders(context, (client, prefix), name.1, it));
+        .map(|it| holders(context, client, prefix, name.1, it));
     let others = others.unwrap_or_default();
     let latest = &mut context.refresh.latest;
     if others.is_empty() || known.map(|it| it.digest) == topic.value() {
@@ -61,7 +62,8 @@ pub(crate) fn note_first_read(
 /// A new subscription has read these partitions, and got only these topics.
 pub(crate) fn note_unread(
     context: &mut Context,
-    (client, prefix): (ClientId, &[u8]),
+    client: ClientId,
+    prefix: &[u8],
     partitions: &PartitionSet,
     got: &BTreeSet<Key>,
 ) {
@@ -77,7 +79,7 @@ pub(crate) fn note_unread(
     // Most topics have the same subscribers.
     let mut shared: BTreeSet<Rc<[u32]>> = BTreeSet::new();
     for (name, value) in unread.collect::<Vec<_>>() {
-        let ids = holders(context, (client, prefix), &name, &value);
+        let ids = holders(context, client, prefix, &name, &value);
         let ids = shared.get(&ids).cloned().unwrap_or(ids);
         shared.insert(Rc::clone(&ids));
         context.refresh.latest.restrict(&name, ids);
@@ -95,7 +97,8 @@ fn of_names(prefix: &[u8]) -> &[u8] {
 /// The subscribers that have a value, given that this subscription has not got it.
 fn holders(
     context: &mut Context,
-    (client, prefix): (ClientId, &[u8]),
+    client: ClientId,
+    prefix: &[u8],
     name: &[u8],
     value: &Value,
 ) -> Rc<[u32]> {
@@ -105,8 +108,9 @@ fn holders(
     let ids = context.clients.wanted_by(set).0.iter().copied();
     let has_it = |id: &u32| {
         let except = (*id == client.0).then_some(prefix);
-        let topic = (value.partition, &subject[..]);
-        value.is_at(*id) && catching_up::has_read_except(context, ClientId(*id), topic, except)
+        let (holder, partition) = (ClientId(*id), value.partition);
+        value.is_at(*id)
+            && catching_up::has_read_except(context, holder, partition, &subject, except)
     };
     ids.filter(has_it).collect()
 }

@@ -1,0 +1,47 @@
+//! Messages that still lie in the buffer in which they arrived.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use crate::mesh::Instance;
+use crate::wire::Header;
+
+/// A record in the buffer in which it arrived.
+#[derive(Debug)]
+pub(crate) struct Buffered<'a> {
+    pub(crate) origin: Instance,
+    pub(crate) header: Header,
+    pub(crate) chunk: &'a Bytes,
+    pub(crate) range: Range<usize>,
+}
+
+impl<'a> Buffered<'a> {
+    /// A record that fills its buffer.
+    pub(crate) fn whole(origin: Instance, header: Header, chunk: &'a Bytes) -> Self {
+        Self {
+            origin,
+            header,
+            chunk,
+            range: 0..chunk.len(),
+        }
+    }
+}
+
+/// Neighbouring messages of a client, in a buffer.
+#[derive(Debug)]
+pub(super) struct Messages<'a> {
+    pub(super) chunk: &'a Bytes,
+    pub(super) range: Range<usize>,
+    pub(super) count: u32,
+}
+
+impl<'a> Messages<'a> {
+    pub(super) fn one(chunk: &'a Bytes, range: Range<usize>) -> Self {
+        Self {
+            chunk,
+            range,
+            count: 1,
+        }
+    }
+}
