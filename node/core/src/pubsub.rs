@@ -2,8 +2,8 @@
 //! once and in order. A slow subscriber can lose messages: see `subscribers/slow.rs`.
 //!
 //! [`Router`] is a pure state machine: pass one input (`handle_*` with the time), drain
-//! [`Router::poll_output`], then wait for the next input or [`Router::next_deadline`]. It uses no
-//! socket and no clock, so that thousands of seeded runs can test it.
+//! [`Router::poll_output`], then wait for the next input or [`Queries::next_deadline`]. It uses
+//! no socket and no clock, so that thousands of seeded runs can test it.
 //!
 //! Three roles handle a message, each with its own type:
 //!

@@ -220,7 +220,7 @@ impl Services {
                 node,
             } => asks.set_worker(context, number, attempt, Some(Instance(node))),
             Message::Answer { number, body } => asks.end(context, number, Ok(body.0)),
-            Message::Part { number, body } => asks.write_part(context, number, &body),
+            Message::Part { number, body } => asks.write_partial(context, number, &body),
             Message::AnswerWithin {
                 scope,
                 number,

@@ -211,7 +211,7 @@ impl Kept {
             }
             Message::Append(records) => self.handle_append(from, records),
             Message::State(state) => self.handle_state(from, state),
-            Message::Merge(part) => self.handle_part(from, part, false),
+            Message::Merge(piece) => self.handle_piece(from, piece, false),
             Message::Merged(receipts) => self.handle_receipts(from, receipts),
             Message::Dismissed(partitions) => {
                 self.end_replicas(from, &partitions, now);

@@ -8,7 +8,7 @@ use std::time::Duration;
 )]
 pub struct Instance(pub u64);
 
-/// A client connection, unique among the open ones of the process: 1 to [`LAST_CLIENT`].
+/// A client connection, unique among the open ones of the process: 1 to `pubsub::LAST_CLIENT`.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, bincode::Encode, bincode::Decode,
 )]

@@ -2,8 +2,8 @@
 //! The others stand by: they keep each message until that node reports it as received, and one of
 //! them takes over when the node fails.
 //!
-//! A node announces its named clients like subscriptions ([`announced`]), so each node knows where
-//! else a client is connected. The nodes of a client agree by claims: the highest one counts.
+//! A node announces its named clients like subscriptions (`names::announced`), so each node knows
+//! where else a client is connected. The nodes of a client agree by claims: the highest one counts.
 
 pub(super) mod client;
 pub(super) mod positions;

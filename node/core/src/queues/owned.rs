@@ -108,10 +108,11 @@ impl OwnedQueue {
         self.copy.store.len() == 0 && !waits && self.phase.is_staying()
     }
 
-    /// Whether it has no workers and no tasks. Dead letters do not count if they `may_be_dropped`.
-    pub(super) fn is_empty(&self, may_be_dropped: bool) -> bool {
+    /// Whether it has no workers and no tasks. Dead letters only count during a hand-off, or if
+    /// the node does not need its slot.
+    pub(super) fn is_empty(&self, is_slot_needed: bool) -> bool {
         let store = &self.copy.store;
-        let only_dead = may_be_dropped && self.phase.is_staying() && store.len() == store.dead();
+        let only_dead = is_slot_needed && self.phase.is_staying() && store.len() == store.dead();
         (store.len() == 0 || only_dead) && self.workers.is_empty()
     }
 
@@ -213,7 +214,7 @@ impl OwnedQueue {
     pub(super) fn check(&mut self, context: &mut Context) {
         self.assert_invariants(context);
         if !context.has_ring_changed_lately() {
-            // Unlike `clear`, this frees its memory.
+            // Unlike `HashSet::clear`, this frees its memory.
             self.failed_early = HashSet::default();
         }
         self.commits.expire(context);

@@ -284,7 +284,7 @@ impl Asks {
     }
 
     /// Writes a part of a reply. Only clients with MDP/0.2 support parts.
-    pub(super) fn write_part(&mut self, context: &mut Context, number: u64, body: &Bytes) {
+    pub(super) fn write_partial(&mut self, context: &mut Context, number: u64, body: &Bytes) {
         if let Some(ask) = self.open.get_mut(&number)
             && let Form::Majordomo(format) = &ask.reply.form
             && format.version == Version::V2
@@ -306,7 +306,7 @@ impl Asks {
         match self.open.get(&number) {
             Some(ask) if !scope.allows(&ask.service) => {}
             _ if is_last => self.end(context, number, Ok(body)),
-            _ => self.write_part(context, number, &body),
+            _ => self.write_partial(context, number, &body),
         }
     }
 

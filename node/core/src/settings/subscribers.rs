@@ -26,7 +26,7 @@ impl Default for QueueConfig {
 }
 
 /// A queue rule. A message falls under the rule with the longest prefix that matches its topic, or
-/// under [`Config::queue`] if there is none.
+/// under the node's [`QueueConfig`] if there is none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueRule {
     /// The prefix of the topics.
@@ -34,7 +34,7 @@ pub struct QueueRule {
     /// What happens to messages when the queue is full.
     pub policy: QueuePolicy,
     /// How many bytes of such messages may wait for one subscriber, in addition to other messages;
-    /// the default of [`Config::queue`] if unset.
+    /// that of the node's [`QueueConfig`] if unset.
     pub bytes: Option<usize>,
 }
 

@@ -32,7 +32,7 @@ pub(super) struct Claims {
     /// Nodes that have not answered.
     waiting: BTreeSet<Instance>,
     asked_at: Time,
-    /// When the last part of an answer arrived.
+    /// When the last piece of an answer arrived.
     received_at: Time,
     patience: Time,
     refused: PartitionSet,
@@ -82,8 +82,8 @@ impl Claims {
         }
     }
 
-    /// A node has sent a part of its copy.
-    pub(super) fn note_part(&mut self, from: Instance, now: Time) {
+    /// A node has sent a piece of its copy.
+    pub(super) fn note_piece(&mut self, from: Instance, now: Time) {
         if self.waiting.contains(&from) {
             self.received_at = now;
         }

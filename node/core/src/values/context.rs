@@ -208,11 +208,11 @@ impl Context {
         waiting.any(|it| matches!(it, Message::Claimed { term, .. } if *term == claim))
     }
 
-    /// The nodes that parts of copies wait for.
+    /// The nodes that pieces of copies wait for.
     pub(super) fn awaiting_copies(&self) -> BTreeSet<Instance> {
-        let is_part = |it: &Message| matches!(it, Message::Merge(_));
+        let is_piece = |it: &Message| matches!(it, Message::Merge(_));
         let all = self.messages.iter();
-        let waiting = all.filter(|(_, messages)| messages.iter().any(is_part));
+        let waiting = all.filter(|(_, messages)| messages.iter().any(is_piece));
         waiting.map(|(node, _)| *node).collect()
     }
 

@@ -1,4 +1,4 @@
-//! Sends copies of partitions in parts, and merges those that arrive.
+//! Sends copies of partitions in pieces, and merges those that arrive.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ use super::{Kept, older};
 use crate::mesh::Instance;
 use crate::wire::values::{Contents, End, Message, Part, Stamped, State};
 
-/// A part of a copy has about this many bytes.
-const PART_BYTES: usize = 256 << 10;
+/// A piece of a copy has about this many bytes.
+const PIECE_BYTES: usize = 256 << 10;
 
-/// About the bytes of an entry, a record, a range or a key in a part, without any message.
+/// About the bytes of an entry, a record, a range or a key in a piece, without any message.
 const ITEM_BYTES: usize = 48;
 
 /// A whole copy from another node.
@@ -45,33 +45,33 @@ impl Kept {
         };
         let contents = self.values.export(partition, self.context.now);
         let records = log.unfinished.iter().map(|entry| entry.stamped());
-        let mut parts = Splitter::new(partition, offer);
-        parts.add(contents, records);
-        for part in parts.end(end) {
+        let mut pieces = Splitter::new(partition, offer);
+        pieces.add(contents, records);
+        for piece in pieces.end(end) {
             let message = match self.context.mesh.merges(to) {
-                true => Message::Merge(part),
-                false => Message::State(older::state_of(part)),
+                true => Message::Merge(piece),
+                false => Message::State(older::state_of(piece)),
             };
             self.context.send(to, message);
         }
     }
 
-    /// An older node sends a part of a partition's state.
+    /// An older node sends a piece of a partition's state.
     pub(super) fn handle_state(&mut self, from: Instance, state: State) {
         let next = self.incoming.next_index(from, state.partition);
         let index = if state.begins { 0 } else { next };
-        let part = older::part_of(state, index, self.values.wall(self.context.now));
-        self.handle_part(from, part, true);
+        let piece = older::piece_of(state, index, self.values.wall(self.context.now));
+        self.handle_piece(from, piece, true);
     }
 
-    /// A node sends a part of a copy.
-    pub(super) fn handle_part(&mut self, from: Instance, mut part: Part, is_converted: bool) {
-        let (partition, offer, end) = (part.partition, part.offer, part.end.take());
+    /// A node sends a piece of a copy.
+    pub(super) fn handle_piece(&mut self, from: Instance, mut piece: Part, is_converted: bool) {
+        let (partition, offer, end) = (piece.partition, piece.offer, piece.end.take());
         match offer {
-            Some(_) => self.claims.note_part(from, self.context.now),
-            None => self.offers.note_part(from, self.context.now),
+            Some(_) => self.claims.note_piece(from, self.context.now),
+            None => self.offers.note_piece(from, self.context.now),
         }
-        self.incoming.add(from, part);
+        self.incoming.add(from, piece);
         let Some(end) = end else { return };
         let all = self.incoming.take(from, partition);
         let whole = all.filter(|it| is_sound(it, &end)).map(|all| Whole {
@@ -152,7 +152,7 @@ fn is_sound(all: &Part, end: &End) -> bool {
     is_partition && are_sound && end.is_sound()
 }
 
-/// Splits a copy into parts.
+/// Splits a copy into pieces.
 struct Splitter {
     full: Vec<Part>,
     next: Part,
@@ -182,23 +182,23 @@ impl Splitter {
         for topic in contents.topics {
             let entries = topic.entries.iter().map(|it| it.message.len() + ITEM_BYTES);
             let bytes = topic.name.len() + entries.sum::<usize>();
-            self.part_for(bytes).contents.topics.push(topic);
+            self.piece_for(bytes).contents.topics.push(topic);
         }
         for range in contents.finished {
-            self.part_for(0).contents.finished.push(range);
+            self.piece_for(0).contents.finished.push(range);
         }
         for key in contents.keys {
-            self.part_for(0).contents.keys.push(key);
+            self.piece_for(0).contents.keys.push(key);
         }
         for record in records {
             let bytes = record.logged.record.body.len();
-            self.part_for(bytes).unfinished.push(record);
+            self.piece_for(bytes).unfinished.push(record);
         }
     }
 
-    /// The part for the next item.
-    fn part_for(&mut self, bytes: usize) -> &mut Part {
-        if self.bytes >= PART_BYTES {
+    /// The piece for the next item.
+    fn piece_for(&mut self, bytes: usize) -> &mut Part {
+        if self.bytes >= PIECE_BYTES {
             let mut next = Self::new(self.next.partition, self.next.offer).next;
             next.index = self.next.index + 1;
             self.full.push(std::mem::replace(&mut self.next, next));
@@ -215,8 +215,8 @@ impl Splitter {
     }
 }
 
-/// Copies whose last part has not arrived. Each part could be merged alone, but readers would then
-/// see a topic without a value between its finished ids and its new entries.
+/// Copies whose last piece has not arrived. Each piece could be merged alone, but readers would
+/// then see a topic without a value between its finished ids and its new entries.
 #[derive(Debug, Default)]
 pub(super) struct Incoming(BTreeMap<(Instance, u16), Part>);
 
@@ -226,17 +226,17 @@ impl Incoming {
         all.map_or(u32::MAX, |it| it.index.saturating_add(1))
     }
 
-    /// Adds a part. If one before it is missing, the copy is dropped, and its sender repeats it.
-    fn add(&mut self, from: Instance, part: Part) {
-        let key = (from, part.partition);
-        let is_next = part.index == self.next_index(from, part.partition);
+    /// Adds a piece. If one before it is missing, the copy is dropped, and its sender repeats it.
+    fn add(&mut self, from: Instance, piece: Part) {
+        let key = (from, piece.partition);
+        let is_next = piece.index == self.next_index(from, piece.partition);
         let before = self.0.remove(&key);
-        if part.index == 0 {
-            self.0.insert(key, part);
+        if piece.index == 0 {
+            self.0.insert(key, piece);
         } else if let Some(mut all) = before.filter(|_| is_next) {
-            all.index = part.index;
-            all.contents.append(part.contents);
-            all.unfinished.extend(part.unfinished);
+            all.index = piece.index;
+            all.contents.append(piece.contents);
+            all.unfinished.extend(piece.unfinished);
             self.0.insert(key, all);
         }
     }

@@ -30,8 +30,8 @@ pub(super) struct Offers {
     due: BTreeMap<u16, Time>,
     /// The node that has everything in this node's copy of a partition, or is about to.
     covered: HashMap<u16, Cover, FixedState>,
-    /// When each owner last sent a part for a replica. More of them probably follow.
-    parts_at: BTreeMap<Instance, Time>,
+    /// When each owner last sent a piece for a replica. More of them probably follow.
+    pieces_at: BTreeMap<Instance, Time>,
     /// Merged offers that wait for the replica's ack: their numbers, by partition and sender.
     merged: BTreeMap<(u16, Instance), u64>,
     /// Receipts that are not sent yet.
@@ -52,8 +52,8 @@ impl Offers {
         *due = at.min(*due);
     }
 
-    pub(super) fn note_part(&mut self, from: Instance, now: Time) {
-        self.parts_at.insert(from, now);
+    pub(super) fn note_piece(&mut self, from: Instance, now: Time) {
+        self.pieces_at.insert(from, now);
     }
 
     /// A node has added to the copy of a partition, or has sent all of it (`is_all`).
@@ -92,7 +92,7 @@ impl Offers {
     }
 
     pub(super) fn retain_live(&mut self, context: &Context) {
-        self.parts_at.retain(|node, _| context.live.contains(node));
+        self.pieces_at.retain(|node, _| context.live.contains(node));
         self.merged.retain(|key, _| context.live.contains(&key.1));
     }
 
@@ -139,8 +139,8 @@ impl Kept {
             let cover = cover.filter(|it| it.node == node);
             let is_covered = cover.is_some_and(|it| it.offer.is_none());
             let is_repeat = cover.is_some_and(|it| it.offer.is_some());
-            let parts_at = self.offers.parts_at.get(&node);
-            let may_be_next = is_covered && parts_at.is_some_and(|at| now < *at + GRACE);
+            let pieces_at = self.offers.pieces_at.get(&node);
+            let may_be_next = is_covered && pieces_at.is_some_and(|at| now < *at + GRACE);
             if is_covered && log.is_replica && log.owner == Some(node) {
                 self.offers.due.remove(&partition);
             } else if !(may_be_next || is_repeat && busy.contains(&node)) {

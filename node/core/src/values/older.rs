@@ -9,9 +9,9 @@ use super::topic;
 use super::topic::Entry;
 use crate::wire::values::{Contents, End, Logged, Part, Stamped, State, TopicEntries, Values};
 
-/// A part for an older node.
-pub(super) fn state_of(part: Part) -> State {
-    let topics = part.contents.topics.into_iter().map(|topic| {
+/// A piece for an older node.
+pub(super) fn state_of(piece: Part) -> State {
+    let topics = piece.contents.topics.into_iter().map(|topic| {
         let messages = topic.entries.into_iter().map(|it| it.message);
         Values {
             silent_ms: topic.silent_ms,
@@ -19,17 +19,17 @@ pub(super) fn state_of(part: Part) -> State {
         }
     });
     State {
-        partition: part.partition,
-        begins: part.index == 0,
-        is_replica: part.offer.is_none(),
+        partition: piece.partition,
+        begins: piece.index == 0,
+        is_replica: piece.offer.is_none(),
         topics: topics.filter(|it| !it.messages.is_empty()).collect(),
-        unfinished: part.unfinished.into_iter().map(|it| it.logged).collect(),
-        end: part.end,
+        unfinished: piece.unfinished.into_iter().map(|it| it.logged).collect(),
+        end: piece.end,
     }
 }
 
-/// A part from an older node. It arrives at the stamp `arrival`, and has this index.
-pub(super) fn part_of(state: State, index: u32, arrival: u64) -> Part {
+/// A piece from an older node. It arrives at the stamp `arrival`, and has this index.
+pub(super) fn piece_of(state: State, index: u32, arrival: u64) -> Part {
     let topics = state.topics.into_iter();
     let unstamped = |logged: Logged| Stamped { stamp: 0, logged };
     Part {

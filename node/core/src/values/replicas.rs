@@ -97,7 +97,7 @@ impl Kept {
         }
     }
 
-    /// An owner sends its copy for the replica at this node, or parts of it.
+    /// An owner sends its copy for the replica at this node, or pieces of it.
     pub(super) fn handle_replica_copy(
         &mut self,
         from: Instance,

@@ -34,7 +34,7 @@ pub struct TaskId {
 }
 
 impl TaskId {
-    /// The id that the worker gets, with its [`mark`].
+    /// The id that the worker gets, with its redelivery mark.
     pub fn shown(self, attempts: u8) -> String {
         id::show((self.origin, self.number, mark(attempts)))
     }

@@ -38,7 +38,7 @@ impl std::fmt::Display for RequestId {
 }
 
 impl RequestId {
-    /// Reads what [`RequestId::to_string`] writes.
+    /// Reads what `to_string` writes.
     pub fn parse(text: &[u8]) -> Option<Self> {
         let (requester, number, attempt) = id::parse(text)?;
         Some(Self {

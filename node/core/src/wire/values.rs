@@ -63,13 +63,13 @@ pub struct LastRecord {
     pub receivers: u32,
 }
 
-/// A part of the state of a partition.
+/// A piece of the state of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct State {
     /// The partition.
     pub partition: u16,
-    /// Whether this is the first part. It replaces what the receiver has.
+    /// Whether this is the first piece. It replaces what the receiver has.
     pub begins: bool,
     /// Whether the receiver is to store it as the replica. Otherwise, it has claimed the partition.
     pub is_replica: bool,
@@ -77,7 +77,7 @@ pub struct State {
     pub topics: Vec<Values>,
     /// Records that some subscribers may not have yet, in the order of the log.
     pub unfinished: Vec<Logged>,
-    /// Set in the last part.
+    /// Set in the last piece.
     pub end: Option<End>,
 }
 
@@ -106,13 +106,13 @@ pub struct Stamped {
     pub logged: Logged,
 }
 
-/// A part of a node's copy of a partition.
+/// A piece of a node's copy of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Part {
     /// The partition.
     pub partition: u16,
-    /// Parts count from 0.
+    /// Pieces count from 0.
     pub index: u32,
     /// The number that the owner repeats in its receipt. Without one, the sender is the owner, and
     /// the receiver is to store the replica.
@@ -121,7 +121,7 @@ pub struct Part {
     pub contents: Contents,
     /// Records that some subscribers may not have yet, in the order of the log.
     pub unfinished: Vec<Stamped>,
-    /// Set in the last part.
+    /// Set in the last piece.
     pub end: Option<End>,
 }
 
@@ -234,7 +234,7 @@ impl Message {
             _ => (&[], &[]),
         };
         let (topics, stamped): (&[TopicEntries], &[Stamped]) = match self {
-            Self::Merge(part) => (&part.contents.topics, &part.unfinished),
+            Self::Merge(piece) => (&piece.contents.topics, &piece.unfinished),
             Self::Append(records) => (&[], records),
             _ => (&[], &[]),
         };

@@ -1,5 +1,6 @@
 //! Random pushers and workers. No committed task is lost, and a redelivery has a mark.
 
+mod capacity;
 mod credit;
 mod cut_off;
 mod groups;
@@ -10,7 +11,6 @@ mod net;
 mod older;
 mod paused;
 mod returns;
-mod room;
 mod scenarios;
 mod world;
 

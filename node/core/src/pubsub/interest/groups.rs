@@ -1,9 +1,9 @@
 //! Groups: subscribers that share the messages of a prefix. Each message goes to one member in the
 //! whole mesh.
 //!
-//! Nodes announce groups to each other as prefixes with a special name ([`name`]). The origin of a
-//! message puts it into the work queue of each matching group, which has the group's name. So one
-//! node decides, once, and the death of a member is handled like that of a worker.
+//! Nodes announce groups to each other as prefixes with a special name (`groups::name`). The origin
+//! of a message puts it into the work queue of each matching group, which has the group's name.
+//! So one node decides, once, and the death of a member is handled like that of a worker.
 
 use std::collections::HashMap;
 

@@ -49,7 +49,7 @@ struct Waiting {
     batch: Batch,
     kind: Kind,
     tally: Tally,
-    /// Its policy, and what it adds to the quota of that.
+    /// Its policy, and what it adds to that policy's quota.
     policy: Option<Rc<Policy>>,
     cost: usize,
     /// The unsent parts of a large batch.

@@ -80,7 +80,7 @@ pub struct Key {
 }
 
 impl Contents {
-    /// Adds the next part.
+    /// Adds the next piece.
     pub(crate) fn append(&mut self, next: Self) {
         self.topics.extend(next.topics);
         self.finished.extend(next.finished);
