@@ -468,6 +468,7 @@ impl Data {
             | Output::Hop(..)
             | Output::Failed { .. }
             | Output::TooManyQueues(_)
+            | Output::StrayQueue(_)
             | Output::Inner(_) => {}
             Output::PassedOver(peer) => outside.watch.passed_over(self.process, peer),
             Output::JoinedWithout(peer) => outside.watch.joined_without(self.process, peer),

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use zmesh_zmtp::parts::Parts;
 
 pub(crate) use self::majordomo::{ClientFormat, Header, Side, Version, WorkerFormat};
-pub(crate) use self::names::{is_management, wrong_service_name};
-pub use self::names::{wrong_queue_name, wrong_worker_name};
-use crate::names::{MAX_PREFIX_BYTES, groups};
+pub(crate) use self::names::is_management;
+pub use self::names::{wrong_queue_name, wrong_service_name, wrong_worker_name};
+use crate::names::{MAX_PREFIX_BYTES, RESERVED_RULE, groups, is_reserved};
 use crate::text;
 use crate::wire::PartitionSet;
 
@@ -183,11 +183,11 @@ fn publish(message: &Parts<'_>) -> Result<Command, Wrong> {
     };
     let id = Bytes::copy_from_slice(&id);
     let wrong = match message.get(2) {
-        Some(topic) if !topic.starts_with(b"$") => {
+        Some(topic) if !is_reserved(&topic) => {
             let rest = message.from(3);
             return Ok(Command::Publish { id, topic, rest });
         }
-        Some(_) => "topics that begin with $ are reserved",
+        Some(_) => RESERVED_RULE,
         None => "the format is [$zmesh.publish, id, topic, frames…]: the topic is missing",
     };
     let text = wrong.into();
@@ -239,8 +239,8 @@ fn group_name(group: &[u8], prefix: &[u8]) -> Result<Bytes, String> {
              {bytes} bytes. The format is [$zmesh.subscribe, prefix, group]"
         ));
     }
-    if prefix.starts_with(b"$") {
-        return Err("topics that begin with $ are reserved: groups cannot receive them".into());
+    if is_reserved(prefix) {
+        return Err(format!("{RESERVED_RULE}: groups cannot receive them"));
     }
     Ok(groups::name(group, prefix))
 }

@@ -8,6 +8,7 @@
 //! `clients/session.rs` to clients.
 
 mod clients;
+mod endpoints;
 mod input;
 mod links;
 mod mesh;
@@ -21,6 +22,8 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 
 pub use self::clients::{ClientKind, Segment};
+use self::endpoints::Candidacies;
+pub use self::endpoints::Endpoints;
 pub use self::input::{ClientMessages, Input, Rules};
 pub use self::links::Turn;
 use self::rights::Restricted;
@@ -57,6 +60,7 @@ pub struct Core {
     clients: HashMap<ClientId, ClientKind, FixedState>,
     /// Clients with a permission rule.
     restricted: HashMap<ClientId, Restricted, FixedState>,
+    candidacies: Candidacies,
     /// Outputs that are not polled yet.
     outputs: VecDeque<Output>,
     /// The time of the last input.
@@ -77,6 +81,7 @@ impl Core {
             rules: MeshRules::new(me),
             clients: HashMap::default(),
             restricted: HashMap::default(),
+            candidacies: Candidacies::new(),
             outputs: VecDeque::new(),
             now,
         }

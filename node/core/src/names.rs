@@ -19,6 +19,9 @@ pub const MAX_PREFIX_BYTES: usize = 4096;
 /// A client names itself by subscribing to this topic, followed by its name.
 const NAME_TOPIC: &[u8] = b"$zmesh.client.";
 
+/// The error for a name that [`is_reserved`].
+pub const RESERVED_RULE: &str = "names that begin with $zmesh., $group. or $client. are reserved";
+
 /// The prefix of announced clients, among subscriptions. No topic begins with it.
 pub(crate) const CLIENT: &[u8] = b"$client.";
 
@@ -43,4 +46,12 @@ pub(crate) fn announced(prefix: &[u8]) -> Option<Vec<u8>> {
 /// name, but must begin with `$zmesh.`, so that a subscription to all topics does not match.
 pub fn asks_for(topic: &[u8], prefix: &[u8]) -> bool {
     prefix.starts_with(SYSTEM) && topic.starts_with(prefix)
+}
+
+/// Whether the mesh uses topics, queues and services like this itself. Clients' messages on such
+/// topics are dropped.
+#[inline]
+pub fn is_reserved(name: &[u8]) -> bool {
+    let own = [SYSTEM, groups::GROUP, CLIENT];
+    name.first() == Some(&b'$') && own.iter().any(|it| name.starts_with(it))
 }

@@ -52,6 +52,8 @@ pub enum Output {
     /// This queue was refused, because the node has too many. Its tasks wait at their pushers'
     /// nodes.
     TooManyQueues(Bytes),
+    /// Many queues like this one have only got tasks of one frame, and never a worker.
+    StrayQueue(Bytes),
     /// A client has no permission for this name.
     Denied(ClientId, Right, Bytes),
     /// A client's message was dropped for this reason, and its socket type cannot receive an error.

@@ -25,6 +25,7 @@
 //! - `named/`: clients with connections to several nodes, of which one delivers.
 //! - `last_values/`: brings subscribers of topics with `keep` to the current values.
 
+mod announcements;
 mod context;
 mod explain;
 mod interest;
@@ -40,6 +41,7 @@ mod stats;
 mod subscribers;
 mod system;
 
+pub(crate) use self::announcements::Announcements;
 pub use self::explain::Explained;
 pub(crate) use self::interest::prefixes::PrefixIndex;
 pub use self::interest::subscriptions::SubscribeError;

@@ -17,6 +17,7 @@
 mod asks;
 mod client;
 mod context;
+mod endpoints;
 mod gets;
 mod links;
 mod majordomo;
@@ -307,9 +308,11 @@ impl Services {
         let (context, workers) = (&mut self.context, &mut self.workers);
         let state = context.clients.get_mut(&client);
         let rule = state.as_ref().and_then(|it| it.rule.clone());
-        if sender == Sender::Rep {
+        if matches!(sender, Sender::Rep | Sender::Router) {
             let answer = verbs::behind_envelope(chunk, span);
-            workers.finish_rep(context, client, Ok(answer));
+            workers.finish_unchanged(context, client, span.topic(chunk), Ok(answer));
+        } else if let Some(request) = state.as_ref().and_then(|it| it.request(chunk, span)) {
+            self.handle_verb(client, rule.as_deref(), Verb::Request(request));
         } else if !state.is_some_and(|it| it.is_probe(chunk, span)) {
             match verbs::parse(chunk, span, sender) {
                 Ok(verb) => self.handle_verb(client, rule.as_deref(), verb),
@@ -355,11 +358,20 @@ impl Services {
         let sender = self.sender(client);
         let (context, workers) = (&mut self.context, &mut self.workers);
         let lost = format!("the worker's answer was dropped: {text}");
-        if sender == Sender::Rep {
-            workers.finish_rep(context, client, Err(lost));
+        let (head, span) = (&excess.head, &excess.span);
+        if matches!(sender, Sender::Rep | Sender::Router) {
+            workers.finish_unchanged(context, client, span.topic(head), Err(lost));
             return self.dispatch_local();
         }
-        let reply = match verbs::parse(&excess.head, &excess.span, sender) {
+        let request = context
+            .clients
+            .get(&client)
+            .and_then(|it| it.request(head, span));
+        let verb = request.map_or_else(
+            || verbs::parse(head, span, sender),
+            |it| Ok(Verb::Request(it)),
+        );
+        let reply = match verb {
             Ok(Verb::Majordomo(format, command)) => {
                 let command = command.lost(lost);
                 self.majordomo
@@ -383,7 +395,7 @@ impl Services {
     fn sender(&self, client: ClientId) -> Sender {
         let state = self.context.clients.get(&client);
         match state.map(|it| it.sender).unwrap_or_default() {
-            Sender::Rep => Sender::Rep,
+            sender @ (Sender::Rep | Sender::Router) => sender,
             _ if self.workers.contains(client) => Sender::Worker,
             sender => sender,
         }
@@ -426,7 +438,10 @@ impl Services {
         let most = self.context.limits.client_in_flight;
         let asks = self.context.clients.get(&client);
         let has_room = asks.is_some_and(|it| it.in_flight < most || it.siblings.last().is_some());
-        has_room || self.workers.contains(client)
+        let fits = asks
+            .filter(|it| it.is_patient())
+            .is_none_or(|it| self.asks.takes_patient(&self.context, it.asks()));
+        has_room && fits || self.workers.contains(client)
     }
 
     /// Whether a client has no open request, and no request to answer.

@@ -1,16 +1,13 @@
 //! Checks the names of queues and services.
 
 use super::majordomo::Header;
-use crate::names::{MAX_QUEUE_BYTES, MAX_SERVICE_BYTES, id};
-
-/// Names of services must not begin like this.
-const RESERVED: &[u8] = b"$";
+use crate::names::{MAX_QUEUE_BYTES, MAX_SERVICE_BYTES, RESERVED_RULE, id, is_reserved};
 
 /// The prefix of the broker's own services.
 const MANAGEMENT: &[u8] = b"mmi.";
 
 /// Why a service's name is not valid, if it is not.
-pub(crate) fn wrong_service_name(service: &[u8]) -> Option<String> {
+pub fn wrong_service_name(service: &[u8]) -> Option<String> {
     if service.is_empty() || service.len() > MAX_SERVICE_BYTES {
         let bytes = service.len();
         return Some(format!(
@@ -19,10 +16,10 @@ pub(crate) fn wrong_service_name(service: &[u8]) -> Option<String> {
         ));
     }
     let is_protocol = Header::read(service).is_some();
-    let reserved = service.starts_with(RESERVED) || id::is_like(service) || is_protocol;
+    let reserved = is_reserved(service) || id::is_like(service) || is_protocol;
     reserved.then(|| {
-        "names that begin with $, look like a request's id, or are the header of a Majordomo \
-         message are reserved"
+        "names that begin with $zmesh., $group. or $client., look like a request's id, or are the \
+         header of a Majordomo message are reserved"
             .into()
     })
 }
@@ -44,8 +41,7 @@ pub fn wrong_queue_name(queue: &[u8]) -> Option<String> {
              [queue, body…]"
         ));
     }
-    let reserved = queue.starts_with(b"$");
-    reserved.then(|| "names that begin with $ are reserved".into())
+    is_reserved(queue).then(|| RESERVED_RULE.into())
 }
 
 /// Whether this is a service of the mesh itself.

@@ -38,6 +38,20 @@ pub enum ClientKind {
     Rep(Bytes),
     /// A REP socket that did not answer PINGs. It gets no requests until it sends something again.
     Absent,
+    /// Each of its messages is a request to this service: REQ or DEALER at an endpoint.
+    Requester {
+        /// The service.
+        service: Bytes,
+        /// Whether its requests have a deadline, and it gets errors.
+        errors: bool,
+    },
+    /// It answers requests that begin with their id and an empty frame: ROUTER at an endpoint.
+    Router {
+        /// The service.
+        service: Bytes,
+        /// How many requests it has at a time.
+        credit: u32,
+    },
 }
 
 impl ClientKind {
@@ -48,7 +62,11 @@ impl ClientKind {
 
     /// Whether such a client sends or answers requests.
     pub fn uses_requests(&self) -> bool {
-        matches!(self, Self::Dealer | Self::Req | Self::Rep(_))
+        use ClientKind::{Dealer, Rep, Req, Requester, Router};
+        matches!(
+            self,
+            Dealer | Req | Rep(_) | Requester { .. } | Router { .. }
+        )
     }
 }
 
@@ -78,7 +96,7 @@ impl Core {
     pub fn may_read(&mut self, client: ClientId) -> bool {
         match self.clients.get(&client) {
             Some(ClientKind::Publisher) => self.router.may_read(client),
-            Some(ClientKind::Dealer | ClientKind::Req | ClientKind::Rep(_)) => {
+            Some(kind) if kind.uses_requests() => {
                 // A client with a task is always read, because it may report the task as done.
                 let has_tasks = self.queues.in_flight_of(client) > 0;
                 (has_tasks || self.services.may_read(client)) && self.router.may_read_dealer(client)
@@ -130,6 +148,14 @@ impl Core {
             ClientKind::Dealer => self.services.handle_client_opened(client),
             ClientKind::Req => self.services.handle_req_opened(client),
             ClientKind::Rep(service) => self.services.handle_rep_opened(client, service, self.now),
+            ClientKind::Requester { service, errors } => {
+                self.services
+                    .handle_requester_opened(client, service, errors);
+            }
+            ClientKind::Router { service, credit } => {
+                self.services
+                    .handle_router_opened(client, service, credit, self.now);
+            }
         }
         let rule = self.restricted.get(&client).map(|it| Arc::clone(&it.rule));
         let name = rule.as_ref().map(|it| it.name.as_str());
@@ -147,7 +173,11 @@ impl Core {
             ClientKind::Publisher | ClientKind::Subscriber | ClientKind::Absent => {}
             ClientKind::Pusher => self.queues.handle_pusher_closed(client),
             ClientKind::Puller(_) => self.queues.handle_client_closed(client, self.now),
-            ClientKind::Dealer | ClientKind::Req | ClientKind::Rep(_) => {
+            ClientKind::Dealer
+            | ClientKind::Req
+            | ClientKind::Rep(_)
+            | ClientKind::Requester { .. }
+            | ClientKind::Router { .. } => {
                 self.services.handle_client_closed(client, self.now);
                 self.queues.handle_client_closed(client, self.now);
             }
@@ -167,17 +197,23 @@ impl Core {
                 let dropped = wrong.map(|text| Output::Dropped(client, text));
                 self.outputs.extend(dropped);
             }
-            Some(ClientKind::Dealer | ClientKind::Req | ClientKind::Rep(_)) => {
+            Some(ClientKind::Dealer | ClientKind::Req) => {
                 for span in spans {
                     self.take_dealer_message(client, messages, span);
+                }
+            }
+            // These send no commands, whatever their payloads look like.
+            Some(ClientKind::Rep(_) | ClientKind::Requester { .. } | ClientKind::Router { .. }) => {
+                for span in spans {
+                    self.services
+                        .handle_client_message(client, chunk, span, self.now);
                 }
             }
             Some(ClientKind::Subscriber | ClientKind::Puller(_) | ClientKind::Absent) | None => {}
         }
     }
 
-    /// Handles a message of a REQ, DEALER or REP socket, or of one behind it if it belongs to a
-    /// proxy.
+    /// Handles a message of a REQ or DEALER socket, or of one behind it if it belongs to a proxy.
     fn take_dealer_message(
         &mut self,
         client: ClientId,
@@ -232,7 +268,14 @@ impl Core {
     pub(super) fn take_excess(&mut self, client: ClientId, excess: &Excess, text: String) {
         let head = &excess.head;
         match self.clients.get(&client) {
-            Some(ClientKind::Dealer | ClientKind::Req | ClientKind::Rep(_)) => {
+            Some(ClientKind::Rep(_) | ClientKind::Router { .. }) => {
+                return self.services.handle_excess(client, excess, text, self.now);
+            }
+            Some(ClientKind::Requester { .. }) => {
+                self.services
+                    .handle_excess(client, excess, text.clone(), self.now);
+            }
+            Some(ClientKind::Dealer | ClientKind::Req) => {
                 let (address, content) = Address::take(head, &excess.span);
                 if command::is_about_requests(content.topic(head)) {
                     let services = &mut self.services;

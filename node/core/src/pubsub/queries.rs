@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::announcements::ANNOUNCED;
 use super::router::Router;
 use super::{ClientStats, PeerStats, Stats, TopicStats};
 use crate::mesh::{ClientId, Instance, Time};
@@ -132,7 +133,9 @@ impl<'a> Queries<'a> {
     /// whether every member knows it.
     pub fn subscriptions(self) -> impl Iterator<Item = (&'a [u8], u32, bool)> {
         let interest = &self.0.subscriptions.interest;
-        let prefixes = interest.prefixes();
+        let prefixes = interest
+            .prefixes()
+            .filter(|it| !it.0.starts_with(ANNOUNCED));
         prefixes.map(|(prefix, connections)| (prefix, connections, interest.is_ready(prefix)))
     }
 

@@ -7,9 +7,6 @@ use super::DropReason;
 use super::subscribers::queue::Segment;
 use crate::names::DENIED_TOPIC;
 
-/// Clients may not publish on topics that begin like this: such messages are dropped.
-pub(crate) const RESERVED: &[u8] = b"$";
-
 /// Notifies a client that every member knows its subscription.
 pub(crate) const READY_TOPIC: &[u8] = b"$zmesh.ready";
 

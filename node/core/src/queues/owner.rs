@@ -6,12 +6,14 @@ mod copies;
 mod groups;
 mod limits;
 mod reports;
+mod strays;
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use self::strays::Strays;
 use super::context::Context;
 use super::owned::{OwnedQueue, Replication};
 use super::replicas::Replica;
@@ -38,6 +40,7 @@ pub(super) struct QueueOwner {
     free_bytes: usize,
     /// Queues that were refused, and the nodes that have tasks or workers for them.
     refused: BTreeMap<Bytes, BTreeSet<Instance>>,
+    pub(super) strays: Strays,
     /// How many queues belong to the share of each restricted client.
     pub(super) shared: Vec<usize>,
     /// Counts of queues that are no longer here.
@@ -57,6 +60,7 @@ impl QueueOwner {
             last_moved: 0,
             free_bytes: limits.all_bytes,
             refused: BTreeMap::new(),
+            strays: Strays::default(),
             shared: Vec::new(),
             past: Counts::default(),
             split_at: None,
@@ -103,9 +107,18 @@ impl QueueOwner {
         after: u64,
         tasks: Vec<NewEntry>,
     ) {
-        if !self.accepts(context, queue, from) {
+        let has_bodies = tasks.iter().any(|it| !it.task.body.is_empty());
+        let is_stray = !has_bodies && self.get(queue).is_none();
+        if is_stray && !self.strays.admit(context, queue, from)
+            || !self.accepts(context, queue, from)
+        {
             // The tasks stay at their pusher's node, which then stops reading from the pusher.
             return;
+        }
+        if is_stray {
+            self.strays.insert(queue);
+        } else if has_bodies {
+            self.strays.remove(context, queue);
         }
         if self.open(context, queue).push(context, from, after, tasks) {
             self.advance(context, queue);
@@ -133,6 +146,11 @@ impl QueueOwner {
         let age = owned.copy().finished.age(context.now);
         let is_old = age.is_some_and(|age| age >= DORMANT_AFTER_IF_MANY);
         let is_dormant = !was_active && is_old && owned.copy().store.len() == 0;
+        let store = &owned.copy().store;
+        if !was_active && store.len() > 0 && store.iter().all(|(_, it)| it.body.is_empty()) {
+            // Its workers would register with this owner, too.
+            self.strays.insert(queue);
+        }
         self.dormant += usize::from(is_dormant);
         let owned = self.queues.get_mut(queue).expect("it was just opened");
         if is_dormant {

@@ -53,6 +53,8 @@ pub struct Stats {
     pub bytes: usize,
     /// Queues that this node owns.
     pub queues: usize,
+    /// Those of them that have only got tasks of one frame, and never a worker.
+    pub stray_queues: usize,
     /// Queues without a complete replica.
     pub unreplicated: usize,
     /// The outcomes of the tasks.
@@ -149,6 +151,7 @@ impl Queues {
             uncommitted: self.pushes.len(),
             workers: self.workers.len(),
             queues: self.owner.len(),
+            stray_queues: self.owner.strays.len(),
             counts: self.owner.past,
             ..Stats::default()
         };

@@ -2,6 +2,7 @@
 
 mod asked;
 mod breaker;
+mod patient;
 mod retries;
 
 use std::cmp::Reverse;
@@ -14,6 +15,7 @@ use foldhash::fast::FixedState;
 use self::asked::Asked;
 pub use self::asked::AskedStats;
 use self::breaker::{Breakers, Verdict};
+use self::patient::{ENDLESS, Parked, Patient};
 use self::retries::Retries;
 use super::context::Context;
 use super::reply::{Form, Reply};
@@ -48,6 +50,7 @@ pub(super) struct Ask {
     until: Time,
     /// Its body, if the request may be retried.
     retry_body: Option<Bytes>,
+    patient: Option<Patient>,
     /// The request to send instead if the service has no worker.
     otherwise: Option<Box<Request>>,
     /// The owner that this attempt was sent to. `None` while it waits for a retry.
@@ -71,6 +74,7 @@ pub(super) struct Asks {
     /// Bytes of the bodies that are stored for retries.
     retry_bytes: usize,
     shares: Shares,
+    parked: Parked,
     pub(super) breakers: Breakers,
     pub(super) retries: Retries,
     /// The node is disconnecting its clients, and refuses new requests.
@@ -84,8 +88,12 @@ pub(super) struct Asks {
 impl Asks {
     pub(super) fn next_deadline(&self) -> Option<Time> {
         let deadline = self.deadlines.peek().map(|Reverse((at, _))| *at);
-        let both = [deadline, self.retries.next_deadline()];
-        both.into_iter().flatten().min()
+        let all = [
+            deadline,
+            self.retries.next_deadline(),
+            self.parked.next_tick,
+        ];
+        all.into_iter().flatten().min()
     }
 
     /// A client sends a request.
@@ -103,7 +111,10 @@ impl Asks {
         let in_flight = asking.map_or(0, |it| it.begin(&reply.address));
         let is_over = !reply.address.is_empty() && in_flight > context.limits.proxied_in_flight;
         let rule = context.rule(&service);
-        let until = context.now + rule.deadline;
+        let patient = reply.is_patient().then(|| Patient::new(compact(&body)));
+        let is_patient = patient.is_some();
+        self.parked.bytes += patient.as_ref().map_or(0, |it| it.body.len());
+        let until = context.now + if is_patient { ENDLESS } else { rule.deadline };
         let may_keep = rule.idempotent && self.retry_bytes + body.len() <= context.limits.bytes;
         let retry_body = may_keep.then(|| compact(&body));
         self.retry_bytes += retry_body.as_ref().map_or(0, Bytes::len);
@@ -120,6 +131,7 @@ impl Asks {
             since: context.now,
             until,
             retry_body,
+            patient,
             otherwise,
             owner: None,
             sent: context.now,
@@ -133,6 +145,13 @@ impl Asks {
                 .add(&client.name, request, rule.in_flight, &context.limits)
         });
         self.open.insert(number, ask);
+        if is_patient && !self.is_withdrawn {
+            // The limits slow such a client down instead.
+            return match is_greedy || self.parked.has(&service) {
+                true => self.park(context, number),
+                false => self.send(context, number, body),
+            };
+        }
         self.deadlines.push(Reverse((until, number)));
         let refused = match (is_over, is_greedy) {
             (true, _) => Some("this socket has too many requests that wait: ask later".into()),
@@ -222,6 +241,9 @@ impl Asks {
         let Some(ask) = self.attempt(number, attempt) else {
             return;
         };
+        if ask.patient.is_some() && matches!(code, Code::NoWorker | Code::Busy) {
+            return self.park(context, number);
+        }
         let (service, sent) = (ask.service.clone(), ask.sent);
         let is_lost = code == Code::WorkerLost;
         if is_lost {
@@ -250,7 +272,7 @@ impl Asks {
     /// Ends a request with a reply or an error. Later ones are ignored.
     pub(super) fn end(&mut self, context: &mut Context, number: u64, outcome: Outcome) {
         let Some(mut ask) = self.open.remove(&number) else {
-            return;
+            return self.take_answer(context, number, &outcome.unwrap_or_default());
         };
         self.open.shrink();
         self.release(&ask);
@@ -316,10 +338,13 @@ impl Asks {
             && at <= context.now
         {
             self.deadlines.pop();
+            if self.outlasts_doubt(context, number) {
+                continue;
+            }
             let Some(ask) = self.open.get(&number) else {
                 continue;
             };
-            let seconds = ask.until.saturating_sub(ask.since).as_secs_f64();
+            let seconds = at.saturating_sub(ask.since).as_secs_f64();
             let where_it_is = match (ask.worker, ask.id.attempt) {
                 (Some(_), _) => "a worker has it and may still do it",
                 (None, 0) => "it waited for a worker, or was lost with a node or a link",
@@ -333,6 +358,7 @@ impl Asks {
         }
         self.drop_old_deadlines();
         self.send_retries(context);
+        self.ask_for_workers(context);
     }
 
     /// Nodes have gone. Their workers may have had requests, or requests were waiting there.
@@ -350,6 +376,7 @@ impl Asks {
             // If there is no time for a retry, the deadline is near.
             self.retry(context, id.number);
         }
+        self.doubt_patient(context, gone);
     }
 
     /// The current attempts of all requests that match, sorted.
@@ -369,6 +396,7 @@ impl Asks {
 
     /// Frees what a request that is no longer open counted against the limits.
     fn release(&mut self, ask: &Ask) {
+        self.parked.bytes -= ask.patient.as_ref().map_or(0, |it| it.body.len());
         if let Some((client, bytes)) = &ask.share {
             self.shares.remove(&client.name, (&ask.service, *bytes));
         }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use zmesh_zmtp::address::Address;
 use zmesh_zmtp::frames::Span;
 
+use super::endpoints::Target;
 use super::majordomo::ReadyWorker;
 use super::verbs::Sender;
 use crate::settings::{ClientRule, Scope};
@@ -21,6 +22,8 @@ pub(super) struct Client {
     behind: HashMap<Address, usize>,
     /// Its type of socket.
     pub(super) sender: Sender,
+    /// Set if it is a requester at an endpoint.
+    pub(super) target: Option<Target>,
     /// Its permissions; `None` if everything is allowed.
     pub(super) rule: Option<Arc<ClientRule>>,
     /// The services that it may be a worker for; `None` for all.

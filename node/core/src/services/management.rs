@@ -9,7 +9,7 @@ use crate::mesh::Instance;
 use crate::wire::services::{Message, OVERHEAD_BYTES, Patience, RequestId};
 
 /// Asks whether a service has a worker.
-const IS_SERVED: &[u8] = b"mmi.service";
+pub(super) const IS_SERVED: &[u8] = b"mmi.service";
 
 /// The service whose owner can answer: the requested one, or the one that the request is about.
 pub(super) fn subject<'a>(service: &'a [u8], body: &'a [u8]) -> &'a [u8] {

@@ -35,6 +35,11 @@ pub(super) enum Form {
     Named(Bytes),
     /// The header of a Majordomo message.
     Majordomo(ClientFormat),
+    /// The envelope that a program at an endpoint has sent, and whether it gets errors.
+    Unchanged {
+        envelope: Vec<Vec<u8>>,
+        errors: bool,
+    },
 }
 
 impl Reply {
@@ -60,8 +65,14 @@ impl Reply {
             Form::Plain => {}
             Form::Named(name) => frames.extend([b"$zmesh.reply", &name[..]].map(Cow::Borrowed)),
             Form::Majordomo(requester) => frames.extend(requester.begin(last)),
+            Form::Unchanged { envelope, .. } => frames.extend(envelope.iter().map(Cow::from)),
         }
         frames
+    }
+
+    /// Whether the requester gets no errors, and waits for as long as it takes.
+    pub(super) fn is_patient(&self) -> bool {
+        matches!(self.form, Form::Unchanged { errors: false, .. })
     }
 }
 
@@ -95,6 +106,9 @@ impl Context {
         id: &str,
     ) {
         self.failed[code as usize] += 1;
+        if reply.is_patient() {
+            return;
+        }
         let text = match &reply.form {
             Form::Named(_) if !id.is_empty() => format!("{text} (request {id})"),
             _ => text.into(),
@@ -102,7 +116,9 @@ impl Context {
         let (mut frames, id) = match &reply.form {
             // The requester's own id replaces that of the mesh.
             Form::Named(name) => (reply.envelope(), &name[..]),
-            Form::Plain | Form::Majordomo(_) => (reply.head(true), id.as_bytes()),
+            Form::Plain | Form::Majordomo(_) | Form::Unchanged { .. } => {
+                (reply.head(true), id.as_bytes())
+            }
         };
         let error = [b"$zmesh.error", code.name().as_bytes(), text.as_bytes()];
         frames.extend(error.map(Cow::Borrowed));

@@ -95,6 +95,8 @@ pub(super) enum Sender {
     Req,
     /// A REP socket. It only sends replies.
     Rep,
+    /// A ROUTER socket at an endpoint. Its replies begin with the id of their request.
+    Router,
     /// A DEALER socket that is not a worker.
     #[default]
     Requester,

@@ -404,6 +404,9 @@ fn write_request(context: &mut Context, worker: ClientId, id: RequestId, body: &
         return context.write(worker, &[b""], body);
     }
     let id = id.to_string();
+    if client.sender == Sender::Router {
+        return context.write(worker, &[id.as_bytes(), b""], body);
+    }
     match &mut client.majordomo {
         Some(ready) => {
             let frames = ready.request(&id, context.now);

@@ -1,6 +1,6 @@
 //! The permissions of clients.
 
-use crate::names::{DENIED_TOPIC, asks_for, is_name};
+use crate::names::{DENIED_TOPIC, asks_for, is_name, is_reserved};
 
 /// How many bytes of a refused name are shown.
 pub const SHOWN_BYTES: usize = 100;
@@ -121,7 +121,7 @@ impl ClientRule {
         }
         let all = self.prefixes(Right::Subscribe).unwrap_or_default().iter();
         let narrower = all.map(String::as_bytes).filter(|it| it.starts_with(asked));
-        let narrower = narrower.filter(|it| !it.starts_with(b"$") || asked.starts_with(b"$"));
+        let narrower = narrower.filter(|it| !is_reserved(it) || is_reserved(asked));
         // A client only takes a name that it asks for.
         let narrower = narrower.filter(|it| !is_name(it));
         let mut narrower: Vec<Vec<u8>> = narrower.map(<[u8]>::to_vec).collect();

@@ -1,6 +1,6 @@
 //! The limits and policies of subscribers' queues.
 
-use crate::names::MAX_PREFIX_BYTES;
+use crate::names::{MAX_PREFIX_BYTES, RESERVED_RULE, is_reserved};
 
 /// The maximum number of queue rules. A subscriber's queue checks all of its lanes for each
 /// message.
@@ -54,8 +54,8 @@ impl QueueRule {
             "an empty prefix is every topic: set queue-policy and queue-size instead"
         } else if prefix.len() > MAX_PREFIX_BYTES {
             "a prefix has at most 4096 bytes"
-        } else if prefix.starts_with('$') {
-            "topics that begin with $ are reserved"
+        } else if is_reserved(prefix.as_bytes()) {
+            RESERVED_RULE
         } else if self.bytes == Some(0) {
             "a size is at least 1 byte"
         } else {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::names::MAX_PREFIX_BYTES;
+use crate::names::{MAX_PREFIX_BYTES, RESERVED_RULE, is_reserved};
 
 /// The maximum of [`TopicRule::keep`].
 pub const MAX_KEEP: u32 = 10_000;
@@ -59,8 +59,8 @@ impl TopicRule {
         let prefix = &self.prefix;
         let wrong = if prefix.len() > MAX_PREFIX_BYTES {
             "a prefix has at most 4096 bytes"
-        } else if prefix.starts_with('$') {
-            "topics that begin with $ are reserved"
+        } else if is_reserved(prefix.as_bytes()) {
+            RESERVED_RULE
         } else {
             return None;
         };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::names::{MAX_QUEUE_BYTES, MAX_SERVICE_BYTES};
+use crate::names::{MAX_QUEUE_BYTES, MAX_SERVICE_BYTES, RESERVED_RULE, is_reserved};
 
 /// The longest deadline of a request.
 pub const MAX_DEADLINE: Duration = Duration::from_secs(3600);
@@ -47,8 +47,8 @@ impl ServiceRule {
         let name = &self.name;
         let wrong = if name.is_empty() || name.len() > MAX_SERVICE_BYTES {
             "a service has a name of 1 to 255 bytes"
-        } else if name.starts_with('$') {
-            "names that begin with $ are reserved"
+        } else if is_reserved(name.as_bytes()) {
+            RESERVED_RULE
         } else if self.deadline.is_zero() || self.deadline > MAX_DEADLINE {
             "a deadline is longer than 0 and at most 1h"
         } else if self.in_flight == 0 {
@@ -97,8 +97,8 @@ impl WorkQueueRule {
         let name = &self.name;
         let wrong = if name.is_empty() || name.len() > MAX_QUEUE_BYTES {
             "a queue has a name of 1 to 255 bytes"
-        } else if name.starts_with('$') {
-            "names that begin with $ are reserved"
+        } else if is_reserved(name.as_bytes()) {
+            RESERVED_RULE
         } else if self.time.is_zero() || self.time > MAX_TASK_TIME {
             "a time is longer than 0 and at most 24h"
         } else if self.attempts == 0 {

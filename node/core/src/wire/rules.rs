@@ -5,7 +5,7 @@ use std::time::Duration;
 use bincode::{Decode, Encode};
 
 use crate::mesh::Instance;
-use crate::names::{MAX_PREFIX_BYTES, MAX_QUEUE_BYTES};
+use crate::names::{MAX_PREFIX_BYTES, MAX_QUEUE_BYTES, is_reserved};
 use crate::settings::{MAX_KEEP, MAX_RULES, TopicOrder, TopicRule, WorkQueueRule};
 
 /// Gossip allows no longer name of a node.
@@ -99,7 +99,8 @@ impl MemberRules {
             self.name = Self::unnamed(self.version.instance).name;
         }
         let Settings { topics, queues, .. } = &mut self.settings;
-        topics.retain(|it| it.prefix.len() <= MAX_PREFIX_BYTES && !it.prefix.starts_with('$'));
+        topics
+            .retain(|it| it.prefix.len() <= MAX_PREFIX_BYTES && !is_reserved(it.prefix.as_bytes()));
         topics.truncate(MAX_RULES);
         topics.shrink_to_fit();
         topics

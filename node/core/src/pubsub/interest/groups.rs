@@ -12,8 +12,8 @@ use zmesh_zmtp::frames::Span;
 
 use super::prefixes::PrefixIndex;
 use crate::names::groups::{GROUP, parts};
+use crate::names::is_reserved;
 use crate::output::Grouped;
-use crate::pubsub::system::RESERVED;
 
 /// All groups that this node knows.
 #[derive(Debug, Default)]
@@ -85,7 +85,7 @@ impl Groups {
         self.index.trim();
         for span in spans {
             let topic = span.topic(chunk);
-            if !topic.starts_with(RESERVED) {
+            if !is_reserved(topic) {
                 grouped.extend(self.of(topic).map(|queue| Grouped {
                     queue: queue.clone(),
                     body: chunk.slice(span.range()),

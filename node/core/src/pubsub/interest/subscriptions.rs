@@ -149,6 +149,14 @@ impl Subscriptions {
         self.check_ready(context);
     }
 
+    /// Adds a subscription without a connection.
+    pub(crate) fn keep(&mut self, context: &mut Context, prefix: &[u8]) {
+        if self.interest.keep(prefix) {
+            context.nodes.insert(prefix, SELF);
+            self.notify_peers(context, (true, prefix.into()));
+        }
+    }
+
     /// A client unsubscribes from a prefix.
     pub(crate) fn unsubscribe(&mut self, context: &mut Context, client: ClientId, prefix: &[u8]) {
         let Some(state) = context.clients.get_mut(client) else {
@@ -201,10 +209,7 @@ impl Subscriptions {
             let has_room = self.interest.bytes() + name.len() <= NODE_PREFIX_BYTES;
             // The other half is for this node's own clients.
             if has_room && self.absent.len() < MOST_ABSENT / 2 {
-                if self.interest.keep(&name) {
-                    context.nodes.insert(&name, SELF);
-                    self.notify_peers(context, (true, name[..].into()));
-                }
+                self.keep(context, &name);
                 self.absent.push_back((context.now + ABSENCE, name));
             }
         }

@@ -22,10 +22,10 @@ pub(crate) use self::first_read::{note_first_read, note_unread};
 use self::trust::Trust;
 use super::latest::Latest;
 use crate::mesh::{ClientId, Instance, Ring, Time};
+use crate::names::is_reserved;
 use crate::names::stem;
 use crate::output::{Inner, Output};
 use crate::pubsub::context::{Context, TICK};
-use crate::pubsub::system::RESERVED;
 use crate::wire::PartitionSet;
 use crate::wire::values::{FIRST_REFRESH, Fetch};
 
@@ -177,7 +177,7 @@ pub(crate) fn narrow(context: &mut Context) {
 fn subscriptions(context: &Context) -> impl Iterator<Item = &[u8]> {
     let clients = context.clients.clients.values();
     let prefixes = clients.flat_map(|it| &it.subscriptions).map(Vec::as_slice);
-    prefixes.filter(|it| !it.starts_with(RESERVED))
+    prefixes.filter(|it| !is_reserved(it))
 }
 
 /// Announces merges, and requests what this node or its subscribers may have missed.

@@ -15,6 +15,7 @@ use super::outbox::New;
 use super::owner::Owner;
 use super::trace::NOBODY;
 use crate::mesh::{ClientId, Instance};
+use crate::names::is_reserved;
 use crate::output::{Grouped, Hop, Inner, Output, PublishError, Receipt};
 use crate::pubsub::DropReason;
 use crate::pubsub::context::Context;
@@ -23,7 +24,7 @@ use crate::pubsub::peers::batches::Addition;
 use crate::pubsub::peers::slow_links;
 use crate::pubsub::subscribers::queue::Segment;
 use crate::pubsub::subscribers::receiver::Receiver;
-use crate::pubsub::system::{self, RESERVED};
+use crate::pubsub::system;
 use crate::settings::TopicOrder;
 use crate::wire;
 use crate::wire::values::{KEPT, Record};
@@ -86,7 +87,7 @@ impl Origin {
         let mut policies = 0;
         for span in spans {
             let topic = span.topic(chunk);
-            if topic.starts_with(RESERVED) {
+            if is_reserved(topic) {
                 let bytes = span.range().len();
                 context.stats.drop(DropReason::Reserved, 1, bytes);
                 context.stats.taken_messages += 1;

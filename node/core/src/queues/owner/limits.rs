@@ -15,7 +15,7 @@ use crate::queues::store::Store;
 use crate::wire::queues::Message;
 
 /// How many refused queues are remembered, to ask for them later.
-const MAX_REFUSED: usize = 100_000;
+pub(super) const MAX_REFUSED: usize = 100_000;
 
 impl QueueOwner {
     pub(super) fn capacity_of(&self, context: &Context, queue: &[u8]) -> Capacity {
@@ -89,6 +89,8 @@ impl QueueOwner {
 
     /// Asks for refused queues again, as far as there is room now.
     pub(super) fn ask_refused(&mut self, context: &mut Context) {
+        let is_active = |it: &Bytes| self.queues.get(it).is_some_and(|it| !it.is_dormant());
+        self.strays.review(context, is_active);
         let mut asked = BTreeSet::new();
         let due = self.refused.keys().filter(|it| self.has_slot(context, it));
         let free = context.limits.queues.saturating_sub(self.len());

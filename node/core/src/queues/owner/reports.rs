@@ -22,6 +22,9 @@ impl QueueOwner {
         let queue = registration.queue.clone();
         let is_news = registration.credit > 0 || self.get(&queue).is_some();
         if is_news && self.accepts(context, &queue, node) {
+            if registration.credit > 0 {
+                self.strays.remove(context, &queue);
+            }
             self.open(context, &queue)
                 .register(context, node, registration);
         }

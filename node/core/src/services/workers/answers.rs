@@ -12,20 +12,27 @@ use crate::mesh::{ClientId, Instance};
 use crate::services::Step;
 use crate::services::context::Context;
 use crate::services::reply::Reply;
+use crate::services::verbs::Sender;
 use crate::settings::{Right, Scope};
 use crate::wire::services::{Code, Message, RequestId};
 
 impl Workers {
-    /// A REP socket has answered its only request.
-    pub(in crate::services) fn finish_rep(
+    /// A REP socket has answered its only request, or a ROUTER socket the one in its `first` frame.
+    pub(in crate::services) fn finish_unchanged(
         &mut self,
         context: &mut Context,
         client: ClientId,
+        first: &[u8],
         answer: Answer,
     ) {
-        let worker = self.workers.get(&client);
-        let id = worker.and_then(|worker| worker.in_flight.keys().next().copied());
-        // A REP socket only replies to requests.
+        let id = match context.clients.get(&client).map(|it| it.sender) {
+            Some(Sender::Router) => RequestId::parse(first),
+            _ => self
+                .workers
+                .get(&client)
+                .and_then(|it| it.in_flight.keys().next().copied()),
+        };
+        // Such a socket would take an error for a request.
         if let Some(id) = id {
             self.finish(context, client, id, answer);
         }

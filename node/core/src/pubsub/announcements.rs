@@ -1,0 +1,71 @@
+//! Short texts that a node shows to all members, for as long as it runs.
+//!
+//! They travel as subscriptions to a reserved prefix. So a node knows those of all members before
+//! it joins, and older nodes take them for subscriptions that match no topic.
+
+use std::ops::Bound::{Included, Unbounded};
+
+use super::Router;
+use crate::mesh::Instance;
+
+/// Clients' subscriptions to system topics stay at their node, so no client can announce anything.
+pub(super) const ANNOUNCED: &[u8] = b"$zmesh.announced ";
+
+/// The announcements of this node and the others.
+pub(crate) struct Announcements<'a>(pub(crate) &'a mut Router);
+
+fn prefix(text: &str) -> Vec<u8> {
+    [ANNOUNCED, text.as_bytes()].concat()
+}
+
+impl Announcements<'_> {
+    /// Announces a text. It stays until it is retracted as often.
+    pub(crate) fn announce(&mut self, text: &str) {
+        let Router {
+            context,
+            subscriptions,
+            ..
+        } = &mut *self.0;
+        subscriptions.keep(context, &prefix(text));
+        subscriptions.check_ready(context);
+    }
+
+    pub(crate) fn retract(&mut self, text: &str) {
+        let Router {
+            context,
+            subscriptions,
+            ..
+        } = &mut *self.0;
+        subscriptions.release(context, &prefix(text));
+    }
+
+    /// Whether every member has received this announcement of this node.
+    pub(crate) fn is_known(&self, text: &str) -> bool {
+        self.0.subscriptions.interest.is_ready(&prefix(text))
+    }
+
+    /// The other nodes that have announced this text. Some may be dead.
+    pub(crate) fn nodes_with(&self, text: &str) -> impl Iterator<Item = Instance> {
+        let (prefix, peers) = (prefix(text), self.0.context.peers.iter());
+        peers.filter_map(move |it| it.prefixes.contains(&prefix[..]).then_some(it.instance))
+    }
+
+    /// The rest of each text that begins like this, and its node.
+    pub(crate) fn continuing(&self, start: &str) -> Vec<(Instance, String)> {
+        let (start, context) = (prefix(start), &self.0.context);
+        let own = self.0.subscriptions.interest.prefixes();
+        let own = own.map(|(prefix, _)| (context.me, prefix));
+        let others = context.peers.iter().flat_map(|peer| {
+            let later = peer
+                .prefixes
+                .range::<[u8], _>((Included(&start[..]), Unbounded));
+            let those = later.take_while(|it| it.starts_with(&start));
+            those.map(|it| (peer.instance, &it[..]))
+        });
+        let rests = own.chain(others).filter_map(|(node, prefix)| {
+            let rest = prefix.strip_prefix(&start[..])?;
+            Some((node, String::from_utf8_lossy(rest).into_owned()))
+        });
+        rests.collect()
+    }
+}

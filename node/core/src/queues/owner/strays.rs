@@ -1,0 +1,78 @@
+//! Stray queues: those that have only got tasks of one frame, and never a worker.
+//!
+//! A PUSH socket that knows nothing of queue names creates one for each message, because its payload
+//! counts as the name. Such queues take at most half the slots, so that real ones still find room.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::limits::MAX_REFUSED;
+use crate::mesh::Instance;
+use crate::output::Output;
+use crate::queues::context::Context;
+use crate::wire::queues::Message;
+
+/// This many stray queues are hardly meant.
+const SUSPICIOUS: usize = 100;
+
+#[derive(Debug, Default)]
+pub(in crate::queues) struct Strays {
+    names: BTreeSet<Bytes>,
+    /// Further ones, and the nodes that have tasks for them.
+    refused: BTreeMap<Bytes, BTreeSet<Instance>>,
+}
+
+impl Strays {
+    pub(in crate::queues) fn len(&self) -> usize {
+        self.names.len()
+    }
+
+    fn free(&self, context: &Context) -> usize {
+        (context.limits.queues / 2).saturating_sub(self.names.len())
+    }
+
+    /// Whether there is room for another one. If not, the sender is asked again later.
+    pub(super) fn admit(&mut self, context: &mut Context, queue: &Bytes, from: Instance) -> bool {
+        let has_room = self.free(context) > 0;
+        if !has_room || self.names.len() >= SUSPICIOUS {
+            context.outputs.push_back(Output::StrayQueue(queue.clone()));
+        }
+        if !has_room && (self.refused.len() < MAX_REFUSED || self.refused.contains_key(queue)) {
+            self.refused.entry(queue.clone()).or_default().insert(from);
+        }
+        has_room
+    }
+
+    pub(super) fn insert(&mut self, queue: &Bytes) {
+        self.names.insert(queue.clone());
+    }
+
+    /// A queue has a worker, or a task with a body.
+    pub(super) fn remove(&mut self, context: &mut Context, queue: &Bytes) {
+        self.names.remove(queue);
+        ask_again(
+            context,
+            queue,
+            self.refused.remove(queue).unwrap_or_default(),
+        );
+    }
+
+    /// Forgets queues that are gone, and asks for refused ones as far as there is room now.
+    pub(super) fn review(&mut self, context: &mut Context, is_active: impl Fn(&Bytes) -> bool) {
+        self.names.retain(is_active);
+        for _ in 0..self.free(context) {
+            let Some((queue, nodes)) = self.refused.pop_first() else {
+                return;
+            };
+            ask_again(context, &queue, nodes);
+        }
+    }
+}
+
+fn ask_again(context: &mut Context, queue: &Bytes, nodes: BTreeSet<Instance>) {
+    for node in nodes {
+        let queue = queue.clone();
+        context.send(node, Message::PushAgain { queue });
+    }
+}
