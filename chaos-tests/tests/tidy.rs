@@ -45,8 +45,8 @@ const LAYERS: [(&str, &str); 2] = [
     ),
     (
         "node/src/",
-        "clock keys zmtp config report metrics events listen auth gossip driver link clients drain \
-         control node compat lib",
+        "clock keys zmtp config report metrics events listen auth gossip driver link clients \
+         endpoints drain control node compat lib",
     ),
 ];
 

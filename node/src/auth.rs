@@ -3,7 +3,7 @@
 mod sealing;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -13,7 +13,7 @@ use salsabox::SecretBox;
 use tokio::sync::watch;
 
 pub use self::sealing::Sealing;
-use crate::config::{ANY_CLIENT, ClientRule, PlainClients, Security};
+use crate::config::{ANY_CLIENT, ClientRule, Endpoint, PlainClients, Role, Security};
 use crate::keys::PublicKey;
 use crate::zmtp::handshake::{Keys, Policy};
 
@@ -149,12 +149,31 @@ impl Guard {
         })
     }
 
+    /// The permissions of a client at an endpoint, or on the client port. The endpoint's rule
+    /// applies unless the client has proved a key that this node knows.
+    pub(crate) fn rule_at(
+        &self,
+        key: Option<&PublicKey>,
+        endpoint: Option<&Endpoint>,
+    ) -> Option<Arc<ClientRule>> {
+        let connects = endpoint.is_some_and(|it| it.role == Role::Connect);
+        let is_known =
+            key.is_some_and(|key| self.is_of_mesh(key) || self.client_name(key).is_some());
+        match endpoint.and_then(|it| it.client.as_ref()) {
+            Some(name) if connects || !is_known => {
+                self.rules.iter().find(|it| it.name == *name).cloned()
+            }
+            None if connects => None,
+            _ => self.rule(key),
+        }
+    }
+
     /// Whether a client at this address needs no encryption.
-    pub(crate) fn takes_plain(&self, peer: SocketAddr) -> bool {
+    pub(crate) fn takes_plain(&self, peer: IpAddr) -> bool {
         match self.settings.plain_clients {
             None => !self.is_closed(),
             Some(PlainClients::Refuse) => false,
-            Some(PlainClients::Loopback) => peer.ip().to_canonical().is_loopback(),
+            Some(PlainClients::Loopback) => peer.to_canonical().is_loopback(),
             Some(PlainClients::Allow) => true,
         }
     }
@@ -176,7 +195,7 @@ impl Guard {
     /// The conditions for a client at this address.
     pub(crate) fn for_clients<'a>(
         &'a self,
-        peer: SocketAddr,
+        peer: IpAddr,
         accepts: &'a dyn Fn(&PublicKey) -> bool,
     ) -> Policy<'a> {
         Policy {

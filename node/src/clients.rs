@@ -1,5 +1,6 @@
 //! The client side of a node: one address for ZMTP and HTTP.
 
+mod adapter;
 mod http;
 mod listener;
 pub mod request;
@@ -7,5 +8,5 @@ mod session;
 pub mod sniff;
 mod socket_types;
 
-pub(crate) use self::listener::{listen, listen_for_workers};
-pub(crate) use self::socket_types::Port;
+pub(crate) use self::listener::{Shaken, denied_work, listen, serve_dialed};
+pub(crate) use self::socket_types::{admit, counterpart};

@@ -1,6 +1,7 @@
 //! The configuration of a node: every setting, its default, and the trade-off behind it.
 
 mod checks;
+mod endpoints;
 mod limits;
 mod security;
 
@@ -15,6 +16,10 @@ pub use zmesh_core::settings::{
 
 pub(crate) use self::checks::bracketed;
 use self::checks::{NAME_RULE, check_table, is_host_and_port, is_name, own_address, require};
+use self::endpoints::check_endpoints;
+pub use self::endpoints::{
+    Endpoint, EndpointAddress, MAX_ENDPOINT_CREDIT, MAX_ENDPOINTS, Role, SocketType,
+};
 pub use self::limits::Limits;
 pub use self::security::{PlainClients, Security};
 
@@ -65,6 +70,8 @@ pub struct Config {
     pub service_rules: Vec<ServiceRule>,
     /// Rules for single work queues.
     pub work_queue_rules: Vec<WorkQueueRule>,
+    /// Further addresses that the node binds or connects to, for programs that know nothing of it.
+    pub endpoints: Vec<Endpoint>,
     /// Who may connect, and with which keys.
     pub security: Security,
     /// How long a node may drain before it stops. With a longer time, slow subscribers lose less,
@@ -97,6 +104,7 @@ impl Config {
             topic_rules: Vec::new(),
             service_rules: Vec::new(),
             work_queue_rules: Vec::new(),
+            endpoints: Vec::new(),
             security: Security::default(),
             drain_timeout: Duration::from_secs(30),
         }
@@ -192,6 +200,7 @@ impl Config {
         require("queue-budget", budget > 0, "at least 1 byte")?;
         self.check_rules()?;
         self.security.check()?;
+        check_endpoints(self)?;
         let last = self.gossip_port.is_some() && self.link_port.is_some();
         require(
             "port",

@@ -6,6 +6,7 @@
 
 mod admission;
 mod differing;
+mod endpoints;
 mod handle;
 mod http;
 mod incomplete;
@@ -15,7 +16,7 @@ mod turn;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -29,6 +30,7 @@ use zmesh_core::settings::Right;
 use zmesh_core::stats::Amount;
 
 pub(crate) use self::differing::report;
+pub(crate) use self::endpoints::{EndpointState, State};
 pub(crate) use self::handle::{DataHandle, Query};
 pub(crate) use self::http::{HEADER_BYTES, HEADER_TIMEOUT, HttpReceiver, HttpSender, http_channel};
 pub(crate) use self::incomplete::{Hold, Incomplete};
@@ -44,6 +46,7 @@ use crate::listen::Pending;
 use crate::metrics::Metrics;
 use crate::zmtp::CloseReason;
 use crate::zmtp::intake::Arena;
+use crate::zmtp::stream::Peer;
 
 /// How many stages of trace messages are remembered.
 const HOPS: usize = 1024;
@@ -93,7 +96,9 @@ pub(crate) struct Handle {
 #[derive(Debug)]
 pub(crate) struct ClientInfo {
     pub(crate) handle: Rc<Handle>,
-    pub(crate) peer: SocketAddr,
+    pub(crate) peer: Peer,
+    /// `None` on the client port.
+    pub(crate) endpoint: Option<Rc<EndpointState>>,
     pub(crate) socket_type: String,
     pub(crate) kind: ClientKind,
     pub(crate) zmtp_minor: u8,
@@ -177,6 +182,7 @@ pub(crate) struct Hub {
     pub(crate) most_ahead: usize,
     pub(crate) incomplete: Incomplete,
     pub(crate) clients: RefCell<BTreeMap<ClientId, ClientInfo>>,
+    pub(crate) endpoints: RefCell<Vec<Rc<EndpointState>>>,
     /// Permits for connections on the client address, whatever their protocol.
     pub(crate) permits: Arc<Semaphore>,
     /// Permits for HTTP connections when there are no `permits`.
@@ -238,6 +244,7 @@ impl Hub {
             most_ahead: config.fitted(settings::AHEAD_BYTES, 32),
             incomplete: Incomplete::new(config.fitted(settings::INCOMPLETE_BYTES, 64)),
             clients: RefCell::default(),
+            endpoints: RefCell::default(),
             permits: Arc::new(Semaphore::new(config.limits.max_connections)),
             http_permits: Arc::new(Semaphore::new(HTTP_PERMITS)),
             pending: Pending::new(config.limits.max_connections / 2),

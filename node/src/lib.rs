@@ -64,6 +64,7 @@ mod clock;
 mod compat;
 mod control;
 mod driver;
+mod endpoints;
 mod events;
 mod listen;
 mod node;

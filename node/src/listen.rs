@@ -1,5 +1,8 @@
 //! Binds the ports of a node, and accepts connections on them.
 
+#[cfg(unix)]
+mod ipc;
+mod listener;
 mod pending;
 
 use std::io;
@@ -10,6 +13,9 @@ use std::time::Duration;
 use socket2::{Domain, Socket, Type};
 use tokio::net::TcpStream;
 
+#[cfg(unix)]
+pub(crate) use self::ipc::system_path;
+pub(crate) use self::listener::{Bound, Listener};
 pub(crate) use self::pending::Pending;
 use crate::metrics::{Metrics, shortage};
 
@@ -46,12 +52,16 @@ pub(crate) async fn accept(
     loop {
         match listener.accept().await {
             Ok(accepted) => return accepted,
-            // The client has disconnected before it was accepted. Windows reports a reset.
-            Err(error) if matches!(error.kind(), ConnectionAborted | ConnectionReset) => {}
-            Err(error) => {
-                shortage::report(metrics, port, &error);
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-            }
+            Err(error) => recover(&error, port, metrics).await,
         }
+    }
+}
+
+/// Waits until it makes sense to accept again.
+async fn recover(error: &io::Error, port: &'static str, metrics: &Metrics) {
+    // These mean that the client has disconnected before it was accepted. Windows reports a reset.
+    if !matches!(error.kind(), ConnectionAborted | ConnectionReset) {
+        shortage::report(metrics, port, error);
+        tokio::time::sleep(ACCEPT_PAUSE).await;
     }
 }

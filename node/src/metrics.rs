@@ -24,8 +24,8 @@ use self::shortage::WANTED_FOR;
 use crate::zmtp::CloseReason;
 
 /// Socket types that clients may have.
-pub(crate) const SOCKET_TYPES: [&str; 9] = [
-    "PUB", "XPUB", "SUB", "XSUB", "REQ", "DEALER", "REP", "PUSH", "PULL",
+pub(crate) const SOCKET_TYPES: [&str; 10] = [
+    "PUB", "XPUB", "SUB", "XSUB", "REQ", "DEALER", "REP", "ROUTER", "PUSH", "PULL",
 ];
 
 /// The metrics of a node. Clones share the same values.

@@ -20,11 +20,10 @@ use zmesh_partition::PARTITIONS;
 
 use self::data::DataThread;
 use self::memory::log_memory;
-use self::ports::{bind, bind_workers, log_access};
+use self::ports::{bind, bind_endpoints, log_access};
 use self::reload::Asked;
 pub use self::reload::{Reload, ReloadHandle};
 use crate::auth::Guard;
-use crate::clients::Port;
 use crate::config::{Config, ConfigError};
 use crate::control::{MeshCache, Shared};
 use crate::drain::{Drain, StopHandle};
@@ -32,9 +31,10 @@ use crate::driver::{Handles, HttpReceiver, HttpSender, Me, Phase};
 use crate::events::Events;
 use crate::gossip::Gossip;
 use crate::gossip::view::View;
+use crate::listen::Bound;
 use crate::metrics::Metrics;
 use crate::report::{Event, EventKind};
-use crate::{control, driver, gossip};
+use crate::{control, driver, endpoints, gossip};
 
 /// How long a stopping node waits until its last HTTP answers are sent, so that programs that
 /// follow the drain get its result.
@@ -94,7 +94,7 @@ pub fn start(config: Config, dropped_log_lines: fn() -> u64) -> Result<Node, Sta
     let clients = bind("clients", "--port", &config, Some(config.port))?;
     let link_port = config.link_port.or(config.port_after(2));
     let links = bind("links", "--link-port", &config, link_port)?;
-    let workers = bind_workers(&config)?;
+    let bound = bind_endpoints(&config, &endpoints::wanted(&config))?;
     let host = config.advertised_host()?;
     let (client_port, ports) = (clients.local_addr()?.port(), config.advertise_ports);
     let link_port = links.local_addr()?.port();
@@ -132,7 +132,7 @@ pub fn start(config: Config, dropped_log_lines: fn() -> u64) -> Result<Node, Sta
         config,
         clients,
         links,
-        workers,
+        bound,
         client,
         link,
         gossip,
@@ -229,7 +229,8 @@ struct Started {
     clients: TcpListener,
     links: TcpListener,
     /// The listeners for REP and PULL sockets, each with its service or queue.
-    workers: Vec<(TcpListener, Port)>,
+    /// The listener of each endpoint that binds.
+    bound: Vec<Option<Bound>>,
     client: String,
     link: String,
     gossip: Gossip,
@@ -259,12 +260,14 @@ fn spawn_control(
         to_http,
         phases.clone(),
     );
+    let (endpoints, followed) = watch::channel(endpoints::wanted(&config));
     let data = DataThread::start(
         data::Settings {
             config: config.clone(),
             clients: started.clients,
             links: started.links,
-            workers: started.workers,
+            bound: started.bound,
+            endpoints: followed,
             view: view.clone(),
             events: started.for_clients,
         },
@@ -298,6 +301,7 @@ fn spawn_control(
         http,
         stopped: started.stopped,
         reloads: started.reloads,
+        endpoints,
     };
     Ok(thread::Builder::new()
         .name("control".into())
@@ -327,6 +331,7 @@ struct Channels {
     http: HttpReceiver,
     stopped: mpsc::Receiver<()>,
     reloads: mpsc::Receiver<Asked>,
+    endpoints: watch::Sender<Vec<endpoints::Wanted>>,
 }
 
 /// Runs all tasks of the control thread.
@@ -342,7 +347,11 @@ async fn control(
     let follow = control::follow_membership(watch, channels.views, phase, me, events);
     let follow = tokio::spawn(follow);
     tokio::spawn(publish_phase(Arc::clone(&shared), Arc::clone(status)));
-    tokio::spawn(reload::follow(Arc::clone(&shared), channels.reloads));
+    tokio::spawn(reload::follow(
+        Arc::clone(&shared),
+        channels.reloads,
+        channels.endpoints,
+    ));
     let http = tokio::spawn(control::serve(Arc::clone(&shared), channels.http));
     let ended = live(gossip, &shared, follow, channels.stopped, &channels.phase).await;
     // Answers that take too long are not sent.

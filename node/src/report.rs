@@ -2,6 +2,7 @@
 //! them.
 
 mod differences;
+mod endpoints;
 mod events;
 mod mesh;
 mod queues;
@@ -15,6 +16,7 @@ pub use zmesh_core::rules::{Difference, SettingValue};
 pub use zmesh_core::stats::Amount;
 
 pub use self::differences::Differences;
+pub use self::endpoints::{Endpoint, Endpoints};
 pub(crate) use self::events::EventKind;
 pub use self::mesh::{
     Event, Events, Explain, ExplainNode, Hop, LastDrop, Latency, Mesh, MeshNode, Overview, Reach,
@@ -175,6 +177,9 @@ pub struct Connection {
     pub peer: String,
     /// ZeroMQ socket type of the client, such as `PUB`.
     pub socket_type: String,
+    /// The address of its endpoint; none on the client port.
+    #[serde(default)]
+    pub endpoint: Option<String>,
     /// ZMTP version of the client, such as `3.1`.
     pub zmtp: String,
     /// Seconds since it connected.

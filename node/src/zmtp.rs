@@ -7,6 +7,7 @@ pub mod greeting;
 pub mod handshake;
 pub(crate) mod host;
 pub(crate) mod pipe;
+pub(crate) mod stream;
 pub mod tunnel;
 
 pub use zmesh_zmtp::{address, excess, frames, heartbeat, intake, parts};

@@ -1,32 +1,30 @@
-//! Accepts connections on the client address and on the ports for workers, and detects their
-//! protocol.
+//! Accepts connections on the client port and on bound endpoints, and detects their protocol.
 
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use socket2::{SockRef, TcpKeepalive};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_local;
+use zmesh_core::core::ClientKind;
 
 use super::http::Purpose;
 use super::sniff::{Protocol, SNIFF_BYTES, sniff};
-use super::socket_types::{Port, named_port};
+use super::socket_types::admit;
 use super::{http, session};
-use crate::auth::Guard;
-use crate::config::Right;
-use crate::driver::frame_limits;
-use crate::driver::{Hub, Phase};
+use crate::config::{ClientRule, Right};
+use crate::driver::{EndpointState, Hub, Phase, frame_limits};
 use crate::keys::PublicKey;
-use crate::listen;
+use crate::listen::Listener;
 use crate::metrics::DENIED;
 use crate::zmtp::CloseReason;
 use crate::zmtp::curve::cipher::Cipher;
-use crate::zmtp::greeting::{QUEUE, TOPIC};
+use crate::zmtp::greeting::{CLUSTER, ENDPOINT, INSTANCE, QUEUE, TOPIC};
 use crate::zmtp::handshake::{HandshakeError, Pending, Remote};
+use crate::zmtp::stream::{Peer, Stream};
 
 /// How often TCP checks whether the host of a silent client is still there.
 const KEEPALIVE: Duration = Duration::from_secs(10);
@@ -36,56 +34,62 @@ const KEEPALIVE: Duration = Duration::from_secs(10);
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 
 /// A client after its handshake.
-pub(super) struct Shaken {
-    pub(super) stream: TcpStream,
-    pub(super) cipher: Option<Cipher>,
-    pub(super) remote: Remote,
+pub(crate) struct Shaken {
+    pub(crate) stream: Stream,
+    pub(crate) peer: Peer,
+    /// `None` on the client port.
+    pub(crate) endpoint: Option<Rc<EndpointState>>,
+    pub(crate) cipher: Option<Cipher>,
+    pub(crate) remote: Remote,
+    pub(crate) kind: ClientKind,
     /// Whether its socket drops messages if the node does not read it.
-    pub(super) is_lossy: bool,
+    pub(crate) is_lossy: bool,
 }
 
-/// Accepts clients until the node stops.
-pub(crate) async fn listen(hub: Rc<Hub>, listener: TcpListener) {
-    accept(hub, listener, Port::Clients).await;
-}
-
-/// Accepts workers until the node stops.
-pub(crate) async fn listen_for_workers(hub: Rc<Hub>, listener: TcpListener, port: Port) {
-    accept(hub, listener, port).await;
-}
-
-async fn accept(hub: Rc<Hub>, listener: TcpListener, port: Port) {
-    let listener_name = match port {
-        Port::Clients => "clients",
-        Port::Service(_) | Port::Queue(_) => "workers",
-    };
+/// Accepts clients for ever, on the client port or at an endpoint.
+pub(crate) async fn listen(hub: Rc<Hub>, listener: Listener, endpoint: Option<Rc<EndpointState>>) {
+    let is_for_workers = endpoint.as_ref().is_some_and(|it| it.is_short_form);
+    let port = if is_for_workers { "workers" } else { "clients" };
     loop {
-        let (stream, peer) = listen::accept(&listener, listener_name, &hub.metrics).await;
+        let (stream, peer) = listener.accept(port, &hub.metrics).await;
         let permit = Arc::clone(&hub.permits).try_acquire_owned().ok();
-        let (hub, port) = (Rc::clone(&hub), port.clone());
+        let (hub, endpoint) = (Rc::clone(&hub), endpoint.clone());
         drop(spawn_local(async move {
-            if let Err(reason) = serve(&hub, stream, peer, permit, port).await {
+            if let Err(reason) = serve(&hub, stream, peer, permit, endpoint.as_ref()).await {
                 closed(&hub, peer, reason);
             }
         }));
     }
 }
 
+/// Serves a program that an endpoint has connected to. Returns why the connection has ended.
+pub(crate) async fn serve_dialed(hub: &Hub, shaken: Shaken) -> CloseReason {
+    let reason = session::run(hub, shaken).await;
+    hub.metrics.connection_closed(reason);
+    reason
+}
+
 /// Serves a connection. Without a permit, it can only be HTTP.
 async fn serve(
     hub: &Hub,
-    stream: TcpStream,
-    peer: SocketAddr,
+    stream: Stream,
+    peer: Peer,
     permit: Option<OwnedSemaphorePermit>,
-    port: Port,
+    endpoint: Option<&Rc<EndpointState>>,
 ) -> Result<(), CloseReason> {
     let pending = match permit {
         Some(_) => &hub.pending,
         None => &hub.excess,
     };
-    if let Some(purpose) = pending.within(detect(hub, &stream, &port)).await? {
-        return http::hand_over(hub, stream, purpose, permit);
-    }
+    let serves_http = endpoint.is_none_or(|it| it.config.socket.is_none());
+    let stream = match stream {
+        Stream::Tcp(stream) => match pending.within(detect(hub, &stream, serves_http)).await? {
+            Some(purpose) => return http::hand_over(hub, stream, purpose, permit),
+            None => Stream::Tcp(stream),
+        },
+        #[cfg(unix)]
+        ipc @ Stream::Ipc(_) => ipc,
+    };
     let _permit = permit.ok_or(CloseReason::TooManyConnections)?;
     let mut phase = hub.phase.clone();
     match phase.wait_for(|phase| *phase != Phase::Joining).await {
@@ -95,23 +99,36 @@ async fn serve(
         Ok(_) => return Err(CloseReason::Leaving),
         Err(_) => return Err(CloseReason::Io),
     }
-    let shaken = hub.pending.within(shake_hands(hub, stream, peer, &port));
+    let shaken = hub.pending.within(shake_hands(hub, stream, peer, endpoint));
     let shaken = shaken.await?;
-    let remote = &shaken.remote;
-    let port = named_port(remote).unwrap_or(port);
+    let (remote, key) = (&shaken.remote, shaken.remote.key.as_ref());
     // The settings may have changed during the handshake.
-    let refusal = hub.refusal(peer, remote.key.as_ref(), remote.server_key.as_ref());
-    if let Some(reason) = refusal.or_else(|| hub.over_share(remote.key.as_ref())) {
+    if endpoint.is_some_and(|it| it.is_removed.get()) {
+        return Err(CloseReason::Leaving);
+    }
+    let rule = hub
+        .guards
+        .borrow()
+        .rule_at(key, endpoint.map(|it| &it.config));
+    let refusal = hub.refusal(peer.ip(), key, remote.server_key.as_ref());
+    if let Some(reason) = refusal.or_else(|| hub.over_share(rule.as_deref())) {
         return Err(reason);
     }
-    if let Some((right, name)) = denied_work(hub, remote, &port) {
+    if let Some((right, name)) = denied_work(hub, key, endpoint, &shaken.kind) {
+        note_refusal(hub, endpoint, peer, right.denial(name));
         refuse_worker(hub, peer, right, name).await;
         return Err(CloseReason::Denied);
     }
-    Err(session::run(hub, shaken, peer, port).await)
+    Err(session::run(hub, shaken).await)
 }
 
-fn closed(hub: &Hub, peer: SocketAddr, reason: CloseReason) {
+fn note_refusal(hub: &Hub, endpoint: Option<&Rc<EndpointState>>, peer: Peer, why: String) {
+    if let Some(endpoint) = endpoint {
+        endpoint.note_error(format!("{peer} was refused: {why}"), hub.now());
+    }
+}
+
+fn closed(hub: &Hub, peer: Peer, reason: CloseReason) {
     hub.metrics.connection_closed(reason);
     let (name, remedy) = (reason.name(), reason.remedy());
     let is_news = || hub.should_log_refusal(peer.ip(), reason) | hub.should_log(name);
@@ -128,7 +145,7 @@ fn closed(hub: &Hub, peer: SocketAddr, reason: CloseReason) {
 async fn detect(
     hub: &Hub,
     stream: &TcpStream,
-    port: &Port,
+    serves_http: bool,
 ) -> Result<Option<Purpose>, CloseReason> {
     stream.set_nodelay(true)?;
     let keepalive = TcpKeepalive::new()
@@ -137,7 +154,7 @@ async fn detect(
     SockRef::from(stream).set_tcp_keepalive(&keepalive)?;
     let peeked = tokio::time::timeout(hub.limits.handshake_timeout, peek(stream));
     let spoken = peeked.await.map_err(|_| CloseReason::HandshakeTimeout)??;
-    match spoken == Protocol::Http && *port == Port::Clients {
+    match spoken == Protocol::Http && serves_http {
         true => http::await_request(stream).await.map(Some),
         false => Ok(None),
     }
@@ -151,41 +168,45 @@ async fn peek(stream: &TcpStream) -> Result<Protocol, CloseReason> {
 
 async fn shake_hands(
     hub: &Hub,
-    mut stream: TcpStream,
-    peer: SocketAddr,
-    port: &Port,
+    mut stream: Stream,
+    peer: Peer,
+    endpoint: Option<&Rc<EndpointState>>,
 ) -> Result<Shaken, CloseReason> {
     let guard = Arc::clone(&hub.guards.borrow());
     let accepts = |key: &PublicKey| guard.accepts_client(key);
-    let policy = guard.for_clients(peer, &accepts);
+    let policy = guard.for_clients(peer.ip(), &accepts);
     let shaken = async {
         let pending = Pending::receive(&mut stream, &policy).await?;
-        if let Some((right, name)) = denied(&guard, &pending) {
+        let rule = guard.rule_at(pending.key(), endpoint.map(|it| &it.config));
+        if let Some((right, name)) = rule.and_then(|rule| denied(&rule, &pending)) {
             hub.metrics.add(&DENIED, &[right.name()], 1);
             let reason = right.denial(&name);
             pending.refuse(&mut stream, &reason).await?;
             return Err(HandshakeError::Denied(reason));
         }
-        let limits = Some(frame_limits(&hub.limits));
         // `zmesh pub` names its topic. It waits for the node, like an XPUB socket.
         let waits = pending.property(TOPIC).is_some();
-        let shaken = pending.accept(&mut stream, limits, port.acceptor()).await?;
-        Ok((shaken, waits))
+        let (remote, cipher, kind) = answer(hub, pending, &mut stream, endpoint).await?;
+        guard.note_use(remote.server_key.as_ref());
+        Ok(Shaken {
+            stream,
+            peer,
+            endpoint: endpoint.cloned(),
+            cipher,
+            is_lossy: remote.socket_type == "PUB" && !waits,
+            remote,
+            kind,
+        })
     };
     let error = match tokio::time::timeout(hub.limits.handshake_timeout, shaken).await {
-        Ok(Ok(((remote, cipher), waits))) => {
-            guard.note_use(remote.server_key.as_ref());
-            return Ok(Shaken {
-                stream,
-                cipher,
-                is_lossy: remote.socket_type == "PUB" && !waits,
-                remote,
-            });
-        }
+        Ok(Ok(shaken)) => return Ok(shaken),
         Ok(Err(error)) => error,
         Err(_) => return Err(CloseReason::HandshakeTimeout),
     };
     log_refused(hub, peer, &error);
+    if !CloseReason::from(&error).is_ordinary() {
+        note_refusal(hub, endpoint, peer, error.to_string());
+    }
     if error.is_about_keys() {
         // libzmq reconnects at once and without end, so the client gets in as soon as its key has
         // been added.
@@ -194,9 +215,32 @@ async fn shake_hands(
     Err(error.into())
 }
 
+/// Accepts or refuses a client by its socket type.
+async fn answer(
+    hub: &Hub,
+    pending: Pending,
+    stream: &mut Stream,
+    endpoint: Option<&Rc<EndpointState>>,
+) -> Result<(Remote, Option<Cipher>, ClientKind), HandshakeError> {
+    let instance = hub.me.instance.0.to_string();
+    let identity = [
+        (CLUSTER, hub.me.cluster.as_bytes()),
+        (INSTANCE, instance.as_bytes()),
+    ];
+    let identity = pending.property(ENDPOINT).map_or(&[][..], |_| &identity);
+    let mut kind = ClientKind::Absent;
+    let decide = |socket_type: &str, username: Option<&[u8]>| {
+        let own;
+        (own, kind) = admit(endpoint.map(Rc::as_ref), socket_type, username)?;
+        Ok(own)
+    };
+    let limits = Some(frame_limits(&hub.limits));
+    let (remote, cipher) = pending.accept(stream, limits, identity, decide).await?;
+    Ok((remote, cipher, kind))
+}
+
 /// The topic or queue in a client's READY command, if it has no permission for it.
-fn denied(guard: &Guard, pending: &Pending) -> Option<(Right, Vec<u8>)> {
-    let rule = guard.rule(pending.key())?;
+fn denied(rule: &ClientRule, pending: &Pending) -> Option<(Right, Vec<u8>)> {
     let sends = [(Right::Publish, TOPIC), (Right::Push, QUEUE)];
     let mut named_rights = sends
         .map(|(right, kind)| (right, pending.property(kind)))
@@ -208,7 +252,7 @@ fn denied(guard: &Guard, pending: &Pending) -> Option<(Right, Vec<u8>)> {
 }
 
 /// Logs why a client was refused, once in a while for each address and reason.
-fn log_refused(hub: &Hub, peer: SocketAddr, error: &HandshakeError) {
+fn log_refused(hub: &Hub, peer: Peer, error: &HandshakeError) {
     let reason = CloseReason::from(error);
     // One host can have sockets of several wrong types.
     let is_other_type = match error {
@@ -225,20 +269,28 @@ fn log_refused(hub: &Hub, peer: SocketAddr, error: &HandshakeError) {
     }
 }
 
-/// The service or queue of a REP or PULL socket, if it has no permission for it.
-fn denied_work<'a>(hub: &Hub, remote: &Remote, port: &'a Port) -> Option<(Right, &'a Bytes)> {
-    let (right, name) = match port {
-        Port::Clients => return None,
-        Port::Service(service) => (Right::Serve, service),
-        Port::Queue(queue) => (Right::Work, queue),
+/// The service or queue of a REP, ROUTER or PULL socket, if it has no permission for it.
+pub(crate) fn denied_work<'a>(
+    hub: &Hub,
+    key: Option<&PublicKey>,
+    endpoint: Option<&Rc<EndpointState>>,
+    kind: &'a ClientKind,
+) -> Option<(Right, &'a Bytes)> {
+    let (right, name) = match kind {
+        ClientKind::Rep(service) | ClientKind::Router { service, .. } => (Right::Serve, service),
+        ClientKind::Puller(queue) => (Right::Work, queue),
+        _ => return None,
     };
-    let rule = hub.guards.borrow().rule(remote.key.as_ref())?;
+    let rule = hub
+        .guards
+        .borrow()
+        .rule_at(key, endpoint.map(|it| &it.config))?;
     (!rule.allows(right, name)).then_some((right, name))
 }
 
 /// Refuses such a socket. It reconnects at once and cannot receive an error, so the log explains
 /// the reason.
-async fn refuse_worker(hub: &Hub, peer: SocketAddr, right: Right, name: &Bytes) {
+async fn refuse_worker(hub: &Hub, peer: Peer, right: Right, name: &Bytes) {
     let reason = CloseReason::Denied;
     hub.metrics.add(&DENIED, &[right.name()], 1);
     if hub.should_log_refusal(peer.ip(), reason) {

@@ -9,7 +9,6 @@ mod reading;
 mod receipts;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -20,15 +19,17 @@ use zmesh_core::stats::Amount;
 
 use self::ahead::Ahead;
 use self::alive::{Absent, HELD_PONG_EVERY};
-use self::lifecycle::{report_disconnected, subscribe_all};
+use self::lifecycle::{report_disconnected, subscription};
 use self::receipts::Receipts;
+use super::adapter::{Export, Import};
 use super::listener::Shaken;
-use super::socket_types::{Port, kind};
+use crate::config::Endpoint;
 use crate::driver::frame_limits;
-use crate::driver::{ClientInfo, DrainPhase, Handle, Hold, Hub};
+use crate::driver::{ClientInfo, DrainPhase, EndpointState, Handle, Hold, Hub};
 use crate::zmtp::frames::FrameLimits;
 use crate::zmtp::intake::Scanned;
 use crate::zmtp::pipe::Pipe;
+use crate::zmtp::stream::Peer;
 use crate::zmtp::{CloseReason, heartbeat};
 
 /// How long a publisher may continue to send after the node has half-closed the connection. ZeroMQ
@@ -44,7 +45,10 @@ const WRITES_PER_TURN: usize = 16;
 struct Session<'a> {
     hub: &'a Hub,
     id: ClientId,
-    peer: SocketAddr,
+    peer: Peer,
+    endpoint: Option<Rc<EndpointState>>,
+    import: Option<Import>,
+    export: Option<Export>,
     handle: Rc<Handle>,
     pipe: Pipe,
     limits: FrameLimits,
@@ -81,18 +85,20 @@ struct Session<'a> {
 }
 
 /// Serves a client until its connection ends. Returns the reason.
-pub(super) async fn run(hub: &Hub, shaken: Shaken, peer: SocketAddr, port: Port) -> CloseReason {
-    let remote = shaken.remote;
+pub(super) async fn run(hub: &Hub, shaken: Shaken) -> CloseReason {
+    let (remote, peer, endpoint) = (shaken.remote, shaken.peer, shaken.endpoint);
+    let config = endpoint.as_ref().map(|it| &it.config);
     tracing::debug!(%peer, socket_type = remote.socket_type, "client connected");
     hub.metrics.connection_opened(&remote.socket_type);
     let info = ClientInfo {
         handle: Rc::default(),
         peer,
-        kind: kind(&remote.socket_type, port),
+        endpoint: endpoint.clone(),
+        kind: shaken.kind,
         socket_type: remote.socket_type,
         zmtp_minor: remote.minor,
         since: hub.now(),
-        rule: hub.guards.borrow().rule(remote.key.as_ref()),
+        rule: hub.guards.borrow().rule_at(remote.key.as_ref(), config),
         key: remote.key,
         server_key: remote.server_key,
         denied: BTreeMap::new(),
@@ -108,13 +114,18 @@ pub(super) async fn run(hub: &Hub, shaken: Shaken, peer: SocketAddr, port: Port)
         hub.handle(Input::ClientLossy(session.id));
     }
     if session.kind == ClientKind::Publisher {
-        session.pipe.queue(subscribe_all(remote.minor));
+        for prefix in config.map_or(vec![""], Endpoint::program_prefixes) {
+            session.pipe.queue(subscription(remote.minor, prefix));
+        }
     }
+    let connections = endpoint.as_ref().map(|it| &it.connections);
+    connections.inspect(|it| it.set(it.get() + 1));
     let reason = match session.serve().await {
         Ok(()) => session.asked_to_close(),
         Err(CloseReason::PeerClosed) if session.half_closed() => CloseReason::Leaving,
         Err(reason) => reason,
     };
+    connections.inspect(|it| it.set(it.get() - 1));
     session.give_up_unwritten();
     // The id has changed if a stopped worker was replaced.
     let id = session.id;
@@ -126,11 +137,14 @@ pub(super) async fn run(hub: &Hub, shaken: Shaken, peer: SocketAddr, port: Port)
 
 impl<'a> Session<'a> {
     fn new(hub: &'a Hub, info: &ClientInfo, pipe: Pipe, answers_pings: bool) -> Self {
-        let id = hub.next_client();
+        let (id, endpoint) = (hub.next_client(), info.endpoint.as_ref());
         Self {
             hub,
             id,
             peer: info.peer,
+            endpoint: endpoint.cloned(),
+            import: endpoint.and_then(|it| Import::of(&it.config)),
+            export: endpoint.and_then(|it| Export::of(&it.config)),
             handle: Rc::clone(&info.handle),
             pipe,
             limits: frame_limits(&hub.limits),
@@ -223,18 +237,27 @@ impl<'a> Session<'a> {
         })
     }
 
-    /// If the node is stopping, half-closes the connection once there are no more messages for this
+    /// If the node is stopping or the endpoint was removed, half-closes the connection once there are no more messages for this
     /// client. ZeroMQ then closes the other side after all its buffered data. So the node receives
     /// everything that a publisher has sent, and a subscriber reads everything. Call this only if
     /// no messages wait in the core, or the pipe is full.
     fn half_close(&mut self, may_read: bool) -> Result<(), CloseReason> {
-        let phase = self.hub.drain_phase.get();
+        let is_removed = self.endpoint.as_ref().is_some_and(|it| it.is_removed.get());
+        let phase = if is_removed {
+            DrainPhase::Withdrawn
+        } else {
+            self.hub.drain_phase.get()
+        };
         let is_publisher = self.kind.only_sends();
         let stays = phase == DrainPhase::Running || !is_publisher && phase == DrainPhase::Leaving;
         if stays || !self.hub.read(|core| core.is_idle(self.id)) {
             return Ok(());
         }
         if self.pipe.unwritten() == 0 && !self.half_closed() {
+            if is_removed && !is_publisher {
+                // Unlike a node that drains, this one would give it more work.
+                self.hub.handle(Input::ClientClosed(self.id));
+            }
             self.pipe.end();
             self.handle.half_closed.set(Some(self.hub.now()));
         }
@@ -306,13 +329,22 @@ impl<'a> Session<'a> {
         if !self.has_subscribed {
             return any;
         }
-        let Self { hub, id, pipe, .. } = self;
+        let Self {
+            hub,
+            id,
+            pipe,
+            export,
+            ..
+        } = self;
         hub.input(|core, now| {
             while pipe.has_room()
                 && let Some(segment) = core.take_segment(*id, now)
             {
                 let bytes = segment.bytes().len();
-                pipe.queue(segment.bytes().clone());
+                match export {
+                    Some(export) => export.translate(segment.bytes(), |it| pipe.queue(it)),
+                    None => pipe.queue(segment.bytes().clone()),
+                }
                 let end = pipe.written() + pipe.unwritten() as u64;
                 match segment {
                     Segment::Published(segment) => {

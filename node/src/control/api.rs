@@ -14,7 +14,7 @@ use zmesh_core::pubsub::{DropReason, Stats};
 use zmesh_core::text;
 use zmesh_partition::{PARTITIONS, Partition};
 
-use super::connections::connections;
+use super::connections::{connections, endpoints};
 use super::drain::{begin_drain, drain};
 use super::elsewhere::pass_on;
 use super::explain::{explain, explain_here};
@@ -48,6 +48,7 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .route("/api/v1/owner", get(owner))
         .route("/api/v1/links", get(links))
         .route("/api/v1/connections", get(connections))
+        .route("/api/v1/endpoints", get(endpoints))
         .route("/api/v1/subscriptions", get(subscriptions))
         .route("/api/v1/overview", get(overview))
         .route("/api/v1/topics", get(topics))

@@ -26,6 +26,15 @@ pub(super) async fn connections(State(shared): Asked) -> Answer {
     Ok(Json(report::Connections { connections }).into_response())
 }
 
+pub(super) async fn endpoints(State(shared): Asked) -> Answer {
+    let endpoints = shared
+        .data
+        .ask(Hub::endpoint_reports)
+        .await
+        .ok_or(Stopping)?;
+    Ok(Json(report::Endpoints { endpoints }).into_response())
+}
+
 /// Subscribers whose queue is full now, or dropped something lately; those with the most bytes
 /// first.
 pub(super) fn slow_connections(hub: &Hub) -> Vec<report::Connection> {
@@ -85,6 +94,7 @@ fn describe(hub: &Hub, id: ClientId, info: &ClientInfo, stats: &ClientStats) -> 
         id: id.0.into(),
         peer: info.peer.to_string(),
         socket_type: info.socket_type.clone(),
+        endpoint: info.endpoint.as_ref().map(|it| it.address.borrow().clone()),
         zmtp: format!("3.{}", info.zmtp_minor),
         age_seconds: now.saturating_sub(info.since).as_secs_f64(),
         client: info

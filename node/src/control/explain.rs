@@ -8,6 +8,7 @@ use axum::http::{Method, StatusCode};
 use axum::response::IntoResponse;
 use serde::Deserialize;
 use zmesh_core::names::groups;
+use zmesh_core::names::is_reserved;
 use zmesh_core::text;
 use zmesh_partition::{Partition, candidates};
 
@@ -32,8 +33,8 @@ pub(super) async fn explain_here(State(shared): Asked, Query(query): Query<Topic
 pub(super) async fn explain(State(shared): Asked, Query(query): Query<TopicQuery>) -> Answer {
     let topic = query.topic;
     let bytes = text::bytes(&topic);
-    if bytes.starts_with(b"$") && !bytes.starts_with(b"$zmesh.") {
-        let text = "topics that begin with $ are reserved: what is published on them is \
+    if is_reserved(&bytes) && !bytes.starts_with(b"$zmesh.") {
+        let text = "topics that begin with $group. or $client. are reserved: what is published on them is \
                     dropped\n";
         return Ok((StatusCode::BAD_REQUEST, text).into_response());
     }

@@ -11,6 +11,7 @@ use axum::response::IntoResponse;
 use serde::{Deserialize, Serialize};
 use zmesh_core::core::Input;
 use zmesh_core::mesh::Instance;
+use zmesh_core::names::is_reserved;
 use zmesh_core::output::Hop;
 use zmesh_core::text;
 use zmesh_partition::Partition;
@@ -57,8 +58,8 @@ pub(super) async fn hops(State(shared): Asked, Query(query): Query<MarkQuery>) -
 pub(super) async fn trace(State(shared): Asked, Query(query): Query<TopicQuery>) -> Answer {
     let topic = query.topic;
     let bytes = text::bytes(&topic);
-    if bytes.len() > TOPIC_BYTES || bytes.starts_with(b"$") {
-        let text = "a topic that can be traced has at most 4096 bytes, and does not begin with $\n";
+    if bytes.len() > TOPIC_BYTES || is_reserved(&bytes) {
+        let text = "a topic that can be traced has at most 4096 bytes, and is not reserved\n";
         return Ok((StatusCode::BAD_REQUEST, text).into_response());
     }
     let id: u64 = rand::random();

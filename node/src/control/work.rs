@@ -98,6 +98,7 @@ fn tasks(stats: &queues::Stats) -> report::Tasks {
         dead_total: stats.counts.dead,
         ready: stats.ready as u64,
         unattended: stats.unattended as u64,
+        stray_queues: stats.stray_queues as u64,
         given: stats.given as u64,
         dead: stats.dead as u64,
         queues: stats.queues as u64,

@@ -1,13 +1,13 @@
 //! Decides which clients and links stay connected after the settings for keys and clients have
 //! changed.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use zmesh_core::core::Input;
 use zmesh_core::mesh::Time;
 
-use super::Hub;
+use super::{EndpointState, Hub};
 use crate::config::ClientRule;
 use crate::keys::PublicKey;
 use crate::zmtp::CloseReason;
@@ -24,7 +24,7 @@ impl Hub {
     /// `server_key` is the key of the mesh that it has connected with.
     pub(crate) fn refusal(
         &self,
-        peer: SocketAddr,
+        peer: IpAddr,
         key: Option<&PublicKey>,
         server_key: Option<&PublicKey>,
     ) -> Option<CloseReason> {
@@ -39,8 +39,8 @@ impl Hub {
     }
 
     /// Refuses a restricted client that has as many connections as are still free.
-    pub(crate) fn over_share(&self, key: Option<&PublicKey>) -> Option<CloseReason> {
-        let (rule, clients) = (self.guards.borrow().rule(key)?, self.clients.borrow());
+    pub(crate) fn over_share(&self, rule: Option<&ClientRule>) -> Option<CloseReason> {
+        let (rule, clients) = (rule?, self.clients.borrow());
         let free = self.limits.max_connections.saturating_sub(clients.len());
         let rules = clients.values().filter_map(|it| it.rule.as_ref());
         let mut own = rules.filter(|it| it.name == rule.name);
@@ -55,12 +55,16 @@ impl Hub {
         let guard = Arc::clone(&self.guards.borrow());
         let mut changed = Vec::new();
         for (id, client) in self.clients.borrow_mut().iter_mut() {
-            let rule = guard.rule(client.key.as_ref());
-            let works = matches!(&client.socket_type[..], "REP" | "PULL")
+            let (key, endpoint) = (client.key.as_ref(), client.endpoint.as_deref());
+            // The rule of a removed endpoint may be gone, too. That must not lift its limits.
+            let rule = guard.rule_at(key, endpoint.map(|it| &it.config));
+            let names_rule = endpoint.is_some_and(|it| it.config.client.is_some());
+            let rule = rule.or_else(|| client.rule.clone().filter(|_| names_rule));
+            let works = matches!(&client.socket_type[..], "REP" | "ROUTER" | "PULL")
                 || self.read(|core| core.services().serves(*id) || core.queues().works(*id));
             let [before, now] = [&client.rule, &rule].map(|it| it.as_deref().unwrap_or(&NO_RULE));
-            let refusal =
-                self.refusal(client.peer, client.key.as_ref(), client.server_key.as_ref());
+            let refusal = self.refusal(client.peer.ip(), key, client.server_key.as_ref());
+            let refusal = refusal.filter(|_| !endpoint.is_some_and(EndpointState::connects));
             let loses_work = works && before.differs_for_workers(now);
             let reason = refusal.or(loses_work.then_some(CloseReason::Denied));
             if reason.is_some() {

@@ -42,6 +42,13 @@ impl Hub {
                 text,
             } => self.log_failed(id, &service, code, &text),
             Output::TooManyQueues(queue) => self.log_too_many_queues(&queue),
+            Output::StrayQueue(queue) if self.should_log("stray queue") => tracing::warn!(
+                queue = ?text::of(&queue),
+                "many queues like this have only got tasks of one frame, and never a worker: \
+                 probably a PUSH socket sends no queue name. Give it an [[endpoint]] with \
+                 socket = \"PUSH\" and a queue"
+            ),
+            Output::StrayQueue(_) => {}
             Output::Dropped(client, text) => self.log_dropped(client, &text),
             Output::Denied(client, right, name) => self.note_denied(client, right, &name),
             Output::PassedOver(peer) => log_peer(

@@ -18,12 +18,14 @@ use zmesh_gossip::NodeId;
 
 use crate::config::Config;
 use crate::driver::{DataHandle, Handles, Hub, Phase, Query};
+use crate::endpoints::Wanted;
 use crate::gossip::view::View;
 use crate::link::Target;
 use crate::link::timing::JOIN_TIMEOUT;
+use crate::listen::Bound;
 use crate::metrics::DATA_LAG;
 use crate::report::Event;
-use crate::{clients, driver, link};
+use crate::{clients, driver, endpoints, link};
 
 /// How many queries may wait for the data thread.
 const QUERIES: usize = 64;
@@ -52,8 +54,9 @@ pub(crate) struct Settings {
     pub(crate) config: Config,
     pub(crate) clients: StdListener,
     pub(crate) links: StdListener,
-    /// The listeners for REP and PULL sockets, each with its service or queue.
-    pub(crate) workers: Vec<(StdListener, clients::Port)>,
+    /// The endpoints, and the listener of each that binds at the start.
+    pub(crate) endpoints: watch::Receiver<Vec<Wanted>>,
+    pub(crate) bound: Vec<Option<Bound>>,
     pub(crate) view: watch::Receiver<Arc<View>>,
     /// Events, for clients that subscribe to them.
     pub(crate) events: mpsc::Receiver<Event>,
@@ -110,13 +113,14 @@ async fn run(
     mut stopped: oneshot::Receiver<()>,
 ) -> io::Result<()> {
     let hub = Rc::new(Hub::new(&settings.config, parts));
-    let clients = TcpListener::from_std(settings.clients)?;
+    let clients = Bound::Tcp(settings.clients).register()?;
     let links = TcpListener::from_std(settings.links)?;
-    spawn_local(clients::listen(Rc::clone(&hub), clients));
-    for (listener, port) in settings.workers {
-        let listener = TcpListener::from_std(listener)?;
-        spawn_local(clients::listen_for_workers(Rc::clone(&hub), listener, port));
-    }
+    spawn_local(clients::listen(Rc::clone(&hub), clients, None));
+    spawn_local(endpoints::follow(
+        Rc::clone(&hub),
+        settings.endpoints,
+        settings.bound,
+    ));
     spawn_local(link::listen(Rc::clone(&hub), links));
     spawn_local(follow_view(Rc::clone(&hub), settings.view.clone()));
     spawn_local(keep_time(Rc::clone(&hub)));

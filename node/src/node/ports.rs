@@ -4,9 +4,9 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 
 use super::StartError;
-use crate::clients::Port;
-use crate::config::{Config, PlainClients};
-use crate::listen::listen;
+use crate::config::{Config, ConfigError, EndpointAddress, PlainClients, Role};
+use crate::endpoints::Wanted;
+use crate::listen::{Bound, listen};
 
 /// Logs who can connect to the node.
 pub(super) fn log_access(config: &Config) {
@@ -58,38 +58,31 @@ pub(super) fn bind(
     })
 }
 
-/// Listens on the ports of services and queues, for REP and PULL sockets.
-pub(super) fn bind_workers(config: &Config) -> Result<Vec<(TcpListener, Port)>, StartError> {
-    let mut workers = Vec::new();
-    for rule in &config.service_rules {
-        if rule.rep_port.is_some() {
-            let name = &rule.name;
-            let flag = format!("rep-port of --service {name}");
-            let listener = bind(
-                &format!("REP sockets of {name}"),
-                &flag,
-                config,
-                rule.rep_port,
-            )?;
-            let address = listener.local_addr()?;
-            tracing::info!(service = name, %address, "listening for REP sockets of a service");
-            workers.push((listener, Port::Service(name.clone().into())));
+/// Listens on the endpoints that bind. A node does not start without them.
+pub(super) fn bind_endpoints(
+    config: &Config,
+    endpoints: &[Wanted],
+) -> Result<Vec<Option<Bound>>, StartError> {
+    let bind_one = |wanted: &Wanted| {
+        let (endpoint, name) = (&wanted.endpoint, wanted.endpoint.name().unwrap_or_default());
+        match (&endpoint.address, endpoint.role) {
+            (_, Role::Connect) => Ok(None),
+            (EndpointAddress::Tcp { port, .. }, _) if wanted.is_short_form => {
+                let (what, flag) = match endpoint.service {
+                    Some(_) => ("REP", "rep-port of --service"),
+                    None => ("PULL", "pull-port of --work-queue"),
+                };
+                let (what, flag) = (
+                    format!("{what} sockets of {name}"),
+                    format!("{flag} {name}"),
+                );
+                Ok(Some(Bound::Tcp(bind(&what, &flag, config, Some(*port))?)))
+            }
+            _ => Bound::of(endpoint).map(Some).map_err(|error| {
+                let (setting, problem) = ("endpoint", format!("cannot {endpoint}: {error}"));
+                ConfigError { setting, problem }.into()
+            }),
         }
-    }
-    for rule in &config.work_queue_rules {
-        if rule.pull_port.is_some() {
-            let name = &rule.name;
-            let flag = format!("pull-port of --work-queue {name}");
-            let listener = bind(
-                &format!("PULL sockets of {name}"),
-                &flag,
-                config,
-                rule.pull_port,
-            )?;
-            let address = listener.local_addr()?;
-            tracing::info!(queue = name, %address, "listening for PULL sockets of a queue");
-            workers.push((listener, Port::Queue(name.clone().into())));
-        }
-    }
-    Ok(workers)
+    };
+    endpoints.iter().map(bind_one).collect()
 }

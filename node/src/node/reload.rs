@@ -3,11 +3,12 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::config::Config;
 use crate::control::Shared;
 use crate::driver::settings;
+use crate::endpoints::{Wanted, wanted};
 use crate::metrics::CONFIG_RELOADS;
 use crate::report::EventKind;
 
@@ -18,8 +19,8 @@ const WAITING: usize = 8;
 #[derive(Clone, Debug)]
 pub enum Reload {
     /// The settings have changed. The node applies `queue`, `queue_rules`, `topic_rules`,
-    /// `service_rules`, `work_queue_rules`, `security`, `drain_timeout`, `http_hosts` and the
-    /// budget of queues.
+    /// `service_rules`, `work_queue_rules`, `endpoints`, `security`, `drain_timeout`, `http_hosts`
+    /// and the budget of queues.
     Changed {
         /// All settings.
         config: Box<Config>,
@@ -61,11 +62,18 @@ impl ReloadHandle {
 }
 
 /// Takes over settings for as long as the node runs.
-pub(crate) async fn follow(shared: Arc<Shared>, mut reloads: mpsc::Receiver<Asked>) {
+pub(crate) async fn follow(
+    shared: Arc<Shared>,
+    mut reloads: mpsc::Receiver<Asked>,
+    endpoints: watch::Sender<Vec<Wanted>>,
+) {
     while let Some(Asked { reload, done }) = reloads.recv().await {
         let result = match reload {
             Reload::Changed { config, changes } => {
+                let wanted = wanted(&config);
                 take_over(&shared, *config, changes).await;
+                // This comes last, because new endpoints may name new rules.
+                endpoints.send_replace(wanted);
                 "applied"
             }
             Reload::Unchanged => {

@@ -78,6 +78,9 @@ pub struct Tasks {
     pub queues: u64,
     /// Its clients that are workers for a queue.
     pub workers: u64,
+    /// Queues that have only got tasks of one frame, and never a worker.
+    #[serde(default)]
+    pub stray_queues: u64,
 }
 
 /// `GET /api/v1/dead-tasks?queue=NAME`: the dead letters of a queue.

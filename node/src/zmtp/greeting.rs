@@ -113,6 +113,11 @@ pub const TOPIC: &str = "X-Topic";
 /// With this property of a READY command, a client names the work queue that it will push to.
 pub const QUEUE: &str = "X-Queue";
 
+/// A node's endpoint has this property. Another node answers with its cluster and its instance.
+pub(crate) const ENDPOINT: &str = "X-Endpoint";
+pub(crate) const CLUSTER: &str = "X-Cluster";
+pub(crate) const INSTANCE: &str = "X-Instance";
+
 /// The maximum length of a name in these properties, because READY is limited.
 const MAX_NAME_BYTES: usize = 1024;
 
@@ -163,7 +168,7 @@ pub fn error(reason: &str) -> Vec<u8> {
     out
 }
 
-fn put_property(out: &mut Vec<u8>, name: &str, value: &[u8]) {
+pub(super) fn put_property(out: &mut Vec<u8>, name: &str, value: &[u8]) {
     out.push(name.len() as u8);
     out.extend_from_slice(name.as_bytes());
     out.extend_from_slice(&(value.len() as u32).to_be_bytes());
@@ -191,7 +196,7 @@ pub fn property(body: &[u8], wanted: &str) -> Option<Vec<u8>> {
 }
 
 /// A property in the metadata of a socket; `None` also if they are malformed.
-pub(super) fn property_of(mut data: &[u8], wanted: &str) -> Option<Vec<u8>> {
+pub(crate) fn property_of(mut data: &[u8], wanted: &str) -> Option<Vec<u8>> {
     let mut found = None;
     while !data.is_empty() {
         let (name, rest) = command_parts(data)?;

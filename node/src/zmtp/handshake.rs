@@ -1,17 +1,22 @@
 //! The ZMTP handshake, as the side that connects or accepts.
 
+mod connect;
+
 use std::io;
 use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use zmesh_core::text;
 
+pub use self::connect::connect;
+pub(crate) use self::connect::{connect_as, connect_with};
 use super::curve::cipher::Cipher;
-use super::curve::{CurveError, client, server};
+use super::curve::{CurveError, server};
 use super::frames::{FrameLimits, command_parts, put_command_body};
 use super::greeting::{
     GREETING_BYTES, GreetingError, MAX_READY_BYTES, Mechanism, SIGNATURE_BYTES, answers_pings,
     check_greeting, check_signature, error, error_reason, greeting, metadata, property_of,
+    put_property,
 };
 use crate::keys::{KeyPair, PublicKey};
 
@@ -115,6 +120,9 @@ pub struct Keys {
     pub server: PublicKey,
 }
 
+/// Names and values for the metadata of a socket.
+pub(crate) type Properties<'a> = [(&'a str, &'a [u8])];
+
 /// What the security mechanism has found out about the peer.
 struct Credentials {
     metadata: Vec<u8>,
@@ -174,11 +182,15 @@ impl Pending {
         self,
         stream: &mut (impl AsyncWrite + Unpin),
         limits: Option<FrameLimits>,
+        properties: &Properties<'_>,
         answer: impl FnOnce(&str, Option<&[u8]>) -> Result<&'static str, String>,
     ) -> Result<(Remote, Option<Cipher>), HandshakeError> {
         let socket_type = socket_type_of(self.metadata())?;
         match answer(&socket_type, self.username()) {
-            Ok(own) => self.answer(stream, &metadata(own, limits)).await,
+            Ok(own) => {
+                self.answer(stream, &with(metadata(own, limits), properties))
+                    .await
+            }
             Err(reason) => {
                 self.refuse(stream, &reason).await?;
                 let socket_type = text::of(socket_type.as_bytes());
@@ -233,7 +245,7 @@ pub async fn accept(
     answer: impl FnOnce(&str, Option<&[u8]>) -> Result<&'static str, String>,
 ) -> Result<(Remote, Option<Cipher>), HandshakeError> {
     let pending = Pending::receive(stream, &policy).await?;
-    pending.accept(stream, limits, answer).await
+    pending.accept(stream, limits, &[], answer).await
 }
 
 fn socket_type_of(metadata: &[u8]) -> Result<String, HandshakeError> {
@@ -242,83 +254,11 @@ fn socket_type_of(metadata: &[u8]) -> Result<String, HandshakeError> {
     socket_type.ok_or(HandshakeError::Malformed)
 }
 
-/// Opens a connection as a socket of this type, encrypted if there are keys.
-pub async fn connect(
-    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    own: &'static str,
-    keys: Option<Keys>,
-) -> Result<(Remote, Option<Cipher>), HandshakeError> {
-    let key = keys.as_ref().map(|keys| keys.server);
-    let (greeting, metadata, cipher) = open(stream, &metadata(own, None), keys).await?;
-    let (minor, _) = check_greeting(&greeting)?;
-    let remote = Remote {
-        minor,
-        answers_pings: answers_pings(&greeting, minor),
-        socket_type: socket_type_of(&metadata)?,
-        identity: Vec::new(),
-        username: None,
-        key,
-        server_key: None,
-    };
-    Ok((remote, cipher))
-}
-
-/// Opens a connection as a socket with this metadata. Returns the metadata of the server's socket.
-pub(super) async fn connect_as(
-    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    metadata: &[u8],
-    keys: Option<Keys>,
-) -> Result<(Vec<u8>, Option<Cipher>), HandshakeError> {
-    let (_, metadata, cipher) = open(stream, metadata, keys).await?;
-    Ok((metadata, cipher))
-}
-
-async fn open(
-    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    metadata: &[u8],
-    keys: Option<Keys>,
-) -> Result<([u8; GREETING_BYTES], Vec<u8>, Option<Cipher>), HandshakeError> {
-    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
-    let mut likely = match &keys {
-        Some(_) => "it uses no key",
-        None => "its mesh has a key, which this side needs, too",
-    };
-    let opened = async {
-        let mechanism = match keys {
-            Some(_) => Mechanism::Curve,
-            None => Mechanism::Null,
-        };
-        stream.write_all(&greeting(mechanism)).await?;
-        let greeting = read_greeting(stream).await?;
-        if check_greeting(&greeting)?.1 != mechanism {
-            return Err(HandshakeError::Encryption);
-        }
-        let Some(Keys { own, server }) = keys else {
-            let ready = command(&[b"\x05READY", metadata].concat());
-            stream.write_all(&ready).await?;
-            let credentials = null(read_command(stream).await?)?;
-            return Ok((greeting, credentials.metadata, None));
-        };
-        let (greeted, hello) = client::hello(own, server)?;
-        likely = "its public key differs from the one that this side uses";
-        stream.write_all(&command(&hello)).await?;
-        let welcome = read_command(stream).await?;
-        let (mut cipher, initiate) = greeted.initiate(&welcome, metadata)?;
-        likely = "it does not accept the key of this side";
-        stream.write_all(&command(&initiate)).await?;
-        let ready = refusal(read_command(stream).await?)?;
-        let metadata = client::ready(&mut cipher, &ready)?;
-        Ok((greeting, metadata, Some(cipher)))
-    };
-    let opened = opened.await;
-    match opened {
-        Err(HandshakeError::Io(error))
-            if matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof) =>
-        {
-            Err(HandshakeError::Closed(likely))
-        }
-        result => result,
+fn with(mut metadata: Vec<u8>, properties: &Properties<'_>) -> Vec<u8> {
+    for (name, value) in properties {
+        put_property(&mut metadata, name, value);
     }
+    metadata
 }
 
 /// Answers a greeting with the same mechanism, if it is accepted. Returns the client's minor

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use socket2::Socket;
 use tokio::net::TcpStream;
 
 /// How long the remote host has not answered, if the system has tried several times in vain. A live
@@ -41,14 +42,14 @@ pub(crate) fn acks(_stream: &TcpStream) -> Option<Acks> {
 
 /// Bytes that wait to be read.
 #[cfg(unix)]
-pub(crate) fn arrived(stream: &TcpStream) -> usize {
-    let arrived = rustix::io::ioctl_fionread(stream);
+pub(crate) fn arrived(socket: &Socket) -> usize {
+    let arrived = rustix::io::ioctl_fionread(socket);
     arrived.map_or(0, |bytes| usize::try_from(bytes).unwrap_or(usize::MAX))
 }
 
 /// Other systems are not asked.
 #[cfg(not(unix))]
-pub(crate) fn arrived(_stream: &TcpStream) -> usize {
+pub(crate) fn arrived(_socket: &Socket) -> usize {
     0
 }
 

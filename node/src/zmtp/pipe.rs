@@ -9,15 +9,14 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use socket2::SockRef;
 use tokio::io::{Interest, Ready};
-use tokio::net::TcpStream;
 
 use super::curve::cipher::Cipher;
 use super::curve::stream::Encrypted;
 use super::frames::{FrameError, FrameLimits};
 use super::host;
 use super::intake::{ARENA_BYTES, Arena, Intake, Read, Scanned};
+use super::stream::Stream;
 
 /// How many slices one write has at most. `IOV_MAX` is 1024, but more than some dozens gain
 /// nothing.
@@ -29,7 +28,7 @@ const SHORT_BYTES: usize = ARENA_BYTES / 4;
 /// An open connection.
 #[derive(Debug)]
 pub(crate) struct Pipe {
-    stream: TcpStream,
+    stream: Stream,
     intake: Intake,
     out: VecDeque<Bytes>,
     out_bytes: usize,
@@ -44,10 +43,14 @@ pub(crate) struct Pipe {
 
 impl Pipe {
     /// A connection after its handshake, which gave it a cipher if it is encrypted.
-    pub(crate) fn new(stream: TcpStream, cipher: Option<Cipher>, limits: FrameLimits) -> Self {
+    pub(crate) fn new(
+        stream: impl Into<Stream>,
+        cipher: Option<Cipher>,
+        limits: FrameLimits,
+    ) -> Self {
         Self {
             encrypted: cipher.map(|it| Box::new(Encrypted::new(it, limits.message_bytes))),
-            stream,
+            stream: stream.into(),
             intake: Intake::default(),
             out: VecDeque::new(),
             out_bytes: 0,
@@ -58,7 +61,7 @@ impl Pipe {
     }
 
     /// Creates a connection that skips messages over the limits, see [`Intake::lenient`].
-    pub(crate) fn lenient(stream: TcpStream, cipher: Option<Cipher>, limits: FrameLimits) -> Self {
+    pub(crate) fn lenient(stream: Stream, cipher: Option<Cipher>, limits: FrameLimits) -> Self {
         Self {
             intake: Intake::lenient(),
             ..Self::new(stream, cipher, limits)
@@ -98,12 +101,12 @@ impl Pipe {
 
     /// How long the remote host has not answered, see [`host::silence`].
     pub(crate) fn silence(&self) -> Option<Duration> {
-        host::silence(&self.stream)
+        host::silence(self.stream.as_tcp()?)
     }
 
     /// How much of the sent bytes the remote host has acked, if the system tells.
     pub(crate) fn acks(&self) -> Option<host::Acks> {
-        host::acks(&self.stream)
+        host::acks(self.stream.as_tcp()?)
     }
 
     /// Bytes that the system has taken since the connection was opened.
@@ -113,7 +116,7 @@ impl Pipe {
 
     /// Unread bytes in the system's buffer, if the system tells.
     pub(crate) fn arrived(&self) -> usize {
-        host::arrived(&self.stream)
+        host::arrived(&self.stream.socket())
     }
 
     /// Reads once.
@@ -152,9 +155,7 @@ impl Pipe {
         };
         let drained = drained && !self.was_cut;
         if drained {
-            let nothing = || Err::<(), _>(io::ErrorKind::WouldBlock.into());
-            // Clears the readiness that the read has used up. New data sets it again.
-            let _ = self.stream.try_io(Interest::READABLE, nothing);
+            self.stream.clear_readable();
         }
         drained
     }
@@ -170,7 +171,7 @@ impl Pipe {
     /// Limits what the system holds before the remote host has acked it.
     pub(crate) fn limit_unacked(&self, bytes: usize) {
         // The next write finds a connection that is already broken.
-        let _ = SockRef::from(&self.stream).set_send_buffer_size(bytes);
+        let _ = self.stream.socket().set_send_buffer_size(bytes);
     }
 
     /// Finds the messages in received data, see [`Intake::scan`].
@@ -211,7 +212,7 @@ impl Pipe {
     /// Half-closes the connection. The peer finds its end after all written data.
     pub(crate) fn end(&self) {
         // The next read finds a connection that is already broken.
-        let _ = SockRef::from(&self.stream).shutdown(Shutdown::Write);
+        let _ = self.stream.socket().shutdown(Shutdown::Write);
     }
 
     /// Whether a write has room for more slices.

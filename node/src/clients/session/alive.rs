@@ -31,6 +31,9 @@ pub(super) const HELD_PONG_EVERY: Duration = Duration::from_millis(100);
 /// disconnected. Most network failures are shorter; TCP would wait for a quarter of an hour.
 const HOST_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The same for a host that an endpoint has connected to. The program may be at another by now.
+const DIALED_HOST_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// With up to this many requests and tasks, a worker's queue certainly has room for a PING.
 const MOST_UNREAD: usize = 500;
 
@@ -55,7 +58,7 @@ impl Session<'_> {
 
     /// Checks whether the client's host is there, and whether a worker answers.
     pub(super) fn keep_alive(&mut self, reading: bool) -> Result<(), CloseReason> {
-        if self.blocks_in_vain() {
+        if self.blocks_in_vain() || self.has_lost_dialed_host() {
             return Err(CloseReason::HostUnreachable);
         }
         if self.idle_since.0 == self.pipe.written() {
@@ -143,6 +146,16 @@ impl Session<'_> {
             && self.pipe.silence().is_some_and(|it| it >= HOST_TIMEOUT)
     }
 
+    /// Whether the host that an endpoint has connected to is gone. TCP's keepalive only finds this
+    /// out while no data waits.
+    fn has_lost_dialed_host(&self) -> bool {
+        self.endpoint.as_ref().is_some_and(|it| it.connects())
+            && self
+                .pipe
+                .silence()
+                .is_some_and(|it| it >= DIALED_HOST_TIMEOUT)
+    }
+
     /// Whether others depend on the client, because it is a worker or the node is about to stop.
     fn is_awaited(&self) -> bool {
         let (hub, id) = (self.hub, self.id);
@@ -186,7 +199,7 @@ impl Session<'_> {
         self.pulse.heard();
         self.absent = match (&self.kind, had_request) {
             (ClientKind::Rep(_), true) => Some(Absent::Answering),
-            (ClientKind::Rep(_), false) => Some(Absent::Idle),
+            (ClientKind::Rep(_) | ClientKind::Router { .. }, _) => Some(Absent::Idle),
             _ => None,
         };
         self.enter();

@@ -1,16 +1,15 @@
 //! What the node does when a client connects or disconnects.
 
-use std::net::SocketAddr;
-
 use bytes::Bytes;
 
 use crate::driver::Hub;
 use crate::report::EventKind;
 use crate::zmtp::CloseReason;
-use crate::zmtp::frames::put_command;
+use crate::zmtp::frames::{message, put_command};
+use crate::zmtp::stream::Peer;
 
 /// Reports a subscriber that was disconnected because it did not keep up.
-pub(super) fn report_disconnected(hub: &Hub, peer: SocketAddr, reason: CloseReason) {
+pub(super) fn report_disconnected(hub: &Hub, peer: Peer, reason: CloseReason) {
     if reason == CloseReason::SlowSubscriber {
         let peer = peer.to_string();
         let text = format!("subscriber {peer} was disconnected: its queue was full");
@@ -19,13 +18,12 @@ pub(super) fn report_disconnected(hub: &Hub, peer: SocketAddr, reason: CloseReas
     }
 }
 
-/// The subscription to all topics. A publisher sends nothing before it gets one.
-pub(super) fn subscribe_all(minor: u8) -> Bytes {
-    let mut bytes = Vec::new();
-    if minor > 0 {
-        put_command(&mut bytes, "SUBSCRIBE", b"");
-    } else {
-        bytes.extend_from_slice(&[0, 1, 1]);
+/// A subscription of the node. A publisher sends nothing before it gets one.
+pub(super) fn subscription(minor: u8, prefix: &str) -> Bytes {
+    if minor == 0 {
+        return message(&[[b"\x01", prefix.as_bytes()].concat()]).into();
     }
+    let mut bytes = Vec::new();
+    put_command(&mut bytes, "SUBSCRIBE", prefix.as_bytes());
     Bytes::from(bytes)
 }

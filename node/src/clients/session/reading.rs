@@ -84,7 +84,7 @@ impl Session<'_> {
     }
 
     pub(super) fn take(&mut self, scanned: Scanned) -> Result<(), CloseReason> {
-        let (spans, chunk) = (scanned.spans, scanned.chunk);
+        let (mut spans, mut chunk) = (scanned.spans, scanned.chunk);
         if self.return_absent(!spans.is_empty() || !scanned.excess.is_empty()) {
             self.scanned.spans = spans;
             return Ok(());
@@ -94,6 +94,9 @@ impl Session<'_> {
             return Err(CloseReason::WrongPort);
         }
         received.set(received.get() + spans.len() as u64);
+        if let Some(import) = &self.import {
+            chunk = import.translate(chunk, &mut spans);
+        }
         if self.kind == ClientKind::Subscriber {
             for span in &spans {
                 for request in Request::of_message(&chunk, span) {
@@ -129,9 +132,18 @@ impl Session<'_> {
 
     fn handle_request(&mut self, request: Request) -> Result<(), CloseReason> {
         match request {
-            Request::Subscribe(prefix) => self.subscribe(&prefix)?,
+            Request::Subscribe(prefix) => match &mut self.export {
+                Some(export) => {
+                    let parts = export.subscribe(&prefix, self.hub.limits.max_subscriptions)?;
+                    parts.iter().try_for_each(|it| self.subscribe(it))?;
+                }
+                None => self.subscribe(&prefix)?,
+            },
             Request::Cancel(prefix) => {
-                self.hub.handle(Input::Unsubscribe(self.id, &prefix));
+                let parts = self.export.as_mut().map(|it| it.unsubscribe(&prefix));
+                for prefix in parts.unwrap_or_else(|| vec![prefix.to_vec()]) {
+                    self.hub.handle(Input::Unsubscribe(self.id, &prefix));
+                }
             }
             Request::Ping(data) => {
                 self.sends_pings = true;

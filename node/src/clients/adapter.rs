@@ -1,0 +1,280 @@
+//! Translates between the mesh and a program at an endpoint. It adds or removes the frame that the
+//! program does not know, and lets only the endpoint's prefixes cross.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::{Bytes, BytesMut};
+use zmesh_core::names::MAX_PREFIX_BYTES;
+use zmesh_core::pubsub::SubscribeError;
+
+use crate::config::{Endpoint, SocketType};
+use crate::zmtp::frames::{Item, Span, WIDEST, frames, item_at, put_header};
+
+/// Shorter messages are copied together, so that one write has fewer slices.
+const COPIED_BYTES: usize = 4 << 10;
+
+/// The prefixes of one program may have this many bytes together.
+const MOST_PREFIX_BYTES: usize = 16 << 20;
+
+/// For the messages of a publisher or pusher.
+#[derive(Debug)]
+pub(super) struct Import {
+    /// The frame to add, with its header, and the length of its body.
+    first: Option<(Vec<u8>, usize)>,
+    prefixes: Vec<String>,
+}
+
+/// For the subscriptions of a subscriber, and the messages to it.
+#[derive(Debug)]
+pub(super) struct Export {
+    topic: Option<Vec<u8>>,
+    allowed: Vec<Vec<u8>>,
+    /// The program's subscriptions, and their bytes.
+    asked: BTreeSet<Vec<u8>>,
+    asked_bytes: usize,
+    /// Their allowed parts, each with the number of subscriptions that include it.
+    active: BTreeMap<Vec<u8>, u32>,
+    longest: usize,
+}
+
+impl Import {
+    /// `None` if the program's messages pass as they are.
+    pub(super) fn of(endpoint: &Endpoint) -> Option<Self> {
+        let sends = matches!(endpoint.pattern()?, SocketType::Pub | SocketType::Push);
+        let first = endpoint.name().map(|name| {
+            let mut frame = Vec::new();
+            put_header(&mut frame, true, name.len());
+            frame.extend_from_slice(name.as_bytes());
+            (frame, name.len())
+        });
+        let prefixes = endpoint.prefixes.clone();
+        let changes = first.is_some() || !prefixes.is_empty();
+        (sends && changes).then_some(Self { first, prefixes })
+    }
+
+    /// Translates messages. Returns the buffer that `spans` refer to afterwards.
+    pub(super) fn translate(&self, chunk: Bytes, spans: &mut Vec<Span>) -> Bytes {
+        if !self.prefixes.is_empty() {
+            // Not every publisher obeys the node's subscriptions.
+            let crosses = |topic: &[u8]| {
+                self.prefixes
+                    .iter()
+                    .any(|it| topic.starts_with(it.as_bytes()))
+            };
+            spans.retain(|span| crosses(span.topic(&chunk)));
+        }
+        let Some((first, length)) = &self.first else {
+            return chunk;
+        };
+        let size = spans.iter().map(|it| first.len() + it.range().len()).sum();
+        let mut out = BytesMut::with_capacity(size);
+        for span in spans {
+            let start = out.len() as u32;
+            out.extend_from_slice(first);
+            let topic_end = out.len() as u32;
+            out.extend_from_slice(&chunk[span.range()]);
+            *span = Span {
+                start,
+                topic_start: topic_end - *length as u32,
+                topic_end,
+                end: out.len() as u32,
+                frames: span.frames + 1,
+            };
+        }
+        out.freeze()
+    }
+}
+
+impl Export {
+    /// `None` if the program's subscriptions and messages pass as they are.
+    pub(super) fn of(endpoint: &Endpoint) -> Option<Self> {
+        let changes = endpoint.topic.is_some() || !endpoint.prefixes.is_empty();
+        let allowed = endpoint.program_prefixes().into_iter();
+        (endpoint.pattern()? == SocketType::Sub && changes).then(|| Self {
+            topic: endpoint.topic.clone().map(String::into_bytes),
+            allowed: allowed.map(Vec::from).collect(),
+            asked: BTreeSet::new(),
+            asked_bytes: 0,
+            active: BTreeMap::new(),
+            longest: 0,
+        })
+    }
+
+    /// The program subscribes. Returns the new subscriptions in the mesh.
+    pub(super) fn subscribe(
+        &mut self,
+        prefix: &[u8],
+        most: usize,
+    ) -> Result<Vec<Vec<u8>>, SubscribeError> {
+        if self.asked.contains(prefix) {
+            return Ok(Vec::new());
+        } else if prefix.len() > MAX_PREFIX_BYTES {
+            return Err(SubscribeError::TooLong);
+        } else if self.asked.len() >= most || self.asked_bytes >= MOST_PREFIX_BYTES {
+            return Err(SubscribeError::TooMany);
+        }
+        self.asked.insert(prefix.into());
+        self.asked_bytes += prefix.len();
+        let (was_empty, mut new) = (self.active.is_empty(), self.narrowed(prefix));
+        new.retain(|part| {
+            self.longest = self.longest.max(part.len());
+            let count = self.active.entry(part.clone()).or_default();
+            *count += 1;
+            *count == 1
+        });
+        Ok(self.in_mesh(new, was_empty))
+    }
+
+    /// The program unsubscribes. Returns the subscriptions that end in the mesh.
+    pub(super) fn unsubscribe(&mut self, prefix: &[u8]) -> Vec<Vec<u8>> {
+        if !self.asked.remove(prefix) {
+            return Vec::new();
+        }
+        self.asked_bytes -= prefix.len();
+        let mut gone = self.narrowed(prefix);
+        gone.retain(|part| match self.active.get_mut(part) {
+            Some(count @ 2..) => {
+                *count -= 1;
+                false
+            }
+            _ => self.active.remove(part).is_some(),
+        });
+        self.in_mesh(gone, false)
+    }
+
+    /// With a topic, the mesh has one subscription for as long as the program has any.
+    fn in_mesh(&self, changed: Vec<Vec<u8>>, was_empty: bool) -> Vec<Vec<u8>> {
+        match &self.topic {
+            Some(topic) if was_empty != self.active.is_empty() => vec![topic.clone()],
+            Some(_) => Vec::new(),
+            None => changed,
+        }
+    }
+
+    /// The allowed parts of a subscription.
+    fn narrowed(&self, asked: &[u8]) -> Vec<Vec<u8>> {
+        if self.allowed.iter().any(|it| asked.starts_with(it)) {
+            return vec![asked.into()];
+        }
+        let parts = self.allowed.iter().filter(|it| it.starts_with(asked));
+        parts.cloned().collect()
+    }
+
+    /// Passes the bytes for the program to `put`, in order.
+    pub(super) fn translate(&self, messages: &Bytes, mut put: impl FnMut(Bytes)) {
+        let Some(topic) = &self.topic else {
+            return put(messages.clone());
+        };
+        let (mut short, mut at) = (BytesMut::new(), 0);
+        while let Ok(Item::Message(span)) = item_at(messages, at, WIDEST) {
+            at = span.end as usize;
+            let rest = span.topic_end as usize..at;
+            let first = frames(messages, rest.clone()).next();
+            let is_wanted = first.is_some_and(|(_, body)| self.is_wanted(&messages[body]));
+            if !is_wanted || span.topic(messages) != topic {
+                continue;
+            }
+            if rest.len() < COPIED_BYTES {
+                short.extend_from_slice(&messages[rest]);
+            } else {
+                put(short.split().freeze());
+                put(messages.slice(rest));
+            }
+        }
+        put(short.freeze());
+    }
+
+    fn is_wanted(&self, first: &[u8]) -> bool {
+        let mut prefixes = (0..=first.len().min(self.longest)).map(|end| &first[..end]);
+        prefixes.any(|prefix| self.active.contains_key(prefix))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::config::Role;
+    use crate::zmtp::frames::message;
+
+    fn endpoint(socket: SocketType, topic: Option<&str>, prefixes: &[&str]) -> Endpoint {
+        Endpoint {
+            socket: Some(socket),
+            topic: topic.map(String::from),
+            prefixes: prefixes.iter().map(ToString::to_string).collect(),
+            ..Endpoint::new(Role::Bind, "tcp://*:0".parse().unwrap())
+        }
+    }
+
+    fn spans(chunk: &[u8]) -> Vec<Span> {
+        let at = |at| match item_at(chunk, at, WIDEST) {
+            Ok(Item::Message(span)) => Some(span),
+            _ => None,
+        };
+        std::iter::successors(at(0), |span| at(span.end as usize)).collect()
+    }
+
+    fn exported(export: &Export, messages: Vec<u8>) -> Vec<u8> {
+        let mut out = Vec::new();
+        export.translate(&messages.into(), |it| out.extend_from_slice(&it));
+        out
+    }
+
+    proptest! {
+        #[test]
+        fn messages_cross_both_ways_byte_for_byte(
+            lengths in vec(vec(prop_oneof![0..300usize, 4000..5000usize], 1..4), 0..8),
+        ) {
+            let body = |length: &usize| vec![*length as u8; *length];
+            let sent = lengths.iter().map(|it| message(&it.iter().map(body).collect::<Vec<_>>()));
+            let sent = Bytes::from(sent.collect::<Vec<_>>().concat());
+            let import = Import::of(&endpoint(SocketType::Pub, Some("video"), &[])).unwrap();
+            let mut moved = spans(&sent);
+            let in_mesh = import.translate(sent.clone(), &mut moved);
+            prop_assert_eq!(moved, spans(&in_mesh));
+            let mut export = Export::of(&endpoint(SocketType::Sub, Some("video"), &[])).unwrap();
+            export.subscribe(b"", 1).unwrap();
+            prop_assert_eq!(exported(&export, in_mesh.to_vec()), sent);
+        }
+    }
+
+    #[test]
+    fn a_subscriber_with_a_topic_gets_only_that_topic_and_its_own_prefixes() {
+        let mut export = Export::of(&endpoint(SocketType::Sub, Some("t"), &[])).unwrap();
+        assert_eq!(export.subscribe(b"a", 9), Ok(vec![b"t".to_vec()]));
+        assert_eq!(export.subscribe(b"b", 9), Ok(vec![]));
+        let all: [&[&str]; 5] = [
+            &["t", "a1"],
+            &["t2", "a2"],
+            &["t", "c"],
+            &["t"],
+            &["t", "b", ""],
+        ];
+        let wanted = [message(&["a1"]), message(&["b", ""])].concat();
+        assert_eq!(exported(&export, all.map(message).concat()), wanted);
+        assert_eq!(export.unsubscribe(b"a"), [[0; 0]; 0]);
+        assert_eq!(export.unsubscribe(b"b"), [b"t"]);
+    }
+
+    #[test]
+    fn subscriptions_are_narrowed_to_the_prefixes() {
+        let mut export = Export::of(&endpoint(SocketType::Sub, None, &["ab", "c"])).unwrap();
+        assert_eq!(export.subscribe(b"", 9).unwrap(), [&b"ab"[..], b"c"]);
+        assert_eq!(export.subscribe(b"a", 9), Ok(vec![]));
+        assert_eq!(export.subscribe(b"$zmesh.ready", 9), Ok(vec![]));
+        assert_eq!(export.subscribe(b"x", 3), Err(SubscribeError::TooMany));
+        assert_eq!(export.unsubscribe(b""), [b"c"]);
+        assert_eq!(export.unsubscribe(b"a"), [b"ab"]);
+    }
+
+    #[test]
+    fn only_the_prefixes_of_a_publisher_cross() {
+        let import = Import::of(&endpoint(SocketType::Pub, None, &["a"])).unwrap();
+        let chunk = Bytes::from([message(&["b"]), message(&["a1", "x"])].concat());
+        let mut crossing = spans(&chunk);
+        import.translate(chunk.clone(), &mut crossing);
+        assert_eq!(crossing, spans(&chunk)[1..]);
+    }
+}

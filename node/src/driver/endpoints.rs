@@ -1,0 +1,116 @@
+//! The state of the node's endpoints, which their tasks, their connections and the reports share.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use zmesh_core::mesh::Time;
+
+use super::Hub;
+use crate::config::{Endpoint, Role, SocketType};
+use crate::report;
+use crate::zmtp::CloseReason;
+
+/// An endpoint of a running node.
+#[derive(Debug)]
+pub(crate) struct EndpointState {
+    pub(crate) config: Endpoint,
+    /// It is a `rep-port` or `pull-port`, where a worker may name another service or queue.
+    pub(crate) is_short_form: bool,
+    /// Its address, with the real port once it is bound.
+    pub(crate) address: RefCell<String>,
+    /// It was removed from the settings: its connections finish their work, and close.
+    pub(crate) is_removed: Cell<bool>,
+    pub(crate) connections: Cell<u32>,
+    state: Cell<(State, Time)>,
+    last_error: RefCell<Option<(String, Time)>>,
+}
+
+/// In the order of [`report::Endpoint::STATES`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum State {
+    Listening,
+    Connected,
+    Standby,
+    Down,
+}
+
+impl EndpointState {
+    pub(crate) fn new(config: Endpoint, is_short_form: bool, now: Time) -> Self {
+        Self {
+            address: RefCell::new(config.address.to_string()),
+            config,
+            is_short_form,
+            is_removed: Cell::new(false),
+            connections: Cell::new(0),
+            state: Cell::new((State::Down, now)),
+            last_error: RefCell::new(None),
+        }
+    }
+
+    pub(crate) fn connects(&self) -> bool {
+        self.config.role == Role::Connect
+    }
+
+    pub(crate) fn state(&self) -> State {
+        self.state.get().0
+    }
+
+    /// Sets the state. Returns whether it has changed.
+    pub(crate) fn enter(&self, state: State, now: Time) -> bool {
+        let is_new = self.state() != state;
+        if is_new {
+            self.state.set((state, now));
+        }
+        is_new
+    }
+
+    /// Notes an error. Returns whether it differs from the last one.
+    pub(crate) fn note_error(&self, error: String, now: Time) -> bool {
+        let last = self.last_error.replace(Some((error.clone(), now)));
+        last.is_none_or(|(last, _)| last != error)
+    }
+
+    fn report(&self, now: Time) -> report::Endpoint {
+        let (config, (state, since)) = (&self.config, self.state.get());
+        let ago = |at: Time| now.saturating_sub(at).as_secs_f64();
+        let (last_error, at) = self.last_error.borrow().clone().unzip();
+        report::Endpoint {
+            role: config.role.name().into(),
+            address: self.address.borrow().clone(),
+            socket: config.socket.map(SocketType::name).map(String::from),
+            name: config.name().map(String::from),
+            prefixes: config.prefixes.clone(),
+            failover: config.failover,
+            state: report::Endpoint::STATES[state as usize].into(),
+            state_seconds: ago(since),
+            connections: self.connections.get(),
+            last_error,
+            last_error_seconds: at.map(ago),
+        }
+    }
+}
+
+impl Hub {
+    /// All endpoints, in the order of the settings.
+    pub(crate) fn endpoint_reports(&self) -> Vec<report::Endpoint> {
+        let (endpoints, now) = (self.endpoints.borrow(), self.now());
+        endpoints.iter().map(|it| it.report(now)).collect()
+    }
+
+    /// Wakes the connections of an endpoint. With a reason, they close at once.
+    pub(crate) fn wake_endpoint(&self, endpoint: &Rc<EndpointState>, close: Option<CloseReason>) {
+        for client in self.clients.borrow().values() {
+            if client
+                .endpoint
+                .as_ref()
+                .is_some_and(|it| Rc::ptr_eq(it, endpoint))
+            {
+                if close.is_some() {
+                    client.handle.refused.set(close);
+                    client.handle.closing.set(true);
+                }
+                client.handle.wake.notify_one();
+            }
+        }
+    }
+}

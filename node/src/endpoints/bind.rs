@@ -1,0 +1,74 @@
+//! An endpoint that programs connect to.
+
+use std::rc::Rc;
+
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+
+use super::{FIRST_PAUSE, LAST_PAUSE, report_error};
+use crate::clients;
+use crate::config::{EndpointAddress, SocketType};
+use crate::driver::{EndpointState, Hub, State};
+use crate::listen::{Bound, Listener};
+
+/// Accepts programs until the endpoint is removed. `bound` is its listener, if it has one already.
+pub(super) async fn run(
+    hub: Rc<Hub>,
+    endpoint: Rc<EndpointState>,
+    bound: Option<Bound>,
+    mut stopped: watch::Receiver<()>,
+) {
+    let serve = async {
+        let listener = bind(&hub, &endpoint, bound).await;
+        endpoint.enter(State::Listening, hub.now());
+        clients::listen(Rc::clone(&hub), listener, Some(Rc::clone(&endpoint))).await;
+    };
+    tokio::select! {
+        () = serve => {}
+        _ = stopped.changed() => {}
+    }
+}
+
+/// Tries until it works: after a reload, another process may free the address later.
+async fn bind(hub: &Hub, endpoint: &EndpointState, mut bound: Option<Bound>) -> Listener {
+    let mut pause = FIRST_PAUSE;
+    loop {
+        let config = endpoint.config.clone();
+        let attempt = match bound.take() {
+            Some(bound) => Ok(Ok(bound)),
+            None => spawn_blocking(move || Bound::of(&config)).await,
+        };
+        let attempt = attempt.unwrap_or_else(|error| Err(error.to_string()));
+        match attempt.and_then(|bound| register(endpoint, bound)) {
+            Ok(listener) => return listener,
+            Err(error) => report_error(hub, endpoint, error),
+        }
+        tokio::time::sleep(pause).await;
+        pause = LAST_PAUSE.min(2 * pause);
+    }
+}
+
+fn register(endpoint: &EndpointState, bound: Bound) -> Result<Listener, String> {
+    let (config, tcp) = (&endpoint.config, bound.tcp_address());
+    let listener = bound.register().map_err(|error| error.to_string())?;
+    if let (EndpointAddress::Tcp { host, .. }, Some(bound)) = (&config.address, tcp) {
+        let (host, port) = (host.clone(), bound.port());
+        *endpoint.address.borrow_mut() = EndpointAddress::Tcp { host, port }.to_string();
+    }
+    match (tcp.filter(|_| endpoint.is_short_form), &config.service) {
+        (Some(address), Some(service)) => {
+            tracing::info!(service, %address, "listening for REP sockets of a service");
+        }
+        (Some(address), None) => {
+            tracing::info!(queue = config.queue, %address, "listening for PULL sockets of a queue");
+        }
+        (None, _) => {
+            let (address, socket) = (
+                endpoint.address.borrow(),
+                config.socket.map(SocketType::name),
+            );
+            tracing::info!(%address, socket, name = config.name(), "an endpoint listens");
+        }
+    }
+    Ok(listener)
+}

@@ -1,0 +1,272 @@
+//! An endpoint that connects to a program, and keeps trying.
+
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use socket2::{SockRef, TcpKeepalive};
+use tokio::net::{TcpStream, lookup_host};
+use tokio::sync::watch;
+use tokio::task::{JoinHandle, spawn_local};
+use tokio::time::{Instant, sleep, timeout};
+use zmesh_core::text;
+
+use super::loops::{self, Crossing};
+use super::{FIRST_PAUSE, LAST_PAUSE, report_error};
+use crate::clients::{self, Shaken};
+use crate::config::{EndpointAddress, SocketType};
+use crate::driver::{EndpointState, Hub, Phase, State};
+use crate::keys::KeyPair;
+use crate::zmtp::CloseReason;
+use crate::zmtp::greeting::ENDPOINT;
+use crate::zmtp::handshake::{self, HandshakeError, Keys};
+use crate::zmtp::stream::{Peer, Stream};
+
+/// The maximum time for a look-up, and for one address to accept a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A host that is gone is noticed after ten seconds without data. A program's library may not
+/// answer PINGs, but its host answers these probes.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(5))
+    .with_interval(Duration::from_secs(1))
+    .with_retries(5);
+
+/// How often an endpoint with `failover` asks whether it is this node's turn.
+const ELECTION_EVERY: Duration = Duration::from_millis(50);
+
+/// What the connections of an endpoint have to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Duty {
+    Connect,
+    /// Another node connects.
+    StandBy,
+    /// Open connections finish their work, and no new one follows.
+    End,
+}
+
+/// One connection of an endpoint, through all its attempts.
+struct Dialer {
+    hub: Rc<Hub>,
+    endpoint: Rc<EndpointState>,
+    keys: Option<Keys>,
+    /// The result of the last look-up that worked.
+    addresses: Vec<SocketAddr>,
+}
+
+/// Keeps the endpoint connected until it is removed, or the node drains.
+pub(super) async fn run(
+    hub: Rc<Hub>,
+    endpoint: Rc<EndpointState>,
+    mut stopped: watch::Receiver<()>,
+) {
+    let (config, (duty, duties)) = (&endpoint.config, watch::channel(Duty::StandBy));
+    let keys = config.server_key.map(|server| Keys {
+        own: config.key.clone().unwrap_or_else(KeyPair::generate),
+        server,
+    });
+    let dial = |_| {
+        let dialer = Dialer {
+            hub: Rc::clone(&hub),
+            endpoint: Rc::clone(&endpoint),
+            keys: keys.clone(),
+            addresses: Vec::new(),
+        };
+        spawn_local(dialer.run(duties.clone()))
+    };
+    let dialers: Vec<JoinHandle<()>> = (0..config.credit.unwrap_or(1)).map(dial).collect();
+    let address = config.failover.then(|| config.address.to_string());
+    if let Some(address) = &address {
+        hub.input(|core, now| core.endpoints(now).stand(address));
+    }
+    let mut phase = hub.phase.clone();
+    tokio::select! {
+        () = direct(&hub, &endpoint, address.as_deref(), &duty) => {}
+        _ = phase.wait_for(|it| *it == Phase::Leaving) => {}
+        _ = stopped.changed() => {}
+    }
+    duty.send_replace(Duty::End);
+    for dialer in dialers {
+        // A panic ends the process.
+        let _ = dialer.await;
+    }
+    // This comes last, so that the next node does not connect beside this one.
+    if let Some(address) = &address {
+        hub.input(|core, now| core.endpoints(now).resign(address));
+    }
+}
+
+/// Tells the connections when to connect. With `failover`, `address` is what nodes compete for.
+async fn direct(
+    hub: &Hub,
+    endpoint: &Rc<EndpointState>,
+    address: Option<&str>,
+    duty: &watch::Sender<Duty>,
+) {
+    // An error means that the node ends.
+    let _ = hub.phase.clone().wait_for(|it| *it == Phase::Ready).await;
+    let Some(address) = address else {
+        duty.send_replace(Duty::Connect);
+        return std::future::pending().await;
+    };
+    loop {
+        if hub.input(|core, now| core.endpoints(now).may_connect(address)) {
+            if duty.send_if_modified(|it| std::mem::replace(it, Duty::Connect) != Duty::Connect) {
+                endpoint.enter(State::Down, hub.now());
+            }
+        } else if endpoint.enter(State::Standby, hub.now()) {
+            tracing::info!(endpoint = %endpoint.config, "an endpoint stands by");
+            duty.send_replace(Duty::StandBy);
+            hub.wake_endpoint(endpoint, Some(CloseReason::Leaving));
+        }
+        sleep(ELECTION_EVERY).await;
+    }
+}
+
+impl Dialer {
+    async fn run(mut self, mut duty: watch::Receiver<Duty>) {
+        let mut pause = FIRST_PAUSE;
+        while duty
+            .wait_for(|it| *it != Duty::StandBy)
+            .await
+            .is_ok_and(|it| *it == Duty::Connect)
+        {
+            let opened = tokio::select! {
+                biased;
+                _ = duty.wait_for(|it| *it != Duty::Connect) => continue,
+                opened = self.open() => opened,
+            };
+            let since = Instant::now();
+            let error = match opened {
+                Ok((shaken, _crossing)) => self.serve(shaken).await,
+                Err(error) => error,
+            };
+            if *duty.borrow() != Duty::Connect {
+                continue;
+            }
+            report_error(&self.hub, &self.endpoint, error);
+            if since.elapsed() > LAST_PAUSE {
+                pause = FIRST_PAUSE;
+            }
+            // The jitter separates two endpoints that refuse each other.
+            let _ = timeout(pause.mul_f64(rand::random_range(0.5..1.0)), duty.changed()).await;
+            pause = LAST_PAUSE.min(2 * pause);
+        }
+    }
+
+    /// Serves the connection until it ends. Returns the reason.
+    async fn serve(&self, shaken: Shaken) -> String {
+        let (hub, endpoint) = (&*self.hub, &self.endpoint);
+        if endpoint.enter(State::Connected, hub.now()) {
+            tracing::info!(endpoint = %endpoint.config, peer = %shaken.peer, "an endpoint is connected");
+        }
+        let reason = clients::serve_dialed(hub, shaken).await;
+        if endpoint.connections.get() == 0 && endpoint.state() == State::Connected {
+            endpoint.enter(State::Down, hub.now());
+        }
+        match (reason, reason.remedy()) {
+            (CloseReason::PeerClosed, _) => "the program closed the connection".into(),
+            (_, "") => format!("the connection was lost ({})", reason.name()),
+            (_, remedy) => format!("the connection was closed ({}): {remedy}", reason.name()),
+        }
+    }
+
+    /// Connects, and checks that the program is the expected one.
+    async fn open(&mut self) -> Result<(Shaken, Option<Crossing>), String> {
+        let connected = self.connect().await;
+        let (mut stream, peer) =
+            connected.map_err(|error| format!("{error}: {}", remedy(&error)))?;
+        let (hub, endpoint) = (&self.hub, &self.endpoint);
+        let own = clients::counterpart(endpoint.config.socket.unwrap_or(SocketType::Pub));
+        let shaken =
+            handshake::connect_with(&mut stream, own, &[(ENDPOINT, b"")], self.keys.clone());
+        let shaken = timeout(hub.limits.handshake_timeout, shaken).await;
+        let shaken = shaken.map_err(|_| "no ZeroMQ socket answers at this address")?;
+        let (remote, cipher, metadata) = shaken.map_err(|error| self.explain(&error))?;
+        let admitted = clients::admit(Some(endpoint), &remote.socket_type, None);
+        let socket_type = text::of(remote.socket_type.as_bytes());
+        let (_, kind) =
+            admitted.map_err(|why| format!("the program has a {socket_type} socket, but {why}"))?;
+        if let Some((right, name)) = clients::denied_work(hub, None, Some(endpoint), &kind) {
+            return Err(right.denial(name));
+        }
+        let crossing = loops::announce(hub, &endpoint.config, &metadata).await?;
+        let shaken = Shaken {
+            is_lossy: remote.socket_type == "PUB",
+            endpoint: Some(Rc::clone(endpoint)),
+            stream,
+            peer,
+            cipher,
+            remote,
+            kind,
+        };
+        Ok((shaken, crossing))
+    }
+
+    fn explain(&self, error: &HandshakeError) -> String {
+        let is_encrypted = self.keys.is_some();
+        let remedy = match error {
+            HandshakeError::Encryption if is_encrypted => {
+                "the program does not use CURVE: remove server-key"
+            }
+            HandshakeError::Encryption => {
+                "the program needs a key or password: for CURVE, set server-key"
+            }
+            HandshakeError::Closed(_) | HandshakeError::Io(_) if is_encrypted => {
+                "the other side closed the connection: check server-key, key and socket"
+            }
+            HandshakeError::Closed(_) | HandshakeError::Io(_) => {
+                "the other side closed the connection: check socket, or set server-key for CURVE"
+            }
+            _ => return format!("{error}: check the address and the program"),
+        };
+        remedy.into()
+    }
+
+    async fn connect(&mut self) -> io::Result<(Stream, Peer)> {
+        let (host, port) = match &self.endpoint.config.address {
+            EndpointAddress::Tcp { host, port } => (host.as_str(), *port),
+            #[cfg(unix)]
+            EndpointAddress::Ipc(path) => {
+                let stream = tokio::net::UnixStream::connect(crate::listen::system_path(path));
+                return stream.await.map(Stream::of_ipc);
+            }
+            #[cfg(not(unix))]
+            EndpointAddress::Ipc(_) => return Err(io::ErrorKind::Unsupported.into()),
+        };
+        // The program may have moved. While the name service is down, it probably has not.
+        match within(lookup_host((host, port))).await {
+            Ok(found) => self.addresses = found.collect(),
+            Err(error) if self.addresses.is_empty() => return Err(error),
+            Err(_) => {}
+        }
+        let mut last = io::ErrorKind::AddrNotAvailable.into();
+        for address in &self.addresses {
+            match within(TcpStream::connect(address)).await {
+                Ok(stream) => {
+                    stream.set_nodelay(true)?;
+                    SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE)?;
+                    return Ok((stream.into(), Peer::Tcp(*address)));
+                }
+                Err(error) => last = error,
+            }
+        }
+        Err(last)
+    }
+}
+
+async fn within<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let late = |_| Err(io::ErrorKind::TimedOut.into());
+    timeout(CONNECT_TIMEOUT, step).await.unwrap_or_else(late)
+}
+
+fn remedy(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound => {
+            "start the program, or check the address that it binds"
+        }
+        io::ErrorKind::PermissionDenied => "let the node's user write to the socket's file",
+        _ => "check the name of the host, and the network to it",
+    }
+}
