@@ -166,6 +166,9 @@ pub struct Node {
 pub struct Connections {
     /// Oldest first.
     pub connections: Vec<Connection>,
+    /// The node's endpoints, as in `/api/v1/endpoints`; left out if it has none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub endpoints: Vec<Endpoint>,
 }
 
 /// One client connection.

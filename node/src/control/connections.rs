@@ -22,8 +22,11 @@ const SLOW_LISTED: usize = 10;
 const LATELY: Time = Time::from_secs(60);
 
 pub(super) async fn connections(State(shared): Asked) -> Answer {
-    let connections = shared.data.ask(list_connections).await.ok_or(Stopping)?;
-    Ok(Json(report::Connections { connections }).into_response())
+    let ask = |hub: &Hub| report::Connections {
+        connections: list_connections(hub),
+        endpoints: hub.endpoint_reports(),
+    };
+    Ok(Json(shared.data.ask(ask).await.ok_or(Stopping)?).into_response())
 }
 
 pub(super) async fn endpoints(State(shared): Asked) -> Answer {

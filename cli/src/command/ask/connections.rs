@@ -1,7 +1,7 @@
-//! `zmesh connections`: the clients of one node, and which of them are slow.
+//! `zmesh connections`: the clients of one node, which of them are slow, and its endpoints.
 
 use anyhow::Result;
-use zmesh_node::report::{Connection, Connections};
+use zmesh_node::report::{Connection, Connections, Endpoint};
 
 use super::{AskArgs, answer};
 use crate::exit::Outcome;
@@ -13,6 +13,13 @@ pub(crate) fn run(args: &AskArgs) -> Result<Outcome> {
 }
 
 fn table(report: &Connections) -> String {
+    match report.endpoints.is_empty() {
+        true => clients(report),
+        false => format!("{}\n\n{}", clients(report), endpoints(&report.endpoints)),
+    }
+}
+
+fn clients(report: &Connections) -> String {
     if report.connections.is_empty() {
         return "no clients are connected".into();
     }
@@ -47,7 +54,34 @@ fn table(report: &Connections) -> String {
     table.to_string()
 }
 
-/// Why a connection is slow, or was slow recently.
+fn endpoints(endpoints: &[Endpoint]) -> Table {
+    let mut table = Table::new(&[
+        ("ENDPOINT", Left),
+        ("SOCKET", Left),
+        ("NAME", Left),
+        ("STATE", Left),
+        ("CONNECTIONS", Right),
+        ("LAST ERROR", Left),
+    ]);
+    for endpoint in endpoints {
+        let error = endpoint
+            .last_error
+            .as_ref()
+            .zip(endpoint.last_error_seconds);
+        let error = error.map(|(error, seconds)| format!("{} ago: {error}", age(seconds)));
+        table.row([
+            format!("{} {}", endpoint.role, endpoint.address),
+            endpoint.socket.clone().unwrap_or_default(),
+            endpoint.name.clone().unwrap_or_default(),
+            format!("{} for {}", endpoint.state, age(endpoint.state_seconds)),
+            thousands(endpoint.connections.into()),
+            error.unwrap_or_default(),
+        ]);
+    }
+    table
+}
+
+/// Who a connection is, and why it is slow or was slow recently.
 fn note(connection: &Connection) -> String {
     let full = connection.queue.iter().filter_map(|part| {
         let rule = match part.prefix.as_str() {
@@ -74,7 +108,12 @@ fn note(connection: &Connection) -> String {
             true => format!("{name}: delivers"),
             false => format!("{name}: stands by"),
         });
+    let endpoint = connection
+        .endpoint
+        .iter()
+        .map(|it| format!("endpoint {it}"));
     let notes = name
+        .chain(endpoint)
         .chain(standing)
         .chain(denied)
         .chain(full)
@@ -127,6 +166,7 @@ mod tests {
         };
         let shown = table(&Connections {
             connections: vec![slow, held, refused, standing_by],
+            endpoints: Vec::new(),
         });
         assert!(shown.contains("desk: stands by"), "{shown}");
         let note = "full for 1m 5s (drop-newest), full for 3s (drop-oldest for STOCK.), \
@@ -136,5 +176,38 @@ mod tests {
         let denied = "denied: 1,200 × publish (\"A\", \"B, C\")";
         assert!(shown.contains(denied), "{shown}");
         assert_eq!(table(&Connections::default()), "no clients are connected");
+    }
+
+    #[test]
+    fn endpoints_follow_the_clients() {
+        let down = Endpoint {
+            role: "connect".into(),
+            address: "tcp://feed:1".into(),
+            socket: Some("PUB".into()),
+            state: "down".into(),
+            state_seconds: 65.0,
+            last_error: Some("refused\n".into()),
+            last_error_seconds: Some(2.0),
+            ..Endpoint::default()
+        };
+        let mut report = Connections {
+            connections: Vec::new(),
+            endpoints: vec![down],
+        };
+        let expected = "no clients are connected\n\n\
+            ENDPOINT              SOCKET  NAME  STATE           CONNECTIONS  LAST ERROR\n\
+            connect tcp://feed:1  PUB     -     down for 1m 5s            0  2s ago: refused\\n";
+        assert_eq!(table(&report), expected);
+        report.connections.push(Connection {
+            endpoint: Some("ipc://a".into()),
+            ..Connection::default()
+        });
+        assert!(table(&report).contains("endpoint ipc://a\n"));
+    }
+
+    #[test]
+    fn the_answer_of_a_node_without_endpoints_is_read() {
+        let report = serde_json::from_str(r#"{"connections":[]}"#).expect("an older answer");
+        assert_eq!(table(&report), "no clients are connected");
     }
 }

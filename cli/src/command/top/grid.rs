@@ -439,6 +439,7 @@ mod tests {
             node: "a".into(),
             links: Some(Links { links: vec![link] }),
             clients: Some(Connections {
+                endpoints: Vec::new(),
                 connections: vec![client],
             }),
             missing: None,
