@@ -39,6 +39,9 @@ const FRESH: Duration = Duration::from_millis(500);
 const MESH_EVENTS: usize = 200;
 const NODE_EVENTS: usize = 50;
 
+/// How many endpoints an overview lists at most.
+const NODE_ENDPOINTS: usize = 100;
+
 /// The last answer about the whole mesh, and the permits for streams.
 pub(crate) struct MeshCache {
     last: Mutex<Option<(Instant, Bytes)>>,
@@ -72,6 +75,7 @@ struct Snapshot {
     topics: Vec<TopicStats>,
     work: WorkSnapshot,
     kept: values::Stats,
+    endpoints: Vec<report::Endpoint>,
 }
 
 impl Snapshot {
@@ -86,6 +90,7 @@ impl Snapshot {
             topics,
             work: WorkSnapshot::at(hub),
             kept: hub.read(|core| core.kept().stats()),
+            endpoints: hub.endpoint_reports(),
         }
     }
 }
@@ -117,6 +122,10 @@ async fn own_overview(shared: &Shared) -> Option<report::Overview> {
         .collect();
     links_down.sort_unstable();
     let pending = snapshot.peers.iter().map(|peer| peer.pending_bytes as u64);
+    let mut endpoints = snapshot.endpoints;
+    endpoints.sort_by_key(|it| !it.is_down());
+    let unlisted_endpoints = endpoints.len().saturating_sub(NODE_ENDPOINTS) as u32;
+    endpoints.truncate(NODE_ENDPOINTS);
     let mut overview = report::Overview {
         node: describe_node(shared, &view, &snapshot.stats, snapshot.connections),
         links_up: snapshot.peers.iter().filter(|peer| peer.up).count() as u32,
@@ -128,6 +137,8 @@ async fn own_overview(shared: &Shared) -> Option<report::Overview> {
         topics: snapshot.topics.iter().map(describe_topic).collect(),
         done: latency(&snapshot.stats.done_times),
         kept: describe_kept(&snapshot.kept),
+        endpoints,
+        unlisted_endpoints,
         events: shared.events.latest(NODE_EVENTS),
         ..report::Overview::default()
     };

@@ -39,4 +39,9 @@ pub struct Endpoint {
 impl Endpoint {
     /// It is bound; it has a connection; another node has the connection; it tries again.
     pub const STATES: [&'static str; 4] = ["listening", "connected", "standby", "down"];
+
+    /// Whether it should be bound or connected, but is not.
+    pub fn is_down(&self) -> bool {
+        self.state == "down"
+    }
 }

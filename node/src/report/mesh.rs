@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Asked, Connection, Kept, Member, Node, Queue, Requests, Service, Tasks};
+use super::{Asked, Connection, Endpoint, Kept, Member, Node, Queue, Requests, Service, Tasks};
 
 /// `GET /api/v1/mesh`: the overviews of all nodes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -76,6 +76,12 @@ pub struct Overview {
     /// Last values at this node.
     #[serde(default)]
     pub kept: Kept,
+    /// Its endpoints, those that are down first; at most 100.
+    #[serde(default)]
+    pub endpoints: Vec<Endpoint>,
+    /// How many more endpoints it has.
+    #[serde(default)]
+    pub unlisted_endpoints: u32,
     /// Services that this node owns, the 50 with the most requests in flight. This field and the
     /// next two are left out in `/api/v1/mesh`, which has them for all nodes together.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
