@@ -253,6 +253,9 @@ fn names_that_look_like_markup_stay_text() {
     hostile.nodes[1].name = HOSTILE.into();
     hostile.services[1].name = HOSTILE.into();
     hostile.queues[1].name = HOSTILE.into();
+    let endpoint = &mut hostile.nodes[1].overview.as_mut().unwrap().endpoints[0];
+    endpoint.address = HOSTILE.into();
+    (endpoint.name, endpoint.last_error) = (Some(HOSTILE.into()), Some(HOSTILE.into()));
     for event in &mut hostile.events {
         event.subject = HOSTILE.into();
         event.node = HOSTILE.into();
@@ -262,6 +265,8 @@ fn names_that_look_like_markup_stay_text() {
     for part in ["#cluster", "#links", "#events"].into_iter().chain(lists) {
         browser.wait_text(part, HOSTILE);
     }
+    browser.wait_text("#endpoints tbody td:last-child", HOSTILE);
+    browser.wait_text("#fact-endpoints", HOSTILE);
     assert_eq!(browser.run("return window.hurt ?? null", &[]), Value::Null);
     assert_eq!(browser.count("main img, aside img"), 0);
     assert_eq!(browser.count("td svg, th svg"), 0);
@@ -281,6 +286,16 @@ fn the_runbook_and_made_up_data_are_shown() {
     decreasing_counters_mean_a_restart_and_no_negative_rate(&browser);
     the_default_name_of_a_cluster_is_not_shown(&browser);
     the_links_of_a_member_that_left_are_no_warning(&browser);
+    an_endpoint_that_is_down_comes_first(&browser);
+}
+
+fn an_endpoint_that_is_down_comes_first(browser: &Browser) {
+    render(browser, &made_up(3));
+    let fact = "! 1 endpoint down: tcp://feed:1 at node001";
+    assert_eq!(browser.text("#fact-endpoints.bad"), fact);
+    assert_eq!(browser.count("#endpoints tbody tr"), 3);
+    let first = browser.text("#endpoints tbody tr:first-child");
+    assert!(first.contains("ago: connection refused"), "{first}");
 }
 
 fn decreasing_counters_mean_a_restart_and_no_negative_rate(browser: &Browser) {

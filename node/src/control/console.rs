@@ -11,7 +11,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// The files of the page: name, type, text.
-const FILES: [(&str, &str, &str); 10] = [
+const FILES: [(&str, &str, &str); 11] = [
     (
         "console.css",
         "text/css; charset=utf-8",
@@ -27,6 +27,11 @@ const FILES: [(&str, &str, &str); 10] = [
     ("detail.js", JAVASCRIPT, include_str!("console/detail.js")),
     ("links.js", JAVASCRIPT, include_str!("console/links.js")),
     ("work.js", JAVASCRIPT, include_str!("console/work.js")),
+    (
+        "endpoints.js",
+        JAVASCRIPT,
+        include_str!("console/endpoints.js"),
+    ),
     ("draw.js", JAVASCRIPT, include_str!("console/draw.js")),
     ("rates.js", JAVASCRIPT, include_str!("console/rates.js")),
     (

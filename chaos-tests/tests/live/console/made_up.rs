@@ -27,6 +27,7 @@ pub(crate) fn made_up(count: u32) -> report::Mesh {
             },
             links_up: count.saturating_sub(2),
             links_down: vec![name(60)],
+            endpoints: vec![endpoint(number == 1)],
             ..report::Overview::default()
         }),
     });
@@ -69,5 +70,17 @@ pub(crate) fn made_up(count: u32) -> report::Mesh {
         services: services.collect(),
         queues: queues.collect(),
         events: [1, 2, 3].map(event).into(),
+    }
+}
+
+fn endpoint(is_down: bool) -> report::Endpoint {
+    report::Endpoint {
+        role: "connect".into(),
+        address: "tcp://feed:1".into(),
+        socket: Some("PUB".into()),
+        state: if is_down { "down" } else { "standby" }.into(),
+        last_error: is_down.then(|| "connection refused".into()),
+        last_error_seconds: is_down.then_some(2.0),
+        ..report::Endpoint::default()
     }
 }

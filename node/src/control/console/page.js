@@ -1,6 +1,7 @@
 // The main page: health, rates, members, ring, links, topics, slow subscribers, events.
 
 import * as draw from "./draw.js";
+import { Endpoints } from "./endpoints.js";
 import { fold } from "./happened.js";
 import { Links } from "./links.js";
 import { LOOK_BACK_MS } from "./rates.js";
@@ -60,6 +61,7 @@ export class Page {
     this.selected = null;
     this.links = new Links();
     this.work = new Work();
+    this.endpoints = new Endpoints();
     const put = (id, label, headings) => {
       const made = table(label, headings);
       byId(id).append(made.frame);
@@ -113,6 +115,7 @@ export class Page {
     this.overviews = new Map(mesh.nodes.map((node) => [node.name, node]));
     this.views = this.groupViews();
     this.work.show(mesh);
+    this.endpoints.show(mesh);
     this.showHealth();
     this.showCharts();
     this.showMembers();
@@ -161,6 +164,7 @@ export class Page {
     const many = (number, what) => `${number || "no"} ${what}${number === 1 ? "" : "s"}`;
     facts.push([!slow, "slow", many(slow, "slow subscriber")]);
     if (paused) facts.push([false, "paused", `${many(paused, "publisher")} throttled`]);
+    facts.push(...this.endpoints.facts(this.mesh));
     facts.push(...this.work.facts(this.mesh), ...this.keptFacts(), ...this.settingsFacts());
     for (const [good, name, said] of facts) this.fact(name, good, said);
     const told = new Set(facts.map(([, name]) => `fact-${name}`));

@@ -1,0 +1,65 @@
+// The endpoints of all nodes, with their state and last error.
+
+import { byId, count, nodeLink, plural, rows, seconds, setText, table } from "./draw.js";
+
+const HEADINGS = ["Node", "Endpoint", "Socket", "Name", "State", ">Connections", "Last error"];
+
+/// Maximum number of rows.
+const LISTED = 200;
+
+/// Maximum number of endpoints that the top of the page names.
+const NAMED = 3;
+
+const isDown = (endpoint) => endpoint.state === "down";
+
+/// The endpoints that the nodes list. A node of an older version has no such field.
+const listed = ({ nodes }) =>
+  nodes.flatMap(({ name: node, overview }) =>
+    (overview?.endpoints ?? []).map((it, index) => ({ ...it, node, key: `${index} ${node}` })),
+  );
+
+const total = (mesh) =>
+  mesh.nodes.reduce((sum, it) => sum + (it.overview?.unlisted_endpoints ?? 0), listed(mesh).length);
+
+function cells(endpoint) {
+  const { node, last_error: error } = endpoint;
+  const down = isDown(endpoint);
+  const state = `${endpoint.state} for ${seconds(endpoint.state_seconds)}`;
+  const lastError = error ? `${seconds(endpoint.last_error_seconds)} ago: ${error}` : "–";
+  return [
+    { text: node, make: () => nodeLink(node) },
+    { text: `${endpoint.role} ${endpoint.address}`, class: "long" },
+    endpoint.socket ?? "any",
+    { text: endpoint.name ?? "–", class: "long" },
+    down ? { text: `✕ ${state}`, class: "bad" } : state,
+    { text: count(endpoint.connections), class: "number" },
+    { text: lastError, class: down ? "long bad" : "long quiet" },
+  ];
+}
+
+export class Endpoints {
+  constructor() {
+    const { frame, body } = table("Endpoints", HEADINGS);
+    byId("endpoints").append(frame);
+    this.body = body;
+  }
+
+  show(mesh) {
+    const downFirst = listed(mesh).sort((one, other) => isDown(other) - isDown(one));
+    const [shown, all] = [downFirst.slice(0, LISTED), total(mesh)];
+    byId("endpoints-section").hidden = !all;
+    const more = all > shown.length ? ` (${shown.length} of ${count(all)})` : "";
+    setText(byId("endpoints-title"), `Endpoints${more}`);
+    rows(this.body, shown, (it) => it.key, cells);
+  }
+
+  /// The facts for the top of the page: whether each is good, its id, and its text.
+  facts(mesh) {
+    const [down, all] = [listed(mesh).filter(isDown), total(mesh)];
+    if (!down.length) return all ? [[true, "endpoints", plural(all, "endpoint", "endpoints")]] : [];
+    const named = down.slice(0, NAMED).map((it) => `${it.address} at ${it.node}`);
+    if (down.length > NAMED) named.push("…");
+    const many = plural(down.length, "endpoint", "endpoints");
+    return [[false, "endpoints", `${many} down: ${named.join(", ")}`]];
+  }
+}
