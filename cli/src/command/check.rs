@@ -1,5 +1,6 @@
 //! `zmesh check`: the health of the mesh, as one line and an exit code for monitoring programs.
 
+mod endpoints;
 mod findings;
 mod format;
 mod queues;
@@ -38,7 +39,7 @@ WARNING   more members than --members; a suspect member; a joining member; a sub
           because of a client's fault or a queue's policy; tasks in a work queue without workers;
           new dead letters during the check; a work queue without a complete replica for a minute;
           a drain that has used half of --drain-timeout; [[topic]] rules, [[work-queue]] rules or
-          kept-size that differ between members
+          kept-size that differ between members; an endpoint that is down
 UNKNOWN   the address is not that of a zmesh node of this version, the arguments are invalid, or a
           key file cannot be read
 

@@ -1,5 +1,6 @@
 //! `zmesh doctor`: tests whether all members can reach each other, and suggests fixes.
 
+mod endpoints;
 mod findings;
 mod survey;
 mod ways;
@@ -23,9 +24,9 @@ Examples:
   zmesh doctor --json | jq -r .problems[].text
 
 Every member tests the client, gossip and link addresses of every other member. The command also
-tests them from here, and compares views, versions, settings and clocks. The members do not know a
-node that cannot join: add its client address to include it. With --key or --server-key, the command
-first tests the keys, and reports which one is wrong.
+tests them from here, compares views, versions, settings and clocks, and examines the endpoints. The
+members do not know a node that cannot join: add its client address to include it. With --key or
+--server-key, the command first tests the keys, and reports which one is wrong.
 Exit code 0: no problems, but perhaps notes. 1: there are problems. 2: the node does not respond.";
 
 /// `zmesh doctor`
@@ -80,6 +81,7 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<Outcome> {
     let mut diagnosis = Diagnosis::default();
     ways::judge(&survey, &mut diagnosis);
     findings::judge(&survey, &mut diagnosis);
+    endpoints::judge(&survey.mesh, &mut diagnosis);
     let well = diagnosis.problems.is_empty();
     let text = if args.ask.json {
         serde_json::to_string(&json!({

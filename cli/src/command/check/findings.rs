@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use zmesh_node::report::{Difference, Drain, Mesh, Node, Overview};
 
-use super::{Level, queues};
+use super::{Level, endpoints, queues};
 use crate::output::{bytes, counted, thousands};
 
 /// All checks, in the order of the output.
-pub(super) const CHECKS: [&str; 12] = [
+pub(super) const CHECKS: [&str; 13] = [
     "node",
     "members",
     "views",
@@ -22,6 +22,7 @@ pub(super) const CHECKS: [&str; 12] = [
     "dead_tasks",
     "drains",
     "settings",
+    "endpoints",
 ];
 
 /// Drop reasons that neither a client nor a queue's policy causes.
@@ -97,6 +98,7 @@ fn now(snapshot: &Snapshot, members: Option<u32>) -> Vec<Finding> {
         found.extend(alone(&overview.node));
         found.extend(links(overview));
         found.extend(slow(overview));
+        found.extend(endpoints::problems_of(overview));
     }
     found.extend(mesh.queues.iter().flat_map(queues::problems_of));
     found.extend(snapshot.drains.iter().filter_map(hanging));

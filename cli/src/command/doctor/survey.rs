@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::thread;
 
 use anyhow::{Result, bail};
-use zmesh_node::report::{Difference, Differences, Mesh, Node, Reach};
+use zmesh_node::report::{Difference, Differences, Endpoints, Mesh, Node, Reach};
 
 use crate::address::Address;
 use crate::http::Answer;
@@ -64,7 +64,8 @@ impl Survey {
             Answer::Yes(body) => body,
             Answer::No(reason) => bail!("{node} has no answer: {}: try again", printable(&reason)),
         };
-        let mesh: Mesh = http::read(node, &body)?;
+        let mut mesh: Mesh = http::read(node, &body)?;
+        add_unlisted_endpoints(node, &mut mesh);
         let Differences { differences } = http::read(node, &body)?;
         let nodes: Vec<(String, Node)> = mesh.nodes.iter().map(|it| of_member(&mesh, it)).collect();
         if std::io::stderr().is_terminal() && nodes.len() > MANY {
@@ -90,6 +91,20 @@ impl Survey {
         let reaches = self.reaches.iter();
         let reaches = reaches.filter_map(|(_, reach)| reach.as_ref().ok());
         reaches.map(|reach| reach.attempts.len()).sum()
+    }
+}
+
+/// Asks for all endpoints of the members whose overview lists only some.
+fn add_unlisted_endpoints(node: &Address, mesh: &mut Mesh) {
+    let overviews = mesh.nodes.iter_mut().filter_map(|it| it.overview.as_mut());
+    for overview in overviews.filter(|it| it.unlisted_endpoints > 0) {
+        let query = [("node", overview.node.name.as_str())];
+        if let Ok(Answer::Yes(body)) = http::get(node, "endpoints", &query)
+            && let Ok(Endpoints { endpoints }) = http::read(node, &body)
+        {
+            overview.endpoints = endpoints;
+            overview.unlisted_endpoints = 0;
+        }
     }
 }
 

@@ -1,0 +1,263 @@
+//! Finds endpoints that are down, that double messages, or that are missing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use zmesh_node::config::EndpointAddress;
+use zmesh_node::report::{Endpoint, Mesh, Node, Overview};
+
+use super::{Diagnosis, Finding};
+use crate::output::{age, thousands};
+
+/// From this number of stray queues on, a program probably creates one with each message.
+const MANY_STRAY_QUEUES: u64 = 100;
+
+pub(super) fn judge(mesh: &Mesh, diagnosis: &mut Diagnosis) {
+    let all_down = endpoints(mesh).filter(|(_, endpoint)| endpoint.is_down());
+    let problems = all_down.map(|(node, endpoint)| down(node, endpoint));
+    diagnosis.problems.extend(problems);
+    diagnosis.notes.extend(shared_publishers(mesh));
+    diagnosis.notes.extend(stray_queues(mesh));
+}
+
+fn overviews(mesh: &Mesh) -> impl Iterator<Item = &Overview> {
+    mesh.nodes.iter().filter_map(|node| node.overview.as_ref())
+}
+
+fn endpoints(mesh: &Mesh) -> impl Iterator<Item = (&Node, &Endpoint)> {
+    overviews(mesh).flat_map(|it| it.endpoints.iter().map(|endpoint| (&it.node, endpoint)))
+}
+
+fn down(node: &Node, endpoint: &Endpoint) -> Finding {
+    let (name, role, address) = (&node.name, &endpoint.role, &endpoint.address);
+    let since = age(endpoint.state_seconds);
+    let error = endpoint.last_error.as_deref().unwrap_or("no error yet");
+    let remedy = match role.as_str() {
+        "bind" => "free this address on the node's host, or give the endpoint another one",
+        _ => {
+            "check that the program runs and binds this address, that the node can reach it, and \
+             that `socket` and `server-key` match the program; the node keeps trying"
+        }
+    };
+    Finding::new(
+        format!("endpoint {role} {address} of {name} has been down for {since}: {error}"),
+        remedy,
+    )
+}
+
+/// A program that binds a PUB or XPUB socket.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Publisher<'a> {
+    address: &'a str,
+    /// The host of the node, if the address means another program on each host.
+    host: Option<&'a str>,
+    /// With different topics, no subscriber gets the same message twice.
+    topic: Option<&'a str>,
+}
+
+impl<'a> Publisher<'a> {
+    fn behind(node: &'a Node, endpoint: &'a Endpoint) -> Option<Self> {
+        let publishes = matches!(endpoint.socket.as_deref(), Some("PUB" | "XPUB"));
+        (publishes && endpoint.role == "connect").then(|| Self {
+            address: &endpoint.address,
+            host: is_local(&endpoint.address).then(|| host_of(node)),
+            topic: endpoint.name.as_deref(),
+        })
+    }
+}
+
+fn is_local(address: &str) -> bool {
+    // Windows does not parse `ipc://`, but may examine nodes that have it.
+    address.starts_with("ipc://")
+        || address
+            .parse()
+            .is_ok_and(|it: EndpointAddress| it.is_local())
+}
+
+/// The host that a node advertises. All loopback addresses are one host.
+fn host_of(node: &Node) -> &str {
+    match node.client.rsplit_once(':') {
+        Some((host, _)) if !is_local(&format!("tcp://{}", node.client)) => host,
+        _ => "localhost",
+    }
+}
+
+fn shared_publishers(mesh: &Mesh) -> Vec<Finding> {
+    let mut by_publisher: BTreeMap<Publisher, Vec<(&str, &Endpoint)>> = BTreeMap::new();
+    for (node, endpoint) in endpoints(mesh) {
+        if let Some(publisher) = Publisher::behind(node, endpoint) {
+            let connected = by_publisher.entry(publisher).or_default();
+            connected.push((&node.name, endpoint));
+        }
+    }
+    let findings = by_publisher.iter().filter_map(|(publisher, connected)| {
+        let (names, address) = (doubling_nodes(connected), publisher.address);
+        (!names.is_empty()).then(|| {
+            let names = names.join(" ");
+            Finding::new(
+                format!(
+                    "{names} connect to the same publisher {address}: its messages arrive once \
+                     from each of them"
+                ),
+                "set `failover = true` for this endpoint on all of these nodes, or keep it on \
+                 only one",
+            )
+        })
+    });
+    findings.collect()
+}
+
+/// The nodes that take messages of a publisher which another node takes too.
+fn doubling_nodes<'a>(connected: &[(&'a str, &Endpoint)]) -> Vec<&'a str> {
+    let doubling = connected.iter().filter(|(name, one)| {
+        let mut others = connected.iter().filter(|(other, _)| other != name);
+        others.any(|(_, other)| !(one.failover && other.failover) && overlap(one, other))
+    });
+    let names: BTreeSet<&str> = doubling.map(|(name, _)| *name).collect();
+    names.into_iter().collect()
+}
+
+/// Whether some message crosses both endpoints.
+fn overlap(one: &Endpoint, other: &Endpoint) -> bool {
+    let (one, other) = (&one.prefixes, &other.prefixes);
+    let is_shared = |a: &String| other.iter().any(|b| a.starts_with(b) || b.starts_with(a));
+    one.is_empty() || other.is_empty() || one.iter().any(is_shared)
+}
+
+fn stray_queues(mesh: &Mesh) -> Option<Finding> {
+    let count: u64 = overviews(mesh).map(|it| it.tasks.stray_queues).sum();
+    (count >= MANY_STRAY_QUEUES).then(|| {
+        Finding::new(
+            format!(
+                "{} queues have only got tasks of one frame, and never a worker: a PUSH socket \
+                 probably sends no queue name",
+                thousands(count)
+            ),
+            "add an [[endpoint]] with socket = \"PUSH\" and a queue, and connect the program to it",
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use zmesh_node::report::MeshNode;
+
+    const FEED: &str = "tcp://feed:1";
+
+    fn publisher(address: &str) -> Endpoint {
+        Endpoint {
+            role: "connect".into(),
+            address: address.into(),
+            socket: Some("PUB".into()),
+            state: "connected".into(),
+            ..Endpoint::default()
+        }
+    }
+
+    fn overview(name: &str, host: &str, endpoints: Vec<Endpoint>) -> Overview {
+        let node = Node {
+            name: name.into(),
+            client: format!("{host}:5555"),
+            ..Node::default()
+        };
+        Overview {
+            node,
+            endpoints,
+            ..Overview::default()
+        }
+    }
+
+    fn diagnose(overviews: impl IntoIterator<Item = Overview>) -> Diagnosis {
+        let nodes = overviews.into_iter().map(|overview| MeshNode {
+            overview: Some(overview),
+            ..MeshNode::default()
+        });
+        let mesh = Mesh {
+            nodes: nodes.collect(),
+            ..Mesh::default()
+        };
+        let mut diagnosis = Diagnosis::default();
+        judge(&mesh, &mut diagnosis);
+        diagnosis
+    }
+
+    /// The notes about two nodes on these hosts, each with one endpoint.
+    fn notes(hosts: [&str; 2], [a, b]: [Endpoint; 2]) -> Vec<String> {
+        let nodes = [
+            overview("a", hosts[0], vec![a]),
+            overview("b", hosts[1], vec![b]),
+        ];
+        diagnose(nodes)
+            .notes
+            .into_iter()
+            .map(|it| it.text)
+            .collect()
+    }
+
+    #[test]
+    fn only_an_endpoint_that_is_down_is_a_problem() {
+        let endpoints = Endpoint::STATES.map(|state| Endpoint {
+            state: state.into(),
+            state_seconds: 65.0,
+            last_error: Some("refused".into()),
+            ..publisher(FEED)
+        });
+        let problems = diagnose([overview("a", "h", endpoints.into())]).problems;
+        let texts: Vec<&str> = problems.iter().map(|it| &*it.text).collect();
+        let text = "endpoint connect tcp://feed:1 of a has been down for 1m 5s: refused";
+        assert_eq!(texts, [text]);
+    }
+
+    #[test]
+    fn nodes_that_take_the_same_messages_of_a_publisher_are_a_note() {
+        let check = |is_noted: bool, change: fn(&mut Endpoint, &mut Endpoint)| {
+            let (mut a, mut b) = (publisher(FEED), publisher(FEED));
+            change(&mut a, &mut b);
+            let both = format!("{a:?} {b:?}");
+            let text = "a b connect to the same publisher tcp://feed:1: its messages arrive once \
+                        from each of them";
+            let expected = Vec::from_iter(is_noted.then_some(text));
+            assert_eq!(notes(["h1", "h2"], [a, b]), expected, "{both}");
+        };
+        check(true, |_, _| {});
+        check(true, |a, _| a.socket = Some("XPUB".into()));
+        check(true, |a, _| a.failover = true);
+        check(false, |a, b| (a.failover, b.failover) = (true, true));
+        check(true, |a, _| a.prefixes = vec!["A".into()]);
+        check(true, |a, b| {
+            (a.prefixes, b.prefixes) = (vec!["A".into()], vec!["AB".into()])
+        });
+        check(false, |a, b| {
+            (a.prefixes, b.prefixes) = (vec!["A".into()], vec!["B".into()])
+        });
+        check(false, |a, _| a.name = Some("other".into()));
+        check(false, |a, _| a.address = "tcp://feed:2".into());
+        check(false, |a, _| a.socket = Some("PUSH".into()));
+        check(false, |a, b| {
+            (a.role, b.role) = ("bind".into(), "bind".into())
+        });
+    }
+
+    #[test]
+    fn a_local_address_is_the_same_publisher_only_on_the_same_host() {
+        for address in ["tcp://127.0.0.1:1", "tcp://localhost:1", "ipc:///run/feed"] {
+            let count = |hosts| notes(hosts, [publisher(address), publisher(address)]).len();
+            assert_eq!(count(["10.0.0.1", "10.0.0.2"]), 0, "{address}");
+            assert_eq!(count(["10.0.0.1", "10.0.0.1"]), 1, "{address}");
+            assert_eq!(count(["127.0.0.2", "[::1]"]), 1, "{address}");
+        }
+    }
+
+    #[test]
+    fn a_hundred_stray_queues_in_the_mesh_suggest_an_endpoint() {
+        let with = |count| {
+            let mut overview = Overview::default();
+            overview.tasks.stray_queues = count;
+            overview
+        };
+        assert!(diagnose([with(50), with(49)]).notes.is_empty());
+        let notes = diagnose([with(50), with(50)]).notes;
+        assert!(notes[0].text.starts_with("100 queues"), "{notes:?}");
+        assert!(notes[0].remedy.contains("socket = \"PUSH\""), "{notes:?}");
+    }
+}
