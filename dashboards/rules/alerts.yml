@@ -149,6 +149,15 @@ groups:
           summary: "{{ $labels.node }}: links down for a minute: {{ $value }}"
           description: "It has no link to{{ range printf `zmesh_link_up{cluster='%s',node='%s'} == 0` $labels.cluster $labels.node | query | sortByLabel `peer` }} {{ .Labels.peer }}{{ end }}, although gossip reports every one of them as alive. Messages for a node without a link are dropped after 20 s. `zmesh doctor` tests the addresses."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshlinkdown'
+      # The program behind an endpoint may take a while to restart.
+      - alert: ZmeshEndpointDown
+        expr: zmesh_endpoints{state="down"} > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.node }}: endpoints down for 5 minutes: {{ $value }}"
+          description: "The node cannot bind an address, or cannot connect to a program, so no messages pass there. `zmesh doctor` shows the address and the last error."
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshendpointdown'
       - alert: ZmeshLinkBacklog
         expr: zmesh_link_pending_bytes > 8e6
         for: 30s

@@ -782,3 +782,21 @@ tests:
               summary: "b: work queues without a complete replica for a minute: 2"
               description: "If this node dies now, their tasks are lost. `zmesh queue QUEUE` names the node that should have the replica. Check the link to it."
               runbook_url: "docs/runbook.md#zmeshqueuewithoutcopy"
+
+  - interval: 15s
+    name: one endpoint is down briefly, one for ten minutes, and one stands by
+    input_series:
+      - { series: 'zmesh_endpoints{cluster="m", node="a", instance="a", state="down"}', values: "0x4 1x12 0x50" }
+      - { series: 'zmesh_endpoints{cluster="m", node="b", instance="b", state="down"}', values: "0x4 1x40 0x20" }
+      - { series: 'zmesh_endpoints{cluster="m", node="c", instance="c", state="standby"}', values: "1x66" }
+    alert_rule_test:
+      - { eval_time: 6m, alertname: ZmeshEndpointDown, exp_alerts: [] }
+      - eval_time: 6m30s
+        alertname: ZmeshEndpointDown
+        exp_alerts:
+          - exp_labels: { severity: ticket, cluster: m, node: b, instance: b, state: down }
+            exp_annotations:
+              summary: "b: endpoints down for 5 minutes: 1"
+              description: "The node cannot bind an address, or cannot connect to a program, so no messages pass there. `zmesh doctor` shows the address and the last error."
+              runbook_url: "docs/runbook.md#zmeshendpointdown"
+      - { eval_time: 12m, alertname: ZmeshEndpointDown, exp_alerts: [] }

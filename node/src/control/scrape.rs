@@ -24,6 +24,7 @@ use crate::driver::{Hub, Phase};
 use crate::gossip::view::View;
 use crate::metrics as catalogue;
 use crate::metrics::{Metrics, SOCKET_TYPES};
+use crate::report::Endpoint;
 
 /// How many services and queues have their own series: as many as topics.
 const NAMED: usize = 20;
@@ -43,6 +44,7 @@ struct Snapshot {
     peers: Vec<PeerStats>,
     topics: Vec<TopicStats>,
     connections: BTreeMap<String, usize>,
+    endpoints: Vec<Endpoint>,
     rtts: BTreeMap<Instance, Time>,
 }
 
@@ -63,6 +65,7 @@ impl Snapshot {
             peers: core.router().peer_stats().collect(),
             topics: core.router().topics(),
             connections,
+            endpoints: hub.endpoint_reports(),
             rtts: hub.link_rtts(),
         })
     }
@@ -259,6 +262,10 @@ fn copy_clients(metrics: &Metrics, snapshot: &Snapshot) {
         let count = snapshot.connections.get(socket_type).copied().unwrap_or(0);
         metrics.set(&catalogue::CONNECTIONS, &[socket_type], count as f64);
     }
+    for state in Endpoint::STATES {
+        let those = snapshot.endpoints.iter().filter(|it| it.state == state);
+        metrics.set(&catalogue::ENDPOINTS, &[state], those.count() as f64);
+    }
 }
 
 fn copy_queues(metrics: &Metrics, stats: &queues::Stats) {
@@ -294,6 +301,7 @@ fn copy_queues(metrics: &Metrics, stats: &queues::Stats) {
         stats.queues - stats.unreplicated,
     );
     set(&catalogue::QUEUES, &["incomplete"], stats.unreplicated);
+    set(&catalogue::STRAY_QUEUES, &[], stats.stray_queues);
     set(&catalogue::QUEUE_WORKERS, &[], stats.workers);
 }
 

@@ -67,6 +67,7 @@ pub const METRICS: &[Metric] = &[
     CONNECTIONS,
     CONNECTIONS_OPENED,
     CONNECTIONS_CLOSED,
+    ENDPOINTS,
     SUBSCRIPTIONS,
     SUBSCRIPTION_READY,
     QUEUED_BYTES,
@@ -101,6 +102,7 @@ pub const METRICS: &[Metric] = &[
     TASKS_UNATTENDED,
     TASK_BYTES,
     QUEUES,
+    STRAY_QUEUES,
     QUEUE_WORKERS,
     FORWARDED,
     FORWARDED_BYTES,
@@ -232,6 +234,12 @@ pub(crate) const CONNECTIONS_CLOSED: Metric = counter(
     "zmesh_connections_closed_total",
     &["reason"],
     "Closed connections to the client port, by reason.",
+);
+pub(crate) const ENDPOINTS: Metric = gauge(
+    "zmesh_endpoints",
+    &["state"],
+    "Endpoints of this node, by state: bound (listening), with a connection (connected), left to \
+     another node by `failover` (standby), or unable to bind or connect (down).",
 );
 pub(crate) const SUBSCRIPTIONS: Metric = gauge(
     "zmesh_subscriptions",

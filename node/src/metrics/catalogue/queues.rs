@@ -59,6 +59,12 @@ pub(crate) const QUEUES: Metric = gauge(
     "Work queues that this node owns, by the state of their replica (complete, incomplete). \
      Without a complete replica, the tasks are lost if this node dies.",
 );
+pub(crate) const STRAY_QUEUES: Metric = gauge(
+    "zmesh_stray_queues",
+    &[],
+    "Work queues of this node that have only got tasks of one frame, and never a worker. Many of \
+     them indicate a PUSH socket that sends no queue name.",
+);
 pub(crate) const QUEUE_WORKERS: Metric = gauge(
     "zmesh_queue_workers",
     &[],
