@@ -162,6 +162,8 @@ pub(crate) struct Me {
     pub(crate) id: [u8; 16],
     pub(crate) name: String,
     pub(crate) cluster: String,
+    /// The host that it advertises.
+    pub(crate) host: String,
 }
 
 /// State of the data thread, shared by the tasks of all its connections.

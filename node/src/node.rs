@@ -374,6 +374,12 @@ fn parts(
             id: me.id.0,
             name: config.name.clone(),
             cluster: config.cluster.clone(),
+            host: gossip
+                .address()
+                .rsplit_once(':')
+                .unwrap_or_default()
+                .0
+                .into(),
         },
         metrics: events.metrics().clone(),
         events: events.clone(),

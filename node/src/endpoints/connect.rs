@@ -76,7 +76,10 @@ pub(super) async fn run(
         spawn_local(dialer.run(duties.clone()))
     };
     let dialers: Vec<JoinHandle<()>> = (0..config.credit.unwrap_or(1)).map(dial).collect();
-    let address = config.failover.then(|| config.address.to_string());
+    let address = config.failover.then(|| match config.address.is_local() {
+        true => format!("{} at {}", config.address, hub.me.host),
+        false => config.address.to_string(),
+    });
     if let Some(address) = &address {
         hub.input(|core, now| core.endpoints(now).stand(address));
     }

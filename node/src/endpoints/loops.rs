@@ -17,7 +17,7 @@ use crate::zmtp::greeting::{CLUSTER, INSTANCE, property_of};
 /// theirs, which arrive over other connections.
 const POLL: Duration = Duration::from_millis(50);
 
-/// A node that is down would delay the announcement until its session ends.
+/// A member that hangs must not keep the endpoint down.
 const MOST_POLLS: u32 = 60;
 
 /// The announced topics of a connection. They are retracted when this is dropped.

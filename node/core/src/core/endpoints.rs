@@ -126,7 +126,7 @@ impl Endpoints<'_> {
         self.announcements.retract(text);
     }
 
-    /// Whether every member has received a text of this node.
+    /// Whether every member that can be reached has received a text of this node.
     pub fn is_known(&self, text: &str) -> bool {
         self.announcements.is_known(text)
     }

@@ -27,7 +27,6 @@ impl Announcements<'_> {
             ..
         } = &mut *self.0;
         subscriptions.keep(context, &prefix(text));
-        subscriptions.check_ready(context);
     }
 
     pub(crate) fn retract(&mut self, text: &str) {
@@ -39,9 +38,13 @@ impl Announcements<'_> {
         subscriptions.release(context, &prefix(text));
     }
 
-    /// Whether every member has received this announcement of this node.
+    /// Whether every member that can be reached has received this announcement of this node.
     pub(crate) fn is_known(&self, text: &str) -> bool {
-        self.0.subscriptions.interest.is_ready(&prefix(text))
+        let (context, interest) = (&self.0.context, &self.0.subscriptions.interest);
+        let peers = context.peers.members();
+        let mut peers = peers.filter(|it| context.mesh.is_reachable(it.instance));
+        let version = interest.version_of(&prefix(text));
+        context.has_joined && version.is_some() && peers.all(|it| it.acked_interest >= version)
     }
 
     /// The other nodes that have announced this text. Some may be dead.

@@ -115,6 +115,11 @@ impl Interest {
         }
     }
 
+    /// The version that has added a prefix.
+    pub(crate) fn version_of(&self, prefix: &[u8]) -> Option<u64> {
+        self.prefixes.get(prefix).map(|held| held.since)
+    }
+
     /// Whether every member knows of the prefix.
     pub(crate) fn is_ready(&self, prefix: &[u8]) -> bool {
         self.prefixes

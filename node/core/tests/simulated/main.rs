@@ -1,6 +1,7 @@
 //! Tests of the cores in memory. Services and work queues have random faults, which a seed
 //! determines. `chaos-tests/src/sim` simulates whole nodes.
 
+mod endpoints;
 mod many_subscribers;
 mod mesh;
 mod placement;
@@ -36,7 +37,7 @@ fn each_seed<T>(run: impl Fn(u64) -> T) -> Vec<T> {
             let thread = std::thread::current();
             let test = thread.name().unwrap_or_default();
             panic!(
-                "ZMESH_FIRST_SEED={seed} ZMESH_SEEDS=1 cargo test -p zmesh-node --test simulated \
+                "ZMESH_FIRST_SEED={seed} ZMESH_SEEDS=1 cargo test -p zmesh-core --test simulated \
                  -- {test}"
             )
         })

@@ -1,0 +1,78 @@
+//! Several nodes have an endpoint with the same address, and one of them connects.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use rand::RngExt;
+use rand::seq::IteratorRandom;
+use zmesh_core::core::Core;
+
+use super::joined;
+use crate::each_seed;
+use crate::mesh::Mesh;
+
+const FEED: &str = "tcp://feed:5000";
+
+/// The nodes that connect now.
+fn holders(mesh: &mut Mesh<Core>) -> Vec<u64> {
+    let ids = mesh.ids().into_iter();
+    ids.filter(|node| mesh.at(*node, |it, now| it.endpoints(now).may_connect(FEED)))
+        .collect()
+}
+
+/// Lets a second pass, in which at most one node connects at a time. Returns that of its end.
+fn settle(mesh: &mut Mesh<Core>) -> Option<u64> {
+    for _ in 0..10 {
+        assert!(holders(mesh).len() <= 1, "two nodes connect");
+        mesh.pass(Duration::from_millis(100));
+    }
+    holders(mesh).first().copied()
+}
+
+#[test]
+fn one_candidate_connects_and_stays_until_it_resigns_or_dies() {
+    each_seed(|seed| {
+        let mut mesh = joined(seed, 5, 10);
+        let (mut candidates, mut holder) = (BTreeSet::new(), None);
+        for _ in 0..8 {
+            // Several changes come at once, before their announcements have arrived.
+            let mut resigned = Vec::new();
+            for _ in 0..mesh.rng.random_range(1..4) {
+                let node = mesh.ids().into_iter().choose(&mut mesh.rng).unwrap();
+                if mesh.nodes.len() > 2 && mesh.rng.random_bool(0.1) {
+                    mesh.end(node);
+                    candidates.remove(&node);
+                } else if candidates.insert(node) {
+                    mesh.at(node, |it, now| it.endpoints(now).stand(FEED));
+                } else {
+                    candidates.remove(&node);
+                    resigned.push(node);
+                    mesh.at(node, |it, now| it.endpoints(now).resign(FEED));
+                }
+                assert!(holders(&mut mesh).len() <= 1, "two nodes connect");
+            }
+            let stays = holder.filter(|it| candidates.contains(it) && !resigned.contains(it));
+            holder = settle(&mut mesh);
+            assert_eq!(holder.is_some(), !candidates.is_empty());
+            assert!(
+                stays.is_none() || holder == stays,
+                "{holder:?} has replaced {stays:?}"
+            );
+        }
+    });
+}
+
+#[test]
+fn one_of_two_holders_gives_way_after_a_network_partition() {
+    let mut mesh = joined(0, 2, 10);
+    for node in [1, 2] {
+        mesh.at(node, |it, now| it.endpoints(now).stand(FEED));
+    }
+    assert!(settle(&mut mesh).is_some());
+    mesh.view_of(1, &[1], &[1]);
+    mesh.view_of(2, &[2], &[2]);
+    assert_eq!(holders(&mut mesh), [1, 2]);
+    mesh.update_views();
+    mesh.pass(Duration::from_millis(100));
+    assert_eq!(holders(&mut mesh).len(), 1);
+}
