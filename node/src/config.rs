@@ -199,7 +199,7 @@ impl Config {
         let budget = self.limits.queue_budget_bytes;
         require("queue-budget", budget > 0, "at least 1 byte")?;
         self.check_rules()?;
-        self.security.check()?;
+        self.security.check(self)?;
         check_endpoints(self)?;
         let last = self.gossip_port.is_some() && self.link_port.is_some();
         require(

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{ClientRule, ConfigError};
+use super::{ANY_CLIENT, ClientRule, Config, ConfigError};
 use crate::keys::{KeyPair, PublicKey};
 
 /// Decides who may connect. Without a key, everybody may, and nothing is encrypted.
@@ -47,14 +47,24 @@ impl PlainClients {
     ];
 }
 
+impl Config {
+    /// Whether an endpoint names this rule, which then has an effect without any key. The rule for
+    /// all clients does not count, because it also restricts the client port.
+    pub fn is_endpoint_rule(&self, rule: &ClientRule) -> bool {
+        let mut names = self.endpoints.iter().filter_map(|it| it.client.as_ref());
+        rule.name != ANY_CLIENT && names.any(|name| *name == rule.name)
+    }
+}
+
 impl Security {
     /// Refuses settings that have no effect without a key, because they would leave a node open
     /// that should be secured.
-    pub(super) fn check(&self) -> Result<(), ConfigError> {
+    pub(super) fn check(&self, config: &Config) -> Result<(), ConfigError> {
+        let is_for_keys = |rule| !config.is_endpoint_rule(rule);
         let needs_key = [
             ("clients", self.clients.is_some()),
             ("plain-clients", self.plain_clients.is_some()),
-            ("client", !self.rules.is_empty()),
+            ("client", self.rules.iter().any(is_for_keys)),
             ("http-token", self.http_token.is_some()),
         ];
         let set = needs_key.into_iter().find(|(_, is_set)| *is_set);
