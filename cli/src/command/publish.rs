@@ -5,6 +5,7 @@ mod acked;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use zmesh_core::names::{RESERVED_RULE, is_reserved};
 
 use self::acked::Acked;
 use crate::args::{Target, duration};
@@ -59,14 +60,11 @@ impl PubArgs {
     }
 }
 
-/// First character of system topics. Nodes drop messages that clients publish there.
-const RESERVED: char = '$';
-
 pub(crate) fn run(args: &PubArgs) -> Result<Outcome> {
     let node = &args.target.node;
     let topic = args.topic.as_bytes();
-    if args.topic.starts_with(RESERVED) {
-        bail!("topics that begin with {RESERVED} are reserved: choose another");
+    if is_reserved(topic) {
+        bail!("{RESERVED_RULE}: choose another topic");
     }
     if args.ack {
         return publish_acked(args);

@@ -4,6 +4,7 @@ use std::iter;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use zmesh_core::names::{RESERVED_RULE, is_reserved};
 
 use crate::args::{Target, duration};
 use crate::exit::Outcome;
@@ -40,8 +41,11 @@ pub(crate) struct PushArgs {
 }
 
 pub(crate) fn run(args: &PushArgs) -> Result<Outcome> {
-    if args.queue.is_empty() || args.queue.len() > 255 || args.queue.starts_with('$') {
-        bail!("a queue has a name of 1 to 255 bytes that does not begin with $");
+    if args.queue.is_empty() || args.queue.len() > 255 {
+        bail!("a queue has a name of 1 to 255 bytes");
+    }
+    if is_reserved(args.queue.as_bytes()) {
+        bail!("{RESERVED_RULE}: choose another queue");
     }
     let timeout = args.timeout.unwrap_or(Duration::from_secs(10));
     let node = &args.target.node;

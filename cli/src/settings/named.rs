@@ -2,6 +2,7 @@
 //! variable, tables in the file.
 
 use toml::de::DeTable;
+use zmesh_core::names::{RESERVED_RULE, is_reserved};
 use zmesh_node::config::MAX_RULES;
 
 use super::given::{Given, Refusal};
@@ -106,8 +107,8 @@ fn read_name<R: Named>(text: &str) -> Result<String, Refusal> {
     if text.is_empty() || text.len() > LONGEST {
         return Err(format!("{} has a name of 1 to {LONGEST} bytes", R::THING));
     }
-    if text.starts_with('$') {
-        return Err("names that begin with $ are reserved".into());
+    if is_reserved(text.as_bytes()) {
+        return Err(RESERVED_RULE.into());
     }
     Ok(text.into())
 }

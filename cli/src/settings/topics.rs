@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use toml::de::DeTable;
+use zmesh_core::names::{RESERVED_RULE, is_reserved};
 use zmesh_node::config::{MAX_KEEP, MAX_RULES, TopicOrder, TopicRule};
 
 use super::given::{Given, Refusal};
@@ -159,8 +160,8 @@ pub(super) fn read_prefix(text: &str) -> Result<String, Refusal> {
     if text.len() > LONGEST {
         return Err(format!("a prefix has at most {LONGEST} bytes"));
     }
-    if text.starts_with('$') {
-        return Err("topics that begin with $ are reserved".into());
+    if is_reserved(text.as_bytes()) {
+        return Err(RESERVED_RULE.into());
     }
     Ok(text.into())
 }

@@ -108,7 +108,7 @@ fn the_address_of_the_node_comes_from_the_variable_as_well() {
 #[test]
 fn an_empty_variable_counts_as_unset() {
     // This error comes after the variables are read, and before a node is contacted.
-    let mut command = zmesh(&["pub", "$reserved", "payload"]);
+    let mut command = zmesh(&["pub", "$zmesh.reserved", "payload"]);
     for name in ["KEY", "SERVER_KEY", "HTTP_TOKEN", "NODE"] {
         command.env(format!("ZMESH_{name}"), "");
     }
