@@ -10,7 +10,7 @@ use crate::settings::catalogue::SETTINGS;
 use crate::settings::{Settings, Sources, print};
 
 /// Settings that a running node can change. All others need a restart.
-pub(crate) const RELOADED: [&str; 17] = [
+pub(crate) const RELOADED: [&str; 18] = [
     "queue-size",
     "queue-budget",
     "queue-policy",
@@ -21,6 +21,7 @@ pub(crate) const RELOADED: [&str; 17] = [
     "work-queue",
     "drain-timeout",
     "http-host",
+    "endpoint",
     "key",
     "clients",
     "client",
@@ -111,13 +112,9 @@ fn compare(old: &Settings, new: &Settings) -> Result<String, String> {
         let changes = changes.into_iter().map(|(_, change)| change);
         changes.collect::<Vec<String>>().join(", ")
     };
-    if rep_ports(old) != rep_ports(new) {
-        return Err("service: a rep-port needs a start: restart the node for that".into());
-    }
-    if pull_ports(old) != pull_ports(new) {
-        return Err("work-queue: a pull-port needs a start: restart the node for that".into());
-    }
-    if fixed.is_empty() && free.is_empty() && old.node.security != new.node.security {
+    let have_files_changed =
+        old.node.security != new.node.security || old.node.endpoints != new.node.endpoints;
+    if fixed.is_empty() && free.is_empty() && have_files_changed {
         return Ok("the files of keys and clients".into());
     }
     if fixed.is_empty() {
@@ -127,20 +124,6 @@ fn compare(old: &Settings, new: &Settings) -> Result<String, String> {
         "{}: restart the node for that, or put it back as it was",
         list(fixed)
     ))
-}
-
-/// Services that have their own ports.
-fn rep_ports(settings: &Settings) -> Vec<(&str, u16)> {
-    let rules = settings.node.service_rules.iter();
-    let with_port = rules.filter_map(|rule| Some((rule.name.as_str(), rule.rep_port?)));
-    with_port.collect()
-}
-
-/// Work queues that have their own ports.
-fn pull_ports(settings: &Settings) -> Vec<(&str, u16)> {
-    let rules = settings.node.work_queue_rules.iter();
-    let with_port = rules.filter_map(|rule| Some((rule.name.as_str(), rule.pull_port?)));
-    with_port.collect()
 }
 
 /// The beginning of a value, because log lines and events must stay short, even with thousands of
@@ -165,6 +148,37 @@ mod tests {
         for name in RELOADED {
             assert!(SETTINGS.iter().any(|it| it.name == name), "{name}");
         }
+    }
+
+    #[test]
+    fn endpoints_and_ports_of_workers_can_change() {
+        for new in [
+            "endpoint = \"bind=tcp://*:1\"",
+            "service = \"a:rep-port=1\"",
+            "work-queue = \"a:pull-port=1\"",
+        ] {
+            let changes = compare(&settings(""), &settings(new)).expect("allowed");
+            assert!(changes.contains(" [] -> [ {"), "{changes}");
+        }
+    }
+
+    #[test]
+    fn a_new_key_in_the_file_of_an_endpoint_is_a_change() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let path = folder.path().join("feed.key");
+        let endpoint = "connect=tcp://feed:1,socket=PUB,server-key";
+        let text = format!("endpoint = '{endpoint}={}'", path.display());
+        let [old, new] = [7, 8].map(|byte| {
+            let pair = zmesh_node::keys::KeyPair::of_secret([byte; 32]);
+            std::fs::write(&path, pair.public_file()).expect("written");
+            let mut settings = settings(&text);
+            settings.read_files().expect("read");
+            settings
+        });
+        assert_eq!(
+            compare(&old, &new),
+            Ok("the files of keys and clients".into())
+        );
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! and this over the defaults.
 
 pub(crate) mod catalogue;
+pub(crate) mod endpoints;
 mod environment;
 mod file;
 pub(crate) mod given;
@@ -24,10 +25,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use catalogue::{SETTINGS, Setting};
+use endpoints::EndpointSetting;
 use given::Given;
 use security::KeyFiles;
-use zmesh_node::config::Config;
 pub(crate) use zmesh_node::config::units;
+use zmesh_node::config::{ANY_CLIENT, Config};
 
 /// All settings of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +42,8 @@ pub(crate) struct Settings {
     pub(crate) log_format: LogFormat,
     /// The paths of the keys.
     pub(crate) key_files: KeyFiles,
+    /// The endpoints. [`Self::read_files`] adds them to `node`, with their keys.
+    pub(crate) endpoints: Vec<EndpointSetting>,
 }
 
 /// The format of log lines.
@@ -105,6 +109,7 @@ impl Settings {
             log: "info".into(),
             log_format: LogFormat::Text,
             key_files: KeyFiles::default(),
+            endpoints: Vec::new(),
         }
     }
 
@@ -123,9 +128,10 @@ impl Settings {
         let from_file = path.map_or_else(|| Ok(Vec::new()), file::read)?;
         let folder = path.and_then(Path::parent).unwrap_or(Path::new(""));
         let from_file = from_file.into_iter().map(|origin| Origin {
-            given: match security::PATHS.contains(&origin.setting.name) {
-                true => origin.given.within(folder),
-                false => origin.given,
+            given: match origin.setting.name {
+                endpoints::NAME => endpoints::within(origin.given, folder),
+                name if security::PATHS.contains(&name) => origin.given.within(folder),
+                _ => origin.given,
             },
             ..origin
         });
@@ -138,9 +144,10 @@ impl Settings {
 
     /// Reads the files with keys and passwords.
     pub(crate) fn read_files(&mut self) -> Result<()> {
-        let security = &mut self.node.security;
-        self.key_files.read_into(security)?;
-        security::check_rules(security, self.key_files.clients.as_deref())?;
+        self.key_files.read_into(&mut self.node.security)?;
+        let endpoints = self.endpoints.iter().map(EndpointSetting::with_keys);
+        self.node.endpoints = endpoints.collect::<Result<_>>()?;
+        security::check_rules(&self.node, self.key_files.clients.as_deref())?;
         let warnings = warnings::of(&self.node);
         warnings.iter().for_each(|text| crate::logging::warn(text));
         Ok(())
@@ -174,6 +181,7 @@ impl Settings {
         if settings.node.name.is_empty() {
             settings.node.name = host_name()?;
         }
+        settings.drop_rules_of_replaced_endpoints(&given);
         settings.check_ports()?;
         settings.check_addresses()?;
         settings.check_budgets()?;
@@ -186,6 +194,21 @@ impl Settings {
                 .map_err(|refusal| anyhow::anyhow!("{}: {refusal}", origin.location))?;
         }
         Ok(self)
+    }
+
+    /// A flag or variable can replace the endpoints of the file. Without a folder of clients, their
+    /// rules then apply to nobody, and would be refused.
+    fn drop_rules_of_replaced_endpoints(&mut self, given: &[Origin]) {
+        if self.key_files.clients.is_some() {
+            return;
+        }
+        let given = given.iter().filter(|it| it.setting.name == endpoints::NAME);
+        let all = given.flat_map(|it| endpoints::read(&it.given).unwrap_or_default());
+        let all: Vec<EndpointSetting> = all.collect();
+        self.node.security.rules.retain(|rule| {
+            let uses = |it: &EndpointSetting| it.endpoint.client.as_ref() == Some(&rule.name);
+            rule.name == ANY_CLIENT || self.endpoints.iter().any(uses) || !all.iter().any(uses)
+        });
     }
 
     /// The settings as a TOML file, which results in the same settings.

@@ -9,7 +9,7 @@ use zmesh_node::config::{QueuePolicy, ServiceRule, WorkQueueRule};
 
 use super::given::{Given, Refusal};
 use super::named::Named;
-use super::{LogFormat, Settings, named, rules, topics, units};
+use super::{LogFormat, Settings, endpoints, named, rules, topics, units};
 
 /// A setting. Its name is its flag, its key in the file and, in capitals, its variable.
 pub(crate) struct Setting {
@@ -37,8 +37,8 @@ pub(crate) enum Shown {
     Number(u64),
     /// Printed as a list of strings.
     List(Vec<String>),
-    /// Printed as a list of tables, each one's keys with strings.
-    Tables(Vec<Vec<(&'static str, String)>>),
+    /// Printed as a list of tables, each one's keys with their values.
+    Tables(Vec<Vec<(&'static str, Shown)>>),
 }
 
 impl Setting {
@@ -63,7 +63,7 @@ const LIMITS: &str = "Limits";
 const LOGGING: &str = "Logging";
 
 /// Every setting, in the order of the help text and of `--print-config`.
-pub(crate) const SETTINGS: [Setting; 38] = [
+pub(crate) const SETTINGS: [Setting; 39] = [
     Setting {
         name: "name",
         value_name: "NAME",
@@ -187,6 +187,15 @@ pub(crate) const SETTINGS: [Setting; 38] = [
         repeated: true,
         apply: |s, given| given.hosts().map(|hosts| s.node.http_hosts = hosts),
         show: |s| Some(Shown::List(s.node.http_hosts.clone())),
+    },
+    Setting {
+        name: endpoints::NAME,
+        value_name: "KEY=VALUE,…",
+        help: "Address to bind or connect to for an unchanged ZeroMQ program; repeatable",
+        heading: ADDRESSES,
+        repeated: true,
+        apply: |s, given| endpoints::read(given).map(|all| s.endpoints = all),
+        show: |s| Some(endpoints::show(&s.endpoints)),
     },
     security::KEY,
     security::CLIENTS,
@@ -362,7 +371,7 @@ pub(crate) const SETTINGS: [Setting; 38] = [
         heading: LIMITS,
         repeated: true,
         apply: |s, given| rules::read(given).map(|rules| s.node.queue_rules = rules),
-        show: |s| Some(Shown::Tables(rules::show(&s.node.queue_rules))),
+        show: |s| tables(rules::show(&s.node.queue_rules)),
     },
     Setting {
         name: topics::NAME,
@@ -371,7 +380,7 @@ pub(crate) const SETTINGS: [Setting; 38] = [
         heading: LIMITS,
         repeated: true,
         apply: |s, given| topics::read(given).map(|rules| s.node.topic_rules = rules),
-        show: |s| Some(Shown::Tables(topics::show(&s.node.topic_rules))),
+        show: |s| tables(topics::show(&s.node.topic_rules)),
     },
     Setting {
         name: "kept-size",
@@ -393,7 +402,7 @@ pub(crate) const SETTINGS: [Setting; 38] = [
         heading: LIMITS,
         repeated: true,
         apply: |s, given| named::read(given).map(|rules| s.node.service_rules = rules),
-        show: |s| Some(Shown::Tables(named::show(&s.node.service_rules))),
+        show: |s| tables(named::show(&s.node.service_rules)),
     },
     Setting {
         name: WorkQueueRule::NAME,
@@ -402,7 +411,7 @@ pub(crate) const SETTINGS: [Setting; 38] = [
         heading: LIMITS,
         repeated: true,
         apply: |s, given| named::read(given).map(|rules| s.node.work_queue_rules = rules),
-        show: |s| Some(Shown::Tables(named::show(&s.node.work_queue_rules))),
+        show: |s| tables(named::show(&s.node.work_queue_rules)),
     },
     Setting {
         name: "drain-timeout",
@@ -448,6 +457,13 @@ pub(crate) const SETTINGS: [Setting; 38] = [
 
 fn text(value: &str) -> Option<Shown> {
     Some(Shown::Text(value.to_string()))
+}
+
+/// Tables whose values are all text.
+fn tables(all: Vec<Vec<(&'static str, String)>>) -> Option<Shown> {
+    let pair = |(key, value)| (key, Shown::Text(value));
+    let table = |keys: Vec<_>| keys.into_iter().map(pair).collect();
+    Some(Shown::Tables(all.into_iter().map(table).collect()))
 }
 
 fn number(value: impl Into<u64>) -> Option<Shown> {

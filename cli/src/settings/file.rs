@@ -10,7 +10,7 @@ use zmesh_node::config::{ClientRule, ServiceRule, WorkQueueRule};
 use super::catalogue::SETTINGS;
 use super::given::Given;
 use super::named::Named;
-use super::{Origin, find, named, nearest, rules, tables, topics};
+use super::{Origin, endpoints, find, named, nearest, rules, tables, topics};
 use crate::text;
 
 /// Maximum size of the file.
@@ -67,6 +67,9 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Vec<Origin>> {
             }
             Some(tables) if setting.name == ClientRule::NAME => {
                 Given::Clients(named::of_tables(&tables).map_err(located)?)
+            }
+            Some(tables) if setting.name == endpoints::NAME => {
+                Given::Endpoints(endpoints::of_tables(&tables).map_err(located)?)
             }
             _ => given(value.get_ref()),
         };

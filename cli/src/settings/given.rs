@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use zmesh_node::config::{ClientRule, QueueRule, ServiceRule, TopicRule, WorkQueueRule};
 
+use super::endpoints::EndpointSetting;
 use super::units;
 
 /// A value that is not parsed yet.
@@ -30,6 +31,8 @@ pub(crate) enum Given {
     WorkQueues(Vec<WorkQueueRule>),
     /// Rules for clients, from tables of the file.
     Clients(Vec<ClientRule>),
+    /// Endpoints, from the file.
+    Endpoints(Vec<EndpointSetting>),
     /// A value in the file with a type that no setting has, such as `a table`.
     Other(&'static str),
 }
@@ -280,6 +283,7 @@ impl Given {
             Self::Services(rules) => format!("{} rules", rules.len()),
             Self::WorkQueues(rules) => format!("{} rules", rules.len()),
             Self::Clients(rules) => format!("{} rules", rules.len()),
+            Self::Endpoints(all) => format!("{} endpoints", all.len()),
             Self::Other(kind) => (*kind).to_string(),
         };
         let mut short: String = whole

@@ -39,10 +39,10 @@ fn literal(value: Shown) -> String {
 }
 
 /// Inline tables, one a line: tables of the form `[[…]]` would have to follow all other settings.
-fn tables(all: Vec<Vec<(&'static str, String)>>) -> String {
-    let table = |keys: Vec<(&'static str, String)>| {
+fn tables(all: Vec<Vec<(&'static str, Shown)>>) -> String {
+    let table = |keys: Vec<(&'static str, Shown)>| {
         let keys = keys.into_iter().map(|(key, value)| {
-            let value = toml::Value::String(value);
+            let value = literal(value);
             format!("{key} = {value}")
         });
         format!("    {{ {} }},\n", keys.collect::<Vec<_>>().join(", "))

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use zmesh_node::config::{ANY_CLIENT, ClientRule, Security};
+use zmesh_node::config::{ANY_CLIENT, ClientRule, Config, Security};
 use zmesh_node::keys::{KeyError, KeyPair, PublicKey, public_key};
 
 use super::given::{Given, Refusal};
@@ -70,11 +70,13 @@ pub(crate) fn read_secret(path: &Path) -> Result<KeyPair> {
 pub(crate) fn read_public(text: &str) -> Result<PublicKey> {
     match text.parse() {
         Ok(key) => Ok(key),
-        Err(_) => {
-            let file = read(Path::new(text))?;
-            public_key(&file).with_context(|| text.to_string())
-        }
+        Err(_) => read_public_file(Path::new(text)),
     }
+}
+
+/// Reads the public key in a public or secret key file.
+pub(super) fn read_public_file(path: &Path) -> Result<PublicKey> {
+    public_key(&read(path)?).with_context(|| path.display().to_string())
 }
 
 /// Reads the password of the HTTP API.
@@ -103,7 +105,7 @@ fn read_clients(folder: &Path) -> Result<BTreeMap<PublicKey, String>> {
         let Some(client) = file.strip_suffix(".key").filter(|it| !it.starts_with('.')) else {
             continue;
         };
-        let key = public_key(&read(&path)?).with_context(|| path.display().to_string())?;
+        let key = read_public_file(&path)?;
         if let Some(other) = clients.insert(key, client.to_string()) {
             bail!("{name}: {other} and {client} have the same key: each client needs its own");
         }
@@ -220,15 +222,18 @@ fn prefixes(given: &Given) -> Result<Vec<String>, Refusal> {
 }
 
 /// Warns about rules for clients without a key file, which have no effect. Without a folder of
-/// client keys, such rules are an error.
-pub(super) fn check_rules(security: &Security, folder: Option<&Path>) -> Result<()> {
-    let mut named = security.rules.iter().filter(|rule| rule.name != ANY_CLIENT);
+/// client keys, such rules are an error. The rule of an endpoint needs no file.
+pub(super) fn check_rules(config: &Config, folder: Option<&Path>) -> Result<()> {
+    let security = &config.security;
+    let named = security.rules.iter().filter(|rule| rule.name != ANY_CLIENT);
+    let mut named = named.filter(|rule| !config.is_endpoint_rule(rule));
     let Some(clients) = &security.clients else {
         let Some(rule) = named.next() else {
             return Ok(());
         };
         bail!(
-            "client: the rule for {} needs its public key, in the folder of --clients",
+            "client: the rule for {} needs its public key, in the folder of --clients, or an \
+             endpoint that names it as its client",
             rule.name
         );
     };

@@ -88,6 +88,8 @@ mod tests {
             ("ZMESH_GOSSIP_SERVICE_HOST", "fd00::1"),
             ("ZMESH_NODE_PORT", "udp://10.0.0.1:5555"),
             ("ZMESH_PORT_PORT_5555_SCTP_ADDR", "10.0.0.1"),
+            // A service `zmesh-endpoint`.
+            ("ZMESH_ENDPOINT_PORT", "tcp://10.0.0.1:6000"),
             // Links `zmesh` and `zmesh-b`.
             ("ZMESH_NAME", "/web/zmesh"),
             ("ZMESH_ENV_ZMESH_BIND", "0.0.0.0"),
@@ -109,6 +111,7 @@ mod tests {
             ("ZMESH_SERVICES", "prices:deadline=2s"),
             ("ZMESH_NAME", "/web/node"),
             ("ZMESH_ENV_NAME", "a"),
+            ("ZMESH_ENDPOINT", "bind=tcp://10.0.0.1:6000"),
         ];
         assert_eq!(names(&settings), [""; 0]);
     }

@@ -63,6 +63,7 @@ fn every_setting_can_be_given_by_file_variable_and_flag() {
             "memory-limit" => "1.5GiB",
             "queue" => "STOCK.=drop-oldest:2MiB,FX=block",
             "topic" => "=topic,FX=publisher",
+            "endpoint" => "connect=tcp://feed:1,socket=PUB,prefix=a",
             "queue-policy" => "block",
             "log" => "debug",
             "key" => &key,
@@ -251,8 +252,9 @@ fn rules_for_topics_are_tables_of_the_file_and_short_text_elsewhere() {
             "1: keep-for needs keep, the number of messages",
         ),
         (
-            "prefix = \"$a\"\norder = \"topic\"",
-            "2: prefix = $a: topics that begin with $ are reserved",
+            "prefix = \"$group.\"\norder = \"topic\"",
+            "2: prefix = $group.: names that begin with $zmesh., $group. or $client. \
+             are reserved",
         ),
     ] {
         let file = format!("[[topic]]\n{rule}\n");
@@ -285,7 +287,9 @@ fn a_wrong_rule_for_queues_is_refused_with_its_line_and_what_is_allowed() {
         ),
         (
             "prefix = \"$zmesh.ready\"\npolicy = \"block\"",
-            "4: prefix = $zmesh.ready: topics that begin with $ are reserved".into(),
+            "4: prefix = $zmesh.ready: names that begin with $zmesh., $group. or $client. \
+             are reserved"
+                .into(),
         ),
         (
             "prefix = 7\npolicy = \"block\"",
@@ -432,8 +436,9 @@ fn a_wrong_rule_for_services_is_refused_with_its_line_and_what_is_allowed() {
             "3: in-flight = 0: must be a whole number from 1 to 1000000",
         ),
         (
-            "name = \"$zmesh\"",
-            "2: name = $zmesh: names that begin with $ are reserved",
+            "name = \"$zmesh.\"",
+            "2: name = $zmesh.: names that begin with $zmesh., $group. or $client. \
+             are reserved",
         ),
         (
             "nme = \"A\"",

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use zmesh_node::config::{ClientRule, PlainClients};
 
-use super::{Setting, Shown, text};
+use super::{Setting, Shown, tables, text};
 use crate::settings::named::{self, Named};
 
 const SECURITY: &str = "Security";
@@ -48,7 +48,7 @@ pub(super) const CLIENT: Setting = Setting {
     heading: SECURITY,
     repeated: true,
     apply: |s, given| named::read(given).map(|rules| s.node.security.rules = rules),
-    show: |s| Some(Shown::Tables(named::show(&s.node.security.rules))),
+    show: |s| tables(named::show(&s.node.security.rules)),
 };
 
 pub(super) const PLAIN_CLIENTS: Setting = Setting {

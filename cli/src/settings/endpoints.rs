@@ -1,0 +1,137 @@
+//! Endpoints: `KEY=VALUE` pairs, separated by commas, in a flag or a variable, tables
+//! `[[endpoint]]` in the file.
+
+mod parse;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use zmesh_node::config::{Endpoint, EndpointAddress};
+use zmesh_node::keys::{KeyPair, PublicKey};
+
+pub(super) use self::parse::{of_tables, read};
+use super::catalogue::Shown;
+use super::given::Given;
+use super::security::{read_public_file, read_secret};
+
+/// The name of the setting.
+pub(crate) const NAME: &str = "endpoint";
+
+/// An endpoint as the settings describe it: with the paths of its key files, not their contents.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct EndpointSetting {
+    /// It has a `server_key` only if that is not in a file, and never a `key`.
+    pub(crate) endpoint: Endpoint,
+    pub(crate) server_key_file: Option<PathBuf>,
+    pub(crate) key_file: Option<PathBuf>,
+}
+
+impl EndpointSetting {
+    /// The endpoint with the keys that its files contain now.
+    pub(super) fn with_keys(&self) -> Result<Endpoint> {
+        let mut endpoint = self.endpoint.clone();
+        let context = |key| format!("{NAME}: {}: {key}", self.endpoint);
+        if let Some(path) = &self.server_key_file {
+            let key = read_public_file(path).with_context(|| context("server-key"))?;
+            endpoint.server_key = Some(key);
+        }
+        if let Some(path) = &self.key_file {
+            endpoint.key = Some(read_own_key(path).with_context(|| context("key"))?);
+        }
+        Ok(endpoint)
+    }
+
+    /// Why it is not valid on its own. The files are not read yet, so any keys stand for theirs.
+    fn problem(&self) -> Option<String> {
+        let mut endpoint = self.endpoint.clone();
+        if self.server_key_file.is_some() {
+            endpoint.server_key = Some(PublicKey([0; 32]));
+        }
+        endpoint.key = self.key_file.as_ref().map(|_| KeyPair::of_secret([0; 32]));
+        // The folder of the file can make the path of a socket too long.
+        let address = endpoint.address.to_string().parse::<EndpointAddress>();
+        let problem = address.err().or_else(|| endpoint.problem())?;
+        Some(format!("{endpoint}: {problem}"))
+    }
+
+    fn start_paths_at(&mut self, folder: &Path) {
+        if let EndpointAddress::Ipc(path) = &mut self.endpoint.address {
+            let is_abstract = cfg!(target_os = "linux") && path.to_string_lossy().starts_with('@');
+            if !is_abstract {
+                *path = folder.join(&*path);
+            }
+        }
+        if let Some(path) = &mut self.server_key_file {
+            *path = folder.join(&*path);
+        }
+        if let Some(path) = &mut self.key_file {
+            // A secret key in place of a path must stay recognizable, so that no error shows it.
+            let joined = folder.join(&*path);
+            if !is_key(&*path) || joined.exists() {
+                *path = joined;
+            }
+        }
+    }
+
+    fn table(&self) -> Vec<(&'static str, Shown)> {
+        let it = &self.endpoint;
+        let text = |text: Option<String>| text.map(Shown::Text);
+        let path = |path: &Option<PathBuf>| path.as_ref().map(|it| it.display().to_string());
+        let yes = |is_set: bool| text(is_set.then(|| "yes".into()));
+        let prefixes = (!it.prefixes.is_empty()).then(|| it.prefixes.clone());
+        let server_key = it.server_key.map(|key| key.to_string());
+        let values = [
+            (it.role.name(), text(Some(it.address.to_string()))),
+            ("socket", text(it.socket.map(|it| it.name().into()))),
+            ("topic", text(it.topic.clone())),
+            ("service", text(it.service.clone())),
+            ("queue", text(it.queue.clone())),
+            ("prefixes", prefixes.map(Shown::List)),
+            ("credit", it.credit.map(|it| Shown::Number(it.into()))),
+            ("errors", yes(it.errors)),
+            ("failover", yes(it.failover)),
+            ("mode", text(it.mode.map(|mode| format!("{mode:03o}")))),
+            (
+                "server-key",
+                text(server_key.or(path(&self.server_key_file))),
+            ),
+            ("key", text(path(&self.key_file))),
+            ("client", text(it.client.clone())),
+        ];
+        let values = values.into_iter();
+        values.filter_map(|(key, it)| Some((key, it?))).collect()
+    }
+}
+
+/// The endpoints as tables.
+pub(super) fn show(endpoints: &[EndpointSetting]) -> Shown {
+    Shown::Tables(endpoints.iter().map(EndpointSetting::table).collect())
+}
+
+/// Makes relative paths start at this folder. An invalid value stays, and is refused later.
+pub(super) fn within(given: Given, folder: &Path) -> Given {
+    let Ok(mut endpoints) = read(&given) else {
+        return given;
+    };
+    for endpoint in &mut endpoints {
+        endpoint.start_paths_at(folder);
+    }
+    Given::Endpoints(endpoints)
+}
+
+/// Whether this is a key, not a path. Many paths of 40 characters are valid Z85, too.
+pub(crate) fn is_key(value: impl AsRef<Path>) -> bool {
+    let text = value.as_ref().to_string_lossy();
+    !text.ends_with(".key") && text.parse::<PublicKey>().is_ok()
+}
+
+fn read_own_key(path: &Path) -> Result<KeyPair> {
+    ensure!(
+        !is_key(path) || path.exists(),
+        "must be the path of a secret key file, not the key: `zmesh key NAME` writes such files"
+    );
+    read_secret(path)
+}
+
+#[cfg(test)]
+mod tests;
