@@ -52,7 +52,7 @@ pub(crate) struct DevArgs {
     #[arg(long, default_value_t = 5555)]
     port: u16,
     /// TOML file with settings for all nodes. Its name, addresses, seeds, log and drain-timeout are
-    /// ignored
+    /// ignored, and only the first node has its endpoints
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Publish sample stock quotes at all nodes
@@ -210,6 +210,9 @@ impl Mesh {
                     stderr::print(&format!("{}; start it again with:", child.how_it_ended()));
                     let command = self.flags.command_line(&ready[number], &ready);
                     stderr::print(&format!("  {command}"));
+                    if let Some(note) = self.flags.endpoints_note() {
+                        stderr::print(&note);
+                    }
                     ensure!(!self.all_ended(), "all nodes have ended");
                 }
                 Ok(Event::Ready(..)) => {}
@@ -250,9 +253,11 @@ impl Mesh {
             1 => "1 node is".into(),
             several => format!("{several} nodes are"),
         };
+        let note = self.flags.endpoints_note();
+        let note = note.map_or(String::new(), |note| format!("{note}\n\n"));
         format!(
             "{ready} ready. A ZeroMQ socket connects to any of the client addresses.\n\n\
-             {table}\n\nnext steps, in another terminal:\n\
+             {table}\n\n{note}next steps, in another terminal:\n\
              \x20 {program} sub --node {last}{key} STOCK.\n\
              \x20 {publish}\n\
              \x20 {program} members --node {first}{key}\n\nCtrl-C ends them all."

@@ -10,12 +10,14 @@ use anyhow::{Context, Result};
 use super::flags::{Flags, ports_from};
 use crate::{output, stderr};
 
+/// The name of the node that starts first.
+pub(super) const FIRST_NODE: &str = "node1";
 /// Colours of the names, in turn.
 const COLOURS: [&str; 6] = ["36", "33", "35", "32", "34", "31"];
 /// Longer log lines are split.
 const MAX_LINE_BYTES: u64 = 64 * 1024;
 /// Variables that would give two nodes the same name or address.
-pub(super) const OWN_VARIABLES: [&str; 9] = [
+pub(super) const OWN_VARIABLES: [&str; 10] = [
     "ZMESH_NAME",
     "ZMESH_PORT",
     "ZMESH_GOSSIP_PORT",
@@ -23,6 +25,7 @@ pub(super) const OWN_VARIABLES: [&str; 9] = [
     "ZMESH_SEED",
     "ZMESH_BIND",
     "ZMESH_ADVERTISE",
+    "ZMESH_ENDPOINT",
     "ZMESH_CONFIG",
     "ZMESH_LOG",
 ];

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use zmesh_node::Config;
 
 use super::DevArgs;
-use super::child::{OWN_VARIABLES, Ready, SECURITY_VARIABLES, program};
+use super::child::{FIRST_NODE, OWN_VARIABLES, Ready, SECURITY_VARIABLES, program};
 use crate::settings::catalogue::SETTINGS;
 use crate::settings::{Settings, Sources};
 
@@ -19,6 +19,8 @@ pub(super) struct Flags {
     common: Vec<String>,
     /// The settings in the file, or the defaults.
     file: Config,
+    /// Whether the file has endpoints.
+    has_endpoints: bool,
 }
 
 impl Flags {
@@ -27,6 +29,7 @@ impl Flags {
         let mut flags = Self {
             common: Vec::new(),
             file: Config::named(""),
+            has_endpoints: false,
         };
         if let Some(path) = &args.config {
             flags.read(path, args)?;
@@ -62,6 +65,7 @@ impl Flags {
         // The file may be that of a real mesh, and this one stays on this machine.
         let local = self.file.bind;
         self.file = settings.node;
+        self.has_endpoints = !settings.endpoints.is_empty();
         if self.file.bind != local {
             self.add("--bind", &local.to_string());
         }
@@ -85,8 +89,18 @@ impl Flags {
         if !seeds.is_empty() || !self.file.seeds.is_empty() {
             flags.extend(["--seed".into(), seeds.join(",")]);
         }
+        // At several nodes, endpoints would collide, or double every message.
+        if self.has_endpoints && name != FIRST_NODE {
+            flags.push("--endpoint=".into());
+        }
         flags.extend(self.common.iter().cloned());
         flags
+    }
+
+    /// A sentence that says which node has the endpoints of the file, if there are any.
+    pub(super) fn endpoints_note(&self) -> Option<String> {
+        self.has_endpoints
+            .then(|| format!("Only {FIRST_NODE} has the endpoints of the file."))
     }
 
     /// The command that starts a node again, without this program as its parent, quoted for the
