@@ -4,9 +4,9 @@ use std::ffi::{OsStr, OsString};
 
 use anyhow::Result;
 
-use crate::settings::Sources;
 use crate::settings::given::Given;
 use crate::settings::security::PATHS;
+use crate::settings::{Sources, endpoints};
 
 /// The node's options with absolute paths, because Windows starts services in its own folder.
 pub(super) fn absolute(sources: &Sources) -> Result<Vec<OsString>> {
@@ -23,6 +23,11 @@ pub(super) fn absolute(sources: &Sources) -> Result<Vec<OsString>> {
             for path in paths.map_err(anyhow::Error::msg)? {
                 arguments.push(option(name, std::path::absolute(path)?));
             }
+        } else if let (endpoints::NAME, Given::List(values)) = (*name, given) {
+            for value in values {
+                let pairs: Result<Vec<String>> = value.split(',').map(absolute_pair).collect();
+                arguments.push(option(name, pairs?.join(",")));
+            }
         } else if let Given::List(values) = given {
             arguments.extend(values.iter().map(|value| option(name, value)));
         } else if let Given::Text(value) = given {
@@ -30,6 +35,22 @@ pub(super) fn absolute(sources: &Sources) -> Result<Vec<OsString>> {
         }
     }
     Ok(arguments)
+}
+
+/// A `KEY=VALUE` of an endpoint, with an absolute path if it names a key file.
+fn absolute_pair(pair: &str) -> Result<String> {
+    let Some((key, value)) = pair.split_once('=') else {
+        return Ok(pair.into());
+    };
+    let is_file = match key.trim() {
+        "key" => true,
+        "server-key" => !endpoints::is_key(value),
+        _ => false,
+    };
+    Ok(match is_file {
+        true => format!("{key}={}", std::path::absolute(value)?.display()),
+        false => pair.into(),
+    })
 }
 
 fn option(name: &str, value: impl AsRef<OsStr>) -> OsString {

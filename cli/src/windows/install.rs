@@ -12,6 +12,7 @@ use windows_service::service::{
     ServiceFailureActions, ServiceFailureResetPeriod, ServiceInfo, ServiceStartType, ServiceType,
 };
 use windows_service::service_manager::ServiceManagerAccess;
+use zmesh_node::config::{Endpoint, EndpointAddress, Role};
 
 use super::{SERVICE, arguments, log, manager, service_name};
 use crate::command::node::NodeArgs;
@@ -80,6 +81,11 @@ pub(super) fn install(args: &InstallArgs) -> Result<Outcome> {
         .chain(&sources.file)
     {
         permit(name, file, "R");
+    }
+    for endpoint in &settings.endpoints {
+        for file in endpoint.key_file.iter().chain(&endpoint.server_key_file) {
+            permit(name, file, "R");
+        }
     }
     if let Some(clients) = &files.clients {
         permit(name, clients, "(OI)(CI)RX");
@@ -179,23 +185,31 @@ fn permit(service: &str, path: &Path, right: &str) {
 /// The ports that other hosts connect to.
 fn ports(settings: &Settings) -> Result<String> {
     let node = &settings.node;
+    let mut ports: Vec<u16> = node.endpoints.iter().filter_map(open_port).collect();
+    if !node.bind.is_loopback() && node.port != 0 {
+        ports.extend([
+            node.port,
+            node.gossip_port.unwrap_or_else(|| node.port + 1),
+            node.link_port.unwrap_or_else(|| node.port + 2),
+        ]);
+        ports.extend(node.service_rules.iter().filter_map(|rule| rule.rep_port));
+        ports.extend(node.work_queue_rules.iter().filter_map(|it| it.pull_port));
+    }
     ensure!(
-        !node.bind.is_loopback() && node.port != 0,
+        !ports.is_empty(),
         "--firewall needs an address and a port for other hosts, such as --bind 0.0.0.0"
-    );
-    let mut ports = vec![
-        node.port,
-        node.gossip_port.unwrap_or(node.port + 1),
-        node.link_port.unwrap_or(node.port + 2),
-    ];
-    ports.extend(node.service_rules.iter().filter_map(|rule| rule.rep_port));
-    ports.extend(
-        node.work_queue_rules
-            .iter()
-            .filter_map(|rule| rule.pull_port),
     );
     let ports: Vec<String> = ports.iter().map(u16::to_string).collect();
     Ok(ports.join(","))
+}
+
+/// The port of an endpoint, if other hosts can connect to it.
+fn open_port(endpoint: &Endpoint) -> Option<u16> {
+    let is_open = endpoint.role == Role::Bind && !endpoint.address.is_local();
+    match &endpoint.address {
+        EndpointAddress::Tcp { port, .. } if is_open && *port != 0 => Some(*port),
+        _ => None,
+    }
 }
 
 fn open_firewall(service: &str, ports: &str) {
