@@ -149,6 +149,10 @@ impl Guard {
         })
     }
 
+    pub(crate) fn has_rule(&self, name: &str) -> bool {
+        self.rules.iter().any(|rule| rule.name == name)
+    }
+
     /// The permissions of a client at an endpoint, or on the client port. The endpoint's rule
     /// applies unless the client has proved a key that this node knows.
     pub(crate) fn rule_at(
@@ -160,8 +164,10 @@ impl Guard {
         let is_known =
             key.is_some_and(|key| self.is_of_mesh(key) || self.client_name(key).is_some());
         match endpoint.and_then(|it| it.client.as_ref()) {
+            // After a reload, the rule can go before its endpoint does.
             Some(name) if connects || !is_known => {
-                self.rules.iter().find(|it| it.name == *name).cloned()
+                let rule = self.rules.iter().find(|it| it.name == *name).cloned();
+                rule.or_else(|| Some(Arc::new(ClientRule::nothing(name))))
             }
             None if connects => None,
             _ => self.rule(key),

@@ -108,7 +108,8 @@ fn facts(hub: &Hub, view: &View, me: NodeId) -> Facts {
 
 impl Drain {
     pub(crate) fn new(
-        (name, me): (String, NodeId),
+        name: String,
+        me: NodeId,
         timeout: Duration,
         stop: StopHandle,
         data: DataHandle,

@@ -5,6 +5,7 @@
 //! across an `await`.
 
 mod admission;
+mod crossing;
 mod differing;
 mod endpoints;
 mod handle;
@@ -29,6 +30,7 @@ use zmesh_core::pubsub::{LAST_CLIENT, Stats};
 use zmesh_core::settings::Right;
 use zmesh_core::stats::Amount;
 
+pub(crate) use self::crossing::{Crossing, Direction};
 pub(crate) use self::differing::report;
 pub(crate) use self::endpoints::{EndpointState, State};
 pub(crate) use self::handle::{DataHandle, Query};
@@ -224,23 +226,23 @@ pub(crate) struct Handles {
 }
 
 impl Hub {
-    pub(crate) fn new(config: &Config, parts: Handles) -> Self {
-        let mut core = Core::new(parts.me.instance, settings::limits(config), Time::ZERO);
+    pub(crate) fn new(config: &Config, handles: Handles) -> Self {
+        let mut core = Core::new(handles.me.instance, settings::limits(config), Time::ZERO);
         core.handle(Input::Clock(crate::clock::wall()), Time::ZERO);
         settings::apply(config, &mut core, Time::ZERO);
         Self {
             core: RefCell::new(core),
             alarm: Cell::new(Time::ZERO),
             due: Notify::new(),
-            me: parts.me,
+            me: handles.me,
             limits: config.limits.clone(),
-            metrics: parts.metrics,
-            events: parts.events,
+            metrics: handles.metrics,
+            events: handles.events,
             hops: RefCell::default(),
-            gossip: parts.gossip,
-            guards: parts.guards,
-            http: parts.http,
-            phase: parts.phase,
+            gossip: handles.gossip,
+            guards: handles.guards,
+            http: handles.http,
+            phase: handles.phase,
             arena: RefCell::default(),
             ahead: Cell::default(),
             most_ahead: config.fitted(settings::AHEAD_BYTES, 32),

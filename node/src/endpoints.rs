@@ -9,14 +9,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::task::{JoinHandle, spawn_local};
+use tokio::task::spawn_local;
+use zmesh_core::core::ClientKind;
 
-use crate::config::{Config, Endpoint, Role};
+use crate::config::{Config, Endpoint, EndpointAddress, Role};
 use crate::driver::{EndpointState, Hub};
 use crate::listen::Bound;
-use crate::zmtp::CloseReason;
 
-/// How long the connections of a removed endpoint may take to finish their work.
+/// How long the subscribers and requesters of a removed endpoint may take to finish. Other programs
+/// have no limit, because their messages, tasks or replies would be lost.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The pause before the second attempt to bind or connect. It doubles up to [`LAST_PAUSE`].
@@ -36,8 +37,11 @@ struct Running {
     state: Rc<EndpointState>,
     /// The task ends when this is dropped.
     stop: watch::Sender<()>,
-    task: JoinHandle<()>,
+    ended: Ended,
 }
+
+/// Is closed when the task of an endpoint has ended.
+type Ended = watch::Receiver<()>;
 
 /// All endpoints in the settings, including the short forms.
 pub(crate) fn wanted(config: &Config) -> Vec<Wanted> {
@@ -57,6 +61,7 @@ pub(crate) async fn follow(
     mut bound: Vec<Option<Bound>>,
 ) {
     let mut running: Vec<Running> = Vec::new();
+    let mut removed: Vec<(EndpointAddress, Ended)> = Vec::new();
     loop {
         let wanted = settings.borrow_and_update().clone();
         let mut stays = |wanted: &Wanted| {
@@ -64,16 +69,14 @@ pub(crate) async fn follow(
             at.map(|at| running.swap_remove(at))
         };
         let staying: Vec<Option<Running>> = wanted.iter().map(&mut stays).collect();
-        // An endpoint that has changed must free its address first.
-        let removed: Vec<_> = running.drain(..).map(|it| it.remove(&hub)).collect();
-        for task in removed {
-            // A panic ends the process.
-            let _ = task.await;
-        }
+        removed.retain(|(_, ended)| ended.has_changed().is_ok());
+        removed.extend(running.drain(..).map(|it| it.remove(&hub)));
         let mut listeners = std::mem::take(&mut bound).into_iter();
         for (wanted, staying) in wanted.into_iter().zip(staying) {
             let listener = listeners.next().flatten();
-            running.push(staying.unwrap_or_else(|| Running::start(&hub, wanted, listener)));
+            let former = removed.iter().filter(|it| it.0 == wanted.endpoint.address);
+            let former = former.map(|it| it.1.clone()).collect();
+            running.push(staying.unwrap_or_else(|| Running::start(&hub, wanted, listener, former)));
         }
         *hub.endpoints.borrow_mut() = running.iter().map(|it| Rc::clone(&it.state)).collect();
         if settings.changed().await.is_err() {
@@ -83,15 +86,28 @@ pub(crate) async fn follow(
 }
 
 impl Running {
-    fn start(hub: &Rc<Hub>, wanted: Wanted, listener: Option<Bound>) -> Self {
-        let state = EndpointState::new(wanted.endpoint, wanted.is_short_form, hub.now());
-        let (state, (stop, stopped)) = (Rc::new(state), watch::channel(()));
+    /// Starts it when the `former` endpoints with its address have ended.
+    fn start(hub: &Rc<Hub>, wanted: Wanted, listener: Option<Bound>, former: Vec<Ended>) -> Self {
+        let state = Rc::new(EndpointState::new(
+            wanted.endpoint,
+            wanted.is_short_form,
+            hub.now(),
+        ));
+        let ((stop, stopped), (end, ended)) = (watch::channel(()), watch::channel(()));
         let (hub, shared) = (Rc::clone(hub), Rc::clone(&state));
-        let task = match state.config.role {
-            Role::Bind => spawn_local(bind::run(hub, shared, listener, stopped)),
-            Role::Connect => spawn_local(connect::run(hub, shared, stopped)),
-        };
-        Self { state, stop, task }
+        spawn_local(async move {
+            for mut former in former {
+                // Nothing is ever sent.
+                let _ = former.changed().await;
+            }
+            match shared.config.role {
+                _ if shared.is_removed.get() => {}
+                Role::Bind => bind::run(hub, shared, listener, stopped).await,
+                Role::Connect => connect::run(hub, shared, stopped).await,
+            }
+            drop(end);
+        });
+        Self { state, stop, ended }
     }
 
     fn is(&self, wanted: &Wanted) -> bool {
@@ -99,18 +115,20 @@ impl Running {
     }
 
     /// Begins to close it. Its task ends when it no longer binds or connects.
-    fn remove(self, hub: &Rc<Hub>) -> JoinHandle<()> {
-        let Self { state, stop, task } = self;
+    fn remove(self, hub: &Rc<Hub>) -> (EndpointAddress, Ended) {
+        let Self { state, stop, ended } = self;
         tracing::info!(endpoint = %state.config, "endpoint removed");
-        state.is_removed.set(true);
-        hub.wake_endpoint(&state, None);
+        hub.remove_endpoint(&state);
         drop(stop);
-        let hub = Rc::clone(hub);
+        let (hub, address) = (Rc::clone(hub), state.config.address.clone());
         spawn_local(async move {
             tokio::time::sleep(REMOVAL_TIMEOUT).await;
-            hub.wake_endpoint(&state, Some(CloseReason::Leaving));
+            hub.close_endpoint(&state, |kind| {
+                use ClientKind::{Dealer, Req, Requester, Subscriber};
+                matches!(kind, Subscriber | Requester { .. } | Req | Dealer)
+            });
         });
-        task
+        (address, ended)
     }
 }
 

@@ -228,7 +228,6 @@ struct Started {
     config: Config,
     clients: TcpListener,
     links: TcpListener,
-    /// The listeners for REP and PULL sockets, each with its service or queue.
     /// The listener of each endpoint that binds.
     bound: Vec<Option<Bound>>,
     client: String,
@@ -253,10 +252,11 @@ fn spawn_control(
     let (to_http, http) = driver::http_channel();
     let (phase, phases) = watch::channel(Phase::Joining);
     let (views, view) = watch::channel(Arc::new(View::empty(gossip.watch().borrow().clone())));
-    let parts = parts(
+    let handles = handles(
         &config,
         &gossip,
-        (&events, &started.guard),
+        &events,
+        &started.guard,
         to_http,
         phases.clone(),
     );
@@ -271,9 +271,9 @@ fn spawn_control(
             view: view.clone(),
             events: started.for_clients,
         },
-        parts,
+        handles,
     )?;
-    let (identity, timeout) = ((config.name.clone(), me.id), config.drain_timeout);
+    let (name, timeout) = (config.name.clone(), config.drain_timeout);
     let shared = Shared {
         config_hash: AtomicU64::new(config.digest()),
         name: config.name,
@@ -283,7 +283,7 @@ fn spawn_control(
         gossip: gossip.address().to_string(),
         link: started.link,
         start: Instant::now(),
-        drain: Drain::new(identity, timeout, stop, data.handle(), view.clone()),
+        drain: Drain::new(name, me.id, timeout, stop, data.handle(), view.clone()),
         data: data.handle(),
         view,
         phase: phases,
@@ -360,10 +360,11 @@ async fn control(
 }
 
 /// The handles that the data thread needs from other threads.
-fn parts(
+fn handles(
     config: &Config,
     gossip: &Gossip,
-    (events, guard): (&Events, &watch::Sender<Arc<Guard>>),
+    events: &Events,
+    guard: &watch::Sender<Arc<Guard>>,
     http: HttpSender,
     phase: watch::Receiver<Phase>,
 ) -> Handles {

@@ -160,6 +160,7 @@ pub(crate) fn run(args: &NodeArgs) -> Result<Outcome> {
     let warning = sources.warning();
     if args.print_config {
         settings.read_files()?;
+        settings.node.check()?;
         warning.iter().for_each(|text| stderr::print(text));
         output::print(&settings.to_toml())?;
         return Ok(Outcome::Done);

@@ -162,6 +162,7 @@ impl Core {
             Input::ClientLossy(client) => self.router.slow_links().set_lossy(client, true),
             Input::ClientAcksLate(client) => self.router.handle_late_acks(client),
             Input::ClientClosed(client) => self.close_client(client),
+            Input::ClientRetired(client) => self.retire_client(client),
             Input::ClientSent(client, messages) => self.take_messages(client, &messages),
             Input::ClientExceeded(client, excess, text) => self.take_excess(client, excess, text),
             Input::ClientAllowed(client, rule) => self.restrict(client, rule),

@@ -290,6 +290,13 @@ impl Queues {
         self.dispatch_local();
     }
 
+    /// A PULL socket gets no more tasks.
+    pub(crate) fn handle_retired(&mut self, client: ClientId, queue: &Bytes, now: Time) {
+        self.enter(now);
+        self.workers.unwork_here(&mut self.context, client, queue);
+        self.dispatch_local();
+    }
+
     /// A DEALER socket sends a command about queues.
     pub fn handle_command(&mut self, client: ClientId, command: Command, now: Time) {
         self.handle_scoped(client, None, command, now);

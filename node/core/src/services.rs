@@ -227,13 +227,13 @@ impl Services {
                 number,
                 is_last,
                 body,
-            } => asks.answer_within(context, &scope, number, (body.0, is_last)),
+            } => asks.answer_within(context, &scope, number, body.0, is_last),
             Message::Fail {
                 number,
                 attempt,
                 code,
                 text,
-            } => asks.fail_attempt(context, number, attempt, (code, text)),
+            } => asks.fail_attempt(context, number, attempt, code, text),
             Message::Registrations(all) => pools.replace_registrations(context, from, all),
             Message::Registration(registration) => pools.register(context, from, registration),
             Message::Room {

@@ -16,7 +16,7 @@ use super::sniff::{Protocol, SNIFF_BYTES, sniff};
 use super::socket_types::admit;
 use super::{http, session};
 use crate::config::{ClientRule, Right};
-use crate::driver::{EndpointState, Hub, Phase, frame_limits};
+use crate::driver::{Crossing, EndpointState, Hub, Phase, frame_limits};
 use crate::keys::PublicKey;
 use crate::listen::Listener;
 use crate::metrics::DENIED;
@@ -44,6 +44,8 @@ pub(crate) struct Shaken {
     pub(crate) kind: ClientKind,
     /// Whether its socket drops messages if the node does not read it.
     pub(crate) is_lossy: bool,
+    /// What it has told about itself, if it is an endpoint of another mesh.
+    pub(crate) told: Option<Vec<u8>>,
 }
 
 /// Accepts clients for ever, on the client port or at an endpoint.
@@ -81,7 +83,9 @@ async fn serve(
         Some(_) => &hub.pending,
         None => &hub.excess,
     };
-    let serves_http = endpoint.is_none_or(|it| it.config.socket.is_none());
+    // No client rule applies to HTTP.
+    let serves_http =
+        endpoint.is_none_or(|it| it.config.socket.is_none() && it.config.client.is_none());
     let stream = match stream {
         Stream::Tcp(stream) => match pending.within(detect(hub, &stream, serves_http)).await? {
             Some(purpose) => return http::hand_over(hub, stream, purpose, permit),
@@ -119,6 +123,7 @@ async fn serve(
         refuse_worker(hub, peer, right, name).await;
         return Err(CloseReason::Denied);
     }
+    let _crossing = shaken.told.as_ref().map(|it| Crossing::mirror(hub, it));
     Err(session::run(hub, shaken).await)
 }
 
@@ -186,6 +191,7 @@ async fn shake_hands(
         }
         // `zmesh pub` names its topic. It waits for the node, like an XPUB socket.
         let waits = pending.property(TOPIC).is_some();
+        let told = pending.property(ENDPOINT);
         let (remote, cipher, kind) = answer(hub, pending, &mut stream, endpoint).await?;
         guard.note_use(remote.server_key.as_ref());
         Ok(Shaken {
@@ -196,6 +202,7 @@ async fn shake_hands(
             is_lossy: remote.socket_type == "PUB" && !waits,
             remote,
             kind,
+            told,
         })
     };
     let error = match tokio::time::timeout(hub.limits.handshake_timeout, shaken).await {

@@ -217,7 +217,7 @@ impl<'a> Session<'a> {
                 () = hub.incomplete.freed.notified(), if self.hold.is_waiting() => {}
                 _ = progress.tick(), if self.hold.is_large() => self.hold.check(may_read)?,
                 _ = check.tick() => self.keep_alive(may_read)?,
-                _ = held.tick(), if !may_read => self.answer_held(),
+                _ = held.tick(), if !may_read => self.answer_held()?,
                 _ = receipts.tick(), if self.receipts.is_waiting() => self.check_receipts(),
                 _ = arrival.tick(), if self.is_arriving() => self.check_arrival(),
                 () = until(self.close_at) => {}

@@ -56,10 +56,12 @@ impl Hub {
         let mut changed = Vec::new();
         for (id, client) in self.clients.borrow_mut().iter_mut() {
             let (key, endpoint) = (client.key.as_ref(), client.endpoint.as_deref());
-            // The rule of a removed endpoint may be gone, too. That must not lift its limits.
-            let rule = guard.rule_at(key, endpoint.map(|it| &it.config));
-            let names_rule = endpoint.is_some_and(|it| it.config.client.is_some());
-            let rule = rule.or_else(|| client.rule.clone().filter(|_| names_rule));
+            let config = endpoint.map(|it| &it.config);
+            let rule = match config.and_then(|it| it.client.as_ref()) {
+                // The rule has gone with its endpoint, whose connections finish as they are.
+                Some(name) if !guard.has_rule(name) => client.rule.clone(),
+                _ => guard.rule_at(key, config),
+            };
             let works = matches!(&client.socket_type[..], "REP" | "ROUTER" | "PULL")
                 || self.read(|core| core.services().serves(*id) || core.queues().works(*id));
             let [before, now] = [&client.rule, &rule].map(|it| it.as_deref().unwrap_or(&NO_RULE));

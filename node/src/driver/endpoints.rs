@@ -3,9 +3,10 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use zmesh_core::mesh::Time;
+use zmesh_core::core::{ClientKind, Input};
+use zmesh_core::mesh::{ClientId, Time};
 
-use super::Hub;
+use super::{Handle, Hub};
 use crate::config::{Endpoint, Role, SocketType};
 use crate::report;
 use crate::zmtp::CloseReason;
@@ -97,20 +98,38 @@ impl Hub {
         endpoints.iter().map(|it| it.report(now)).collect()
     }
 
-    /// Wakes the connections of an endpoint. With a reason, they close at once.
-    pub(crate) fn wake_endpoint(&self, endpoint: &Rc<EndpointState>, close: Option<CloseReason>) {
-        for client in self.clients.borrow().values() {
-            if client
-                .endpoint
-                .as_ref()
-                .is_some_and(|it| Rc::ptr_eq(it, endpoint))
-            {
-                if close.is_some() {
-                    client.handle.refused.set(close);
-                    client.handle.closing.set(true);
-                }
-                client.handle.wake.notify_one();
-            }
+    /// The programs at an endpoint get no more work. Each connection closes when it is idle.
+    pub(crate) fn remove_endpoint(&self, endpoint: &Rc<EndpointState>) {
+        endpoint.is_removed.set(true);
+        for (id, handle) in self.connections_of(endpoint, |_| true) {
+            self.handle(Input::ClientRetired(id));
+            handle.wake.notify_one();
         }
+    }
+
+    /// Closes the connections of an endpoint at once, if they are of such a kind.
+    pub(crate) fn close_endpoint(
+        &self,
+        endpoint: &Rc<EndpointState>,
+        is_such: fn(&ClientKind) -> bool,
+    ) {
+        for (_, handle) in self.connections_of(endpoint, is_such) {
+            handle.refused.set(Some(CloseReason::Leaving));
+            handle.closing.set(true);
+            handle.wake.notify_one();
+        }
+    }
+
+    fn connections_of(
+        &self,
+        endpoint: &Rc<EndpointState>,
+        is_such: fn(&ClientKind) -> bool,
+    ) -> Vec<(ClientId, Rc<Handle>)> {
+        let clients = self.clients.borrow();
+        let those = clients.iter().filter(|(_, client)| {
+            let own = client.endpoint.as_ref();
+            own.is_some_and(|it| Rc::ptr_eq(it, endpoint)) && is_such(&client.kind)
+        });
+        those.map(|(id, it)| (*id, Rc::clone(&it.handle))).collect()
     }
 }

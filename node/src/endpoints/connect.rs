@@ -12,11 +12,10 @@ use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{Instant, sleep, timeout};
 use zmesh_core::text;
 
-use super::loops::{self, Crossing};
-use super::{FIRST_PAUSE, LAST_PAUSE, report_error};
+use super::{FIRST_PAUSE, LAST_PAUSE, loops, report_error};
 use crate::clients::{self, Shaken};
-use crate::config::{EndpointAddress, SocketType};
-use crate::driver::{EndpointState, Hub, Phase, State};
+use crate::config::{Endpoint, EndpointAddress, SocketType};
+use crate::driver::{Crossing, EndpointState, Hub, Phase, State};
 use crate::keys::KeyPair;
 use crate::zmtp::CloseReason;
 use crate::zmtp::greeting::ENDPOINT;
@@ -76,10 +75,7 @@ pub(super) async fn run(
         spawn_local(dialer.run(duties.clone()))
     };
     let dialers: Vec<JoinHandle<()>> = (0..config.credit.unwrap_or(1)).map(dial).collect();
-    let address = config.failover.then(|| match config.address.is_local() {
-        true => format!("{} at {}", config.address, hub.me.host),
-        false => config.address.to_string(),
-    });
+    let address = config.failover.then(|| contested(config, &hub.me.host));
     if let Some(address) = &address {
         hub.input(|core, now| core.endpoints(now).stand(address));
     }
@@ -98,6 +94,22 @@ pub(super) async fn run(
     if let Some(address) = &address {
         hub.input(|core, now| core.endpoints(now).resign(address));
     }
+}
+
+/// What the nodes with this endpoint compete for. Endpoints that carry other messages do not replace
+/// each other, and neither do those for a program on their own hosts.
+fn contested(endpoint: &Endpoint, host: &str) -> String {
+    let host = if endpoint.address.is_local() {
+        host
+    } else {
+        ""
+    };
+    let socket = endpoint.pattern().map_or("", SocketType::name);
+    let mut prefixes = endpoint.program_prefixes();
+    prefixes.sort_unstable();
+    let fields = [host, socket, endpoint.name().unwrap_or_default()];
+    let hash = blake3::hash([&fields[..], &prefixes].concat().join("\0").as_bytes());
+    format!("{} {}", endpoint.address, &hash.to_hex()[..16])
 }
 
 /// Tells the connections when to connect. With `failover`, `address` is what nodes compete for.
@@ -121,7 +133,7 @@ async fn direct(
         } else if endpoint.enter(State::Standby, hub.now()) {
             tracing::info!(endpoint = %endpoint.config, "an endpoint stands by");
             duty.send_replace(Duty::StandBy);
-            hub.wake_endpoint(endpoint, Some(CloseReason::Leaving));
+            hub.close_endpoint(endpoint, |_| true);
         }
         sleep(ELECTION_EVERY).await;
     }
@@ -129,7 +141,7 @@ async fn direct(
 
 impl Dialer {
     async fn run(mut self, mut duty: watch::Receiver<Duty>) {
-        let mut pause = FIRST_PAUSE;
+        let (hub, mut pause) = (Rc::clone(&self.hub), FIRST_PAUSE);
         while duty
             .wait_for(|it| *it != Duty::StandBy)
             .await
@@ -138,7 +150,7 @@ impl Dialer {
             let opened = tokio::select! {
                 biased;
                 _ = duty.wait_for(|it| *it != Duty::Connect) => continue,
-                opened = self.open() => opened,
+                opened = self.open(&hub) => opened,
             };
             let since = Instant::now();
             let error = match opened {
@@ -176,14 +188,15 @@ impl Dialer {
     }
 
     /// Connects, and checks that the program is the expected one.
-    async fn open(&mut self) -> Result<(Shaken, Option<Crossing>), String> {
+    async fn open<'a>(&mut self, hub: &'a Hub) -> Result<(Shaken, Option<Crossing<'a>>), String> {
         let connected = self.connect().await;
         let (mut stream, peer) =
             connected.map_err(|error| format!("{error}: {}", remedy(&error)))?;
-        let (hub, endpoint) = (&self.hub, &self.endpoint);
+        let endpoint = &self.endpoint;
+        let told = Crossing::told_by(&endpoint.config, &hub.me.cluster);
+        let properties = [(ENDPOINT, told.as_bytes())];
         let own = clients::counterpart(endpoint.config.socket.unwrap_or(SocketType::Pub));
-        let shaken =
-            handshake::connect_with(&mut stream, own, &[(ENDPOINT, b"")], self.keys.clone());
+        let shaken = handshake::connect_with(&mut stream, own, &properties, self.keys.clone());
         let shaken = timeout(hub.limits.handshake_timeout, shaken).await;
         let shaken = shaken.map_err(|_| "no ZeroMQ socket answers at this address")?;
         let (remote, cipher, metadata) = shaken.map_err(|error| self.explain(&error))?;
@@ -203,6 +216,7 @@ impl Dialer {
             cipher,
             remote,
             kind,
+            told: None,
         };
         Ok((shaken, crossing))
     }

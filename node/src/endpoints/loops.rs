@@ -1,16 +1,15 @@
 //! Refuses endpoints to another mesh that would send topics in a loop.
 //!
 //! The settings of one node show only loops through one address. But each node of the other mesh
-//! has its own, and each node here has its own settings. So an endpoint announces which topics it
-//! carries to or from which mesh, and looks for the opposite direction.
+//! has its own, and the nodes of both meshes have their own settings. So both ends of a connection
+//! announce its topics, and a new one looks for the opposite direction.
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use zmesh_core::mesh::Instance;
 
-use crate::config::{Endpoint, SocketType};
-use crate::driver::Hub;
+use crate::config::Endpoint;
+use crate::driver::{Crossing, Direction, Hub};
 use crate::zmtp::greeting::{CLUSTER, INSTANCE, property_of};
 
 /// How often an endpoint asks whether all nodes know its announcement. It waits as long again for
@@ -20,89 +19,58 @@ const POLL: Duration = Duration::from_millis(50);
 /// A member that hangs must not keep the endpoint down.
 const MOST_POLLS: u32 = 60;
 
-/// The announced topics of a connection. They are retracted when this is dropped.
-pub(super) struct Crossing {
-    hub: Rc<Hub>,
-    announced: Vec<String>,
-}
+const OWN_MESH: &str =
+    "this is a node of the same mesh, so topics would go in a loop: remove the endpoint";
 
 /// Announces the topics of an endpoint, if `metadata` is that of a node. Fails if they make a loop.
-pub(super) async fn announce(
-    hub: &Rc<Hub>,
+pub(super) async fn announce<'a>(
+    hub: &'a Hub,
     endpoint: &Endpoint,
     metadata: &[u8],
-) -> Result<Option<Crossing>, String> {
+) -> Result<Option<Crossing<'a>>, String> {
     let property = |name| String::from_utf8(property_of(metadata, name)?).ok();
-    let (own, opposite) = match endpoint.pattern() {
-        Some(SocketType::Pub) => ("import", "export"),
-        Some(SocketType::Sub) => ("export", "import"),
-        _ => return Ok(None),
-    };
-    let Some(cluster) = property(CLUSTER).filter(|it| it.len() <= 64) else {
+    let cluster = property(CLUSTER).filter(|it| it.len() <= 64);
+    let Some((direction, cluster)) = Direction::of(endpoint).zip(cluster) else {
         return Ok(None);
     };
-    let node = property(INSTANCE)
-        .and_then(|it| it.parse().ok())
-        .map(Instance);
-    if node.is_some_and(|it| hub.read(|core| core.mesh().is_live(it))) {
-        return Err(
-            "this is a node of the same mesh, so topics would go in a loop: remove the \
-                    endpoint"
-                .into(),
-        );
+    let node = property(INSTANCE).and_then(|it| it.parse().ok());
+    if node.is_some_and(|it| hub.read(|core| core.mesh().is_live(Instance(it)))) {
+        return Err(OWN_MESH.into());
     }
-    let text = |direction: &str, prefix: &str| format!("{direction} {cluster:?} {prefix}");
     let prefixes = endpoint.mesh_prefixes();
-    let refuse_loop = || {
-        let others = hub.input(|core, now| core.endpoints(now).announced(&text(opposite, "")));
-        let mut pairs = others
-            .iter()
-            .flat_map(|a| prefixes.iter().map(move |b| (&a[..], *b)));
-        let Some((a, b)) = pairs.find(|(a, b)| a.starts_with(b) || b.starts_with(a)) else {
-            return Ok(());
-        };
-        Err(format!(
-            "topics that begin with {:?} would go in a loop, because this mesh also has an {opposite} \
-             of them with the mesh {cluster:?}: choose prefixes that do not overlap, or give \
-             different meshes different cluster names",
-            a.max(b)
-        ))
+    refuse_loop(hub, direction.opposite(), &cluster, &prefixes)?;
+    let crossing = Crossing::new(hub, direction, &cluster, &prefixes);
+    for _ in 0..MOST_POLLS {
+        let was_known = crossing.is_known();
+        tokio::time::sleep(POLL).await;
+        if was_known {
+            break;
+        }
+    }
+    refuse_loop(hub, direction.opposite(), &cluster, &prefixes)?;
+    Ok(Some(crossing))
+}
+
+/// Fails if some of these prefixes already cross in this direction.
+fn refuse_loop(
+    hub: &Hub,
+    direction: Direction,
+    cluster: &str,
+    prefixes: &[&str],
+) -> Result<(), String> {
+    let start = direction.text(cluster, "");
+    let others = hub.input(|core, now| core.endpoints(now).announced(&start));
+    let mut pairs = others
+        .iter()
+        .flat_map(|a| prefixes.iter().map(move |b| (&a[..], *b)));
+    let Some((a, b)) = pairs.find(|(a, b)| a.starts_with(b) || b.starts_with(a)) else {
+        return Ok(());
     };
-    refuse_loop()?;
-    let crossing = Crossing::new(hub, prefixes.iter().map(|it| text(own, it)).collect());
-    crossing.wait_until_known().await;
-    refuse_loop().map(|()| Some(crossing))
-}
-
-impl Crossing {
-    fn new(hub: &Rc<Hub>, announced: Vec<String>) -> Self {
-        for text in &announced {
-            hub.input(|core, now| core.endpoints(now).announce(text));
-        }
-        let hub = Rc::clone(hub);
-        Self { hub, announced }
-    }
-
-    async fn wait_until_known(&self) {
-        let is_known = |text: &String| {
-            self.hub
-                .input(|core, now| core.endpoints(now).is_known(text))
-        };
-        for _ in 0..MOST_POLLS {
-            let were_known = self.announced.iter().all(is_known);
-            tokio::time::sleep(POLL).await;
-            if were_known {
-                return;
-            }
-        }
-    }
-}
-
-impl Drop for Crossing {
-    fn drop(&mut self) {
-        for text in &self.announced {
-            self.hub
-                .input(|core, now| core.endpoints(now).retract(text));
-        }
-    }
+    Err(format!(
+        "topics that begin with {:?} would go in a loop, because this mesh also has an {} of them \
+         with the mesh {cluster:?}: choose prefixes that do not overlap, or give different meshes \
+         different cluster names",
+        a.max(b),
+        direction.name()
+    ))
 }

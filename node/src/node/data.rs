@@ -64,7 +64,7 @@ pub(crate) struct Settings {
 
 impl DataThread {
     /// Starts the thread. Its sockets are already listening.
-    pub(crate) fn start(settings: Settings, parts: Handles) -> io::Result<Self> {
+    pub(crate) fn start(settings: Settings, handles: Handles) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
@@ -73,7 +73,7 @@ impl DataThread {
         let (stop, stopped) = oneshot::channel();
         let thread = thread::Builder::new().name("data".into()).spawn(move || {
             let local = LocalSet::new();
-            let result = local.block_on(&runtime, run(settings, parts, receiver, stopped));
+            let result = local.block_on(&runtime, run(settings, handles, receiver, stopped));
             if let Err(error) = result {
                 tracing::error!(%error, "the data thread has ended");
             }
@@ -108,11 +108,11 @@ impl DataThread {
 
 async fn run(
     settings: Settings,
-    parts: Handles,
+    handles: Handles,
     mut queries: mpsc::Receiver<Query>,
     mut stopped: oneshot::Receiver<()>,
 ) -> io::Result<()> {
-    let hub = Rc::new(Hub::new(&settings.config, parts));
+    let hub = Rc::new(Hub::new(&settings.config, handles));
     let clients = Bound::Tcp(settings.clients).register()?;
     let links = TcpListener::from_std(settings.links)?;
     spawn_local(clients::listen(Rc::clone(&hub), clients, None));

@@ -163,6 +163,16 @@ impl Core {
         self.services.handle_client_rule(client, rule);
     }
 
+    pub(super) fn retire_client(&mut self, client: ClientId) {
+        match self.clients.get(&client) {
+            Some(ClientKind::Rep(service) | ClientKind::Router { service, .. }) => {
+                self.services.handle_retired(client, service, self.now);
+            }
+            Some(ClientKind::Puller(queue)) => self.queues.handle_retired(client, queue, self.now),
+            _ => {}
+        }
+    }
+
     pub(super) fn close_client(&mut self, client: ClientId) {
         let Some(kind) = self.clients.remove(&client) else {
             return;

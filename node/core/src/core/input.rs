@@ -66,6 +66,8 @@ pub enum Input<'a> {
     ClientAllowed(ClientId, Option<Arc<ClientRule>>),
     /// The client has disconnected.
     ClientClosed(ClientId),
+    /// A REP, ROUTER or PULL socket gets no more work. It finishes what it has.
+    ClientRetired(ClientId),
     /// The client has sent messages.
     ClientSent(ClientId, ClientMessages<'a>),
     /// The client has sent a message over the limits. The text explains the limit and the remedy.

@@ -17,7 +17,7 @@ const AHEAD: usize = 16;
 pub struct Turn {
     requests: usize,
     tasks: usize,
-    kept: usize,
+    values: usize,
 }
 
 impl Core {
@@ -48,7 +48,7 @@ impl Core {
         if let Some(first) = first.or_else(|| a_few(&mut turn.tasks, &mut task)) {
             return router.number(peer, first);
         }
-        if let Some(kept) = a_few(&mut turn.kept, &mut kept) {
+        if let Some(kept) = a_few(&mut turn.values, &mut kept) {
             return router.number(peer, kept);
         }
         if let Some(published) = router.take_message(peer) {

@@ -148,8 +148,8 @@ impl Asks {
         if is_patient && !self.is_withdrawn {
             // The limits slow such a client down instead.
             return match is_greedy || self.parked.has(&service) {
-                true => self.park(context, number),
-                false => self.send(context, number, body),
+                true => self.park(context, number, is_greedy),
+                false => self.send_patient(context, number, body),
             };
         }
         self.deadlines.push(Reverse((until, number)));
@@ -236,13 +236,14 @@ impl Asks {
         context: &mut Context,
         number: u64,
         attempt: u8,
-        (code, text): (Code, String),
+        code: Code,
+        text: String,
     ) {
         let Some(ask) = self.attempt(number, attempt) else {
             return;
         };
         if ask.patient.is_some() && matches!(code, Code::NoWorker | Code::Busy) {
-            return self.park(context, number);
+            return self.park(context, number, false);
         }
         let (service, sent) = (ask.service.clone(), ask.sent);
         let is_lost = code == Code::WorkerLost;
@@ -291,10 +292,11 @@ impl Asks {
                 self.times.observe(context.now.saturating_sub(ask.since), 1);
                 self.breakers.succeeded(&ask.service);
                 context.write(ask.client, &ask.reply.head(true), &body);
+                self.send_parked(context, &ask.service, 1);
             }
             Err((code, text)) => {
                 let id = ask.id.to_string();
-                context.write_error(ask.client, &ask.reply, (code, &text), &id);
+                context.write_error(ask.client, &ask.reply, code, &text, &id);
                 context.outputs.push_back(Output::Failed {
                     id: ask.id,
                     service: ask.service,
@@ -323,7 +325,8 @@ impl Asks {
         context: &mut Context,
         scope: &Scope,
         number: u64,
-        (body, is_last): (Bytes, bool),
+        body: Bytes,
+        is_last: bool,
     ) {
         match self.open.get(&number) {
             Some(ask) if !scope.allows(&ask.service) => {}
@@ -370,13 +373,15 @@ impl Asks {
             .attempts(|ask| ask.retry_body.is_some() && ask.worker.is_none() && is_gone(ask.owner));
         for id in lost {
             let text = "the node of its worker has gone: it may have been executed".into();
-            self.fail_attempt(context, id.number, id.attempt, (Code::WorkerLost, text));
+            self.fail_attempt(context, id.number, id.attempt, Code::WorkerLost, text);
         }
         for id in unsure {
             // If there is no time for a retry, the deadline is near.
             self.retry(context, id.number);
         }
-        self.doubt_patient(context, gone);
+        if !gone.is_empty() {
+            self.doubt_patient(context);
+        }
     }
 
     /// The current attempts of all requests that match, sorted.

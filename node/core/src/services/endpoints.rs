@@ -44,6 +44,14 @@ impl Services {
             .serve(&mut self.context, client, service, credit);
         self.dispatch_local();
     }
+
+    /// A REP or ROUTER socket gets no more requests.
+    pub(crate) fn handle_retired(&mut self, client: ClientId, service: &Bytes, now: Time) {
+        self.context.now = now;
+        self.workers
+            .stop_serving(&mut self.context, client, service);
+        self.dispatch_local();
+    }
 }
 
 impl Client {

@@ -144,7 +144,7 @@ impl Gets {
     /// A client asks for kept messages.
     pub(super) fn begin(&mut self, context: &mut Context, client: ClientId, get: Get) {
         if let Some((code, text)) = self.refusal(client, &get) {
-            return context.write_error(client, &get.reply, (code, text), "");
+            return context.write_error(client, &get.reply, code, text, "");
         }
         if let Some(client) = context.clients.get_mut(&client) {
             client.begin(&get.reply.address);
@@ -230,7 +230,7 @@ impl Gets {
 
     fn fail(&mut self, context: &mut Context, at: usize, text: &str) {
         let open = self.end(context, at);
-        context.write_error(open.client, &open.reply, (Code::Timeout, text), "");
+        context.write_error(open.client, &open.reply, Code::Timeout, text, "");
     }
 
     fn end(&mut self, context: &mut Context, at: usize) -> Open {

@@ -102,7 +102,8 @@ impl Context {
         &mut self,
         client: ClientId,
         reply: &Reply,
-        (code, text): (Code, &str),
+        code: Code,
+        text: &str,
         id: &str,
     ) {
         self.failed[code as usize] += 1;
@@ -127,7 +128,6 @@ impl Context {
 
     /// Answers an invalid message with an error that explains the correct format.
     pub(super) fn refuse(&mut self, client: ClientId, wrong: &Wrong) {
-        let error = (Code::BadRequest, &wrong.text[..]);
-        self.write_error(client, &wrong.reply, error, "");
+        self.write_error(client, &wrong.reply, Code::BadRequest, &wrong.text, "");
     }
 }

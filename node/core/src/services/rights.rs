@@ -76,7 +76,7 @@ impl Context {
     }
 
     pub(super) fn deny(&mut self, client: ClientId, reply: &Reply, right: Right, service: &Bytes) {
-        self.write_error(client, reply, (Code::Denied, &right.denial(service)), "");
+        self.write_error(client, reply, Code::Denied, &right.denial(service), "");
         self.notify_denied(client, right, service);
     }
 

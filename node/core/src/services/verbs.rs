@@ -114,21 +114,14 @@ pub(super) fn parse(chunk: &Bytes, span: &Span, sender: Sender) -> Result<Verb, 
     let may_be_numbered = !first.is_empty() && second == Some(b"");
     if address.is_empty() {
         let is_numbered = sender == Sender::Req && may_be_numbered;
-        return read(chunk, &content, (address, is_numbered), sender);
+        return read(chunk, &content, address, is_numbered, sender);
     }
     // The type of a socket behind a proxy is unknown. REQ sockets that number their requests use
     // four bytes, which count up from any value and may look like a name. But `["time", "", "x"]`
     // can also be a DEALER socket's request to the service `time`.
     let is_numbered = may_be_numbered && first.len() == 4;
     let is_text = first.iter().all(u8::is_ascii_graphic);
-    let read = |is_numbered| {
-        read(
-            chunk,
-            &content,
-            (address.clone(), is_numbered),
-            Sender::Proxy,
-        )
-    };
+    let read = |is_numbered| read(chunk, &content, address.clone(), is_numbered, Sender::Proxy);
     if !is_numbered || !is_text {
         return read(is_numbered);
     }
@@ -146,7 +139,8 @@ pub(super) fn parse(chunk: &Bytes, span: &Span, sender: Sender) -> Result<Verb, 
 fn read(
     chunk: &Bytes,
     span: &Span,
-    (address, is_numbered): (Address, bool),
+    address: Address,
+    is_numbered: bool,
     sender: Sender,
 ) -> Result<Verb, Wrong> {
     let mut message = Parts::of(chunk, span);
@@ -162,7 +156,7 @@ fn read(
             message.unpack(&header.packed);
             majordomo(&message, &header, reply)
         }
-        None => plain(&message, (reply, sender)),
+        None => plain(&message, reply, sender),
     }
 }
 
@@ -172,7 +166,7 @@ fn is_of_workers(first: &[u8]) -> bool {
 }
 
 /// Reads a message that does not belong to the Majordomo protocol.
-fn plain(message: &Parts<'_>, (mut reply, sender): (Reply, Sender)) -> Result<Verb, Wrong> {
+fn plain(message: &Parts<'_>, mut reply: Reply, sender: Sender) -> Result<Verb, Wrong> {
     let first = message.get(0).unwrap_or_default();
     let is_command = first.starts_with(b"$zmesh.");
     // A worker may answer an error as if it were a request. Further errors would cause a loop.

@@ -89,6 +89,20 @@ impl ClientRule {
         work: None,
     };
 
+    /// A rule that allows nothing.
+    pub fn nothing(name: &str) -> Self {
+        let none = || Some(Vec::new());
+        Self {
+            name: name.into(),
+            publish: none(),
+            subscribe: none(),
+            request: none(),
+            serve: none(),
+            push: none(),
+            work: none(),
+        }
+    }
+
     /// The allowed prefixes of a right; `None` if all names are allowed.
     pub fn prefixes(&self, right: Right) -> Option<&[String]> {
         let prefixes = match right {

@@ -114,12 +114,17 @@ impl Session<'_> {
     }
 
     /// Answers PINGs of a client that the node does not read at the moment.
-    pub(super) fn answer_held(&mut self) {
+    pub(super) fn answer_held(&mut self) -> Result<(), CloseReason> {
+        // Its requests have no deadline, so it may never be read again.
+        if matches!(self.kind, ClientKind::Requester { .. }) && self.pipe.peer_has_ended() {
+            return Err(CloseReason::PeerClosed);
+        }
         if !self.sends_pings {
             self.ahead.tick(self.pipe.arrived());
         } else if self.pipe.unwritten() == 0 && !self.half_closed() && !self.pipe.peer_has_ended() {
             self.pipe.queue(Bytes::from(heartbeat::pong(&[])));
         }
+        Ok(())
     }
 
     fn ping(&mut self) {

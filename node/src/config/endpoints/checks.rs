@@ -51,7 +51,8 @@ impl Endpoint {
     fn wrong_key(&self) -> Option<&'static str> {
         let is = |patterns: [_; 2]| self.pattern().is_some_and(|it| patterns.contains(&it));
         let connects = self.role == Role::Connect;
-        let has_file = !connects && matches!(self.address, EndpointAddress::Ipc(_));
+        let has_file = !connects
+            && matches!(&self.address, EndpointAddress::Ipc(it) if !it.to_string_lossy().starts_with('@'));
         let rules = [
             (
                 connects && self.socket.is_none(),
@@ -92,7 +93,7 @@ impl Endpoint {
             (!connects && self.failover, "failover is for connect"),
             (
                 !has_file && self.mode.is_some(),
-                "mode is for bind with ipc://",
+                "mode is for bind with ipc:// and a file",
             ),
             (
                 !connects && self.server_key.is_some(),

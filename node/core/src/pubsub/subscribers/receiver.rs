@@ -46,7 +46,7 @@ pub(crate) struct Receiver {
 struct LocalRun {
     set: SetId,
     /// The partition, if its topics have kept messages.
-    kept: Option<u16>,
+    kept_partition: Option<u16>,
     range: Range<usize>,
     messages: u32,
 }
@@ -99,7 +99,7 @@ impl Receiver {
         ranges: &[Range<usize>],
     ) -> Result<(), FrameError> {
         let (partition, last) = (header.partition, header.last());
-        let kept = is_kept(partition).then_some(partition & !KEPT);
+        let kept_partition = is_kept(partition).then_some(partition & !KEPT);
         if partition != DIRECT && !self.received.is_new_of(origin, partition, last) {
             context.stats.duplicate_records += 1;
             return Ok(());
@@ -108,7 +108,14 @@ impl Receiver {
         let mut full = Vec::new();
         let is_resent = header.publisher & RESENT != 0;
         for range in ranges {
-            self.deliver_range(context, kept, is_resent, chunk, range.clone(), &mut full)?;
+            self.deliver_range(
+                context,
+                kept_partition,
+                is_resent,
+                chunk,
+                range.clone(),
+                &mut full,
+            )?;
         }
         let run = self.local_run.as_ref();
         let clients = &context.clients;
@@ -128,7 +135,7 @@ impl Receiver {
     fn deliver_range(
         &mut self,
         context: &mut Context,
-        kept: Option<u16>,
+        kept_partition: Option<u16>,
         is_resent: bool,
         chunk: &Bytes,
         range: Range<usize>,
@@ -145,7 +152,7 @@ impl Receiver {
             let span = span.range();
             if let Some(run) = &mut self.local_run
                 && mark.is_none()
-                && (run.set, run.kept) == (set, kept)
+                && (run.set, run.kept_partition) == (set, kept_partition)
                 && run.range.end == span.start
             {
                 run.range.end = span.end;
@@ -160,11 +167,11 @@ impl Receiver {
                     let segment = self.unmark(context, key, &chunk[span]);
                     if segment.is_none() && !is_resent {
                         // The owner has taken a resend for a new value, so subscribers may lack it.
-                        context.refresh.doubt(kept.into_iter());
+                        context.refresh.doubt(kept_partition.into_iter());
                     }
                     let is_read = |it: &Segment| context.refresh.latest.is_known(&it.bytes);
                     if let Some(segment) = segment.filter(|it| !(is_resent && is_read(it))) {
-                        full.extend(put(context, set, kept, segment));
+                        full.extend(put(context, set, kept_partition, segment));
                     } else {
                         context.clients.skip(set);
                     }
@@ -172,7 +179,7 @@ impl Receiver {
                 None => {
                     self.local_run = Some(LocalRun {
                         set,
-                        kept,
+                        kept_partition,
                         range: span,
                         messages: 1,
                     });
@@ -204,7 +211,7 @@ impl Receiver {
             bytes: extract(chunk, run.range),
             messages: run.messages,
         };
-        put(context, run.set, run.kept, segment)
+        put(context, run.set, run.kept_partition, segment)
     }
 
     /// Ends the run that refers to a buffer.
@@ -243,19 +250,24 @@ impl Receiver {
     }
 }
 
-/// Puts messages into the queues of a set of clients. If their topics have kept messages, `kept` is
+/// Puts messages into the queues of a set of clients. If their topics have kept messages, `kept_partition` is
 /// their partition. Returns the full queues whose publishers have to wait.
-fn put(context: &mut Context, set: SetId, kept: Option<u16>, segment: Segment) -> Vec<ClientLane> {
+fn put(
+    context: &mut Context,
+    set: SetId,
+    kept_partition: Option<u16>,
+    segment: Segment,
+) -> Vec<ClientLane> {
     let (ids, lane) = context.clients.wanted_by(set);
     let ids = ids.to_vec();
-    if let Some(partition) = kept.filter(|_| !ids.is_empty()) {
+    if let Some(partition) = kept_partition.filter(|_| !ids.is_empty()) {
         (context.refresh.latest).note_published(partition, &segment.bytes);
     }
-    match kept {
+    match kept_partition {
         Some(partition) if context.catching_up.is_any_of(&ids) => {
             put_new(context, &ids, lane, partition, &segment)
         }
-        _ => push(context, &ids, lane, kept, segment),
+        _ => push(context, &ids, lane, kept_partition, segment),
     }
 }
 
@@ -285,7 +297,7 @@ pub(crate) fn push(
     context: &mut Context,
     ids: &[u32],
     lane: LaneId,
-    kept: Option<u16>,
+    kept_partition: Option<u16>,
     segment: Segment,
 ) -> Vec<ClientLane> {
     let mut full = Vec::new();
@@ -300,7 +312,7 @@ pub(crate) fn push(
         ..
     } = context;
     let dropped: u64 = stats.dropped.iter().sum();
-    let held = clients.hold(segment, lane).of(kept);
+    let held = clients.hold(segment, lane).of(kept_partition);
     for id in ids.iter().copied().map(ClientId) {
         match clients.push(id, &held, lane, stats, *now) {
             Asked::Nothing => {}

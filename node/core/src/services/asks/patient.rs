@@ -11,7 +11,7 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::last_frame;
 
 use super::Asks;
-use crate::mesh::{Instance, Time};
+use crate::mesh::Time;
 use crate::output::Output;
 use crate::services::context::Context;
 use crate::services::management::IS_SERVED;
@@ -31,34 +31,40 @@ pub(super) struct Parked {
     pub(super) next_tick: Option<Time>,
     /// The bytes of all patient requests, also of those that were sent.
     pub(super) bytes: usize,
+    /// When a node has last gone.
+    gone_at: Option<Time>,
 }
 
 /// The parked requests of one service.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Line {
     /// The number of the question for a worker.
     question: u64,
     requests: BTreeSet<u64>,
+    /// Requests beyond the share of their restricted client. Others do not wait for them.
+    excess: BTreeSet<u64>,
 }
 
 /// What a patient request has in addition to others.
 #[derive(Debug)]
 pub(super) struct Patient {
     pub(super) body: Bytes,
-    /// It was reported as possibly lost.
-    is_reported: bool,
+    /// When it was reported as possibly lost.
+    reported_at: Option<Time>,
 }
 
 impl Patient {
     pub(super) fn new(body: Bytes) -> Self {
-        let is_reported = false;
-        Self { body, is_reported }
+        let reported_at = None;
+        Self { body, reported_at }
     }
 }
 
 impl Parked {
     pub(super) fn has(&self, service: &[u8]) -> bool {
-        self.services.contains_key(service)
+        self.services
+            .get(service)
+            .is_some_and(|it| !it.requests.is_empty())
     }
 }
 
@@ -70,7 +76,7 @@ impl Asks {
     }
 
     /// Keeps a request that no worker has got, until its service has a worker.
-    pub(super) fn park(&mut self, context: &Context, number: u64) {
+    pub(super) fn park(&mut self, context: &Context, number: u64, is_excess: bool) {
         let Some(ask) = self.open.get_mut(&number) else {
             return;
         };
@@ -81,10 +87,15 @@ impl Asks {
             .entry(ask.service.clone())
             .or_insert_with(|| {
                 self.last += 1;
-                let (question, requests) = (self.last, BTreeSet::new());
-                Line { question, requests }
+                Line {
+                    question: self.last,
+                    ..Line::default()
+                }
             });
-        line.requests.insert(number);
+        match is_excess {
+            true => line.excess.insert(number),
+            false => line.requests.insert(number),
+        };
         self.parked.next_tick.get_or_insert(context.now + ASK_EVERY);
     }
 
@@ -95,10 +106,13 @@ impl Asks {
         }
         let mut ended = Vec::new();
         self.parked.services.retain(|service, line| {
-            line.requests.retain(|it| self.open.contains_key(it));
-            if self.is_withdrawn {
-                ended.extend(std::mem::take(&mut line.requests));
+            for numbers in [&mut line.requests, &mut line.excess] {
+                numbers.retain(|it| self.open.contains_key(it));
+                if self.is_withdrawn {
+                    ended.extend(std::mem::take(numbers));
+                }
             }
+            let waits = !line.requests.is_empty() || !line.excess.is_empty();
             let (requester, number) = (context.me.0, line.question);
             let question = Message::Ask {
                 id: RequestId {
@@ -111,10 +125,10 @@ impl Asks {
                 service: Bytes::from_static(IS_SERVED),
                 body: last_frame(service).into(),
             };
-            if !line.requests.is_empty() {
+            if waits {
                 context.send(context.owner_of(service), question);
             }
-            !line.requests.is_empty()
+            waits
         });
         for number in ended {
             let text = "this node stops, and the service still has no worker".into();
@@ -131,21 +145,55 @@ impl Asks {
         let served = asked
             .filter(|_| answer.ends_with(b"200"))
             .map(|it| it.0.clone());
-        let line = served.and_then(|service| self.parked.services.remove(&service));
-        for number in line.into_iter().flat_map(|it| it.requests) {
+        if let Some(service) = served {
+            let most = context.rule(&service).in_flight;
+            self.send_parked(context, &service, most as usize);
+        }
+    }
+
+    /// Sends at most this many parked requests of a service, and one beyond a client's share.
+    pub(super) fn send_parked(&mut self, context: &mut Context, service: &Bytes, most: usize) {
+        let Some(line) = self.parked.services.get_mut(service) else {
+            return;
+        };
+        let mut due: Vec<u64> = std::iter::from_fn(|| line.requests.pop_first())
+            .take(most)
+            .collect();
+        due.extend(line.excess.pop_first());
+        for number in due {
             let patient = self.open.get(&number).and_then(|it| it.patient.as_ref());
             if let Some(body) = patient.map(|it| it.body.clone()) {
-                self.send(context, number, body);
+                self.send_patient(context, number, body);
             }
         }
     }
 
-    /// Owners have gone. Each has passed its waiting requests on, or has lost them.
-    pub(super) fn doubt_patient(&mut self, context: &Context, gone: &BTreeSet<Instance>) {
-        for (number, ask) in &mut self.open {
-            let waited_there =
-                ask.worker.is_none() && ask.owner.is_some_and(|it| gone.contains(&it));
-            if ask.patient.is_some() && waited_there {
+    pub(super) fn send_patient(&mut self, context: &mut Context, number: u64, body: Bytes) {
+        let Some(service) = self.open.get(&number).map(|it| &it.service) else {
+            return;
+        };
+        // A death is known a little before the new ring.
+        if !context.mesh.is_live(context.owner_of(service)) {
+            return self.park(context, number, false);
+        }
+        let deadline = context.rule(service).deadline;
+        if self
+            .parked
+            .gone_at
+            .is_some_and(|at| context.now < at + deadline)
+        {
+            self.deadlines
+                .push(Reverse((context.now + deadline, number)));
+        }
+        self.send(context, number, body);
+    }
+
+    /// A node has gone. Any request that no worker has got may have waited there, because owners
+    /// pass requests on.
+    pub(super) fn doubt_patient(&mut self, context: &Context) {
+        self.parked.gone_at = Some(context.now);
+        for (number, ask) in &self.open {
+            if ask.patient.is_some() && ask.owner.is_some() && ask.worker.is_none() {
                 let until = context.now + context.rule(&ask.service).deadline;
                 self.deadlines.push(Reverse((until, *number)));
             }
@@ -160,23 +208,30 @@ impl Asks {
         let Some(patient) = &mut ask.patient else {
             return false;
         };
-        if ask.worker.is_some() || ask.owner.is_none_or(|it| context.mesh.is_live(it)) {
+        if let Some(node) = ask.worker {
+            return context.mesh.is_live(node);
+        }
+        if ask.owner.is_none() {
             return true;
         }
-        // It may still wait for a busy worker at the next owner.
-        let is_first = !std::mem::replace(&mut patient.is_reported, true);
-        if is_first {
-            context.failed[Code::WorkerLost as usize] += 1;
+        // It may still wait for a busy worker.
+        if let Some(at) = patient.reported_at {
+            return context.now < at + MAX_DEADLINE;
+        }
+        patient.reported_at = Some(context.now);
+        let (id, service, code) = (ask.id, ask.service.clone(), Code::WorkerLost);
+        if !self.retry(context, number) {
+            let text = "a node has gone while it waited for a worker: it may get no reply".into();
+            context.failed[code as usize] += 1;
             context.outputs.push_back(Output::Failed {
-                id: ask.id,
-                service: ask.service.clone(),
-                code: Code::WorkerLost,
-                text: "the node at which it waited for a worker has gone: it may get no reply"
-                    .into(),
+                id,
+                service,
+                code,
+                text,
             });
             self.deadlines
                 .push(Reverse((context.now + MAX_DEADLINE, number)));
         }
-        is_first
+        true
     }
 }

@@ -9,12 +9,16 @@ use bytes::Bytes;
 
 use super::{Answer, Workers};
 use crate::mesh::{ClientId, Instance};
+use crate::output::Output;
 use crate::services::Step;
 use crate::services::context::Context;
 use crate::services::reply::Reply;
 use crate::services::verbs::Sender;
 use crate::settings::{Right, Scope};
 use crate::wire::services::{Code, Message, RequestId};
+
+const UNASKED: &str =
+    "it answers no request: send one reply to each, after all frames up to the empty one";
 
 impl Workers {
     /// A REP socket has answered its only request, or a ROUTER socket the one in its `first` frame.
@@ -32,9 +36,12 @@ impl Workers {
                 .get(&client)
                 .and_then(|it| it.in_flight.keys().next().copied()),
         };
-        // Such a socket would take an error for a request.
-        if let Some(id) = id {
-            self.finish(context, client, id, answer);
+        match id {
+            Some(id) => self.finish(context, client, id, answer),
+            // Such a socket would take an error for a request.
+            None => context
+                .outputs
+                .push_back(Output::Dropped(client, UNASKED.into())),
         }
     }
 

@@ -1,0 +1,113 @@
+//! Announces to all members which topics a connection carries to or from another mesh.
+
+use super::Hub;
+use crate::config::{Endpoint, MAX_RULES, SocketType};
+
+/// The most that an endpoint tells another mesh about itself. Further prefixes are left out.
+const MOST_TOLD_BYTES: usize = 2 << 10;
+
+/// Which way topics cross, seen from this mesh.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Direction {
+    Import,
+    Export,
+}
+
+/// The announced topics of a connection. They are retracted when this is dropped.
+pub(crate) struct Crossing<'a> {
+    hub: &'a Hub,
+    announced: Vec<String>,
+}
+
+impl Direction {
+    /// `None` if the endpoint carries no topics.
+    pub(crate) fn of(endpoint: &Endpoint) -> Option<Self> {
+        match endpoint.pattern()? {
+            SocketType::Pub => Some(Self::Import),
+            SocketType::Sub => Some(Self::Export),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn opposite(self) -> Self {
+        match self {
+            Self::Import => Self::Export,
+            Self::Export => Self::Import,
+        }
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Import => "import",
+            Self::Export => "export",
+        }
+    }
+
+    /// The announcement of a prefix that crosses this way.
+    pub(crate) fn text(self, cluster: &str, prefix: &str) -> String {
+        format!("{} {cluster:?} {prefix}", self.name())
+    }
+}
+
+impl<'a> Crossing<'a> {
+    pub(crate) fn new(
+        hub: &'a Hub,
+        direction: Direction,
+        cluster: &str,
+        prefixes: &[&str],
+    ) -> Self {
+        let announced: Vec<String> = prefixes
+            .iter()
+            .map(|it| direction.text(cluster, it))
+            .collect();
+        for text in &announced {
+            hub.input(|core, now| core.endpoints(now).announce(text));
+        }
+        Self { hub, announced }
+    }
+
+    /// What an endpoint tells the other side, which may be a node: the direction from there, this
+    /// cluster and the prefixes, each followed by a zero.
+    pub(crate) fn told_by(endpoint: &Endpoint, cluster: &str) -> String {
+        let Some(direction) = Direction::of(endpoint) else {
+            return String::new();
+        };
+        let mut told = format!("{}\0{cluster}\0", direction.opposite().name());
+        for prefix in endpoint.program_prefixes() {
+            if told.len() + prefix.len() < MOST_TOLD_BYTES && !prefix.contains('\0') {
+                told.extend([prefix, "\0"]);
+            }
+        }
+        told
+    }
+
+    /// Announces what the endpoint of another mesh has told, see [`Crossing::told_by`].
+    pub(crate) fn mirror(hub: &'a Hub, told: &[u8]) -> Option<Self> {
+        let told = str::from_utf8(told)
+            .ok()
+            .filter(|it| it.len() <= MOST_TOLD_BYTES)?;
+        let fields: Vec<&str> = told.split_terminator('\0').take(2 + MAX_RULES).collect();
+        let [direction, cluster, prefixes @ ..] = &fields[..] else {
+            return None;
+        };
+        let mut both = [Direction::Import, Direction::Export].into_iter();
+        let direction = both.find(|it| it.name() == *direction)?;
+        (cluster.len() <= 64).then(|| Self::new(hub, direction, cluster, prefixes))
+    }
+
+    /// Whether all members know it.
+    pub(crate) fn is_known(&self) -> bool {
+        let mut all = self.announced.iter();
+        self.hub
+            .input(|core, now| all.all(|text| core.endpoints(now).is_known(text)))
+    }
+}
+
+impl Drop for Crossing<'_> {
+    fn drop(&mut self) {
+        for text in &self.announced {
+            self.hub
+                .input(|core, now| core.endpoints(now).retract(text));
+        }
+    }
+}
