@@ -7,6 +7,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use zmesh_core::mesh::ClientId;
+use zmesh_core::names::is_reserved;
 use zmesh_core::output::Output;
 use zmesh_core::pubsub::Router;
 use zmesh_node::clients::request::Request;
@@ -193,7 +194,7 @@ impl Run {
     fn expect(&mut self, chunk: &[u8], spans: &[Span]) {
         for span in spans {
             let topic = span.topic(chunk);
-            if topic.starts_with(b"$") {
+            if is_reserved(topic) {
                 continue;
             }
             for client in self.clients.values_mut() {

@@ -132,7 +132,7 @@ fn unaccounted(node: &Node) -> [f64; 3] {
 fn the_counters_of_an_idle_mesh_balance() {
     let mut mesh = Mesh::start_with(3, &["--queue-size", "64KiB"]);
     let context = zmq::Context::new();
-    let fast = subscriber(&context, mesh.nodes[1].endpoint(), &["", "$forb"]);
+    let fast = subscriber(&context, mesh.nodes[1].endpoint(), &["", "$gro"]);
     let mut slow = Raw::handshake(&mesh.nodes[2].client, "SUB");
     slow.subscribe(b"T");
     let sender = publisher(&context, mesh.nodes[0].endpoint());
@@ -144,7 +144,7 @@ fn the_counters_of_an_idle_mesh_balance() {
             let frames = [topic.as_bytes(), &payload];
             sender.send_multipart(frames, 0).unwrap();
         }
-        sender.send_multipart(["$forbidden", ""], 0).unwrap();
+        sender.send_multipart(["$group.forbidden", ""], 0).unwrap();
         for _ in 0..5 {
             receive_data(&fast, TIMEOUT).expect("the fast one gets all");
         }

@@ -129,7 +129,7 @@ fn trace_prints_every_hop_across_three_nodes_and_reaches_no_client() {
     let (code, _, stderr) = run(&["trace", "$zmesh.ready"], &mesh.nodes[0].client);
     assert_eq!(code, 2);
     assert!(stderr.contains("can be traced"), "{stderr}");
-    let (code, _, stderr) = run(&["explain", "$mine"], &mesh.nodes[0].client);
+    let (code, _, stderr) = run(&["explain", "$group.mine"], &mesh.nodes[0].client);
     assert_eq!(code, 2);
     assert!(
         stderr.contains("what is published on them is dropped"),

@@ -76,7 +76,7 @@ fn messages_published_through_a_proxy_are_acked() {
         let answer = ask(&desks[desk], &["$zmesh.publish", "7", "news.a", body]);
         assert_eq!(answer, [&b"$zmesh.published"[..], b"7", b"1"]);
     }
-    let wrong = ask(&desks[0], &["$zmesh.publish", "8", "$own"]);
+    let wrong = ask(&desks[0], &["$zmesh.publish", "8", "$zmesh.own"]);
     assert_eq!([&wrong[1][..], &wrong[3]], [&b"bad_request"[..], b"8"]);
     ask(&desks[0], &["$zmesh.publish", "9", "news.a", "last"]);
     for body in ["first", "second", "last"] {

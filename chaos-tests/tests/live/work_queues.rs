@@ -192,7 +192,7 @@ fn invalid_messages_get_an_error_with_the_remedy_and_have_no_other_effects() {
         &["$zmesh.work", "a", "many"],
         &["$zmesh.work", "a", "1", "more"],
         &["$zmesh.work", &long, "1"],
-        &["$zmesh.work", "$a", "1"],
+        &["$zmesh.work", "$zmesh.a", "1"],
         &["$zmesh.unwork", "a"],
         &["$zmesh.done", "nonsense"],
         &["$zmesh.done", "0000000000000001-1"],
@@ -260,7 +260,7 @@ fn the_commands_for_queues_work() {
     assert_eq!(one.queues[0].done_total, 2);
     let dead = run(second, &["queue", "dead", "jobs"]);
     assert_eq!(text(&dead.stdout), "no dead letters\n");
-    let refused = run(first, &["push", "$jobs", "a"]);
+    let refused = run(first, &["push", "$zmesh.jobs", "a"]);
     assert_eq!(refused.status.code(), Some(2));
     let names: BTreeSet<String> = one.queues.into_iter().map(|it| it.name).collect();
     assert_eq!(names.len(), 1);
