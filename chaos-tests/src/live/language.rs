@@ -77,6 +77,22 @@ pub fn python() -> &'static str {
     found.expect("no Python with pyzmq here: run `make setup`")
 }
 
+/// The command that runs a program of `clients/programs.py` at this address.
+///
+/// # Panics
+/// If its libraries are not installed.
+pub fn unchanged_program(name: &str, address: &str) -> Command {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/programs");
+    assert!(
+        folder.join("installed").exists(),
+        "no libraries of real programs here: run `make setup`"
+    );
+    let mut command = Command::new(folder.join("bin/python"));
+    command.arg(clients().join("programs.py"));
+    command.args([name, address]);
+    command
+}
+
 fn node_modules() -> PathBuf {
     let modules = examples().join("node/node_modules");
     assert!(

@@ -18,6 +18,7 @@ mod descriptors;
 mod detection;
 mod differing_rules;
 mod drain;
+mod endpoints;
 mod examples;
 mod foreign_pages;
 mod full_node;

@@ -99,7 +99,7 @@ fn links_with_a_key_open_at_a_round_trip_of_two_seconds() {
 }
 
 /// The options of a node that sees these files instead of those of the system.
-fn with_files(options: Options, files: &[(&std::path::Path, &str)]) -> Options {
+pub(crate) fn with_files(options: Options, files: &[(&std::path::Path, &str)]) -> Options {
     let mount = |(own, at): &(&std::path::Path, _)| format!("mount --bind {} {at};", own.display());
     let script = files.iter().map(mount).collect::<String>() + "exec \"$@\"";
     options.wrapped(&["unshare", "-rm", "sh", "-ec", &script, "sh"])

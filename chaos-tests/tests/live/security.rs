@@ -1,7 +1,7 @@
 //! A mesh with a key: which clients, nodes and programs can connect, and what they may do.
 
 mod handshakes;
-mod keys;
+pub(crate) mod keys;
 mod permissions;
 mod recording;
 mod securing;
