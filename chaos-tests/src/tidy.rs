@@ -185,6 +185,44 @@ pub fn metric_names(text: &str) -> BTreeSet<String> {
         .collect()
 }
 
+/// The top-level modules that a file names with `crate::`.
+pub fn used_modules(text: &str) -> BTreeSet<String> {
+    let code: String = code(text).map(|(_, line)| line).collect();
+    let first_word = |path: &str| {
+        let is_name = |it: &char| it.is_alphanumeric() || *it == '_';
+        path.trim().chars().take_while(is_name).collect::<String>()
+    };
+    let paths = code.split("crate::").skip(1);
+    let paths = paths.flat_map(|rest| match rest.strip_prefix('{') {
+        Some(list) => list
+            .split('}')
+            .take(1)
+            .flat_map(|it| it.split(','))
+            .collect(),
+        None => vec![rest],
+    });
+    paths.map(first_word).filter(|it| !it.is_empty()).collect()
+}
+
+/// The targets of a page's links, without those to other hosts.
+pub fn links(page: &str) -> impl Iterator<Item = &str> {
+    let prose = page.split("```").step_by(2);
+    let targets = prose.flat_map(|it| it.split("](").skip(1));
+    let targets = targets.filter_map(|it| Some(it.split_once(')')?.0));
+    targets.filter(|it| !it.contains("://"))
+}
+
+/// The anchors of a page's headings, as GitHub makes them.
+pub fn anchors(page: &str) -> impl Iterator<Item = String> {
+    let prose = page.split("```").step_by(2).flat_map(str::lines);
+    prose.filter(|it| it.starts_with('#')).map(|heading| {
+        let heading = heading.trim_start_matches('#').trim().to_lowercase();
+        let is_kept = |it: &char| it.is_alphanumeric() || " -_".contains(*it);
+        let heading: String = heading.chars().filter(is_kept).collect();
+        heading.replace(' ', "-")
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -232,42 +270,4 @@ mod tests {
             1
         );
     }
-}
-
-/// The top-level modules that a file names with `crate::`.
-pub fn used_modules(text: &str) -> BTreeSet<String> {
-    let code: String = code(text).map(|(_, line)| line).collect();
-    let first_word = |path: &str| {
-        let is_name = |it: &char| it.is_alphanumeric() || *it == '_';
-        path.trim().chars().take_while(is_name).collect::<String>()
-    };
-    let paths = code.split("crate::").skip(1);
-    let paths = paths.flat_map(|rest| match rest.strip_prefix('{') {
-        Some(list) => list
-            .split('}')
-            .take(1)
-            .flat_map(|it| it.split(','))
-            .collect(),
-        None => vec![rest],
-    });
-    paths.map(first_word).filter(|it| !it.is_empty()).collect()
-}
-
-/// The targets of a page's links, without those to other hosts.
-pub fn links(page: &str) -> impl Iterator<Item = &str> {
-    let prose = page.split("```").step_by(2);
-    let targets = prose.flat_map(|it| it.split("](").skip(1));
-    let targets = targets.filter_map(|it| Some(it.split_once(')')?.0));
-    targets.filter(|it| !it.contains("://"))
-}
-
-/// The anchors of a page's headings, as GitHub makes them.
-pub fn anchors(page: &str) -> impl Iterator<Item = String> {
-    let prose = page.split("```").step_by(2).flat_map(str::lines);
-    prose.filter(|it| it.starts_with('#')).map(|heading| {
-        let heading = heading.trim_start_matches('#').trim().to_lowercase();
-        let is_kept = |it: &char| it.is_alphanumeric() || " -_".contains(*it);
-        let heading: String = heading.chars().filter(is_kept).collect();
-        heading.replace(' ', "-")
-    })
 }

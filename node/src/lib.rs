@@ -3,8 +3,8 @@
 //!
 //! # A node inside a Rust program
 //!
-//! [`start`] runs a node on threads of its own. The program then connects ZeroMQ sockets to it, like
-//! any other client.
+//! [`start`] runs a node on threads of its own. The program then connects ZeroMQ sockets to it,
+//! like any other client.
 //!
 //! ```
 //! let mut config = zmesh_node::Config::named("embedded");

@@ -237,10 +237,10 @@ impl<'a> Session<'a> {
         })
     }
 
-    /// If the node is stopping or the endpoint was removed, half-closes the connection once there are no more messages for this
-    /// client. ZeroMQ then closes the other side after all its buffered data. So the node receives
-    /// everything that a publisher has sent, and a subscriber reads everything. Call this only if
-    /// no messages wait in the core, or the pipe is full.
+    /// If the node is stopping or the endpoint was removed, half-closes the connection once there
+    /// are no more messages for this client. ZeroMQ then closes the other side after all its
+    /// buffered data. So the node receives everything that a publisher has sent, and a subscriber
+    /// reads everything. Call this only if no messages wait in the core, or the pipe is full.
     fn half_close(&mut self, may_read: bool) -> Result<(), CloseReason> {
         let is_removed = self.endpoint.as_ref().is_some_and(|it| it.is_removed.get());
         let phase = if is_removed {

@@ -34,8 +34,8 @@ pub(super) async fn explain(State(shared): Asked, Query(query): Query<TopicQuery
     let topic = query.topic;
     let bytes = text::bytes(&topic);
     if is_reserved(&bytes) && !bytes.starts_with(b"$zmesh.") {
-        let text = "topics that begin with $group. or $client. are reserved: what is published on them is \
-                    dropped\n";
+        let text = "topics that begin with $group. or $client. are reserved: what is published \
+                    on them is dropped\n";
         return Ok((StatusCode::BAD_REQUEST, text).into_response());
     }
     let view = Arc::clone(&shared.view.borrow());

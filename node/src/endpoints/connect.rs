@@ -96,8 +96,8 @@ pub(super) async fn run(
     }
 }
 
-/// What the nodes with this endpoint compete for. Endpoints that carry other messages do not replace
-/// each other, and neither do those for a program on their own hosts.
+/// What the nodes with this endpoint compete for. Endpoints that carry other messages do not
+/// replace each other, and neither do those for a program on their own hosts.
 fn contested(endpoint: &Endpoint, host: &str) -> String {
     let host = if endpoint.address.is_local() {
         host
@@ -174,7 +174,8 @@ impl Dialer {
     async fn serve(&self, shaken: Shaken) -> String {
         let (hub, endpoint) = (&*self.hub, &self.endpoint);
         if endpoint.enter(State::Connected, hub.now()) {
-            tracing::info!(endpoint = %endpoint.config, peer = %shaken.peer, "an endpoint is connected");
+            let peer = &shaken.peer;
+            tracing::info!(endpoint = %endpoint.config, %peer, "an endpoint is connected");
         }
         let reason = clients::serve_dialed(hub, shaken).await;
         if endpoint.connections.get() == 0 && endpoint.state() == State::Connected {

@@ -60,8 +60,8 @@ impl Client {
         self.target.as_ref().is_some_and(|it| !it.errors)
     }
 
-    /// Reads a message, if the client is a requester at an endpoint. As a REP socket does, this takes
-    /// the frames up to the first empty one for the envelope of the reply.
+    /// Reads a message, if the client is a requester at an endpoint. As a REP socket does, this
+    /// takes the frames up to the first empty one for the envelope of the reply.
     pub(super) fn request(&self, chunk: &Bytes, span: &Span) -> Option<Request> {
         let Target { service, errors } = self.target.as_ref()?;
         let (range, mut envelope) = (span.range(), Vec::new());

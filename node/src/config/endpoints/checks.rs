@@ -51,8 +51,10 @@ impl Endpoint {
     fn wrong_key(&self) -> Option<&'static str> {
         let is = |patterns: [_; 2]| self.pattern().is_some_and(|it| patterns.contains(&it));
         let connects = self.role == Role::Connect;
-        let has_file = !connects
-            && matches!(&self.address, EndpointAddress::Ipc(it) if !it.to_string_lossy().starts_with('@'));
+        let has_file = match &self.address {
+            EndpointAddress::Ipc(path) => !connects && !path.to_string_lossy().starts_with('@'),
+            _ => false,
+        };
         let rules = [
             (
                 connects && self.socket.is_none(),

@@ -250,8 +250,8 @@ impl Receiver {
     }
 }
 
-/// Puts messages into the queues of a set of clients. If their topics have kept messages, `kept_partition` is
-/// their partition. Returns the full queues whose publishers have to wait.
+/// Puts messages into the queues of a set of clients. If their topics have kept messages,
+/// `kept_partition` is their partition. Returns the full queues whose publishers have to wait.
 fn put(
     context: &mut Context,
     set: SetId,

@@ -1,7 +1,8 @@
 //! Stray queues: those that have only got tasks of one frame, and never a worker.
 //!
-//! A PUSH socket that knows nothing of queue names creates one for each message, because its payload
-//! counts as the name. Such queues take at most half the slots, so that real ones still find room.
+//! A PUSH socket that knows nothing of queue names creates one for each message, because its
+//! payload counts as the name. Such queues take at most half the slots, so that real ones still
+//! find room.
 
 use std::collections::{BTreeMap, BTreeSet};
 
