@@ -178,10 +178,10 @@ fn the_build_of_the_image_contains_every_crate() {
     let members = manifest.lines().find(|line| line.starts_with("members"));
     let members = members.expect("members").split('"').skip(1).step_by(2);
     for needed in members.chain(["Cargo.toml", "Cargo.lock", "docs/runbook.md"]) {
-        let line = format!("!{needed}");
+        let mut included = ignored.lines().filter_map(|it| it.strip_prefix('!'));
         assert!(
-            ignored.lines().any(|it| it == line),
-            "{line} in .dockerignore"
+            included.any(|it| Path::new(needed).starts_with(it)),
+            "!{needed} in .dockerignore"
         );
     }
 }

@@ -211,8 +211,12 @@ async fn shake_hands(
         Err(_) => return Err(CloseReason::HandshakeTimeout),
     };
     log_refused(hub, peer, &error);
-    if !CloseReason::from(&error).is_ordinary() {
-        note_refusal(hub, endpoint, peer, error.to_string());
+    match CloseReason::from(&error) {
+        reason if reason.is_ordinary() => {}
+        reason @ CloseReason::Encryption => {
+            note_refusal(hub, endpoint, peer, format!("{error}: {}", reason.remedy()));
+        }
+        _ => note_refusal(hub, endpoint, peer, error.to_string()),
     }
     if error.is_about_keys() {
         // libzmq reconnects at once and without end, so the client gets in as soon as its key has

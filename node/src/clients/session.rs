@@ -127,6 +127,9 @@ pub(super) async fn run(hub: &Hub, shaken: Shaken) -> CloseReason {
     };
     connections.inspect(|it| it.set(it.get() - 1));
     session.give_up_unwritten();
+    if reason == CloseReason::Leaving && hub.read(|core| core.services().asks(session.id)) {
+        session.report_unanswered();
+    }
     // The id has changed if a stopped worker was replaced.
     let id = session.id;
     hub.clients.borrow_mut().remove(&id);

@@ -107,3 +107,15 @@ fn no_task_is_lost_when_the_endpoint_of_its_pusher_or_puller_is_removed() {
         assert_eq!(missing.len(), 0, "of {sent}, at node {side}");
     }
 }
+
+#[test]
+fn a_request_that_still_waits_at_a_removed_endpoint_is_logged() {
+    let address = free_address();
+    let site = Site::start(&[&endpoint("bind", &address, REQ, "service = \"absent\"")]);
+    let (requester, node) = (connected(REQ, &address), site.node(0));
+    send(&requester, &["request"]);
+    let has_arrived = || node.clients().iter().any(|it| it.taken_messages == 1);
+    wait::until_true("the request", has_arrived);
+    site.reload(0, "");
+    assert!(node.logged("gets no reply").contains("send it again"));
+}

@@ -98,8 +98,8 @@ fn shared_publishers(mesh: &Mesh) -> Vec<Finding> {
                     "{names} connect to the same publisher {address}: its messages arrive once \
                      from each of them"
                 ),
-                "set `failover = true` for this endpoint on all of these nodes, or keep it on \
-                 only one",
+                "give this endpoint `failover = true` and the same prefixes on all of these nodes, \
+                 or keep it on only one",
             )
         })
     });
@@ -110,10 +110,16 @@ fn shared_publishers(mesh: &Mesh) -> Vec<Finding> {
 fn doubling_nodes<'a>(connected: &[(&'a str, &Endpoint)]) -> Vec<&'a str> {
     let doubling = connected.iter().filter(|(name, one)| {
         let mut others = connected.iter().filter(|(other, _)| other != name);
-        others.any(|(_, other)| !(one.failover && other.failover) && overlap(one, other))
+        others.any(|(_, other)| !alternate(one, other) && overlap(one, other))
     });
     let names: BTreeSet<&str> = doubling.map(|(name, _)| *name).collect();
     names.into_iter().collect()
+}
+
+/// Whether only one of them connects at a time.
+fn alternate(one: &Endpoint, other: &Endpoint) -> bool {
+    let prefixes = |it: &Endpoint| BTreeSet::from_iter(it.prefixes.clone());
+    one.failover && other.failover && prefixes(one) == prefixes(other)
 }
 
 /// Whether some message crosses both endpoints.
@@ -223,6 +229,9 @@ mod tests {
         check(true, |a, _| a.socket = Some("XPUB".into()));
         check(true, |a, _| a.failover = true);
         check(false, |a, b| (a.failover, b.failover) = (true, true));
+        check(true, |a, b| {
+            (a.failover, b.failover, a.prefixes) = (true, true, vec!["A".into()])
+        });
         check(true, |a, _| a.prefixes = vec!["A".into()]);
         check(true, |a, b| {
             (a.prefixes, b.prefixes) = (vec!["A".into()], vec!["AB".into()])

@@ -1,12 +1,25 @@
 //! What the node does when a client connects or disconnects.
 
 use bytes::Bytes;
+use zmesh_core::core::ClientKind;
 
+use super::Session;
 use crate::driver::Hub;
 use crate::report::EventKind;
 use crate::zmtp::CloseReason;
 use crate::zmtp::frames::{message, put_command};
 use crate::zmtp::stream::Peer;
+
+impl Session<'_> {
+    /// Reports requests that cannot be answered on a closing connection. A requester at an endpoint
+    /// gets no error, so only the log shows them.
+    pub(super) fn report_unanswered(&self) {
+        if matches!(self.kind, ClientKind::Requester { .. }) && self.hub.should_log("unanswered") {
+            tracing::warn!(peer = %self.peer, "a request gets no reply, because its endpoint \
+                closes: the program must send it again");
+        }
+    }
+}
 
 /// Reports a subscriber that was disconnected because it did not keep up.
 pub(super) fn report_disconnected(hub: &Hub, peer: Peer, reason: CloseReason) {

@@ -104,6 +104,9 @@ impl Session<'_> {
                 }
             }
         } else if !spans.is_empty() {
+            if self.half_closed() {
+                self.report_unanswered();
+            }
             let messages = ClientMessages {
                 identity: &self.identity,
                 chunk: &chunk,
