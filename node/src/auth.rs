@@ -398,7 +398,7 @@ mod tests {
 
     #[test]
     fn without_encryption_only_the_clients_that_are_named_get_in() {
-        let [near, far] = ["[::ffff:127.0.0.1]:1", "10.0.0.1:1"].map(|it| it.parse().unwrap());
+        let [near, far] = ["::ffff:127.0.0.1", "10.0.0.1"].map(|it| it.parse().unwrap());
         let takes = |plain_clients| {
             let guard = Guard::new(Security {
                 keys: vec![KeyPair::generate()],

@@ -160,7 +160,10 @@ pub(crate) fn run(args: &NodeArgs) -> Result<Outcome> {
     let warning = sources.warning();
     if args.print_config {
         settings.read_files()?;
-        settings.node.check()?;
+        // Other settings may be incomplete: a printed file can get its key elsewhere.
+        if !settings.node.endpoints.is_empty() {
+            settings.node.check()?;
+        }
         warning.iter().for_each(|text| stderr::print(text));
         output::print(&settings.to_toml())?;
         return Ok(Outcome::Done);

@@ -46,7 +46,7 @@ impl Bound {
         bound.map_err(|error| {
             let remedy = match error.kind() {
                 io::ErrorKind::AddrInUse => {
-                    "choose a free address, or if the program binds it, write connect instead of bind"
+                    "choose a free address, or write connect instead of bind if the program has it"
                 }
                 io::ErrorKind::NotFound => "create its folder",
                 io::ErrorKind::PermissionDenied => "choose an address that this user may bind",

@@ -135,7 +135,7 @@ impl ClientRule {
         }
         let all = self.prefixes(Right::Subscribe).unwrap_or_default().iter();
         let narrower = all.map(String::as_bytes).filter(|it| it.starts_with(asked));
-        let narrower = narrower.filter(|it| !is_reserved(it) || is_reserved(asked));
+        let narrower = narrower.filter(|it| !is_reserved(it) || !asked.is_empty());
         // A client only takes a name that it asks for.
         let narrower = narrower.filter(|it| !is_name(it));
         let mut narrower: Vec<Vec<u8>> = narrower.map(<[u8]>::to_vec).collect();
