@@ -44,7 +44,7 @@ pub(crate) struct Shaken {
     pub(crate) kind: ClientKind,
     /// Whether its socket drops messages if the node does not read it.
     pub(crate) is_lossy: bool,
-    /// What it has told about itself, if it is an endpoint of another mesh.
+    /// The handshake property with which an endpoint of another mesh describes itself.
     pub(crate) told: Option<Vec<u8>>,
 }
 

@@ -72,7 +72,9 @@ impl Watch {
             Some(id) => !subscriber.seen.insert(id) || self.planted == Some(Planted::RepeatedValue),
             None => {
                 subscriber.deletions[topic] += usize::from(!is_restored);
-                subscriber.deletions[topic] > self.writes.deletions(topic, &self.health)
+                let writes = self.writes.all.iter();
+                subscriber.deletions[topic]
+                    > writes.filter(|it| it.topic == topic && it.deletes).count()
             }
         };
         let name = || topic_name(topic);

@@ -160,13 +160,6 @@ impl Writes {
         self.all[id as usize].unrecognized(health).next().is_some()
     }
 
-    /// How many deletions of a topic may be stored. Like a value, one may be stored twice.
-    pub(super) fn deletions(&self, topic: usize, health: &Health) -> usize {
-        let own = self.all.iter().filter(|it| it.topic == topic && it.deletes);
-        own.map(|it| 1 + it.unrecognized(health).take(1).count())
-            .sum()
-    }
-
     /// The last time at which a write may get its stamp. A resend changes nothing, unless it
     /// reaches a node that cannot know the id.
     fn settled(&self, write: &Write, health: &Health) -> Time {
