@@ -78,7 +78,7 @@ use crate::command::Command;
 use crate::mesh::{ClientId, Instance, Mesh, Time};
 use crate::output::{Grouped, Output};
 use crate::settings::WorkQueueRule;
-use crate::wire::queues::Message;
+use crate::wire::queues::{Job, Message};
 
 /// How often all copies are searched for old ids.
 const EXPIRY: Time = Time::from_secs(1);
@@ -208,7 +208,11 @@ impl Queues {
         for message in context.take_messages(peer) {
             // Outcomes and commits are only reported once. All other messages can be rebuilt from
             // the state.
-            if let Message::Done { .. } | Message::Failed { .. } | Message::Moved { .. } = message {
+            if let Message::Done { .. }
+            | Message::Job(Job::Holding { .. })
+            | Message::Failed { .. }
+            | Message::Moved { .. } = message
+            {
                 context.send(peer, message);
             }
         }
@@ -224,7 +228,7 @@ impl Queues {
     /// The next message for the link to a node.
     pub fn take_message(&mut self, peer: Instance) -> Option<Message> {
         let message = self.context.take_message(peer);
-        message.or_else(|| self.workers.take_message(&self.context, peer))
+        message.or_else(|| self.workers.take_message(&mut self.context, peer))
     }
 
     /// A message has arrived over the link from a node.

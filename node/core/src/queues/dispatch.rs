@@ -103,6 +103,11 @@ impl Queues {
                 worker,
                 tasks,
             } => workers.handle_found(context, (from, queue, worker), tasks),
+            Job::Holding {
+                queue,
+                worker,
+                tasks,
+            } => owner.handle_holding(context, from, (queue, worker), tasks),
             Job::Applied { worker, tasks } => workers.unmatched.confirm(worker, &tasks),
         }
     }

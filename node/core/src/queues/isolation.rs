@@ -4,19 +4,26 @@
 //! the tasks of all queues are done, and later tasks until the suspect is.
 //!
 //! A worker may keep a task until it gets others, so this wait is short. It doubles with each
-//! worker that the suspect has lost, until it is long enough to find the guilty task.
+//! worker that the suspect has lost, until it is long enough to find the guilty task. During a long
+//! wait, the tasks of other queues go to other workers.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
 
 use super::context::Context;
+use super::failure::Failure;
 use super::worker::{InFlight, Worker};
-use super::workers::Workers;
+use super::workers::{Workers, send_failed};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
-use crate::wire::queues::{Carried, Standing, TaskId, mark};
+use crate::wire::queues::{Carried, FailureKind, Standing, TaskId, mark};
 
 /// The wait for a suspect without a mark.
 const SHORTEST_WAIT: Time = Time::from_millis(250);
+
+/// A task that is held for longer than this goes back to its owner.
+const LONGEST_HOLD: Time = Time::from_secs(2);
 
 /// The tasks that wait because of a suspect.
 #[derive(Debug, Default)]
@@ -25,6 +32,8 @@ pub(super) struct Isolation {
     pub(super) held: VecDeque<(Carried, Instance)>,
     /// The suspect that the worker has, and its wait.
     suspect: Option<(TaskId, Time)>,
+    /// The queue of a suspect with a long wait. The worker takes no tasks of others.
+    only: Option<Bytes>,
 }
 
 impl Isolation {
@@ -32,14 +41,35 @@ impl Isolation {
     pub(super) fn holds(&self, task: &Carried) -> bool {
         task.standing == Standing::Alone || self.suspect.is_some() || !self.held.is_empty()
     }
+
+    /// Holds a task. If the worker `had` it, this replaces an earlier delivery that is still held.
+    pub(super) fn hold(&mut self, task: Carried, owner: Instance, had: bool) {
+        if had {
+            self.held.retain(|(it, _)| it.id != task.id);
+        }
+        self.held.push_back((task, owner));
+    }
+
+    /// The suspect that the worker has, or waits for.
+    fn cause(&self) -> Option<TaskId> {
+        let next = self.held.front().map(|(task, _)| task.id);
+        self.suspect.map(|(id, _)| id).or(next)
+    }
 }
 
 impl Worker {
+    /// Whether it takes no tasks of a queue because of a suspect.
+    pub(super) fn excludes(&self, queue: &Bytes) -> bool {
+        let only = self.isolation.only.as_ref();
+        only.is_some_and(|it| it != queue && !self.silent.is_of(queue))
+    }
+
     /// The next held task, if the worker may get it now. Tasks past their time hold back nothing.
     fn take_held(&mut self, context: &Context) -> Option<(Carried, Instance)> {
         let (isolation, now) = (&mut self.isolation, context.now);
         let is_running = |it: &InFlight, wait: Time| {
-            !it.is_held && now < it.given_at + wait && now < it.at + context.rule(&it.queue).time
+            let late_at = it.late_at(context.rule(&it.queue).time);
+            it.times > 0 && now < late_at.min(it.given_at + wait)
         };
         isolation.suspect.take_if(|(id, wait)| {
             let suspect = self.in_flight.get(id);
@@ -51,16 +81,28 @@ impl Worker {
         let own = is_alone.then(|| SHORTEST_WAIT * (1 << mark(next.attempt).min(20)));
         let wait = own.max(isolation.suspect.map(|it| it.1));
         let wait = wait.unwrap_or_default();
-        let mut others = self.in_flight.values();
+        let mut others = self.in_flight.iter().filter(|(id, _)| **id != next.id);
         let has_suspect = isolation.suspect.is_some();
-        if now < held_at + wait && (has_suspect || others.any(|it| is_running(it, wait))) {
+        if now < held_at + wait && (has_suspect || others.any(|it| is_running(it.1, wait))) {
             return None;
         }
         isolation.suspect = own.map(|wait| (next.id, wait)).or(isolation.suspect);
         if let Some(in_flight) = self.in_flight.get_mut(&next.id) {
             (in_flight.is_held, in_flight.at, in_flight.given_at) = (false, now, now);
+            in_flight.times += 1;
         }
         isolation.held.pop_front()
+    }
+
+    /// The suspect and its queue, if others have waited too long for it.
+    fn long_wait(&self, now: Time) -> Option<(TaskId, Bytes)> {
+        let cause = self.isolation.cause()?;
+        let mut held = self.isolation.held.iter().map(|(task, _)| task.id);
+        let first = held.find(|id| *id != cause);
+        let first = first.and_then(|id| self.in_flight.get(&id));
+        let is_long = first.is_some_and(|it| now > it.given_at + LONGEST_HOLD);
+        let queue = &self.in_flight.get(&cause)?.queue;
+        (is_long || self.isolation.only.as_ref() == Some(queue)).then(|| (cause, queue.clone()))
     }
 }
 
@@ -75,9 +117,48 @@ impl Workers {
                 context.outputs.push_back(Output::Client(client));
             }
         }
-        if !worker.isolation.held.is_empty() {
+        let (cause, only) = worker.long_wait(context.now).unzip();
+        if !worker.isolation.held.is_empty() || only.is_some() {
             self.isolating.insert(client);
             context.start_ticking();
+        }
+        if worker.isolation.only != only {
+            worker.isolation.only = only.clone();
+            if only.is_some() {
+                self.return_held(context, client, |id, _| Some(id) != cause);
+            }
+            self.update_all(context, client);
+        }
+    }
+
+    /// Gives held tasks back to their owners as undelivered, chosen by their id and queue.
+    pub(super) fn return_held(
+        &mut self,
+        context: &mut Context,
+        client: ClientId,
+        is_meant: impl Fn(TaskId, &Bytes) -> bool,
+    ) {
+        let Some(worker) = self.clients.get_mut(&client) else {
+            return;
+        };
+        let mut returned: BTreeMap<Bytes, Vec<TaskId>> = BTreeMap::new();
+        worker.isolation.held.retain(|(task, _)| {
+            let in_flight = worker.in_flight.get_mut(&task.id);
+            let Some(in_flight) = in_flight.filter(|it| is_meant(task.id, &it.queue)) else {
+                return true;
+            };
+            in_flight.is_held = false;
+            // A worker that still has an earlier delivery keeps the task.
+            if in_flight.times == 0 {
+                let tasks = returned.entry(in_flight.queue.clone()).or_default();
+                tasks.push(task.id);
+                worker.in_flight.remove(&task.id);
+            }
+            false
+        });
+        for (queue, tasks) in returned {
+            let key = (context.owner_of(&queue), queue, client);
+            send_failed(context, key, tasks, Failure::new(FailureKind::Unseen, ""));
         }
     }
 

@@ -21,6 +21,7 @@ pub(super) struct TaskNotes {
     pub(super) progress: Option<u8>,
     pub(super) is_suspect: bool,
     pub(super) free_mark: u8,
+    pub(super) retries: u8,
 }
 
 impl Notes {
@@ -36,6 +37,7 @@ impl Notes {
             Note::Progress(mark) => notes.progress = mark,
             Note::Suspect => notes.is_suspect = true,
             Note::FreeMark(mark) => notes.free_mark = mark,
+            Note::Retries(count) => notes.retries = count,
             Note::Reason(_) => {}
         }
         match notes == TaskNotes::default() {
@@ -58,7 +60,10 @@ impl Notes {
         let progress = notes.progress.map(|mark| Note::Progress(Some(mark)));
         let suspect = notes.is_suspect.then_some(Note::Suspect);
         let mark = (notes.free_mark > 0).then_some(Note::FreeMark(notes.free_mark));
-        [delay, progress, suspect, mark].into_iter().flatten()
+        let retries = (notes.retries > 0).then_some(Note::Retries(notes.retries));
+        [delay, progress, suspect, mark, retries]
+            .into_iter()
+            .flatten()
     }
 }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::context::Context;
 use super::worker::Worker;
-use super::workers::Workers;
+use super::workers::{Key, Workers};
 use crate::mesh::{ClientId, Time};
 use crate::wire::queues::{Job, Message, ReportedTask, TaskId};
 
@@ -15,6 +15,9 @@ use crate::wire::queues::{Job, Message, ReportedTask, TaskId};
 /// every [`MAX_INTERVAL`].
 const PER_TASK_TIME: u32 = 10;
 const MAX_INTERVAL: Time = Time::from_secs(1);
+
+/// A lost host is only noticed after some seconds. A task with reports must not time out before.
+pub(super) const MIN_REPORTED_TIME: Time = Time::from_secs(5);
 
 /// The progress of a worker that is not yet sent to the queues' owners.
 #[derive(Debug, Default)]
@@ -36,7 +39,10 @@ impl Worker {
         };
         for (id, task) in self.in_flight.iter_mut().filter(|it| it.1.number >= since) {
             let (reported, waiting) = queues.entry(task.queue.clone()).or_default();
-            match task.unsent_mark.take() {
+            match task
+                .reported
+                .filter(|_| std::mem::take(&mut task.is_unsent))
+            {
                 Some(mark) => reported.push(ReportedTask { id: *id, mark }),
                 None => waiting.push(*id),
             }
@@ -60,13 +66,38 @@ impl Workers {
         };
         (in_flight.at, in_flight.is_late) = (context.now, false);
         // From the first report on, the task must survive the loss of this node.
-        match std::mem::replace(&mut in_flight.is_reported, true) {
-            true => in_flight.unsent_mark = Some(task.mark),
-            false => send(context, client, &in_flight.queue, (vec![task], Vec::new())),
+        match in_flight.reported.replace(task.mark) {
+            Some(_) => in_flight.is_unsent = true,
+            None => send(context, client, &in_flight.queue, (vec![task], Vec::new())),
         }
         let number = in_flight.number;
         self.note_progress(context, client, number);
         true
+    }
+
+    /// Sends an owner the marks of a worker's tasks, or of `only` one of them.
+    pub(super) fn send_marks(&self, context: &mut Context, key: &Key, only: Option<TaskId>) {
+        let (owner, queue, client) = key;
+        let Some(in_flight) = self.clients.get(client).map(|it| &it.in_flight) else {
+            return;
+        };
+        let ids = only.map_or_else(|| Vec::from_iter(in_flight.keys().copied()), |id| vec![id]);
+        let reported = |id: TaskId| {
+            let task = in_flight
+                .get(&id)
+                .filter(|it| it.queue == *queue && !it.is_late)?;
+            task.reported.map(|mark| ReportedTask { id, mark })
+        };
+        let mut tasks = Vec::from_iter(ids.into_iter().filter_map(reported));
+        tasks.sort_unstable_by_key(|it| it.id);
+        if !tasks.is_empty() {
+            let holding = Job::Holding {
+                queue: queue.clone(),
+                worker: (context.me, *client),
+                tasks,
+            };
+            context.send(*owner, Message::Job(holding));
+        }
     }
 
     /// A client has made a report about its task with this number.

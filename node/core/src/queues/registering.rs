@@ -92,6 +92,8 @@ impl Workers {
         let worker = self.clients.get_mut(&client);
         let has_worked = worker.is_some_and(|worker| worker.leave(queue));
         if has_worked {
+            self.return_held(context, client, |_, of| of == queue);
+            self.release_held(context, client);
             self.update(context, client, queue.clone());
         }
         has_worked
@@ -127,7 +129,7 @@ impl Workers {
             return Registration::end(queue, client, Vec::new(), 0);
         };
         let credit = worker.credits.get(&queue).copied();
-        let takes_none = self.is_leaving || worker.is_backlogged;
+        let takes_none = self.is_leaving || worker.is_backlogged || worker.excludes(&queue);
         Registration {
             credit: credit.filter(|_| !takes_none).unwrap_or(0),
             sticky: worker.sticky.contains(&queue),
@@ -145,14 +147,16 @@ impl Workers {
         while let Some(key) = self.next_done(owner) {
             self.send_done(context, key);
         }
-        let mut registrations = Vec::new();
+        let mut keys = Vec::new();
         for (client, worker) in &self.clients {
             let queues = worker.credits.keys();
             let queues = queues.filter(|queue| context.owner_of(queue) == owner);
-            let keys = queues.map(|queue| (owner, queue.clone(), *client));
-            registrations.extend(keys.map(|key| self.registration(key)));
+            keys.extend(queues.map(|queue| (owner, queue.clone(), *client)));
         }
-        context.send(owner, Message::Registrations(registrations));
+        let registrations = keys.iter().map(|key| self.registration(key.clone()));
+        context.send(owner, Message::Registrations(registrations.collect()));
+        keys.iter()
+            .for_each(|it| self.send_marks(context, it, None));
     }
 
     /// The ring has changed: registers workers at the new owners.

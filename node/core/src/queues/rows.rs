@@ -16,6 +16,7 @@ pub(super) fn task_row(
 ) -> Option<TaskRow> {
     let (task, notes) = (store.get(id)?, store.notes().of(id));
     let delay = notes.due_at.map(|at| super::notes::millis_until(at, now));
+    let retries = notes.retries;
     let notes = NotesRow {
         due_at: delay.map(|ms| clocks.elapsed + ms + 1),
         progress: notes.progress,
@@ -29,6 +30,7 @@ pub(super) fn task_row(
         attempt: task.attempt,
         notes: (notes != NotesRow::default()).then(|| Box::new(notes)),
         body: task.body.clone(),
+        retries,
     })
 }
 
@@ -43,7 +45,10 @@ pub(super) fn task_pieces(
             let id = TaskId { origin, number };
             let is_dead = row.notes.as_ref().is_some_and(|it| it.dead.is_some());
             let notes = row.notes.into_iter().flat_map(|it| notes_of(*it, clocks));
-            piece.notes.extend(notes.map(|note| (id, note)));
+            let retries = (row.retries > 0).then_some(Note::Retries(row.retries));
+            piece
+                .notes
+                .extend(notes.chain(retries).map(|note| (id, note)));
             let task = Carried {
                 id,
                 attempt: row.attempt | AGAIN,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 
 use super::isolation::Isolation;
-use super::progress::Progress;
+use super::progress::{MIN_REPORTED_TIME, Progress};
 use super::silent::Silent;
 use crate::memory::Shrink;
 use crate::mesh::{Instance, Time};
@@ -56,8 +56,8 @@ pub(super) struct InFlight {
     pub(super) queue: Bytes,
     /// Increases with each task.
     pub(super) number: u64,
-    /// How often the client has received it.
-    times: u32,
+    /// How often the client has received it, without a delivery that is held.
+    pub(super) times: u32,
     /// The redelivery marks that its id had, one bit for each.
     marks: u128,
     /// When its time began.
@@ -67,12 +67,12 @@ pub(super) struct InFlight {
     /// The client has had it for too long and has asked for other tasks, so it no longer uses
     /// credit.
     pub(super) is_late: bool,
-    /// The client has not received it yet: see [`Isolation`].
+    /// A delivery to the client is held back: see [`Isolation`].
     pub(super) is_held: bool,
-    /// The client has reported progress.
-    pub(super) is_reported: bool,
-    /// The mark in its last such report, until the owner is notified.
-    pub(super) unsent_mark: Option<u8>,
+    /// The mark in the client's last report of progress.
+    pub(super) reported: Option<u8>,
+    /// The owner has yet to learn of this report.
+    pub(super) is_unsent: bool,
 }
 
 impl InFlight {
@@ -86,9 +86,14 @@ impl InFlight {
             given_at: now,
             is_late: false,
             is_held: false,
-            is_reported: false,
-            unsent_mark: None,
+            reported: None,
+            is_unsent: false,
         }
+    }
+
+    /// When it has exceeded the `time` of its queue.
+    pub(super) fn late_at(&self, time: Time) -> Time {
+        self.at + self.reported.map_or(time, |_| time.max(MIN_REPORTED_TIME))
     }
 }
 
@@ -133,9 +138,9 @@ impl Worker {
         let unwritten = self.silent.unwritten();
         let in_flight = self.in_flight.iter_mut();
         let written = in_flight.filter(|(id, _)| !unwritten.contains(id));
-        let late = written
-            .map(|(_, it)| it)
-            .filter(|it| !it.is_late && !it.is_held && it.queue == *queue && it.at + time <= now);
+        let late = written.map(|(_, it)| it).filter(|it| {
+            !it.is_late && !it.is_held && it.queue == *queue && it.late_at(time) <= now
+        });
         late.map(|it| it.is_late = true).count() > 0
     }
 
@@ -214,19 +219,22 @@ impl Worker {
         self.given += 1;
         let in_flight = self.in_flight.entry(task.id);
         let in_flight = in_flight.or_insert_with(|| InFlight::new(queue, self.given, now));
-        in_flight.times += 1;
+        let is_silent = self.silent.is_of(queue);
+        in_flight.is_held = !is_silent && self.isolation.holds(&task);
+        in_flight.times += u32::from(!in_flight.is_held);
         in_flight.marks |= 1u128 << (mark(task.attempt) & 127);
-        (in_flight.at, in_flight.is_late, in_flight.is_reported) = (now, false, false);
-        if self.silent.is_of(queue) {
+        (in_flight.at, in_flight.given_at) = (now, now);
+        (in_flight.is_late, in_flight.reported) = (false, None);
+        if is_silent {
             let wakes = self.waiting.is_empty() && self.out.bytes() == 0;
             self.encode(usize::MAX);
             self.out.push::<&[u8]>(&[], &task.body);
             self.silent.give(task.id, self.out.bytes(), patience, now);
             return wakes;
         }
-        (in_flight.is_held, in_flight.given_at) = (self.isolation.holds(&task), now);
         if in_flight.is_held {
-            self.isolation.held.push_back((task, owner));
+            self.isolation
+                .hold(task, owner, in_flight.number < self.given);
             return false;
         }
         self.enqueue(task, owner)
@@ -245,7 +253,7 @@ impl Worker {
         self.in_flight.entry(task.id).or_insert_with(|| InFlight {
             times: 1,
             marks: 1u128 << (task.mark & 127),
-            is_reported: true,
+            reported: Some(task.mark),
             ..InFlight::new(queue, 0, now)
         });
     }
@@ -254,7 +262,7 @@ impl Worker {
     pub(super) fn end(&mut self, id: TaskId) -> Option<(Bytes, u64)> {
         let in_flight = self.in_flight.get_mut(&id)?;
         let ended = (in_flight.queue.clone(), in_flight.number);
-        in_flight.times -= 1;
+        in_flight.times = in_flight.times.saturating_sub(1);
         if in_flight.times == 0 {
             self.in_flight.remove(&id);
             // It has reported an earlier delivery of a task that it was about to get again.

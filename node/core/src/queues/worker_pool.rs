@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use foldhash::fast::FixedState;
 
 use crate::mesh::{ClientId, Instance, WorkerId};
-use crate::wire::queues::TaskId;
+use crate::wire::queues::{ReportedTask, TaskId};
 
 /// How many bytes of a queue's tasks a worker has at a time. With more, other workers would have to
 /// wait for them, and a client with too many unread bytes is disconnected.
@@ -26,6 +26,8 @@ pub(super) struct Worker {
     pub(super) credit: u32,
     /// Its tasks, each with the number under which it was given.
     tasks: HashMap<TaskId, (u64, Load), FixedState>,
+    /// The marks with which it has reported some of them.
+    marks: HashMap<TaskId, u8, FixedState>,
     /// The bytes of all its tasks.
     bytes: usize,
     /// How many of them are suspects.
@@ -77,6 +79,17 @@ impl Worker {
         self.tasks.get(&id).map(|(number, _)| *number)
     }
 
+    /// Whether it has a task, with this mark if there is one.
+    pub(super) fn holds(&self, id: TaskId, mark: Option<u8>) -> bool {
+        self.tasks.contains_key(&id) && mark.is_none_or(|it| self.marks.get(&id) == Some(&it))
+    }
+
+    pub(super) fn note_mark(&mut self, task: ReportedTask) {
+        if self.tasks.contains_key(&task.id) {
+            self.marks.insert(task.id, task.mark);
+        }
+    }
+
     pub(super) fn give(&mut self, id: TaskId, number: u64, load: Load) {
         self.end(id);
         self.bytes += load.bytes;
@@ -88,6 +101,9 @@ impl Worker {
     /// It no longer has a task.
     pub(super) fn end(&mut self, id: TaskId) {
         if let Some((_, load)) = self.tasks.remove(&id) {
+            if !self.marks.is_empty() {
+                self.marks.remove(&id);
+            }
             self.bytes -= load.bytes;
             self.suspects -= usize::from(load.is_suspect);
         }

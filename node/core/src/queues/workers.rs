@@ -76,7 +76,7 @@ impl Workers {
     }
 
     /// The next message for an owner, apart from those in the [`Context`].
-    pub(super) fn take_message(&mut self, context: &Context, to: Instance) -> Option<Message> {
+    pub(super) fn take_message(&mut self, context: &mut Context, to: Instance) -> Option<Message> {
         if let Some(key) = self.next_done(to) {
             return self.take_done(context, key);
         }
@@ -87,6 +87,8 @@ impl Workers {
         let key = self.changed.range(first..).next();
         let key = key.filter(|key| key.0 == to)?.clone();
         self.changed.remove(&key);
+        // They wait in the context, so they follow the registration.
+        self.send_marks(context, &key, None);
         let mut registration = self.registration(key);
         if context.owner_of(&registration.queue) != to {
             // The queue has moved since. A former owner that has workers cannot finish its drain.
@@ -140,7 +142,8 @@ impl Workers {
             // A single task may have any size.
             worker.is_backlogged |= worker.unread() >= context.limits.client_bytes;
         }
-        let Some(worker) = worker.filter(|it| !it.is_backlogged && it.works_for(&queue)) else {
+        let takes = |it: &Worker| !it.is_backlogged && it.works_for(&queue) && !it.excludes(&queue);
+        let Some(worker) = worker.filter(|it| takes(it)) else {
             let tasks = tasks.into_iter().map(|task| task.id).collect();
             let unseen = Failure::new(FailureKind::Unseen, "");
             send_failed(context, (from, queue, client), tasks, unseen);
@@ -238,9 +241,15 @@ impl Workers {
         id: TaskId,
         outcome: &Outcome,
     ) -> Option<u64> {
+        let failure = Failure::of(outcome);
+        if failure.is_some() {
+            let queue = self.clients.get(&client)?.in_flight.get(&id)?.queue.clone();
+            let key = (context.owner_of(&queue), queue, client);
+            self.send_marks(context, &key, Some(id));
+        }
         let (queue, number) = self.clients.get_mut(&client)?.end(id)?;
         let key = (context.cached_owner_of(&queue), queue, client);
-        match Failure::of(outcome) {
+        match failure {
             Some(failure) => send_failed(context, key, vec![id], failure),
             None => {
                 context.wake_link(key.0);
@@ -267,6 +276,7 @@ impl Workers {
 
     /// A client has disconnected. Its tasks go to other workers.
     pub(super) fn remove(&mut self, context: &mut Context, client: ClientId) {
+        self.return_held(context, client, |_, _| true);
         let Some(worker) = self.clients.remove(&client) else {
             return;
         };
@@ -275,7 +285,7 @@ impl Workers {
         let unwritten = worker.silent.unwritten();
         let mut had = Vec::from_iter(&worker.in_flight);
         had.sort_unstable_by_key(|(id, it)| (it.number, **id));
-        had.retain(|(id, it)| !it.is_held && !unwritten.contains(id));
+        had.retain(|(id, _)| !unwritten.contains(id));
         let why = match had.len() {
             1 => FailureKind::CrashedAlone,
             _ => FailureKind::Crashed,

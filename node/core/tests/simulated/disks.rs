@@ -8,7 +8,9 @@ use zmesh_core::core::{ClientKind, Core, Disk, Input, Rules};
 use zmesh_core::disk::{FormatError, Rows, Write};
 use zmesh_core::mesh::{ClientId, Time};
 use zmesh_core::output::Output;
+use zmesh_core::queues::Operation;
 use zmesh_core::settings::TopicRule;
+use zmesh_core::wire::queues::TaskId;
 
 use crate::mesh::{Mesh, START};
 use crate::support::{plain_rules, wide_limits};
@@ -275,4 +277,30 @@ fn a_newer_format_is_refused() {
     let newer = Err(FormatError::Newer(2));
     assert_eq!(Rows::default().read(&[0], &[2]), newer);
     assert_eq!(Rows::from_bytes(&[2]).map(drop), newer);
+}
+
+#[test]
+fn a_retry_holds_when_a_disk_returns_that_has_missed_it() {
+    for (away, stays) in [(1, 2), (2, 1)] {
+        let mut stored = Stored::new(2);
+        stored.send(1, &["$zmesh.push", "1", "jobs", "task"]);
+        let task = stored.send(1, &["$zmesh.work", "jobs", "1"]).remove(0);
+        let id = task.split(' ').next().unwrap();
+        stored.send(1, &["$zmesh.unwork", "jobs"]);
+        stored.send(1, &["$zmesh.reject", id, "no"]);
+        let outdated = stored.kill(away);
+        stored.pass(3);
+        let retry = Operation::Retry(TaskId::parse(id.as_bytes()).unwrap());
+        let retry = |it: &mut Core, now| it.operate(&"jobs".into(), retry, now);
+        assert_eq!(stored.mesh.at(stays, retry).tasks, 1);
+        stored.pass(1);
+        let mut tables = [stored.kill(stays), outdated];
+        tables.rotate_left(away as usize - 1);
+        let nodes = tables.map(|mut table| {
+            // They would wait for each other.
+            table.remove(&[1][..]);
+            stored.start(table)
+        });
+        assert_eq!(stored.state(nodes[0]).0, [1, 0], "{away}");
+    }
 }

@@ -7,15 +7,13 @@ use super::OwnedQueue;
 use crate::mesh::{Time, WorkerId};
 use crate::queues::context::Context;
 use crate::queues::failure::Failure;
+use crate::queues::progress::MIN_REPORTED_TIME;
 use crate::queues::store::State;
 use crate::wire::queues::{Change, FailureKind, Note, Piece, ReportedTask, TaskId};
 
 /// How long a task waits for its worker. The worker needs up to 4 s to notice a lost host, and must
 /// then send its next report.
 pub(in crate::queues) const CLAIM_TIME: Time = Time::from_secs(15);
-
-/// A lost host is only noticed after some seconds. A task with reports must not time out before.
-const MIN_REPORTED_TIME: Time = Time::from_secs(5);
 
 impl OwnedQueue {
     /// A worker has reported progress on some tasks, and the others wait behind them.
@@ -28,9 +26,11 @@ impl OwnedQueue {
     ) {
         self.workers.note_late(&worker_id, false);
         for task in reported {
-            let is_inherited =
-                matches!(self.copy.store.state(task.id), Some(State::Given(None, _)));
-            if is_inherited || self.is_free_for(*task, worker_id) {
+            let store = &self.copy.store;
+            let is_inherited = matches!(store.state(task.id), Some(State::Given(None, _)));
+            let is_first = is_inherited && store.notes().of(task.id).progress.is_none();
+            self.workers.change(&worker_id, |it| it.note_mark(*task));
+            if is_first || self.is_free_for(*task, worker_id) {
                 self.assign(context, *task, worker_id);
             }
         }
@@ -38,6 +38,25 @@ impl OwnedQueue {
             let state = self.copy.store.state(*id);
             if matches!(state, Some(State::Given(Some(by), _)) if by == worker_id) {
                 self.restart_time(context, *id, worker_id);
+            }
+        }
+    }
+
+    /// A worker has these tasks. It gets those that wait for their marks.
+    pub(in crate::queues) fn handle_holding(
+        &mut self,
+        context: &mut Context,
+        worker_id: WorkerId,
+        tasks: &[ReportedTask],
+    ) {
+        // A former owner must not wait for the worker.
+        let assigns = context.owns(&self.name) || self.workers.get(&worker_id).is_some();
+        for task in tasks {
+            // The task may still be on its way from the former owner.
+            self.workers.change(&worker_id, |it| it.note_mark(*task));
+            let state = self.copy.store.state(task.id);
+            if assigns && matches!(state, Some(State::Reserved(..) | State::Given(None, _))) {
+                self.claim(context, *task, worker_id);
             }
         }
     }

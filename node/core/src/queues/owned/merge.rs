@@ -1,6 +1,7 @@
 //! The merge of another copy into the owner's: after a hand-off, after the death of an owner, and
 //! when two owners meet again. It unites the tasks and the finished ids, and drops finished tasks.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashMap};
 
 use super::OwnedQueue;
@@ -27,16 +28,20 @@ impl OwnedQueue {
             ));
         }
         let mut arrived: Vec<Carried> = Vec::new();
+        let retries = retries_of(&piece);
         for entry in std::mem::take(&mut piece.tasks) {
             let id = entry.task.id;
             if self.copy.finished.contains(id) {
                 piece.finished.extend(rest_of(&self.copy, &entry));
                 continue;
             }
-            arrived.push(entry.task.clone());
-            if !self.copy.store.contains(id) {
+            let mut task = entry.task.clone();
+            if self.copy.store.contains(id) {
+                self.follow_retries(context, &mut task, retries.get(&id).copied().unwrap_or(0));
+            } else {
                 piece.tasks.push(entry);
             }
+            arrived.push(task);
         }
         // This copy knows more about the tasks that it has, but not which marks the other has used.
         let store = &self.copy.store;
@@ -46,7 +51,7 @@ impl OwnedQueue {
         });
         // Even an empty change is sent. Its ack shows that the replica still exists.
         self.change(context, Change::Merge(piece));
-        let holders = holders(&self.workers, &arrived);
+        let holders = holders(&self.workers, &self.copy, &arrived);
         for task in &arrived {
             self.take_over(context, task, holders.get(&task.id).copied());
         }
@@ -73,6 +78,20 @@ impl OwnedQueue {
         let tasks = self.copy.store.iter().map(|(id, _)| id);
         let done = tasks.filter(|id| self.copy.finished.contains(*id));
         self.finish(context, done.collect());
+    }
+
+    /// Resets the attempts of a task in the copy that has missed its retry.
+    fn follow_retries(&mut self, context: &mut Context, theirs: &mut Carried, retries: u8) {
+        let id = theirs.id;
+        match retries.cmp(&self.copy.store.notes().of(id).retries) {
+            Ordering::Less => (theirs.attempt, theirs.standing) = (0, Standing::Ready),
+            Ordering::Equal => {}
+            Ordering::Greater => {
+                let (attempt, dead) = (0, false);
+                self.change(context, Change::Attempt { id, attempt, dead });
+                self.note(context, id, Note::Retries(retries));
+            }
+        }
     }
 
     /// Combines the state of a task with that in another copy.
@@ -174,12 +193,22 @@ fn keys_of(copy: &QueueCopy, tasks: impl Iterator<Item = TaskId>) -> impl Iterat
     tasks.filter_map(|id| copy.deduplication.key_of(id))
 }
 
-/// The workers that have registered with these tasks, which another owner gave them.
-fn holders(workers: &WorkerPool, tasks: &[Carried]) -> HashMap<TaskId, WorkerId> {
+fn retries_of(piece: &Piece) -> HashMap<TaskId, u8> {
+    let retries = piece.notes.iter().filter_map(|(id, note)| match note {
+        Note::Retries(count) => Some((*id, *count)),
+        _ => None,
+    });
+    retries.collect()
+}
+
+/// The workers that have registered with these tasks, which another owner gave them. A task with
+/// reports belongs to the worker with their mark.
+fn holders(workers: &WorkerPool, copy: &QueueCopy, tasks: &[Carried]) -> HashMap<TaskId, WorkerId> {
     let mut holders = HashMap::new();
     for (worker_id, worker) in workers.iter().filter(|(_, it)| it.busy() > 0) {
-        let held = tasks.iter().filter(|it| worker.number(it.id).is_some());
-        holders.extend(held.map(|it| (it.id, *worker_id)));
+        let ids = tasks.iter().map(|it| it.id);
+        let held = ids.filter(|id| worker.holds(*id, copy.store.notes().of(*id).progress));
+        holders.extend(held.map(|id| (id, *worker_id)));
     }
     holders
 }

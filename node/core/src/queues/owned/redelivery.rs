@@ -76,7 +76,9 @@ impl OwnedQueue {
             self.attended_at = context.now;
             let (id, attempt, dead) = (*id, 1, false);
             self.change(context, Change::Attempt { id, attempt, dead });
-            if self.copy.store.notes().of(id).free_mark > 0 {
+            let notes = self.copy.store.notes().of(id);
+            self.note(context, id, Note::Retries(notes.retries.saturating_add(1)));
+            if notes.free_mark > 0 {
                 self.note(context, id, Note::FreeMark(0));
             }
         }
@@ -100,7 +102,6 @@ impl OwnedQueue {
         let is_reported = matches!(why, Failed | Rejected);
         match state {
             State::Given(by, _) if by == from || by.is_none() || from.is_none() => {}
-            State::Reserved(..) if is_reported => {}
             State::Ready | State::Later(_) if why == Rejected => {}
             _ => return,
         }

@@ -96,13 +96,13 @@ impl OwnedQueue {
             };
             let is_reported = self.copy.store.notes().of(id).progress.is_some();
             let since = match task.state {
-                // A worker that was too slow does not take it from one that reports progress.
-                State::Given(Some(by), _) if by != worker_id && is_reported => continue,
+                State::Given(Some(by), since) if by == worker_id => since,
+                // This may be a worker that was too slow. The marks follow, and show that.
+                State::Given(..) if is_reported => continue,
                 State::Given(_, since) => since,
-                State::Reserved(..) if !task.tried_by().contains(&worker_id) => now,
                 // A worker that has had the task for too long does not get it back.
                 State::Ready | State::Later(_) if !task.tried_by().contains(&worker_id) => now,
-                // An uncommitted task and a dead letter do not count as given either.
+                // Neither does an uncommitted task, a reserved one or a dead letter count as given.
                 _ => continue,
             };
             let by = (credit > 0 || is_owner).then_some(worker_id);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::QueueOwner;
-use crate::mesh::WorkerId;
+use crate::mesh::{Instance, WorkerId};
 use crate::queues::context::Context;
 use crate::queues::store::Store;
 use crate::settings::Scope;
@@ -28,6 +28,29 @@ impl QueueOwner {
         // A former owner's tasks are on their way, and the next report reaches them.
         if let Some(owned) = self.queues.get_mut(queue).filter(|_| context.owns(queue)) {
             owned.handle_working(context, worker_id, reported, waiting);
+        }
+    }
+
+    /// A worker's node or a former owner names the marks of a worker's tasks.
+    pub(in crate::queues) fn handle_holding(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        (queue, worker): (Bytes, WorkerId),
+        tasks: Vec<ReportedTask>,
+    ) {
+        if let Some(owned) = self.queues.get_mut(&queue) {
+            owned.handle_holding(context, worker, &tasks);
+        }
+        // A failure may follow, which is passed on, too.
+        let to = context.owner_of(&queue);
+        if from == worker.0 && to != context.me {
+            let holding = Job::Holding {
+                queue,
+                worker,
+                tasks,
+            };
+            context.send(to, Message::Job(holding));
         }
     }
 

@@ -6,7 +6,7 @@ use bincode::{Decode, Encode};
 use bytes::Bytes;
 
 use super::{ReportedTask, TaskId};
-use crate::mesh::ClientId;
+use crate::mesh::{ClientId, WorkerId};
 use crate::settings::Scope;
 
 /// The id and the delay of a task from an acked push.
@@ -33,6 +33,8 @@ pub enum Note {
     Reason(#[bincode(with_serde)] Bytes),
     /// The lowest redelivery mark that no worker has.
     FreeMark(u8),
+    /// How often it was retried as a dead letter. A copy with fewer retries has outdated attempts.
+    Retries(u8),
 }
 
 /// A message about the tasks of one worker.
@@ -77,5 +79,16 @@ pub enum Job {
         worker: ClientId,
         /// The tasks.
         tasks: Vec<TaskId>,
+    },
+    /// Worker's node → owner: the marks with which a worker has reported progress. They follow each
+    /// registration and precede each failure, because those have no marks.
+    Holding {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+        /// The worker. A former owner relays this, so it need not be a client of the sender.
+        worker: WorkerId,
+        /// The tasks.
+        tasks: Vec<ReportedTask>,
     },
 }

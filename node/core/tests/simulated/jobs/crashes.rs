@@ -3,9 +3,25 @@
 use zmesh_core::mesh::Time;
 use zmesh_core::settings::WorkQueueRule;
 
-use super::{Jobs, NONE, QUEUE};
+use super::{At, Jobs, NONE, QUEUE};
 
 impl Jobs {
+    /// A worker of "mails" that runs a suspect with a wait of 16 s.
+    fn run_old_suspect(&mut self) -> (At, String) {
+        self.set_rules(&[WorkQueueRule {
+            attempts: 100,
+            ..WorkQueueRule::named(QUEUE)
+        }]);
+        self.push(QUEUE, &["bad"]);
+        for _ in 0..6 {
+            let worker = self.worker(self.third, "1");
+            self.close(worker);
+        }
+        let worker = self.worker(self.third, "1");
+        self.send(worker, &["$zmesh.work", "mails", "9"]);
+        (worker, self.ids(worker).remove(0))
+    }
+
     /// The body and the reason of each dead letter.
     fn dead_letters(&self) -> Vec<[String; 2]> {
         let nodes = self.mesh.nodes.values();
@@ -150,4 +166,36 @@ fn the_wait_for_a_suspect_grows_until_a_slow_guilty_task_is_alone() {
         jobs.close(worker);
     }
     assert_eq!(jobs.dead_letters(), [["bad", "its worker went"]]);
+}
+
+#[test]
+fn a_suspect_with_a_long_wait_leaves_other_queues_to_other_workers() {
+    let mut jobs = Jobs::new();
+    let (busy, id) = jobs.run_old_suspect();
+    jobs.push("mails", &["held"]);
+    let idle = jobs.dealer(jobs.replica);
+    jobs.send(idle, &["$zmesh.work", "mails", "2"]);
+    jobs.pass(3);
+    jobs.push("mails", &["later", "last"]);
+    assert_eq!(jobs.bodies(idle), ["held", "later"]);
+    assert_eq!(jobs.bodies(busy), NONE);
+    jobs.send(busy, &["$zmesh.done", &id]);
+    assert_eq!(jobs.bodies(busy), ["last"]);
+}
+
+#[test]
+fn a_held_task_gets_no_mark_when_its_worker_leaves() {
+    for crashes in [false, true] {
+        let mut jobs = Jobs::new();
+        let (busy, _) = jobs.run_old_suspect();
+        jobs.push("mails", &["held"]);
+        match crashes {
+            true => jobs.close(busy),
+            false => jobs.send(busy, &["$zmesh.unwork", "mails"]),
+        }
+        let idle = jobs.dealer(jobs.replica);
+        jobs.send(idle, &["$zmesh.work", "mails", "1"]);
+        let ids = jobs.ids(idle);
+        assert!(ids.len() == 1 && !ids[0].contains('.'), "{ids:?}");
+    }
 }

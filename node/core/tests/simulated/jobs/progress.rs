@@ -23,6 +23,26 @@ impl Jobs {
         }
     }
 
+    /// A worker that was too slow and still reports, and the next one. Each with its id.
+    fn overtake(&mut self, nodes: [u64; 2]) -> [(At, String); 2] {
+        let (late, stale) = self.start_job(nodes[0]);
+        let next = self.worker(nodes[1], "1");
+        self.pass(31);
+        let id = self.ids(next).remove(0);
+        self.work_for(next, &id, 5);
+        self.send(late, &["$zmesh.working", &stale]);
+        [(late, stale), (next, id)]
+    }
+
+    /// The queue gets another owner.
+    fn change_owner(&mut self, dies: bool) {
+        if dies {
+            return self.kill(self.owner);
+        }
+        self.mesh.leaving.insert(self.owner);
+        self.mesh.update_views();
+    }
+
     fn timeouts(&self) -> usize {
         let outputs = self.mesh.outputs.iter();
         outputs
@@ -268,4 +288,59 @@ fn a_job_with_reports_outlasts_the_time_to_notice_a_lost_host() {
     assert_eq!(jobs.timeouts(), 0);
     jobs.pass(2);
     assert_eq!(jobs.timeouts(), 1);
+}
+
+#[test]
+fn a_late_worker_does_not_get_the_task_back_from_a_new_owner() {
+    for (is_swapped, dies) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut jobs = Jobs::new();
+        let mut nodes = [jobs.replica, jobs.third];
+        nodes.rotate_left(is_swapped.into());
+        let [_, (next, id)] = jobs.overtake(nodes);
+        let idle = jobs.worker(jobs.third, "1");
+        jobs.change_owner(dies);
+        jobs.work_for(next, &id, 60);
+        assert_eq!(jobs.ids(idle), NONE, "{is_swapped} {dies}");
+    }
+}
+
+#[test]
+fn a_late_worker_does_not_end_the_wait_for_a_claim() {
+    for verb in ["$zmesh.failed", "$zmesh.reject"] {
+        let mut jobs = Jobs::new();
+        let [(late, stale), (next, _)] = jobs.overtake([jobs.replica, jobs.third]);
+        jobs.close(next);
+        jobs.send(late, &[verb, &stale, "no"]);
+        assert_eq!(jobs.counts(), [0, 0, 1, 0], "{verb}");
+    }
+}
+
+#[test]
+fn a_connected_worker_keeps_its_job_without_a_claim_when_the_owner_changes() {
+    for dies in [false, true] {
+        let mut jobs = Jobs::new();
+        let (worker, id) = jobs.start_job(jobs.third);
+        let idle = jobs.worker(jobs.replica, "1");
+        jobs.send(worker, &["$zmesh.working", &id]);
+        jobs.change_owner(dies);
+        jobs.pass(25);
+        assert_eq!(jobs.ids(idle), NONE);
+        jobs.send(worker, &["$zmesh.reject", &id, "no"]);
+        assert_eq!(jobs.counts(), [0, 0, 0, 1]);
+    }
+}
+
+#[test]
+fn a_worker_that_asks_for_tasks_keeps_a_reported_job_for_five_seconds() {
+    let mut jobs = Jobs::new();
+    jobs.set_rules(&[WorkQueueRule {
+        time: Time::from_secs(1),
+        ..WorkQueueRule::named(QUEUE)
+    }]);
+    let (worker, id) = jobs.start_job(jobs.third);
+    jobs.push(QUEUE, &["next"]);
+    jobs.send(worker, &["$zmesh.working", &id]);
+    jobs.pass(4);
+    jobs.send(worker, &["$zmesh.work", QUEUE, "1"]);
+    assert_eq!(jobs.ids(worker), NONE);
 }
