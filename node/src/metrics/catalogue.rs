@@ -389,9 +389,9 @@ pub(crate) const UNACKED_MESSAGES: Metric = gauge(
 pub(crate) const TOPIC_MESSAGES: Metric = counter(
     "zmesh_topic_messages_total",
     &["topic"],
-    "Messages of the twenty busiest topics that this node routes, counted since the topic is one \
-     of them; all others have the topic _other. Above some thousand messages a second, this is an \
-     estimate from one record in sixteen.",
+    "Messages of the twenty busiest topics of this node's publishers, counted since the topic is \
+     one of them; all others have the topic _other. Above some thousand messages a second, this \
+     is an estimate from one record in sixteen.",
 );
 
 pub(crate) const PARTITIONS_OWNED: Metric = gauge(

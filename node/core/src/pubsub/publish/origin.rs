@@ -160,6 +160,12 @@ impl Origin {
         chunk: &Bytes,
         run: Run,
     ) {
+        owner.count_topics(
+            context.limits.frames,
+            run.messages,
+            chunk,
+            run.range.clone(),
+        );
         let new = New {
             partition: run.partition,
             client,
@@ -268,6 +274,7 @@ impl Origin {
             );
             return receipt;
         }
+        owner.count_topics(context.limits.frames, 1, bytes, range);
         let new = New {
             partition,
             client,
@@ -375,6 +382,7 @@ impl Origin {
         };
         context.stats.taken_messages += u64::from(count);
         context.stats.taken_bytes += range.len() as u64;
+        owner.count_topics(context.limits.frames, count, chunk, range.clone());
         let record = Buffered {
             origin: context.me,
             header,

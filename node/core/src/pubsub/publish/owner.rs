@@ -129,7 +129,6 @@ impl Owner {
         } = record;
         let mark = self.match_messages(context, chunk, range.clone())?;
         count_for_the_unknown(context, &header);
-        self.count_topic(context.limits.frames, &header, chunk, &range);
         let receivers = match (&self.runs[..], mark) {
             ([run], Some(Mark::Trace(id))) => {
                 trace_served(context, id, run.set);
@@ -160,21 +159,21 @@ impl Owner {
         Ok(())
     }
 
-    /// Counts a record for its topics, unless it is not in the sample.
-    fn count_topic(
+    /// Counts a record of a publisher here for its topics, unless it is not in the sample.
+    pub(super) fn count_topics(
         &mut self,
         limits: FrameLimits,
-        header: &Header,
+        messages: u32,
         chunk: &Bytes,
-        range: &Range<usize>,
+        range: Range<usize>,
     ) {
         let topics = &mut self.topics;
-        let weight = u64::from(topics.weight(header.messages));
+        let weight = u64::from(topics.weight(messages));
         if weight == 0 {
             return;
         }
         let (mut key, mut messages, mut bytes): (&[u8], u64, u64) = (b"", 0, 0);
-        let counted = for_each_message(chunk, range.clone(), limits, |span| {
+        let counted = for_each_message(chunk, range, limits, |span| {
             let next = zmesh_partition::key(subject(span.topic(chunk)));
             if next != key && messages > 0 {
                 topics.count(key, messages * weight, bytes * weight);
@@ -182,7 +181,7 @@ impl Owner {
             }
             (key, messages, bytes) = (next, messages + 1, bytes + span.range().len() as u64);
         });
-        debug_assert!(counted.is_ok(), "the record was matched before");
+        debug_assert!(counted.is_ok(), "the messages were found whole");
         topics.count(key, messages * weight, bytes * weight);
     }
 

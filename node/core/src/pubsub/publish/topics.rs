@@ -1,5 +1,4 @@
-//! The busiest topics. Messages are counted where they are matched: at the publisher's node, or at
-//! the owner of a topic with one order.
+//! The busiest topics. Messages are counted at the publisher's node.
 //!
 //! At low load, every record is counted. Under load, only one in [`Topics::STRIDE`] is, chosen at
 //! random and with a higher weight, so that the cost is bounded.
