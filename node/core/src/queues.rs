@@ -206,6 +206,9 @@ impl Queues {
         self.enter(now);
         let context = &mut self.context;
         for message in context.take_messages(peer) {
+            if let Message::Moved { queue, .. } = &message {
+                context.ask_to_park(peer, queue);
+            }
             // Outcomes and commits are only reported once. All other messages can be rebuilt from
             // the state.
             if let Message::Done { .. }

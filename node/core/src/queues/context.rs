@@ -207,6 +207,13 @@ impl Context {
         }
     }
 
+    /// Makes a stopping node keep its copy of a queue on its disk, if there is no replica.
+    pub(super) fn ask_to_park(&mut self, node: Instance, queue: &Bytes) {
+        if self.mesh.must_park(node) && self.replica_of(queue).is_none() {
+            self.send(node, Message::Park);
+        }
+    }
+
     /// Notifies the driver that messages wait for a link, unless some already do.
     pub(super) fn wake_link(&mut self, to: Instance) {
         if to != self.me && !self.is_sending(to) {

@@ -15,7 +15,7 @@ mod registrations;
 mod replication;
 mod stats;
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
@@ -50,7 +50,8 @@ pub(super) struct OwnedQueue {
     feeds: Feeds,
     arrival: Arrival,
     /// Tasks that workers have failed while a hand-off was on its way.
-    failed_early: HashSet<TaskId, FixedState>,
+    /// Each has the mark with which this worker had reported it, if it gave the task back.
+    failed_early: HashMap<TaskId, Option<u8>, FixedState>,
     phase: Phase,
     /// It is no longer used, and stays only for its finished ids. Users do not see it.
     is_dormant: bool,
@@ -228,8 +229,8 @@ impl OwnedQueue {
     pub(super) fn check(&mut self, context: &mut Context) {
         self.assert_invariants(context);
         if !context.has_ring_changed_lately() {
-            // Unlike `HashSet::clear`, this frees its memory.
-            self.failed_early = HashSet::default();
+            // Unlike `HashMap::clear`, this frees its memory.
+            self.failed_early = HashMap::default();
         }
         self.commits.expire(context);
         self.redeliver_late(context);

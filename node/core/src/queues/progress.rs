@@ -60,10 +60,17 @@ impl Workers {
         client: ClientId,
         task: ReportedTask,
     ) -> bool {
-        let worker = self.clients.get_mut(&client);
-        let Some(in_flight) = worker.and_then(|it| it.in_flight.get_mut(&task.id)) else {
+        let Some(worker) = self.clients.get_mut(&client) else {
             return false;
         };
+        let Some(in_flight) = worker.in_flight.get_mut(&task.id) else {
+            return false;
+        };
+        if in_flight.is_held {
+            // It still runs an earlier delivery, maybe from another connection.
+            (in_flight.is_held, in_flight.times) = (false, in_flight.times.max(1));
+            worker.isolation.held.retain(|(it, _)| it.id != task.id);
+        }
         (in_flight.at, in_flight.is_late) = (context.now, false);
         // From the first report on, the task must survive the loss of this node.
         match in_flight.reported.replace(task.mark) {

@@ -81,7 +81,11 @@ impl Worker {
 
     /// Whether it has a task, with this mark if there is one.
     pub(super) fn holds(&self, id: TaskId, mark: Option<u8>) -> bool {
-        self.tasks.contains_key(&id) && mark.is_none_or(|it| self.marks.get(&id) == Some(&it))
+        self.tasks.contains_key(&id) && mark.is_none_or(|it| self.mark(id) == Some(it))
+    }
+
+    pub(super) fn mark(&self, id: TaskId) -> Option<u8> {
+        self.marks.get(&id).copied()
     }
 
     pub(super) fn note_mark(&mut self, task: ReportedTask) {

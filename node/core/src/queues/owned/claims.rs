@@ -48,9 +48,11 @@ impl OwnedQueue {
         context: &mut Context,
         worker_id: WorkerId,
         tasks: &[ReportedTask],
+        is_relayed: bool,
     ) {
-        // A former owner must not wait for the worker.
-        let assigns = context.owns(&self.name) || self.workers.get(&worker_id).is_some();
+        // A former owner must not wait for the worker, and a relayed message can outlive it.
+        let is_registered = self.workers.get(&worker_id).is_some();
+        let assigns = is_registered || !is_relayed && context.owns(&self.name);
         for task in tasks {
             // The task may still be on its way from the former owner.
             self.workers.change(&worker_id, |it| it.note_mark(*task));

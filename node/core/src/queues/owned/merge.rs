@@ -1,7 +1,6 @@
 //! The merge of another copy into the owner's: after a hand-off, after the death of an owner, and
 //! when two owners meet again. It unites the tasks and the finished ids, and drops finished tasks.
 
-use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashMap};
 
 use super::OwnedQueue;
@@ -28,7 +27,7 @@ impl OwnedQueue {
             ));
         }
         let mut arrived: Vec<Carried> = Vec::new();
-        let retries = retries_of(&piece);
+        let (retries, mut revived) = (retries_of(&piece), BTreeSet::new());
         for entry in std::mem::take(&mut piece.tasks) {
             let id = entry.task.id;
             if self.copy.finished.contains(id) {
@@ -37,7 +36,11 @@ impl OwnedQueue {
             }
             let mut task = entry.task.clone();
             if self.copy.store.contains(id) {
-                self.follow_retries(context, &mut task, retries.get(&id).copied().unwrap_or(0));
+                let retries = retries.get(&id).copied().unwrap_or(0);
+                revived.extend(
+                    self.follow_retries(context, &mut task, retries)
+                        .then_some(id),
+                );
             } else {
                 piece.tasks.push(entry);
             }
@@ -47,7 +50,7 @@ impl OwnedQueue {
         let store = &self.copy.store;
         piece.notes.retain(|(id, note)| match note {
             Note::FreeMark(mark) => *mark > store.notes().of(*id).free_mark,
-            _ => !store.contains(*id),
+            _ => !store.contains(*id) || revived.contains(id),
         });
         // Even an empty change is sent. Its ack shows that the replica still exists.
         self.change(context, Change::Merge(piece));
@@ -80,18 +83,23 @@ impl OwnedQueue {
         self.finish(context, done.collect());
     }
 
-    /// Resets the attempts of a task in the copy that has missed its retry.
-    fn follow_retries(&mut self, context: &mut Context, theirs: &mut Carried, retries: u8) {
-        let id = theirs.id;
-        match retries.cmp(&self.copy.store.notes().of(id).retries) {
-            Ordering::Less => (theirs.attempt, theirs.standing) = (0, Standing::Ready),
-            Ordering::Equal => {}
-            Ordering::Greater => {
-                let (attempt, dead) = (0, false);
-                self.change(context, Change::Attempt { id, attempt, dead });
-                self.note(context, id, Note::Retries(retries));
-            }
+    /// Resets the attempts of a task in the copy that has missed its retry. Returns whether this
+    /// ends a dead letter here, which then counts as a new task.
+    fn follow_retries(&mut self, context: &mut Context, theirs: &mut Carried, retries: u8) -> bool {
+        let (id, own) = (theirs.id, self.copy.store.notes().of(theirs.id).retries);
+        if retries < own {
+            (theirs.attempt, theirs.standing) = (0, Standing::Ready);
         }
+        let is_revived = retries > own && self.copy.store.state(id) == Some(State::Dead);
+        if retries > own {
+            let (attempt, dead) = (0, false);
+            self.change(context, Change::Attempt { id, attempt, dead });
+            self.note(context, id, Note::Retries(retries));
+        }
+        if is_revived {
+            self.copy.store.set(id, State::Uncommitted);
+        }
+        is_revived
     }
 
     /// Combines the state of a task with that in another copy.
@@ -100,9 +108,12 @@ impl OwnedQueue {
         let Some(&Task { state, attempt, .. }) = self.copy.store.get(id) else {
             return;
         };
-        let has_failed = self.failed_early.remove(&id);
+        let failed = self.failed_early.remove(&id);
+        let has_failed = failed.is_some();
+        if state == State::Uncommitted && failed == Some(self.copy.store.notes().of(id).progress) {
+            self.note_progress(context, id, None);
+        }
         let reserved = self.reservation(id, FailureKind::Unlucky, context.now);
-        let reserved = reserved.filter(|_| !has_failed);
         let next = match (state, theirs.standing) {
             // With a failure, it may be a dead letter that was put back into the queue.
             (State::Uncommitted | State::Ready, Standing::Dead) if failures(attempt) == 0 => {

@@ -22,7 +22,7 @@ const MAX_FAILED_EARLY: usize = 100_000;
 impl OwnedQueue {
     /// Whether a worker has failed this task before it arrived here.
     pub(in crate::queues) fn has_failed_early(&self, id: TaskId) -> bool {
-        self.failed_early.contains(&id)
+        self.failed_early.contains_key(&id)
     }
 
     /// A node reports that a worker has not done some tasks. `is_passed_on` says that the next
@@ -37,17 +37,21 @@ impl OwnedQueue {
         is_passed_on: bool,
     ) {
         let is_unseen = failure.why == FailureKind::Unseen;
+        let is_given_back = matches!(failure.why, FailureKind::Failed | FailureKind::Rejected);
+        let worker = self.workers.get(&worker_id).filter(|_| is_given_back);
+        let marks = Vec::from_iter(tasks.iter().map(|id| worker.and_then(|it| it.mark(*id))));
         self.take_from_worker(&worker_id, &tasks);
         if is_unseen && from == worker_id.0 {
             // The worker's other tasks will be sent back, too. A relayed report does not show this,
             // because it can be older than the worker's registration.
             self.workers.remove(&worker_id);
         }
-        for id in tasks {
+        for (id, mark) in tasks.into_iter().zip(marks) {
             let state = self.copy.store.state(id);
             let is_early = is_passed_on || state.is_none_or(|it| it == State::Uncommitted);
             if is_early && self.failed_early.len() < MAX_FAILED_EARLY {
-                self.failed_early.insert(id);
+                let known = self.failed_early.entry(id).or_default();
+                *known = mark.max(*known);
             }
             // If a former owner gave the task, it may have gone to other workers, too.
             let is_inherited = matches!(state, Some(State::Given(None, _)));

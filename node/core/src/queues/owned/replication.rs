@@ -111,9 +111,7 @@ impl Replication {
         if context.mesh.is_live(to) {
             self.forgetting.insert((to, queue.clone()));
         }
-        if context.mesh.must_park(to) && context.replica_of(queue).is_none() {
-            context.send(to, Message::Park);
-        }
+        context.ask_to_park(to, queue);
         let message = Message::Replicate {
             queue: queue.clone(),
             after: 0,

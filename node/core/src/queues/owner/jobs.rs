@@ -40,7 +40,7 @@ impl QueueOwner {
         tasks: Vec<ReportedTask>,
     ) {
         if let Some(owned) = self.queues.get_mut(&queue) {
-            owned.handle_holding(context, worker, &tasks);
+            owned.handle_holding(context, worker, &tasks, from != worker.0);
         }
         // A failure may follow, which is passed on, too.
         let to = context.owner_of(&queue);

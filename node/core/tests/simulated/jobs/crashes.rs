@@ -199,3 +199,22 @@ fn a_held_task_gets_no_mark_when_its_worker_leaves() {
         assert!(ids.len() == 1 && !ids[0].contains('.'), "{ids:?}");
     }
 }
+
+#[test]
+fn a_worker_that_reports_a_held_task_has_it() {
+    let mut jobs = Jobs::new();
+    jobs.push(QUEUE, &["job"]);
+    let lost = jobs.worker(jobs.third, "1");
+    let id = jobs.ids(lost).remove(0);
+    jobs.close(lost);
+    jobs.push("mails", &["running"]);
+    let worker = jobs.dealer(jobs.third);
+    for queue in ["mails", QUEUE] {
+        jobs.send(worker, &["$zmesh.work", queue, "1"]);
+    }
+    jobs.send(worker, &["$zmesh.working", &id]);
+    jobs.send(worker, &["$zmesh.unwork", QUEUE]);
+    jobs.pass(1);
+    assert_eq!(jobs.bodies(worker), ["running"]);
+    assert_eq!(jobs.counts(), [0, 0, 1, 0]);
+}

@@ -344,3 +344,19 @@ fn a_worker_that_asks_for_tasks_keeps_a_reported_job_for_five_seconds() {
     jobs.send(worker, &["$zmesh.work", QUEUE, "1"]);
     assert_eq!(jobs.ids(worker), NONE);
 }
+
+#[test]
+fn a_task_waits_for_a_worker_that_is_lost_during_a_hand_off() {
+    let mut jobs = Jobs::new();
+    let (worker, id) = jobs.start_job(jobs.third);
+    let idle = jobs.worker(jobs.replica, "1");
+    jobs.work_for(worker, &id, 5);
+    jobs.mesh.separated.insert((jobs.owner, jobs.replica));
+    jobs.change_owner(false);
+    jobs.close(worker);
+    jobs.mesh.separated.clear();
+    jobs.pass(10);
+    assert_eq!(jobs.ids(idle), NONE);
+    jobs.pass(10);
+    assert_eq!(jobs.ids(idle).len(), 1);
+}
