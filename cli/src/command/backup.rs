@@ -28,7 +28,7 @@ The file gets everything that exists from the start to the end of the command: t
 messages of groups and last values. The nodes need no --data-dir. An earlier backup of this name is
 replaced when the new one is complete.
 
-Exit code 1 means that two or more members are missing, which may have data that the others lack.
+Exit code 1 means that members are missing which may have data that the others lack.
 An earlier backup then stays, and the new one gets the name FILE.incomplete.";
 
 const RESTORE_HELP: &str = "\
@@ -148,8 +148,9 @@ fn save(node: &Address, partial: &Path, path: &Path) -> Result<Saved> {
     }
     let mut missing = BTreeSet::from_iter(before.nodes.iter().flat_map(|it| it.missing.clone()));
     missing.retain(|name| before.nodes.iter().all(|it| it.name != *name));
-    // The replicas have everything of one node.
-    if missing.len() == 1 {
+    // The replicas have everything of one node, unless it has outlived them.
+    let mut not_returned = before.nodes.iter().flat_map(|it| &it.not_returned);
+    if missing.len() == 1 && !not_returned.any(|it| missing.contains(it)) {
         missing.clear();
     }
     let mut path = path.to_path_buf();

@@ -14,6 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 pub use self::format::{FormatError, Write};
 use crate::mesh::Time;
+use crate::names::groups::GROUP;
 
 /// The version of the format. Newer ones are refused.
 pub const FORMAT: u32 = 1;
@@ -236,6 +237,23 @@ impl Rows {
     /// The number of topics, with deleted ones.
     pub fn topics(&self) -> usize {
         self.partitions.values().map(|it| it.topics.len()).sum()
+    }
+
+    /// The other members that the node remembers.
+    pub fn members(&self) -> Vec<String> {
+        self.header.members.keys().cloned().collect()
+    }
+
+    /// An empty disk that remembers these members.
+    pub fn of_members(names: impl IntoIterator<Item = String>) -> Self {
+        let mut rows = Self::default();
+        rows.header.members = names.into_iter().map(|name| (name, 0)).collect();
+        rows
+    }
+
+    pub(crate) fn has_group_messages(&self) -> bool {
+        let mut queues = self.queues.iter();
+        queues.any(|(name, rows)| name.starts_with(GROUP) && !rows.tasks.is_empty())
     }
 
     /// Removes the queues at these positions.

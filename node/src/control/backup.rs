@@ -103,13 +103,14 @@ async fn own_plan(shared: &Shared) -> Result<Option<report::BackupNode>, Stoppin
     let is_steady = live.iter().all(|it| it.2);
     let ask =
         |hub: &Hub| hub.input(|core, now| (Backup::of(core, now).size(), Disk::missing(core)));
-    let (size, not_back) = shared.data.ask(ask).await.ok_or(Stopping)?;
-    missing.extend(not_back);
+    let (size, not_returned) = shared.data.ask(ask).await.ok_or(Stopping)?;
+    missing.extend(not_returned.clone());
     Ok(size.filter(|_| is_steady).map(|size| report::BackupNode {
         name: shared.name.clone(),
         size: size as u64,
         members_hash: hash_text(FixedState::default().hash_one(live)),
         missing,
+        not_returned,
     }))
 }
 

@@ -14,7 +14,8 @@ const DATA: &str = "zmesh.redb";
 /// It also has the number of commits, which reveals a database that has gone back in time.
 const LOCK: &str = "lock";
 
-/// Exists while other nodes may have replicas of everything. A damaged database cannot tell this.
+/// Exists while other disks may have replicas of everything, and lists the members. A damaged
+/// database can tell neither.
 const REPLICATED: &str = "replicated";
 
 /// The beginnings of the names of files that are set aside.
@@ -38,6 +39,8 @@ pub(crate) struct Folder {
     lock: File,
     stamp: Stamp,
     is_replicated: bool,
+    /// The names in [`REPLICATED`].
+    members: Vec<String>,
 }
 
 impl Folder {
@@ -47,6 +50,7 @@ impl Folder {
         cluster: &str,
         name: &str,
     ) -> Result<(Self, Rows), FolderError> {
+        let members = fs::read_to_string(path.join(REPLICATED)).unwrap_or_default();
         let mut folder = Self {
             path: path.into(),
             file: None,
@@ -57,6 +61,7 @@ impl Folder {
                 commits: 0,
             },
             is_replicated: path.join(REPLICATED).exists(),
+            members: members.lines().map(String::from).collect(),
         };
         let data = path.join(DATA);
         let rows = match read(&data) {
@@ -86,7 +91,8 @@ impl Folder {
             Err(error) => Err(error),
         };
         rows.map_err(|error| unusable(&data, &error))?;
-        Ok((folder, Rows::default()))
+        let rows = Rows::of_members(folder.members.clone());
+        Ok((folder, rows))
     }
 
     /// Checks that a database is this node's, and that it has all commits.
@@ -194,7 +200,8 @@ impl Folder {
         let bytes = fs::metadata(&data)?.len();
         (self.file, self.stamp) = (Some(file), stamp);
         self.witness()?;
-        self.mark_replicated(batch.is_replicated.unwrap_or(self.is_replicated))?;
+        let is_replicated = batch.is_replicated.unwrap_or(self.is_replicated);
+        self.mark_replicated(is_replicated, batch.rows.members())?;
         Ok(bytes)
     }
 
@@ -206,16 +213,18 @@ impl Folder {
             .write_all([commits, !commits].map(u64::to_be_bytes).as_flattened())
     }
 
-    fn mark_replicated(&mut self, is_replicated: bool) -> io::Result<()> {
+    fn mark_replicated(&mut self, is_replicated: bool, members: Vec<String>) -> io::Result<()> {
         let path = self.path.join(REPLICATED);
-        if is_replicated != self.is_replicated {
-            match is_replicated {
-                true => drop(File::create(&path)?),
-                false if path.exists() => fs::remove_file(&path)?,
-                false => {}
+        if is_replicated != self.is_replicated || is_replicated && members != self.members {
+            if is_replicated {
+                let mut file = File::create(&path)?;
+                file.write_all(members.join("\n").as_bytes())?;
+                file.sync_all()?;
+            } else if path.exists() {
+                fs::remove_file(&path)?;
             }
             sync_parent(&path)?;
-            self.is_replicated = is_replicated;
+            (self.is_replicated, self.members) = (is_replicated, members);
         }
         Ok(())
     }

@@ -40,6 +40,9 @@ pub struct BackupNode {
     pub members_hash: String,
     /// The members that are dead, or have not returned since the whole mesh restarted.
     pub missing: Vec<String>,
+    /// Those of them that have not returned. They may have run alone, without a replica.
+    #[serde(default)]
+    pub not_returned: Vec<String>,
 }
 
 /// `GET /api/v1/backup-page`: some of the tasks and topics that a node owns.

@@ -48,7 +48,7 @@ pub struct Batch {
     pub rows: Rows,
     /// The disk is stale. The driver must first set its file aside, and begin an empty one.
     pub sets_aside: bool,
-    /// Whether other nodes may have replicas of the whole disk. `None` says: as before.
+    /// Whether other disks may have replicas of the whole disk. `None` says: as before.
     pub is_replicated: Option<bool>,
 }
 
@@ -165,10 +165,10 @@ impl<'a> Disk<'a> {
         (storage.lazy_at, storage.header_at) = (now + LAZY_EVERY, now + HEADER_EVERY);
         storage.is_writing = true;
         let sets_aside = std::mem::take(&mut storage.sets_aside);
-        let is_replicated = match storage.live.is_empty() {
-            false => Some(true),
-            true if rows.header.members.is_empty() || rows.has_new_data() => Some(false),
-            true => None,
+        let is_replicated = match core.mesh.live().iter().any(|it| core.mesh.has_disk(*it)) {
+            true => Some(true),
+            false if rows.header.members.is_empty() || rows.has_new_data() => Some(false),
+            false => None,
         };
         Some(Batch {
             rows,
@@ -282,9 +282,10 @@ fn announce(core: &mut Core) {
         .for_each(|peer| handle_session(core, peer));
 }
 
-/// A peer may lack this node's status. Nodes that have never heard of a disk send none.
+/// A peer may lack this node's status. Without disks and restored groups, nodes send none.
 pub(super) fn handle_session(core: &mut Core, peer: Instance) {
-    if core.mesh.knows_disks() {
+    let keeps_groups = queues::Stored(&mut core.queues).keeps_groups(core.now);
+    if core.mesh.knows_disks() || !keeps_groups.is_zero() {
         let (router, due) = (core.router.queries(), &mut core.horizon.due);
         due.retain(|it| core.mesh.is_live(*it) || router.has_member(*it));
         due.insert(peer);

@@ -304,3 +304,16 @@ fn a_retry_holds_when_a_disk_returns_that_has_missed_it() {
         assert_eq!(stored.state(nodes[0]).0, [1, 0], "{away}");
     }
 }
+
+#[test]
+fn the_messages_of_groups_stay_although_an_empty_node_starts_first() {
+    let mut stored = Stored::new(1);
+    stored.send(1, &["$zmesh.subscribe", "news", "readers", "1"]);
+    stored.send(1, &["$zmesh.publish", "1", "news", "today"]);
+    let table = stored.kill(1);
+    stored.start(Table::new());
+    stored.pass_in_steps(700, Time::from_secs(1));
+    let node = stored.start(table);
+    stored.pass(120);
+    assert_eq!(stored.state(node).0, [1, 0]);
+}

@@ -94,6 +94,7 @@ impl<'a> Backup<'a> {
                 .resumed(values::Stored::wall(&core.kept, core.now)),
             core.now,
         );
+        let has_groups = part.has_group_messages();
         for (position, (queue, rows)) in part.queues.into_iter().enumerate() {
             let (mut queues, before) = (queues::Backup(&mut core.queues), added.restored.total());
             let change = queues.add((&queue, rows), (clocks, again), &mut added.restored, now);
@@ -101,6 +102,10 @@ impl<'a> Backup<'a> {
                 .queues
                 .extend((added.restored.total() > before).then_some(position));
             added.changes.extend(change.map(|it| (queue, it)));
+        }
+        if has_groups {
+            // Their next owner must wait for the members, too.
+            super::announce(core);
         }
         if !part.partitions.is_empty() {
             let (mut topics, outcomes) =

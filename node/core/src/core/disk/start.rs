@@ -128,6 +128,9 @@ fn end_wait(core: &mut Core, start: &mut Start) {
     if is_reboot {
         storage.missing = missing;
         Announcements(&mut core.router).keep_groups(storage.groups.clone(), now);
+    }
+    // A running member may have started empty, so it does not prove that groups are abandoned.
+    if is_reboot || start.rows.has_group_messages() {
         queues::Stored(&mut core.queues).keep_groups(Time::MAX, now);
     }
     core.outputs.push_back(Output::Restoring {
