@@ -149,6 +149,7 @@ const FAILED_BEFORE: &[(u64, &str)] = &[
         "a refusal overtook an ack that waited for disks",
     ),
     (900_011_106, "a node without a ring delivered from its disk"),
+    (900_031_209, "a parked value ended without its successor"),
 ];
 
 #[test]

@@ -10,7 +10,7 @@ mod split;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 pub use self::format::{FormatError, Write};
 use crate::mesh::Time;
@@ -75,17 +75,8 @@ pub(crate) struct TaskRow {
     pub(crate) attempt: u8,
     pub(crate) notes: Option<Box<NotesRow>>,
     pub(crate) body: Bytes,
-    /// How often it was retried as a dead letter. Without any, the row ends before this field.
-    #[serde(skip_serializing_if = "is_zero", deserialize_with = "zero_at_end")]
+    /// How often it was retried as a dead letter.
     pub(crate) retries: u8,
-}
-
-fn is_zero(count: &u8) -> bool {
-    *count == 0
-}
-
-fn zero_at_end<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u8, D::Error> {
-    Ok(u8::deserialize(deserializer).unwrap_or(0))
 }
 
 /// What few tasks have.

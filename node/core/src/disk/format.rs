@@ -172,7 +172,9 @@ impl Rows {
             TASK => {
                 let queue = self.queue(take_name(&mut key)?);
                 let id = (key.try_get_u64()?, key.try_get_u64()?);
-                queue.tasks.push((id, Some(decode(value)?)));
+                // A row may end before `retries`.
+                let task = decode(value).or_else(|_| decode(&[value, &[0]].concat()))?;
+                queue.tasks.push((id, Some(task)));
             }
             SEEN => {
                 let partition = u16::try_from(key.try_get_u64()?);

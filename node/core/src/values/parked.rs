@@ -15,6 +15,10 @@ use crate::wire::values::{Contents, FinishedIds, Message};
 /// they remember these.
 const ASK_EVERY: Time = Time::from_secs(60);
 
+/// Owners report only ids that have not changed for this long. The answer lacks the values that
+/// have replaced them, so a topic would be empty if such a value were then lost.
+const SETTLED: Time = Time::from_secs(600);
+
 #[derive(Debug, Default)]
 pub(super) struct Parked {
     pub(super) partitions: PartitionSet,
@@ -68,7 +72,8 @@ impl Parking<'_> {
     /// A node with parked copies asks what is finished.
     pub(super) fn tell_finished(&mut self, to: Instance, partitions: &PartitionSet) {
         for partition in partitions.and(&self.0.readable()).iter() {
-            let ids = self.0.values.finished_of(partition, self.0.context.now);
+            let mut ids = self.0.values.finished_of(partition, self.0.context.now);
+            ids.retain(|it| Time::from_millis(it.age_ms) >= SETTLED);
             if !ids.is_empty() {
                 self.0
                     .context
