@@ -5,7 +5,7 @@ CARGO ?= cargo
 # Debian has `tc` and `nft` in folders that only root searches by default.
 export PATH := $(PATH):/usr/sbin:/sbin
 
-.PHONY: help setup build fmt lint lint-python check test live chaos soak test-memory test-power sim detect fuzz console performance \
+.PHONY: help setup build fmt lint lint-python lint-js check test live chaos soak test-memory test-power sim detect fuzz console performance \
 	deb test-deb test-chart test-image test-upgrade windows wheels dist test-dist
 
 help: ## Show this list
@@ -63,6 +63,9 @@ lint-python: setup ## Check pyzmesh with ruff and mypy
 	target/programs/bin/ruff check
 	cd packaging/python && ../../target/programs/bin/mypy
 
+lint-js: setup ## Check JavaScript with eslint
+	node_modules/.bin/eslint
+
 check: lint ## Format, clippy and the fast tests
 	ZMESH_SEEDS=30 $(CARGO) test --locked -p zmesh-gossip -p zmesh-partition -p zmesh-zmtp -p zmesh-core \
 		-p zmesh-node -p zmesh
@@ -85,7 +88,7 @@ OTHERS = --lib --bins --test '[!cls]*'
 
 # While the live tests wait for processes, the simulations compute. All others come later, because
 # one of them compiles the packaged crates.
-test: setup lint lint-python ## Run everything that CI runs
+test: setup lint lint-python lint-js ## Run everything that CI runs
 	$(TESTS) --no-run
 	@log=$$(mktemp); trap 'rm -f $$log' EXIT; trap 'kill 0' INT; \
 	nice -n 19 $(TESTS) $(SIMULATED) >$$log 2>&1 & \
@@ -132,6 +135,6 @@ RUNS ?= 1000000
 fuzz: ## Fuzz all that a node reads from others, RUNS=1000000 inputs a target (needs cargo-fuzz)
 	RUNS=$(RUNS) chaos-tests/fuzz/run
 
-console: ## Take the screenshot of the console for the README, of a mesh under load (needs chromium)
-	$(CARGO) build --locked -p zmesh -p chaos-tests
-	target/debug/chaos-tests console
+console: ## Take the screenshot of the console for the README, of the demo (nothing else running)
+	$(CARGO) build --locked --release -p zmesh -p chaos-tests
+	target/release/chaos-tests console

@@ -5,8 +5,9 @@ use std::thread;
 use std::time::Duration;
 
 use crate::live::browser::Browser;
-use crate::live::traffic::Traffic;
-use crate::live::{Node, Options, mesh};
+use crate::live::options::zmesh;
+use crate::live::running::Program;
+use crate::live::wait;
 
 /// The charts of the console show the last two minutes.
 const WATCHED: Duration = Duration::from_secs(125);
@@ -20,21 +21,27 @@ pub struct Console {
 }
 
 impl Console {
-    /// Takes the screenshot, of three nodes under load.
+    /// Takes the screenshot, of `zmesh dev --demo`.
     pub fn run(&self) {
-        let mut nodes: Vec<Node> = Vec::new();
-        for name in ["node1", "node2", "node3"] {
-            let mut options = Options::new(name, "demo");
-            options.seeds = nodes.iter().map(|node| node.gossip.clone()).collect();
-            nodes.push(Node::start(options));
-        }
-        mesh::settle(&nodes.iter().collect::<Vec<_>>());
-        let endpoints: Vec<String> = nodes.iter().map(Node::endpoint).collect();
-        let _traffic = Traffic::start(&endpoints);
+        let (mut dev, url) = start_demo();
         let browser = Browser::start(1280, 800, false);
-        browser.open(&format!("http://{}/", nodes[0].client));
+        browser.open(&url);
         println!("the console watches the mesh for {} s", WATCHED.as_secs());
         thread::sleep(WATCHED);
         browser.picture(&self.out);
+        dev.signal("TERM");
+        dev.wait_end();
     }
+}
+
+/// Starts `zmesh dev --demo`. Returns it, and the address of its console.
+pub fn start_demo() -> (Program, String) {
+    let mut command = zmesh();
+    command.args(["dev", "--demo", "--port", "0"]);
+    let dev = Program::start(command);
+    let url = wait::until("the console's address", || {
+        let line = dev.read_line();
+        Some(line[line.find("http://")?..].trim_end_matches(')').into())
+    });
+    (dev, url)
 }

@@ -35,6 +35,7 @@ pub mod terminal;
 pub mod token;
 pub mod traffic;
 pub mod wait;
+pub mod web;
 
 pub use client::Client;
 pub use language::Language;

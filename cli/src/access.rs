@@ -21,6 +21,7 @@ use zmesh_node::zmtp::tunnel;
 
 use crate::address::Address;
 use crate::settings::security::{read_public, read_secret, read_token};
+use crate::tls;
 
 /// Timeout of the handshake with a node.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -47,6 +48,14 @@ pub(crate) struct AccessArgs {
         value_name = "FILE"
     )]
     http_token: Option<PathBuf>,
+    /// Certificates to trust for --node https://… (default: those of the system)
+    #[arg(
+        long,
+        env = "ZMESH_TLS_CA",
+        hide_env_values = true,
+        value_name = "FILE"
+    )]
+    tls_ca: Option<PathBuf>,
 }
 
 impl AccessArgs {
@@ -80,6 +89,7 @@ static ACCESS: OnceLock<Access> = OnceLock::new();
 
 /// Reads the keys. Call it once, before the first connection.
 pub(crate) fn set(args: &AccessArgs) -> Result<()> {
+    args.tls_ca.as_deref().map(tls::trust).transpose()?;
     // `zmesh node` reads the same variable, which may list several keys.
     let first = args.key.as_deref().and_then(|it| it.split(',').next());
     let own = first.map(|it| read_secret(Path::new(it))).transpose()?;

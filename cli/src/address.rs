@@ -24,20 +24,28 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Address {
     host: String,
     port: u16,
+    /// Set if it was given as `http://` or `https://`.
+    pub(crate) is_tls: Option<bool>,
 }
 
 impl FromStr for Address {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let bare = text
-            .strip_prefix("http://")
-            .map(|it| it.trim_end_matches('/'));
-        let bare = bare.or(text.strip_prefix("tcp://")).unwrap_or(text);
+        let (bare, is_tls) = match text.split_once("://") {
+            Some(("http", rest)) => (rest.trim_end_matches('/'), Some(false)),
+            Some(("https", rest)) => (rest.trim_end_matches('/'), Some(true)),
+            Some(("tcp", rest)) => (rest, None),
+            _ => (text, None),
+        };
+        let with_port = format!("{bare}:443");
+        let default = || split_address(&with_port).filter(|_| is_tls == Some(true));
         split_address(bare)
+            .or_else(default)
             .map(|(host, port)| Self {
                 host: host.to_string(),
                 port,
+                is_tls,
             })
             .ok_or_else(|| "must be HOST:PORT, such as 127.0.0.1:5555 or [::1]:5555".into())
     }
@@ -186,7 +194,13 @@ mod tests {
         for text in ["127.0.0.1:5555", "[::1]:5555", "node1.example:1"] {
             let address: Address = text.parse().expect("valid");
             assert_eq!(address.to_string(), text);
-            assert_eq!(format!("http://{text}/").parse(), Ok(address.clone()));
+            for (scheme, is_tls) in [("http", Some(false)), ("https", Some(true))] {
+                let expected = Address {
+                    is_tls,
+                    ..address.clone()
+                };
+                assert_eq!(format!("{scheme}://{text}/").parse(), Ok(expected));
+            }
             assert_eq!(format!("tcp://{text}").parse(), Ok(address));
         }
         for text in [

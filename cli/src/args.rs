@@ -6,7 +6,7 @@ use clap::{Parser, Subcommand};
 
 use crate::command::{
     ask, backup, bench, check, completions, delete, dev, doctor, drain, events, explain, get, key,
-    man, node, publish, pull, push, reply, request, subscribe, top, trace,
+    man, node, publish, pull, push, reply, request, subscribe, token, top, trace,
 };
 use crate::settings::units;
 pub(crate) use crate::target::Target;
@@ -41,6 +41,8 @@ pub(crate) enum Verb {
     Dev(dev::DevArgs),
     /// Generate the keys of a mesh or a client
     Key(key::KeyArgs),
+    /// Make a token with which a web page has the rights of a client
+    Token(token::TokenArgs),
     /// Publish messages
     Pub(publish::PubArgs),
     /// Print messages as they arrive

@@ -21,6 +21,7 @@ pub(crate) mod push;
 pub(crate) mod reply;
 pub(crate) mod request;
 pub(crate) mod subscribe;
+pub(crate) mod token;
 pub(crate) mod top;
 pub(crate) mod trace;
 
@@ -41,6 +42,7 @@ pub(crate) fn run(cli: Cli, access: Result<()>) -> Result<Outcome> {
         Verb::Service(action) => crate::windows::run(action),
         Verb::Dev(args) => dev::run(&args),
         Verb::Key(args) => key::run(&args),
+        Verb::Token(args) => token::run(&args),
         Verb::Pub(args) => publish::run(&args),
         Verb::Sub(args) => subscribe::run(&args),
         Verb::Request(args) => request::run(&args),

@@ -28,6 +28,7 @@ mod signals;
 mod stderr;
 mod target;
 mod text;
+mod tls;
 mod values;
 #[cfg(windows)]
 mod windows;

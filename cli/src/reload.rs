@@ -10,7 +10,7 @@ use crate::settings::catalogue::SETTINGS;
 use crate::settings::{Settings, Sources, print};
 
 /// Settings that a running node can change. All others need a restart.
-pub(crate) const RELOADED: [&str; 18] = [
+pub(crate) const RELOADED: [&str; 21] = [
     "queue-size",
     "queue-budget",
     "queue-policy",
@@ -28,6 +28,9 @@ pub(crate) const RELOADED: [&str; 18] = [
     "plain-clients",
     "plain-nodes",
     "http-token",
+    "http-origin",
+    "tls-cert",
+    "tls-key",
     "log",
 ];
 

@@ -148,7 +148,7 @@ impl Settings {
         self.key_files.read_into(&mut self.node.security)?;
         let endpoints = self.endpoints.iter().map(EndpointSetting::with_keys);
         self.node.endpoints = endpoints.collect::<Result<_>>()?;
-        security::check_rules(&self.node, self.key_files.clients.as_deref())?;
+        security::check_rules(&self.node, self.key_files.clients.as_deref());
         let warnings = warnings::of(&self.node);
         warnings.iter().for_each(|text| crate::logging::warn(text));
         Ok(())

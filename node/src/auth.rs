@@ -1,6 +1,8 @@
 //! Decides who may connect, by the current settings of [`Security`].
 
 mod sealing;
+mod tokens;
+mod web;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -13,6 +15,8 @@ use salsabox::SecretBox;
 use tokio::sync::watch;
 
 pub use self::sealing::Sealing;
+pub use self::tokens::{sign_token, token_key};
+pub(crate) use self::web::{Credential, Grant, NEEDS_PASSWORD};
 use crate::config::{ANY_CLIENT, ClientRule, Endpoint, PlainClients, Role, Security};
 use crate::keys::PublicKey;
 use crate::zmtp::handshake::{Keys, Policy};
@@ -36,6 +40,7 @@ pub struct Guard {
     settings: Security,
     /// The ciphers for gossip packets, one for each key of the mesh.
     boxes: Vec<SecretBox>,
+    token_keys: Vec<ring::hmac::Key>,
     rules: Vec<Arc<ClientRule>>,
     /// When each key of the mesh was last used, in seconds since 1970; 0 if not since the start.
     used: BTreeMap<PublicKey, AtomicU64>,
@@ -60,8 +65,10 @@ impl Guard {
         let used = used.collect();
         let keys = settings.keys.iter();
         let boxes = keys.map(|key| SecretBox::new(key.derive(FOR_GOSSIP)));
+        let token_keys = settings.keys.iter().map(token_key);
         Self {
             boxes: boxes.collect(),
+            token_keys: token_keys.map(|it| tokens::hmac_key(&it)).collect(),
             rules: settings.rules.iter().cloned().map(Arc::new).collect(),
             used,
             settings,

@@ -4,6 +4,7 @@ mod checks;
 mod endpoints;
 mod limits;
 mod security;
+mod tls;
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
@@ -24,6 +25,7 @@ pub use self::endpoints::{
 };
 pub use self::limits::Limits;
 pub use self::security::{PlainClients, Security};
+pub use self::tls::Tls;
 
 /// All settings of a node. [`Config::named`] gives the defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]

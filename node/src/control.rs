@@ -2,8 +2,10 @@
 
 mod api;
 mod backup;
+mod connection;
 mod connections;
 mod console;
+mod cross_origin;
 mod drain;
 mod elsewhere;
 mod explain;
@@ -19,9 +21,11 @@ mod requests;
 mod runbook;
 mod scrape;
 mod services;
+mod socket;
 mod token;
 mod trace;
 mod values;
+mod web;
 mod work;
 
 use std::sync::atomic::AtomicU64;
@@ -35,6 +39,7 @@ pub(crate) use self::http::serve;
 pub(crate) use self::link_totals::LinkTotals;
 pub(crate) use self::mesh::MeshCache;
 use self::moved::report_view_change;
+pub(crate) use self::web::Web;
 use crate::auth::Guard;
 use crate::drain::Drain;
 use crate::driver::{DataHandle, Phase};
@@ -61,6 +66,7 @@ pub(crate) struct Shared {
     /// A hash of the settings that should be equal on all nodes.
     pub(crate) config_hash: AtomicU64,
     pub(crate) mesh: MeshCache,
+    pub(crate) web: Web,
     /// Locked while an answer to `/metrics` is built.
     pub(crate) link_totals: Mutex<LinkTotals>,
     /// Further names of this node, under which web pages may use it.

@@ -5,6 +5,7 @@
 //! across an `await`.
 
 mod admission;
+mod client_info;
 mod crossing;
 mod differing;
 mod disk;
@@ -15,6 +16,7 @@ mod incomplete;
 mod outputs;
 pub(crate) mod settings;
 mod turn;
+pub(crate) mod web;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -24,25 +26,28 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use tokio::sync::{Notify, Semaphore, watch};
-use zmesh_core::core::{ClientKind, Core, Input};
+use zmesh_core::core::{Core, Input};
 use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::output::Hop;
 use zmesh_core::pubsub::{LAST_CLIENT, Stats};
-use zmesh_core::settings::Right;
 use zmesh_core::stats::Amount;
 
+pub(crate) use self::client_info::ClientInfo;
 pub(crate) use self::crossing::{Crossing, Direction};
 pub(crate) use self::differing::report;
 pub(crate) use self::disk::{Storage, store};
 pub(crate) use self::endpoints::{EndpointState, State};
 pub(crate) use self::handle::{DataHandle, Query};
-pub(crate) use self::http::{HEADER_BYTES, HEADER_TIMEOUT, HttpReceiver, HttpSender, http_channel};
+pub(crate) use self::http::{
+    HEADER_BYTES, HEADER_TIMEOUT, HttpConnection, HttpPermit, HttpReceiver, HttpSender,
+    http_channel,
+};
 pub(crate) use self::incomplete::{Hold, Incomplete};
 pub(crate) use self::settings::frame_limits;
 pub(crate) use self::turn::ReadTurn;
 use crate::auth::Guards;
 use crate::clock::uptime;
-use crate::config::{ClientRule, Config, Limits};
+use crate::config::{Config, Limits};
 use crate::events::Events;
 use crate::gossip::GossipCommands;
 use crate::keys::PublicKey;
@@ -50,7 +55,6 @@ use crate::listen::Pending;
 use crate::metrics::Metrics;
 use crate::zmtp::CloseReason;
 use crate::zmtp::intake::Arena;
-use crate::zmtp::stream::Peer;
 
 /// How many stages of trace messages are remembered.
 const HOPS: usize = 1024;
@@ -60,7 +64,7 @@ const LOG_AGAIN: Time = Time::from_secs(10);
 
 /// How many HTTP connections are accepted beyond `max-connections`, so that a full node can be
 /// observed, and how many connections may wait for this.
-const HTTP_PERMITS: usize = 64;
+pub(crate) const HTTP_PERMITS: usize = 64;
 const MOST_EXCESS: usize = 512;
 
 /// One of the two connections between two nodes.
@@ -94,36 +98,6 @@ pub(crate) struct Handle {
     pub(crate) half_closed: Cell<Option<Time>>,
     /// Whether the client's host has everything that was written before.
     pub(crate) arrived: Cell<bool>,
-}
-
-/// A client connection, for the HTTP API.
-#[derive(Debug)]
-pub(crate) struct ClientInfo {
-    pub(crate) handle: Rc<Handle>,
-    pub(crate) peer: Peer,
-    /// `None` on the client port.
-    pub(crate) endpoint: Option<Rc<EndpointState>>,
-    pub(crate) socket_type: String,
-    pub(crate) kind: ClientKind,
-    pub(crate) zmtp_minor: u8,
-    pub(crate) since: Time,
-    /// The key that it has proved to own, if the connection is encrypted.
-    pub(crate) key: Option<PublicKey>,
-    /// The key that it expects from this node.
-    pub(crate) server_key: Option<PublicKey>,
-    /// Its permissions; `None` if everything is allowed.
-    pub(crate) rule: Option<Arc<ClientRule>>,
-    /// Requests that were refused for lack of a permission.
-    pub(crate) denied: BTreeMap<Right, Denied>,
-}
-
-/// Refused requests of a client that lack the same permission.
-#[derive(Debug, Default)]
-pub(crate) struct Denied {
-    /// How often.
-    pub(crate) count: u64,
-    /// The first distinct names, as text: at most `MOST_DENIED`.
-    pub(crate) names: Vec<String>,
 }
 
 /// The progress of stopping, as seen by clients.

@@ -28,7 +28,7 @@ use self::reload::Asked;
 pub use self::reload::{Reload, ReloadHandle};
 use crate::auth::Guard;
 use crate::config::{Config, ConfigError};
-use crate::control::{MeshCache, Shared};
+use crate::control::{MeshCache, Shared, Web};
 use crate::disk::{Folder, FolderError};
 use crate::drain::{Drain, StopHandle};
 use crate::driver::{Handles, HttpReceiver, HttpSender, Me, Phase};
@@ -264,17 +264,13 @@ fn spawn_control(
     let (to_http, http) = driver::http_channel();
     let (phase, phases) = watch::channel(Phase::Joining);
     let (views, view) = watch::channel(Arc::new(View::empty(gossip.watch().borrow().clone())));
-    let handles = handles(
-        &config,
-        &gossip,
-        &events,
-        &started.guard,
-        to_http,
-        phases.clone(),
-    );
+    let guard = started.guard;
+    let handles = handles(&config, &gossip, &events, &guard, to_http, phases.clone());
     let (endpoints, followed) = watch::channel(endpoints::wanted(&config));
+    let (web, web_clients) = Web::new(&config.limits);
     let data = DataThread::start(
         data::Settings {
+            web_clients,
             config: config.clone(),
             clients: started.clients,
             links: started.links,
@@ -303,9 +299,10 @@ fn spawn_control(
         metrics: events.metrics().clone(),
         events,
         mesh: MeshCache::default(),
+        web,
         link_totals: Mutex::default(),
         http_hosts: Mutex::new(config.http_hosts),
-        guard: started.guard,
+        guard,
         dropped_log_lines: started.dropped_log_lines,
     };
     let channels = Channels {

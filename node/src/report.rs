@@ -140,7 +140,7 @@ pub struct Node {
     pub view_size: u32,
     /// Partitions owned.
     pub partitions: u32,
-    /// Clients connected by ZMTP.
+    /// Connected clients.
     pub connections: u32,
     /// Distinct prefixes that its clients subscribe to.
     pub subscriptions: u32,
@@ -189,9 +189,12 @@ pub struct Connection {
     pub endpoint: Option<String>,
     /// ZMTP version of the client, such as `3.1`.
     pub zmtp: String,
+    /// `zmtp`, `websocket` or `http`. Older nodes leave it out.
+    #[serde(default)]
+    pub protocol: String,
     /// Seconds since it connected.
     pub age_seconds: f64,
-    /// Its name, if the node knows its key from the folder of clients.
+    /// Its name, if the node knows its key from the folder of clients, or its token names it.
     #[serde(default)]
     pub client: Option<String>,
     /// Whether the connection is encrypted.

@@ -6,8 +6,10 @@ pub mod curve;
 pub mod greeting;
 pub mod handshake;
 pub(crate) mod host;
+pub(crate) mod local;
 pub(crate) mod pipe;
 pub(crate) mod stream;
+pub(crate) mod transport;
 pub mod tunnel;
 
 pub use zmesh_zmtp::{address, excess, frames, heartbeat, intake, parts};

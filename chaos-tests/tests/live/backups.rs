@@ -137,3 +137,19 @@ fn the_files_of_all_formats_open_whole() {
         assert_eq!(counts, json!([[0, 0, 1, 0], [0, 0, 1, 0]]));
     }
 }
+
+#[test]
+fn a_node_that_has_lost_its_disk_and_starts_alone_replaces_no_backup() {
+    let folder = tempfile::tempdir().unwrap();
+    let (file, mut stored) = (folder.path().join("backup"), StoredMesh::start(2, &[]));
+    let backup = ["backup", file.to_str().unwrap()];
+    fill(&stored.mesh.nodes[0]);
+    printed(&stored.mesh.nodes[0], &backup);
+    let earlier = fs::read(&file).unwrap();
+    stored.kill_all();
+    fs::remove_file(stored.folder(0).join("zmesh.redb")).unwrap();
+    stored.mesh.nodes[0].restart();
+    let output = run(&stored.mesh.nodes[0], &backup);
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert_eq!(fs::read(&file).unwrap(), earlier);
+}

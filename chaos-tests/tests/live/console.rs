@@ -75,6 +75,7 @@ fn every_node_shows_all_three_and_a_killed_one_turns_dead() {
         browser.wait_text("#fact-views", "all 3 have the same view");
         browser.wait_text("#fact-links", "6 links up");
         assert_eq!(browser.count("#ring path"), 3);
+        browser.run("document.querySelector('summary').click()", &[]);
         let legend = browser.text("#ring .legend");
         assert!(
             ["n1", "n2", "n3"].iter().all(|it| legend.contains(it)),

@@ -58,5 +58,6 @@ mod trading;
 mod two_nodes;
 mod unread_log;
 mod upgrade;
+mod web;
 mod work_queues;
 mod workers;

@@ -33,7 +33,7 @@ const PORT_STEP: u16 = 10;
 const EXAMPLES: &str = "\
 Examples:
   zmesh dev                      three nodes, clients connect to port 5555, 5565 or 5575
-  zmesh dev --demo               with made-up stock quotes to look at
+  zmesh dev --demo               with made-up traffic to look at in the console
   zmesh dev --nodes 5 --port 0   five nodes on free ports
   zmesh dev --config zmesh.toml  all nodes with the rules and limits in this file
   zmesh dev --key mesh.key_secret
@@ -58,7 +58,7 @@ pub(crate) struct DevArgs {
     /// Store tasks and last values in this folder, with a subfolder for each node
     #[arg(long, value_name = "FOLDER")]
     data_dir: Option<PathBuf>,
-    /// Publish sample stock quotes at all nodes
+    /// Run sample clients: stock quotes with last values, a service and a work queue
     #[arg(long)]
     demo: bool,
     /// Secret key of the mesh: connections are encrypted, and clients need its public key
@@ -249,7 +249,7 @@ impl Mesh {
         let last = ready.last().map_or("", |ready| ready.client.as_str());
         let key = key_flag(args);
         let publish = match args.demo {
-            true => "(made-up quotes of STOCK.… are published through all nodes)".to_string(),
+            true => format!("(made-up quotes of STOCK.… are published: see http://{first}/)"),
             false => format!("{program} pub --node {first}{key} STOCK.AAPL 187.32"),
         };
         let ready = match ready.len() {

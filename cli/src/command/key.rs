@@ -1,11 +1,11 @@
-//! `zmesh key`: generates key files, and prints the HTTP password that belongs to a key.
+//! `zmesh key`: generates key files, and prints the secrets that are derived from a key.
 
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use zmesh_node::auth::http_token;
+use zmesh_node::auth::{http_token, token_key};
 use zmesh_node::keys::KeyPair;
 
 use crate::exit::Outcome;
@@ -27,16 +27,22 @@ mesh's public key as ZMQ_CURVE_SERVERKEY, and a key pair of their own.";
 #[command(after_help = EXAMPLES)]
 pub(crate) struct KeyArgs {
     /// Path of the new files, without extension
-    #[arg(required_unless_present = "http_password")]
+    #[arg(required_unless_present_any = ["http_password", "token_key"])]
     name: Option<PathBuf>,
     /// Print the password of the HTTP API and the console, for any user name
     #[arg(long, value_name = "FILE", conflicts_with = "name")]
     http_password: Option<PathBuf>,
+    /// Print the secret with which a web server can sign tokens
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["name", "http_password"])]
+    token_key: Option<PathBuf>,
 }
 
 pub(crate) fn run(args: &KeyArgs) -> Result<Outcome> {
     if let Some(path) = &args.http_password {
         output::print(&format!("{}\n", http_token(&read_secret(path)?)))?;
+    }
+    if let Some(path) = &args.token_key {
+        output::print(&format!("{}\n", token_key(&read_secret(path)?)))?;
     }
     let Some(name) = &args.name else {
         return Ok(Outcome::Done);

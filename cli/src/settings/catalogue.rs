@@ -66,7 +66,7 @@ const LIMITS: &str = "Limits";
 const LOGGING: &str = "Logging";
 
 /// Every setting, in the order of the help text and of `--print-config`.
-pub(crate) const SETTINGS: [Setting; 40] = [
+pub(crate) const SETTINGS: [Setting; 43] = [
     Setting {
         name: "name",
         value_name: "NAME",
@@ -215,6 +215,9 @@ pub(crate) const SETTINGS: [Setting; 40] = [
     security::PLAIN_CLIENTS,
     security::PLAIN_NODES,
     security::HTTP_TOKEN,
+    security::HTTP_ORIGIN,
+    security::TLS_CERT,
+    security::TLS_KEY,
     Setting {
         name: "memory-limit",
         value_name: "SIZE",

@@ -11,8 +11,7 @@ use super::{Origin, nearest, service_links};
 
 /// Variables that are not settings of a node: `--config`, and flags of other commands.
 const CONFIG: &str = "ZMESH_CONFIG";
-const NODE: &str = "ZMESH_NODE";
-const SERVER_KEY: &str = "ZMESH_SERVER_KEY";
+const OF_COMMANDS: [&str; 3] = ["ZMESH_NODE", "ZMESH_SERVER_KEY", "ZMESH_TLS_CA"];
 
 /// The settings from the variables.
 pub(super) struct Variables {
@@ -29,8 +28,7 @@ pub(super) fn read(variables: &[(OsString, OsString)]) -> Result<Variables> {
     let ours: Vec<(&str, &OsString)> = ours.collect();
     for (name, _) in &ours {
         let known = *name == CONFIG
-            || *name == NODE
-            || *name == SERVER_KEY
+            || OF_COMMANDS.contains(name)
             || SETTINGS.iter().any(|setting| setting.variable() == *name);
         if !known {
             bail!("{}", unknown(name));

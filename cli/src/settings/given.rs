@@ -200,6 +200,12 @@ impl Given {
         each.into_iter().map(|it| Self::Text(it).host()).collect()
     }
 
+    /// The same for origins. The node checks each.
+    pub(crate) fn origins(&self) -> Result<Vec<String>, Refusal> {
+        let each = self.each().filter(|it| it.len() <= MOST);
+        each.ok_or_else(|| format!("must be a list of at most {MOST} origins"))
+    }
+
     /// Files that were repeated, in a list, or separated by commas.
     pub(crate) fn files(&self) -> Result<Vec<PathBuf>, Refusal> {
         let each = self.each().ok_or("must be a file, or a list of files")?;

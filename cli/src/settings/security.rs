@@ -1,11 +1,11 @@
 //! Key files, the folder of client keys, and the rules for clients.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use zmesh_node::config::{ANY_CLIENT, ClientRule, Config, Security};
+use zmesh_node::config::{ANY_CLIENT, ClientRule, Config, Security, Tls};
 use zmesh_node::keys::{KeyError, KeyPair, PublicKey, public_key};
 
 use super::given::{Given, Refusal};
@@ -13,7 +13,7 @@ use super::named::Named;
 use crate::text;
 
 /// Settings that contain paths. In a configuration file, they are relative to its folder.
-pub(crate) const PATHS: [&str; 3] = ["key", "clients", "http-token"];
+pub(crate) const PATHS: [&str; 5] = ["key", "clients", "http-token", "tls-cert", "tls-key"];
 
 /// Maximum size of a key file.
 const MAX_FILE_BYTES: u64 = 64 << 10;
@@ -27,6 +27,8 @@ pub(crate) struct KeyFiles {
     pub(crate) keys: Vec<PathBuf>,
     pub(crate) clients: Option<PathBuf>,
     pub(crate) http_token: Option<PathBuf>,
+    pub(crate) tls_cert: Option<PathBuf>,
+    pub(crate) tls_key: Option<PathBuf>,
 }
 
 impl KeyFiles {
@@ -37,6 +39,14 @@ impl KeyFiles {
         security.clients = self.clients.as_deref().map(read_clients).transpose()?;
         let token = self.http_token.as_deref().map(read_token).transpose()?;
         security.http_token = token;
+        security.tls = match (&self.tls_cert, &self.tls_key) {
+            (Some(cert), Some(key)) => {
+                warn_if_open(key);
+                Some(Tls::from_pem(&read(cert)?, &read(key)?)?)
+            }
+            (None, None) => None,
+            _ => bail!("TLS needs both tls-cert and tls-key: set the other one, too"),
+        };
         Ok(())
     }
 }
@@ -214,31 +224,24 @@ fn prefixes(given: &Given) -> Result<Vec<String>, Refusal> {
     }
 }
 
-/// Warns about rules for clients without a key file, which have no effect. Without a folder of
-/// client keys, such rules are an error. The rule of an endpoint needs no file.
-pub(super) fn check_rules(config: &Config, folder: Option<&Path>) -> Result<()> {
+/// Warns about rules for clients without a key file, because only tokens can use them. The rule of
+/// an endpoint needs no file.
+pub(super) fn check_rules(config: &Config, folder: Option<&Path>) {
     let security = &config.security;
     let named = security.rules.iter().filter(|rule| rule.name != ANY_CLIENT);
     let mut named = named.filter(|rule| !config.is_endpoint_rule(rule));
-    let Some(clients) = &security.clients else {
-        let Some(rule) = named.next() else {
-            return Ok(());
-        };
-        bail!(
-            "client: the rule for {} needs its public key, in the folder of --clients, or an \
-             endpoint that names it as its client",
-            rule.name
-        );
+    let known = BTreeSet::from_iter(security.clients.iter().flat_map(BTreeMap::values));
+    // Without a key, the rule is refused later.
+    let Some(rule) = named.find(|it| !known.contains(&it.name) && !security.keys.is_empty()) else {
+        return;
     };
-    let is_known = |rule: &&ClientRule| clients.values().any(|client| *client == rule.name);
-    // This is not an error: to remove a client, it is enough to remove its file.
-    if let Some(rule) = named.find(|rule| !is_known(rule)) {
-        let folder = folder.unwrap_or(Path::new("clients")).display();
-        let name = &rule.name;
-        let text = format!("client: {name} has a rule, but {folder} has no file {name}.key");
-        crate::logging::warn(&text);
-    }
-    Ok(())
+    let name = &rule.name;
+    let missing = match folder {
+        Some(folder) => format!("{} has no file {name}.key", folder.display()),
+        None => "its public key is in no folder of --clients".into(),
+    };
+    let text = format!("client: {name} has a rule, but {missing}: it applies only to tokens");
+    crate::logging::warn(&text);
 }
 
 #[cfg(unix)]

@@ -90,6 +90,8 @@ pub(super) fn install(args: &InstallArgs) -> Result<Outcome> {
         .keys
         .iter()
         .chain(&files.http_token)
+        .chain(&files.tls_cert)
+        .chain(&files.tls_key)
         .chain(&sources.file)
     {
         permit(name, file, "R");

@@ -1,14 +1,13 @@
 //! Passes HTTP connections to the control thread once their request has arrived. So connections
 //! that send nothing take none of its slots, and health probes need no slot at all.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::error::TrySendError;
 
-use crate::driver::{HEADER_BYTES, HEADER_TIMEOUT, Hub};
+use crate::driver::{HEADER_BYTES, HEADER_TIMEOUT, HttpConnection, HttpPermit, Hub};
 use crate::zmtp::CloseReason;
 
 /// The longest pause between two looks at an incomplete header. A socket with unread bytes stays
@@ -20,6 +19,8 @@ const LAST_PAUSE: Duration = Duration::from_millis(250);
 pub(super) enum Purpose {
     /// `/livez` or `/readyz`.
     Probe,
+    /// TLS, which hides the request.
+    Tls,
     Other,
 }
 
@@ -76,9 +77,12 @@ pub(super) fn hand_over(
     if purpose == Purpose::Probe {
         return hub.http.probes.try_send(stream).map_err(refusal);
     }
-    let permit = permit.or_else(|| Arc::clone(&hub.http_permits).try_acquire_owned().ok());
-    let permit = permit.ok_or(CloseReason::TooManyConnections)?;
-    hub.http.others.try_send((stream, permit)).map_err(refusal)
+    let connection = HttpConnection {
+        stream,
+        permit: HttpPermit::new(hub, permit).ok_or(CloseReason::TooManyConnections)?,
+        is_tls: purpose == Purpose::Tls,
+    };
+    hub.http.others.try_send(connection).map_err(refusal)
 }
 
 fn refusal<T>(error: TrySendError<T>) -> CloseReason {

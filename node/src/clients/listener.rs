@@ -12,10 +12,11 @@ use tokio::task::spawn_local;
 use zmesh_core::core::ClientKind;
 
 use super::http::Purpose;
-use super::sniff::{Protocol, SNIFF_BYTES, sniff};
+use super::sniff::{Protocol, SNIFF_BYTES, is_tls, sniff};
 use super::socket_types::admit;
 use super::{http, session};
 use crate::config::{ClientRule, Right};
+use crate::driver::web::WebInfo;
 use crate::driver::{Crossing, EndpointState, Hub, Phase, frame_limits};
 use crate::keys::PublicKey;
 use crate::listen::Listener;
@@ -25,6 +26,7 @@ use crate::zmtp::curve::cipher::Cipher;
 use crate::zmtp::greeting::{CLUSTER, ENDPOINT, INSTANCE, QUEUE, TOPIC};
 use crate::zmtp::handshake::{HandshakeError, Pending, Remote};
 use crate::zmtp::stream::{Peer, Stream};
+use crate::zmtp::transport::Transport;
 
 /// How often TCP checks whether the host of a silent client is still there.
 const KEEPALIVE: Duration = Duration::from_secs(10);
@@ -35,7 +37,7 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 
 /// A client after its handshake.
 pub(crate) struct Shaken {
-    pub(crate) stream: Stream,
+    pub(crate) stream: Transport,
     pub(crate) peer: Peer,
     /// `None` on the client port.
     pub(crate) endpoint: Option<Rc<EndpointState>>,
@@ -46,6 +48,8 @@ pub(crate) struct Shaken {
     pub(crate) is_lossy: bool,
     /// The handshake property with which an endpoint of another mesh describes itself.
     pub(crate) told: Option<Vec<u8>>,
+    /// Set if it uses HTTP or WebSocket, with its permissions.
+    pub(crate) web: Option<(WebInfo, Option<Arc<ClientRule>>)>,
 }
 
 /// Accepts clients for ever, on the client port or at an endpoint.
@@ -95,14 +99,9 @@ async fn serve(
         ipc @ Stream::Ipc(_) => ipc,
     };
     let _permit = permit.ok_or(CloseReason::TooManyConnections)?;
-    let mut phase = hub.phase.clone();
-    match phase.wait_for(|phase| *phase != Phase::Joining).await {
-        Ok(phase) if *phase == Phase::Ready => {}
-        // The connection is closed without an error message, because libzmq does not reconnect to
-        // an address that sent one.
-        Ok(_) => return Err(CloseReason::Leaving),
-        Err(_) => return Err(CloseReason::Io),
-    }
+    // The connection is closed without an error message, because libzmq does not reconnect to an
+    // address that sent one.
+    await_ready(hub).await?;
     let shaken = hub.pending.within(shake_hands(hub, stream, peer, endpoint));
     let shaken = shaken.await?;
     let (remote, key) = (&shaken.remote, shaken.remote.key.as_ref());
@@ -127,13 +126,23 @@ async fn serve(
     Err(session::run(hub, shaken).await)
 }
 
+/// Waits until the node has joined. Fails if it stops.
+pub(super) async fn await_ready(hub: &Hub) -> Result<(), CloseReason> {
+    let mut phase = hub.phase.clone();
+    match phase.wait_for(|phase| *phase != Phase::Joining).await {
+        Ok(phase) if *phase == Phase::Ready => Ok(()),
+        Ok(_) => Err(CloseReason::Leaving),
+        Err(_) => Err(CloseReason::Io),
+    }
+}
+
 fn note_refusal(hub: &Hub, endpoint: Option<&Rc<EndpointState>>, peer: Peer, why: String) {
     if let Some(endpoint) = endpoint {
         endpoint.note_error(format!("{peer} was refused: {why}"), hub.now());
     }
 }
 
-fn closed(hub: &Hub, peer: Peer, reason: CloseReason) {
+pub(super) fn closed(hub: &Hub, peer: Peer, reason: CloseReason) {
     hub.metrics.connection_closed(reason);
     let (name, remedy) = (reason.name(), reason.remedy());
     let is_news = || hub.should_log_refusal(peer.ip(), reason) | hub.should_log(name);
@@ -157,18 +166,19 @@ async fn detect(
         .with_time(KEEPALIVE)
         .with_interval(KEEPALIVE);
     SockRef::from(stream).set_tcp_keepalive(&keepalive)?;
-    let peeked = tokio::time::timeout(hub.limits.handshake_timeout, peek(stream));
-    let spoken = peeked.await.map_err(|_| CloseReason::HandshakeTimeout)??;
-    match spoken == Protocol::Http && serves_http {
+    let mut first = [0; SNIFF_BYTES];
+    let peeked = tokio::time::timeout(hub.limits.handshake_timeout, stream.peek(&mut first));
+    let count = peeked.await.map_err(|_| CloseReason::HandshakeTimeout)??;
+    if serves_http && is_tls(&first[..count]) {
+        let has_certificate = hub.guards.borrow().tls().is_some();
+        return has_certificate
+            .then_some(Some(Purpose::Tls))
+            .ok_or(CloseReason::Tls);
+    }
+    match sniff(&first[..count])? == Protocol::Http && serves_http {
         true => http::await_request(stream).await.map(Some),
         false => Ok(None),
     }
-}
-
-async fn peek(stream: &TcpStream) -> Result<Protocol, CloseReason> {
-    let mut first = [0; SNIFF_BYTES];
-    let count = stream.peek(&mut first).await?;
-    Ok(sniff(&first[..count])?)
 }
 
 async fn shake_hands(
@@ -195,7 +205,7 @@ async fn shake_hands(
         let (remote, cipher, kind) = answer(hub, pending, &mut stream, endpoint).await?;
         guard.note_use(remote.server_key.as_ref());
         Ok(Shaken {
-            stream,
+            stream: stream.into(),
             peer,
             endpoint: endpoint.cloned(),
             cipher,
@@ -203,6 +213,7 @@ async fn shake_hands(
             remote,
             kind,
             told,
+            web: None,
         })
     };
     let error = match tokio::time::timeout(hub.limits.handshake_timeout, shaken).await {
@@ -287,16 +298,23 @@ pub(crate) fn denied_work<'a>(
     endpoint: Option<&Rc<EndpointState>>,
     kind: &'a ClientKind,
 ) -> Option<(Right, &'a Bytes)> {
-    let (right, name) = match kind {
-        ClientKind::Rep(service) | ClientKind::Router { service, .. } => (Right::Serve, service),
-        ClientKind::Puller(queue) => (Right::Work, queue),
-        _ => return None,
-    };
+    let (right, name) = work_of(kind)?;
     let rule = hub
         .guards
         .borrow()
         .rule_at(key, endpoint.map(|it| &it.config))?;
     (!rule.allows(right, name)).then_some((right, name))
+}
+
+/// The service or queue of such a socket, and the right that it needs.
+pub(super) fn work_of(kind: &ClientKind) -> Option<(Right, &Bytes)> {
+    match kind {
+        ClientKind::Rep(service) | ClientKind::Router { service, .. } => {
+            Some((Right::Serve, service))
+        }
+        ClientKind::Puller(queue) => Some((Right::Work, queue)),
+        _ => None,
+    }
 }
 
 /// Refuses such a socket. It reconnects at once and cannot receive an error, so the log explains

@@ -90,6 +90,7 @@ pub(super) async fn run(hub: &Hub, shaken: Shaken) -> CloseReason {
     let config = endpoint.as_ref().map(|it| &it.config);
     tracing::debug!(%peer, socket_type = remote.socket_type, "client connected");
     hub.metrics.connection_opened(&remote.socket_type);
+    let (web, rule) = shaken.web.unzip();
     let info = ClientInfo {
         handle: Rc::default(),
         peer,
@@ -98,7 +99,8 @@ pub(super) async fn run(hub: &Hub, shaken: Shaken) -> CloseReason {
         socket_type: remote.socket_type,
         zmtp_minor: remote.minor,
         since: hub.now(),
-        rule: hub.guards.borrow().rule_at(remote.key.as_ref(), config),
+        web,
+        rule: rule.unwrap_or_else(|| hub.guards.borrow().rule_at(remote.key.as_ref(), config)),
         key: remote.key,
         server_key: remote.server_key,
         denied: BTreeMap::new(),

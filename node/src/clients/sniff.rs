@@ -41,6 +41,11 @@ pub fn sniff(first: &[u8]) -> Result<Protocol, SniffError> {
     }
 }
 
+/// Whether these bytes begin a handshake record of TLS.
+pub(super) fn is_tls(first: &[u8]) -> bool {
+    matches!(first, [0x16] | [0x16, 3, ..])
+}
+
 impl From<SniffError> for CloseReason {
     fn from(error: SniffError) -> Self {
         match error {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{ANY_CLIENT, ClientRule, Config, ConfigError};
+use super::{ANY_CLIENT, ClientRule, Config, ConfigError, Tls};
 use crate::keys::{KeyPair, PublicKey};
 
 /// Decides who may connect. Without a key, everybody may, and nothing is encrypted.
@@ -25,6 +25,11 @@ pub struct Security {
     pub rules: Vec<ClientRule>,
     /// The password of the HTTP API; derived from the key if unset.
     pub http_token: Option<String>,
+    /// The origins of other sites whose scripts may use this node, such as `https://example.org`.
+    /// `*` stands for all.
+    pub http_origins: Vec<String>,
+    /// The certificate for HTTPS and WSS on the client port.
+    pub tls: Option<Tls>,
 }
 
 /// Which clients may connect without encryption.
@@ -74,6 +79,7 @@ impl Security {
                 .into();
             return Err(ConfigError { setting, problem });
         }
+        self.check_origins()?;
         let token = self.http_token.as_ref();
         if token
             .is_some_and(|token| token.len() < 16 || !token.bytes().all(|it| it.is_ascii_graphic()))
@@ -85,6 +91,35 @@ impl Security {
             });
         }
         Ok(())
+    }
+
+    fn check_origins(&self) -> Result<(), ConfigError> {
+        let is_origin = |origin: &str| {
+            origin.split_once("://").is_some_and(|(scheme, host)| {
+                let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b".-_:[]".contains(&it);
+                let is_default = matches!(
+                    (scheme, host.rsplit_once(':')),
+                    ("http", Some((_, "80"))) | ("https", Some((_, "443")))
+                );
+                let parts = [scheme, host];
+                !is_default
+                    && parts
+                        .iter()
+                        .all(|it| !it.is_empty() && it.bytes().all(is_allowed))
+            })
+        };
+        let problem = self.http_origins.iter().find_map(|it| match &it[..] {
+            "*" if self.keys.is_empty() => Some(
+                "without a key, * would open the mesh to every web page: list the origins".into(),
+            ),
+            origin if origin != "*" && !is_origin(origin) => Some(format!(
+                "{origin:?} must be an origin as browsers send it, without a path or a default \
+                 port: https://example.org or http://localhost:8000"
+            )),
+            _ => None,
+        });
+        let setting = "http-origin";
+        problem.map_or(Ok(()), |problem| Err(ConfigError { setting, problem }))
     }
 }
 
@@ -116,6 +151,26 @@ mod tests {
         assert_eq!(narrowed(""), ["FX.", "STOCK."]);
         assert_eq!(narrowed("$zm"), ["$zmesh."]);
         assert_eq!(narrowed("ORDER."), Vec::<String>::new());
+    }
+
+    #[test]
+    fn an_origin_that_no_browser_sends_is_refused() {
+        let is_valid = |origin: &str| {
+            let mut config = Config::named("n1");
+            config.security.http_origins = vec![origin.into()];
+            config.check().is_ok()
+        };
+        assert!(["https://a.example", "http://[::1]:8000"].map(is_valid) == [true; 2]);
+        for origin in [
+            "*",
+            "null",
+            "a.example",
+            "https://a/",
+            "https://*.a",
+            "https://a:443",
+        ] {
+            assert!(!is_valid(origin), "{origin}");
+        }
     }
 
     #[test]

@@ -29,7 +29,7 @@ use super::services::{services, services_here};
 use super::token::require_password;
 use super::trace::{hops, trace};
 use super::values::{delete_values, values, values_here};
-use super::{Shared, backup, console, runbook};
+use super::{Shared, backup, console, runbook, web};
 use crate::driver::Phase;
 use crate::gossip::view::View;
 use crate::report;
@@ -41,8 +41,55 @@ pub(super) type Asked = State<Arc<Shared>>;
 
 /// All routes.
 pub(super) fn router(shared: Arc<Shared>) -> Router {
-    // With `?node=NAME`, another member answers these.
-    let of_any_node = Router::new()
+    Router::new()
+        .route("/", get(console::page))
+        .route("/console/{name}", get(console::file))
+        .route("/runbook", get(runbook::page))
+        .route("/livez", get(|| async { "ok\n" }))
+        .route("/readyz", get(readyz))
+        .route("/metrics", get(metrics))
+        .route("/api/v1/mesh", get(mesh))
+        .route("/api/v1/stream", get(stream))
+        .route("/api/v1/explain", get(explain))
+        .route("/api/v1/services", get(services))
+        .route("/api/v1/request", get(request).post(web::request))
+        .route("/api/v1/subscribe", get(web::subscribe))
+        .route("/api/v1/publish", post(web::publish))
+        .route("/api/v1/push", post(web::push))
+        .route("/api/v1/openapi.json", get(openapi))
+        .route("/api/v1/queues", get(queues).delete(delete))
+        .route("/api/v1/tasks", get(waiting).delete(purge))
+        .route("/api/v1/dead-task", post(retry_one).delete(discard))
+        .route("/api/v1/values", get(values).delete(delete_values))
+        .route("/api/v1/dead-tasks", get(dead_tasks).post(retry))
+        .route("/api/v1/trace", get(hops).post(trace))
+        .route("/api/v1/drain", get(drain).post(begin_drain))
+        .route("/api/v1/backup", get(backup::plan))
+        .route("/api/v1/backup-here", get(backup::plan_here))
+        .route("/api/v1/backup-page", get(backup::page))
+        .route("/api/v1/restore", post(backup::restore))
+        .route("/api/v1/restore-here", post(backup::restore_here))
+        .layer(DefaultBodyLimit::max(backup::MAX_BYTES))
+        .merge(of_any_node(&shared))
+        .method_not_allowed_fallback(|| async {
+            let text = "wrong method: use GET to read, POST for actions (publish, push, request, \
+                        trace, reach, drain, dead-tasks, dead-task, restore), and DELETE for \
+                        queues, tasks, dead-task and values\n";
+            (StatusCode::METHOD_NOT_ALLOWED, text)
+        })
+        .fallback(|| async {
+            let text = "not here; try /, /metrics, /readyz or /api/v1/node\n";
+            (StatusCode::NOT_FOUND, text)
+        })
+        .layer(from_fn_with_state(Arc::clone(&shared), web::upgrade))
+        .layer(from_fn_with_state(Arc::clone(&shared), require_password))
+        .layer(from_fn_with_state(Arc::clone(&shared), refuse_foreign))
+        .with_state(shared)
+}
+
+/// With `?node=NAME`, another member answers these.
+fn of_any_node(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
+    Router::new()
         .route("/api/v1/node", get(node))
         .route("/api/v1/members", get(members))
         .route("/api/v1/ring", get(ring))
@@ -62,46 +109,7 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .route("/api/v1/tasks-here", get(waiting_here).post(operate_here))
         .route("/api/v1/values-here", get(values_here))
         .route("/api/v1/reach", post(reach))
-        .layer(from_fn_with_state(Arc::clone(&shared), pass_on));
-    Router::new()
-        .route("/", get(console::page))
-        .route("/console/{name}", get(console::file))
-        .route("/runbook", get(runbook::page))
-        .route("/livez", get(|| async { "ok\n" }))
-        .route("/readyz", get(readyz))
-        .route("/metrics", get(metrics))
-        .route("/api/v1/mesh", get(mesh))
-        .route("/api/v1/stream", get(stream))
-        .route("/api/v1/explain", get(explain))
-        .route("/api/v1/services", get(services))
-        .route("/api/v1/request", get(request))
-        .route("/api/v1/queues", get(queues).delete(delete))
-        .route("/api/v1/tasks", get(waiting).delete(purge))
-        .route("/api/v1/dead-task", post(retry_one).delete(discard))
-        .route("/api/v1/values", get(values).delete(delete_values))
-        .route("/api/v1/dead-tasks", get(dead_tasks).post(retry))
-        .route("/api/v1/trace", get(hops).post(trace))
-        .route("/api/v1/drain", get(drain).post(begin_drain))
-        .route("/api/v1/backup", get(backup::plan))
-        .route("/api/v1/backup-here", get(backup::plan_here))
-        .route("/api/v1/backup-page", get(backup::page))
-        .route("/api/v1/restore", post(backup::restore))
-        .route("/api/v1/restore-here", post(backup::restore_here))
-        .layer(DefaultBodyLimit::max(backup::MAX_BYTES))
-        .merge(of_any_node)
-        .method_not_allowed_fallback(|| async {
-            let text = "wrong method: use GET to read, POST for actions (trace, reach, drain, \
-                        dead-tasks, dead-task, restore), and DELETE for queues, tasks, \
-                        dead-task and values\n";
-            (StatusCode::METHOD_NOT_ALLOWED, text)
-        })
-        .fallback(|| async {
-            let text = "not here; try /, /metrics, /readyz or /api/v1/node\n";
-            (StatusCode::NOT_FOUND, text)
-        })
-        .layer(from_fn_with_state(Arc::clone(&shared), require_password))
-        .layer(from_fn_with_state(Arc::clone(&shared), refuse_foreign))
-        .with_state(shared)
+        .layer(from_fn_with_state(Arc::clone(shared), pass_on))
 }
 
 pub(super) type Answer = Result<Response, Stopping>;
@@ -113,6 +121,10 @@ impl IntoResponse for Stopping {
     fn into_response(self) -> Response {
         (StatusCode::SERVICE_UNAVAILABLE, "stopping\n").into_response()
     }
+}
+
+async fn openapi() -> Response {
+    console::answer("application/json", include_str!("openapi.json"))
 }
 
 async fn readyz(State(shared): Asked) -> Response {

@@ -93,6 +93,7 @@ fn describe(hub: &Hub, id: ClientId, info: &ClientInfo, stats: &ClientStats) -> 
         _ => info.handle.received_messages.get(),
     };
     let (guard, denied) = (hub.guards.borrow(), info.denied.iter());
+    let web = info.web.as_ref();
     report::Connection {
         id: id.0.into(),
         peer: info.peer.to_string(),
@@ -100,11 +101,15 @@ fn describe(hub: &Hub, id: ClientId, info: &ClientInfo, stats: &ClientStats) -> 
         endpoint: info.endpoint.as_ref().map(|it| it.address.borrow().clone()),
         zmtp: format!("3.{}", info.zmtp_minor),
         age_seconds: now.saturating_sub(info.since).as_secs_f64(),
-        client: info
-            .key
-            .as_ref()
-            .and_then(|key| guard.client_name(key).map(String::from)),
-        encrypted: info.key.is_some(),
+        protocol: web.map_or("zmtp", |it| it.protocol.name()).into(),
+        client: match web {
+            Some(_) => info.rule.as_ref().map(|it| it.name.clone()),
+            None => info
+                .key
+                .as_ref()
+                .and_then(|key| guard.client_name(key).map(String::from)),
+        },
+        encrypted: info.key.is_some() || web.is_some_and(|it| it.is_tls),
         denied: denied
             .clone()
             .map(|(right, denied)| (right.name().into(), denied.count))

@@ -8,37 +8,26 @@ use axum::response::{IntoResponse, Response};
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
-
-/// The files of the page: name, type, text.
-const FILES: [(&str, &str, &str); 11] = [
-    (
-        "console.css",
-        "text/css; charset=utf-8",
-        include_str!("console/console.css"),
-    ),
-    (
-        "icon.svg",
-        "image/svg+xml",
-        include_str!("console/icon.svg"),
-    ),
-    ("main.js", JAVASCRIPT, include_str!("console/main.js")),
-    ("page.js", JAVASCRIPT, include_str!("console/page.js")),
-    ("detail.js", JAVASCRIPT, include_str!("console/detail.js")),
-    ("links.js", JAVASCRIPT, include_str!("console/links.js")),
-    ("work.js", JAVASCRIPT, include_str!("console/work.js")),
-    (
-        "endpoints.js",
-        JAVASCRIPT,
-        include_str!("console/endpoints.js"),
-    ),
-    ("draw.js", JAVASCRIPT, include_str!("console/draw.js")),
-    ("rates.js", JAVASCRIPT, include_str!("console/rates.js")),
-    (
-        "happened.js",
-        JAVASCRIPT,
-        include_str!("console/happened.js"),
-    ),
+/// The files of the page, with their text.
+const FILES: [(&str, &str); 18] = [
+    ("client.js", include_str!("console/client.js")),
+    ("console.css", include_str!("console/console.css")),
+    ("detail.js", include_str!("console/detail.js")),
+    ("draw.js", include_str!("console/draw.js")),
+    ("endpoints.js", include_str!("console/endpoints.js")),
+    ("happened.js", include_str!("console/happened.js")),
+    ("icon.svg", include_str!("console/icon.svg")),
+    ("links.js", include_str!("console/links.js")),
+    ("main.js", include_str!("console/main.js")),
+    ("messages.js", include_str!("console/messages.js")),
+    ("page.js", include_str!("console/page.js")),
+    ("pages.js", include_str!("console/pages.js")),
+    ("parts.js", include_str!("console/parts.js")),
+    ("queue.js", include_str!("console/queue.js")),
+    ("rates.js", include_str!("console/rates.js")),
+    ("send.js", include_str!("console/send.js")),
+    ("values.js", include_str!("console/values.js")),
+    ("work.js", include_str!("console/work.js")),
 ];
 
 /// `GET /`.
@@ -51,8 +40,13 @@ pub(super) async fn page() -> Response {
 
 /// `GET /console/NAME`.
 pub(super) async fn file(Path(name): Path<String>) -> Response {
-    match FILES.iter().find(|(known, ..)| *known == name) {
-        Some((_, kind, text)) => answer(kind, text),
+    let kind = match name.rsplit('.').next() {
+        Some("css") => "text/css; charset=utf-8",
+        Some("svg") => "image/svg+xml",
+        _ => "text/javascript; charset=utf-8",
+    };
+    match FILES.iter().find(|(known, _)| *known == name) {
+        Some((_, text)) => answer(kind, text),
         None => (StatusCode::NOT_FOUND, "not here; the console is at /\n").into_response(),
     }
 }

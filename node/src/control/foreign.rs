@@ -9,11 +9,13 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::PoisonError;
 
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, HeaderName, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use super::api::Asked;
+use super::cross_origin;
+use super::web::{is_for_messages, is_upgrade};
 
 /// With this header, a browser says whether the request comes from a page of the same site.
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -30,7 +32,22 @@ enum Foreign {
 /// Refuses requests of foreign pages. This is the first check, because the target of a forwarded
 /// request only sees this node as its sender.
 pub(super) async fn refuse_foreign(State(shared): Asked, request: Request, next: Next) -> Response {
-    let is_safe = request.method().is_safe();
+    let other = other_origin(request.headers()).cloned();
+    let is_listed = |it: &HeaderValue| {
+        it.to_str()
+            .is_ok_and(|it| shared.guard.borrow().lists_origin(it))
+    };
+    let is_for_clients = is_for_messages(&request);
+    // Only the node's own pages may operate it.
+    if let Some(origin) = other.filter(is_listed)
+        && (is_for_clients || request.method().is_safe())
+    {
+        return cross_origin::allow(origin, request, next).await;
+    }
+    let is_api = request.uri().path().starts_with("/api/");
+    let is_safe = request.method().is_safe()
+        && !is_upgrade(&request)
+        && !(is_api && is_of_other_script(request.headers()));
     // A browser has no password for a foreign name.
     let has_password = || !shared.guard.borrow().takes_plain_nodes();
     let is_probe = matches!(request.uri().path(), "/livez" | "/readyz");
@@ -57,8 +74,11 @@ pub(super) async fn refuse_foreign(State(shared): Asked, request: Request, next:
     };
     let text = match result {
         Ok(()) => return next.run(request).await,
+        Err(Foreign::Page) if is_for_clients || request.method().is_safe() => {
+            "asked by a page of another site: list its origin with --http-origin\n".into()
+        }
         Err(Foreign::Page) => format!("asked by a page of another site; use `zmesh {verb}`\n"),
-        Err(Foreign::Host(host)) if is_safe => format!(
+        Err(Foreign::Host(host)) if is_safe || is_for_clients => format!(
             "asked by a browser under the name {host}, which is not known to be this node's: use \
              the node's IP address, or start the node with --http-host {host}\n"
         ),
@@ -73,23 +93,40 @@ pub(super) async fn refuse_foreign(State(shared): Asked, request: Request, next:
 /// Checks that the request comes from no browser, or from a page of this node, which has these
 /// names.
 fn check<'a>(headers: &HeaderMap, names: impl Iterator<Item = &'a str>) -> Result<(), Foreign> {
-    let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or(""));
-    let (origin, site) = (text(header::ORIGIN), text(SEC_FETCH_SITE));
-    if origin.is_none() && site.is_none() {
+    if !headers.contains_key(header::ORIGIN) && !headers.contains_key(SEC_FETCH_SITE) {
         return Ok(());
     }
-    let address = text(header::HOST).unwrap_or_default();
-    let page = origin.map(|it| it.split_once("://").map(|(_, host)| host));
-    let is_other = page.is_some_and(|page| page != Some(address));
-    if is_other || matches!(site, Some("cross-site" | "same-site")) {
+    if other_origin(headers).is_some() || is_of_other_site(headers) {
         return Err(Foreign::Page);
     }
     check_host(headers, names)
 }
 
+/// The origin of a request, if it is not the address that the request was sent to.
+fn other_origin(headers: &HeaderMap) -> Option<&HeaderValue> {
+    let origin = headers.get(header::ORIGIN)?;
+    let page = origin.to_str().ok().and_then(|it| it.split_once("://"));
+    let pair = page.zip(headers.get(header::HOST));
+    pair.is_none_or(|((_, page), address)| address != page)
+        .then_some(origin)
+}
+
+fn is_of_other_site(headers: &HeaderMap) -> bool {
+    let site = headers.get(SEC_FETCH_SITE);
+    site.is_some_and(|it| it == "cross-site" || it == "same-site")
+}
+
+/// Whether a page of another site has sent a request, other than by a link.
+fn is_of_other_script(headers: &HeaderMap) -> bool {
+    let is_link = headers
+        .get("sec-fetch-mode")
+        .is_some_and(|it| it == "navigate");
+    other_origin(headers).is_some() || is_of_other_site(headers) && !is_link
+}
+
 /// Whether a browser may have sent a request. Over plain HTTP, a page that reads its own site sends
 /// no `Origin`. It can change `User-Agent`, but cannot remove `Accept-Language`.
-fn is_browser(headers: &HeaderMap) -> bool {
+pub(super) fn is_browser(headers: &HeaderMap) -> bool {
     let agent = headers
         .get(header::USER_AGENT)
         .and_then(|it| it.to_str().ok());

@@ -1,13 +1,19 @@
-//! Checks the password of the HTTP API, if the mesh has a key.
+//! Checks the password of the HTTP API and the tokens of clients, if the mesh has a key.
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
 use super::api::Asked;
+use super::connection::Connection;
+use super::web::{is_for_messages, parameters};
+use crate::auth::{Credential, Guard, NEEDS_PASSWORD};
 
 /// Paths for load balancers and Prometheus, which need no password. Without it, their answers
 /// contain no names that clients have chosen.
@@ -18,26 +24,65 @@ const OPEN: [&str; 3] = ["/livez", "/readyz", "/metrics"];
 pub(super) struct Unauthenticated;
 
 /// Refuses requests without the password. It can be a bearer token, or that of a browser's login
-/// dialog, with any user name.
+/// dialog, with any user name. For messages and values, the token of a client will do.
 pub(super) async fn require_password(
     State(shared): Asked,
     mut request: Request,
     next: Next,
 ) -> Response {
-    let tokens = shared.guard.borrow().http_tokens();
-    let given = given(request.headers());
-    let knows = given.is_some_and(|given| tokens.iter().any(|token| is_same(token, &given)));
-    if knows || tokens.is_empty() {
+    let guard = Arc::clone(&shared.guard.borrow());
+    let credential = credential(&guard, &request);
+    let is_token = matches!(credential, Credential::Token(_));
+    let reads_values = (request.method(), request.uri().path()) == (&Method::GET, "/api/v1/values");
+    if is_for_messages(&request) || is_token && reads_values {
+        let connection = request.extensions().get::<Arc<Connection>>();
+        let peer = connection.map_or(Ipv4Addr::UNSPECIFIED.into(), |it| it.peer.ip());
+        match guard.grant(&credential, peer) {
+            Ok(grant) => drop(request.extensions_mut().insert(grant)),
+            Err(why) => return unauthorized(is_token, &why),
+        }
+        request.extensions_mut().insert(credential);
+        return next.run(request).await;
+    }
+    let knows = matches!(&credential, Credential::Password(it) if guard.is_password(it));
+    if knows || guard.takes_plain_nodes() {
         return next.run(request).await;
     }
     if OPEN.contains(&request.uri().path()) {
         request.extensions_mut().insert(Unauthenticated);
         return next.run(request).await;
     }
-    let text = "this mesh has a key: `zmesh` needs --key FILE or --http-token FILE. `zmesh key \
-                --http-password FILE` prints the password for browsers, for any user name\n";
-    let ask = [(header::WWW_AUTHENTICATE, "Basic realm=\"zmesh\"")];
-    (StatusCode::UNAUTHORIZED, ask, text).into_response()
+    match is_token {
+        true => unauthorized(
+            true,
+            "a token opens only the routes for messages, and reads values",
+        ),
+        false => unauthorized(false, NEEDS_PASSWORD),
+    }
+}
+
+/// A page with a token must not make the browser ask for the password.
+fn unauthorized(is_token: bool, why: &str) -> Response {
+    let scheme = if is_token { "Bearer" } else { "Basic" };
+    let ask = [(
+        header::WWW_AUTHENTICATE,
+        format!("{scheme} realm=\"zmesh\""),
+    )];
+    (StatusCode::UNAUTHORIZED, ask, format!("{why}\n")).into_response()
+}
+
+/// A token wins, because a browser adds the password that it has for the console by itself.
+fn credential(guard: &Guard, request: &Request) -> Credential {
+    match (
+        parameters(request.uri(), "token").next(),
+        given(request.headers()),
+    ) {
+        (Some(token), _) => Credential::Token(token),
+        (_, Some(it)) if it.matches('.').count() == 2 && !guard.is_password(&it) => {
+            Credential::Token(it)
+        }
+        (_, given) => given.map_or(Credential::None, Credential::Password),
+    }
 }
 
 /// The password in a request.
@@ -53,11 +98,6 @@ fn given(headers: &HeaderMap) -> Option<String> {
     scheme
         .eq_ignore_ascii_case("basic")
         .then(|| password.into())
-}
-
-/// Compares hashes, so that the time that this takes reveals nothing about the password.
-fn is_same(token: &str, given: &str) -> bool {
-    blake3::hash(token.as_bytes()) == blake3::hash(given.as_bytes())
 }
 
 #[cfg(test)]

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use axum::Json;
 use axum::extract::{Query, State};
 use axum::http::{Method, StatusCode};
 use axum::response::IntoResponse;
+use axum::{Extension, Json};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use zmesh_core::core::{DeletedTopic, Deletion};
@@ -18,7 +18,10 @@ use zmesh_partition::PARTITIONS;
 use super::Shared;
 use super::api::{Answer, Asked, Stopping};
 use super::elsewhere::{TIMEOUT, ask_all, with_query};
+use crate::auth::Grant;
+use crate::config::Right;
 use crate::driver::Hub;
+use crate::metrics::DENIED;
 use crate::report;
 use crate::zmtp::frames::frames;
 
@@ -59,7 +62,18 @@ pub(super) async fn values_here(State(shared): Asked, Query(query): Query<ValueQ
 }
 
 /// Lists the values of all nodes.
-pub(super) async fn values(State(shared): Asked, Query(query): Query<ValueQuery>) -> Answer {
+pub(super) async fn values(
+    State(shared): Asked,
+    grant: Option<Extension<Grant>>,
+    Query(query): Query<ValueQuery>,
+) -> Answer {
+    let (right, prefix) = (Right::Subscribe, text::bytes(query.prefix()));
+    let rule = grant.and_then(|it| it.0.rule);
+    if rule.is_some_and(|it| !it.allows(right, &prefix)) {
+        shared.metrics.add(&DENIED, &[right.name()], 1);
+        let text = format!("denied: {}\n", right.denial(&prefix));
+        return Ok((StatusCode::FORBIDDEN, text).into_response());
+    }
     Ok(read(&shared, &query).await?.map(Json).into_response())
 }
 

@@ -57,15 +57,23 @@ impl Hub {
         for (id, client) in self.clients.borrow_mut().iter_mut() {
             let (key, endpoint) = (client.key.as_ref(), client.endpoint.as_deref());
             let config = endpoint.map(|it| &it.config);
-            let rule = match config.and_then(|it| it.client.as_ref()) {
+            let grant = client
+                .web
+                .as_ref()
+                .map(|it| it.grant(&guard, client.peer.ip()));
+            let rule = match (&grant, config.and_then(|it| it.client.as_ref())) {
+                (Some(Ok(grant)), _) => grant.rule.clone(),
                 // The rule has gone with its endpoint, whose connections finish as they are.
-                Some(name) if !guard.has_rule(name) => client.rule.clone(),
+                (_, Some(name)) if !guard.has_rule(name) => client.rule.clone(),
                 _ => guard.rule_at(key, config),
             };
             let works = matches!(&client.socket_type[..], "REP" | "ROUTER" | "PULL")
                 || self.read(|core| core.services().serves(*id) || core.queues().works(*id));
             let [before, now] = [&client.rule, &rule].map(|it| it.as_deref().unwrap_or(&NO_RULE));
-            let refusal = self.refusal(client.peer.ip(), key, client.server_key.as_ref());
+            let refusal = match grant {
+                Some(grant) => grant.is_err().then_some(CloseReason::Denied),
+                None => self.refusal(client.peer.ip(), key, client.server_key.as_ref()),
+            };
             let refusal = refusal.filter(|_| !endpoint.is_some_and(EndpointState::connects));
             let loses_work = works && before.differs_for_workers(now);
             let reason = refusal.or(loses_work.then_some(CloseReason::Denied));

@@ -1,8 +1,11 @@
 //! Passes HTTP connections from the client port to the control thread.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
+
+use super::Hub;
 
 /// How many may wait.
 const BACKLOG: usize = 256;
@@ -13,21 +16,34 @@ pub(crate) const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum size of a request's header.
 pub(crate) const HEADER_BYTES: usize = 16 << 10;
 
-/// An HTTP connection, with its permit among the connections of the client address.
-type Connection = (std::net::TcpStream, OwnedSemaphorePermit);
+/// A connection for the HTTP server.
+#[derive(Debug)]
+pub(crate) struct HttpConnection {
+    pub(crate) stream: std::net::TcpStream,
+    pub(crate) permit: HttpPermit,
+    pub(crate) is_tls: bool,
+}
+
+/// A permit among the connections of the client address.
+#[derive(Debug)]
+pub(crate) struct HttpPermit {
+    _held: OwnedSemaphorePermit,
+    /// It is beyond `max-connections`, so it is only for observing the node.
+    pub(crate) is_reserved: bool,
+}
 
 /// Passes HTTP connections to the control thread.
 #[derive(Clone, Debug)]
 pub(crate) struct HttpSender {
     /// Connections whose request for `/livez` or `/readyz` has arrived.
     pub(crate) probes: mpsc::Sender<std::net::TcpStream>,
-    pub(crate) others: mpsc::Sender<Connection>,
+    pub(crate) others: mpsc::Sender<HttpConnection>,
 }
 
 /// The other end.
 pub(crate) struct HttpReceiver {
     pub(crate) probes: mpsc::Receiver<std::net::TcpStream>,
-    pub(crate) others: mpsc::Receiver<Connection>,
+    pub(crate) others: mpsc::Receiver<HttpConnection>,
 }
 
 pub(crate) fn http_channel() -> (HttpSender, HttpReceiver) {
@@ -38,4 +54,15 @@ pub(crate) fn http_channel() -> (HttpSender, HttpReceiver) {
     };
     let (probes, others) = (probes.0, others.0);
     (HttpSender { probes, others }, receiver)
+}
+
+impl HttpPermit {
+    /// An ordinary permit if there is one, or else a reserved one.
+    pub(crate) fn new(hub: &Hub, ordinary: Option<OwnedSemaphorePermit>) -> Option<Self> {
+        let reserved = || Arc::clone(&hub.http_permits).try_acquire_owned().ok();
+        Some(Self {
+            is_reserved: ordinary.is_none(),
+            _held: ordinary.or_else(reserved)?,
+        })
+    }
 }

@@ -212,12 +212,13 @@ impl Dialer {
         let shaken = Shaken {
             is_lossy: remote.socket_type == "PUB",
             endpoint: Some(Rc::clone(endpoint)),
-            stream,
+            stream: stream.into(),
             peer,
             cipher,
             remote,
             kind,
             told: None,
+            web: None,
         };
         Ok((shaken, crossing))
     }

@@ -13,7 +13,7 @@ use zmesh_core::mesh::Instance;
 use zmesh_core::wire::Head;
 
 use super::session::{Link, LinkError};
-use crate::driver::{Hub, Side};
+use crate::driver::{HttpConnection, HttpPermit, Hub, Side};
 use crate::keys::PublicKey;
 use crate::listen;
 use crate::listen::Pending;
@@ -124,11 +124,14 @@ fn refuse(hub: &Hub, peer: SocketAddr, error: &LinkError, reason: Option<CloseRe
 
 /// Passes the connection to the HTTP server, like one on the client address.
 async fn serve_http(hub: &Hub, stream: TcpStream, cipher: Cipher) -> io::Result<()> {
-    let permit = Arc::clone(&hub.permits).try_acquire_owned();
-    let permit = permit.or_else(|_| Arc::clone(&hub.http_permits).try_acquire_owned());
-    let permit = permit.map_err(|_| io::Error::other("too many connections"))?;
+    let permit = HttpPermit::new(hub, Arc::clone(&hub.permits).try_acquire_owned().ok());
+    let permit = permit.ok_or_else(|| io::Error::other("too many connections"))?;
     let (own, other) = tunnel::pair()?;
-    let handed = hub.http.others.try_send((other, permit));
+    let handed = hub.http.others.try_send(HttpConnection {
+        stream: other,
+        permit,
+        is_tls: false,
+    });
     handed.map_err(|_| io::Error::other("too many wait for an answer"))?;
     tunnel::carry_bytes(own, stream, cipher).await
 }

@@ -19,6 +19,7 @@ use zmesh_gossip::NodeId;
 
 use crate::config::Config;
 use crate::disk::{Folder, Writer};
+use crate::driver::web::WebClient;
 use crate::driver::{DataHandle, Handles, Hub, Phase, Query, Storage};
 use crate::endpoints::Wanted;
 use crate::gossip::view::View;
@@ -64,6 +65,7 @@ pub(crate) struct Settings {
     pub(crate) view: watch::Receiver<Arc<View>>,
     /// Events, for clients that subscribe to them.
     pub(crate) events: mpsc::Receiver<Event>,
+    pub(crate) web_clients: mpsc::Receiver<WebClient>,
 }
 
 impl DataThread {
@@ -125,6 +127,7 @@ async fn run(
     let clients = Bound::Tcp(settings.clients).register()?;
     let links = TcpListener::from_std(settings.links)?;
     spawn_local(clients::listen(Rc::clone(&hub), clients, None));
+    spawn_local(clients::serve_web(Rc::clone(&hub), settings.web_clients));
     spawn_local(endpoints::follow(
         Rc::clone(&hub),
         settings.endpoints,

@@ -62,7 +62,7 @@ pub struct Overview {
     /// Subscribers whose queue is full, or dropped messages within the last minute; at most 10,
     /// those with the most bytes first.
     pub slow: Vec<Connection>,
-    /// Topics whose messages this node matches, the busiest first; at most 20.
+    /// The topics of this node's publishers, the busiest first; at most 20.
     pub topics: Vec<Topic>,
     /// How long messages took from the publisher until all interested nodes had acked them, since
     /// start.
@@ -134,15 +134,14 @@ impl Latency {
     }
 }
 
-/// `GET /api/v1/topics`: the busiest topics whose messages the answering node matches.
+/// `GET /api/v1/topics`: the busiest topics of the answering node's publishers.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Topics {
     /// The busiest first.
     pub topics: Vec<Topic>,
 }
 
-/// The traffic of one topic at a node that matches its messages: that of a publisher, or the owner
-/// of a topic with one order.
+/// The traffic of one topic at the node of its publishers.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Topic {
     /// The topic's key (its part before the first space), at most 64 bytes of it; bytes that are

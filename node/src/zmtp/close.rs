@@ -39,6 +39,7 @@ pub(crate) enum CloseReason {
     Leaving,
     IncompleteMessage,
     WrongPort,
+    Tls,
 }
 
 /// Reasons that can occur on every port.
@@ -111,6 +112,7 @@ impl CloseReason {
                 "the --seed of that node must be the --gossip-port of this one, by default its \
                  client port + 1"
             }
+            Self::Tls => "HTTPS needs --tls-cert and --tls-key, and a client that trusts them",
             _ => "",
         }
     }
@@ -129,6 +131,7 @@ impl CloseReason {
             Self::Leaving,
             Self::IncompleteMessage,
             Self::WrongPort,
+            Self::Tls,
         ];
         EVERYWHERE.into_iter().chain(own)
     }
@@ -184,6 +187,7 @@ impl CloseReason {
             Self::Leaving => "leaving",
             Self::IncompleteMessage => "incomplete_message",
             Self::WrongPort => "wrong_port",
+            Self::Tls => "tls",
         }
     }
 

@@ -1,14 +1,13 @@
 //! An open connection: reads in large pieces without copying, and writes many slices at once.
 
 use std::collections::VecDeque;
-use std::io::{self, IoSlice};
-use std::net::Shutdown;
+use std::io;
 use std::ops::ControlFlow;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::{Interest, Ready};
 
 use super::curve::cipher::Cipher;
@@ -16,11 +15,7 @@ use super::curve::stream::Encrypted;
 use super::frames::{FrameError, FrameLimits};
 use super::host;
 use super::intake::{ARENA_BYTES, Arena, Intake, Read, Scanned};
-use super::stream::Stream;
-
-/// How many slices one write has at most. `IOV_MAX` is 1024, but more than some dozens gain
-/// nothing.
-const WRITE_SLICES: usize = 64;
+use super::transport::{Transport, WRITE_SLICES};
 
 /// Longer slices are a good part of their read buffer.
 const SHORT_BYTES: usize = ARENA_BYTES / 4;
@@ -28,7 +23,7 @@ const SHORT_BYTES: usize = ARENA_BYTES / 4;
 /// An open connection.
 #[derive(Debug)]
 pub(crate) struct Pipe {
-    stream: Stream,
+    stream: Transport,
     intake: Intake,
     out: VecDeque<Bytes>,
     out_bytes: usize,
@@ -44,7 +39,7 @@ pub(crate) struct Pipe {
 impl Pipe {
     /// A connection after its handshake, which gave it a cipher if it is encrypted.
     pub(crate) fn new(
-        stream: impl Into<Stream>,
+        stream: impl Into<Transport>,
         cipher: Option<Cipher>,
         limits: FrameLimits,
     ) -> Self {
@@ -61,7 +56,7 @@ impl Pipe {
     }
 
     /// Creates a connection that skips messages over the limits, see [`Intake::lenient`].
-    pub(crate) fn lenient(stream: Stream, cipher: Option<Cipher>, limits: FrameLimits) -> Self {
+    pub(crate) fn lenient(stream: Transport, cipher: Option<Cipher>, limits: FrameLimits) -> Self {
         Self {
             intake: Intake::lenient(),
             ..Self::new(stream, cipher, limits)
@@ -101,12 +96,12 @@ impl Pipe {
 
     /// How long the remote host has not answered, see [`host::silence`].
     pub(crate) fn silence(&self) -> Option<Duration> {
-        host::silence(self.stream.as_tcp()?)
+        self.stream.silence()
     }
 
     /// How much of the sent bytes the remote host has acked, if the system tells.
     pub(crate) fn acks(&self) -> Option<host::Acks> {
-        host::acks(self.stream.as_tcp()?)
+        host::acks(self.stream.stream()?.as_tcp()?)
     }
 
     /// Bytes that the system has taken since the connection was opened.
@@ -116,7 +111,7 @@ impl Pipe {
 
     /// Unread bytes in the system's buffer, if the system tells.
     pub(crate) fn arrived(&self) -> usize {
-        host::arrived(&self.stream.socket())
+        self.stream.arrived()
     }
 
     /// Reads once.
@@ -154,8 +149,8 @@ impl Pipe {
             None => self.intake.is_drained(),
         };
         let drained = drained && !self.was_cut;
-        if drained {
-            self.stream.clear_readable();
+        if let Some(stream) = self.stream.stream().filter(|_| drained) {
+            stream.clear_readable();
         }
         drained
     }
@@ -170,8 +165,15 @@ impl Pipe {
 
     /// Limits what the system holds before the remote host has acked it.
     pub(crate) fn limit_unacked(&self, bytes: usize) {
-        // The next write finds a connection that is already broken.
-        let _ = self.stream.socket().set_send_buffer_size(bytes);
+        if let Some(stream) = self.stream.stream() {
+            // The next write finds a connection that is already broken.
+            let _ = stream.socket().set_send_buffer_size(bytes);
+        }
+    }
+
+    /// Whether the remote host has acked everything that was written, or the system does not tell.
+    pub(crate) fn is_acked(&self) -> bool {
+        self.stream.is_acked()
     }
 
     /// Finds the messages in received data, see [`Intake::scan`].
@@ -211,8 +213,7 @@ impl Pipe {
 
     /// Half-closes the connection. The peer finds its end after all written data.
     pub(crate) fn end(&self) {
-        // The next read finds a connection that is already broken.
-        let _ = self.stream.socket().shutdown(Shutdown::Write);
+        self.stream.end();
     }
 
     /// Whether a write has room for more slices.
@@ -228,13 +229,7 @@ impl Pipe {
         if self.out.is_empty() {
             return Ok(true);
         }
-        let mut slices = [IoSlice::new(&[]); WRITE_SLICES];
-        let mut count = 0;
-        for (slice, bytes) in slices.iter_mut().zip(&self.out) {
-            *slice = IoSlice::new(bytes);
-            count += 1;
-        }
-        let mut written = match self.stream.try_write_vectored(&slices[..count]) {
+        let written = match self.stream.try_write(&mut self.out) {
             Ok(written) => written,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
             Err(error) => return Err(error),
@@ -242,20 +237,12 @@ impl Pipe {
         self.out_bytes -= written;
         self.written += written as u64;
         self.sent += written as u64;
-        while let Some(first) = self.out.front_mut() {
-            if written < first.len() {
-                first.advance(written);
-                return Ok(false);
-            }
-            written -= first.len();
-            self.out.pop_front();
-        }
-        Ok(true)
+        Ok(self.out.is_empty())
     }
 
     fn write_encrypted(&mut self) -> io::Result<bool> {
         let Self {
-            stream,
+            stream: Transport::Socket(stream),
             out,
             encrypted: Some(encrypted),
             sent,

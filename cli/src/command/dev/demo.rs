@@ -1,4 +1,5 @@
-//! Made-up stock quotes, published through every node of the mesh by plain PUB sockets.
+//! Made-up traffic from plain ZeroMQ sockets: stock quotes with subscribers and last values, a
+//! service and a work queue.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -22,26 +23,115 @@ const STOCKS: [(&str, i64); 8] = [
 /// Pause between two quotes.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Starts the thread that publishes until the process ends.
+/// The rule that keeps the last quotes.
+pub(super) const KEEP: &str = "STOCK.=keep=1";
+
+const SERVICE: &str = "risk";
+const QUEUE: &str = "orders";
+
+/// Pause between two requests, and between two tasks.
+const WORK_PAUSE: Duration = Duration::from_millis(250);
+
+/// The second order has this stock, and becomes a dead letter. It is done if it is retried.
+const HALTED: &str = "HALTED";
+
+/// Starts the clients. They run until the process ends.
 pub(super) fn start(nodes: &[Ready]) -> Result<()> {
     let context = zmq::Context::new();
-    let sockets: Vec<zmq::Socket> = nodes
-        .iter()
-        .map(|node| {
-            let socket = context.socket(zmq::PUB)?;
-            socket.set_linger(0)?;
-            access::prepare(&socket)?;
-            let route = access::route(node.client.parse()?)?;
-            socket.connect(&format!("tcp://{route}"))?;
-            Ok(socket)
-        })
-        .collect::<Result<_>>()
-        .context("cannot connect the demo to the nodes")?;
+    let socket = |kind, number: usize| -> Result<zmq::Socket> {
+        let socket = context.socket(kind)?;
+        socket.set_linger(0)?;
+        socket.set_rcvtimeo(1000)?;
+        access::prepare(&socket)?;
+        let route = access::route(nodes[number % nodes.len()].client.parse()?)?;
+        socket.connect(&format!("tcp://{route}"))?;
+        Ok(socket)
+    };
+    let started = || -> Result<()> {
+        let publishers = (0..nodes.len()).map(|number| socket(zmq::PUB, number));
+        let publishers: Vec<_> = publishers.collect::<Result<_>>()?;
+        spawn(move || publish(&publishers))?;
+        for (number, prefix) in [(1, "STOCK."), (2, "STOCK.A")] {
+            let subscriber = socket(zmq::SUB, number)?;
+            subscriber.set_subscribe(prefix.as_bytes())?;
+            spawn(move || subscribe(&subscriber))?;
+        }
+        let (server, worker) = (socket(zmq::DEALER, 1)?, socket(zmq::DEALER, 2)?);
+        spawn(move || consume(&server, ["$zmesh.serve", SERVICE, "1"], reply))?;
+        spawn(move || consume(&worker, ["$zmesh.work", QUEUE, "1"], finish))?;
+        let trader = socket(zmq::DEALER, 0)?;
+        spawn(move || trade(&trader))
+    };
+    started().context("cannot start the demo")
+}
+
+fn spawn(client: impl FnOnce() + Send + 'static) -> Result<()> {
     std::thread::Builder::new()
         .name("demo".into())
-        .spawn(move || publish(&sockets))
-        .context("cannot start the demo")?;
+        .spawn(client)?;
     Ok(())
+}
+
+fn subscribe(socket: &zmq::Socket) {
+    while matches!(
+        socket.recv_multipart(0),
+        Ok(_) | Err(zmq::Error::EAGAIN | zmq::Error::EINTR)
+    ) {}
+}
+
+/// Answers requests or tasks. It registers again when idle, because its node may have restarted.
+fn consume(socket: &zmq::Socket, registration: [&str; 3], answer: fn(&str, &str) -> Vec<String>) {
+    loop {
+        let _ = socket.send_multipart(registration, 0);
+        while let Ok(frames) = socket.recv_multipart(0) {
+            let mut texts = frames.iter().map(|it| String::from_utf8_lossy(it));
+            let (id, body) = (
+                texts.next().unwrap_or_default(),
+                texts.next_back().unwrap_or_default(),
+            );
+            let _ = socket.send_multipart(&answer(&id, &body), 0);
+        }
+    }
+}
+
+fn reply(id: &str, order: &str) -> Vec<String> {
+    vec![id.into(), format!("approved: {order}")]
+}
+
+fn finish(id: &str, order: &str) -> Vec<String> {
+    let is_first_try = !id.contains('.');
+    match order.contains(HALTED) && is_first_try {
+        true => vec![
+            "$zmesh.reject".into(),
+            id.into(),
+            "trading is halted".into(),
+        ],
+        false => vec!["$zmesh.done".into(), id.into()],
+    }
+}
+
+/// Sends each order to the service and to the queue. Some tasks are delayed, so that they wait.
+fn trade(socket: &zmq::Socket) {
+    for number in 0usize.. {
+        std::thread::sleep(WORK_PAUSE);
+        let symbol = if number == 1 {
+            HALTED
+        } else {
+            STOCKS[number % STOCKS.len()].0
+        };
+        let (id, order) = (
+            number.to_string(),
+            format!(r#"{{"order":{number},"buy":"{symbol}"}}"#),
+        );
+        let delay = if number % 10 == 9 { "10000" } else { "0" };
+        // While its node is down, orders are lost.
+        let _ = socket.send_multipart([SERVICE, &order], zmq::DONTWAIT);
+        let _ = socket.send_multipart(
+            ["$zmesh.push-later", &id, QUEUE, delay, &order],
+            zmq::DONTWAIT,
+        );
+        while socket.recv_multipart(zmq::DONTWAIT).is_ok() {}
+    }
 }
 
 /// Each stock always goes through the same node, so that its quotes stay in order.

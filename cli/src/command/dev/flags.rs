@@ -41,6 +41,10 @@ impl Flags {
         if let Some(key) = &args.key {
             flags.add("--key", key);
         }
+        // The flag would replace the user's rules.
+        if args.demo && flags.file.topic_rules.is_empty() && variable("ZMESH_TOPIC").is_none() {
+            flags.add("--topic", super::demo::KEEP);
+        }
         flags.add("--log", &args.log);
         flags.add("--drain-timeout", DRAIN_TIMEOUT);
         Ok(flags)

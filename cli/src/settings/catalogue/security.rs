@@ -95,6 +95,36 @@ pub(super) const HTTP_TOKEN: Setting = Setting {
     },
 };
 
+pub(super) const HTTP_ORIGIN: Setting = Setting {
+    name: "http-origin",
+    value_name: "ORIGIN",
+    help: "Other site whose scripts may use this node, such as https://example.org; repeatable",
+    heading: SECURITY,
+    repeated: true,
+    apply: |s, given| given.origins().map(|it| s.node.security.http_origins = it),
+    show: |s| Some(Shown::List(s.node.security.http_origins.clone())),
+};
+
+pub(super) const TLS_CERT: Setting = Setting {
+    name: "tls-cert",
+    value_name: "FILE",
+    help: "Certificate chain for HTTPS and WSS on the client port, as PEM",
+    heading: SECURITY,
+    repeated: false,
+    apply: |s, given| given.path().map(|it| s.key_files.tls_cert = Some(it)),
+    show: |s| text(&path(s.key_files.tls_cert.as_deref()?)),
+};
+
+pub(super) const TLS_KEY: Setting = Setting {
+    name: "tls-key",
+    value_name: "FILE",
+    help: "Private key of this certificate, as PEM",
+    heading: SECURITY,
+    repeated: false,
+    apply: |s, given| given.path().map(|it| s.key_files.tls_key = Some(it)),
+    show: |s| text(&path(s.key_files.tls_key.as_deref()?)),
+};
+
 fn path(path: &Path) -> String {
     path.to_string_lossy().into_owned()
 }

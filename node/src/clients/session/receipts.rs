@@ -115,7 +115,7 @@ impl Session<'_> {
 
     /// Checks whether they have arrived, or the host does not answer.
     pub(super) fn check_arrival(&self) {
-        let is_over = self.pipe.acks().is_none_or(|it| it.is_all) || self.pipe.silence().is_some();
+        let is_over = self.pipe.is_acked() || self.pipe.silence().is_some();
         self.handle.arrived.set(is_over);
     }
 

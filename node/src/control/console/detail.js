@@ -1,30 +1,17 @@
-// The details of a node, with its links and clients, or of a topic, with its path.
+// The details of a node, with its links and clients, or of a topic, with its path. Also opens
+// the other pages.
 
 import {
   byId, bytes, clock, count, make, micros, nodeLink, plural, rows, seconds, setText, slowness, table,
 } from "./draw.js";
+import { PAGES } from "./pages.js";
+import { call as ask, clientName, href, linkCell, right, terms as facts } from "./parts.js";
 
 const EVERY_MS = 2000;
 const CLIENTS = 200;
 const PREFIXES = 100;
 
-async function ask(path) {
-  const answer = await fetch(path);
-  if (!answer.ok) throw new Error((await answer.text()).trim() || `status ${answer.status}`);
-  return answer.json();
-}
-
-const right = (text) => ({ text, class: "number" });
 const heading = (text) => make("h3", {}, text);
-
-/// A list of terms and their values.
-function facts(list, pairs) {
-  const items = pairs.flatMap(([term, text]) => [make("dt", {}, term), make("dd", {}, String(text))]);
-  const drawn = JSON.stringify(pairs);
-  if (list.drawn === drawn) return;
-  list.drawn = drawn;
-  list.replaceChildren(...items);
-}
 
 export class Detail {
   constructor() {
@@ -43,6 +30,8 @@ export class Detail {
 
   open(what, name) {
     this.turn += 1;
+    this.page?.close?.();
+    this.page = null;
     if (!this.what) this.from = document.activeElement;
     [this.what, this.name] = [what ?? null, name ?? ""];
     byId("detail").hidden = !what;
@@ -52,26 +41,30 @@ export class Detail {
       this.from = null;
       return;
     }
-    setText(byId("detail-title"), `${what === "node" ? "Node" : "Topic"} ${name}`);
-    setText(byId("detail-say"), "Loading…");
     byId("detail-body").replaceChildren();
-    this.parts = what === "node" ? this.nodeParts() : this.topicParts();
+    byId("detail-body").classList.remove("old");
+    if (PAGES[what]) this.page = new PAGES[what](name, byId("detail-body"), () => this.look((this.turn += 1)));
+    else this.parts = what === "node" ? this.nodeParts() : this.topicParts();
+    setText(byId("detail-title"), this.page?.title ?? `${what === "node" ? "Node" : "Topic"} ${name}`);
+    const asks = !this.page || this.page.ask;
+    setText(byId("detail-say"), asks ? "Loading…" : "");
     if (what === "topic") byId("topic").value = name;
     byId("detail-title").focus();
-    this.look(this.turn);
+    if (asks) this.look(this.turn);
   }
 
   async look(turn) {
     if (document.hidden) {
-      setTimeout(() => this.look(turn), EVERY_MS);
+      setTimeout(() => turn === this.turn && this.look(turn), EVERY_MS);
       return;
     }
     let said = "";
     try {
-      const answer = await (this.what === "node" ? this.askNode() : this.askTopic());
+      const answer = await (this.page?.ask() ?? (this.what === "node" ? this.askNode() : this.askTopic()));
       if (turn !== this.turn) return;
       byId("detail-body").classList.remove("old");
-      if (this.what === "node") this.showNode(answer);
+      if (this.page) this.page.show(answer);
+      else if (this.what === "node") this.showNode(answer);
       else this.showTopic(answer);
     } catch (error) {
       if (turn !== this.turn) return;
@@ -87,7 +80,7 @@ export class Detail {
       facts: make("dl"),
       links: table("Links of the node", ["Link to", "State", ">RTT", ">Messages", ">Bytes", ">Waiting", ">Sessions"]),
       clients: table("Clients of the node", [
-        "Client", "Type", "State", ">Queue", ">Messages", ">Dropped", ">Taken", ">Delivered", "When full", ">Age",
+        "Client", "Type", "State", ">Queue", ">Messages", ">Dropped", ">Published", ">Delivered", "When full", ">Age",
       ]),
       clientsTitle: heading("Clients"),
       prefixes: table("Subscriptions of the node", ["Prefix", ">Clients", "Known to all members"]),
@@ -147,7 +140,7 @@ export class Detail {
   work() {
     const overview = this.mesh?.nodes.find((it) => it.name === this.name)?.overview;
     if (!overview) return [];
-    const { requests, tasks, kept } = overview;
+    const { requests, tasks, kept, disk } = overview;
     const failed = Object.entries(requests.failed_total).map(([why, many]) => `${many} ${why}`);
     return [
       ["Requests in flight", count(requests.in_flight)],
@@ -157,6 +150,7 @@ export class Detail {
       ["Uncommitted tasks", count(tasks.untaken)],
       ["Last values here", `${count(kept.topics)} topics, ${bytes(kept.bytes)} of ${bytes(kept.limit_bytes)}`],
       ["Last values evicted", count(kept.evicted_total)],
+      ["Disk", disk ? (disk.error ?? `${bytes(disk.file_bytes)} used`) : "none"],
     ];
   }
 
@@ -176,7 +170,7 @@ export class Detail {
     rows(clients.body, listed, (it) => String(it.id), (it) => {
       const state = slowness(it) || (it.paused ? "! throttled" : "");
       return [
-        it.peer,
+        { ...linkCell("client", clientName(this.name, it.id), it.peer), class: "" },
         it.socket_type,
         { text: state || "✓", class: state ? "bad" : "" },
         right(bytes(it.queue_bytes)),
@@ -201,6 +195,7 @@ export class Detail {
       at: make("p", { class: "quiet" }),
     };
     byId("detail-body").append(
+      make("p", {}, make("a", { href: href("messages", this.name) }, "Show its messages")),
       heading("Path"), parts.why, parts.way, heading("At each node"), parts.nodes.frame, parts.at,
     );
     return parts;

@@ -60,6 +60,6 @@ export class Endpoints {
     const named = down.slice(0, NAMED).map((it) => `${it.address} at ${it.node}`);
     if (down.length > NAMED) named.push("…");
     const many = plural(down.length, "endpoint", "endpoints");
-    return [[false, "endpoints", `${many} down: ${named.join(", ")}`]];
+    return [[false, "endpoints", [{ text: `${many} down: ${named.join(", ")}`, href: "#endpoints-title" }]]];
   }
 }

@@ -76,7 +76,7 @@ function watch() {
 }
 
 function openWhatTheAddressSays() {
-  const [, what, name] = /^#(node|topic)=(.*)$/.exec(location.hash) ?? [];
+  const [, what, name] = /^#(node|topic|queue|service|client|messages|values)=(.*)$/.exec(location.hash) ?? [];
   try {
     detail.open(what, decodeURIComponent(name ?? ""));
   } catch (error) {

@@ -4,6 +4,7 @@ import * as draw from "./draw.js";
 import { Endpoints } from "./endpoints.js";
 import { fold } from "./happened.js";
 import { Links } from "./links.js";
+import { clientName, href, linkCell, linked } from "./parts.js";
 import { LOOK_BACK_MS } from "./rates.js";
 import { Work } from "./work.js";
 
@@ -18,7 +19,7 @@ const FILTER_FROM = 13;
 const STATES = { alive: "●", suspect: "◐", dead: "✕", left: "○" };
 
 const CHARTS = [
-  ["taken", "Taken", (value) => `${count(value)}/s`],
+  ["taken", "Published", (value) => `${count(value)}/s`],
   ["delivered", "Delivered", (value) => `${count(value)}/s`],
   ["dropped", "Dropped", (value) => `${count(value)}/s`],
   ["p50", "Latency p50", micros],
@@ -44,7 +45,7 @@ const MOST_DIFFERENCES = 4;
 const BAD = new Set(["dropped", "failed"]);
 
 const MEMBERS = [
-  "Name", "State", "View", "Share of ring", ">RTT", ">Clients", ">Taken/s", ">Delivered/s",
+  "Name", "State", "Share of ring", ">RTT", ">Clients", ">Published/s", ">Delivered/s",
   ">Dropped/s", ">Requests/s", ">Pushed/s", ">Waiting", ">Links", ">Up for",
 ];
 
@@ -144,26 +145,34 @@ export class Page {
     const alive = named("alive").length;
     const [suspect, dead] = [named("suspect"), named("dead")];
     const silent = nodes.filter((node) => node.error).map((node) => node.name);
-    const slow = nodes.reduce((sum, node) => sum + (node.overview?.slow.length ?? 0), 0);
+    const slowOnes = nodes.flatMap((node) => node.overview?.slow.map((it) => clientName(node.name, it.id)) ?? []);
+    const slow = slowOnes.length;
+    const those = (has) => linked("node", nodes.filter((it) => it.overview && has(it.overview)).map((it) => it.name), 5);
+    const link = (text, target) => [{ text, href: target }];
     const paused = nodes.reduce((sum, it) => sum + (it.overview?.publishers_throttled ?? 0), 0);
     const facts = [[true, "members", `${alive} ${alive === 1 ? "member" : "members"} alive`]];
-    if (suspect.length) facts.push([false, "suspect", `suspected: ${some(suspect)}`]);
-    if (dead.length) facts.push([false, "dead", `dead: ${some(dead)}`]);
-    if (silent.length) facts.push([false, "silent", `no response from: ${some(silent)}`]);
+    if (suspect.length) facts.push([false, "suspect", ["suspected: ", ...linked("node", suspect, 5)]]);
+    if (dead.length) facts.push([false, "dead", link(`dead: ${some(dead)}`, "#events-title")]);
+    if (silent.length) facts.push([false, "silent", ["no response from: ", ...linked("node", silent, 5)]]);
     const [first, ...others] = this.views;
     if (!others.length) {
       const who = nodes.length - silent.length;
       const text = who > 1 ? `all ${who} have the same view` : "one view";
-      if (first) facts.push([true, "views", `${text} (${first[0].slice(0, 6)})`]);
+      if (first) facts.push([true, "views", text]);
     } else {
       const apart = this.views.map(([hash, names]) => `${hash.slice(0, 6)} at ${some(names)}`);
-      facts.push([false, "views", `${apart.length} different views: ${apart.join("; ")}`]);
+      facts.push([false, "views", link(`${apart.length} different views: ${apart.join("; ")}`, "#members-title")]);
     }
     const { missing, text } = this.links.say(this.mesh);
-    facts.push([!missing, "links", text]);
+    facts.push([!missing, "links", missing ? link(text, "#links-title") : text]);
     const many = (number, what) => `${number || "no"} ${what}${number === 1 ? "" : "s"}`;
-    facts.push([!slow, "slow", many(slow, "slow subscriber")]);
-    if (paused) facts.push([false, "paused", `${many(paused, "publisher")} throttled`]);
+    const slowText = many(slow, "slow subscriber");
+    const slowAt = slow === 1 ? href("client", slowOnes[0]) : "#slow-title";
+    facts.push([!slow, "slow", slow ? link(slowText, slowAt) : slowText]);
+    const throttling = those((it) => it.publishers_throttled);
+    if (paused) facts.push([false, "paused", [`${many(paused, "publisher")} throttled at `, ...throttling]]);
+    const failing = those((it) => it.disk?.error);
+    if (failing.length) facts.push([false, "disks", ["the disk fails at ", ...failing]]);
     facts.push(...this.endpoints.facts(this.mesh));
     facts.push(...this.work.facts(this.mesh), ...this.keptFacts(), ...this.settingsFacts());
     for (const [good, name, said] of facts) this.fact(name, good, said);
@@ -178,7 +187,7 @@ export class Page {
       .map(({ name, overview: { kept } }) => ({ name, part: kept.bytes / kept.limit_bytes }));
     if (!used.length) return [];
     const { name, part } = used.reduce((one, other) => (other.part > one.part ? other : one));
-    return [[part < KEPT_FULL, "kept", `last values take ${percent(part)} of their memory at ${name}`]];
+    return [[part < KEPT_FULL, "kept", [`last values take ${percent(part)} of their memory at `, ...linked("node", [name])]]];
   }
 
   /// The settings that differ between members.
@@ -186,14 +195,19 @@ export class Page {
     const all = this.mesh.differences ?? [];
     const texts = all.slice(0, MOST_DIFFERENCES).map((it) => it.text);
     if (all.length > texts.length) texts.push("more settings differ: see zmesh doctor");
-    return texts.map((text, at) => [false, `settings-${at}`, text]);
+    return texts.map((text, at) => [false, `settings-${at}`, [{ text, href: "/runbook#zmeshconfigdrift" }]]);
   }
 
+  /// The text may have parts, of which some are links: { text, href }.
   fact(name, good, text) {
     const id = `fact-${name}`;
     const item = byId(id) ?? byId("health").appendChild(make("li", { id }));
     item.className = good ? "good" : "bad";
-    setText(item, `${good ? "✓" : "!"} ${text}`);
+    const parts = [good ? "✓ " : "! ", text].flat();
+    const drawn = JSON.stringify(parts);
+    if (item.drawn === drawn) return;
+    item.drawn = drawn;
+    item.replaceChildren(...parts.map((it) => (it.href ? make("a", { href: it.href }, it.text) : it)));
   }
 
   showCharts() {
@@ -247,15 +261,14 @@ export class Page {
     const rates = this.rates.nodes.get(member.name);
     const state = this.state(member);
     const odd = overview && this.views.length > 1 && overview.node.view_hash !== this.views[0][0];
-    const view = overview?.node.view_hash.slice(0, 6) ?? "–";
+    const view = odd ? `, other view ${overview.node.view_hash.slice(0, 6)}` : "";
     const waiting = overview ? overview.queued_bytes + overview.link_pending_bytes : null;
     const down = overview?.links_down.length ?? 0;
     const links = overview && (down ? `! ${overview.links_up} of ${overview.links_up + down}` : overview.links_up);
     const chosen = member.name === this.selected ? "chosen" : "";
     return [
       { text: member.name, class: chosen, make: () => draw.nodeLink(member.name) },
-      { text: state.text, class: state.bad ? "bad" : `state-${member.state}`, title: state.title },
-      { text: odd ? `≠ ${view}` : view, class: odd ? "bad code" : "code" },
+      { text: state.text + view, class: state.bad || odd ? "bad" : `state-${member.state}`, title: state.title },
       { text: percent(share), bar: share / this.most },
       number(member.me ? "here" : micros(member.rtt_us)),
       number(overview ? count(overview.node.connections) : "–"),
@@ -301,7 +314,7 @@ export class Page {
     all.sort((one, other) => other.queue_bytes - one.queue_bytes);
     byId("slow").classList.toggle("empty", !all.length);
     rows(this.slow, all.slice(0, 50), (it) => `${it.node} ${it.id}`, (it) => [
-      it.peer,
+      linkCell("client", clientName(it.node, it.id), it.peer),
       { text: it.node, make: () => draw.nodeLink(it.node) },
       { text: draw.slowness(it), class: "bad" },
       number(bytes(it.queue_bytes)),

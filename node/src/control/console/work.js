@@ -1,6 +1,7 @@
 // Services and work queues: their workers, waiting requests and tasks, and failures.
 
 import * as draw from "./draw.js";
+import { linkCell, linked } from "./parts.js";
 
 const { byId, count, natural, plural, rows, seconds, setText } = draw;
 
@@ -30,10 +31,6 @@ function staffText({ workers, at }) {
   if (nodes.length > 6) named.push("…");
   return `${count(workers)}: ${named.join(", ")}`;
 }
-
-/// Some names in a line.
-const some = (list) =>
-  list.slice(0, 3).map((it) => it.name).join(", ") + (list.length > 3 ? ", …" : "");
 
 const isOrphaned = (queue) => queue.ready > 0 && !queue.staff.workers;
 const isLate = (queue) => queue.uncopied_for_seconds >= COPY_LATE_S;
@@ -97,7 +94,7 @@ export class Work {
   service(it) {
     const failed = Object.entries(it.failed_total).map(([code, many]) => `${count(many)} ${code}`);
     return [
-      { text: it.name, class: "long" },
+      linkCell("service", it.name),
       { text: it.owner, make: () => draw.nodeLink(it.owner) },
       it.staff.workers ? { text: staffText(it.staff), class: "long" } : { text: "! none", class: "bad" },
       number(it.staff.workers ? `${count(it.staff.outstanding)} of ${count(it.staff.credit)}` : "–"),
@@ -112,7 +109,7 @@ export class Work {
     const orphaned = isOrphaned(it);
     const none = { text: orphaned ? "! none" : "none", class: orphaned ? "bad" : "off" };
     return [
-      { text: it.name, class: "long" },
+      linkCell("queue", it.name),
       { text: it.owner, make: () => draw.nodeLink(it.owner) },
       this.copy(it),
       it.staff.workers ? { text: staffText(it.staff), class: "long" } : none,
@@ -133,17 +130,19 @@ export class Work {
   /// The facts for the top of the page: whether each is good, its id, and its text.
   facts({ services, queues }) {
     const facts = [];
-    const say = (name, list, text) => list.length && facts.push([false, name, `${text}: ${some(list)}`]);
+    const say = (name, list, text, page = "queue") =>
+      list.length && facts.push([false, name, [`${text}: `, ...linked(page, list.map((it) => it.name))]]);
     const orphaned = queues.filter(isOrphaned);
     const tasks = orphaned.reduce((all, it) => all + it.ready, 0);
     say("unattended", orphaned, `${plural(tasks, "task", "tasks")} without workers`);
     const died = queues.filter((it) => {
       const { at, died } = this.seen.get(key(it)) ?? {};
-      return died && at - died < DEAD_NEWS_MS;
+      return it.dead && died && at - died < DEAD_NEWS_MS;
     });
     say("died", died, "new dead letters");
+    say("dead-letters", queues.filter((it) => it.dead && !died.includes(it)), "dead letters");
     say("copies", queues.filter(isLate), "incomplete replica");
-    say("failing", services.filter(fails), "requests fail");
+    say("failing", services.filter(fails), "requests fail", "service");
     if (!facts.length && services.length + queues.length) {
       const parts = [];
       if (services.length) parts.push(plural(services.length, "service", "services"));

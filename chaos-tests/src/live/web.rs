@@ -1,0 +1,144 @@
+//! Clients that use HTTP, server-sent events and WebSocket.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+
+use serde_json::Value;
+
+use super::wait::TIMEOUT;
+
+/// An HTTP request without the password of this process.
+#[derive(Clone, Debug)]
+pub struct Call {
+    address: String,
+    line: String,
+    headers: String,
+    body: Vec<u8>,
+}
+
+/// A response whose body has not been read.
+#[derive(Debug)]
+pub struct Response {
+    /// Its status.
+    pub status: u16,
+    /// Its header lines, in lower case.
+    pub headers: String,
+    reader: BufReader<TcpStream>,
+}
+
+impl Call {
+    /// A request such as `GET /api/v1/node`.
+    pub fn new(address: &str, line: &str) -> Self {
+        Self {
+            address: address.into(),
+            line: line.into(),
+            headers: String::new(),
+            body: Vec::new(),
+        }
+    }
+
+    /// Adds a header.
+    #[must_use]
+    pub fn header(mut self, name: &str, value: &str) -> Self {
+        self.headers += &format!("{name}: {value}\r\n");
+        self
+    }
+
+    /// Sets the body.
+    #[must_use]
+    pub fn body(self, body: impl Into<Vec<u8>>) -> Self {
+        let body = body.into();
+        let length = body.len().to_string();
+        Self { body, ..self }.header("Content-Length", &length)
+    }
+
+    /// Sends it as HTTP/1.0, so that the body of the response is not chunked.
+    pub fn send(self) -> Response {
+        self.send_as("HTTP/1.0")
+    }
+
+    /// Asks for a WebSocket with the subprotocol `ZWS2.0`.
+    pub fn upgrade(self) -> Response {
+        self.header("Connection", "Upgrade")
+            .header("Upgrade", "websocket")
+            .header("Sec-WebSocket-Version", "13")
+            .header("Sec-WebSocket-Key", "AAAAAAAAAAAAAAAAAAAAAA==")
+            .header("Sec-WebSocket-Protocol", "ZWS2.0")
+            .send_as("HTTP/1.1")
+    }
+
+    fn send_as(self, version: &str) -> Response {
+        let Self {
+            address,
+            line,
+            headers,
+            body,
+        } = self;
+        let mut stream = TcpStream::connect(&address).expect("the node listens");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("it is open");
+        let head = format!("{line} {version}\r\nHost: {address}\r\n{headers}\r\n");
+        // The node may refuse the request before it has the body.
+        let _ = stream.write_all(&[head.as_bytes(), &body].concat());
+        let (mut reader, mut headers) = (BufReader::new(stream), String::new());
+        while reader.read_line(&mut headers).expect("a response comes") > 2 {}
+        let status = headers.split(' ').nth(1).and_then(|it| it.parse().ok());
+        Response {
+            status: status.expect("a response has a status"),
+            headers: headers.to_lowercase(),
+            reader,
+        }
+    }
+}
+
+impl Response {
+    /// The status and the whole body.
+    pub fn text(mut self) -> (u16, String) {
+        let mut body = Vec::new();
+        self.reader.read_to_end(&mut body).expect("the body ends");
+        (self.status, String::from_utf8_lossy(&body).into())
+    }
+
+    /// The name and the data of the next server-sent event, or `None` at the end of the stream.
+    pub fn event(&mut self) -> Option<(String, Value)> {
+        let mut name = "message".to_string();
+        loop {
+            let mut line = String::new();
+            self.reader.read_line(&mut line).expect("an event comes");
+            match line.strip_suffix('\n')?.split_once(": ") {
+                Some(("event", it)) => name = it.into(),
+                Some(("data", it)) => return Some((name, serde_json::from_str(it).expect("JSON"))),
+                _ => {}
+            }
+        }
+    }
+
+    /// Reads up to the event `ready`, and returns the messages before it.
+    pub fn until_ready(&mut self) -> Vec<Value> {
+        let events = std::iter::repeat_with(|| self.event().expect("the stream stays open"));
+        Vec::from_iter(events.take_while(|it| it.0 != "ready").map(|it| it.1))
+    }
+
+    /// Sends a binary WebSocket message that claims this length.
+    pub fn send_frame(&mut self, length: usize, data: &[u8]) {
+        let mut head = vec![0x82];
+        match u8::try_from(length) {
+            Ok(short @ ..126) => head.push(0x80 | short),
+            _ => head.extend([0xff].into_iter().chain((length as u64).to_be_bytes())),
+        }
+        // A mask of zeros changes nothing.
+        let frame = [&head, &[0; 4][..], data].concat();
+        self.reader.get_mut().write_all(&frame).expect("it is open");
+    }
+
+    /// The opcode and the data of the next short WebSocket frame, apart from pings.
+    pub fn frame(&mut self) -> (u8, Vec<u8>) {
+        let mut head = [0; 2];
+        self.reader.read_exact(&mut head).expect("a frame comes");
+        let mut data = vec![0; head[1].into()];
+        self.reader.read_exact(&mut data).expect("it is whole");
+        match head[0] & 0xf {
+            9 => self.frame(),
+            opcode => (opcode, data),
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! HTTPS and WSS.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Output};
+
+use chaos_tests::live::Mesh;
+use chaos_tests::live::options::zmesh;
+use chaos_tests::live::running::Program;
+
+use super::root;
+
+/// Writes NAME.crt and NAME.key, with the command of the manual.
+fn certify(folder: &Path, name: &str) {
+    let flags = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=zmesh \
+                 -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1";
+    let files = format!("-out {name}.crt -keyout {name}.key");
+    let mut command = Command::new("openssl");
+    command.args(flags.split(' ').chain(files.split(' ')));
+    assert!(
+        command
+            .current_dir(folder)
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
+}
+
+fn stderr(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stderr).into()
+}
+
+#[test]
+fn a_certificate_serves_https_and_wss_and_is_reloaded() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name).to_str().unwrap().to_string();
+    let install = |from: &str, to: &str| fs::copy(path(from), path(to)).unwrap();
+    ["old", "new"]
+        .iter()
+        .for_each(|it| certify(folder.path(), it));
+    install("old.crt", "crt");
+    install("old.key", "key");
+    let mesh = Mesh::start_with(1, &["--tls-cert", &path("crt"), "--tls-key", &path("key")]);
+    let node = &mesh.nodes[0];
+    let status = |trusted: &str| {
+        let address = format!("https://{}", node.client);
+        let words = ["status", "--node", &address, "--tls-ca", &path(trusted)];
+        zmesh().args(words).output().unwrap()
+    };
+    assert!(
+        status("old.crt").status.success(),
+        "{:?}",
+        status("old.crt")
+    );
+    assert!(
+        stderr(&status("new.crt")).contains("--tls-ca"),
+        "{:?}",
+        status("new.crt")
+    );
+
+    let mut command = Command::new("node");
+    command.arg(root().join("chaos-tests/clients/jszmq.mjs"));
+    command.args([0, 1].map(|_| format!("wss://{}", node.client)));
+    command.env("NODE_EXTRA_CA_CERTS", path("old.crt"));
+    assert_eq!(Program::start(command).read_line(), "news 1000000 end");
+
+    install("new.crt", "crt");
+    node.signal("HUP");
+    node.logged("must be the key of the first certificate");
+    assert!(status("old.crt").status.success());
+    install("new.key", "key");
+    node.signal("HUP");
+    node.logged("has new settings");
+    assert!(status("new.crt").status.success());
+}
+
+#[test]
+fn https_without_a_certificate_names_the_settings() {
+    let mesh = Mesh::start(1);
+    let address = format!("https://{}", mesh.nodes[0].client);
+    let output = zmesh()
+        .args(["status", "--node", &address])
+        .output()
+        .unwrap();
+    assert!(stderr(&output).contains("--tls-cert"), "{output:?}");
+    mesh.nodes[0].logged("--tls-cert");
+}

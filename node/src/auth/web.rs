@@ -1,0 +1,103 @@
+//! Decides what the clients that use HTTP or WebSocket may do.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use zmesh_core::text;
+
+use super::{Guard, tokens};
+use crate::clock;
+use crate::config::{ClientRule, Tls};
+
+/// The answer to a request without the password.
+pub(crate) const NEEDS_PASSWORD: &str = "this mesh has a key: `zmesh` needs --key FILE or \
+    --http-token FILE. `zmesh key --http-password FILE` prints the password for browsers, for any \
+    user name";
+
+/// What a request shows. It is never logged.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) enum Credential {
+    None,
+    Password(String),
+    Token(String),
+}
+
+/// The rights of a web client.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Grant {
+    /// `None` if everything is allowed.
+    pub(crate) rule: Option<Arc<ClientRule>>,
+    /// For how long its token is still valid.
+    pub(crate) valid_for: Option<Duration>,
+}
+
+impl Guard {
+    /// Whether this is the password of the HTTP API.
+    pub(crate) fn is_password(&self, given: &str) -> bool {
+        // Hashes are compared, so that the time that this takes reveals nothing.
+        let (given, passwords) = (blake3::hash(given.as_bytes()), self.http_tokens());
+        passwords
+            .iter()
+            .any(|it| blake3::hash(it.as_bytes()) == given)
+    }
+
+    /// Whether scripts from this origin of another site may use the node.
+    pub(crate) fn lists_origin(&self, origin: &str) -> bool {
+        let mut listed = self.settings.http_origins.iter();
+        // While the API has no password, `*` would open it to every page.
+        listed.any(|it| it == "*" && !self.takes_plain_nodes() || it.eq_ignore_ascii_case(origin))
+    }
+
+    pub(crate) fn tls(&self) -> Option<&Tls> {
+        self.settings.tls.as_ref()
+    }
+
+    /// The current rights of a web client, or why it has none.
+    pub(crate) fn grant(&self, credential: &Credential, peer: IpAddr) -> Result<Grant, String> {
+        match credential {
+            Credential::Token(token) if self.is_closed() => self.grant_token(token),
+            Credential::Password(given) if self.is_password(given) => Ok(Grant::default()),
+            // The API has no password yet, so this is a client without a key.
+            _ if self.takes_plain_nodes() && self.takes_plain(peer) => Ok(Grant {
+                rule: self.rule(None),
+                valid_for: None,
+            }),
+            _ => Err(format!(
+                "{NEEDS_PASSWORD}. `zmesh token` makes tokens for web pages"
+            )),
+        }
+    }
+
+    fn grant_token(&self, token: &str) -> Result<Grant, String> {
+        let (claims, now) = (tokens::verify(&self.token_keys, token)?, clock::wall());
+        let left = claims.exp - now.as_secs_f64();
+        if left <= 0.0 {
+            return Err("the token has expired: get a new one".into());
+        }
+        if claims.nbf > now.as_secs_f64() {
+            return Err("the token is not valid yet: check `nbf` and the clocks".into());
+        }
+        let Some(rule) = self.rules.iter().find(|it| it.name == claims.sub) else {
+            let name = text::of(claims.sub.as_bytes());
+            return Err(format!(
+                "this node has no rule for {name}: add a [[client]] of this name"
+            ));
+        };
+        Ok(Grant {
+            rule: Some(Arc::clone(rule)),
+            valid_for: Duration::try_from_secs_f64(left).ok(),
+        })
+    }
+}
+
+impl fmt::Debug for Credential {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::None => "None",
+            Self::Password(_) => "Password",
+            Self::Token(_) => "Token",
+        })
+    }
+}

@@ -1,0 +1,104 @@
+//! Gives sessions to the clients that use HTTP or WebSocket.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use tokio::sync::mpsc;
+use tokio::task::spawn_local;
+use zmesh_core::core::ClientKind;
+
+use super::listener::{Shaken, await_ready, closed, work_of};
+use super::session;
+use super::socket_types::admit;
+use crate::auth::Grant;
+use crate::driver::Hub;
+use crate::driver::web::{Admitted, Refusal, WebClient};
+use crate::metrics::DENIED;
+use crate::zmtp::CloseReason;
+use crate::zmtp::handshake::Remote;
+use crate::zmtp::stream::Peer;
+use crate::zmtp::transport::Transport;
+
+/// Serves the clients that the control thread passes on.
+pub(crate) async fn serve_web(hub: Rc<Hub>, mut clients: mpsc::Receiver<WebClient>) {
+    while let Some(client) = clients.recv().await {
+        let hub = Rc::clone(&hub);
+        drop(spawn_local(async move {
+            let (peer, _permit) = (Peer::Tcp(client.peer), Arc::clone(&client.permit));
+            closed(&hub, peer, serve(&hub, client).await);
+        }));
+    }
+}
+
+async fn serve(hub: &Hub, client: WebClient) -> CloseReason {
+    let closer = client.local.closer();
+    let (counterpart, kind, grant) = match check(hub, &client).await {
+        Ok(admitted) => admitted,
+        Err(refusal) => {
+            let reason = refusal.reason;
+            drop(client.answer.send(Err(refusal)));
+            return closer.close(reason);
+        }
+    };
+    let Grant { rule, valid_for } = grant;
+    // If the client has gone, its session ends at once.
+    drop(client.answer.send(Ok(Admitted {
+        counterpart,
+        rule: rule.clone(),
+    })));
+    let shaken = Shaken {
+        stream: Transport::Local(client.local),
+        peer: Peer::Tcp(client.peer),
+        endpoint: None,
+        cipher: None,
+        is_lossy: client.socket.name == "PUB",
+        remote: Remote {
+            // Subscriptions are messages, and pings are those of WebSocket.
+            minor: 0,
+            answers_pings: true,
+            socket_type: client.socket.name,
+            identity: client.socket.identity,
+            username: client.socket.username,
+            key: None,
+            server_key: None,
+        },
+        kind,
+        told: None,
+        web: Some((client.info, rule)),
+    };
+    let expiry = async {
+        if let Some(time) = valid_for {
+            tokio::time::sleep(time).await;
+            closer.close(CloseReason::Denied);
+        }
+        std::future::pending().await
+    };
+    closer.close(tokio::select! {
+        biased;
+        never = expiry => never,
+        reason = session::run(hub, shaken) => reason,
+    })
+}
+
+/// Applies the rules for all clients.
+async fn check(
+    hub: &Hub,
+    client: &WebClient,
+) -> Result<(&'static str, ClientKind, Grant), Refusal> {
+    await_ready(hub).await?;
+    let refusal = |reason| move |text| Refusal { reason, text };
+    let grant = client.info.grant(&hub.guards.borrow(), client.peer.ip());
+    let grant = grant.map_err(refusal(CloseReason::Denied))?;
+    let admitted = admit(None, &client.socket.name, client.socket.username.as_deref());
+    let (counterpart, kind) = admitted.map_err(refusal(CloseReason::UnsupportedSocketType))?;
+    if let Some(reason) = hub.over_share(grant.rule.as_deref()) {
+        return Err(reason.into());
+    }
+    if let Some((rule, (right, name))) = grant.rule.as_ref().zip(work_of(&kind))
+        && !rule.allows(right, name)
+    {
+        hub.metrics.add(&DENIED, &[right.name()], 1);
+        return Err(refusal(CloseReason::Denied)(right.denial(name)));
+    }
+    Ok((counterpart, kind, grant))
+}

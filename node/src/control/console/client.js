@@ -1,0 +1,72 @@
+// The page of one client connection.
+
+import { bytes, count, make, nodeLink, rows, seconds, slowness, table } from "./draw.js";
+import { api, call, linkCell, right, terms } from "./parts.js";
+
+const PROTOCOLS = { http: "HTTP", websocket: "WebSocket" };
+
+export class ClientPage {
+  /// The name is `ID@NODE`.
+  constructor(name, parent) {
+    const [id, ...node] = name.split("@");
+    [this.id, this.node] = [Number(id), node.join("@")];
+    this.title = `Client ${id} at ${this.node}`;
+    this.facts = make("dl");
+    const part = (title, headings) => {
+      const { frame, body } = table(title, headings);
+      return { body, section: make("section", { hidden: "" }, make("h3", {}, title), frame) };
+    };
+    this.queue = part("Its queue", ["Prefix", "When full", ">Messages", ">Bytes", ">Limit", ">Dropped"]);
+    this.work = part("Works for", ["Name", "Kind", ">In flight", ">Credit"]);
+    this.denied = part("Refused", ["Right", ">Times", "First names"]);
+    const place = make("p", {}, "Connected to ", nodeLink(this.node));
+    parent.append(place, this.facts, this.queue.section, this.work.section, this.denied.section);
+  }
+
+  async ask() {
+    const paths = [api("connections", { node: this.node }), api("services"), api("queues")];
+    const [{ connections }, { services }, { queues }] = await Promise.all(paths.map((path) => call(path)));
+    const client = connections.find((it) => it.id === this.id);
+    if (!client) throw new Error("this connection has ended");
+    const own = (kind) => ({ name, workers }) =>
+      workers.filter((it) => it.node === this.node && it.id === this.id).map((it) => ({ ...it, kind, name }));
+    return { client, work: [...services.flatMap(own("service")), ...queues.flatMap(own("queue"))] };
+  }
+
+  show({ client, work }) {
+    const protocol = PROTOCOLS[client.protocol] ?? `ZMTP ${client.zmtp}`;
+    const role = client.delivers ? "active" : "standby";
+    terms(this.facts, [
+      ["State", slowness(client) || (client.paused ? "! throttled" : "✓ fine")],
+      ["Address", client.peer],
+      ["Socket", `${client.socket_type} over ${protocol}${client.encrypted ? ", encrypted" : ""}`],
+      ["Connected for", seconds(client.age_seconds)],
+      ["Rights of", client.client ?? "no named client"],
+      ["Failover name", client.name ? `${client.name}, ${role}` : "none"],
+      ["Endpoint", client.endpoint ?? "client port"],
+      ["Subscriptions", count(client.subscriptions)],
+      ["Sent", count(client.taken_messages)],
+      ["Received", count(client.delivered_messages)],
+      ["Waiting for it", `${count(client.queue_messages)}, ${bytes(client.queue_bytes)}`],
+      ["Dropped", count(client.dropped_messages)],
+    ]);
+    const fill = ({ section, body }, items, cells) => {
+      section.hidden = !items.length;
+      rows(body, items, (it) => JSON.stringify(cells(it).slice(0, 2)), cells);
+    };
+    fill(this.queue, client.subscriptions ? client.queue : [], (it) => [
+      { text: it.prefix || "(no rule)", class: "long" },
+      it.policy,
+      right(count(it.messages)),
+      right(bytes(it.bytes)),
+      right(bytes(it.limit_bytes)),
+      right(count(it.dropped_messages)),
+    ]);
+    fill(this.work, work, (it) => [linkCell(it.kind, it.name), it.kind, right(it.outstanding), right(it.credit)]);
+    fill(this.denied, Object.entries(client.denied), ([name, times]) => [
+      name,
+      right(count(times)),
+      { text: client.denied_names[name]?.join(", "), class: "long" },
+    ]);
+  }
+}

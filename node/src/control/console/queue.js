@@ -1,0 +1,149 @@
+// The pages of a work queue and of a service.
+
+import { bytes, count, make, nodeLink, plural, rows, seconds, setText, table } from "./draw.js";
+import {
+  api, button, call, clientName, linkCell, outcome, payload, right, terms, toolbar,
+} from "./parts.js";
+import { sendForm } from "./send.js";
+
+/// How many tasks of each kind are listed.
+const LISTED = 100;
+
+/// A table with a heading that counts its rows. An empty one is hidden.
+class Listing {
+  constructor(id, title, headings, ...buttons) {
+    this.title = title;
+    this.buttons = buttons;
+    this.heading = make("h3", {}, title);
+    this.table = table(title, headings);
+    this.element = make("section", { id }, toolbar(this.heading, ...buttons), this.table.frame);
+  }
+
+  show(items, all, key, cells) {
+    const shown = items.slice(0, LISTED);
+    const first = all > shown.length ? `, the first ${shown.length} shown` : "";
+    setText(this.heading, `${this.title} (${count(all)}${first})`);
+    this.table.frame.hidden = !shown.length;
+    for (const it of this.buttons) it.disabled = !all;
+    rows(this.table.body, shown, key, cells);
+  }
+}
+
+class Workers extends Listing {
+  constructor() {
+    super("workers", "Workers", ["Client", "At", ">In flight", ">Credit"]);
+  }
+
+  list(workers) {
+    this.show(workers, workers.length, (it) => clientName(it.node, it.id), (it) => [
+      linkCell("client", clientName(it.node, it.id), `client ${it.id}`),
+      { text: it.node, make: () => nodeLink(it.node) },
+      right(count(it.outstanding)),
+      right(count(it.credit)),
+    ]);
+  }
+}
+
+function replica(queue) {
+  if (!queue.copy) return "none";
+  return queue.copied ? queue.copy : `${queue.copy}, incomplete for ${seconds(queue.uncopied_for_seconds ?? 0)}`;
+}
+
+export class QueuePage {
+  constructor(name, parent, refresh) {
+    this.title = `Queue ${name}`;
+    this.name = name;
+    this.refresh = refresh;
+    this.facts = make("dl");
+    this.outcome = outcome();
+    const retry = this.action("Retry all", "POST", "dead-tasks", "retried");
+    const purge = this.action("Purge", "DELETE", "tasks", "purged", {}, `Remove all waiting tasks of ${name}?`);
+    this.dead = new Listing("dead", "Dead letters", ["Payload", "Reason", ">Failures", "Actions"], retry);
+    this.waiting = new Listing("waiting", "Waiting tasks", ["Payload", ">Failures", ">Due in"], purge);
+    this.workers = new Workers();
+    parent.append(this.facts, this.outcome.line, this.dead.element, this.waiting.element, this.workers.element);
+    // Only publishers fill the queue of a group.
+    if (!name.startsWith("$group.")) parent.append(make("h3", {}, "Push a task"), sendForm("push", name));
+  }
+
+  /// A button that changes the queue. One that removes tasks asks first.
+  action(text, method, path, done, query, question) {
+    return button(text, async () => {
+      if (question && !confirm(question)) return;
+      await this.outcome.report(async () => {
+        const { tasks } = await call(api(path, { queue: this.name, ...query }), { method });
+        return `${done} ${plural(tasks, "task", "tasks")}`;
+      });
+      this.refresh();
+    });
+  }
+
+  ask() {
+    const queue = this.name;
+    const paths = [api("queues"), api("dead-tasks", { queue }), api("tasks", { queue, limit: LISTED })];
+    return Promise.all(paths.map((path) => call(path)));
+  }
+
+  show([{ queues }, dead, waiting]) {
+    // While the queue moves, two owners have parts of it.
+    const parts = queues.filter((it) => it.name === this.name);
+    const sum = (field) => parts.reduce((all, it) => all + it[field], 0);
+    const [queue] = parts;
+    terms(this.facts, !queue ? [["State", "no tasks and no workers"]] : [
+      ["Owner", parts.map((it) => it.owner).join(", ")],
+      ["Replica", replica(queue)],
+      ["Waiting", `${count(sum("ready"))}, and ${count(sum("delayed"))} delayed`],
+      ["In flight", count(sum("given"))],
+      ["Size", bytes(sum("bytes"))],
+      ["On disks", queue.disks],
+      ["Done at this owner", count(sum("done_total"))],
+      ["Redelivered", count(sum("again_total"))],
+    ]);
+    this.dead.show(dead.tasks, sum("dead"), (it) => it.id, (it) => [
+      { ...payload(it.frames), title: it.id },
+      payload([it.reason]),
+      right(it.attempts),
+      { text: it.id, make: () => this.deadActions(it.id) },
+    ]);
+    this.waiting.show(waiting.tasks, sum("ready") + sum("delayed"), (it) => it.id, (it) => [
+      { ...payload(it.frames), title: it.id },
+      right(it.attempts),
+      right(it.delay_seconds ? seconds(it.delay_seconds) : "now"),
+    ]);
+    this.workers.list(parts.flatMap((it) => it.workers));
+  }
+
+  deadActions(id) {
+    const retry = this.action("Retry", "POST", "dead-task", "retried", { id });
+    const discard = this.action("Discard", "DELETE", "dead-task", "discarded", { id }, "Remove this dead letter?");
+    return make("span", { class: "actions" }, retry, discard);
+  }
+}
+
+export class ServicePage {
+  constructor(name, parent) {
+    this.title = `Service ${name}`;
+    this.name = name;
+    this.facts = make("dl");
+    this.workers = new Workers();
+    parent.append(this.facts, this.workers.element, make("h3", {}, "Send a request"), sendForm("request", name));
+  }
+
+  ask() {
+    return call(api("services"));
+  }
+
+  show({ services }) {
+    const service = services.find((it) => it.name === this.name);
+    const failed = Object.entries(service?.failed_total ?? {}).map(([code, many]) => `${count(many)} ${code}`);
+    terms(this.facts, !service ? [["State", "no workers and no recent requests"]] : [
+      ["Owner", service.owner],
+      ["Waiting", count(service.waiting)],
+      ["Requests", `${count(service.requests_per_second)}/s`],
+      ["Failing", `${count(service.failed_per_second)}/s`],
+      ["Answered", count(service.answered_total)],
+      ["Failed", failed.join(", ") || "none"],
+    ]);
+    this.workers.list(service?.workers ?? []);
+  }
+}

@@ -1,0 +1,39 @@
+//! Lets the scripts of the origins in `http-origin` read responses (CORS).
+
+use axum::extract::Request;
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+
+/// The answer to a preflight request.
+const ALLOWED: [(&str, &str); 4] = [
+    ("access-control-allow-methods", "GET, POST"),
+    (
+        "access-control-allow-headers",
+        "Authorization, Content-Type, Idempotency-Key",
+    ),
+    ("access-control-allow-private-network", "true"),
+    ("access-control-max-age", "600"),
+];
+
+/// Answers a request from a listed origin.
+pub(super) async fn allow(origin: HeaderValue, mut request: Request, next: Next) -> Response {
+    // A browser adds the operator's password by itself, once the console has asked for it.
+    let given = request.headers().get(header::AUTHORIZATION);
+    let scheme = given.and_then(|it| it.as_bytes().get(..7));
+    if !scheme.is_some_and(|it| it.eq_ignore_ascii_case(b"bearer ")) {
+        request.headers_mut().remove(header::AUTHORIZATION);
+    }
+    let mut response = match request.method() == Method::OPTIONS {
+        true => (StatusCode::NO_CONTENT, ALLOWED).into_response(),
+        false => next.run(request).await,
+    };
+    let headers = response.headers_mut();
+    // Nor may the page make the browser ask for it.
+    if let header::Entry::Occupied(mut entry) = headers.entry(header::WWW_AUTHENTICATE) {
+        entry.insert(HeaderValue::from_static("Bearer realm=\"zmesh\""));
+    }
+    headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+    headers.insert(header::VARY, HeaderValue::from_static("Origin"));
+    response
+}

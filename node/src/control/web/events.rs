@@ -1,0 +1,222 @@
+//! `GET /api/v1/subscribe`: messages as server-sent events (WHATWG HTML, section 9.2).
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use futures_util::stream;
+use zmesh_core::names::groups::GROUP;
+use zmesh_core::names::{DENIED_TOPIC, MAX_PREFIX_BYTES, is_name, is_reserved};
+use zmesh_core::text;
+
+use super::json::Encoder;
+use super::{Caller, Failure, Session, parameters};
+use crate::config::{ClientRule, Right};
+use crate::control::Shared;
+use crate::control::api::Asked;
+use crate::control::foreign::is_browser;
+use crate::driver::web::{Refusal, STREAM_TOPICS, WebProtocol, WebSocketType};
+use crate::metrics::DENIED;
+use crate::zmtp::frames::put_command;
+use crate::zmtp::heartbeat;
+use crate::zmtp::local::{Reader, Received};
+
+/// Browsers reconnect after a second.
+const START: &str = "retry: 1000\n\n";
+
+/// The size of one write, if that much waits.
+const WRITE_BYTES: usize = 32 << 10;
+
+const HEADERS: [(&str, &str); 5] = [
+    ("content-type", "text/event-stream"),
+    ("cache-control", "no-store"),
+    ("connection", "close"),
+    ("x-content-type-options", "nosniff"),
+    // Otherwise nginx holds events back.
+    ("x-accel-buffering", "no"),
+];
+
+/// The events of one client.
+struct Events {
+    /// `None` after the end of the session.
+    reader: Option<Reader>,
+    encoder: Encoder,
+    /// The permitted prefixes, and those of them that are not ready.
+    prefixes: Vec<Bytes>,
+    pending: BTreeSet<Bytes>,
+    /// Whether the session has taken all subscriptions.
+    has_subscribed: bool,
+}
+
+pub(in crate::control) async fn subscribe(
+    State(shared): Asked,
+    caller: Caller,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Result<Response, Failure> {
+    let asked = asked_prefixes(&uri)?;
+    let socket = WebSocketType {
+        name: "SUB".into(),
+        ..WebSocketType::default()
+    };
+    let session = match caller.open(&shared, WebProtocol::EventStream, socket).await {
+        Ok(session) => session,
+        Err(refusal) => return refuse(refusal, &headers),
+    };
+    let Session { reader, writer, .. } = session;
+    let prefixes = permitted(&shared, session.admitted.rule.as_deref(), &asked)?;
+    let mut commands = Vec::new();
+    let own = STREAM_TOPICS.map(str::as_bytes).into_iter();
+    for prefix in own.chain(asked.iter().map(Vec::as_slice)) {
+        put_command(&mut commands, "SUBSCRIBE", prefix);
+    }
+    // System topics get no `$zmesh.ready`. The answer to this shows that they are subscribed.
+    commands.extend(heartbeat::numbered_ping(0));
+    writer.send(commands.into()).await;
+    caller.connection.keep(writer);
+    let mut events = Events {
+        reader: Some(reader),
+        encoder: Encoder::default(),
+        pending: prefixes
+            .iter()
+            .filter(|it| !is_reserved(it))
+            .cloned()
+            .collect(),
+        prefixes,
+        has_subscribed: false,
+    };
+    events.encoder.raw(START);
+    let chunks = stream::unfold(events, |mut events| async move {
+        Some((Ok::<_, Infallible>(events.next().await?), events))
+    });
+    Ok((HEADERS, Body::from_stream(chunks)).into_response())
+}
+
+fn asked_prefixes(uri: &Uri) -> Result<Vec<Vec<u8>>, Failure> {
+    let asked = Vec::from_iter(parameters(uri, "prefix").map(|it| text::bytes(&it)));
+    let problem = if asked.is_empty() {
+        "name the topics with ?prefix=, which may be empty for all".into()
+    } else if asked.iter().any(|it| it.len() > MAX_PREFIX_BYTES) {
+        format!("a prefix has at most {MAX_PREFIX_BYTES} bytes")
+    } else if asked.iter().any(|it| it.starts_with(GROUP) || is_name(it)) {
+        // Any web page can make a browser send a GET, so that must not take messages from others.
+        "groups and named subscribers need a WebSocket".into()
+    } else {
+        return Ok(asked);
+    };
+    Err(Failure::bad_request(problem))
+}
+
+/// The parts of these prefixes that a rule permits. Fails if one of them has none.
+fn permitted(
+    shared: &Shared,
+    rule: Option<&ClientRule>,
+    asked: &[Vec<u8>],
+) -> Result<Vec<Bytes>, Failure> {
+    let mut all = BTreeSet::new();
+    for prefix in asked {
+        let mut parts = rule.unwrap_or(&ClientRule::ANY).narrowed(prefix);
+        let is_own =
+            |it: &[u8]| it == DENIED_TOPIC || STREAM_TOPICS.iter().any(|own| own.as_bytes() == it);
+        parts.retain(|it| !is_own(it));
+        if parts.is_empty() && !is_own(prefix) {
+            shared.metrics.add(&DENIED, &[Right::Subscribe.name()], 1);
+            return Err(Failure::of_code("denied", Right::Subscribe.denial(prefix)));
+        }
+        all.extend(parts.into_iter().map(Bytes::from));
+    }
+    Ok(all.into_iter().collect())
+}
+
+/// `EventSource` gives up after any status but 200. So it gets a passing refusal as an event.
+fn refuse(refusal: Refusal, headers: &HeaderMap) -> Result<Response, Failure> {
+    let (event, failure) = (closed_event(&refusal), Failure::from(refusal));
+    let wants_events = headers
+        .get(header::ACCEPT)
+        .is_some_and(|it| it == HEADERS[0].1);
+    match failure.0 == StatusCode::SERVICE_UNAVAILABLE && wants_events && is_browser(headers) {
+        true => Ok((HEADERS, format!("{START}{event}")).into_response()),
+        false => Err(failure),
+    }
+}
+
+fn closed_event(refusal: &Refusal) -> String {
+    let data = serde_json::json!({"reason": refusal.reason.name(), "text": refusal.text});
+    format!("event: closed\ndata: {data}\n\n")
+}
+
+impl Events {
+    /// The next bytes of the response, or `None` at its end.
+    async fn next(&mut self) -> Option<Vec<u8>> {
+        let mut out = Vec::new();
+        loop {
+            self.encoder.write(&mut out, WRITE_BYTES);
+            let reader = self.reader.as_mut().filter(|_| out.len() < WRITE_BYTES);
+            let received = match reader {
+                Some(reader) if out.is_empty() => Some(reader.receive().await),
+                reader => reader.and_then(Reader::try_receive).map(Ok),
+            };
+            match received {
+                Some(Ok(Received::Message(frames))) => self.add_message(frames),
+                Some(Ok(Received::Command(body))) => self.add_command(&body),
+                Some(Err(reason)) => {
+                    self.encoder.raw(closed_event(&reason.into()));
+                    self.reader = None;
+                }
+                None => return (!out.is_empty()).then_some(out),
+            }
+        }
+    }
+
+    fn add_message(&mut self, frames: Vec<Bytes>) {
+        let [ready, dropped] = STREAM_TOPICS;
+        match &frames[..] {
+            [topic, prefix] if topic == ready => {
+                if self.pending.remove(prefix) {
+                    self.check_ready();
+                }
+            }
+            [topic, count, reason, total, prefix] if topic == dropped => {
+                let encoder = self.encoder.raw("event: dropped\ndata: {\"count\":");
+                encoder
+                    .raw(count.clone())
+                    .raw(",\"total\":")
+                    .raw(total.clone());
+                encoder.raw(",\"reason\":").frame(reason.clone());
+                encoder
+                    .raw(",\"prefix\":")
+                    .frame(prefix.clone())
+                    .raw("}\n\n");
+            }
+            _ => {
+                let mut frames = frames.into_iter();
+                let topic = frames.next().unwrap_or_default();
+                self.encoder.raw("data: {\"topic\":").frame(topic);
+                self.encoder.raw(",\"frames\":").frames(frames).raw("}\n\n");
+            }
+        }
+    }
+
+    fn add_command(&mut self, body: &[u8]) {
+        if heartbeat::pong_number(body).is_some() {
+            self.has_subscribed = true;
+            self.check_ready();
+        } else {
+            // A comment keeps proxies from closing an idle stream.
+            self.encoder.raw(":\n\n");
+        }
+    }
+
+    fn check_ready(&mut self) {
+        if self.has_subscribed && self.pending.is_empty() {
+            let encoder = self.encoder.raw("event: ready\ndata: {\"prefixes\":");
+            encoder
+                .frames(std::mem::take(&mut self.prefixes))
+                .raw("}\n\n");
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Messages as JSON. A frame is a string if it is UTF-8, and otherwise `{"base64":"…"}`.
+//!
+//! Large frames are encoded in pieces, because each of many clients may get the same one.
+
+use std::collections::VecDeque;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+
+/// The bytes of a frame that are encoded at a time: a multiple of 3, for Base64.
+const PIECE: usize = 12 << 10;
+
+/// The parts of JSON that are still to be written.
+#[derive(Debug, Default)]
+pub(super) struct Encoder(VecDeque<Part>);
+
+#[derive(Debug)]
+enum Part {
+    Raw(Bytes),
+    Text(Bytes),
+    Binary(Bytes),
+}
+
+impl Encoder {
+    /// Adds text that needs no encoding.
+    pub(super) fn raw(&mut self, text: impl Into<Bytes>) -> &mut Self {
+        self.0.push_back(Part::Raw(text.into()));
+        self
+    }
+
+    pub(super) fn frame(&mut self, frame: Bytes) -> &mut Self {
+        let (start, part, end) = match str::from_utf8(&frame) {
+            Ok(_) => ("\"", Part::Text(frame), "\""),
+            Err(_) => ("{\"base64\":\"", Part::Binary(frame), "\"}"),
+        };
+        self.raw(start).0.push_back(part);
+        self.raw(end)
+    }
+
+    /// Adds an array of frames.
+    pub(super) fn frames(&mut self, frames: impl IntoIterator<Item = Bytes>) -> &mut Self {
+        self.raw("[");
+        for (index, frame) in frames.into_iter().enumerate() {
+            if index > 0 {
+                self.raw(",");
+            }
+            self.frame(frame);
+        }
+        self.raw("]")
+    }
+
+    /// Writes until nothing is left, or `out` has at least this many bytes.
+    pub(super) fn write(&mut self, out: &mut Vec<u8>, enough: usize) {
+        while let Some(part) = self.0.front_mut().filter(|_| out.len() < enough) {
+            let rest = match part {
+                Part::Raw(bytes) => {
+                    out.extend_from_slice(&std::mem::take(bytes));
+                    bytes
+                }
+                Part::Text(bytes) => {
+                    let piece = &bytes[..bytes.len().min(PIECE)];
+                    // The piece may end within a character.
+                    let text = piece.utf8_chunks().next().map_or("", |it| it.valid());
+                    let quoted = serde_json::to_string(text).expect("a string is valid JSON");
+                    out.extend_from_slice(&quoted.as_bytes()[1..quoted.len() - 1]);
+                    drop(bytes.split_to(text.len()));
+                    bytes
+                }
+                Part::Binary(bytes) => {
+                    let piece = bytes.split_to(bytes.len().min(PIECE));
+                    out.extend_from_slice(BASE64_STANDARD.encode(piece).as_bytes());
+                    bytes
+                }
+            };
+            if rest.is_empty() {
+                self.0.pop_front();
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::Value;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn all_frames_survive_in_one_line(
+            text in "(?s).{0,9}",
+            binary: Vec<u8>,
+            times in prop::sample::select(vec![1, 5000]),
+        ) {
+            let frames = [text.repeat(times).into_bytes(), binary.repeat(1 + times / 20)];
+            let (mut encoder, mut line) = (Encoder::default(), Vec::new());
+            encoder.frames(frames.clone().map(Bytes::from));
+            while !encoder.0.is_empty() {
+                let mut piece = Vec::new();
+                encoder.write(&mut piece, 1);
+                prop_assert!(piece.len() <= 6 * PIECE);
+                line.append(&mut piece);
+            }
+            prop_assert!(!line.contains(&b'\n') && !line.contains(&b'\r'));
+            let decoded = serde_json::from_slice::<[Value; 2]>(&line)?.map(|it| match it {
+                Value::String(text) => text.into_bytes(),
+                other => BASE64_STANDARD.decode(other["base64"].as_str().unwrap()).unwrap(),
+            });
+            prop_assert_eq!(decoded, frames);
+        }
+    }
+}

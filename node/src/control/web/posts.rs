@@ -1,0 +1,200 @@
+//! `POST /api/v1/publish`, `push` and `request`. Each is one command of a DEALER socket.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::body::{Body, HttpBody};
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full};
+use serde_json::json;
+use zmesh_core::text;
+
+use super::json::Encoder;
+use super::{Caller, Failure, Session, holding, parameters};
+use crate::control::Shared;
+use crate::control::api::Asked;
+use crate::driver::web::{Refusal, WebProtocol, WebSocketType};
+use crate::zmtp::frames::put_header;
+use crate::zmtp::local::{Received, Writer};
+
+/// How long the next part of a body may take.
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a client may take to read a reply.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The limit of a body without `Content-Length`. It must be collected, because a frame begins with
+/// its length. Other bodies pass through the session's budgets.
+const MAX_CHUNKED_BYTES: usize = 1 << 20;
+
+const NO_SNIFFING: (&str, &str) = ("x-content-type-options", "nosniff");
+
+/// The frames of a command before its body, and the routing id of its sender.
+struct Command {
+    frames: Vec<Vec<u8>>,
+    identity: Vec<u8>,
+}
+
+pub(in crate::control) async fn publish(
+    State(shared): Asked,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, Failure> {
+    let command = Command::new("$zmesh.publish", "topic", &request)?;
+    let (ack, _) = exchange(&shared, &caller, command, request.into_body()).await?;
+    let receivers = ack
+        .first()
+        .and_then(|it| str::from_utf8(it).ok()?.parse::<u64>().ok());
+    Ok(Json(json!({"receivers": receivers})).into_response())
+}
+
+pub(in crate::control) async fn push(
+    State(shared): Asked,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, Failure> {
+    let delay = parameters(request.uri(), "delay").next();
+    let verb = delay
+        .as_ref()
+        .map_or("$zmesh.push", |_| "$zmesh.push-later");
+    let mut command = Command::new(verb, "queue", &request)?;
+    command.frames.extend(delay.map(String::into_bytes));
+    exchange(&shared, &caller, command, request.into_body()).await?;
+    Ok(Json(json!({"pushed": true})).into_response())
+}
+
+pub(in crate::control) async fn request(
+    State(shared): Asked,
+    caller: Caller,
+    request: Request,
+) -> Result<Response, Failure> {
+    let wants_frames = parameters(request.uri(), "frames").any(|it| it == "true");
+    let command = Command::new("$zmesh.request", "service", &request)?;
+    let (mut reply, session) = exchange(&shared, &caller, command, request.into_body()).await?;
+    let (kind, body) = if wants_frames {
+        let (mut encoder, mut json) = (Encoder::default(), Vec::new());
+        encoder.raw("{\"frames\":").frames(reply).raw("}");
+        encoder.write(&mut json, usize::MAX);
+        ("application/json", json.into())
+    } else if reply.len() == 1 {
+        ("application/octet-stream", reply.remove(0))
+    } else {
+        ("application/octet-stream", Bytes::from(reply.concat()))
+    };
+    // The session lasts until the reply is written, so that a drain waits for that.
+    let written = tokio::time::timeout(REPLY_TIMEOUT, session.writer.closed());
+    caller.close_if(async { written.await.is_err() });
+    let body = holding(body, session);
+    Ok(([("content-type", kind), NO_SNIFFING], body).into_response())
+}
+
+impl Command {
+    /// A command for the topic, queue or service in this parameter.
+    fn new(verb: &str, parameter: &str, request: &Request) -> Result<Self, Failure> {
+        let name = parameters(request.uri(), parameter).next();
+        let missing = || Failure::bad_request(format!("name the {parameter} with ?{parameter}="));
+        let name = text::bytes(&name.ok_or_else(missing)?);
+        let (id, identity) = match request.headers().get("idempotency-key") {
+            Some(key) if key.is_empty() || key.len() > 255 => {
+                return Err(Failure::bad_request(
+                    "an Idempotency-Key has 1 to 255 bytes",
+                ));
+            }
+            // Ids belong to a routing id, so the keys of different topics cannot collide.
+            Some(key) => (key.as_bytes(), [b"$zmesh.http ", &name[..]].concat()),
+            None => (&b"1"[..], Vec::new()),
+        };
+        let frames = vec![verb.into(), id.into(), name];
+        Ok(Self { frames, identity })
+    }
+}
+
+/// Sends a command with its body. Returns the frames of the answer after its verb and id, and
+/// the session.
+async fn exchange(
+    shared: &Shared,
+    caller: &Caller,
+    command: Command,
+    body: Body,
+) -> Result<(Vec<Bytes>, Session), Failure> {
+    let (body, length) = measure(body).await?;
+    let mut head = Vec::new();
+    for frame in &command.frames {
+        put_header(&mut head, true, frame.len());
+        head.extend_from_slice(frame);
+    }
+    put_header(&mut head, false, length);
+    let limit = shared.web.limits.message_bytes;
+    if head.len().saturating_add(length) > limit {
+        let text =
+            format!("a message has at most {limit} bytes: send less, or raise --max-message");
+        return Err(Failure(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "too_large".into(),
+            text,
+        ));
+    }
+    let socket = WebSocketType {
+        name: "DEALER".into(),
+        username: None,
+        identity: command.identity,
+    };
+    let mut session = caller.open(shared, WebProtocol::Post, socket).await?;
+    send(&session.writer, head.into(), body).await?;
+    loop {
+        let received = session.reader.receive().await.map_err(Refusal::from)?;
+        let Received::Message(mut frames) = received else {
+            continue;
+        };
+        return match &frames[..] {
+            [verb, code, why, ..] if verb == "$zmesh.error" => {
+                Err(Failure::of_code(&text::of(code), text::of(why)))
+            }
+            _ => Ok((frames.split_off(frames.len().min(2)), session)),
+        };
+    }
+}
+
+/// The body and its length.
+async fn measure(mut body: Body) -> Result<(Body, usize), Failure> {
+    if let Some(length) = body.size_hint().exact() {
+        return Ok((body, usize::try_from(length).unwrap_or(usize::MAX)));
+    }
+    let mut whole = Vec::new();
+    while let Some(part) = next_part(&mut body).await? {
+        whole.extend_from_slice(&part);
+        if whole.len() > MAX_CHUNKED_BYTES {
+            let text = "a body of more than 1 MiB needs a Content-Length".into();
+            return Err(Failure(
+                StatusCode::LENGTH_REQUIRED,
+                "too_large".into(),
+                text,
+            ));
+        }
+    }
+    let length = whole.len();
+    Ok((Body::new(Full::new(Bytes::from(whole))), length))
+}
+
+/// Sends until the end of the body or of the session.
+async fn send(writer: &Writer, mut next: Bytes, mut body: Body) -> Result<(), Failure> {
+    while writer.send(next).await
+        && let Some(part) = next_part(&mut body).await?
+    {
+        next = part;
+    }
+    Ok(())
+}
+
+async fn next_part(body: &mut Body) -> Result<Option<Bytes>, Failure> {
+    match tokio::time::timeout(BODY_TIMEOUT, body.frame()).await {
+        Ok(None) => Ok(None),
+        Ok(Some(Ok(frame))) => Ok(Some(frame.into_data().unwrap_or_default())),
+        _ => Err(Failure::bad_request(
+            "the body is incomplete: send it again",
+        )),
+    }
+}

@@ -1,0 +1,179 @@
+//! Opens connections of ZeroMQ over WebSocket (ZeroMQ RFC 45): the upgrade, and the handshake.
+
+use std::sync::Arc;
+
+use axum::extract::{FromRequestParts, Request, State};
+use axum::http::{Method, StatusCode, Uri, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use hyper::upgrade::OnUpgrade;
+use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+use zmesh_core::text;
+
+use super::zws::{Mechanism, Zws};
+use super::{Caller, Failure, Session, parameters};
+use crate::control::Shared;
+use crate::control::api::Asked;
+use crate::driver::HEADER_TIMEOUT;
+use crate::driver::web::{Refusal, WebProtocol, WebSocketType};
+use crate::zmtp::CloseReason;
+use crate::zmtp::frames::{command_parts, frames};
+use crate::zmtp::greeting::{self, property_of};
+
+/// The subprotocols, the preferred one first.
+const PROTOCOLS: [(&str, Mechanism); 3] = [
+    ("ZWS2.0/NULL", Mechanism::Null),
+    ("ZWS2.0/PLAIN", Mechanism::Plain),
+    ("ZWS2.0", Mechanism::None),
+];
+
+const WRONG_PATH: &str = "the path names the socket type: /sub, /pub, /xsub, /xpub, /req, /dealer, \
+                          /push, /rep?service=NAME or /pull?queue=NAME";
+
+/// Whether a request opens a WebSocket.
+pub(in crate::control) fn is_upgrade(request: &Request) -> bool {
+    let wanted = request.headers().get(header::UPGRADE);
+    let is_websocket = wanted.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"websocket"));
+    is_websocket && request.method() == Method::GET
+}
+
+/// Serves WebSockets at all paths, and passes other requests on.
+pub(in crate::control) async fn upgrade(
+    State(shared): Asked,
+    request: Request,
+    next: Next,
+) -> Result<Response, Failure> {
+    if !is_upgrade(&request) {
+        return Ok(next.run(request).await);
+    }
+    let (mut parts, _) = request.into_parts();
+    let caller = Caller::from_request_parts(&mut parts, &()).await?;
+    let headers = &parts.headers;
+    let version = headers.get(header::SEC_WEBSOCKET_VERSION);
+    let key = headers.get(header::SEC_WEBSOCKET_KEY);
+    let key = key.filter(|_| version.is_some_and(|it| it == "13"));
+    let Some((key, upgrade)) = key.zip(parts.extensions.remove::<OnUpgrade>()) else {
+        return Err(Failure::bad_request("this is no WebSocket of version 13"));
+    };
+    let lines = headers.get_all(header::SEC_WEBSOCKET_PROTOCOL).iter();
+    let offered = lines.flat_map(|it| it.to_str().unwrap_or_default().split(','));
+    let offered = Vec::from_iter(offered.map(str::trim));
+    let mut protocols = PROTOCOLS.into_iter();
+    let Some((protocol, mechanism)) = protocols.find(|it| offered.contains(&it.0)) else {
+        let text = "ask for the subprotocol ZWS2.0, ZWS2.0/NULL or ZWS2.0/PLAIN";
+        return Err(Failure::bad_request(text));
+    };
+    let named = socket_of(&parts.uri);
+    if mechanism == Mechanism::None && named.name.is_empty() {
+        return Err(Failure::bad_request(WRONG_PATH));
+    }
+    caller.enter(&shared)?;
+    tokio::spawn(serve(shared, caller, upgrade, mechanism, named));
+    let headers = [
+        (header::CONNECTION, "upgrade".into()),
+        (header::UPGRADE, "websocket".into()),
+        (
+            header::SEC_WEBSOCKET_ACCEPT,
+            derive_accept_key(key.as_bytes()),
+        ),
+        (header::SEC_WEBSOCKET_PROTOCOL, protocol.into()),
+    ];
+    Ok((StatusCode::SWITCHING_PROTOCOLS, headers).into_response())
+}
+
+/// The socket that a path names. Its type is empty if the path names none.
+fn socket_of(uri: &Uri) -> WebSocketType {
+    let types = [
+        "SUB", "PUB", "XSUB", "XPUB", "REQ", "DEALER", "PUSH", "REP", "PULL",
+    ];
+    let path = uri.path().trim_matches('/');
+    let named = |parameter, role: &[u8]| {
+        let name = parameters(uri, parameter).next()?;
+        Some([role, &text::bytes(&name)].concat())
+    };
+    let username = named("service", b"serve:").or_else(|| named("queue", b"work:"));
+    let name = types.into_iter().find(|it| it.eq_ignore_ascii_case(path));
+    let name = name.filter(|it| username.is_some() || !matches!(*it, "REP" | "PULL"));
+    WebSocketType {
+        name: name.unwrap_or_default().into(),
+        username,
+        identity: Vec::new(),
+    }
+}
+
+async fn serve(
+    shared: Arc<Shared>,
+    caller: Caller,
+    upgrade: OnUpgrade,
+    mechanism: Mechanism,
+    named: WebSocketType,
+) {
+    let Ok(upgraded) = upgrade.await else {
+        return;
+    };
+    let mut zws = Zws::new(upgraded, mechanism, &shared.web).await;
+    match open(&shared, &caller, &mut zws, named).await {
+        Ok(session) => zws.carry(session).await,
+        Err(refusal) => zws.refuse(refusal).await,
+    }
+}
+
+/// Does the handshake, and gets a session.
+async fn open(
+    shared: &Shared,
+    caller: &Caller,
+    zws: &mut Zws,
+    named: WebSocketType,
+) -> Result<Session, Refusal> {
+    let socket = tokio::time::timeout(HEADER_TIMEOUT, receive_socket(zws, named)).await;
+    let socket = socket.unwrap_or(Err(CloseReason::HandshakeTimeout));
+    let socket = socket.map_err(|reason| {
+        shared.metrics.connection_closed(reason);
+        let text = "begin with the routing id (one byte 0 for none), or with READY or HELLO".into();
+        Refusal { reason, text }
+    })?;
+    let session = caller.open(shared, WebProtocol::WebSocket, socket).await?;
+    if zws.mechanism != Mechanism::None {
+        let ready = greeting::ready(session.admitted.counterpart, Some(shared.web.limits));
+        let bodies = frames(&ready, 0..ready.len()).map(|(_, body)| &ready[body]);
+        for body in bodies {
+            zws.send(true, body).await?;
+        }
+    }
+    Ok(session)
+}
+
+/// Receives the client's part of the handshake.
+async fn receive_socket(
+    zws: &mut Zws,
+    mut socket: WebSocketType,
+) -> Result<WebSocketType, CloseReason> {
+    let metadata = match zws.mechanism {
+        Mechanism::None => {
+            zws.send(false, b"").await?;
+            socket.identity = zws.receive(false).await?.into();
+            return Ok(socket);
+        }
+        Mechanism::Null => receive_command(zws, b"READY").await?,
+        // As in ZMTP, the password is not checked.
+        Mechanism::Plain => {
+            let hello = receive_command(zws, b"HELLO").await?;
+            let (username, _) = command_parts(&hello).ok_or(CloseReason::BadHandshake)?;
+            socket.username = socket.username.or(Some(username.into()));
+            zws.send(true, b"\x07WELCOME").await?;
+            receive_command(zws, b"INITIATE").await?
+        }
+    };
+    let name = property_of(&metadata, "Socket-Type").ok_or(CloseReason::BadHandshake)?;
+    socket.name = text::of(&name);
+    socket.identity = property_of(&metadata, "Identity").unwrap_or_default();
+    Ok(socket)
+}
+
+/// The data of the next command, which must have this name.
+async fn receive_command(zws: &mut Zws, name: &[u8]) -> Result<Bytes, CloseReason> {
+    let body = zws.receive(true).await?;
+    let data = command_parts(&body).filter(|it| it.0 == name);
+    Ok(body.slice_ref(data.ok_or(CloseReason::BadHandshake)?.1))
+}

@@ -1,0 +1,47 @@
+//! What the data thread knows about each client.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use zmesh_core::core::ClientKind;
+use zmesh_core::mesh::Time;
+use zmesh_core::settings::Right;
+
+use super::web::WebInfo;
+use super::{EndpointState, Handle};
+use crate::config::ClientRule;
+use crate::keys::PublicKey;
+use crate::zmtp::stream::Peer;
+
+/// A client connection, for the HTTP API.
+#[derive(Debug)]
+pub(crate) struct ClientInfo {
+    pub(crate) handle: Rc<Handle>,
+    pub(crate) peer: Peer,
+    /// `None` on the client port.
+    pub(crate) endpoint: Option<Rc<EndpointState>>,
+    pub(crate) socket_type: String,
+    pub(crate) kind: ClientKind,
+    pub(crate) zmtp_minor: u8,
+    pub(crate) since: Time,
+    /// The key that it has proved to own, if the connection is encrypted.
+    pub(crate) key: Option<PublicKey>,
+    /// The key that it expects from this node.
+    pub(crate) server_key: Option<PublicKey>,
+    /// Set if it uses HTTP or WebSocket.
+    pub(crate) web: Option<WebInfo>,
+    /// Its permissions; `None` if everything is allowed.
+    pub(crate) rule: Option<Arc<ClientRule>>,
+    /// Requests that were refused for lack of a permission.
+    pub(crate) denied: BTreeMap<Right, Denied>,
+}
+
+/// Refused requests of a client that lack the same permission.
+#[derive(Debug, Default)]
+pub(crate) struct Denied {
+    /// How often.
+    pub(crate) count: u64,
+    /// The first distinct names, as text: at most `MOST_DENIED`.
+    pub(crate) names: Vec<String>,
+}
