@@ -48,7 +48,7 @@ pub(crate) struct AccessArgs {
         value_name = "FILE"
     )]
     http_token: Option<PathBuf>,
-    /// Certificates to trust for --node https://… (default: those of the system)
+    /// Use HTTPS, and trust these certificates instead of the system's
     #[arg(
         long,
         env = "ZMESH_TLS_CA",

@@ -13,10 +13,10 @@ use crate::address::Address;
 /// The certificates that nodes are verified with.
 static ROOTS: OnceLock<RootCerts> = OnceLock::new();
 
-/// Whether the user has named a node with `https://`.
+/// Whether the user has asked for TLS.
 static IS_CHOSEN: AtomicBool = AtomicBool::new(false);
 
-/// Trusts the certificates in this file instead of those of the system.
+/// Trusts the certificates in this file instead of those of the system, and uses TLS.
 pub(crate) fn trust(path: &Path) -> Result<()> {
     let (name, found) = (
         path.display(),
@@ -30,6 +30,7 @@ pub(crate) fn trust(path: &Path) -> Result<()> {
         "{name} must have certificates in the PEM format"
     );
     ROOTS.get_or_init(|| roots(&found.certs));
+    IS_CHOSEN.store(true, Ordering::Relaxed);
     Ok(())
 }
 

@@ -42,6 +42,7 @@ impl KeyFiles {
         security.tls = match (&self.tls_cert, &self.tls_key) {
             (Some(cert), Some(key)) => {
                 warn_if_open(key);
+                let read = |path| read(path).context("tls-cert and tls-key must be PEM files");
                 Some(Tls::from_pem(&read(cert)?, &read(key)?)?)
             }
             (None, None) => None,
@@ -238,7 +239,9 @@ pub(super) fn check_rules(config: &Config, folder: Option<&Path>) {
     let name = &rule.name;
     let missing = match folder {
         Some(folder) => format!("{} has no file {name}.key", folder.display()),
-        None => "its public key is in no folder of --clients".into(),
+        // Then no client gets more rights than the rules say.
+        None if security.rules.iter().any(|it| it.name == ANY_CLIENT) => return,
+        None => "there is neither a folder of --clients nor a rule for *".into(),
     };
     let text = format!("client: {name} has a rule, but {missing}: it applies only to tokens");
     crate::logging::warn(&text);

@@ -25,6 +25,7 @@ use super::adapter::{Export, Import};
 use super::listener::Shaken;
 use crate::config::Endpoint;
 use crate::driver::frame_limits;
+use crate::driver::web::WebProtocol;
 use crate::driver::{ClientInfo, DrainPhase, EndpointState, Handle, Hold, Hub};
 use crate::zmtp::frames::FrameLimits;
 use crate::zmtp::intake::Scanned;
@@ -38,6 +39,10 @@ const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often a client with a large incomplete message is checked for progress.
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
+
+/// How long the response to a POST request can be held back. Such a client sends its next message
+/// in a new session, so only this throttles it.
+const POST_THROTTLE: Duration = Duration::from_secs(30);
 
 /// How many writes one connection may do before others get their turn.
 const WRITES_PER_TURN: usize = 16;
@@ -82,6 +87,8 @@ struct Session<'a> {
     tasks: VecDeque<(u64, usize)>,
     /// Set while the node is stopping: when a publisher that is still connected will be closed.
     close_at: Option<Instant>,
+    /// Set for a POST request: until when its response waits while the client is throttled.
+    responds_at: Option<Instant>,
 }
 
 /// Serves a client until its connection ends. Returns the reason.
@@ -143,6 +150,10 @@ pub(super) async fn run(hub: &Hub, shaken: Shaken) -> CloseReason {
 impl<'a> Session<'a> {
     fn new(hub: &'a Hub, info: &ClientInfo, pipe: Pipe, answers_pings: bool) -> Self {
         let (id, endpoint) = (hub.next_client(), info.endpoint.as_ref());
+        let is_post = info
+            .web
+            .as_ref()
+            .is_some_and(|it| it.protocol == WebProtocol::Post);
         Self {
             hub,
             id,
@@ -170,6 +181,7 @@ impl<'a> Session<'a> {
             identity: format!("{:016x} {}", hub.me.instance.0, id.0).into_bytes(),
             tasks: VecDeque::new(),
             close_at: None,
+            responds_at: is_post.then(|| Instant::now() + POST_THROTTLE),
         }
     }
 
@@ -331,7 +343,8 @@ impl<'a> Session<'a> {
     /// Moves messages from the core to the socket's queue. Returns whether there were any.
     fn fill(&mut self) -> bool {
         let mut any = false;
-        if !self.has_subscribed {
+        let is_early = self.responds_at.is_some_and(|at| Instant::now() < at);
+        if !self.has_subscribed || is_early && !self.may_read() {
             return any;
         }
         let Self {

@@ -16,6 +16,10 @@ const ALLOWED: [(&str, &str); 4] = [
     ("access-control-max-age", "600"),
 ];
 
+/// The origin of a request that is allowed because that is listed.
+#[derive(Clone, Debug)]
+pub(super) struct Listed(pub(super) String);
+
 /// Answers a request from a listed origin.
 pub(super) async fn allow(origin: HeaderValue, mut request: Request, next: Next) -> Response {
     // A browser adds the operator's password by itself, once the console has asked for it.
@@ -24,6 +28,8 @@ pub(super) async fn allow(origin: HeaderValue, mut request: Request, next: Next)
     if !scheme.is_some_and(|it| it.eq_ignore_ascii_case(b"bearer ")) {
         request.headers_mut().remove(header::AUTHORIZATION);
     }
+    let listed = Listed(origin.to_str().unwrap_or_default().into());
+    request.extensions_mut().insert(listed);
     let mut response = match request.method() == Method::OPTIONS {
         true => (StatusCode::NO_CONTENT, ALLOWED).into_response(),
         false => next.run(request).await,

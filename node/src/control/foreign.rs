@@ -126,7 +126,7 @@ fn is_of_other_script(headers: &HeaderMap) -> bool {
 
 /// Whether a browser may have sent a request. Over plain HTTP, a page that reads its own site sends
 /// no `Origin`. It can change `User-Agent`, but cannot remove `Accept-Language`.
-pub(super) fn is_browser(headers: &HeaderMap) -> bool {
+fn is_browser(headers: &HeaderMap) -> bool {
     let agent = headers
         .get(header::USER_AGENT)
         .and_then(|it| it.to_str().ok());

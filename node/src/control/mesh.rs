@@ -237,8 +237,10 @@ pub(super) async fn stream(State(shared): Asked) -> Response {
         let text = format!("there are already {STREAMS} streams: close one of them\n");
         return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
     };
+    let passwords = shared.guard.borrow().http_tokens();
     let start = MeshStream {
         shared,
+        passwords,
         due: Instant::now(),
         _permit: permit,
     };
@@ -251,6 +253,8 @@ pub(super) async fn stream(State(shared): Asked) -> Response {
 
 struct MeshStream {
     shared: Arc<Shared>,
+    /// The stream ends when they change, so that its reader must show one again.
+    passwords: Vec<String>,
     due: Instant,
     _permit: OwnedSemaphorePermit,
 }
@@ -261,6 +265,9 @@ impl MeshStream {
         tokio::select! {
             () = tokio::time::sleep_until(self.due.into()) => {}
             () = self.shared.drain.ended() => return None,
+        }
+        if self.shared.guard.borrow().http_tokens() != self.passwords {
+            return None;
         }
         self.due = Instant::now() + STREAM_EVERY;
         let json = mesh_json(&self.shared).await?;

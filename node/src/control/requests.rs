@@ -20,6 +20,7 @@ use crate::report;
 
 #[derive(Deserialize)]
 pub(super) struct IdQuery {
+    #[serde(default)]
     id: String,
 }
 
@@ -34,6 +35,10 @@ pub(super) async fn request_here(State(shared): Asked, Query(query): Query<IdQue
 
 /// Lists the steps that all nodes remember.
 pub(super) async fn request(State(shared): Asked, Query(query): Query<IdQuery>) -> Answer {
+    if query.id.is_empty() {
+        let text = "use POST to send a request, or name an earlier one with ?id=\n";
+        return Ok((StatusCode::BAD_REQUEST, text).into_response());
+    }
     let Some(id) = RequestId::parse(query.id.as_bytes()) else {
         return Ok(no_id());
     };

@@ -77,7 +77,7 @@ fn credential(guard: &Guard, request: &Request) -> Credential {
         parameters(request.uri(), "token").next(),
         given(request.headers()),
     ) {
-        (Some(token), _) => Credential::Token(token),
+        (Some(token), _) => Credential::Token(String::from_utf8_lossy(&token).into()),
         (_, Some(it)) if it.matches('.').count() == 2 && !guard.is_password(&it) => {
             Credential::Token(it)
         }

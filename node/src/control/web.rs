@@ -17,14 +17,17 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use percent_encoding::percent_decode_str;
 use socket2::SockRef;
 use tokio::sync::{mpsc, oneshot};
+use zmesh_core::text;
 
 pub(super) use self::events::subscribe;
 pub(super) use self::posts::{publish, push, request};
 pub(super) use self::websocket::{is_upgrade, upgrade};
 use super::Shared;
 use super::connection::Connection;
+use super::cross_origin::Listed;
 use crate::auth::Credential;
 use crate::config::Limits;
 use crate::driver::frame_limits;
@@ -51,6 +54,7 @@ pub(crate) struct Web {
 pub(super) struct Caller {
     connection: Arc<Connection>,
     credential: Credential,
+    origin: Option<String>,
 }
 
 /// The session of a web client.
@@ -91,12 +95,22 @@ pub(super) fn is_for_messages(request: &Request) -> bool {
         )
 }
 
+/// The names and values in a query. A value can have any bytes, as `%ff` or as `\xff`.
+fn query(uri: &Uri) -> impl Iterator<Item = (&str, Vec<u8>)> {
+    let pairs = uri.query().unwrap_or_default().split('&');
+    pairs.filter(|it| !it.is_empty()).map(|pair| {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        let value = Vec::from_iter(percent_decode_str(&value.replace('+', " ")));
+        (
+            name,
+            str::from_utf8(&value).map(text::bytes).unwrap_or(value),
+        )
+    })
+}
+
 /// All values of a parameter in the query.
-pub(super) fn parameters<'a>(uri: &'a Uri, name: &'a str) -> impl Iterator<Item = String> + 'a {
-    let pairs = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
-    pairs
-        .filter(move |(key, _)| key == name)
-        .map(|(_, value)| value.into_owned())
+pub(super) fn parameters<'a>(uri: &'a Uri, name: &'a str) -> impl Iterator<Item = Vec<u8>> + 'a {
+    query(uri).filter(move |it| it.0 == name).map(|it| it.1)
 }
 
 impl<S: Sync> FromRequestParts<S> for Caller {
@@ -110,6 +124,7 @@ impl<S: Sync> FromRequestParts<S> for Caller {
         Ok(Self {
             connection,
             credential,
+            origin: extensions.remove().map(|it: Listed| it.0),
         })
     }
 }
@@ -139,6 +154,7 @@ impl Caller {
             protocol,
             is_tls: self.connection.is_tls,
             credential: self.credential.clone(),
+            origin: self.origin.clone(),
         };
         let client = WebClient {
             local,

@@ -30,6 +30,8 @@ pub(crate) struct WebInfo {
     pub(crate) protocol: WebProtocol,
     pub(crate) is_tls: bool,
     pub(crate) credential: Credential,
+    /// The origin of its page, if that is of another site.
+    pub(crate) origin: Option<String>,
 }
 
 /// The ZeroMQ socket that a web client stands for.
@@ -83,6 +85,13 @@ impl WebProtocol {
 impl WebInfo {
     /// The client's rights under the current settings.
     pub(crate) fn grant(&self, guard: &Guard, peer: IpAddr) -> Result<Grant, String> {
+        if self
+            .origin
+            .as_ref()
+            .is_some_and(|it| !guard.lists_origin(it))
+        {
+            return Err("the page's origin is not in --http-origin".into());
+        }
         let mut grant = guard.grant(&self.credential, peer)?;
         if self.protocol == WebProtocol::EventStream
             && let Some(rule) = &mut grant.rule
@@ -98,7 +107,7 @@ impl From<CloseReason> for Refusal {
     fn from(reason: CloseReason) -> Self {
         let text = match reason {
             CloseReason::Leaving => "the node stops: try again, or use another node",
-            CloseReason::Denied => "the token has expired, or the client's rights have changed",
+            CloseReason::Denied => "the token has expired, or the node's settings have changed",
             _ if reason.remedy().is_empty() => "the node has closed the connection",
             _ => reason.remedy(),
         };

@@ -7,6 +7,7 @@ use chaos_tests::live::keys::write_secret;
 use chaos_tests::live::language::python;
 use chaos_tests::live::mesh::new_cluster;
 use chaos_tests::live::options::zmesh;
+use chaos_tests::live::wait;
 use chaos_tests::live::web::Call;
 use chaos_tests::live::{Mesh, Node, Options};
 use serde_json::json;
@@ -157,6 +158,25 @@ fn open_connections_end_with_their_token_or_its_rule() {
             401
         );
     }
+}
+
+#[test]
+fn streams_end_with_their_origin_or_password() {
+    let it = Secured::start();
+    let password = format!("Bearer {}", it.run(&["key", "--http-password"]));
+    let open = |line| call(&it.node, line).header("Authorization", &password);
+    let mut page = open("GET subscribe?prefix=A.")
+        .header("Origin", "http://app.example")
+        .send();
+    let mut console = open("GET stream").send();
+    page.until_ready();
+    fs::write(it.folder.path().join("zmesh.toml"), "key = \"key\"").unwrap();
+    it.node.signal("HUP");
+    assert_eq!(page.event().unwrap().1["reason"], "denied");
+    assert!(console.event().is_some());
+    write_secret(&it.folder.path().join("key"), &KeyPair::generate());
+    it.node.signal("HUP");
+    wait::until_true("the end of the stream", || console.event().is_none());
 }
 
 #[test]

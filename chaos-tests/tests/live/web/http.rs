@@ -7,6 +7,7 @@ use chaos_tests::live::wait::{self, TIMEOUT};
 use chaos_tests::live::web::Call;
 use chaos_tests::live::{Mesh, Node};
 use serde_json::json;
+use zmesh_node::report::Connection;
 
 use super::{call, post, subscribe};
 
@@ -19,7 +20,7 @@ fn a_stream_has_last_values_then_ready_then_messages() {
     let value = json!({"topic": "STOCK.A", "frames": ["1\n2"]});
     assert_eq!(stream.until_ready(), [value]);
     assert_eq!(
-        post(one, "publish?topic=%5Cxff", [0xfe, 0]),
+        post(one, "publish?topic=%ff", [0xfe, 0]),
         r#"{"receivers":1}"#
     );
     let binary = json!({"topic": {"base64": "/w=="}, "frames": [{"base64": "/gA="}]});
@@ -104,8 +105,9 @@ fn replies_and_errors_have_their_status() {
         ("POST request?service=nobody", 1, 503, "no_worker: "),
         ("POST publish", 1, 400, "?topic="),
         ("POST publish?topic=$zmesh.ready", 1, 400, "reserved"),
-        ("POST publish?topic=a", 2000, 413, "--max-message"),
-        ("POST push?queue=q&delay=soon", 1, 400, "bad_request: "),
+        ("POST publish?topic=a", 20_000_000, 413, "--max-message"),
+        ("POST push?queue=q&delay=soon", 1, 400, "milliseconds"),
+        ("POST push?queue=q&dealy=1", 1, 400, "dealy is unknown"),
         ("GET subscribe", 0, 400, "?prefix="),
         (
             "GET subscribe?prefix=$zmesh.client.desk",
@@ -162,6 +164,27 @@ fn a_stream_that_is_not_read_is_closed_by_the_policy_disconnect() {
 }
 
 #[test]
+fn the_policy_block_makes_posts_wait_at_any_node() {
+    const POSTS: usize = 60;
+    let mesh = Mesh::start_with(2, &["--queue-size", "64KiB", "--queue-policy", "block"]);
+    for node in &mesh.nodes {
+        let mut stream = subscribe(&mesh.nodes[0], "prefix=bulk");
+        let publish = |_| _ = post(node, "publish?topic=bulk", vec![b'x'; 500_000]);
+        thread::scope(|scope| {
+            let posting = scope.spawn(|| (0..POSTS).for_each(publish));
+            let waits = |it: &Connection| it.paused && it.age_seconds > 1.0;
+            wait::until_true("a waiting POST", || node.clients().iter().any(waits));
+            let queued = mesh.nodes[0]
+                .clients()
+                .into_iter()
+                .map(|it| it.queue_messages);
+            assert!(queued.sum::<u64>() < 10 && !posting.is_finished());
+            assert!((0..POSTS).all(|_| stream.event().unwrap().0 == "message"));
+        });
+    }
+}
+
+#[test]
 fn streams_take_no_slot_of_the_api_and_none_that_is_reserved() {
     const STREAMS: usize = 300;
     let mesh = Mesh::start_with(1, &["--max-connections", &(STREAMS + 1).to_string()]);
@@ -182,8 +205,9 @@ fn streams_take_no_slot_of_the_api_and_none_that_is_reserved() {
         "{text}"
     );
     // A browser would not try again after this status.
-    let browser = call(node, "GET subscribe?prefix=a").header("Accept-Language", "en");
-    let mut refused = browser.header("Accept", "text/event-stream").send();
+    let mut refused = call(node, "GET subscribe?prefix=a")
+        .header("Accept", "text/event-stream")
+        .send();
     assert_eq!(
         (refused.status, &refused.event().unwrap().0[..]),
         (200, "closed")

@@ -44,8 +44,7 @@ fn a_certificate_serves_https_and_wss_and_is_reloaded() {
     let mesh = Mesh::start_with(1, &["--tls-cert", &path("crt"), "--tls-key", &path("key")]);
     let node = &mesh.nodes[0];
     let status = |trusted: &str| {
-        let address = format!("https://{}", node.client);
-        let words = ["status", "--node", &address, "--tls-ca", &path(trusted)];
+        let words = ["status", "--node", &node.client, "--tls-ca", &path(trusted)];
         zmesh().args(words).output().unwrap()
     };
     assert!(

@@ -116,7 +116,8 @@ impl Session<'_> {
     /// Answers PINGs of a client that the node does not read at the moment.
     pub(super) fn answer_held(&mut self) -> Result<(), CloseReason> {
         // Its requests have no deadline, so it may never be read again.
-        if matches!(self.kind, ClientKind::Requester { .. }) && self.pipe.peer_has_ended() {
+        let is_requester = matches!(self.kind, ClientKind::Requester { .. });
+        if (is_requester || self.responds_at.is_some()) && self.pipe.peer_has_ended() {
             return Err(CloseReason::PeerClosed);
         }
         if !self.sends_pings {

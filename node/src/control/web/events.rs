@@ -11,14 +11,12 @@ use bytes::Bytes;
 use futures_util::stream;
 use zmesh_core::names::groups::GROUP;
 use zmesh_core::names::{DENIED_TOPIC, MAX_PREFIX_BYTES, is_name, is_reserved};
-use zmesh_core::text;
 
 use super::json::Encoder;
 use super::{Caller, Failure, Session, parameters};
 use crate::config::{ClientRule, Right};
 use crate::control::Shared;
 use crate::control::api::Asked;
-use crate::control::foreign::is_browser;
 use crate::driver::web::{Refusal, STREAM_TOPICS, WebProtocol, WebSocketType};
 use crate::metrics::DENIED;
 use crate::zmtp::frames::put_command;
@@ -97,12 +95,13 @@ pub(in crate::control) async fn subscribe(
 }
 
 fn asked_prefixes(uri: &Uri) -> Result<Vec<Vec<u8>>, Failure> {
-    let asked = Vec::from_iter(parameters(uri, "prefix").map(|it| text::bytes(&it)));
+    let asked = Vec::from_iter(parameters(uri, "prefix"));
+    let has_group = parameters(uri, "group").next().is_some();
     let problem = if asked.is_empty() {
         "name the topics with ?prefix=, which may be empty for all".into()
     } else if asked.iter().any(|it| it.len() > MAX_PREFIX_BYTES) {
         format!("a prefix has at most {MAX_PREFIX_BYTES} bytes")
-    } else if asked.iter().any(|it| it.starts_with(GROUP) || is_name(it)) {
+    } else if has_group || asked.iter().any(|it| it.starts_with(GROUP) || is_name(it)) {
         // Any web page can make a browser send a GET, so that must not take messages from others.
         "groups and named subscribers need a WebSocket".into()
     } else {
@@ -138,7 +137,7 @@ fn refuse(refusal: Refusal, headers: &HeaderMap) -> Result<Response, Failure> {
     let wants_events = headers
         .get(header::ACCEPT)
         .is_some_and(|it| it == HEADERS[0].1);
-    match failure.0 == StatusCode::SERVICE_UNAVAILABLE && wants_events && is_browser(headers) {
+    match failure.0 == StatusCode::SERVICE_UNAVAILABLE && wants_events {
         true => Ok((HEADERS, format!("{START}{event}")).into_response()),
         false => Err(failure),
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::body::{Body, HttpBody};
 use axum::extract::{Request, State};
-use axum::http::StatusCode;
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
@@ -13,7 +13,7 @@ use serde_json::json;
 use zmesh_core::text;
 
 use super::json::Encoder;
-use super::{Caller, Failure, Session, holding, parameters};
+use super::{Caller, Failure, Session, holding, parameters, query};
 use crate::control::Shared;
 use crate::control::api::Asked;
 use crate::driver::web::{Refusal, WebProtocol, WebSocketType};
@@ -43,8 +43,8 @@ pub(in crate::control) async fn publish(
     caller: Caller,
     request: Request,
 ) -> Result<Response, Failure> {
-    let command = Command::new("$zmesh.publish", "topic", &request)?;
-    let (ack, _) = exchange(&shared, &caller, command, request.into_body()).await?;
+    let command = Command::new("$zmesh.publish", &["topic"], &request)?;
+    let (ack, _) = exchange(&shared, &caller, command, request).await?;
     let receivers = ack
         .first()
         .and_then(|it| str::from_utf8(it).ok()?.parse::<u64>().ok());
@@ -57,12 +57,20 @@ pub(in crate::control) async fn push(
     request: Request,
 ) -> Result<Response, Failure> {
     let delay = parameters(request.uri(), "delay").next();
+    if delay
+        .as_ref()
+        .is_some_and(|it| it.is_empty() || !it.iter().all(u8::is_ascii_digit))
+    {
+        return Err(Failure::bad_request(
+            "the delay is a number of milliseconds",
+        ));
+    }
     let verb = delay
         .as_ref()
         .map_or("$zmesh.push", |_| "$zmesh.push-later");
-    let mut command = Command::new(verb, "queue", &request)?;
-    command.frames.extend(delay.map(String::into_bytes));
-    exchange(&shared, &caller, command, request.into_body()).await?;
+    let mut command = Command::new(verb, &["queue", "delay"], &request)?;
+    command.frames.extend(delay);
+    exchange(&shared, &caller, command, request).await?;
     Ok(Json(json!({"pushed": true})).into_response())
 }
 
@@ -71,9 +79,9 @@ pub(in crate::control) async fn request(
     caller: Caller,
     request: Request,
 ) -> Result<Response, Failure> {
-    let wants_frames = parameters(request.uri(), "frames").any(|it| it == "true");
-    let command = Command::new("$zmesh.request", "service", &request)?;
-    let (mut reply, session) = exchange(&shared, &caller, command, request.into_body()).await?;
+    let wants_frames = parameters(request.uri(), "frames").any(|it| it == b"true");
+    let command = Command::new("$zmesh.request", &["service", "frames"], &request)?;
+    let (mut reply, session) = exchange(&shared, &caller, command, request).await?;
     let (kind, body) = if wants_frames {
         let (mut encoder, mut json) = (Encoder::default(), Vec::new());
         encoder.raw("{\"frames\":").frames(reply).raw("}");
@@ -92,11 +100,17 @@ pub(in crate::control) async fn request(
 }
 
 impl Command {
-    /// A command for the topic, queue or service in this parameter.
-    fn new(verb: &str, parameter: &str, request: &Request) -> Result<Self, Failure> {
-        let name = parameters(request.uri(), parameter).next();
+    /// A command for the topic, queue or service in the first of these parameters.
+    fn new(verb: &str, known: &[&str], request: &Request) -> Result<Self, Failure> {
+        let (uri, parameter) = (request.uri(), known[0]);
+        let is_known = |name: &str| name == "token" || known.contains(&name);
+        let is_wrong = |name: &&str| !is_known(name) || parameters(uri, name).count() > 1;
+        if let Some(name) = query(uri).map(|it| it.0).find(is_wrong) {
+            let text = format!("{name} is unknown or repeated: use {}", known.join(" and "));
+            return Err(Failure::bad_request(text));
+        }
         let missing = || Failure::bad_request(format!("name the {parameter} with ?{parameter}="));
-        let name = text::bytes(&name.ok_or_else(missing)?);
+        let name = parameters(uri, parameter).next().ok_or_else(missing)?;
         let (id, identity) = match request.headers().get("idempotency-key") {
             Some(key) if key.is_empty() || key.len() > 255 => {
                 return Err(Failure::bad_request(
@@ -118,9 +132,10 @@ async fn exchange(
     shared: &Shared,
     caller: &Caller,
     command: Command,
-    body: Body,
+    request: Request,
 ) -> Result<(Vec<Bytes>, Session), Failure> {
-    let (body, length) = measure(body).await?;
+    let waits = request.headers().contains_key(header::EXPECT);
+    let (mut body, length) = measure(request.into_body()).await?;
     let mut head = Vec::new();
     for frame in &command.frames {
         put_header(&mut head, true, frame.len());
@@ -129,6 +144,9 @@ async fn exchange(
     put_header(&mut head, false, length);
     let limit = shared.web.limits.message_bytes;
     if head.len().saturating_add(length) > limit {
+        // Most clients read the response only after they have sent everything.
+        let skipped = async { while !waits && body.frame().await.is_some_and(|it| it.is_ok()) {} };
+        let _ = tokio::time::timeout(BODY_TIMEOUT, skipped).await;
         let text =
             format!("a message has at most {limit} bytes: send less, or raise --max-message");
         return Err(Failure(

@@ -90,7 +90,7 @@ fn socket_of(uri: &Uri) -> WebSocketType {
     let path = uri.path().trim_matches('/');
     let named = |parameter, role: &[u8]| {
         let name = parameters(uri, parameter).next()?;
-        Some([role, &text::bytes(&name)].concat())
+        Some([role, &name[..]].concat())
     };
     let username = named("service", b"serve:").or_else(|| named("queue", b"work:"));
     let name = types.into_iter().find(|it| it.eq_ignore_ascii_case(path));
