@@ -35,9 +35,12 @@ pub(super) struct Publisher {
 }
 
 impl Publisher {
-    /// Replaces its connections.
+    /// Replaces its connections. Answers are lost with the old ones, so it resends.
     pub(super) fn connect(&mut self, context: &zmq::Context, endpoints: &[String]) {
         self.sockets.clear();
+        for message in self.unacked.values_mut() {
+            message.due = Some(Instant::now());
+        }
         for endpoint in endpoints {
             let socket = socket::connect(context, zmq::DEALER, &[]);
             socket.set_identity(b"writer").expect("the id is valid");
@@ -108,6 +111,17 @@ impl Publisher {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unacked_message_is_resent_on_a_new_connection() {
+        let (context, mut publisher) = (zmq::Context::new(), Publisher::default());
+        publisher.connect(&context, &["inproc://old".into()]);
+        publisher.publish(Purpose::Value(0), "state".into(), "0".into());
+        publisher.turn(Instant::now());
+        publisher.connect(&context, &["inproc://new".into()]);
+        publisher.turn(Instant::now());
+        assert_eq!(publisher.unacked[&0].attempts, 2);
+    }
 
     #[test]
     fn a_message_for_a_group_is_unacked_until_the_group_has_it() {
