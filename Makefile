@@ -32,7 +32,8 @@ test-image: build ## Build the image with Docker, and run the nodes of docker-co
 RATE ?= 20000
 test-upgrade: ## Upgrade a mesh from the last release, under load, RATE=20000 a second (needs root)
 	$(CARGO) build --locked --release -p zmesh -p chaos-tests
-	from=$$(packaging/build-older) && target/release/chaos-tests upgrade --from "$$from" --rate $(RATE)
+	from=$$(packaging/build-older) && target/release/chaos-tests upgrade --from "$$from" --rate $(RATE) && \
+	target/release/chaos-tests upgrade --from "$$from" --rate $(RATE) --key
 
 windows: setup ## Build the program for Windows, and test its service under Wine (long at first)
 	packaging/windows/build
@@ -127,7 +128,7 @@ sim: ## Simulate whole meshes with faults, SEEDS=1000 of them, from a first seed
 detect: ## Measure how soon the dead are found, for docs/results-detection.md (long)
 	$(CARGO) run --locked --release -p chaos-tests -- detect --out docs
 
-performance: ## Measure beside ZeroMQ and NATS, for docs/results-performance.md (10 minutes, nothing else running)
+performance: ## Measure beside ZeroMQ and NATS, for docs/results-performance.md (15 minutes, nothing else running)
 	$(CARGO) build --locked --release -p zmesh -p chaos-tests
 	target/release/chaos-tests performance
 

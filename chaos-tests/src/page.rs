@@ -18,7 +18,7 @@ impl Page {
     /// Throughput and latency.
     pub const PERFORMANCE: Self = Self {
         file: "results-performance.md",
-        title: "publish/subscribe",
+        title: "performance",
         method: "performance.md#publishsubscribe",
     };
 

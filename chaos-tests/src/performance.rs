@@ -1,10 +1,16 @@
 //! Compares the mesh with a direct ZeroMQ connection and NATS, and writes the tables of
-//! docs/results-performance.md.
+//! docs/results-performance.md and the chart of the README.
 
+mod chart;
 mod encryption;
+mod forwarders;
+mod load;
+mod production;
 
 use std::fmt::Write;
+use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 
 use anyhow::{Result, ensure};
 use clap::Args;
@@ -54,6 +60,9 @@ const LOADS: [(&str, &str); 11] = [
 /// The index of the load for the latency table.
 const LATENCY: usize = 1;
 
+/// The indices of the loads in the chart.
+const CHARTED: [usize; 5] = [0, 1, 4, 7, 6];
+
 /// `performance`
 #[derive(Clone, Debug, Args)]
 pub struct PerformanceArgs {
@@ -63,10 +72,17 @@ pub struct PerformanceArgs {
     /// Folder for results-performance.md (default: docs)
     #[arg(long, value_name = "FOLDER")]
     out: Option<PathBuf>,
+    /// Only print what keys, last values, slow links and backlogs cost
+    #[arg(long, conflicts_with = "out")]
+    production: bool,
 }
 
 /// Runs all measurements, and writes the tables.
 pub fn run(args: &PerformanceArgs) -> Result<()> {
+    if args.production {
+        println!("{}", production::tables(args.runs)?);
+        return Ok(());
+    }
     let out = args.out.clone();
     let out = out.unwrap_or_else(|| root().join("docs"));
     let reports: Result<Vec<Value>> = LOADS
@@ -78,8 +94,42 @@ pub fn run(args: &PerformanceArgs) -> Result<()> {
             compare(flags, args.runs, seconds)
         })
         .collect();
-    let tables = tables(&reports?) + &encryption::table(args.runs)?;
-    Ok(Page::PERFORMANCE.write(&out, &tables)?)
+    let reports = reports?;
+    let parts = [
+        versions(),
+        tables(&reports),
+        encryption::table(args.runs)?,
+        production::tables(args.runs)?,
+    ];
+    Page::PERFORMANCE.write(&out, &parts.concat())?;
+    let charted = CHARTED.map(|at| (LOADS[at].0, thousands(&reports[at])));
+    Ok(fs::write(
+        out.join("performance.svg"),
+        chart::svg(&charted),
+    )?)
+}
+
+/// Names the clients and servers, because the comparison depends on them.
+fn versions() -> String {
+    let (major, minor, patch) = zmq::version();
+    let nats = Command::new("nats-server").arg("--version").output();
+    let nats = nats.map(|it| String::from_utf8_lossy(&it.stdout).replace(':', ""));
+    format!(
+        "The ZeroMQ clients are libzmq {major}.{minor}.{patch}. NATS is {}, with the minimal client \
+         of `zmesh bench`.\n",
+        nats.as_deref().map_or("not installed", str::trim)
+    )
+}
+
+fn median(mut figures: Vec<f64>) -> f64 {
+    figures.sort_by(f64::total_cmp);
+    figures[figures.len() / 2]
+}
+
+/// The rate of each path, in thousand messages a second.
+fn thousands(report: &Value) -> Vec<f64> {
+    let rates = medians(report, "throughput", "messages_per_second");
+    rates.iter().map(|rate| rate / 1e3).collect()
 }
 
 fn compare(flags: &str, runs: u16, seconds: &str) -> Result<Value> {
@@ -112,9 +162,7 @@ fn tables(reports: &[Value]) -> String {
          |---|---|---|---|---|---|\n",
     );
     for ((name, _), report) in LOADS.iter().zip(reports) {
-        let rates = medians(report, "throughput", "messages_per_second");
-        let thousands: Vec<f64> = rates.iter().map(|rate| rate / 1e3).collect();
-        row(&mut text, name, &thousands);
+        row(&mut text, name, &thousands(report));
     }
     text.push_str(
         "\n| µs at 10,000 messages/s | direct | zmesh | zmesh / direct | NATS | zmesh / NATS |\n\

@@ -5,8 +5,11 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use clap::Args;
+use zmesh_node::auth::http_token;
+use zmesh_node::keys::KeyPair;
 use zmesh_node::report;
 
+use crate::live::keys::write_secret;
 use crate::live::language::Language;
 use crate::live::load::{CLIENT_PORT, Loader, Publish};
 use crate::live::mesh::{new_cluster, settle, wait_subscribed};
@@ -14,7 +17,7 @@ use crate::live::named::{Received, Subscriber};
 use crate::live::network::Network;
 use crate::live::options::{Options, program, zmesh};
 use crate::live::state::State;
-use crate::live::{Node, wait};
+use crate::live::{Node, http, wait};
 
 /// Nodes of the mesh. Each has a publisher, and a subscriber that is also connected to the next.
 const NODES: usize = 3;
@@ -32,6 +35,9 @@ pub struct UpgradeArgs {
     /// Messages per second of all publishers together
     #[arg(long, default_value_t = 20_000)]
     pub rate: u32,
+    /// Give the mesh a key, so that its links are encrypted
+    #[arg(long)]
+    pub key: bool,
 }
 
 /// A mesh with its clients. Its network is dropped last, because everything runs in it.
@@ -57,16 +63,24 @@ enum Stop {
 /// # Errors
 /// If a message, a task or a last value is lost.
 pub fn run(args: &UpgradeArgs) -> Result<()> {
-    let mut complaints = drain_each(args);
+    let (folder, mut flags) = (tempfile::tempdir()?, State::flags());
+    if args.key {
+        let (file, key) = (folder.path().join("mesh.key_secret"), KeyPair::generate());
+        write_secret(&file, &key);
+        http::use_password(&http_token(&key));
+        flags.push(format!("--key={}", file.display()));
+        flags.push("--plain-clients=allow".into());
+    }
+    let mut complaints = drain_each(args, &flags);
     // A killed node loses the messages of its publishers, so this mesh has only tasks and values.
-    complaints.extend(Site::start(&args.from).upgrade_each(Stop::Kill));
+    complaints.extend(Site::start(&args.from, &flags).upgrade_each(Stop::Kill));
     ensure!(complaints.is_empty(), "{}", complaints.join("\n"));
     Ok(())
 }
 
 /// Upgrades a mesh that also has publishers and subscribers. Returns the violations.
-fn drain_each(args: &UpgradeArgs) -> Vec<String> {
-    let mut site = Site::start(&args.from);
+fn drain_each(args: &UpgradeArgs, flags: &[String]) -> Vec<String> {
+    let mut site = Site::start(&args.from, flags);
     site.subscribe();
     let began = Instant::now();
     site.publish(args.rate);
@@ -88,7 +102,7 @@ fn drain_each(args: &UpgradeArgs) -> Vec<String> {
 }
 
 impl Site {
-    fn start(program: &Path) -> Self {
+    fn start(program: &Path, flags: &[String]) -> Self {
         let network = Network::new(NODES);
         let cluster = new_cluster();
         let options = |host: usize| {
@@ -98,7 +112,7 @@ impl Site {
                 options = options.seed(&format!("{address}:{}", CLIENT_PORT + 1));
             }
             options.program = Some(program.into());
-            options.flags = State::flags();
+            options.flags = flags.into();
             options.on(network.host(host), [0, 1, 2].map(|it| CLIENT_PORT + it))
         };
         let mut nodes: Vec<Node> = (0..NODES).map(|it| Node::spawn(options(it))).collect();
@@ -204,6 +218,12 @@ impl Site {
         let node = &self.nodes[number];
         let mut command = zmesh();
         command.args(["members", "--json", "--node", &node.client]);
+        command.args(
+            node.options
+                .flags
+                .iter()
+                .find(|it| it.starts_with("--key=")),
+        );
         let output = node.options.inside(|| command.output());
         let output = output.expect("the program can be started").stdout;
         let members = serde_json::from_slice::<report::Members>(&output);

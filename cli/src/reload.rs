@@ -10,7 +10,7 @@ use crate::settings::catalogue::SETTINGS;
 use crate::settings::{Settings, Sources, print};
 
 /// Settings that a running node can change. All others need a restart.
-pub(crate) const RELOADED: [&str; 21] = [
+pub(crate) const RELOADED: [&str; 22] = [
     "queue-size",
     "queue-budget",
     "queue-policy",
@@ -19,6 +19,7 @@ pub(crate) const RELOADED: [&str; 21] = [
     "kept-size",
     "service",
     "work-queue",
+    "link-compression",
     "drain-timeout",
     "http-host",
     "endpoint",

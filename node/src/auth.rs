@@ -1,19 +1,21 @@
 //! Decides who may connect, by the current settings of [`Security`].
 
+mod links;
 mod sealing;
 mod tokens;
 mod web;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use salsabox::SecretBox;
 use tokio::sync::watch;
 
+pub(crate) use self::links::{LinkTls, Secured};
 pub use self::sealing::Sealing;
 pub use self::tokens::{sign_token, token_key};
 pub(crate) use self::web::{Credential, Grant, NEEDS_PASSWORD};
@@ -41,6 +43,7 @@ pub struct Guard {
     /// The ciphers for gossip packets, one for each key of the mesh.
     boxes: Vec<SecretBox>,
     token_keys: Vec<ring::hmac::Key>,
+    link_tls: OnceLock<Option<LinkTls>>,
     rules: Vec<Arc<ClientRule>>,
     /// When each key of the mesh was last used, in seconds since 1970; 0 if not since the start.
     used: BTreeMap<PublicKey, AtomicU64>,
@@ -70,6 +73,7 @@ impl Guard {
             boxes: boxes.collect(),
             token_keys: token_keys.map(|it| tokens::hmac_key(&it)).collect(),
             rules: settings.rules.iter().cloned().map(Arc::new).collect(),
+            link_tls: OnceLock::new(),
             used,
             settings,
         }
@@ -246,6 +250,12 @@ impl Guard {
             own: own.clone(),
             server: own.public,
         })
+    }
+
+    /// TLS for links, if the mesh has a key.
+    pub(crate) fn link_tls(&self) -> Option<&LinkTls> {
+        let create = || LinkTls::new(&self.settings.keys);
+        self.link_tls.get_or_init(create).as_ref()
     }
 
     /// Encrypts a gossip packet with the first key.

@@ -3,6 +3,7 @@
 mod checks;
 mod endpoints;
 mod limits;
+mod links;
 mod security;
 mod tls;
 
@@ -24,6 +25,7 @@ pub use self::endpoints::{
     Endpoint, EndpointAddress, MAX_ENDPOINT_CREDIT, MAX_ENDPOINTS, Role, SocketType,
 };
 pub use self::limits::Limits;
+pub use self::links::LinkCompression;
 pub use self::security::{PlainClients, Security};
 pub use self::tls::Tls;
 
@@ -84,6 +86,8 @@ pub struct Config {
     /// but stopping can take longer. A service manager must wait longer than this before it kills
     /// the process.
     pub drain_timeout: Duration,
+    /// When the node compresses what it sends to other nodes.
+    pub link_compression: LinkCompression,
 }
 
 impl Config {
@@ -114,13 +118,15 @@ impl Config {
             endpoints: Vec::new(),
             security: Security::default(),
             drain_timeout: Duration::from_secs(30),
+            link_compression: LinkCompression::default(),
         }
     }
 }
 
 impl Config {
-    /// A hash of the settings that should be equal on all nodes of a mesh. The drain timeout is not
-    /// included, because each host can have its own. Nor are budgets that follow the memory.
+    /// A hash of the settings that should be equal on all nodes of a mesh. The drain timeout and
+    /// the compression are not included, because each host can have its own. Nor are budgets that
+    /// follow the memory.
     pub(crate) fn digest(&self) -> u64 {
         let Self { limits, queue, .. } = self.unfitted();
         let queues = (queue, &self.queue_rules, &self.topic_rules);

@@ -44,10 +44,10 @@ pub(crate) use self::http::{
 };
 pub(crate) use self::incomplete::{Hold, Incomplete};
 pub(crate) use self::settings::frame_limits;
-pub(crate) use self::turn::ReadTurn;
+pub(crate) use self::turn::{ReadTurn, after_woken_tasks};
 use crate::auth::Guards;
 use crate::clock::uptime;
-use crate::config::{Config, Limits};
+use crate::config::{Config, Limits, LinkCompression};
 use crate::events::Events;
 use crate::gossip::GossipCommands;
 use crate::keys::PublicKey;
@@ -172,6 +172,7 @@ pub(crate) struct Hub {
     /// Connections beyond `max-connections` that may turn out to be HTTP.
     pub(crate) excess: Pending,
     pub(crate) drain_phase: Cell<DrainPhase>,
+    pub(crate) compression: Cell<LinkCompression>,
     core: RefCell<Core>,
     storage: Option<Storage>,
     /// The deadline that the timer task waits for. `due` wakes it if there is an earlier one.
@@ -232,6 +233,7 @@ impl Hub {
             pending: Pending::new(config.limits.max_connections / 2),
             excess: Pending::new(MOST_EXCESS),
             drain_phase: Cell::new(DrainPhase::Running),
+            compression: Cell::new(config.link_compression),
             links: RefCell::default(),
             logged_at: RefCell::default(),
             refused: RefCell::default(),

@@ -70,6 +70,7 @@ mod endpoints;
 mod events;
 mod listen;
 mod node;
+mod offload;
 
 pub use self::compat::*;
 pub use self::config::Config;

@@ -1,7 +1,11 @@
 //! The data connections between nodes: ZMTP, from a DEALER that dials to a ROUTER that accepts.
 
 mod accept;
+mod bottleneck;
+mod compressor;
 mod dial;
+mod error;
+mod pieces;
 mod session;
 pub mod timing;
 
@@ -9,3 +13,6 @@ pub use zmesh_core::wire;
 
 pub(crate) use self::accept::listen;
 pub(crate) use self::dial::{Target, dial};
+
+/// The first version of the link protocol with TLS and compression.
+const WITH_TLS: u16 = 12;

@@ -103,7 +103,9 @@ impl Metrics {
         for wanted_for in WANTED_FOR {
             self.add(&SHORTAGES, &[wanted_for], 0);
         }
-        self.add(&VIEW_CHANGES, &[], 0);
+        for counter in [&VIEW_CHANGES, &COMPRESSION_INPUT, &COMPRESSION_OUTPUT] {
+            self.add(counter, &[], 0);
+        }
     }
 
     /// Sets a gauge.

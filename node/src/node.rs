@@ -5,6 +5,7 @@ mod latch;
 mod memory;
 mod ports;
 mod reload;
+mod trim;
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::atomic::AtomicU64;

@@ -3,12 +3,15 @@
 
 mod close;
 pub mod curve;
+mod encryption;
 pub mod greeting;
 pub mod handshake;
 pub(crate) mod host;
 pub(crate) mod local;
 pub(crate) mod pipe;
+pub(crate) mod slices;
 pub(crate) mod stream;
+pub(crate) mod tls;
 pub(crate) mod transport;
 pub mod tunnel;
 

@@ -262,6 +262,15 @@ impl Node {
         self.child.id()
     }
 
+    /// The folder in `/proc` of a thread with this name.
+    #[must_use]
+    pub fn thread(&self, name: &str) -> Option<std::path::PathBuf> {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.pid())).ok()?;
+        let mut folders = threads.flatten().map(|it| it.path());
+        folders
+            .find(|it| std::fs::read_to_string(it.join("comm")).is_ok_and(|it| it.trim() == name))
+    }
+
     /// Its memory use in bytes.
     ///
     /// # Panics

@@ -81,8 +81,10 @@ struct Run {
 impl Case {
     /// Runs the fault, and writes logs and events into a folder.
     pub(super) fn run(&self, folder: &Path) -> Outcome {
+        // Hand-offs over a slow network must last long enough to be interrupted.
+        let uncompressed = vec!["--link-compression=off".into()];
         let plan = Plan {
-            flags: State::flags(),
+            flags: [State::flags(), uncompressed].concat(),
             ..idle(self.zones.len())
         };
         let site = Site::start_each(plan, folder, |host, options| match self.zones[host] {

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use zmesh_node::auth::http_token;
 use zmesh_node::keys::KeyPair;
 
+use super::median;
 use crate::live::keys::{quoted, write_secret};
 use crate::live::language::compile_c;
 use crate::live::running::Program;
@@ -40,13 +41,7 @@ pub(super) fn table(runs: u16) -> Result<String> {
         let ratio = mesh / proxies;
         writeln!(text, "| {name} | {proxies:.0} | {mesh:.0} | {ratio:.2} |")?;
     }
-    text.push('\n');
     Ok(text)
-}
-
-fn median(mut rates: Vec<f64>) -> f64 {
-    rates.sort_by(f64::total_cmp);
-    rates[rates.len() / 2]
 }
 
 struct Setting {

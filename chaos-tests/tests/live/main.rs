@@ -2,6 +2,7 @@
 //! once, and while some wait for nodes, others run.
 
 mod acked;
+mod backlogs;
 mod backups;
 mod bad_input;
 mod binary_names;
@@ -10,6 +11,7 @@ mod client_address;
 mod cluster;
 mod command_line;
 mod compose;
+mod compression;
 mod console;
 mod current_values;
 mod dashboards;

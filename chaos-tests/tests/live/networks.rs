@@ -16,7 +16,7 @@ const LOOPBACK: &str = "127.0.0.1";
 
 #[test]
 fn only_the_subscriber_behind_a_slow_link_misses_messages_and_it_learns_which() {
-    let mesh = Mesh::start(1);
+    let mesh = Mesh::start_with(1, &["--link-compression", "off"]);
     let path = Path {
         bytes_per_second: Some(1_000_000),
         ..Path::default()

@@ -2,6 +2,7 @@
 
 mod handshakes;
 pub(crate) mod keys;
+mod links;
 mod permissions;
 mod recording;
 mod securing;

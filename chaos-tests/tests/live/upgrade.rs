@@ -12,6 +12,7 @@ fn a_mesh_that_is_upgraded_node_by_node_loses_nothing() {
     let args = UpgradeArgs {
         from: program(),
         rate: RATE,
+        key: false,
     };
     run(&args).unwrap();
 }

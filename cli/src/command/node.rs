@@ -33,8 +33,8 @@ Examples:
 Every flag is also a key of the file and a variable: --queue-size, queue-size, ZMESH_QUEUE_SIZE.
 Flags override variables, and variables override the file. After a SIGHUP, the node reloads
 queue-size, queue-budget, queue-policy, queue, topic, kept-size, service, work-queue, drain-timeout,
-http-host, endpoint, log and all settings under Security, with the files of keys and clients. If
-another setting has changed, it changes nothing, and logs the reason.
+link-compression, http-host, endpoint, log and all settings under Security, with the files of keys
+and clients. If another setting has changed, it changes nothing, and logs the reason.
 
 When the node is ready, it prints one line to stdout:
 `ready name=… client=HOST:PORT gossip=HOST:PORT link=HOST:PORT`.";

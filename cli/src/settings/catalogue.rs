@@ -1,6 +1,7 @@
 //! The catalogue of all settings of a node: names, help texts, and functions to parse and show the
 //! values.
 
+mod links;
 mod security;
 
 use std::time::Duration;
@@ -66,7 +67,7 @@ const LIMITS: &str = "Limits";
 const LOGGING: &str = "Logging";
 
 /// Every setting, in the order of the help text and of `--print-config`.
-pub(crate) const SETTINGS: [Setting; 43] = [
+pub(crate) const SETTINGS: [Setting; 44] = [
     Setting {
         name: "name",
         value_name: "NAME",
@@ -430,6 +431,7 @@ pub(crate) const SETTINGS: [Setting; 43] = [
         apply: |s, given| named::read(given).map(|rules| s.node.work_queue_rules = rules),
         show: |s| tables(named::show(&s.node.work_queue_rules)),
     },
+    links::COMPRESSION,
     Setting {
         name: "drain-timeout",
         value_name: "DURATION",

@@ -131,6 +131,11 @@ impl Core {
         &self.rules
     }
 
+    /// About the memory of all tasks, last values and waiting messages.
+    pub fn held_bytes(&self) -> usize {
+        self.queues.held_bytes() + self.kept.stats().bytes + self.router().held_bytes()
+    }
+
     /// Handles an input.
     pub fn handle(&mut self, input: Input<'_>, now: Time) {
         self.enter(now);

@@ -52,6 +52,7 @@ mod stats;
 mod sticky;
 mod store;
 mod stored;
+mod table;
 mod task;
 mod unmatched;
 mod worker;

@@ -93,7 +93,7 @@ pub struct Kept {
     dismissed: BTreeMap<Instance, PartitionSet>,
     /// Partitions with unfinished records, or whose replica does not know yet that they are
     /// finished.
-    busy: BTreeSet<u16>,
+    busy: PartitionSet,
     refusals: Refusals,
     syncs: Syncs,
     parked: Parked,
@@ -136,7 +136,7 @@ impl Kept {
             claims: Claims::default(),
             incoming: Incoming::default(),
             replication: Replication::default(),
-            busy: BTreeSet::new(),
+            busy: PartitionSet::default(),
             refusals: Refusals::default(),
             syncs: Syncs::default(),
             parked: Parked::default(),

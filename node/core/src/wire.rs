@@ -30,7 +30,7 @@ use self::values::Page;
 use crate::mesh::Instance;
 
 /// The newest version of the link protocol. Two nodes use the newest that both support.
-pub const PROTOCOL: u16 = 11;
+pub const PROTOCOL: u16 = 12;
 
 /// The oldest version that this node supports: that of the release before this one, from 8 on.
 pub const OLDEST: u16 = 8;

@@ -73,6 +73,8 @@ struct Session<'a> {
     absent: Option<Absent>,
     /// Whether the last read left nothing.
     drained: bool,
+    /// Whether its last messages were on many topics with one order.
+    is_scattered: bool,
     /// Published messages in the pipe: the position of their end in all bytes so far, their number,
     /// and their bytes.
     unwritten: VecDeque<(u64, u32, usize)>,
@@ -175,6 +177,7 @@ impl<'a> Session<'a> {
             written_by_tick: 0,
             absent: None,
             drained: true,
+            is_scattered: false,
             unwritten: VecDeque::new(),
             receipts: Receipts::default(),
             has_subscribed: info.kind != ClientKind::Subscriber,
@@ -205,7 +208,11 @@ impl<'a> Session<'a> {
             let fits = self.hold.may_grow()?;
             let may_read = is_within_budget && fits;
             self.fill();
-            if self.write()? && self.fill() {
+            let is_written = self.write();
+            if is_written.is_err() {
+                self.read_rest().await?;
+            }
+            if is_written? && self.fill() {
                 writes += 1;
                 if writes % WRITES_PER_TURN == 0 {
                     tokio::task::yield_now().await;

@@ -1,5 +1,7 @@
 //! How long a connection with a backlog is read before the others get their turn.
 
+use std::task::Poll;
+
 use zmesh_core::mesh::Time;
 
 use super::Hub;
@@ -62,6 +64,20 @@ impl Totals {
             matched_bytes: hub.read(|core| core.router().matched_bytes()),
         }
     }
+}
+
+/// Lets the tasks run that a read has woken, so that they write its messages before the reader
+/// prepares its next wait. Unlike `yield_now`, this costs no system call.
+pub(crate) async fn after_woken_tasks() {
+    let mut has_waited = false;
+    std::future::poll_fn(|context| {
+        if std::mem::replace(&mut has_waited, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 #[cfg(test)]

@@ -12,12 +12,14 @@ use zmesh_core::core::Input;
 use zmesh_core::mesh::Instance;
 use zmesh_core::wire::Head;
 
-use super::session::{Link, LinkError};
+use super::error::LinkError;
+use super::session::Link;
 use crate::driver::{HttpConnection, HttpPermit, Hub, Side};
 use crate::keys::PublicKey;
 use crate::listen;
 use crate::listen::Pending;
 use crate::zmtp::curve::cipher::Cipher;
+use crate::zmtp::greeting::GreetingError;
 use crate::zmtp::handshake::{self, HandshakeError};
 use crate::zmtp::{CloseReason, tunnel};
 
@@ -30,6 +32,9 @@ const MAX_CONNECTIONS: usize = 4096;
 /// How many of these may be without a hello. If more connect, the oldest of them is closed, so that
 /// strangers leave room for nodes.
 const MAX_UNKNOWN: usize = 1024;
+
+/// The first byte of a TLS handshake. ZMTP begins with 0xFF.
+const TLS_HANDSHAKE: u8 = 0x16;
 
 /// Accepts links until the node stops.
 pub(crate) async fn listen(hub: Rc<Hub>, listener: TcpListener) {
@@ -139,6 +144,18 @@ async fn serve_http(hub: &Hub, stream: TcpStream, cipher: Cipher) -> io::Result<
 async fn open(hub: &Hub, mut stream: TcpStream) -> Result<Opened<'_>, LinkError> {
     stream.set_nodelay(true)?;
     let guard = Arc::clone(&hub.guards.borrow());
+    handshake::send_signature(&mut stream).await?;
+    let mut first = [0];
+    stream.peek(&mut first).await?;
+    if first == [TLS_HANDSHAKE] {
+        let tls = guard.link_tls();
+        let tls =
+            tls.ok_or_else(|| HandshakeError::from(GreetingError::Mechanism("TLS".into())))?;
+        let secured = tls.accept(stream).await.map_err(LinkError::of_tls)?;
+        let key = Some(secured.key);
+        guard.note_use(key.as_ref());
+        return greet(Link::over_tls(hub, secured), key).await;
+    }
     let accepts = |key: &PublicKey| guard.accepts_node(key);
     let answer = |socket_type: &str, _: Option<&[u8]>| match socket_type {
         "DEALER" => Ok("ROUTER"),
@@ -146,13 +163,18 @@ async fn open(hub: &Hub, mut stream: TcpStream) -> Result<Opened<'_>, LinkError>
         _ => Err("this is the port for links between zmesh nodes".into()),
     };
     let terms = guard.for_nodes(&accepts);
-    let (remote, cipher) = handshake::accept(&mut stream, terms, None, answer).await?;
+    let pending = handshake::Pending::receive_after_signature(&mut stream, &terms).await?;
+    let (remote, cipher) = pending.accept(&mut stream, None, &[], answer).await?;
     guard.note_use(remote.server_key.as_ref());
     if remote.socket_type == tunnel::HTTP {
         let cipher = cipher.ok_or(HandshakeError::Encryption)?;
         return Ok(Opened::Http(stream, Box::new(cipher)));
     }
-    let mut link = Link::new(hub, stream, cipher);
+    greet(Link::new(hub, stream, cipher), remote.key).await
+}
+
+/// Answers the hello of a peer that has proved this key.
+async fn greet(mut link: Link<'_>, key: Option<PublicKey>) -> Result<Opened<'_>, LinkError> {
     let Head::Hello(hello) = link.read_head().await? else {
         return Err(LinkError::NoHello);
     };
@@ -162,7 +184,7 @@ async fn open(hub: &Hub, mut stream: TcpStream) -> Result<Opened<'_>, LinkError>
             let own = link.hello();
             link.send_head(&own).await?;
             let link = Box::new(link);
-            Ok(Opened::Link(link, instance, hello.name, remote.key))
+            Ok(Opened::Link(link, instance, hello.name, key))
         }
         Err(reason) => {
             link.send_head(&Head::Refused {

@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::{TcpStream, lookup_host};
@@ -11,12 +12,15 @@ use zmesh_core::core::Input;
 use zmesh_core::mesh::Instance;
 use zmesh_core::wire::Head;
 
-use super::session::{Link, LinkError};
+use super::WITH_TLS;
+use super::error::LinkError;
+use super::session::Link;
 use super::timing::{CONNECT_TIMEOUT, FIRST_PAUSE, LAST_PAUSE, OPEN_TIMEOUT};
 use crate::driver::{Hub, Side};
 use crate::keys::PublicKey;
 use crate::metrics::shortage;
 use crate::report::EventKind;
+use crate::zmtp::greeting::SIGNATURE_BYTES;
 use crate::zmtp::handshake::{self, Keys};
 
 /// A node to keep a link to.
@@ -26,6 +30,8 @@ pub(crate) struct Target {
     pub(crate) name: String,
     /// `host:port` of its links.
     pub(crate) address: String,
+    /// The newest version of the link protocol that it supports.
+    pub(crate) protocol: u16,
 }
 
 /// The round trips of handshake and hello with a key.
@@ -67,9 +73,8 @@ pub(crate) async fn dial(hub: Rc<Hub>, target: Target) {
     let mut route = Route::default();
     loop {
         let keys = hub.guards.borrow().next_keys(&mut plain);
-        let key = keys.as_ref().map(|keys| keys.own.public);
         let error = match open(&hub, &target, &mut route, keys).await {
-            Ok(link) => {
+            Ok((link, key)) => {
                 (pause, is_logged, plain) = (FIRST_PAUSE, false, false);
                 route.is_doubted = false;
                 carry(&hub, &target, link, key).await
@@ -114,7 +119,7 @@ async fn open<'a>(
     target: &Target,
     route: &mut Route,
     keys: Option<Keys>,
-) -> Result<Link<'a>, LinkError> {
+) -> Result<(Link<'a>, Option<PublicKey>), LinkError> {
     let addresses = route.addresses(&target.address).await?;
     let start = Instant::now();
     // A node speaks first, so this measures the way to it, also through a proxy.
@@ -136,9 +141,22 @@ async fn shake_hands<'a>(
     target: &Target,
     mut stream: TcpStream,
     keys: Option<Keys>,
-) -> Result<Link<'a>, LinkError> {
-    let (_, cipher) = handshake::connect(&mut stream, "DEALER", keys).await?;
-    let mut link = Link::new(hub, stream, cipher);
+) -> Result<(Link<'a>, Option<PublicKey>), LinkError> {
+    let guard = Arc::clone(&hub.guards.borrow());
+    let is_new = target.protocol >= WITH_TLS;
+    let (mut link, key) = match guard.link_tls().filter(|_| is_new && keys.is_some()) {
+        Some(tls) => {
+            handshake::read_signature(&mut stream, &mut [0; SIGNATURE_BYTES]).await?;
+            let secured = tls.connect(stream).await.map_err(explain_tls)?;
+            let key = Some(secured.key);
+            (Link::over_tls(hub, secured), key)
+        }
+        None => {
+            let key = keys.as_ref().map(|keys| keys.own.public);
+            let (_, cipher) = handshake::connect(&mut stream, "DEALER", keys).await?;
+            (Link::new(hub, stream, cipher), key)
+        }
+    };
     // The peer's hello may arrive together with further messages.
     link.trust();
     let own = link.hello();
@@ -154,7 +172,21 @@ async fn shake_hands<'a>(
         let reason = format!("{} is now another process", target.name);
         return Err(LinkError::Refused(reason));
     }
-    Ok(link)
+    if is_new {
+        link.allow_compression(instance);
+    }
+    Ok((link, key))
+}
+
+/// A node without a key closes the connection. That is no sign of its death.
+fn explain_tls(error: io::Error) -> LinkError {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    match error.kind() {
+        BrokenPipe | ConnectionReset | UnexpectedEof => {
+            handshake::HandshakeError::Closed("it uses no key").into()
+        }
+        _ => LinkError::of_tls(error),
+    }
 }
 
 async fn carry(

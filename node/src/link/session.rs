@@ -1,6 +1,6 @@
 //! A link after the handshake, on either side: carries messages to and from the core.
 
-use std::io;
+use std::future::pending;
 use std::ops::ControlFlow;
 use std::pin::pin;
 use std::rc::Rc;
@@ -9,19 +9,23 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
-use zmesh_core::core::{Input, Turn};
-use zmesh_core::mesh::Instance;
+use zmesh_core::core::{Core, Input, Turn};
+use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::stats::Amount;
-use zmesh_core::wire::{self, BadMessage, Carried, Head, Hello, MARGIN_BYTES, WireError};
+use zmesh_core::wire::{self, Carried, Head, Hello, MARGIN_BYTES};
 
+use super::compressor::{Compressor, Filled};
+use super::error::LinkError;
+use super::pieces::{PIECE_BYTES, Packer, Unpacker, block_of};
 use super::timing::{PING_EVERY, REPLY_DELAY, SILENCE};
-use crate::driver::{Handle, Hub, ReadTurn, Side};
+use crate::auth::Secured;
+use crate::driver::{Handle, Hub, ReadTurn, Side, after_woken_tasks};
 use crate::zmtp::curve::cipher::Cipher;
-use crate::zmtp::frames::{FrameError, FrameLimits, WIDEST, command_parts};
-use crate::zmtp::handshake::HandshakeError;
+use crate::zmtp::frames::{FrameError, FrameLimits, Span, WIDEST, command_parts};
+use crate::zmtp::heartbeat;
 use crate::zmtp::intake::{Read, Scanned};
 use crate::zmtp::pipe::Pipe;
-use crate::zmtp::{CloseReason, heartbeat};
+use crate::zmtp::tls::Records;
 
 /// After this many received bytes, an ack is sent at once.
 const REPLY_BYTES: usize = 128 << 10;
@@ -34,48 +38,6 @@ const HELLO_LIMITS: FrameLimits = FrameLimits {
     message_bytes: 4 << 10,
     frames: 2,
 };
-
-/// Why a link ended.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum LinkError {
-    #[error("the peer closed it")]
-    Closed,
-    #[error("the peer has sent nothing for {} s", SILENCE.as_secs())]
-    Silent,
-    #[error("a newer link has replaced it")]
-    Replaced,
-    #[error("{0}")]
-    Refused(String),
-    #[error("the first message is not a hello")]
-    NoHello,
-    #[error(transparent)]
-    Handshake(#[from] HandshakeError),
-    #[error(transparent)]
-    Io(#[from] io::Error),
-    #[error(transparent)]
-    Frame(#[from] FrameError),
-    #[error(transparent)]
-    Wire(#[from] WireError),
-    #[error(transparent)]
-    Message(#[from] BadMessage),
-}
-
-impl LinkError {
-    /// The reason in metrics and logs, which all ports share; `None` for a link that a newer one
-    /// has replaced.
-    pub(super) fn reason(&self) -> Option<CloseReason> {
-        Some(match self {
-            Self::Closed => CloseReason::PeerClosed,
-            Self::Silent => CloseReason::HeartbeatTimeout,
-            Self::Replaced => return None,
-            Self::Refused(_) => CloseReason::Mismatch,
-            Self::NoHello | Self::Wire(_) | Self::Message(_) => CloseReason::BadMessage,
-            Self::Handshake(error) => error.into(),
-            Self::Io(error) => error.into(),
-            Self::Frame(error) => (*error).into(),
-        })
-    }
-}
 
 /// A link between this node and a peer.
 pub(super) struct Link<'a> {
@@ -90,20 +52,38 @@ pub(super) struct Link<'a> {
     pinged: Option<Instant>,
     /// How long the last ping took to be answered.
     ponged: Option<Duration>,
+    /// Set if this node has dialed, and the peer can decompress.
+    compressor: Option<Compressor>,
+    unpacker: Unpacker,
 }
 
 impl<'a> Link<'a> {
     pub(super) fn new(hub: &'a Hub, stream: TcpStream, cipher: Option<Cipher>) -> Self {
+        Self::with(hub, Pipe::new(stream, cipher, HELLO_LIMITS))
+    }
+
+    pub(super) fn over_tls(hub: &'a Hub, secured: Secured<TcpStream>) -> Self {
+        let records = Records::new(secured.connection);
+        Self::with(hub, Pipe::over_tls(secured.stream, records))
+    }
+
+    fn with(hub: &'a Hub, pipe: Pipe) -> Self {
         Self {
             hub,
-            pipe: Pipe::new(stream, cipher, HELLO_LIMITS),
+            pipe,
             limits: HELLO_LIMITS,
             scanned: Scanned::default(),
             received_at: Instant::now(),
             unreplied: 0,
             pinged: None,
             ponged: None,
+            compressor: None,
+            unpacker: Unpacker::default(),
         }
+    }
+
+    pub(super) fn allow_compression(&mut self, peer: Instance) {
+        self.compressor = Some(Compressor::new(peer));
     }
 
     /// The hello of this node.
@@ -249,6 +229,7 @@ impl<'a> Link<'a> {
                     reply_waits = !self.pipe.has_room();
                     reply.as_mut().reset(replied + REPLY_DELAY);
                 }
+                () = compressed(self.compressor.as_mut(), self.hub) => {}
                 _ = ping.tick() => self.keep_alive(peer, side)?,
             }
             if handle.closing.get() {
@@ -269,29 +250,21 @@ impl<'a> Link<'a> {
 
     /// Moves messages from the core to the socket's queue. Returns whether there were any.
     fn fill(&mut self, peer: Instance, side: Side) -> bool {
-        let (mut any, mut turn, mut others) = (false, Turn::default(), Amount::default());
         self.unreplied = 0;
         let Self { hub, pipe, .. } = self;
-        hub.input(|core, now| {
-            while pipe.has_room() {
-                let message = match side {
-                    Side::Dialed => core.take_message(peer, &mut turn),
-                    Side::Accepted => core.take_reply(peer).map(Rc::new),
-                };
-                let Some(message) = message else { break };
-                let is_published = matches!(*message, Carried::Core(_));
-                let before = pipe.unwritten();
-                let messages = wire::encode_carried(&message, |bytes| pipe.queue(bytes));
-                if !is_published {
-                    others.add(messages as u64, pipe.unwritten() - before);
-                }
-                any = true;
-            }
-            if others.bytes > 0 {
-                core.handle(Input::LinkTook(peer, others), now);
-            }
+        let filled = self.compressor.as_mut().map(|it| {
+            it.fill(hub, pipe, |packer| {
+                let has_room = |it: &Packer| it.waiting_bytes() < PIECE_BYTES;
+                take_messages(hub, (peer, side), packer, has_room, Packer::add);
+            })
         });
-        any
+        match filled.unwrap_or(Filled::Uncompressed) {
+            Filled::Piece => true,
+            Filled::Nothing => false,
+            Filled::Uncompressed => {
+                take_messages(hub, (peer, side), pipe, Pipe::has_room, Pipe::queue)
+            }
+        }
     }
 
     async fn read(&mut self, peer: Instance, side: Side, handle: &Handle) -> Result<(), LinkError> {
@@ -311,6 +284,7 @@ impl<'a> Link<'a> {
                 }
             }
             if self.pipe.is_drained() {
+                after_woken_tasks().await;
                 return Ok(());
             }
             if !turn.continues(self.hub) {
@@ -337,9 +311,15 @@ impl<'a> Link<'a> {
             limits,
             pinged,
             ponged,
+            compressor,
+            hub,
             ..
         } = self;
         pipe.scan::<FrameError>(data, *limits, scanned, |body| {
+            if let Some((it, number)) = compressor.as_mut().zip(heartbeat::pong_number(body)) {
+                it.bottleneck.handle_pong(number, hub.now());
+                return ControlFlow::Continue(());
+            }
             match command_parts(body) {
                 Some((b"PING", data)) => pongs.extend_from_slice(&heartbeat::pong(data)),
                 Some((b"PONG", _)) => *ponged = pinged.take().map(|at| at.elapsed()).or(*ponged),
@@ -357,12 +337,16 @@ impl<'a> Link<'a> {
         let Scanned { spans, chunk, .. } = std::mem::take(&mut self.scanned);
         self.hub.input(|core, now| {
             spans.iter().try_for_each(|span| {
-                let message = wire::decode(&chunk, span)?;
-                match side {
-                    Side::Dialed => core.handle_reply(peer, message, now)?,
-                    Side::Accepted => core.handle_message(peer, message, now)?,
+                let Some(block) = block_of(&chunk, span) else {
+                    return pass(core, (peer, side), &chunk, span, now);
+                };
+                let arena = &mut self.hub.arena.borrow_mut();
+                for it in self.unpacker.unpack(block, arena, self.limits)? {
+                    for span in &it.spans {
+                        pass(core, (peer, side), &it.chunk, span, now)?;
+                    }
                 }
-                Ok::<_, LinkError>(())
+                Ok(())
             })
         })?;
         self.scanned.spans = spans;
@@ -383,5 +367,61 @@ impl<'a> Link<'a> {
             self.pinged.get_or_insert_with(Instant::now);
         }
         Ok(())
+    }
+}
+
+/// Moves messages from the core to a queue while it has room. Returns whether there were any.
+fn take_messages<Q>(
+    hub: &Hub,
+    (peer, side): (Instance, Side),
+    queue: &mut Q,
+    has_room: impl Fn(&Q) -> bool,
+    add: impl Fn(&mut Q, Bytes),
+) -> bool {
+    let (mut any, mut turn, mut others) = (false, Turn::default(), Amount::default());
+    hub.input(|core, now| {
+        while has_room(queue) {
+            let message = match side {
+                Side::Dialed => core.take_message(peer, &mut turn),
+                Side::Accepted => core.take_reply(peer).map(Rc::new),
+            };
+            let Some(message) = message else { break };
+            let mut length = 0;
+            let messages = wire::encode_carried(&message, |bytes| {
+                length += bytes.len();
+                add(queue, bytes);
+            });
+            if !matches!(*message, Carried::Core(_)) {
+                others.add(messages as u64, length);
+            }
+            any = true;
+        }
+        if others.bytes > 0 {
+            core.handle(Input::LinkTook(peer, others), now);
+        }
+    });
+    any
+}
+
+/// Passes a received message to the core.
+fn pass(
+    core: &mut Core,
+    (peer, side): (Instance, Side),
+    chunk: &Bytes,
+    span: &Span,
+    now: Time,
+) -> Result<(), LinkError> {
+    let message = wire::decode(chunk, span)?;
+    match side {
+        Side::Dialed => core.handle_reply(peer, message, now)?,
+        Side::Accepted => core.handle_message(peer, message, now)?,
+    }
+    Ok(())
+}
+
+async fn compressed(compressor: Option<&mut Compressor>, hub: &Hub) {
+    match compressor {
+        Some(compressor) => compressor.ready(hub).await,
+        None => pending().await,
     }
 }

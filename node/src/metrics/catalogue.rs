@@ -72,6 +72,8 @@ pub const METRICS: &[Metric] = &[
     LINK_RTT,
     LINK_SESSIONS,
     LINKS_REFUSED,
+    COMPRESSION_INPUT,
+    COMPRESSION_OUTPUT,
     CONNECTIONS,
     CONNECTIONS_OPENED,
     CONNECTIONS_CLOSED,
@@ -222,6 +224,16 @@ pub(crate) const LINK_SESSIONS: Metric = counter(
     "zmesh_link_sessions_total",
     &["peer"],
     "Times that the link to this member came up.",
+);
+pub(crate) const COMPRESSION_INPUT: Metric = counter(
+    "zmesh_link_compression_input_bytes_total",
+    &[],
+    "Bytes that links have tried to compress.",
+);
+pub(crate) const COMPRESSION_OUTPUT: Metric = counter(
+    "zmesh_link_compression_output_bytes_total",
+    &[],
+    "The same bytes after compression.",
 );
 pub(crate) const LINKS_REFUSED: Metric = counter(
     "zmesh_links_refused_total",

@@ -135,6 +135,7 @@ async fn run(
     ));
     spawn_local(link::listen(Rc::clone(&hub), links));
     spawn_local(follow_view(Rc::clone(&hub), settings.view.clone()));
+    spawn_local(super::trim::trim_after_backlogs(Rc::clone(&hub)));
     spawn_local(keep_time(Rc::clone(&hub)));
     spawn_local(pass_events(Rc::clone(&hub), settings.events));
     spawn_local(driver::report(Rc::clone(&hub)));
@@ -200,6 +201,7 @@ fn targets(view: &View, hub: &Hub) -> HashMap<Instance, Target> {
         instance: Instance(member.nonce),
         name: member.name.clone(),
         address: member.link.clone(),
+        protocol: member.versions.1,
     };
     members
         .filter(is_target)

@@ -19,8 +19,8 @@ const WAITING: usize = 8;
 #[derive(Clone, Debug)]
 pub enum Reload {
     /// The settings have changed. The node applies `queue`, `queue_rules`, `topic_rules`,
-    /// `service_rules`, `work_queue_rules`, `endpoints`, `security`, `drain_timeout`, `http_hosts`
-    /// and the budget of queues.
+    /// `service_rules`, `work_queue_rules`, `endpoints`, `security`, `drain_timeout`, `http_hosts`,
+    /// `link_compression` and the budget of queues.
     Changed {
         /// All settings.
         config: Box<Config>,
@@ -103,6 +103,7 @@ async fn take_over(shared: &Shared, config: Config, changes: String) {
         .data
         .ask(move |hub| {
             hub.input(|core, now| settings::apply(&config, core, now));
+            hub.compression.set(config.link_compression);
             hub.check_connections();
         })
         .await;

@@ -2,10 +2,12 @@
 //! frames are encrypted.
 //!
 //! `client` and `server` are the two sides of the handshake, without IO. `cipher` encrypts frames
-//! after the handshake, and `stream` applies it to the buffers of a connection.
+//! after the handshake, and `stream` applies it to a connection, through `opener` and `sealer`.
 
 pub mod cipher;
 pub mod client;
+mod opener;
+mod sealer;
 pub mod server;
 pub(crate) mod stream;
 

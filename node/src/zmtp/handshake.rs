@@ -145,6 +145,15 @@ impl Pending {
         stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
         policy: &Policy<'_>,
     ) -> Result<Self, HandshakeError> {
+        send_signature(stream).await?;
+        Self::receive_after_signature(stream, policy).await
+    }
+
+    /// The same after [`send_signature`].
+    pub(crate) async fn receive_after_signature(
+        stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+        policy: &Policy<'_>,
+    ) -> Result<Self, HandshakeError> {
         let (minor, answers_pings, mechanism) = greet_back(stream, policy).await?;
         let credentials = match mechanism {
             Mechanism::Null => null(read_command(stream).await?)?,
@@ -261,6 +270,12 @@ fn with(mut metadata: Vec<u8>, properties: &Properties<'_>) -> Vec<u8> {
     metadata
 }
 
+/// Sends the start of the greeting, which is the same for all mechanisms.
+pub(crate) async fn send_signature(stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+    let greeting = greeting(Mechanism::Null);
+    stream.write_all(&greeting[..SIGNATURE_BYTES]).await
+}
+
 /// Answers a greeting with the same mechanism, if it is accepted. Returns the client's minor
 /// version, whether it answers a PING, and the mechanism.
 async fn greet_back(
@@ -268,7 +283,6 @@ async fn greet_back(
     policy: &Policy<'_>,
 ) -> Result<(u8, bool, Mechanism), HandshakeError> {
     let open = greeting(Mechanism::Null);
-    stream.write_all(&open[..SIGNATURE_BYTES]).await?;
     let mut bytes = [0; GREETING_BYTES];
     let (start, rest) = bytes.split_at_mut(SIGNATURE_BYTES);
     let asked_at = Instant::now();
@@ -318,7 +332,7 @@ async fn read_greeting(
 }
 
 /// Reads the first [`SIGNATURE_BYTES`] of a greeting.
-async fn read_signature(
+pub(crate) async fn read_signature(
     stream: &mut (impl AsyncRead + Unpin),
     signature: &mut [u8],
 ) -> Result<(), HandshakeError> {

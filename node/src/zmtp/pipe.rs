@@ -1,6 +1,7 @@
 //! An open connection: reads in large pieces without copying, and writes many slices at once.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::io;
 use std::ops::ControlFlow;
 use std::pin::pin;
@@ -12,10 +13,13 @@ use tokio::io::{Interest, Ready};
 
 use super::curve::cipher::Cipher;
 use super::curve::stream::Encrypted;
+use super::encryption::Encryption;
 use super::frames::{FrameError, FrameLimits};
 use super::host;
 use super::intake::{ARENA_BYTES, Arena, Intake, Read, Scanned};
-use super::transport::{Transport, WRITE_SLICES};
+use super::slices::WRITE_SLICES;
+use super::tls::Records;
+use super::transport::Transport;
 
 /// Longer slices are a good part of their read buffer.
 const SHORT_BYTES: usize = ARENA_BYTES / 4;
@@ -31,7 +35,7 @@ pub(crate) struct Pipe {
     written: u64,
     /// Bytes that the system has taken for them: more if the connection is encrypted.
     sent: u64,
-    encrypted: Option<Box<Encrypted>>,
+    encrypted: Option<Encryption>,
     /// The last read ended at its limit.
     was_cut: bool,
 }
@@ -43,9 +47,19 @@ impl Pipe {
         cipher: Option<Cipher>,
         limits: FrameLimits,
     ) -> Self {
+        let curve = cipher.map(|it| Box::new(Encrypted::offloading(it, limits.message_bytes)));
+        Self::with(stream.into(), curve.map(Encryption::Curve))
+    }
+
+    /// A connection after its TLS handshake.
+    pub(crate) fn over_tls(stream: impl Into<Transport>, records: Records) -> Self {
+        Self::with(stream.into(), Some(Encryption::Tls(Box::new(records))))
+    }
+
+    fn with(stream: Transport, encrypted: Option<Encryption>) -> Self {
         Self {
-            encrypted: cipher.map(|it| Box::new(Encrypted::new(it, limits.message_bytes))),
-            stream: stream.into(),
+            encrypted,
+            stream,
             intake: Intake::default(),
             out: VecDeque::new(),
             out_bytes: 0,
@@ -71,19 +85,31 @@ impl Pipe {
     }
 
     /// Waits until one of the wanted directions may work.
-    pub(crate) async fn ready(&self, read: bool) -> io::Result<Ready> {
-        let encrypted = self.encrypted.as_ref();
-        if read && encrypted.is_some_and(|it| it.has_open()) {
+    pub(crate) async fn ready(&mut self, read: bool) -> io::Result<Ready> {
+        let Some(encrypted) = &mut self.encrypted else {
+            return ready(&self.stream, read, !self.out.is_empty()).await;
+        };
+        if read && encrypted.has_open() {
             return Ok(Ready::READABLE);
         }
-        let writes = !self.out.is_empty() || encrypted.is_some_and(|it| it.is_writing());
-        let interest = match (read, writes) {
-            (true, true) => Interest::READABLE | Interest::WRITABLE,
-            (false, true) => Interest::WRITABLE,
-            (true, false) => Interest::READABLE,
-            (false, false) => return std::future::pending().await,
+        let offloaded = encrypted.offloaded();
+        let reads = read && !offloaded.is_readable();
+        let writes = (!self.out.is_empty() || encrypted.is_writing()) && !offloaded.is_writable();
+        tokio::select! {
+            ready = poll_fn(|context| encrypted.poll_offloaded(read, context)) => Ok(ready),
+            ready = ready(&self.stream, reads, writes) => ready,
+        }
+    }
+
+    /// Waits for the data that another thread is decrypting. Returns whether decrypted data waits.
+    pub(crate) async fn decrypted(&mut self) -> bool {
+        let Some(encrypted) = &mut self.encrypted else {
+            return false;
         };
-        self.stream.ready(interest).await
+        while encrypted.offloaded().is_readable() {
+            poll_fn(|context| encrypted.poll_offloaded(true, context)).await;
+        }
+        encrypted.has_open()
     }
 
     /// Whether the peer has closed its side, as far as is known. There may still be unread data.
@@ -117,6 +143,30 @@ impl Pipe {
     /// Reads once.
     pub(crate) fn read(&mut self, arena: &mut Arena) -> io::Result<Read> {
         self.read_at_most(arena, usize::MAX)
+    }
+
+    /// Reads as much as has arrived, up to about so many bytes, if that is a backlog.
+    pub(crate) fn read_backlog(&mut self, arena: &mut Arena, bytes: usize) -> io::Result<Read> {
+        if self.encrypted.is_some() || bytes <= ARENA_BYTES || self.arrived() < ARENA_BYTES / 4 {
+            return self.read(arena);
+        }
+        let mut has_ended = false;
+        let read = self.intake.read_wide(bytes, |buffer| {
+            let mut count = self.stream.try_read_buf(buffer)?;
+            while count > 0 && buffer.len() < buffer.capacity() {
+                match self.stream.try_read_buf(buffer) {
+                    Ok(more @ 1..) => count += more,
+                    end => {
+                        has_ended = !end.is_err_and(|it| it.kind() == io::ErrorKind::WouldBlock);
+                        break;
+                    }
+                }
+            }
+            Ok(count)
+        });
+        // The next read finds the end of the connection again.
+        self.was_cut = has_ended;
+        read
     }
 
     /// Reads once, at most this many bytes.
@@ -254,12 +304,7 @@ impl Pipe {
         if out.is_empty() && !encrypted.is_writing() {
             return Ok(true);
         }
-        let written = encrypted.write(out, |bytes| {
-            let taken = stream.try_write(bytes)?;
-            *sent += taken as u64;
-            Ok(taken)
-        });
-        let written = match written {
+        let written = match encrypted.write(out, stream, sent) {
             Ok(written) => written,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
             Err(error) => return Err(error),
@@ -268,4 +313,15 @@ impl Pipe {
         self.written += written as u64;
         Ok(self.out_bytes == 0)
     }
+}
+
+/// Waits until the transport is ready for one of these operations.
+async fn ready(stream: &Transport, read: bool, write: bool) -> io::Result<Ready> {
+    let interest = match (read, write) {
+        (true, true) => Interest::READABLE | Interest::WRITABLE,
+        (false, true) => Interest::WRITABLE,
+        (true, false) => Interest::READABLE,
+        (false, false) => return std::future::pending().await,
+    };
+    stream.ready(interest).await
 }

@@ -1,21 +1,18 @@
 //! What carries an open connection: a socket, or a local connection for a web client.
 
 use std::collections::VecDeque;
-use std::io::{self, IoSlice};
+use std::io;
 use std::net::Shutdown;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{BufMut, Bytes};
 use tokio::io::{Interest, Ready};
 use tokio::net::TcpStream;
 
 use super::host;
 use super::local::Local;
+use super::slices::write_front;
 use super::stream::Stream;
-
-/// How many slices one write has at most. `IOV_MAX` is 1024, but more than some dozens gain
-/// nothing.
-pub(super) const WRITE_SLICES: usize = 64;
 
 #[derive(Debug)]
 pub(crate) enum Transport {
@@ -40,27 +37,10 @@ impl Transport {
 
     /// Writes once, and removes what is written. Returns its bytes.
     pub(super) fn try_write(&self, out: &mut VecDeque<Bytes>) -> io::Result<usize> {
-        let stream = match self {
-            Self::Socket(stream) => stream,
-            Self::Local(local) => return Ok(local.write(out)),
-        };
-        let mut slices = [IoSlice::new(&[]); WRITE_SLICES];
-        let mut count = 0;
-        for (slice, bytes) in slices.iter_mut().zip(&*out) {
-            *slice = IoSlice::new(bytes);
-            count += 1;
+        match self {
+            Self::Socket(stream) => write_front(out, |slices| stream.try_write_vectored(slices)),
+            Self::Local(local) => Ok(local.write(out)),
         }
-        let written = stream.try_write_vectored(&slices[..count])?;
-        let mut left = written;
-        while let Some(first) = out.front_mut() {
-            if left < first.len() {
-                first.advance(left);
-                break;
-            }
-            left -= first.len();
-            out.pop_front();
-        }
-        Ok(written)
     }
 
     /// Half-closes the connection.

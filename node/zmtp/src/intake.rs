@@ -131,6 +131,21 @@ impl Intake {
         } else {
             self.read_into(arena, read)
         };
+        Self::outcome(read)
+    }
+
+    /// Like [`Intake::read`], into a buffer of its own with room for so many bytes.
+    pub fn read_wide(
+        &mut self,
+        bytes: usize,
+        read: impl FnOnce(&mut BytesMut) -> io::Result<usize>,
+    ) -> io::Result<Read> {
+        self.own = true;
+        self.partial.reserve(bytes);
+        Self::outcome(self.read_large(read))
+    }
+
+    fn outcome(read: io::Result<Option<BytesMut>>) -> io::Result<Read> {
         match read {
             Ok(None) => Ok(Read::More),
             Ok(Some(data)) if data.is_empty() => Ok(Read::Closed),
@@ -293,7 +308,8 @@ impl Intake {
 /// no budget would count.
 #[inline]
 pub fn freeze_tight(buffer: BytesMut) -> Bytes {
-    if buffer.len() <= ARENA_BYTES || buffer.capacity() - buffer.len() <= buffer.len() / 8 {
+    let is_small = buffer.len() <= ARENA_BYTES && buffer.capacity() <= 2 * ARENA_BYTES;
+    if is_small || buffer.capacity() - buffer.len() <= buffer.len() / 8 {
         return buffer.freeze();
     }
     Vec::from(buffer).into_boxed_slice().into()

@@ -82,4 +82,6 @@ fn the_traffic_between_nodes_is_unreadable_with_a_key() {
     let secured = Recorded::start(&["--key", &keys.path("mesh.key_secret")]);
     let encrypted = |kind: &str, node: &Node| connect(Language::Python, kind, node, &own);
     assert_eq!(secured.readable(encrypted), [false; 4]);
+    let server_hello = b"\x7f\x03\x16\x03\x03";
+    assert!(secured.links.iter().all(|it| it.contains(server_hello)));
 }

@@ -129,7 +129,7 @@ fn path(path: &Path) -> String {
     path.to_string_lossy().into_owned()
 }
 
-fn name_of<T: PartialEq>(all: &[(&'static str, T)], value: T) -> &'static str {
+pub(super) fn name_of<T: PartialEq>(all: &[(&'static str, T)], value: T) -> &'static str {
     let found = all.iter().find(|(_, it)| *it == value);
     found.map_or("", |(name, _)| name)
 }

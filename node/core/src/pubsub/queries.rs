@@ -50,6 +50,25 @@ impl<'a> Queries<'a> {
         self.0.context.stats.matched_bytes
     }
 
+    /// How many records the publishers' messages on topics with one order have formed.
+    pub fn ordered_records(self) -> u64 {
+        self.0.origin.ordered.records
+    }
+
+    /// Whether the data thread of this node or of a peer is hardly ever idle.
+    pub fn is_either_busy(self, peer: Instance) -> bool {
+        let (own, peers) = (&self.0.context.slow_links, &self.0.context.peers);
+        let theirs = peers.find(peer).and_then(|slot| peers.get(slot));
+        let theirs = theirs.and_then(|it| it.told.theirs.as_ref());
+        own.is_busy == Some(true) || theirs.is_some_and(|it| it.is_busy)
+    }
+
+    /// About the memory of the messages that wait for nodes and subscribers.
+    pub(crate) fn held_bytes(self) -> usize {
+        let clients = &self.0.context.clients;
+        clients.undone() + clients.memory.bytes()
+    }
+
     /// The busiest topics that this node owns, the busiest first; at most 20.
     pub fn topics(self) -> Vec<TopicStats> {
         self.0.owner.topics.listed()
@@ -114,6 +133,11 @@ impl<'a> Queries<'a> {
     pub fn has_room_for(self, bytes: usize) -> bool {
         let publishing = &self.0.context.clients.publishing;
         bytes <= publishing.reserve() || !publishing.is_overfull()
+    }
+
+    /// How many bytes the budgets allow for one read of a publisher's backlog.
+    pub fn wide_read(self) -> usize {
+        self.0.context.clients.publishing.wide_read()
     }
 
     /// The unacked messages on the links that are up.

@@ -53,11 +53,10 @@ impl Backup<'_> {
             .queues
             .range::<Bytes, _>((Included(&after.0), Unbounded));
         for (name, owned) in queues {
-            let start = if *name == after.0 { after.1 } else { (0, 0) };
+            let start = if *name == after.0 { after.1 } else { 0 };
             let store = &owned.copy().store;
             for (id, task) in store.after(start) {
-                let position = u64::from(task.order.0) << 63 | task.order.1;
-                let row = rows::task_row(store, id, position, times);
+                let row = rows::task_row(store, id, task.order, times);
                 let rows = page.queues.entry(name.clone()).or_default();
                 rows.tasks.push(((id.origin, id.number), row));
                 bytes = bytes.saturating_sub(task.body.len() + OVERHEAD_BYTES);

@@ -18,6 +18,9 @@ const MAX_RANGES: usize = 1_000_000;
 /// How many message ids they keep.
 const MAX_MESSAGE_IDS: usize = 1_000_000;
 
+/// Estimated memory of a message id.
+const MESSAGE_ID_BYTES: usize = 100;
+
 /// How many message ids one piece contains at most.
 const BATCH: usize = 4096;
 
@@ -33,12 +36,20 @@ impl QueueCopy {
         self.store.len() == 0 && self.finished.is_empty() && self.deduplication.is_empty()
     }
 
+    /// About the memory that it takes.
+    pub(super) fn bytes(&self) -> usize {
+        self.store.bytes() + self.deduplication.len() * MESSAGE_ID_BYTES
+    }
+
     pub(super) fn apply(&mut self, change: &Change, now: Time) {
         match change {
             Change::Merge(piece) => self.add(piece, now),
             Change::Done(tasks) => {
                 for id in tasks {
-                    let first = self.store.remove(*id).map_or(id.number, |task| task.first);
+                    let first = self
+                        .store
+                        .remove(*id)
+                        .map_or(id.number, |task| task.first());
                     self.finished.insert(first, *id, now);
                 }
             }

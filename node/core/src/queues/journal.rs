@@ -86,7 +86,7 @@ impl Journal {
             }
             Change::Done(tasks) => {
                 for id in tasks {
-                    let first = store.get(*id).map_or(id.number, |task| task.first);
+                    let first = store.get(*id).map_or(id.number, |task| task.first());
                     changed.finished.insert(first, *id, now);
                 }
                 changed.note_tasks(tasks.iter().copied());

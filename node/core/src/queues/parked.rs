@@ -39,9 +39,9 @@ impl Context {
         }
         let parked = self.parked.queues.entry(queue.clone()).or_default();
         for (id, task) in tasks.iter().filter_map(|id| Some((*id, store.get(*id)?))) {
-            let is_dead = task.state == State::Dead;
+            let is_dead = task.state() == State::Dead;
             let state = if is_dead {
-                task.state
+                task.state()
             } else {
                 State::Uncommitted
             };

@@ -47,6 +47,10 @@ impl Replicas {
         self.queues.is_empty()
     }
 
+    pub(super) fn bytes(&self) -> usize {
+        self.queues.values().map(|it| it.copy.bytes()).sum()
+    }
+
     pub(super) fn copies(&mut self) -> impl Iterator<Item = (&Bytes, &mut QueueCopy)> {
         let replicas = self.queues.iter_mut();
         replicas.map(|((_, queue), it)| (queue, &mut it.copy))

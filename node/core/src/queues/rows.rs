@@ -22,11 +22,11 @@ pub(super) fn task_row(
         progress: notes.progress,
         is_suspect: notes.is_suspect,
         free_mark: notes.free_mark,
-        dead: (task.state == State::Dead).then(|| task.reason()),
+        dead: (task.state() == State::Dead).then(|| task.reason()),
     };
     Some(TaskRow {
         position,
-        previous: task.first.saturating_sub(1),
+        previous: task.first().saturating_sub(1),
         attempt: task.attempt,
         notes: (notes != NotesRow::default()).then(|| Box::new(notes)),
         body: task.body.clone(),

@@ -164,6 +164,12 @@ impl Queues {
         tasks.take(max).map(describe).collect()
     }
 
+    /// About the memory of all queues and replicas here.
+    pub(crate) fn held_bytes(&self) -> usize {
+        let owned = self.owner.queues.values().map(|it| it.copy().bytes());
+        owned.sum::<usize>() + self.replicas.bytes()
+    }
+
     /// Counters and sizes.
     pub fn stats(&self) -> Stats {
         let mut stats = Stats {

@@ -90,7 +90,7 @@ impl Buckets {
 
     /// The first ready task, from this bucket on.
     fn first_from(&self, bucket: Bucket) -> Option<(Bucket, TaskId)> {
-        let (key, id) = self.ready.range((bucket, (0, 0))..).next()?;
+        let (key, id) = self.ready.range((bucket, 0)..).next()?;
         Some((key.0, *id))
     }
 

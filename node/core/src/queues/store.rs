@@ -1,23 +1,20 @@
 //! The tasks of one queue, in their order.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::ops::Bound;
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use foldhash::fast::FixedState;
 
 use super::notes::Notes;
 use super::sticky::Buckets;
+use super::table::{Positions, Table};
 pub(super) use super::task::{Order, State, Task};
 use super::worker_pool::Load;
-use crate::memory::Shrink;
 use crate::memory::compact;
 use crate::mesh::{Time, WorkerId};
 use crate::wire::queues::{AGAIN, Entry, FailureKind, Note, TaskId};
 
-/// The first part of an [`Order`].
-const MERGED: u8 = 0;
-const PUSHED: u8 = 1;
+/// The bit in the [`Order`] of a task that was pushed here, and not merged from another copy.
+const PUSHED: Order = 1 << 63;
 
 /// How many workers of a task are remembered.
 const MAX_TRIED: usize = 8;
@@ -25,13 +22,12 @@ const MAX_TRIED: usize = 8;
 /// The tasks of one queue, with an index for each [`State`].
 #[derive(Debug, Default)]
 pub(super) struct Store {
-    tasks: HashMap<TaskId, Task, FixedState>,
-    order: BTreeMap<Order, TaskId>,
+    tasks: Table,
     /// Ready tasks that no worker has had, and the others.
-    fresh: BTreeMap<Order, TaskId>,
-    redelivered: BTreeMap<Order, TaskId>,
+    fresh: Positions,
+    redelivered: Positions,
     later: BTreeSet<(Time, TaskId)>,
-    dead: BTreeMap<Order, TaskId>,
+    dead: Positions,
     given: BTreeSet<(Time, TaskId)>,
     delayed: BTreeSet<(Time, TaskId)>,
     reserved: BTreeSet<(Time, TaskId)>,
@@ -62,7 +58,7 @@ impl Store {
     }
 
     pub(super) fn has_ready(&self) -> bool {
-        !self.fresh.is_empty() || !self.redelivered.is_empty()
+        self.fresh.len() + self.redelivered.len() > 0
     }
 
     /// Makes failed and delayed tasks ready when their time has come.
@@ -105,13 +101,14 @@ impl Store {
     pub(super) fn skip_pause(&mut self, paused: Time, now: Time) {
         self.given.clear();
         self.reserved.clear();
-        for (id, task) in &mut self.tasks {
-            if let State::Given(_, since) = &mut task.state {
-                *since = (*since + paused).min(now);
-                self.given.insert((*since, *id));
-            } else if let State::Reserved(until, _) = &mut task.state {
-                *until += paused;
-                self.reserved.insert((*until, *id));
+        for task in self.tasks.iter_mut() {
+            if let State::Given(by, since) = task.state() {
+                let since = (since + paused).min(now);
+                task.set_state(State::Given(by, since));
+                self.given.insert((since, task.id));
+            } else if let State::Reserved(until, why) = task.state() {
+                task.set_state(State::Reserved(until + paused, why));
+                self.reserved.insert((until + paused, task.id));
             }
         }
     }
@@ -135,11 +132,11 @@ impl Store {
     }
 
     pub(super) fn contains(&self, id: TaskId) -> bool {
-        self.tasks.contains_key(&id)
+        self.get(id).is_some()
     }
 
     pub(super) fn get(&self, id: TaskId) -> Option<&Task> {
-        self.tasks.get(&id)
+        self.tasks.get(id)
     }
 
     /// The bytes that a task takes, or 0 if it is not here.
@@ -161,12 +158,12 @@ impl Store {
 
     /// Adds a note to a task, if that is here.
     pub(super) fn note(&mut self, id: TaskId, note: &Note, now: Time) {
-        let Some(task) = self.tasks.get_mut(&id) else {
+        let Some(task) = self.tasks.get_mut(id) else {
             return;
         };
         self.notes.add(id, note, now);
         // The index of a ready task depends on `tried`.
-        if task.state != State::Ready && matches!(note, Note::Suspect | Note::Reason(_)) {
+        if task.state() != State::Ready && matches!(note, Note::Suspect | Note::Reason(_)) {
             let tried = task.tried.get_or_insert_default();
             if let Note::Reason(reason) = note {
                 tried.reason = compact(reason);
@@ -176,13 +173,13 @@ impl Store {
 
     /// The notes of a task, for another copy.
     pub(super) fn export_notes(&self, id: TaskId, now: Time) -> impl Iterator<Item = Note> {
-        let dead = self.get(id).filter(|it| it.state == State::Dead);
+        let dead = self.get(id).filter(|it| it.state() == State::Dead);
         let reason = dead.map(|it| Note::Reason(it.reason()));
         self.notes.export(id, now).chain(reason)
     }
 
     pub(super) fn state(&self, id: TaskId) -> Option<State> {
-        self.get(id).map(|task| task.state)
+        self.get(id).map(Task::state)
     }
 
     /// Adds a task at the end. A known one stays as it is.
@@ -192,21 +189,12 @@ impl Store {
             return;
         }
         self.last += 1;
-        let order = (PUSHED, self.last);
-        let task = Task {
-            order,
-            first: entry.first(),
-            attempt: entry.task.attempt,
-            state: State::Uncommitted,
-            tried: None,
-            bucket: self.buckets.as_ref().map_or(0, |_| Buckets::of(body)),
-            body: body.clone(),
-        };
+        let bucket = self.buckets.as_ref().map_or(0, |_| Buckets::of(body));
+        let task = Task::new(entry, PUSHED | self.last, bucket);
         self.bytes += task.cost();
         self.uncommitted += 1;
         self.uncommitted_bytes += task.cost();
-        self.order.insert(order, id);
-        self.tasks.insert(id, task);
+        self.tasks.insert(task);
         if state != State::Uncommitted {
             self.set(id, state);
         }
@@ -214,23 +202,23 @@ impl Store {
 
     /// Moves a task from another copy before those that were pushed here.
     pub(super) fn move_forward(&mut self, id: TaskId) {
-        let Some(task) = self.get(id).filter(|task| task.order.0 == PUSHED) else {
+        let pushed = self.get(id).filter(|task| task.order >= PUSHED);
+        let Some(state) = pushed.map(Task::state) else {
             return;
         };
-        let (state, before) = (task.state, task.order);
         self.set(id, State::Uncommitted);
         self.last += 1;
-        let order = (MERGED, self.last);
-        self.order.remove(&before);
-        self.order.insert(order, id);
-        self.tasks.entry(id).and_modify(|task| task.order = order);
+        if let Some(mut task) = self.tasks.remove(id) {
+            task.order = self.last;
+            self.tasks.insert(task);
+        }
         self.set(id, state);
     }
 
     /// Panics unless each task is in the index of its state.
     pub(super) fn assert_indexed(&self) {
         let indexed = self.ready() + self.delayed() + self.given() + self.dead() + self.uncommitted;
-        assert_eq!((indexed, self.order.len()), (self.len(), self.len()));
+        assert_eq!(indexed, self.len());
     }
 
     /// Marks all tasks as redelivered.
@@ -239,59 +227,59 @@ impl Store {
     }
 
     pub(super) fn mark_if(&mut self, is_meant: impl Fn(TaskId) -> bool) {
-        let tasks = self.tasks.iter_mut().filter(|(id, _)| is_meant(**id));
-        tasks.for_each(|(_, task)| task.attempt |= AGAIN);
+        let tasks = self.tasks.iter_mut().filter(|task| is_meant(task.id));
+        tasks.for_each(|task| task.attempt |= AGAIN);
     }
 
     /// Changes the state of a task. One with a delay becomes delayed instead of ready.
     pub(super) fn set(&mut self, id: TaskId, state: State) {
-        let Some(task) = self.tasks.get_mut(&id) else {
+        let Some(task) = self.tasks.get_mut(id) else {
             return;
         };
         let due_at = (state == State::Ready).then(|| self.notes.of(id).due_at);
         let state = due_at.flatten().map_or(state, State::Delayed);
         if let Some(buckets) = &mut self.buckets {
-            buckets.change(task.bucket, task.order, id, task.state, state);
+            buckets.change(task.bucket, task.order, id, task.state(), state);
         }
         let ready = match task.tried {
             None => &mut self.fresh,
             Some(_) => &mut self.redelivered,
         };
-        match task.state {
+        match task.state() {
             State::Uncommitted => {
                 self.uncommitted -= 1;
                 self.uncommitted_bytes -= task.cost();
             }
-            State::Ready => drop(ready.remove(&task.order)),
+            State::Ready => ready.remove(task.order),
             State::Later(at) => drop(self.later.remove(&(at, id))),
             State::Delayed(at) => drop(self.delayed.remove(&(at, id))),
             State::Reserved(until, _) => drop(self.reserved.remove(&(until, id))),
             State::Given(_, since) => drop(self.given.remove(&(since, id))),
             State::Dead => {
-                self.dead.remove(&task.order);
+                self.dead.remove(task.order);
                 self.dead_bytes -= task.cost();
             }
         }
-        task.state = state;
+        task.set_state(state);
         match state {
             State::Uncommitted => {
                 self.uncommitted += 1;
                 self.uncommitted_bytes += task.cost();
             }
-            State::Ready => drop(ready.insert(task.order, id)),
+            State::Ready => ready.insert(task.order),
             State::Later(at) => drop(self.later.insert((at, id))),
             State::Delayed(at) => drop(self.delayed.insert((at, id))),
             State::Reserved(until, _) => drop(self.reserved.insert((until, id))),
             State::Given(_, since) => drop(self.given.insert((since, id))),
             State::Dead => {
-                self.dead.insert(task.order, id);
+                self.dead.insert(task.order);
                 self.dead_bytes += task.cost();
             }
         }
     }
 
     pub(super) fn set_attempt(&mut self, id: TaskId, attempt: u8) {
-        if let Some(task) = self.tasks.get_mut(&id) {
+        if let Some(task) = self.tasks.get_mut(id) {
             task.attempt = attempt;
         }
     }
@@ -304,7 +292,7 @@ impl Store {
         reason: &Bytes,
         now: Time,
     ) {
-        let Some(task) = self.tasks.get_mut(&id) else {
+        let Some(task) = self.tasks.get_mut(id) else {
             return;
         };
         let tried = task.tried.get_or_insert_default();
@@ -321,10 +309,8 @@ impl Store {
 
     pub(super) fn remove(&mut self, id: TaskId) -> Option<Task> {
         self.set(id, State::Uncommitted);
-        let task = self.tasks.remove(&id)?;
-        self.tasks.shrink();
+        let task = self.tasks.remove(id)?;
         self.notes.remove(id);
-        self.order.remove(&task.order);
         self.bytes -= task.cost();
         self.uncommitted -= 1;
         self.uncommitted_bytes -= task.cost();
@@ -334,33 +320,34 @@ impl Store {
     /// The next tasks for workers, in order: some that other workers have had, and the first one
     /// that any worker can take.
     pub(super) fn next_ready(&self, max: usize) -> impl Iterator<Item = (TaskId, &Task)> {
-        let fresh = self.fresh.first_key_value();
-        let is_next = move |order| fresh.is_none_or(|(first, _)| order < first);
-        let redelivered = self.redelivered.iter().take(max);
-        let tasks = redelivered.take_while(move |(order, _)| is_next(*order));
-        let tasks = tasks.chain(fresh);
-        tasks.filter_map(|(_, id)| Some((*id, self.tasks.get(id)?)))
+        let fresh = self.fresh.iter().next();
+        let is_next = move |order: &Order| fresh.is_none_or(|first| *order < first);
+        let redelivered = self.redelivered.iter().take(max).take_while(is_next);
+        self.at(redelivered.chain(fresh))
     }
 
     pub(super) fn first_dead(&self) -> Option<TaskId> {
-        self.dead.values().next().copied()
+        self.dead_tasks().next().map(|(id, _)| id)
     }
 
     /// Dead letters, oldest first.
     pub(super) fn dead_tasks(&self) -> impl Iterator<Item = (TaskId, &Task)> {
-        let tasks = self.dead.values();
-        tasks.filter_map(|id| Some((*id, self.tasks.get(id)?)))
+        self.at(self.dead.iter())
+    }
+
+    fn at(&self, orders: impl Iterator<Item = Order>) -> impl Iterator<Item = (TaskId, &Task)> {
+        let tasks = orders.filter_map(|order| self.tasks.at(order));
+        tasks.map(|task| (task.id, task))
     }
 
     /// The tasks after a position, in order.
     pub(super) fn after(&self, order: Order) -> impl Iterator<Item = (TaskId, &Task)> {
-        let tasks = self.order.range((Bound::Excluded(order), Bound::Unbounded));
-        tasks.filter_map(|(_, id)| Some((*id, self.tasks.get(id)?)))
+        let tasks = self.tasks.from(order.saturating_add(1));
+        tasks.map(|task| (task.id, task))
     }
 
     /// All tasks in order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (TaskId, &Task)> {
-        let tasks = self.order.values();
-        tasks.filter_map(|id| Some((*id, self.tasks.get(id)?)))
+        self.after(0)
     }
 }

@@ -10,7 +10,7 @@ use crate::wire::queues::{Carried, Entry, FailureKind, Standing, TaskId};
 pub(super) const OVERHEAD_BYTES: usize = 128;
 
 /// A task's position in the queue. Tasks from a former owner come before those from pushers' nodes.
-pub(super) type Order = (u8, u64);
+pub(super) type Order = u64;
 
 /// The state of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,13 +39,18 @@ pub(super) struct Tried {
     pub(super) reason: Bytes,
 }
 
+/// A backlog consists of these, so what few tasks have is boxed.
 #[derive(Debug)]
 pub(super) struct Task {
+    pub(super) id: TaskId,
     pub(super) order: Order,
-    /// The first number that it stands for: see [`Entry::previous`].
-    pub(super) first: u64,
+    /// How many numbers before its own it stands for: see [`Entry::previous`]. With fewer, the
+    /// finished ids only have a gap.
+    earlier: u32,
     pub(super) attempt: u8,
-    pub(super) state: State,
+    is_ready: bool,
+    /// Its state, unless it is ready or uncommitted.
+    state: Option<Box<State>>,
     /// The workers that had it and have not done it, if any.
     pub(super) tried: Option<Box<Tried>>,
     pub(super) bucket: Bucket,
@@ -53,6 +58,40 @@ pub(super) struct Task {
 }
 
 impl Task {
+    /// An uncommitted task.
+    pub(super) fn new(entry: &Entry, order: Order, bucket: Bucket) -> Self {
+        Self {
+            id: entry.task.id,
+            order,
+            earlier: u32::try_from(entry.task.id.number - entry.first()).unwrap_or(u32::MAX),
+            attempt: entry.task.attempt,
+            is_ready: false,
+            state: None,
+            tried: None,
+            bucket,
+            body: entry.task.body.0.clone(),
+        }
+    }
+
+    /// The first number that it stands for.
+    pub(super) fn first(&self) -> u64 {
+        self.id.number - u64::from(self.earlier)
+    }
+
+    pub(super) fn state(&self) -> State {
+        match &self.state {
+            Some(state) => **state,
+            None if self.is_ready => State::Ready,
+            None => State::Uncommitted,
+        }
+    }
+
+    pub(super) fn set_state(&mut self, state: State) {
+        self.is_ready = state == State::Ready;
+        let is_rare = !self.is_ready && state != State::Uncommitted;
+        self.state = is_rare.then(|| Box::new(state));
+    }
+
     /// Workers that had it and have not done it.
     pub(super) fn tried_by(&self) -> &[WorkerId] {
         self.tried.as_ref().map_or(&[], |tried| &tried.by)
@@ -70,18 +109,18 @@ impl Task {
 
     /// Whether a worker has it, or may have had it.
     pub(super) fn may_be_delivered(&self) -> bool {
-        self.attempt > 0 || matches!(self.state, State::Given(..) | State::Reserved(..))
+        self.attempt > 0 || matches!(self.state(), State::Given(..) | State::Reserved(..))
     }
 
     pub(super) fn entry(&self, id: TaskId) -> Entry {
         Entry {
-            previous: self.first.saturating_sub(1),
+            previous: self.first().saturating_sub(1),
             task: self.carried(id),
         }
     }
 
     pub(super) fn carried(&self, id: TaskId) -> Carried {
-        let standing = match self.state {
+        let standing = match self.state() {
             State::Uncommitted | State::Ready | State::Later(_) | State::Delayed(_) => {
                 Standing::Ready
             }

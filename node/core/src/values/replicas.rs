@@ -190,9 +190,9 @@ pub(super) fn handle_finished(logs: &mut Logs, from: Instance, records: Vec<(u16
 }
 
 /// Tells replicas which records are finished, so that they do not publish them again.
-pub(super) fn report_finished(busy: &mut BTreeSet<u16>, logs: &mut Logs, context: &mut Context) {
+pub(super) fn report_finished(busy: &mut PartitionSet, logs: &mut Logs, context: &mut Context) {
     let mut finished: BTreeMap<Instance, Vec<(u16, u64)>> = BTreeMap::new();
-    busy.retain(|partition| {
+    let is_still_busy = |partition: &u16| {
         let Some(log) = logs.get_mut(partition) else {
             return false;
         };
@@ -202,7 +202,8 @@ pub(super) fn report_finished(busy: &mut BTreeSet<u16>, logs: &mut Logs, context
             finished.entry(replica.node).or_default().push(up_to);
         }
         !log.unfinished.is_empty()
-    });
+    };
+    *busy = busy.iter().filter(is_still_busy).collect();
     for (replica, records) in finished {
         context.send(replica, Message::Finished(records));
     }

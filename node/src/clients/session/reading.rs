@@ -12,19 +12,29 @@ use zmesh_gossip::MAX_PACKET_IN;
 
 use super::Session;
 use crate::clients::request::Request;
-use crate::driver::ReadTurn;
+use crate::driver::{ReadTurn, after_woken_tasks};
 use crate::zmtp::frames::{FrameError, Span};
 use crate::zmtp::intake::{Read, Scanned};
 use crate::zmtp::{CloseReason, heartbeat};
 
+/// A read forms one record for each partition of its topics with one order. From so many on, the
+/// records cost more than their messages, and larger reads make them fewer.
+const MANY_RECORDS: u64 = 64;
+
+/// The size of such a read. The origin needs some milliseconds for it.
+const BACKLOG_BYTES: usize = 2 << 20;
+
 impl Session<'_> {
     pub(super) async fn read(&mut self) -> Result<(), CloseReason> {
-        let mut turn = ReadTurn::begin(self.hub);
+        let (hub, mut turn) = (self.hub, ReadTurn::begin(self.hub));
         loop {
             if !self.may_read() || !self.hold.may_grow()? {
                 return Ok(());
             }
-            let read = self.read_once()?;
+            let read = match self.is_scattered && self.hub.incomplete.read_limit().is_none() {
+                true => self.read_backlog()?,
+                false => self.read_once()?,
+            };
             self.drained = matches!(read, Read::Blocked);
             match read {
                 Read::Blocked => return Ok(()),
@@ -37,11 +47,15 @@ impl Session<'_> {
                     self.pulse.heard();
                     self.scan(data)?;
                     let scanned = std::mem::take(&mut self.scanned);
+                    let records = || hub.read(|core| core.router().ordered_records());
+                    let before = records();
                     self.take(scanned)?;
+                    self.is_scattered = records() - before >= MANY_RECORDS;
                 }
             }
             if self.pipe.is_drained() {
                 (self.drained, self.has_subscribed) = (true, true);
+                after_woken_tasks().await;
                 return Ok(());
             }
             if !turn.continues(self.hub) {
@@ -49,6 +63,20 @@ impl Session<'_> {
                 return Ok(());
             }
         }
+    }
+
+    /// Takes the messages that another thread is still decrypting, after a write has failed.
+    pub(super) async fn read_rest(&mut self) -> Result<(), CloseReason> {
+        while self.may_read() && self.hold.may_grow()? && self.pipe.decrypted().await {
+            self.read().await?;
+        }
+        Ok(())
+    }
+
+    fn read_backlog(&mut self) -> io::Result<Read> {
+        let bytes = BACKLOG_BYTES.min(self.hub.read(|core| core.router().wide_read()));
+        self.pipe
+            .read_backlog(&mut self.hub.arena.borrow_mut(), bytes)
     }
 
     pub(super) fn read_once(&mut self) -> io::Result<Read> {

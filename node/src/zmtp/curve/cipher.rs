@@ -1,5 +1,7 @@
 //! Encrypts and decrypts the frames after the handshake, each as one MESSAGE command.
 
+use std::sync::Arc;
+
 use bytes::{BufMut, BytesMut};
 use salsabox::BoxKey;
 
@@ -20,7 +22,7 @@ const BOXED_COMMAND: u8 = 2;
 /// The keys and counters of one connection.
 #[derive(Debug)]
 pub struct Cipher {
-    key: BoxKey,
+    key: Arc<BoxKey>,
     sends: &'static Prefix,
     receives: &'static Prefix,
     /// The counter of the last sent nonce. A nonce must never be used twice.
@@ -32,7 +34,7 @@ pub struct Cipher {
 impl Cipher {
     pub(super) fn of_server(key: BoxKey, received: u64) -> Self {
         Self {
-            key,
+            key: Arc::new(key),
             sends: FROM_SERVER,
             receives: FROM_CLIENT,
             sent: 0,
@@ -42,12 +44,19 @@ impl Cipher {
 
     pub(super) fn of_client(key: BoxKey, sent: u64) -> Self {
         Self {
-            key,
+            key: Arc::new(key),
             sends: FROM_CLIENT,
             receives: FROM_SERVER,
             sent,
             received: 0,
         }
+    }
+
+    /// One cipher to seal and one to open, which can work at the same time. Each must be used for
+    /// its direction only, or nonces would repeat.
+    pub(super) fn split(self) -> (Self, Self) {
+        let key = Arc::clone(&self.key);
+        (Self { key, ..self }, self)
     }
 
     pub(super) fn key(&self) -> &BoxKey {

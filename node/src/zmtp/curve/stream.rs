@@ -3,11 +3,15 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::task::{Context, Poll};
 
 use bytes::{Buf, Bytes, BytesMut};
+use tokio::io::Ready;
 
-use super::cipher::{Cipher, OVERHEAD_BYTES};
-use crate::zmtp::frames::{COMMAND, FrameError, LONG, MAX_COMMAND_BYTES, frame_at};
+use super::cipher::Cipher;
+use super::opener::Opener;
+use super::sealer::Sealer;
+use crate::offload::{Lendable, WORTHWHILE_BYTES};
 
 /// Minimum free space for a read. Smaller reads would need more system calls.
 const READ_BYTES: usize = 64 << 10;
@@ -16,40 +20,41 @@ const READ_BYTES: usize = 64 << 10;
 /// peer could occupy memory only by announcing frames.
 const GROWTH_BYTES: usize = 1 << 20;
 
-/// Number of bytes that are encrypted for one write. A longer frame is encrypted as a whole.
-const WRITE_BYTES: usize = 64 << 10;
-
 /// The encrypted buffers of a connection.
 #[derive(Debug)]
 pub(crate) struct Encrypted {
-    cipher: Cipher,
+    opener: Lendable<Opener>,
+    sealer: Lendable<Sealer>,
+    /// From so many bytes on, another thread takes a batch.
+    offloads_from: usize,
     /// Maximum length of a received frame, in bytes.
     most: usize,
-    /// Received bytes. They may begin with a decrypted frame.
-    incoming: BytesMut,
-    /// Length of that decrypted frame.
-    open: usize,
+    /// The length of the first frame that the opener had when it was last lent.
+    lent_bytes: usize,
     /// Whether the last read emptied the socket.
     drained: bool,
-    /// An error after valid frames, which the next read returns.
-    failed: Option<io::Error>,
-    /// Encrypted frames that are being written.
-    outgoing: BytesMut,
-    /// The unencrypted length of these frames.
-    outgoing_plain: usize,
 }
 
 impl Encrypted {
+    /// Creates buffers that do all work at once.
     pub(crate) fn new(cipher: Cipher, most: usize) -> Self {
+        let (sealing, opening) = cipher.split();
         Self {
-            cipher,
+            opener: Lendable::new(Opener::new(opening)),
+            sealer: Lendable::new(Sealer::new(sealing)),
+            offloads_from: usize::MAX,
             most,
-            incoming: BytesMut::new(),
-            open: 0,
+            lent_bytes: 0,
             drained: true,
-            failed: None,
-            outgoing: BytesMut::new(),
-            outgoing_plain: 0,
+        }
+    }
+
+    /// Creates buffers that leave large batches to other threads. The caller must wait for these
+    /// with [`Encrypted::poll_offloaded`].
+    pub(crate) fn offloading(cipher: Cipher, most: usize) -> Self {
+        Self {
+            offloads_from: WORTHWHILE_BYTES,
+            ..Self::new(cipher, most)
         }
     }
 
@@ -58,109 +63,92 @@ impl Encrypted {
         self.most = most;
     }
 
-    /// Appends decrypted frames to `buffer`, within its capacity. Calls `read` first, unless a
-    /// decrypted frame is waiting. Returns the number of appended bytes, or 0 at the end of the
-    /// stream.
+    /// Appends decrypted frames to `buffer`, within its capacity. Calls `read` if none is left.
+    /// Returns the number of appended bytes, or 0 at the end of the stream.
     pub(crate) fn read(
         &mut self,
         buffer: &mut BytesMut,
         read: impl FnOnce(&mut BytesMut) -> io::Result<usize>,
     ) -> io::Result<usize> {
-        if let Some(error) = self.failed.take() {
-            return Err(error);
-        }
-        if self.open == 0 {
-            let missing = self.need()?.saturating_sub(self.incoming.len());
-            let ahead = GROWTH_BYTES.max(self.incoming.len());
-            self.incoming.reserve(missing.min(ahead).max(READ_BYTES));
-            let room = self.incoming.capacity() - self.incoming.len();
-            let count = read(&mut self.incoming);
-            self.drained = !matches!(count, Ok(count) if count == room);
-            if count? == 0 {
-                return Ok(0);
-            }
-        }
         let before = buffer.len();
-        loop {
-            let count = self.open.min(buffer.capacity() - buffer.len());
-            buffer.extend_from_slice(&self.incoming[..count]);
-            self.incoming.advance(count);
-            self.open -= count;
-            if self.open > 0 {
-                break;
-            }
-            match self.open_next() {
-                Ok(true) => {}
-                Ok(false) => break,
-                Err(error) if buffer.len() > before => {
-                    self.failed = Some(error);
-                    break;
-                }
-                Err(error) => return Err(error),
-            }
+        self.drained = false;
+        let opener = self.opener.get().ok_or(io::ErrorKind::WouldBlock)?;
+        opener.take(buffer);
+        let is_over = !opener.has_open() && self.receive(read);
+        let mut opener = self.opener.get();
+        opener.iter_mut().for_each(|it| it.take(buffer));
+        if buffer.len() > before || is_over {
+            return Ok(buffer.len() - before);
         }
-        if self.incoming.is_empty() {
-            // Idle connections keep no buffer.
-            self.incoming = BytesMut::new();
+        let failed = opener.and_then(|it| it.failed.take());
+        Err(failed.unwrap_or(io::ErrorKind::WouldBlock.into()))
+    }
+
+    /// Reads once, and begins to decrypt. Returns whether the stream has ended.
+    fn receive(&mut self, read: impl FnOnce(&mut BytesMut) -> io::Result<usize>) -> bool {
+        let (most, opener) = (self.most, self.opener.get().expect("it is here"));
+        let need = opener.need(0, most).unwrap_or_default();
+        let incoming = &mut opener.incoming;
+        let missing = need.saturating_sub(incoming.len());
+        let ahead = GROWTH_BYTES.max(incoming.len());
+        incoming.reserve(missing.min(ahead).max(READ_BYTES));
+        let room = incoming.capacity() - incoming.len();
+        match read(incoming) {
+            Ok(0) => return true,
+            Ok(count) => self.drained = count < room,
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.drained = true,
+            Err(error) => opener.failed = Some(error),
         }
-        match buffer.len() - before {
-            0 => Err(io::ErrorKind::WouldBlock.into()),
-            count => Ok(count),
+        let (need, arrived) = (opener.need(0, most).ok(), opener.incoming.len());
+        if need.is_none_or(|need| (1..=arrived).contains(&need)) {
+            self.lent_bytes = need.unwrap_or_default();
+            let offloads = arrived >= self.offloads_from;
+            self.opener.run(offloads, move |it| it.open_all(most));
         }
+        false
     }
 
     /// The received bytes that wait, and how many must have arrived before they can be passed on.
     pub(crate) fn incomplete(&self) -> (usize, usize) {
-        let need = match self.open {
-            0 => self.need().unwrap_or_default(),
+        let Some(opener) = self.opener.peek() else {
+            return (self.lent_bytes, self.lent_bytes);
+        };
+        let need = match opener.open.len() {
+            0 => opener.need(0, self.most).unwrap_or_default(),
             _ => 0,
         };
-        (self.incoming.len(), need.max(self.incoming.len()))
-    }
-
-    /// Length of the next frame with its header, or 0 if the header is incomplete.
-    fn need(&self) -> io::Result<usize> {
-        let Some(frame) = frame_at(&self.incoming, 0) else {
-            return Ok(0);
-        };
-        let most = (self.most + OVERHEAD_BYTES).max(MAX_COMMAND_BYTES as usize);
-        // Some implementations mark encrypted frames as commands.
-        if frame.flags & !(LONG | COMMAND) != 0 {
-            return Err(broken(FrameError::BadFlags));
-        }
-        if frame.length > most as u64 {
-            return Err(broken(FrameError::TooLarge));
-        }
-        Ok(frame.header + frame.length as usize)
-    }
-
-    /// Decrypts the next frame if it is complete.
-    fn open_next(&mut self) -> io::Result<bool> {
-        let need = self.need()?;
-        if need == 0 || self.incoming.len() < need {
-            return Ok(false);
-        }
-        let header = frame_at(&self.incoming, 0).map_or(0, |frame| frame.header);
-        let start = self.cipher.open(&mut self.incoming[header..need]);
-        let start = header + start.map_err(broken)?;
-        self.incoming.advance(start);
-        self.open = need - start;
-        Ok(true)
+        let waiting = opener.open.len() + opener.incoming.len();
+        (waiting, need.max(waiting))
     }
 
     /// Whether a decrypted frame or an error waits. The socket does not become readable for it.
     pub(crate) fn has_open(&self) -> bool {
-        self.open > 0 || self.failed.is_some()
+        self.opener.peek().is_some_and(Opener::has_open)
     }
 
     /// Whether there is nothing to read until the socket becomes readable.
     pub(crate) fn is_drained(&self) -> bool {
-        self.drained && !self.has_open()
+        self.drained && self.opener.peek().is_some_and(|it| !it.has_open())
     }
 
-    /// Whether encrypted bytes are waiting to be written.
+    /// Whether frames are being encrypted or written.
     pub(crate) fn is_writing(&self) -> bool {
-        !self.outgoing.is_empty()
+        self.sealer.peek().is_none_or(|it| !it.outgoing.is_empty())
+    }
+
+    /// The directions that wait for another thread instead of the socket.
+    pub(crate) fn offloaded(&self) -> Ready {
+        let ready = |is_lent, ready| if is_lent { ready } else { Ready::EMPTY };
+        ready(self.opener.peek().is_none(), Ready::READABLE)
+            | ready(self.sealer.peek().is_none(), Ready::WRITABLE)
+    }
+
+    /// Ready when one of these directions can continue. Reading counts only if it is wanted.
+    pub(crate) fn poll_offloaded(&mut self, read: bool, context: &mut Context<'_>) -> Poll<Ready> {
+        if read && self.opener.poll_return(context).is_ready() {
+            return Poll::Ready(Ready::READABLE);
+        }
+        self.sealer.poll_return(context).map(|()| Ready::WRITABLE)
     }
 
     /// Encrypts whole frames from `out`, and writes once. When all encrypted bytes are written,
@@ -170,61 +158,24 @@ impl Encrypted {
         out: &mut VecDeque<Bytes>,
         write: impl FnOnce(&[u8]) -> io::Result<usize>,
     ) -> io::Result<usize> {
-        if self.outgoing.is_empty() {
-            self.seal(out);
+        if let Some(sealer) = self.sealer.get().filter(|it| it.outgoing.is_empty()) {
+            let waits = out.iter().map(Bytes::len).sum();
+            std::mem::swap(&mut sealer.plain, out);
+            let offloads = waits >= self.offloads_from;
+            self.sealer.run(offloads, move |it| it.seal(waits));
         }
-        let written = write(&self.outgoing)?;
-        self.outgoing.advance(written);
-        if !self.outgoing.is_empty() {
+        let sealer = self.sealer.get().ok_or(io::ErrorKind::WouldBlock)?;
+        while let Some(left) = sealer.plain.pop_back() {
+            out.push_front(left);
+        }
+        let written = write(&sealer.outgoing)?;
+        sealer.outgoing.advance(written);
+        if !sealer.outgoing.is_empty() {
             return Ok(0);
         }
-        self.outgoing = BytesMut::new();
-        Ok(std::mem::take(&mut self.outgoing_plain))
+        sealer.outgoing = BytesMut::new();
+        Ok(std::mem::take(&mut sealer.outgoing_plain))
     }
-
-    fn seal(&mut self, out: &mut VecDeque<Bytes>) {
-        let waits: usize = out.iter().map(Bytes::len).sum();
-        let first = out.front().and_then(|first| frame_at(first, 0));
-        let first = first.map_or(0, |frame| frame.length as usize);
-        self.outgoing
-            .reserve((waits + waits / 2).min(WRITE_BYTES).max(first) + 2 * OVERHEAD_BYTES);
-        while self.outgoing.len() < WRITE_BYTES
-            && let Some(first) = out.front_mut()
-        {
-            // A header is always in one slice. A body can span several slices.
-            let Some(frame) = frame_at(first, 0) else {
-                debug_assert!(first.is_empty(), "a header in two slices");
-                out.pop_front();
-                continue;
-            };
-            first.advance(frame.header);
-            let length = frame.length as usize;
-            self.outgoing_plain += frame.header + length;
-            let outgoing = &mut self.outgoing;
-            self.cipher.seal(frame.flags, length, outgoing, |buffer| {
-                let mut left = length;
-                while let Some(slice) = out.front_mut() {
-                    let count = left.min(slice.len());
-                    buffer.extend_from_slice(&slice[..count]);
-                    slice.advance(count);
-                    left -= count;
-                    if !slice.is_empty() {
-                        break;
-                    }
-                    out.pop_front();
-                    if left == 0 {
-                        break;
-                    }
-                }
-                debug_assert_eq!(left, 0, "an incomplete frame");
-            });
-        }
-    }
-}
-
-/// An error that ends the connection.
-fn broken(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
 #[cfg(test)]
@@ -234,7 +185,7 @@ mod tests {
     use super::*;
     use crate::keys::KeyPair;
     use crate::zmtp::curve::{client, server};
-    use crate::zmtp::frames::put_header;
+    use crate::zmtp::frames::{LONG, put_header};
 
     const MOST: usize = 1 << 20;
 
@@ -266,7 +217,9 @@ mod tests {
                 wire.extend_from_slice(&bytes[..count]);
                 Ok(count)
             };
-            from.write(&mut out, write).unwrap();
+            if let Err(error) = from.write(&mut out, write) {
+                assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
+            }
         }
         wire
     }
@@ -344,6 +297,7 @@ mod tests {
             lengths in prop::collection::vec((any::<bool>(), length()), 1..8),
             cuts in prop::collection::vec(1usize..40_000, 1..20),
             room in 10usize..70_000,
+            offloads_from in prop_oneof![Just(usize::MAX), 0usize..10_000],
         ) {
             let frames = lengths.iter().map(|(more, length)| frame(*more, &vec![7; *length]));
             let frames: Vec<Vec<u8>> = frames.collect();
@@ -354,9 +308,10 @@ mod tests {
             });
             let slices: Vec<Bytes> = slices.filter(|slice: &Bytes| !slice.is_empty()).collect();
             let (mut client, mut server) = pair();
+            (client.offloads_from, server.offloads_from) = (offloads_from, offloads_from);
             let wire = sealed(&mut client, slices);
             let (mut rest, mut got, mut cuts) = (&wire[..], Vec::new(), cuts.into_iter().cycle());
-            while !rest.is_empty() || server.has_open() {
+            while !rest.is_empty() || server.has_open() || !server.offloaded().is_empty() {
                 let mut buffer = BytesMut::with_capacity(room);
                 let read = server.read(&mut buffer, |incoming| {
                     let room = incoming.capacity() - incoming.len();

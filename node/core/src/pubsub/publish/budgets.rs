@@ -58,6 +58,17 @@ impl Publishing {
         (self.budgets.connection / RESERVE).max(1)
     }
 
+    /// How much may be read from a publisher at once: half of its budget, so that the read before
+    /// can still be in flight. Nothing if this could reach the part of the node's budget in which
+    /// publishers get less.
+    pub(crate) fn wide_read(&self) -> usize {
+        let Budgets { connection, node } = self.budgets;
+        match self.undone.saturating_add(connection) <= node / 2 {
+            true => connection / 2,
+            false => 0,
+        }
+    }
+
     /// Whether twice the node's budget is in flight.
     pub(crate) fn is_overfull(&self) -> bool {
         self.undone / 2 >= self.budgets.node
@@ -255,6 +266,15 @@ mod tests {
         clients.discharge(ClientId(9), QUARTER, &mut resumed);
         assert_eq!(resumed, [ClientId(9)]);
         assert_eq!(flood(&mut clients, 9), 1);
+    }
+
+    #[test]
+    fn reads_are_only_wide_while_the_node_has_much_room() {
+        let (connection, node) = (400, 4000);
+        let mut publishing = Publishing::new(Budgets { connection, node });
+        assert_eq!(publishing.wide_read(), connection / 2);
+        publishing.undone = node / 2 - connection / 2;
+        assert_eq!(publishing.wide_read(), 0);
     }
 
     #[test]

@@ -4,6 +4,14 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use zmesh_zmtp::intake::ARENA_BYTES;
+
+/// Whether a record may continue with more messages. Queues and links handle a record as a whole,
+/// so it grows no larger than an ordinary read buffer.
+#[inline]
+pub(crate) fn may_join(record: &Range<usize>, next: &Range<usize>) -> bool {
+    record.end == next.start && record.len() + next.len() <= ARENA_BYTES
+}
 
 /// Neighbouring messages of one partition in a buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,6 +25,8 @@ pub(crate) struct Run {
 #[derive(Debug, Default)]
 pub(crate) struct Gathered {
     runs: Vec<Run>,
+    /// How many runs were taken.
+    pub(crate) records: u64,
 }
 
 impl Gathered {
@@ -26,7 +36,7 @@ impl Gathered {
 
     pub(crate) fn add(&mut self, partition: u16, range: Range<usize>) {
         match self.runs.last_mut() {
-            Some(run) if run.partition == partition && run.range.end == range.start => {
+            Some(run) if run.partition == partition && may_join(&run.range, &range) => {
                 run.range.end = range.end;
                 run.messages += 1;
             }
@@ -45,6 +55,7 @@ impl Gathered {
         runs.sort_by_key(|run| run.partition);
         let is_grouped = runs.is_sorted_by(|one, next| one.partition < next.partition);
         if is_grouped {
+            self.records += runs.len() as u64;
             return (chunk.clone(), runs);
         }
         let bytes = runs.iter().map(|run| run.range.len()).sum();
@@ -54,13 +65,14 @@ impl Gathered {
             buffer.extend_from_slice(&chunk[run.range]);
             let range = start..buffer.len();
             match self.runs.last_mut() {
-                Some(last) if last.partition == run.partition => {
+                Some(last) if last.partition == run.partition && may_join(&last.range, &range) => {
                     last.range.end = range.end;
                     last.messages += run.messages;
                 }
                 _ => self.runs.push(Run { range, ..run }),
             }
         }
+        self.records += self.runs.len() as u64;
         (buffer.into(), std::mem::take(&mut self.runs))
     }
 }
@@ -91,6 +103,18 @@ mod tests {
         let (buffer, runs) = gather(&[7, 3, 7, 7, 3, 1]);
         assert_eq!(buffer, &b"514023"[..]);
         assert_eq!(runs, [run(1, 0..1), run(3, 1..3), run(7, 3..6)]);
+    }
+
+    #[test]
+    fn a_large_buffer_gives_no_large_record() {
+        let (mut gathered, step) = (Gathered::default(), ARENA_BYTES / 4 - 1);
+        for at in 0..16 {
+            gathered.add(at as u16 % 2, at * step..(at + 1) * step);
+        }
+        let (_, runs) = gathered.take(&vec![0; 16 * step].into());
+        let runs = runs.iter().map(|it| (it.partition, it.messages));
+        assert_eq!(Vec::from_iter(runs), [(0, 4), (0, 4), (1, 4), (1, 4)]);
+        assert_eq!(gathered.records, 4);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use zmesh_zmtp::frames::Span;
 use super::acked::Awaited;
 use super::buffered::{Buffered, Messages};
 use super::flight::Source;
-use super::gather::{Gathered, Run};
+use super::gather::{Gathered, Run, may_join};
 use super::in_flight::InFlight;
 use super::outbox::New;
 use super::owner::Owner;
@@ -37,7 +37,7 @@ pub(crate) struct Origin {
     /// Messages that arrived while publishers must not be read.
     backlog: VecDeque<Waiting>,
     /// Messages on topics with one order, empty between inputs.
-    ordered: Gathered,
+    pub(crate) ordered: Gathered,
     pub(crate) in_flight: InFlight,
 }
 
@@ -103,7 +103,7 @@ impl Origin {
                 std::mem::replace(&mut policies, next) == next
             };
             match &mut direct {
-                Some(run) if run.range.end == span.range().start && is_alike => {
+                Some(run) if may_join(&run.range, &span.range()) && is_alike => {
                     run.range.end = span.range().end;
                     run.count += 1;
                 }

@@ -90,7 +90,7 @@ impl OwnedQueue {
     /// Whether a task was delivered, and no other worker has it or may return to it.
     fn is_free_for(&self, task: ReportedTask, worker_id: WorkerId) -> bool {
         let store = &self.copy.store;
-        store.get(task.id).is_some_and(|it| match it.state {
+        store.get(task.id).is_some_and(|it| match it.state() {
             State::Given(Some(by), _) => by == worker_id,
             State::Given(None, _) | State::Reserved(..) => {
                 store.notes().of(task.id).progress == Some(task.mark)

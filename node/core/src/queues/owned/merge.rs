@@ -105,9 +105,10 @@ impl OwnedQueue {
     /// Combines the state of a task with that in another copy.
     fn take_over(&mut self, context: &mut Context, theirs: &Carried, holder: Option<WorkerId>) {
         let id = theirs.id;
-        let Some(&Task { state, attempt, .. }) = self.copy.store.get(id) else {
+        let Some(task) = self.copy.store.get(id) else {
             return;
         };
+        let (state, attempt) = (task.state(), task.attempt);
         let failed = self.failed_early.remove(&id);
         let has_failed = failed.is_some();
         if state == State::Uncommitted && failed == Some(self.copy.store.notes().of(id).progress) {
@@ -172,7 +173,7 @@ impl OwnedQueue {
             if all.iter().any(|id| copy.finished.contains(*id)) {
                 done.extend(here.iter().map(|(id, _)| *id));
             } else if here.len() > 1 {
-                here.sort_by_key(|(_, task)| (precedence(task.state), task.order));
+                here.sort_by_key(|(_, task)| (precedence(task.state()), task.order));
                 let is_marked = here[1..].iter().any(|(_, task)| task.may_be_delivered());
                 let (stays, attempt) = (here[0].0, here[0].1.attempt);
                 duplicates.extend(here[1..].iter().map(|(id, _)| *id));

@@ -22,7 +22,7 @@ impl OwnedQueue {
     ) -> Operated {
         let store = &self.copy.store;
         let those = |is_meant: fn(State) -> bool| -> Vec<TaskId> {
-            let tasks = store.iter().filter(|(_, task)| is_meant(task.state));
+            let tasks = store.iter().filter(|(_, task)| is_meant(task.state()));
             tasks.map(|(id, _)| id).take(MAX_REMOVED).collect()
         };
         let tasks = match operation {
@@ -63,11 +63,11 @@ impl OwnedQueue {
 
     /// The tasks that wait, in order.
     pub(in crate::queues) fn waiting(&self, now: Time) -> impl Iterator<Item = WaitingTask> {
-        let tasks = self.copy.store.iter().filter(|it| is_waiting(it.1.state));
+        let tasks = self.copy.store.iter().filter(|it| is_waiting(it.1.state()));
         tasks.map(move |(id, task)| WaitingTask {
             id,
             attempts: failures(task.attempt),
-            delay: match task.state {
+            delay: match task.state() {
                 State::Later(at) | State::Delayed(at) => at.saturating_sub(now),
                 _ => Time::ZERO,
             },

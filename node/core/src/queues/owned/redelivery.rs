@@ -8,7 +8,7 @@ use crate::mesh::{Instance, Time, WorkerId};
 use crate::output::Output;
 use crate::queues::context::Context;
 use crate::queues::failure::Failure;
-use crate::queues::store::{State, Task};
+use crate::queues::store::State;
 use crate::queues::worker_pool::Worker;
 use crate::wire::queues::{AGAIN, Change, FailureKind, Note, TaskId, failures};
 
@@ -100,9 +100,10 @@ impl OwnedQueue {
     ) {
         use FailureKind::{Crashed, CrashedAlone, Failed, Rejected, Stuck, Unlucky, Unseen};
         let (now, why) = (context.now, failure.why);
-        let Some(&Task { state, attempt, .. }) = self.copy.store.get(id) else {
+        let Some(task) = self.copy.store.get(id) else {
             return;
         };
+        let (state, attempt) = (task.state(), task.attempt);
         let is_reported = matches!(why, Failed | Rejected);
         match state {
             State::Given(by, _) if by == from || by.is_none() || from.is_none() => {}
@@ -169,7 +170,7 @@ impl OwnedQueue {
         // The first task of each late worker. It stays the same, since the worker keeps its tasks.
         let mut first = HashMap::new();
         while let Some(id) = self.copy.store.given_before(time)
-            && let Some(State::Given(by, _)) = self.copy.store.get(id).map(|task| task.state)
+            && let Some(State::Given(by, _)) = self.copy.store.state(id)
         {
             let worker = by.and_then(|by| self.workers.get(&by));
             // A silent worker is disconnected by its node if it does not read. A task in transit

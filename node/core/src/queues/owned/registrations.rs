@@ -95,7 +95,7 @@ impl OwnedQueue {
                 continue;
             };
             let is_reported = self.copy.store.notes().of(id).progress.is_some();
-            let since = match task.state {
+            let since = match task.state() {
                 State::Given(Some(by), since) if by == worker_id => since,
                 // This may be a worker that was too slow. The marks follow, and show that.
                 State::Given(..) if is_reported => continue,
@@ -168,7 +168,7 @@ impl OwnedQueue {
 
     /// A task is done, so it no longer uses the credit of any worker.
     fn release(&mut self, id: TaskId) {
-        let Some(state) = self.copy.store.get(id).map(|task| task.state) else {
+        let Some(state) = self.copy.store.state(id) else {
             return;
         };
         if let State::Given(Some(worker_id), _) = state {

@@ -31,7 +31,7 @@ impl QueueOwner {
         }
         let tasks = owned.copy().store.iter();
         let committed =
-            tasks.filter(|(_, task)| !matches!(task.state, State::Uncommitted | State::Dead));
+            tasks.filter(|(_, task)| !matches!(task.state(), State::Uncommitted | State::Dead));
         let waiting: Vec<TaskId> = committed.map(|(id, _)| id).collect();
         if waiting.is_empty() {
             return;

@@ -1,0 +1,70 @@
+//! Who may open a link in a mesh with a key, and which threads encrypt.
+
+use std::process::Command;
+
+use chaos_tests::live::keys::write_secret;
+use chaos_tests::live::language::compile_c;
+use chaos_tests::live::{Mesh, wait};
+use chaos_tests::tidy::root;
+use zmesh_node::keys::{KeyPair, public_key};
+use zmesh_node::zmtp::handshake::{self, connect};
+
+use super::keys::Keys;
+
+#[test]
+fn only_the_secret_key_of_the_mesh_opens_the_link_port() {
+    let keys = Keys::new();
+    keys.client("trader");
+    let (mesh, runtime) = (keys.mesh(&[]), runtime());
+    let read = |name| std::fs::read_to_string(keys.path(name)).unwrap();
+    let pair = |name| Some(KeyPair::parse(&read(name)).unwrap());
+    let server = public_key(&read("mesh.key")).unwrap();
+    let opens = |own: Option<KeyPair>| {
+        runtime.block_on(async {
+            let stream = tokio::net::TcpStream::connect(mesh.nodes[0].status().link).await;
+            let keys = own.map(|own| handshake::Keys { own, server });
+            connect(&mut stream.unwrap(), "DEALER", keys).await.is_ok()
+        })
+    };
+    let (client, stranger) = (pair("clients/trader.key_secret"), Some(KeyPair::generate()));
+    let opened = [pair("mesh.key_secret"), client, stranger, None].map(opens);
+    assert_eq!(opened, [true, false, false, false]);
+}
+
+fn runtime() -> tokio::runtime::Runtime {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_all().build().unwrap()
+}
+
+#[test]
+fn a_removed_key_closes_its_links_and_opens_no_new_ones() {
+    let keys = Keys::new();
+    let (old, own) = (keys.path("mesh.key_secret"), keys.path("own.key_secret"));
+    std::fs::copy(&old, &own).unwrap();
+    let files = [&old, &own];
+    let mesh = Mesh::start_each(2, |node, options| options.flags(&["--key", files[node]]));
+    write_secret(own.as_ref(), &KeyPair::generate());
+    mesh.nodes[1].signal("HUP");
+    mesh.nodes[0].logged("link.down");
+    wait::until_true("both nodes to refuse the other", || {
+        let mut logs = mesh.nodes.iter().map(|it| it.log());
+        logs.all(|it| it.contains("different first keys"))
+    });
+}
+
+#[test]
+fn other_threads_encrypt_a_burst_and_no_message_is_lost() {
+    let keys = Keys::new();
+    let mesh = Mesh::start_with(2, &["--key", &keys.path("mesh.key_secret")]);
+    let server = public_key(&std::fs::read_to_string(keys.path("mesh.key")).unwrap());
+    let folder = tempfile::tempdir().unwrap();
+    let program = compile_c(&root().join("chaos-tests/clients/curve.c"), folder.path());
+    let mut load = Command::new(program);
+    load.args(["load", &mesh.nodes[0].endpoint(), &mesh.nodes[1].endpoint()]);
+    let output = load
+        .args([&server.unwrap().to_string(), "1000", "20000"])
+        .output();
+    assert!(output.as_ref().unwrap().status.success(), "{output:?}");
+    // One node has only decrypted, and the other has only encrypted.
+    assert!(mesh.nodes.iter().all(|it| it.thread("offload").is_some()));
+}

@@ -1,0 +1,63 @@
+//! Why a link could not be opened, or has ended.
+
+use std::io;
+
+use zmesh_core::wire::{BadMessage, WireError};
+
+use super::timing::SILENCE;
+use crate::zmtp::CloseReason;
+use crate::zmtp::frames::FrameError;
+use crate::zmtp::handshake::HandshakeError;
+
+/// Why a link ended.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LinkError {
+    #[error("the peer closed it")]
+    Closed,
+    #[error("the peer has sent nothing for {} s", SILENCE.as_secs())]
+    Silent,
+    #[error("a newer link has replaced it")]
+    Replaced,
+    #[error("{0}")]
+    Refused(String),
+    #[error("the first message is not a hello")]
+    NoHello,
+    #[error("TLS has failed, probably because the two nodes have different first keys: {0}")]
+    Tls(io::Error),
+    #[error(transparent)]
+    Handshake(#[from] HandshakeError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Frame(#[from] FrameError),
+    #[error(transparent)]
+    Wire(#[from] WireError),
+    #[error(transparent)]
+    Message(#[from] BadMessage),
+}
+
+impl LinkError {
+    /// The error of a TLS handshake.
+    pub(super) fn of_tls(error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::InvalidData => Self::Tls(error),
+            _ => Self::Io(error),
+        }
+    }
+
+    /// The reason in metrics and logs, which all ports share; `None` for a link that a newer one
+    /// has replaced.
+    pub(super) fn reason(&self) -> Option<CloseReason> {
+        Some(match self {
+            Self::Closed => CloseReason::PeerClosed,
+            Self::Silent => CloseReason::HeartbeatTimeout,
+            Self::Replaced => return None,
+            Self::Refused(_) => CloseReason::Mismatch,
+            Self::NoHello | Self::Wire(_) | Self::Message(_) => CloseReason::BadMessage,
+            Self::Tls(_) => CloseReason::ServerKey,
+            Self::Handshake(error) => error.into(),
+            Self::Io(error) => error.into(),
+            Self::Frame(error) => (*error).into(),
+        })
+    }
+}

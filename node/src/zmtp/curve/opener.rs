@@ -1,0 +1,107 @@
+//! Decrypts the received frames of a connection, in place.
+
+use std::io;
+use std::ops::Range;
+
+use bytes::{Buf, BytesMut};
+
+use super::cipher::{Cipher, OVERHEAD_BYTES};
+use crate::zmtp::frames::{COMMAND, FrameError, LONG, MAX_COMMAND_BYTES, frame_at};
+
+#[derive(Debug)]
+pub(super) struct Opener {
+    cipher: Cipher,
+    /// Received bytes that are still encrypted.
+    pub(super) incoming: BytesMut,
+    /// Decrypted frames, which come before them.
+    pub(super) open: BytesMut,
+    /// An error after these frames.
+    pub(super) failed: Option<io::Error>,
+}
+
+impl Opener {
+    pub(super) fn new(cipher: Cipher) -> Self {
+        Self {
+            cipher,
+            incoming: BytesMut::new(),
+            open: BytesMut::new(),
+            failed: None,
+        }
+    }
+
+    /// Moves decrypted bytes to a buffer, within its capacity.
+    pub(super) fn take(&mut self, buffer: &mut BytesMut) {
+        let count = self.open.len().min(buffer.capacity() - buffer.len());
+        buffer.extend_from_slice(&self.open[..count]);
+        self.open.advance(count);
+        // Idle connections keep no buffer.
+        for bytes in [&mut self.open, &mut self.incoming] {
+            if bytes.is_empty() {
+                *bytes = BytesMut::new();
+            }
+        }
+    }
+
+    pub(super) fn has_open(&self) -> bool {
+        !self.open.is_empty() || self.failed.is_some()
+    }
+
+    /// Length of the frame at a position with its header, or 0 if the header is incomplete. Its
+    /// content may have `most` bytes.
+    pub(super) fn need(&self, at: usize, most: usize) -> io::Result<usize> {
+        let Some(frame) = frame_at(&self.incoming, at) else {
+            return Ok(0);
+        };
+        let most = (most + OVERHEAD_BYTES).max(MAX_COMMAND_BYTES as usize);
+        // Some implementations mark encrypted frames as commands.
+        if frame.flags & !(LONG | COMMAND) != 0 {
+            return Err(broken(FrameError::BadFlags));
+        }
+        if frame.length > most as u64 {
+            return Err(broken(FrameError::TooLarge));
+        }
+        Ok(frame.header + frame.length as usize)
+    }
+
+    /// Decrypts all complete frames. Earlier ones must have been taken.
+    pub(super) fn open_all(&mut self, most: usize) {
+        let (mut at, mut open) = (0, 0..0);
+        loop {
+            let frame = match self.open_at(at, most) {
+                Ok(Some(frame)) => frame,
+                result => {
+                    self.failed = result.err();
+                    break;
+                }
+            };
+            at = frame.end;
+            if open.is_empty() {
+                open = frame;
+            } else {
+                self.incoming.copy_within(frame.clone(), open.end);
+                open.end += frame.len();
+            }
+        }
+        if at > 0 {
+            self.open = self.incoming.split_to(at);
+            self.open.truncate(open.end);
+            self.open.advance(open.start);
+        }
+    }
+
+    /// Decrypts the frame at a position if it is complete. Returns where its content is.
+    fn open_at(&mut self, at: usize, most: usize) -> io::Result<Option<Range<usize>>> {
+        let end = at + self.need(at, most)?;
+        let frame = frame_at(&self.incoming, at).filter(|_| end <= self.incoming.len());
+        let Some(body) = frame.map(|frame| at + frame.header) else {
+            return Ok(None);
+        };
+        let start = self.cipher.open(&mut self.incoming[body..end]);
+        Ok(Some(body + start.map_err(broken)?..end))
+    }
+}
+
+/// An error that ends the connection.
+fn broken(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, error)
+}
