@@ -150,6 +150,11 @@ const FAILED_BEFORE: &[(u64, &str)] = &[
     ),
     (900_011_106, "a node without a ring delivered from its disk"),
     (900_031_209, "a parked value ended without its successor"),
+    (900_033_269, "a resend reached a node without the rule"),
+    (900_033_397, "a resent deletion was stored twice"),
+    (900_033_400, "nodes without disks stopped with the mesh"),
+    (900_033_481, "only the replica received a claim"),
+    (900_033_694, "a claim was the first report"),
 ];
 
 #[test]

@@ -172,6 +172,15 @@ impl Raw {
 
     /// Whether the node has sent anything. The bytes remain unread.
     pub fn has_data(&self) -> bool {
+        self.peek() > Some(0)
+    }
+
+    /// Whether the node has closed its side, and everything before is read.
+    pub fn is_closed(&self) -> bool {
+        self.peek() == Some(0)
+    }
+
+    fn peek(&self) -> Option<usize> {
         let mut byte = [0];
         let limit = |limit| {
             self.stream
@@ -181,6 +190,6 @@ impl Raw {
         limit(Duration::from_millis(1));
         let peeked = self.stream.peek(&mut byte);
         limit(TIMEOUT);
-        peeked.is_ok_and(|count| count > 0)
+        peeked.ok()
     }
 }

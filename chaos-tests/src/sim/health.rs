@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use zmesh_core::mesh::Instance;
 
 use super::Time;
+use super::data::Phase;
 use super::process::{Process, ProcessId};
 use super::watch::{Reach, Sight};
 use super::world::World;
@@ -74,10 +75,16 @@ impl World {
         })
     }
 
-    /// Whether a node leaves without having handed everything off.
-    pub(super) fn ends_abruptly(process: &Process) -> bool {
+    /// Whether a node leaves without having handed everything off. It cannot if all others leave.
+    pub(super) fn ends_abruptly(&self, process: &Process) -> bool {
+        let is_leaving = |it: &Process| {
+            it.data
+                .as_ref()
+                .is_some_and(|it| it.phase == Phase::Leaving)
+        };
+        let stops_with_mesh = is_leaving(process) && self.processes.values().all(is_leaving);
         let data = process.data.as_ref();
-        data.is_none_or(|data| data.overdue || data.has_left_alone)
+        stops_with_mesh || data.is_none_or(|data| data.overdue || data.has_left_alone)
     }
 }
 

@@ -345,7 +345,7 @@ impl World {
         if let Some(data) = &process.data {
             self.watch.queues_ended(id, data.core.queues());
         }
-        let is_abrupt = how == Ended::Crashed || Self::ends_abruptly(&process);
+        let is_abrupt = how == Ended::Crashed || self.ends_abruptly(&process);
         let has_disk = self.unmount(&mut process);
         self.watch
             .copies_ended((id, process.host), is_abrupt, has_disk);

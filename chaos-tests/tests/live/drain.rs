@@ -451,3 +451,21 @@ fn publishers_of_a_restarted_node_lose_nothing() {
         until(sent.load(Ordering::SeqCst) + 1000);
     });
 }
+
+#[test]
+fn a_large_message_that_has_begun_to_arrive_is_read_before_its_connection_ends() {
+    let mesh = Mesh::start(2);
+    let receiver = subscriber(&zmq::Context::new(), mesh.nodes[1].endpoint(), &["A"]);
+    let mut sender = Raw::handshake(&mesh.nodes[0].client, "PUB");
+    let _subscription = sender.frame();
+    let message = [frame(b"A", true), frame(&[7; 100_000], false)].concat();
+    sender.send(&message[..50_000]);
+    // A second publisher shows when the node closes connections.
+    let mut idle = Raw::handshake(&mesh.nodes[0].client, "PUB");
+    let _subscription = idle.frame();
+    mesh.nodes[0].signal("TERM");
+    idle.until_closed();
+    assert!(!sender.is_closed(), "ZeroMQ would drop the rest");
+    sender.send(&message[50_000..]);
+    assert_eq!(receive_data(&receiver, TIMEOUT).unwrap()[1], [7; 100_000]);
+}

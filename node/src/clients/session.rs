@@ -37,6 +37,10 @@ use crate::zmtp::{CloseReason, heartbeat};
 /// closes its side at once.
 const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long a stopping node waits for the rest of a message that is longer than one write of ZeroMQ.
+const LAST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(3);
+const BATCH_BYTES: usize = 8 << 10;
+
 /// How often a client with a large incomplete message is checked for progress.
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
 
@@ -89,6 +93,9 @@ struct Session<'a> {
     tasks: VecDeque<(u64, usize)>,
     /// Set while the node is stopping: when a publisher that is still connected will be closed.
     close_at: Option<Instant>,
+    /// Set while the node is stopping: how many messages a publisher had sent, and until when the
+    /// node waits for the rest of the next one.
+    last_message: Option<(u64, Option<Instant>)>,
     /// Set for a POST request: until when its response waits while the client is throttled.
     responds_at: Option<Instant>,
 }
@@ -184,6 +191,7 @@ impl<'a> Session<'a> {
             identity: format!("{:016x} {}", hub.me.instance.0, id.0).into_bytes(),
             tasks: VecDeque::new(),
             close_at: None,
+            last_message: None,
             responds_at: is_post.then(|| Instant::now() + POST_THROTTLE),
         }
     }
@@ -244,7 +252,7 @@ impl<'a> Session<'a> {
                 _ = held.tick(), if !may_read => self.answer_held()?,
                 _ = receipts.tick(), if self.receipts.is_waiting() => self.check_receipts(),
                 _ = arrival.tick(), if self.is_arriving() => self.check_arrival(),
-                () = until(self.close_at) => {}
+                () = until(self.close_at.or(self.last_message.and_then(|it| it.1))) => {}
             }
             if self.handle.closing.get() {
                 return Ok(());
@@ -277,6 +285,9 @@ impl<'a> Session<'a> {
         if stays || !self.hub.read(|core| core.is_idle(self.id)) {
             return Ok(());
         }
+        if is_publisher && may_read && self.is_within_large_message() {
+            return Ok(());
+        }
         if self.pipe.unwritten() == 0 && !self.half_closed() {
             if is_removed && !is_publisher {
                 // Unlike a node that drains, this one would give it more work.
@@ -298,6 +309,17 @@ impl<'a> Session<'a> {
                 Ok(())
             }
         }
+    }
+
+    /// Whether the large message is still arriving that a publisher had begun when the node began to
+    /// stop. ZeroMQ would drop it at the end of the connection.
+    fn is_within_large_message(&mut self) -> bool {
+        let (received, now) = (self.handle.received_messages.get(), Instant::now());
+        let is_large = self.pipe.incomplete().1 > BATCH_BYTES && !self.half_closed();
+        let first = (received, Some(now + LAST_MESSAGE_TIMEOUT));
+        let (before, until) = self.last_message.get_or_insert(first);
+        until.take_if(|until| !is_large || received > *before || now >= *until);
+        until.is_some()
     }
 
     /// Whether this side of the connection has ended.

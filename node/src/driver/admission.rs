@@ -98,14 +98,12 @@ impl Hub {
         }
     }
 
-    /// Records which keys are in use by connections.
+    /// Records which keys are in use by clients. An open link does not need its key any more: it
+    /// connects again with another one. Gossip shows which keys the nodes use.
     pub(crate) fn note_key_uses(&self) {
         let guard = self.guards.borrow();
         for client in self.clients.borrow().values() {
             guard.note_use(client.server_key.as_ref());
-        }
-        for link in self.links.borrow().values() {
-            guard.note_use(link.key.get().as_ref());
         }
     }
 

@@ -22,7 +22,7 @@ pub(super) enum LinkError {
     Refused(String),
     #[error("the first message is not a hello")]
     NoHello,
-    #[error("TLS has failed, probably because the two nodes have different first keys: {0}")]
+    #[error("TLS has failed, probably because one node lacks the first key of the other: {0}")]
     Tls(io::Error),
     #[error(transparent)]
     Handshake(#[from] HandshakeError),

@@ -72,9 +72,7 @@ impl Watch {
             Some(id) => !subscriber.seen.insert(id) || self.planted == Some(Planted::RepeatedValue),
             None => {
                 subscriber.deletions[topic] += usize::from(!is_restored);
-                let writes = self.writes.all.iter();
-                subscriber.deletions[topic]
-                    > writes.filter(|it| it.topic == topic && it.deletes).count()
+                subscriber.deletions[topic] > self.writes.most_deletions(topic, &self.health)
             }
         };
         let name = || topic_name(topic);
@@ -135,12 +133,12 @@ impl Watch {
         }
     }
 
-    /// Whether a subscriber may have this value although all copies of it are lost.
+    /// Whether a subscriber may have this value although no node has a copy of it.
     fn may_be_lost(&self, topic: usize, value: Option<WriteId>) -> bool {
         let mut writes = (0..).zip(&self.writes.all);
         writes.any(|(id, it)| {
             let is_it = value.map_or(it.deletes, |value| value == id);
-            it.topic == topic && is_it && it.may_be_lost
+            it.topic == topic && is_it && (it.may_be_lost || it.was_ordinary)
         })
     }
 }

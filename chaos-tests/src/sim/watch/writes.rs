@@ -31,6 +31,8 @@ pub(super) struct Write {
     /// How far the slowest wall clock was ahead of the world's time while it was written.
     slowest: Time,
     pub(super) may_be_lost: bool,
+    /// An attempt went to a node that could not know the rule. It was an ordinary message there.
+    pub(super) was_ordinary: bool,
 }
 
 #[derive(Debug)]
@@ -93,6 +95,7 @@ impl Writes {
             attempts: Vec::new(),
             slowest: self.slowest(),
             may_be_lost: false,
+            was_ordinary: false,
         });
         self.all.len() as WriteId - 1
     }
@@ -101,6 +104,7 @@ impl Writes {
     pub(super) fn sent(&mut self, id: WriteId, by: ClientAt, is_kept: bool, now: Time) {
         let write = &mut self.all[id as usize];
         write.may_be_lost |= !is_kept && write.acked.is_none();
+        write.was_ordinary |= !is_kept;
         write.attempts.push(Attempt {
             by,
             sent: now,
@@ -162,6 +166,13 @@ impl Writes {
     /// Whether two owners may each take an attempt of this write for the first one.
     pub(super) fn may_be_stored_twice(&self, id: WriteId, health: &Health) -> bool {
         self.all[id as usize].unrecognized(health).next().is_some()
+    }
+
+    /// How often the deletions of a topic may be stored.
+    pub(super) fn most_deletions(&self, topic: usize, health: &Health) -> usize {
+        let deletions = self.all.iter().filter(|it| it.topic == topic && it.deletes);
+        let times = |it: &Write| (1 + it.unrecognized(health).count()).min(it.attempts.len());
+        deletions.map(times).sum()
     }
 
     /// The last time at which a write may get its stamp. A resend changes nothing, unless it

@@ -48,7 +48,7 @@ fn a_removed_key_closes_its_links_and_opens_no_new_ones() {
     mesh.nodes[0].logged("link.down");
     wait::until_true("both nodes to refuse the other", || {
         let mut logs = mesh.nodes.iter().map(|it| it.log());
-        logs.all(|it| it.contains("different first keys"))
+        logs.all(|it| it.contains("lacks the first key"))
     });
 }
 
@@ -67,4 +67,23 @@ fn other_threads_encrypt_a_burst_and_no_message_is_lost() {
     assert!(output.as_ref().unwrap().status.success(), "{output:?}");
     // One node has only decrypted, and the other has only encrypted.
     assert!(mesh.nodes.iter().all(|it| it.thread("offload").is_some()));
+}
+
+#[test]
+fn an_open_link_does_not_count_as_a_use_of_the_former_key() {
+    let keys = Keys::new();
+    let (new, old) = (keys.path("mesh.key_secret"), keys.path("old.key_secret"));
+    let (pair, config) = (KeyPair::generate(), keys.path("zmesh.toml"));
+    write_secret(old.as_ref(), &pair);
+    std::fs::write(&config, format!("key = [{old:?}, {new:?}]")).unwrap();
+    let mesh = Mesh::start_with(2, &["--config", &config]);
+    std::fs::write(&config, format!("key = [{new:?}, {old:?}]")).unwrap();
+    mesh.nodes.iter().for_each(|node| node.signal("HUP"));
+    let name = "zmesh_key_last_used_timestamp_seconds";
+    let label = format!("key=\"{}\"", &pair.public.to_string()[..8]);
+    wait::until_true("the former key to age", || {
+        let used = mesh.nodes[0].metric(name, &label);
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+        used > 0 && used + 2 < now
+    });
 }

@@ -97,7 +97,10 @@ impl Queues {
                 scope,
                 done,
                 claimed,
-            } => owner.handle_find(context, (from, worker), scope, done, claimed),
+            } => {
+                (self.replicas).note_claims(context, scope.as_deref(), &claimed);
+                owner.handle_find(context, (from, worker), scope, done, claimed);
+            }
             Job::Found {
                 queue,
                 worker,

@@ -24,6 +24,13 @@ pub(super) struct TaskNotes {
     pub(super) retries: u8,
 }
 
+impl TaskNotes {
+    /// Whether no progress is known, and no later worker than the one with this mark.
+    pub(super) fn is_first_report(self, mark: u8) -> bool {
+        self.progress.is_none() && mark.saturating_add(1) >= self.free_mark
+    }
+}
+
 impl Notes {
     pub(super) fn of(&self, id: TaskId) -> TaskNotes {
         self.0.get(&id).copied().unwrap_or_default()

@@ -9,7 +9,8 @@ use super::context::Context;
 use super::copy::{QueueCopy, pieces_of};
 use super::store::Store;
 use crate::mesh::{Instance, Time};
-use crate::wire::queues::{Change, Piece, TaskId};
+use crate::settings::Scope;
+use crate::wire::queues::{Change, Note, Piece, ReportedTask, TaskId};
 
 /// The ack of a node that has no replica. The owner then sends everything.
 pub(super) const NO_REPLICA: u64 = 0;
@@ -20,6 +21,9 @@ pub(super) const FORGOTTEN: u64 = u64::MAX;
 /// An owner that is considered dead can still send changes. If it stops for this long, it is dead
 /// after all.
 const ORPHANED_AFTER: Time = Time::from_secs(2);
+
+/// How many claims of one worker are looked up in each replica. A node can have thousands.
+const MAX_CLAIMS: usize = 256;
 
 /// The replica of one queue.
 #[derive(Debug, Default)]
@@ -65,6 +69,30 @@ impl Replicas {
         let owners = std::iter::successors(next_owner(0), |it| next_owner(it.0.checked_add(1)?));
         let replicas = owners.filter_map(|owner| self.queues.get(&(owner, queue.clone())));
         replicas.map(|it| (&it.copy, it.former.as_ref())).collect()
+    }
+
+    /// A worker claims tasks. If their owner has died, this may be the only report that survives.
+    pub(super) fn note_claims(
+        &mut self,
+        context: &Context,
+        scope: Option<&Scope>,
+        claimed: &[ReportedTask],
+    ) {
+        let replicas = self
+            .queues
+            .iter_mut()
+            .filter(|(_, it)| it.copy.store.len() > 0);
+        for ((_, queue), replica) in replicas {
+            if scope.is_some_and(|it| !it.allows(queue)) {
+                continue;
+            }
+            let store = &mut replica.copy.store;
+            for task in claimed.iter().take(MAX_CLAIMS) {
+                if store.notes().of(task.id).is_first_report(task.mark) {
+                    store.note(task.id, &Note::Progress(Some(task.mark)), context.now);
+                }
+            }
+        }
     }
 
     /// Whether a replica's owner has gone.

@@ -87,6 +87,20 @@ impl OwnedQueue {
         is_free
     }
 
+    /// A claim can be the first report that arrives, if the worker has lost its node at once. The
+    /// task must then wait for it when that loss is found, or at the next owner.
+    pub(in crate::queues) fn note_early_claim(
+        &mut self,
+        context: &mut Context,
+        task: ReportedTask,
+    ) {
+        let store = &self.copy.store;
+        let is_open = matches!(store.state(task.id), Some(State::Given(..) | State::Ready));
+        if is_open && store.notes().of(task.id).is_first_report(task.mark) {
+            self.note_progress(context, task.id, Some(task.mark));
+        }
+    }
+
     /// Whether a task was delivered, and no other worker has it or may return to it.
     fn is_free_for(&self, task: ReportedTask, worker_id: WorkerId) -> bool {
         let store = &self.copy.store;

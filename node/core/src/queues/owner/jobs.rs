@@ -76,7 +76,10 @@ impl QueueOwner {
             let (is_owner, owned) = (context.owns(&queue), self.open(context, &queue));
             tasks.retain(|id| match sought[id] {
                 Some(mark) => {
-                    is_owner && owned.claim(context, ReportedTask { id: *id, mark }, worker_id)
+                    let task = ReportedTask { id: *id, mark };
+                    let is_claimed = is_owner && owned.claim(context, task, worker_id);
+                    owned.note_early_claim(context, task);
+                    is_claimed
                 }
                 None => true,
             });
