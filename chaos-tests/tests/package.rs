@@ -30,7 +30,17 @@ fn target() -> &'static Path {
 /// Runs cargo in a folder. It needs no network, because the tests have the same dependencies.
 #[track_caller]
 fn cargo(folder: &Path, arguments: &[&str]) {
-    let output = Command::new(env!("CARGO"))
+    let mut command = Command::new(env!("CARGO"));
+    // Cargo has set these for this test. The build script of ring watches them, so this command and
+    // the next one would compile ring and its dependents again.
+    let is_for_test = |name: &String| {
+        let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"];
+        prefixes.iter().any(|it| name.starts_with(it))
+    };
+    for name in std::env::vars().map(|it| it.0).filter(is_for_test) {
+        command.env_remove(name);
+    }
+    let output = command
         .args(arguments)
         .args(["--offline", "--target-dir"])
         .arg(target())
