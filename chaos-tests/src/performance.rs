@@ -15,6 +15,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use clap::Args;
 use serde_json::Value;
+use zmesh_node::keys::KeyPair;
 
 use crate::live::options::zmesh;
 use crate::page::Page;
@@ -115,10 +116,15 @@ fn versions() -> String {
     let nats = Command::new("nats-server").arg("--version").output();
     let nats = nats.map(|it| String::from_utf8_lossy(&it.stdout).replace(':', ""));
     format!(
-        "The ZeroMQ clients are libzmq {major}.{minor}.{patch}. NATS is {}, with the minimal client \
-         of `zmesh bench`.\n",
+        "The ZeroMQ clients are libzmq {major}.{minor}.{patch}. NATS is {}, with the minimal \
+         client of `zmesh bench`.\n",
         nats.as_deref().map_or("not installed", str::trim)
     )
+}
+
+/// All meshes have one key, because a process has one password for HTTP.
+fn mesh_key() -> KeyPair {
+    KeyPair::of_secret([7; 32])
 }
 
 fn median(mut figures: Vec<f64>) -> f64 {

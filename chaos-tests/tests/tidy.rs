@@ -45,8 +45,8 @@ const LAYERS: [(&str, &str); 2] = [
     ),
     (
         "node/src/",
-        "clock keys zmtp config report metrics events listen auth gossip disk driver link \
-         clients endpoints drain control node compat lib",
+        "clock keys offload zmtp config report metrics events listen auth gossip disk driver \
+         link clients endpoints drain control node compat lib",
     ),
 ];
 

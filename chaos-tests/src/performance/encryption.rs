@@ -24,7 +24,7 @@ pub(super) fn table(runs: u16) -> Result<String> {
     let source = root().join("chaos-tests/clients/curve.c");
     let setting = Setting {
         program: compile_c(&source, folder.path()),
-        key: KeyPair::generate(),
+        key: super::mesh_key(),
     };
     let mut text = String::from(
         "\n| thousand encrypted messages/s | two libzmq proxies | zmesh | zmesh / proxies |\n\

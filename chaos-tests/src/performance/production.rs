@@ -9,7 +9,6 @@ use anyhow::{Context, Result, ensure};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use zmesh_node::auth::http_token;
-use zmesh_node::keys::KeyPair;
 
 use super::load::Pair;
 use super::{forwarders, median};
@@ -33,7 +32,7 @@ const RETURN_TIME: Duration = Duration::from_secs(60);
 
 /// Runs all loads, and returns their tables.
 pub(super) fn tables(runs: u16) -> Result<String> {
-    let (folder, key) = (tempfile::tempdir()?, KeyPair::generate());
+    let (folder, key) = (tempfile::tempdir()?, super::mesh_key());
     let file = folder.path().join("mesh.key_secret");
     write_secret(&file, &key);
     http::use_password(&http_token(&key));

@@ -113,11 +113,7 @@ fn opened(socket_type: &str, then: &[u8]) -> Vec<u8> {
 
 /// Other protocols, and random bytes.
 fn unknown_protocols() -> Vec<Attack> {
-    let mut attacks = vec![
-        ("not_zmtp", tls_hello()),
-        ("old_zmtp", ZMTP_1.to_vec()),
-        ("old_zmtp", ZMTP_2.to_vec()),
-    ];
+    let mut attacks = vec![("old_zmtp", ZMTP_1.to_vec()), ("old_zmtp", ZMTP_2.to_vec())];
     for seed in 0..20 {
         let mut bytes = noise(seed, 400);
         // A first byte that is neither valid ZMTP nor a letter.
@@ -142,6 +138,7 @@ fn bad_input_on_the_client_port_is_closed_with_a_counted_reason() {
     let endless_command = [&[6], &ENDLESS[1..]].concat();
     let mut attacks = unknown_protocols();
     attacks.extend([
+        ("tls", tls_hello()),
         ("mechanism", curve.to_vec()),
         ("bad_handshake", greeted(&endless_command)),
         ("bad_handshake", greeted(&frame(b"a message", false))),
@@ -220,6 +217,8 @@ fn bad_input_on_the_ports_between_nodes_is_closed_with_a_counted_reason() {
         ("handshake_timeout", Vec::new()),
     ]);
     scene.are_closed(&Port::BETWEEN_NODES, &attacks);
+    scene.are_closed(&[Port::Gossip], &[("not_zmtp", tls_hello())]);
+    scene.are_closed(&[Port::Link], &[("mechanism", tls_hello())]);
     let noise = opened("DEALER", &frame(&noise(3, 200), false).repeat(50));
     scene.are_closed(&[Port::Link], &[("bad_message", noise.clone())]);
     // A member of a later version could send the same bytes to the gossip port, so the node first

@@ -75,6 +75,7 @@ fn every_setting_can_be_given_by_file_variable_and_flag() {
             "client" => "*:publish=ORDER.:subscribe=",
             "plain-clients" => "loopback",
             "plain-nodes" => "allow",
+            "link-compression" => "off",
             "log-format" => "json",
             name if name.ends_with("port") => "7000",
             "max-message" | "queue-size" | "kept-size" => "2MiB",
@@ -491,8 +492,8 @@ fn the_error_for_a_wrong_key_names_its_file() {
     let rule = [("clients", &clients[..]), ("client", "trader:publish=A")];
     let removed = load("name = \"n\"", &[], &rule).expect("its file may have been removed");
     assert_eq!(removed.node.security.clients, Some(Default::default()));
-    let error = load("name = \"n\"", &[], &rule[1..]).expect_err("a rule needs --clients");
-    assert!(error.to_string().contains("--clients"), "{error}");
+    let for_tokens = load("name = \"n\"", &[], &rule[1..]).expect("it is read");
+    assert!(for_tokens.node.check().is_err(), "a rule needs a key");
     let plain = load("name = \"n\"", &[], &[("plain-clients", "refuse")]).expect("it is read");
     let error = plain.node.check().expect_err("it would close nothing");
     assert!(error.to_string().contains("needs a key"), "{error}");

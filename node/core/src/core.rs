@@ -131,11 +131,6 @@ impl Core {
         &self.rules
     }
 
-    /// About the memory of all tasks, last values and waiting messages.
-    pub fn held_bytes(&self) -> usize {
-        self.queues.held_bytes() + self.kept.stats().bytes + self.router().held_bytes()
-    }
-
     /// Handles an input.
     pub fn handle(&mut self, input: Input<'_>, now: Time) {
         self.enter(now);
@@ -291,4 +286,9 @@ impl Core {
         }
         disk::check(self);
     }
+}
+
+/// About the memory of all tasks, last values and waiting messages of a core.
+pub fn held_bytes(core: &Core) -> usize {
+    crate::queues::held_bytes(&core.queues) + core.kept.stats().bytes + core.router().held_bytes()
 }

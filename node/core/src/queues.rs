@@ -72,6 +72,7 @@ pub use self::operations::{Operated, Operation, WaitingTask};
 use self::owner::QueueOwner;
 use self::pushes::Pushes;
 use self::replicas::Replicas;
+pub(crate) use self::stats::held_bytes;
 pub use self::stats::{Counts, DeadTask, QueueStats, Stats};
 pub(crate) use self::stored::Stored;
 use self::workers::Workers;

@@ -37,7 +37,7 @@ use crate::zmtp::{CloseReason, heartbeat};
 /// closes its side at once.
 const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a stopping node waits for the rest of a message that is longer than one write of ZeroMQ.
+/// How long a stopping node waits for the rest of a message that takes ZeroMQ several writes.
 const LAST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(3);
 const BATCH_BYTES: usize = 8 << 10;
 
@@ -311,8 +311,8 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Whether the large message is still arriving that a publisher had begun when the node began to
-    /// stop. ZeroMQ would drop it at the end of the connection.
+    /// Whether the large message is still arriving that a publisher had begun when the node began
+    /// to stop. ZeroMQ would drop it at the end of the connection.
     fn is_within_large_message(&mut self) -> bool {
         let (received, now) = (self.handle.received_messages.get(), Instant::now());
         let is_large = self.pipe.incomplete().1 > BATCH_BYTES && !self.half_closed();

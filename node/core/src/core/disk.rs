@@ -100,6 +100,11 @@ impl<'a> Disk<'a> {
         header.clocks = header
             .clocks
             .resumed(values::Stored::wall(&core.kept, core.now));
+        if rows.header.clocks == Clocks::default() {
+            // The members of a lost disk have no times.
+            let now = header.clocks.running;
+            header.members.values_mut().for_each(|at| *at = now);
+        }
         let recent = rows.recent.iter();
         let recent = VecDeque::from_iter(recent.map(|(key, it)| (*key, it.written_at, it.len())));
         core.horizon
