@@ -155,6 +155,7 @@ const FAILED_BEFORE: &[(u64, &str)] = &[
     (900_033_400, "nodes without disks stopped with the mesh"),
     (900_033_481, "only the replica received a claim"),
     (900_033_694, "a claim was the first report"),
+    (900_042_229, "a resend won a merge, and was dropped later"),
 ];
 
 #[test]

@@ -17,7 +17,7 @@ const MOST_KEYS: usize = 1_000_000;
 pub(super) struct Attempt {
     pub(super) stamp: u64,
     pub(super) id: Id,
-    /// The stamp of the topic's last message before it, or 0.
+    /// The stamp of the topic's last message before it in any merged copy, or 0.
     pub(super) follows: u64,
     /// When it was stored.
     pub(super) at: Time,
@@ -38,7 +38,7 @@ pub(super) struct Keys {
 /// What an attempt means for its key.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Noted {
-    /// Whether the key now has this attempt, and did not before.
+    /// Whether the key has changed.
     pub(super) is_new: bool,
     /// The later one of two attempts for one message.
     pub(super) duplicate: Option<Attempt>,
@@ -66,6 +66,13 @@ impl Keys {
             Some(known) if known.at.abs_diff(attempt.at) >= REMEMBERED => {
                 (attempt.at > known.at, None)
             }
+            Some(known) if rank(known) == rank(&attempt) => {
+                let is_new = self.raise_follows(partition, key, attempt.follows);
+                return Noted {
+                    is_new,
+                    duplicate: None,
+                };
+            }
             Some(known) => {
                 let is_first = rank(&attempt) < rank(known);
                 let later = if is_first { *known } else { attempt };
@@ -74,15 +81,51 @@ impl Keys {
         };
         if is_new {
             attempts.insert(key, attempt);
-            if let Some(new) = self.new.as_mut().filter(|it| it.len() < MOST_KEYS) {
-                new.insert((partition, key));
-            }
+            self.note_for_disk(partition, key);
             self.order.push_back((attempt.at, partition, key));
             if self.order.len() > MOST_KEYS {
                 self.forget_oldest();
             }
         }
         Noted { is_new, duplicate }
+    }
+
+    /// Notes that a merge has put two messages of a topic into one order, for each pair of their
+    /// stamps. The messages before them then have one order, too.
+    pub(super) fn interleave(&mut self, partition: u16, pairs: &[(u64, u64)]) {
+        if pairs.is_empty() {
+            return;
+        }
+        let by_stamp = self.of(partition).map(|(key, it)| (it.stamp, key));
+        let by_stamp: HashMap<u64, u128, FixedState> = by_stamp.collect();
+        for &(mut later, mut earlier) in pairs {
+            while later > earlier
+                && let Some(&key) = by_stamp.get(&later)
+                && let Some(before) = self.get(partition, key).map(|it| it.follows)
+                && before < later
+            {
+                self.raise_follows(partition, key, earlier);
+                (later, earlier) = (before.max(earlier), before.min(earlier));
+            }
+        }
+    }
+
+    /// Returns whether the attempt followed an earlier message than this one.
+    fn raise_follows(&mut self, partition: u16, key: u128, stamp: u64) -> bool {
+        let attempts = self.attempts.get_mut(&partition);
+        let attempt = attempts.and_then(|it| it.get_mut(&key));
+        let Some(attempt) = attempt.filter(|it| it.follows < stamp) else {
+            return false;
+        };
+        attempt.follows = stamp;
+        self.note_for_disk(partition, key);
+        true
+    }
+
+    fn note_for_disk(&mut self, partition: u16, key: u128) {
+        if let Some(new) = self.new.as_mut().filter(|it| it.len() < MOST_KEYS) {
+            new.insert((partition, key));
+        }
     }
 
     /// The first attempt of a message.

@@ -22,6 +22,9 @@ struct Merge<'a> {
     duplicates: &'a Ids,
     /// The stamp of each of them, and that of the message before it.
     follows: &'a BTreeMap<u64, u64>,
+    /// The stamps of the last two messages of each topic. A later merge may find that the winner is
+    /// a duplicate, and must then know what it has beaten.
+    last_two: Vec<(u64, u64)>,
     now: Time,
 }
 
@@ -110,6 +113,7 @@ impl Values {
             finished: &finished,
             duplicates: &duplicates,
             follows: &follows,
+            last_two: Vec::new(),
             now,
         };
         // Their ids can also finish entries of topics that they do not have.
@@ -128,6 +132,7 @@ impl Values {
                 }
             });
         }
+        self.keys.interleave(partition, &merge.last_two);
         let arrived = arrived.into_iter();
         let arrived = arrived.map(|(origin, number)| (origin, number..=number, clock(now)));
         let mut ids: Vec<_> = finished.iter().chain(duplicates.iter()).collect();
@@ -257,6 +262,10 @@ impl Merge<'_> {
                 united.push(Entry::stand_in(stamp + 1, last.message.clone(), false));
             }
         }
+        let stamps = || united.iter().map(|it| it.stamp);
+        let latest = stamps().max();
+        let beaten = stamps().filter(|it| Some(*it) < latest).max();
+        self.last_two.extend(latest.zip(beaten));
         // Another member's rule may keep more, and not have arrived yet.
         topic.set(united, keep.max(ours.len()).max(theirs.len()));
         let is_later = other.forgotten > topic.forgotten;

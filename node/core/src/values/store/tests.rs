@@ -6,7 +6,7 @@ use super::*;
 use crate::mesh::{Instance, mix};
 use crate::settings::TopicRule;
 use crate::wire::Header;
-use crate::wire::values::Contents;
+use crate::wire::values::{Contents, Key};
 
 const NOW: Time = Time::from_secs(100);
 const DAY: Time = Time::from_secs(24 * 3600);
@@ -236,6 +236,38 @@ fn a_message_that_a_second_owner_stamps_again_does_not_replace_a_later_one() {
     write(&mut second, (1, 1), TOPICS[0], "resent", 9);
     for copies in [[&first, &second], [&second, &first]] {
         assert_eq!(read(&mut merged(2, copies.map(export))), ["c"]);
+    }
+}
+
+/// A copy with one acked message. Its key is its value.
+fn acked(origin: u64, value: &str, second: u64) -> Contents {
+    let mut values = keeping(1);
+    write(&mut values, (origin, 1), TOPICS[0], value, second);
+    let mut copy = export(&values);
+    copy.keys.push(Key {
+        key: value.as_bytes()[0].into(),
+        origin: Instance(origin),
+        number: 1,
+        stamp: copy.topics[0].entries[0].stamp,
+        age_ms: 0,
+        follows: 0,
+    });
+    copy
+}
+
+#[test]
+fn a_topic_does_not_go_back_when_the_winner_of_a_merge_turns_out_to_be_a_resend() {
+    let first = export(&merged(1, [acked(1, "resent", 1), acked(2, "old", 2)]));
+    let (new, resent) = (acked(3, "new", 3), acked(4, "resent", 4));
+    let replica = [
+        resent.clone(),
+        export(&merged(1, [resent.clone(), new.clone()])),
+    ];
+    for split in [[new.clone(), resent.clone()], [resent, new], replica] {
+        let split = export(&merged(1, split));
+        for copies in [[&first, &split], [&split, &first]] {
+            assert_eq!(read(&mut merged(1, copies.map(Clone::clone))), ["resent"]);
+        }
     }
 }
 

@@ -75,7 +75,7 @@ pub struct Key {
     pub stamp: u64,
     /// How long ago it was stored.
     pub age_ms: u64,
-    /// The stamp of the topic's last message before it, or 0.
+    /// The stamp of the topic's last message before it in any merged copy, or 0.
     pub follows: u64,
 }
 
