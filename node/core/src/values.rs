@@ -414,13 +414,17 @@ impl Kept {
         let is_replicated = self.replication.is_complete() && !self.context.has_messages();
         let is_replicated = is_replicated && self.syncs.is_idle();
         let is_handed_off = self.claims.held.is_empty() && to_hand_off(self).next().is_none();
-        is_replicated && is_handed_off || self.context.live.is_empty()
+        let must_wait = self.context.mesh.awaits_successor() && self.values.stats().topics > 0;
+        is_replicated && is_handed_off && !must_wait || self.context.live.is_empty()
     }
 
     /// Topics whose last values are not yet at two nodes that stay.
     pub fn topics_left(&self) -> usize {
         if self.context.mesh.stops_on_disk() {
             return 0;
+        }
+        if self.context.mesh.awaits_successor() {
+            return self.values.stats().topics;
         }
         if self.context.live.is_empty() || !self.context.mesh.has_successor() {
             // The last nodes of a mesh have nobody to give them to. If cut off, they lose them.

@@ -70,4 +70,10 @@ impl Mesh {
     pub fn stops_on_disk(&self) -> bool {
         self.has_own_disk && self.is_leaving && !self.has_successor()
     }
+
+    /// Whether this node must wait for one that is still joining, because no other can take over.
+    pub(crate) fn awaits_successor(&self) -> bool {
+        let is_vacant = !self.ring.members().any(|it| self.is_live(it));
+        is_vacant && self.live.iter().any(|it| self.stays(*it)) && !self.stops_on_disk()
+    }
 }

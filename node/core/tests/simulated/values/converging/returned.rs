@@ -227,6 +227,21 @@ fn a_cut_off_node_reports_its_values_as_left_if_its_only_peer_leaves_too() {
 }
 
 #[test]
+fn the_last_node_waits_with_its_values_for_one_that_is_still_joining() {
+    let (mut mesh, _) = start();
+    let view = |mesh: &mut Nodes, members: &[u64]| {
+        ALL.iter()
+            .for_each(|it| mesh.view_of(*it, &ALL[..], members));
+        mesh.run(5);
+        let kept = mesh.nodes[&HERE].kept();
+        (kept.is_drained(), kept.topics_left() > 0)
+    };
+    assert_eq!(view(&mut mesh, &[HERE]), (true, false));
+    assert_eq!(view(&mut mesh, &[]), (false, true));
+    assert_eq!(view(&mut mesh, &[2]), (true, false));
+}
+
+#[test]
 fn a_subscriber_of_one_topic_with_one_frame_gets_its_value_after_a_cut() {
     let (mut mesh, _) = start();
     for topic in 0..TOPICS {
