@@ -156,6 +156,8 @@ const FAILED_BEFORE: &[(u64, &str)] = &[
     (900_033_481, "only the replica received a claim"),
     (900_033_694, "a claim was the first report"),
     (900_042_229, "a resend won a merge, and was dropped later"),
+    (900_044_086, "the last nodes left before others joined"),
+    (900_044_402, "a merge undid several dropped values"),
 ];
 
 #[test]

@@ -34,9 +34,26 @@ pub(crate) struct Value {
     /// Set if only these subscribers have it, in ascending order. The owner did not send it to the
     /// others, for example because it was cut off from the nodes that have it.
     pub(crate) only_at: Option<Rc<[u32]>>,
-    /// What all subscribers had just before it was published, if that is known.
-    pub(crate) replaced: Option<Option<Digest>>,
     version: u64,
+}
+
+/// What all subscribers had of a topic before a message, if that is known: a value, or none.
+pub(crate) type Before = Option<Option<Digest>>;
+
+/// The same for each run of messages on one topic in a segment. Most segments have only one.
+#[derive(Debug, Default)]
+pub(crate) struct Replaced {
+    first: Before,
+    others: Vec<Before>,
+}
+
+impl Replaced {
+    pub(crate) fn of_run(&self, run: usize) -> Before {
+        match run.checked_sub(1) {
+            None => self.first,
+            Some(other) => self.others.get(other).copied().flatten(),
+        }
+    }
 }
 
 impl Value {
@@ -53,12 +70,18 @@ impl Latest {
     }
 
     /// Published messages are passed to the subscribers.
-    pub(crate) fn note_published(&mut self, partition: u16, messages: &[u8]) {
-        for_each_topic(messages, |name, first, last| {
+    pub(crate) fn note_published(&mut self, partition: u16, messages: &[u8]) -> Replaced {
+        let mut replaced: Option<Replaced> = None;
+        for_each_topic(messages, |name, _, last| {
             let is_value = !deletes(&last, messages);
             let digest = is_value.then(|| Digest::of(&messages[last.range()]));
-            self.replace((partition, name), digest, first.range() == last.range());
+            let before = self.replace((partition, name), digest);
+            match &mut replaced {
+                None => replaced.insert(Replaced::default()).first = before,
+                Some(replaced) => replaced.others.push(before),
+            }
         });
+        replaced.unwrap_or_default()
     }
 
     /// Whether all subscribers of its topic have this value, or no value if it is a deletion.
@@ -75,33 +98,30 @@ impl Latest {
 
     /// All subscribers of a topic have this value, or none.
     pub(crate) fn set(&mut self, name: Name<'_>, digest: Option<Digest>) {
-        self.replace(name, digest, false);
+        self.replace(name, digest);
     }
 
-    /// `is_single` says that one published message makes this change.
-    fn replace(&mut self, (partition, name): Name<'_>, digest: Option<Digest>, is_single: bool) {
+    fn replace(&mut self, (partition, name): Name<'_>, digest: Option<Digest>) -> Before {
+        let before = |known: Value| known.only_at.is_none().then_some(Some(known.digest));
         let Some(digest) = digest else {
-            return self.remove(name);
+            return self.remove(name).map_or(Some(None), before);
         };
         self.version += 1;
-        let mut value = Value {
+        let value = Value {
             partition,
             digest,
             only_at: None,
-            replaced: None,
             version: self.version,
         };
         if let Some(known) = self.topics.get_mut(name) {
-            value.replaced = (is_single && known.only_at.is_none()).then_some(Some(known.digest));
-            *known = value;
-            return;
+            return before(std::mem::replace(known, value));
         }
-        value.replaced = is_single.then_some(None);
         self.topics.insert(name.into(), value);
         self.bytes += cost(name);
         while self.bytes > self.limit {
             self.forget_oldest();
         }
+        Some(None)
     }
 
     /// Only these subscribers have the value of a topic.
@@ -125,10 +145,10 @@ impl Latest {
         (self.topics, self.bytes) = Default::default();
     }
 
-    fn remove(&mut self, name: &[u8]) {
-        if self.topics.remove(name).is_some() {
-            self.bytes -= cost(name);
-        }
+    fn remove(&mut self, name: &[u8]) -> Option<Value> {
+        let value = self.topics.remove(name)?;
+        self.bytes -= cost(name);
+        Some(value)
     }
 
     /// Forgets the quarter of the topics that has been silent longest.

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use zmesh_partition::PARTITIONS;
 
 use super::digest::{Digest, for_each_topic};
+use super::latest::Before;
 use crate::pubsub::subscribers::held::Held;
 use crate::wire::PartitionSet;
 
@@ -52,8 +53,8 @@ struct Gap {
     /// Later messages of the topic may wait before this position. If one of them is written, the
     /// subscriber needs nothing else.
     until: u64,
-    /// It consists of one message.
-    is_single: bool,
+    /// What the subscriber had before it.
+    before: Before,
 }
 
 /// Where a gap begins.
@@ -67,13 +68,13 @@ pub(crate) enum Start {
 
 impl Gap {
     /// A gap after all messages in the queue.
-    fn last(start: Start, bytes: usize, at: u64, is_single: bool) -> Self {
+    fn last(start: Start, bytes: usize, at: u64, before: Before) -> Self {
         Self {
             start,
             bytes,
             at,
             until: 0,
-            is_single,
+            before,
         }
     }
 
@@ -108,31 +109,34 @@ impl Missed {
 
     /// Messages were refused at this position, the end of the queue.
     pub(crate) fn note_refused(&mut self, held: &Held, at: u64) {
+        let mut replaced = held.replaced();
         for_each_key(held, |key, first, last| {
-            let known = self.topics.get(&key);
-            let is_single = known.is_none() && std::ptr::eq(first, last);
-            let known = known.filter(|it| it.until == 0);
+            let before = replaced.next().flatten();
+            let known = self.topics.get(&key).filter(|it| it.until == 0);
             let start = known.map_or_else(|| Start::At(Digest::of(first)), |it| it.start);
-            self.insert(key, Gap::last(start, last.len(), at, is_single));
+            let before = known.map_or(before, |it| it.before);
+            self.insert(key, Gap::last(start, last.len(), at, before));
         });
     }
 
     /// The oldest messages were dropped. The queue covers these positions, beginning with theirs.
     pub(crate) fn note_dropped(&mut self, held: &Held, queue: Range<u64>) {
         let (at, until) = (queue.start, queue.end);
+        let mut replaced = held.replaced();
         for_each_key(held, |key, first, last| {
+            let before = replaced.next().flatten();
             let dropped = || Start::At(Digest::of(first));
             match self.topics.get_mut(&key) {
                 Some(later) if later.at > at => {
-                    later.is_single = false;
+                    later.before = None;
                     if let Start::After(_) = later.start {
                         later.start = dropped();
                     }
                 }
-                Some(same) if same.at == at => same.is_single = false,
+                Some(same) if same.at == at => {}
                 earlier => {
                     let gap = Gap {
-                        is_single: earlier.is_none() && std::ptr::eq(first, last),
+                        before: earlier.as_ref().map_or(before, |it| it.before),
                         start: earlier.map_or_else(dropped, |it| it.start),
                         bytes: last.len(),
                         at,
@@ -159,19 +163,19 @@ impl Missed {
     /// The `current` message of a topic differs from the `value` that was passed to the subscriber.
     /// Its queue ends at this position.
     pub(crate) fn add(&mut self, key: Key, value: Option<Digest>, current: &[u8], at: u64) {
-        let start = match self.topics.get(&key) {
-            None => Start::After(value),
-            Some(known) if known.until == 0 => known.start,
+        let (start, before) = match self.topics.get(&key) {
+            None => (Start::After(value), None),
+            Some(known) if known.until == 0 => (known.start, known.before),
             // It is unknown whether that value waits or was dropped.
-            Some(_) => Start::At(Digest::of(current)),
+            Some(_) => (Start::At(Digest::of(current)), None),
         };
-        self.insert(key, Gap::last(start, current.len(), at, false));
+        self.insert(key, Gap::last(start, current.len(), at, before));
     }
 
-    /// Forgets a gap that consists only of this value, which was undone. Returns whether
-    /// there was one. The queue begins at `start`.
-    pub(crate) fn cancel(&mut self, key: Key, value: Digest, start: u64) -> bool {
-        let is_it = |it: &Gap| it.is_single && it.start == Start::At(value) && it.is_open(start);
+    /// Forgets a gap if a merge has undone it, because the subscriber has the current `value`.
+    /// Returns whether there was one. The queue begins at `start`.
+    pub(crate) fn cancel(&mut self, key: Key, value: Option<Digest>, start: u64) -> bool {
+        let is_it = |it: &Gap| it.before == Some(value) && it.is_open(start);
         let is_it = self.topics.get(&key).is_some_and(is_it) && !self.lacks_whole(key.0);
         if is_it {
             self.remove(key);

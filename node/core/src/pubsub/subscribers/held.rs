@@ -1,13 +1,14 @@
 //! Messages that wait in subscribers' queues. They are stored and counted once, in however many
 //! queues they wait.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 
 use bytes::Bytes;
 
 use super::queue::Segment;
 use crate::memory::compact;
+use crate::pubsub::last_values::latest::{Before, Replaced};
 
 /// Memory that a segment takes in addition to its bytes, and memory for each queue that it is in.
 const SEGMENT_BYTES: usize = 128;
@@ -31,6 +32,24 @@ impl Memory {
     }
 }
 
+/// What is known about a segment whose topics have kept messages.
+#[derive(Debug)]
+pub(crate) struct Kept {
+    pub(crate) partition: u16,
+    pub(crate) replaced: Replaced,
+}
+
+impl Kept {
+    /// For messages from a page, which do not say what they replace.
+    pub(crate) fn unknown(partition: u16) -> Self {
+        let replaced = Replaced::default();
+        Self {
+            partition,
+            replaced,
+        }
+    }
+}
+
 /// A segment in one queue. Each clone is its entry in another queue.
 #[derive(Debug)]
 pub(crate) struct Held(Rc<Shared>);
@@ -40,8 +59,7 @@ struct Shared {
     bytes: RefCell<Bytes>,
     length: usize,
     messages: u32,
-    /// The partition, if the topics have kept messages.
-    kept: Cell<Option<u16>>,
+    kept: OnceCell<Kept>,
     memory: Memory,
     /// Whether it was copied out of its buffer.
     is_compact: Cell<bool>,
@@ -55,7 +73,7 @@ impl Held {
             length: segment.bytes.len(),
             bytes: RefCell::new(segment.bytes),
             messages: segment.messages,
-            kept: Cell::new(None),
+            kept: OnceCell::new(),
             memory: memory.clone(),
             is_compact: Cell::new(false),
             is_counted: Cell::new(false),
@@ -64,14 +82,22 @@ impl Held {
         held
     }
 
-    /// Sets the partition, if the topics have kept messages.
-    pub(crate) fn of(self, kept: Option<u16>) -> Self {
-        self.0.kept.set(kept);
+    /// Notes whether the topics have kept messages.
+    pub(crate) fn of(self, kept: Option<Kept>) -> Self {
+        if let Some(kept) = kept {
+            self.0.kept.get_or_init(|| kept);
+        }
         self
     }
 
+    /// The partition, if the topics have kept messages.
     pub(crate) fn kept(&self) -> Option<u16> {
-        self.0.kept.get()
+        self.0.kept.get().map(|it| it.partition)
+    }
+
+    /// What each run of kept messages on one topic has replaced.
+    pub(crate) fn replaced(&self) -> impl Iterator<Item = Before> {
+        (0..).map(|run| self.0.kept.get()?.replaced.of_run(run))
     }
 
     pub(crate) fn segment(&self) -> Segment {

@@ -9,6 +9,7 @@ use super::blocked::Blocked;
 use super::budget::{enforce_budget, note_drop};
 use super::clients::Asked;
 use super::delivered::Delivered;
+use super::held::Kept;
 use super::lane::LaneId;
 use super::queue::Segment;
 use super::received::Received;
@@ -260,14 +261,23 @@ fn put(
 ) -> Vec<ClientLane> {
     let (ids, lane) = context.clients.wanted_by(set);
     let ids = ids.to_vec();
-    if let Some(partition) = kept_partition.filter(|_| !ids.is_empty()) {
-        (context.refresh.latest).note_published(partition, &segment.bytes);
-    }
-    match kept_partition {
+    match kept_partition.filter(|_| !ids.is_empty()) {
         Some(partition) if context.catching_up.is_any_of(&ids) => {
             put_new(context, &ids, lane, partition, &segment)
         }
-        _ => push(context, &ids, lane, kept_partition, segment),
+        partition => {
+            let kept = partition.map(|it| note_published(context, it, &segment));
+            push(context, &ids, lane, kept, segment)
+        }
+    }
+}
+
+/// Notes the values that the subscribers get with a segment.
+fn note_published(context: &mut Context, partition: u16, segment: &Segment) -> Kept {
+    let replaced = (context.refresh.latest).note_published(partition, &segment.bytes);
+    Kept {
+        partition,
+        replaced,
     }
 }
 
@@ -286,7 +296,8 @@ fn put_new(
             bytes: bytes.slice(span.range()),
             messages: 1,
         };
-        full.extend(push(context, &ids, lane, Some(partition), segment));
+        let kept = note_published(context, partition, &segment);
+        full.extend(push(context, &ids, lane, Some(kept), segment));
     });
     debug_assert!(read.is_ok(), "segments contain whole messages");
     full
@@ -297,7 +308,7 @@ pub(crate) fn push(
     context: &mut Context,
     ids: &[u32],
     lane: LaneId,
-    kept_partition: Option<u16>,
+    kept: Option<Kept>,
     segment: Segment,
 ) -> Vec<ClientLane> {
     let mut full = Vec::new();
@@ -312,7 +323,7 @@ pub(crate) fn push(
         ..
     } = context;
     let dropped: u64 = stats.dropped.iter().sum();
-    let held = clients.hold(segment, lane).of(kept_partition);
+    let held = clients.hold(segment, lane).of(kept);
     for id in ids.iter().copied().map(ClientId) {
         match clients.push(id, &held, lane, stats, *now) {
             Asked::Nothing => {}

@@ -13,6 +13,7 @@ use crate::pubsub::last_values::digest::Digest;
 use crate::pubsub::last_values::missed::{Key, for_each_key};
 use crate::pubsub::last_values::refresh::{self, PageTopics, Topic};
 use crate::pubsub::publish::owner::for_each_message;
+use crate::pubsub::subscribers::held::Kept;
 use crate::pubsub::subscribers::queue::Segment;
 use crate::pubsub::subscribers::received::{Heard, Received};
 use crate::pubsub::subscribers::receiver::push;
@@ -151,6 +152,7 @@ fn deliver(
             bytes: extract(topic.chunk, span.range()),
             messages: 1,
         };
-        push(context, &[client.0], lane, Some(topic.partition), segment);
+        let kept = Kept::unknown(topic.partition);
+        push(context, &[client.0], lane, Some(kept), segment);
     }
 }

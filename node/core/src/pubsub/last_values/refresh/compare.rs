@@ -17,7 +17,7 @@ use crate::pubsub::last_values::digest::Digest;
 use crate::pubsub::last_values::latest::{Name, Value};
 use crate::pubsub::last_values::missed::{Key, Start};
 use crate::pubsub::publish::owner::for_each_message;
-use crate::pubsub::subscribers::held::Held;
+use crate::pubsub::subscribers::held::{Held, Kept};
 use crate::pubsub::subscribers::queue::Segment;
 use crate::pubsub::subscribers::received::{Heard, Received};
 use crate::wire::values::{KEPT, Page};
@@ -273,8 +273,6 @@ pub(super) fn pass_on(
     let (key, value) = (topic.key(), topic.value());
     context.refresh.latest.set(topic.name(), value);
     let subject = topic.spans[topic.last()].topic(topic.chunk);
-    let only = known.as_ref().filter(|it| it.replaced == Some(value));
-    let only = only.map(|it| it.digest);
     let lacks = |id: &ClientId| {
         let has = known.as_ref().filter(|it| it.is_at(id.0));
         let has = has.map(|it| it.digest);
@@ -287,9 +285,8 @@ pub(super) fn pass_on(
         let queue = context.clients.get_mut(*id).map(|it| &mut it.queue);
         queue.is_some_and(|queue| {
             let (start, end) = (queue.start(), queue.end());
-            // A merge has undone the last change. A subscriber that has missed it is up to date.
-            let only = only.filter(|_| !is_unknown);
-            if only.is_some_and(|only| queue.missed.cancel(key, only, start)) {
+            // A merge has undone the last changes. A subscriber that has missed them is up to date.
+            if !is_unknown && queue.missed.cancel(key, value, start) {
                 return false;
             }
             queue.missed.add(key, has, topic.message(topic.last()), end);
@@ -330,7 +327,8 @@ fn refill(
             let held = shared.entry(at).or_insert_with(|| {
                 let bytes = extract(topic.chunk, topic.spans[at].range());
                 let segment = Segment { bytes, messages: 1 };
-                Held::new(segment, &context.clients.memory, false).of(Some(topic.partition))
+                Held::new(segment, &context.clients.memory, false)
+                    .of(Some(Kept::unknown(topic.partition)))
             });
             let (stats, now) = (&mut context.stats, context.now);
             let client = context.clients.get_mut(id);

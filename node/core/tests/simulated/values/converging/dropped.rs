@@ -167,7 +167,7 @@ fn a_dropped_value_that_loses_to_a_deletion_does_not_repeat_an_earlier_deletion(
 }
 
 #[test]
-fn a_dropped_value_that_loses_to_the_one_before_it_does_not_repeat_that_one() {
+fn dropped_values_that_lose_to_the_one_before_them_do_not_repeat_that_one() {
     let (mut mesh, mut subscriber) = start(WAYS[0], 1);
     subscriber.run(&mut mesh, 1);
     mesh.isolate();
@@ -176,12 +176,14 @@ fn a_dropped_value_that_loses_to_the_one_before_it_does_not_repeat_that_one() {
         mesh.publish(HERE, FLOODED, &format!("{number:<1000}"));
     }
     mesh.run(3);
-    mesh.set(HERE, 0..1, &format!("{:<1000}", "dropped"));
+    mesh.set(HERE, 0..2, &format!("{:<1000}", "dropped"));
+    mesh.set(HERE, 1..2, &format!("{:<1000}", "dropped too"));
     mesh.run(1);
-    mesh.set(2, 0..1, "old");
+    mesh.set(2, 0..2, "old");
     mesh.run(1);
     mesh.heal();
     mesh.run(5);
     subscriber.run(&mut mesh, 5);
     assert_eq!(subscriber.history("S.0"), ["old"]);
+    assert_eq!(subscriber.history("S.1"), ["old"]);
 }
