@@ -60,11 +60,15 @@ impl Watch {
         let Some(subscriber) = self.state.subscribers.get_mut(&reader) else {
             return;
         };
-        // After a network partition, the subscriber may have got a losing value in between.
+        // The subscriber may have got a losing value in between: after a network partition, or from
+        // an owner with a slower clock while both copies were out of reach.
         let both = subscriber.values[topic].into_iter().chain(value);
         let since = both.map(|id| self.writes.all[id as usize].sent).max();
-        let is_restored = subscriber.values[topic] != value
-            && since.is_some_and(|since| self.health.was_split(since, self.now));
+        let may_lose = |since| {
+            self.health.was_split(since, self.now)
+                || self.writes.do_clocks_differ() && !self.health.was_whole(since, self.now)
+        };
+        let is_restored = subscriber.values[topic] != value && since.is_some_and(may_lose);
         if self.planted != Some(Planted::StaleSubscriber) || subscriber.values[topic].is_none() {
             subscriber.values[topic] = value;
         }
