@@ -158,6 +158,8 @@ const FAILED_BEFORE: &[(u64, &str)] = &[
     (900_042_229, "a resend won a merge, and was dropped later"),
     (900_044_086, "the last nodes left before others joined"),
     (900_044_402, "a merge undid several dropped values"),
+    (900_047_956, "a value of a slow clock lost after a pause"),
+    (900_048_261, "parked tasks had lost their message ids"),
 ];
 
 #[test]

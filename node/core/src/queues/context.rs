@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use zmesh_partition::Partition;
 
+use super::copy::QueueCopy;
 use super::journal::Journal;
 use super::parked::Parked;
 use super::store::Store;
@@ -241,13 +242,13 @@ impl Context {
         }
     }
 
-    /// A change is about to be applied to a copy with these tasks.
-    pub(super) fn note_change(&mut self, queue: &Bytes, change: &Change, store: &Store) {
+    /// A change is about to be applied to a copy.
+    pub(super) fn note_change(&mut self, queue: &Bytes, change: &Change, copy: &QueueCopy) {
         if let Change::HandedOff(tasks) = change {
-            self.park(queue, store, tasks);
+            self.park(queue, (&copy.store, &copy.deduplication), tasks);
         }
         if let Some(journal) = &mut self.journal {
-            journal.note(queue, change, store, self.now);
+            journal.note(queue, change, &copy.store, self.now);
         }
     }
 

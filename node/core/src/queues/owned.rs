@@ -240,7 +240,7 @@ impl OwnedQueue {
 
     /// Applies a change, and sends it to the replica. Nothing else adds or removes tasks.
     fn change(&mut self, context: &mut Context, change: Change) {
-        context.note_change(&self.name, &change, &self.copy.store);
+        context.note_change(&self.name, &change, &self.copy);
         self.copy.apply(&change, context.now);
         if matches!(change, Change::Merge(_)) {
             self.phase.grow();

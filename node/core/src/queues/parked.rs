@@ -9,7 +9,8 @@ use bytes::Bytes;
 
 use super::Queues;
 use super::context::Context;
-use super::copy::pieces_of;
+use super::copy::QueueCopy;
+use super::deduplication::Deduplication;
 use super::finished::Finished;
 use super::owner::QueueOwner;
 use super::store::{State, Store};
@@ -21,7 +22,8 @@ const ASK_EVERY: Time = Time::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Parked {
-    pub(super) queues: BTreeMap<Bytes, Store>,
+    /// The tasks with their message ids. Without these, a resend would be a second task.
+    pub(super) queues: BTreeMap<Bytes, QueueCopy>,
     /// An owner has asked for it. Its view of the members can be ahead of this node's.
     pub(super) is_required: bool,
     ask_at: Time,
@@ -33,7 +35,12 @@ impl Context {
     }
 
     /// Some tasks are about to leave a store, because other nodes have them.
-    pub(super) fn park(&mut self, queue: &Bytes, store: &Store, tasks: &[TaskId]) {
+    pub(super) fn park(
+        &mut self,
+        queue: &Bytes,
+        (store, ids): (&Store, &Deduplication),
+        tasks: &[TaskId],
+    ) {
         if tasks.is_empty() || !self.parks() {
             return;
         }
@@ -45,9 +52,12 @@ impl Context {
             } else {
                 State::Uncommitted
             };
-            parked.add(&task.entry(id), state);
+            parked.store.add(&task.entry(id), state);
             for note in store.export_notes(id, self.now) {
-                parked.note(id, &note, self.now);
+                parked.store.note(id, &note, self.now);
+            }
+            if let Some(id) = ids.key_of(id).and_then(|key| ids.get(key, self.now)) {
+                parked.deduplication.merge(&id, self.now);
             }
         }
         self.start_ticking();
@@ -59,6 +69,9 @@ impl Context {
             return;
         }
         self.parked.ask_at = self.now + ASK_EVERY;
+        for parked in self.parked.queues.values_mut() {
+            parked.deduplication.expire(self.now);
+        }
         for queue in Vec::from_iter(self.parked.queues.keys().cloned()) {
             self.send(self.owner_of(&queue), Message::AskFinished { queue });
         }
@@ -70,7 +83,7 @@ impl Context {
         else {
             return;
         };
-        let mut finished = Finished::default();
+        let (parked, mut finished) = (&mut parked.store, Finished::default());
         ids.iter().for_each(|it| finished.merge(it, self.now));
         let done = parked.iter().map(|(id, _)| id);
         for id in Vec::from_iter(done.filter(|id| finished.contains(*id))) {
@@ -102,10 +115,9 @@ impl Queues {
         if context.parked.queues.is_empty() || !is_due() {
             return;
         }
-        for (queue, store) in std::mem::take(&mut context.parked.queues) {
-            context.note_dropped(&queue, &store);
-            let pieces = pieces_of(&store, now).collect();
-            self.owner.merge_marked(context, &queue, pieces);
+        for (queue, copy) in std::mem::take(&mut context.parked.queues) {
+            context.note_dropped(&queue, &copy.store);
+            self.owner.merge_marked(context, &queue, copy.pieces(now));
         }
     }
 }

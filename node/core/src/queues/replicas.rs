@@ -173,9 +173,9 @@ impl Replicas {
     ) {
         let ack = if matches!(change, Change::Forget) {
             let replica = self.queues.remove(&key).unwrap_or_default();
-            context.note_change(&key.1, change, &replica.copy.store);
+            context.note_change(&key.1, change, &replica.copy);
             for store in replica.former.iter().chain([&replica.copy.store]) {
-                release(context, &key.1, store, |_| true);
+                release(context, &key.1, store, &replica.copy, |_| true);
             }
             FORGOTTEN
         } else {
@@ -236,7 +236,7 @@ impl Replica {
 
     fn apply(&mut self, context: &mut Context, queue: &Bytes, change: &Change) {
         self.changed_at = context.now;
-        context.note_change(queue, change, &self.copy.store);
+        context.note_change(queue, change, &self.copy);
         match change {
             Change::Reset => {
                 let tasks = std::mem::take(&mut self.copy.store);
@@ -251,7 +251,7 @@ impl Replica {
                     store, finished, ..
                 } = &self.copy;
                 if let Some(former) = self.former.take() {
-                    release(context, queue, &former, |id| {
+                    release(context, queue, &former, &self.copy, |id| {
                         !store.contains(id) && !finished.contains(id)
                     });
                 }
@@ -261,16 +261,18 @@ impl Replica {
     }
 }
 
-/// A store is dropped at its owner's request. Some of its tasks may have moved to other nodes.
+/// A replica drops a store at its owner's request. Some tasks may have moved to other nodes.
 fn release(
     context: &mut Context,
     queue: &Bytes,
     store: &Store,
+    replica: &QueueCopy,
     has_moved: impl Fn(TaskId) -> bool,
 ) {
     if context.journal.is_some() {
         let moved = store.iter().map(|(id, _)| id).filter(|id| has_moved(*id));
-        context.park(queue, store, &Vec::from_iter(moved));
+        let moved = Vec::from_iter(moved);
+        context.park(queue, (store, &replica.deduplication), &moved);
         context.note_dropped(queue, store);
     }
 }

@@ -176,7 +176,8 @@ impl Stored<'_> {
         let copies = Vec::from_iter(owned.into_iter().chain(replicas.iter().map(|it| it.0)));
         let stores = copies.iter().map(|it| &it.store);
         let stores = stores.chain(replicas.iter().filter_map(|it| it.1));
-        let stores = stores.chain(self.0.context.parked.queues.get(queue));
+        let parked = self.0.context.parked.queues.get(queue);
+        let stores = stores.chain(parked.map(|it| &it.store));
         let stores = stores.collect();
         (copies, stores)
     }
