@@ -116,13 +116,14 @@ fn kept_topics(table: &mut Table) -> Result<()> {
     Ok(())
 }
 
-/// The baseline is a link without compression. If a program has none, both figures are equal.
+/// The baseline is a link without compression. A program that has none gets no such rows: it
+/// cannot advertise the ports of a relay either.
 fn slow_link(table: &mut Table) -> Result<()> {
     let help = zmesh().args(["node", "--help"]).output()?.stdout;
-    let off: &[&str] = match String::from_utf8(help)?.contains("--link-compression") {
-        true => &["--link-compression", "off"],
-        false => &[],
-    };
+    if !String::from_utf8(help)?.contains("--link-compression") {
+        return Ok(());
+    }
+    let off: &[&str] = &["--link-compression", "off"];
     let mut rng = StdRng::seed_from_u64(1);
     let noise = (0..40_000).map(|_| (0..128).map(|_| rng.random()).collect());
     let loads = [
