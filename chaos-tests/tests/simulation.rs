@@ -160,6 +160,7 @@ const FAILED_BEFORE: &[(u64, &str)] = &[
     (900_044_402, "a merge undid several dropped values"),
     (900_047_956, "a value of a slow clock lost after a pause"),
     (900_048_261, "parked tasks had lost their message ids"),
+    (900_053_801, "a queue came back too late for a stale disk"),
 ];
 
 #[test]

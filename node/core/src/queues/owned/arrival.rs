@@ -15,6 +15,10 @@ pub(in crate::queues) const UNACKED: u64 = 0;
 /// How long the next owner waits for workers' registrations after the death of an owner.
 const REGISTRATION_TIMEOUT: Time = Time::from_millis(500);
 
+/// How long a queue is not handed back to the node that it came from. That node waits for it for
+/// [`HANDOFF_TIMEOUT`], and must have its finished ids before it delivers what it has.
+const RETURN_DELAY: Time = Time::from_secs(1);
+
 /// What has arrived from former owners and from replicas.
 #[derive(Debug, Default)]
 pub(super) struct Arrival {
@@ -44,7 +48,7 @@ impl Arrival {
     /// Whether an unacked piece has just arrived from this node.
     pub(super) fn is_recent_from(&self, node: Instance, now: Time) -> bool {
         let mut pieces = self.unacked.iter();
-        pieces.any(|it| it.from == node && now < it.at + HANDOFF_TIMEOUT)
+        pieces.any(|it| it.from == node && now < it.at + RETURN_DELAY)
     }
 
     /// Whether a new owner still waits for the former owner's tasks, or for registrations.
