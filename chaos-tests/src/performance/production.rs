@@ -116,11 +116,15 @@ fn kept_topics(table: &mut Table) -> Result<()> {
     Ok(())
 }
 
-/// The baseline is a link without compression. A program that has none gets no such rows: it
-/// cannot advertise the ports of a relay either.
-fn slow_link(table: &mut Table) -> Result<()> {
+/// An older program gets no rows for the features that it lacks.
+fn has_flag(flag: &str) -> Result<bool> {
     let help = zmesh().args(["node", "--help"]).output()?.stdout;
-    if !String::from_utf8(help)?.contains("--link-compression") {
+    Ok(String::from_utf8(help)?.contains(flag))
+}
+
+/// The baseline is a link without compression.
+fn slow_link(table: &mut Table) -> Result<()> {
+    if !has_flag("--link-compression")? {
         return Ok(());
     }
     let off: &[&str] = &["--link-compression", "off"];
@@ -149,11 +153,14 @@ fn slow_link(table: &mut Table) -> Result<()> {
 
 fn latencies(table: &mut Table, folder: &Path) -> Result<()> {
     let ipc = |node: usize| format!("ipc://{}/{node}", folder.display());
-    let mesh = Mesh::start_each(3, |node, options| {
-        options.flags(&["--endpoint", &format!("bind={}", ipc(node))])
+    let has_ipc = has_flag("--endpoint")?;
+    let mesh = Mesh::start_each(3, |node, options| match has_ipc {
+        true => options.flags(&["--endpoint", &format!("bind={}", ipc(node))]),
+        false => options,
     });
-    let tcp = [0, 2].map(|it| mesh.nodes[it].endpoint());
-    for (name, ends) in [("TCP clients", tcp), ("`ipc://` clients", [0, 2].map(ipc))] {
+    let mut rows = vec![("TCP clients", [0, 2].map(|it| mesh.nodes[it].endpoint()))];
+    rows.extend(has_ipc.then(|| ("`ipc://` clients", [0, 2].map(ipc))));
+    for (name, ends) in rows {
         table.row(name, |side, run| {
             let [from, to] = match side {
                 0 => ends.clone(),
