@@ -199,9 +199,7 @@ impl Mesh {
             .iter()
             .filter_map(|child| child.ready.clone())
             .collect();
-        if args.demo {
-            demo::start(&ready)?;
-        }
+        let demo = args.demo.then(|| demo::start(&ready)).transpose()?;
         let events = events.clone();
         let _printing = Printing::start(self.introduction(&ready, args), move |error| {
             drop(events.send(Event::NotPrinted(error)));
@@ -220,9 +218,13 @@ impl Mesh {
                 }
                 Ok(Event::Ready(..)) => {}
                 Ok(Event::NotPrinted(error)) => return Err(error),
-                Ok(Event::Stop) | Err(_) => return Ok(()),
+                Ok(Event::Stop) | Err(_) => break,
             }
         }
+        if let Some(demo) = demo.filter(|_| args.data_dir.is_none()) {
+            demo.clear(&ready);
+        }
+        Ok(())
     }
 
     /// The table of nodes, and commands to try next.

@@ -155,6 +155,23 @@ fn a_healthy_mesh_prints_its_table_and_logs_nothing() {
 }
 
 #[test]
+fn the_demo_leaves_no_task_when_it_stops() {
+    let mut dev = Program::start(&["dev", "--demo", "--port", "0"]);
+    let mut lines = dev.stdout().map(|line| line.expect("text"));
+    let row = lines.find(|line| line.starts_with("node1 "));
+    let node = Node::read(&row.expect("the table of the nodes"));
+    let deadline = Instant::now() + Duration::from_secs(60);
+    let dead_letters = ["queue", "dead", "orders", "--node", &node.client];
+    while !run(&dead_letters).stdout.contains("HALTED") {
+        assert!(Instant::now() < deadline, "the demo has no dead letter");
+    }
+    kill("-INT", &dev.pid());
+    let run = dev.run();
+    assert_eq!(run.code, Some(0));
+    assert!(!run.stderr.contains("left: "), "{}", run.stderr);
+}
+
+#[test]
 fn events_reports_that_it_waits() {
     let mesh = Mesh::start(1);
     let client = mesh.nodes[0].client.as_str();

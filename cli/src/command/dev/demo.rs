@@ -1,13 +1,15 @@
 //! Made-up traffic from plain ZeroMQ sockets: stock quotes with subscribers and last values, a
 //! service and a work queue.
 
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
 use rand::RngExt;
 
 use super::Ready;
-use crate::access;
+use crate::{access, http};
 
 /// Symbols and their first prices in cents.
 const STOCKS: [(&str, i64); 8] = [
@@ -35,8 +37,30 @@ const WORK_PAUSE: Duration = Duration::from_millis(250);
 /// The second order has this stock, and becomes a dead letter. It is done if it is retried.
 const HALTED: &str = "HALTED";
 
-/// Starts the clients. They run until the process ends.
-pub(super) fn start(nodes: &[Ready]) -> Result<()> {
+/// The running clients.
+pub(super) struct Demo {
+    /// The trader stops when this is dropped.
+    trading: Sender<()>,
+    trader: JoinHandle<()>,
+}
+
+impl Demo {
+    /// Stops the orders, and deletes their queue. A mesh that stops with tasks in memory would wait
+    /// for workers, and then report the tasks as lost.
+    pub(super) fn clear(self, nodes: &[Ready]) {
+        drop(self.trading);
+        let _ = self.trader.join();
+        // Any node that still runs will do.
+        for node in nodes.iter().filter_map(|it| it.client.parse().ok()) {
+            if http::delete(&node, "queues", &[("queue", QUEUE)]).is_ok() {
+                return;
+            }
+        }
+    }
+}
+
+/// Starts the clients. All but the trader run until the process ends.
+pub(super) fn start(nodes: &[Ready]) -> Result<Demo> {
     let context = zmq::Context::new();
     let socket = |kind, number: usize| -> Result<zmq::Socket> {
         let socket = context.socket(kind)?;
@@ -47,7 +71,7 @@ pub(super) fn start(nodes: &[Ready]) -> Result<()> {
         socket.connect(&format!("tcp://{route}"))?;
         Ok(socket)
     };
-    let started = || -> Result<()> {
+    let started = || -> Result<Demo> {
         let publishers = (0..nodes.len()).map(|number| socket(zmq::PUB, number));
         let publishers: Vec<_> = publishers.collect::<Result<_>>()?;
         spawn(move || publish(&publishers))?;
@@ -59,17 +83,16 @@ pub(super) fn start(nodes: &[Ready]) -> Result<()> {
         let (server, worker) = (socket(zmq::DEALER, 1)?, socket(zmq::DEALER, 2)?);
         spawn(move || consume(&server, ["$zmesh.serve", SERVICE, "1"], reply))?;
         spawn(move || consume(&worker, ["$zmesh.work", QUEUE, "1"], finish))?;
-        let trader = socket(zmq::DEALER, 0)?;
-        spawn(move || trade(&trader))
+        let (orders, (trading, stop)) = (socket(zmq::DEALER, 0)?, channel());
+        let trader = spawn(move || trade(&orders, &stop))?;
+        Ok(Demo { trading, trader })
     };
     started().context("cannot start the demo")
 }
 
-fn spawn(client: impl FnOnce() + Send + 'static) -> Result<()> {
-    std::thread::Builder::new()
-        .name("demo".into())
-        .spawn(client)?;
-    Ok(())
+fn spawn(client: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>> {
+    let thread = std::thread::Builder::new().name("demo".into());
+    Ok(thread.spawn(client)?)
 }
 
 fn subscribe(socket: &zmq::Socket) {
@@ -111,9 +134,9 @@ fn finish(id: &str, order: &str) -> Vec<String> {
 }
 
 /// Sends each order to the service and to the queue. Some tasks are delayed, so that they wait.
-fn trade(socket: &zmq::Socket) {
-    for number in 0usize.. {
-        std::thread::sleep(WORK_PAUSE);
+fn trade(socket: &zmq::Socket, stop: &Receiver<()>) {
+    let pause = |_: &usize| stop.recv_timeout(WORK_PAUSE) == Err(RecvTimeoutError::Timeout);
+    for number in (0usize..).take_while(pause) {
         let symbol = if number == 1 {
             HALTED
         } else {
@@ -130,7 +153,8 @@ fn trade(socket: &zmq::Socket) {
             ["$zmesh.push-later", &id, QUEUE, delay, &order],
             zmq::DONTWAIT,
         );
-        while socket.recv_multipart(zmq::DONTWAIT).is_ok() {}
+        let ack = [b"$zmesh.pushed", id.as_bytes()];
+        while socket.recv_multipart(0).is_ok_and(|it| it != ack) {}
     }
 }
 
