@@ -218,12 +218,7 @@ impl Site {
         let node = &self.nodes[number];
         let mut command = zmesh();
         command.args(["members", "--json", "--node", &node.client]);
-        command.args(
-            node.options
-                .flags
-                .iter()
-                .find(|it| it.starts_with("--key=")),
-        );
+        command.args(node.options.key_flag());
         let output = node.options.inside(|| command.output());
         let output = output.expect("the program can be started").stdout;
         let members = serde_json::from_slice::<report::Members>(&output);

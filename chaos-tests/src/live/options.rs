@@ -80,6 +80,11 @@ pub fn own_host() -> String {
 }
 
 impl Options {
+    /// Its flag `--key=FILE`, which commands for this node need, too.
+    pub fn key_flag(&self) -> Option<&String> {
+        self.flags.iter().find(|it| it.starts_with("--key="))
+    }
+
     /// Sets the address and the ports.
     #[must_use]
     pub fn at(mut self, host: &str, ports: [u16; 3]) -> Self {

@@ -155,6 +155,7 @@ impl State {
         self.clients().work_on_all();
         let mut retry = zmesh();
         retry.args(["queue", "retry", FAILING, "--node", &nodes[0].client]);
+        retry.args(nodes[0].options.key_flag());
         let output = nodes[0].options.inside(|| retry.output());
         let output = output.expect("the program can be started");
         if !output.status.success() {
