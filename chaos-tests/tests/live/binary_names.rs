@@ -12,6 +12,7 @@ use chaos_tests::live::raw::{self, Raw};
 use chaos_tests::live::socket::{connect, publisher};
 use chaos_tests::live::{Mesh, wait};
 use zmesh_node::report;
+use zmesh_partition::Partition;
 
 /// Names with their text. Without an escaped backslash, the last two would have the same text.
 const NAMES: [(&[u8], &str); 9] = [
@@ -106,28 +107,12 @@ fn a_name_cannot_forge_a_line_of_the_log() {
 
 #[test]
 fn commands_accept_a_topic_in_its_shown_form() {
-    // With one order for the topic, its messages pass through its owner, which counts them.
-    let mesh = Mesh::start_with(3, &["--topic", "=topic"]);
-    let node = &mesh.nodes[0];
-    let explained = |topic: &str| {
-        let output = zmesh()
-            .args(["explain", "--json", "--node", &node.client, topic])
-            .output();
-        serde_json::from_slice::<report::Explain>(&output.unwrap().stdout).unwrap()
-    };
-    let owner = explained(r"\xff\xfe").owner;
-    let owner = mesh
-        .nodes
-        .iter()
-        .find(|it| it.options.name == owner)
-        .unwrap();
-    let publisher = publisher(&zmq::Context::new(), node.endpoint());
-    wait::until_true("the topic at its owner", || {
-        publisher
-            .send_multipart([&b"\xff\xfe"[..], b"body"], 0)
-            .unwrap();
-        let topics = owner.ask::<report::Topics>("/api/v1/topics");
-        let mut topics = topics.map(|it| it.topics).unwrap_or_default().into_iter();
-        topics.any(|it| it.topic == r"\xff\xfe")
-    });
+    let mesh = Mesh::start(1);
+    let mut explain = zmesh();
+    explain.args(["explain", "--json", "--node", &mesh.nodes[0].client]);
+    let output = explain.arg(r"\xff\xfe").output().unwrap();
+    let explained: report::Explain = serde_json::from_slice(&output.stdout).unwrap();
+    let [bytes, text] = [&b"\xff\xfe"[..], br"\xff\xfe"].map(|it| Partition::of_topic(it).get());
+    assert_ne!(bytes, text);
+    assert_eq!(explained.partition, bytes);
 }
