@@ -36,6 +36,10 @@ const LOG_EVERY: Duration = Duration::from_secs(5);
 /// has not delivered.
 const CLOSE_TIMEOUT: Time = Duration::from_secs(2);
 
+/// How long a node stays after the others know that its subscriptions are removed. Their last
+/// messages come on other connections than their acks, and count as dropped unless it acks them.
+const LINGER: Time = Duration::from_millis(100);
+
 /// A program that follows a drain asks again within this time.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
@@ -246,6 +250,7 @@ impl Drain {
     async fn take_steps(&self, gossip: &GossipCommands) {
         let mut logged_at = Instant::now();
         let (mut steps, mut awaited) = (None::<Steps>, Vec::new());
+        let mut interest_known_at = None;
         loop {
             // The view must be read first: a node that has just left it may have received messages
             // before the data thread was read.
@@ -253,9 +258,11 @@ impl Drain {
             let others = awaited.clone();
             let ask = move |hub: &Hub| (facts(hub, &view, me, &others), hub.now());
             let asked = self.data.ask(ask);
-            let Some((facts, now)) = asked.await else {
+            let Some((mut facts, now)) = asked.await else {
                 return;
             };
+            interest_known_at = (facts.is_interest_known).then(|| interest_known_at.unwrap_or(now));
+            facts.is_interest_known = interest_known_at.is_some_and(|at| now >= at + LINGER);
             let steps = steps.get_or_insert_with(|| Steps::begin(now));
             let act = steps.advance(&facts, now);
             self.progress
@@ -265,7 +272,10 @@ impl Drain {
                     awaited = self.view.borrow().handing_on(me);
                     gossip.set_handed_off();
                 }
-                Some(Act::Withdraw) => drop(self.data.ask(Hub::withdraw).await),
+                Some(Act::Withdraw) => {
+                    self.data.ask(Hub::withdraw).await;
+                    interest_known_at = None;
+                }
                 Some(Act::Leave) => return,
                 None => {
                     if logged_at.elapsed() >= LOG_EVERY {
