@@ -6,6 +6,7 @@
 //! messages from the others, and stops when all stopping nodes have made this announcement.
 
 mod account;
+mod linger;
 mod steps;
 
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,6 +20,7 @@ use zmesh_core::stats::Amount;
 use zmesh_gossip::NodeId;
 
 use self::account::{Remaining, failure_text, log_result, log_waiting};
+use self::linger::Linger;
 pub use self::steps::{Act, Facts, Steps};
 use crate::driver::{DataHandle, Handle, Hub};
 use crate::gossip::GossipCommands;
@@ -35,10 +37,6 @@ const LOG_EVERY: Duration = Duration::from_secs(5);
 /// before this process ends: if the client sends anything later, the operating system drops what it
 /// has not delivered.
 const CLOSE_TIMEOUT: Time = Duration::from_secs(2);
-
-/// How long a node stays after the others know that its subscriptions are removed. Their last
-/// messages come on other connections than their acks, and count as dropped unless it acks them.
-const LINGER: Time = Duration::from_millis(100);
 
 /// A program that follows a drain asks again within this time.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
@@ -250,7 +248,7 @@ impl Drain {
     async fn take_steps(&self, gossip: &GossipCommands) {
         let mut logged_at = Instant::now();
         let (mut steps, mut awaited) = (None::<Steps>, Vec::new());
-        let mut interest_known_at = None;
+        let mut linger = Linger::default();
         loop {
             // The view must be read first: a node that has just left it may have received messages
             // before the data thread was read.
@@ -261,8 +259,7 @@ impl Drain {
             let Some((mut facts, now)) = asked.await else {
                 return;
             };
-            interest_known_at = (facts.is_interest_known).then(|| interest_known_at.unwrap_or(now));
-            facts.is_interest_known = interest_known_at.is_some_and(|at| now >= at + LINGER);
+            facts.is_interest_known = linger.is_over(facts.is_interest_known, now);
             let steps = steps.get_or_insert_with(|| Steps::begin(now));
             let act = steps.advance(&facts, now);
             self.progress
@@ -274,7 +271,7 @@ impl Drain {
                 }
                 Some(Act::Withdraw) => {
                     self.data.ask(Hub::withdraw).await;
-                    interest_known_at = None;
+                    linger = Linger::default();
                 }
                 Some(Act::Leave) => return,
                 None => {
