@@ -15,8 +15,8 @@ pub(in crate::queues) const UNACKED: u64 = 0;
 /// How long the next owner waits for workers' registrations after the death of an owner.
 const REGISTRATION_TIMEOUT: Time = Time::from_millis(500);
 
-/// How long a queue is not handed back to the node that it came from. That node waits for it for
-/// [`HANDOFF_TIMEOUT`], and must have its finished ids before it delivers what it has.
+/// The delay before a queue is handed back to its sender. It must be shorter than
+/// [`HANDOFF_TIMEOUT`], or the sender starts delivery without this node's finished ids.
 const RETURN_DELAY: Time = Time::from_secs(1);
 
 /// What has arrived from former owners and from replicas.
