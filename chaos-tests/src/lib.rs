@@ -10,6 +10,7 @@ pub mod overload;
 pub mod page;
 pub mod performance;
 pub mod power;
+pub mod seed;
 pub mod sim;
 pub mod soak;
 pub mod tidy;

@@ -5,12 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
-use rand::RngExt;
+use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
+use rand::{RngExt, SeedableRng};
 
 use crate::live::socket::{Message, connect, receive};
 use crate::live::stored::{KEPT, StoredMesh};
 use crate::live::wait::TIMEOUT;
+use crate::seed::seed;
 
 /// The worker takes the tasks of the first half at once, and the others only in the end.
 const QUEUES: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
@@ -48,7 +50,7 @@ struct Ledger {
 /// Runs all rounds, and prints the result.
 pub fn run(args: &PowerArgs) -> Result<()> {
     let mut stored = StoredMesh::start(args.nodes, &[]);
-    let (mut ledger, mut rng) = (Ledger::default(), rand::rng());
+    let (mut ledger, mut rng) = (Ledger::default(), StdRng::seed_from_u64(seed()));
     let (context, mut order) = (zmq::Context::new(), Vec::from_iter(0..args.nodes));
     for round in 1..=args.rounds + 1 {
         let endpoint = [stored.mesh.nodes[order[0]].endpoint()];

@@ -8,7 +8,7 @@ mod verdict;
 
 use std::path::Path;
 use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use clap::Args;
@@ -54,7 +54,7 @@ pub struct SoakArgs {
     /// Longest pause of a node, in seconds
     #[arg(long, default_value_t = 60.0)]
     pub pause: f64,
-    /// Determines the pauses, and the actions of short-lived clients [default: depends on the time]
+    /// Determines the pauses, and the actions of short-lived clients [default: TEST_SEED, or 0]
     #[arg(long)]
     pub seed: Option<u64>,
 }
@@ -99,8 +99,7 @@ pub fn run(args: &SoakArgs) -> Result<()> {
         "--pause {pause} --minutes {minutes}: a pause takes 1 second at least, and each node has \
          one within {least:.1} minutes"
     );
-    let clock = SystemTime::now().duration_since(UNIX_EPOCH);
-    let seed = seed.unwrap_or(clock.map_or(0, |it| it.as_secs()));
+    let seed = seed.unwrap_or_else(crate::seed::seed);
     println!("soak --minutes {minutes} --clients {clients} --pause {pause} --seed {seed}");
     let length = Duration::try_from_secs_f64(minutes * 60.0)?;
     let longest = Duration::try_from_secs_f64(pause)?;

@@ -1,30 +1,34 @@
 //! A mesh of real processes.
 
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::cell::Cell;
 
 use zmesh_node::report;
 
 use super::options::Options;
 use super::process::Node;
 use super::wait;
+use crate::seed::seed;
 
 /// The nodes of a cluster.
 pub struct Mesh {
     /// The nodes, in the order of their start.
     pub nodes: Vec<Node>,
-    /// The name of the cluster, which is unique on this machine.
+    /// The name of the cluster, which no other test uses.
     pub cluster: String,
 }
 
-/// A unique cluster name.
+/// A cluster name that no other test uses. It determines the owners, so it depends only on the
+/// seed, on the test, and on how many names the test has taken.
+///
+/// # Panics
+/// On a thread without a name.
 pub fn new_cluster() -> String {
-    static COUNTER: AtomicU32 = AtomicU32::new(0);
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |since| since.as_millis());
-    let count = COUNTER.fetch_add(1, Ordering::Relaxed);
-    format!("test-{}-{now}-{count}", std::process::id())
+    thread_local!(static COUNT: Cell<u32> = const { Cell::new(0) });
+    let thread = std::thread::current();
+    let test = thread.name().expect("a test's thread has the test's name");
+    let hash = blake3::hash(test.as_bytes()).to_hex();
+    let count = COUNT.replace(COUNT.get() + 1);
+    format!("test-{}-{}-{count}", &hash[..12], seed())
 }
 
 impl Mesh {

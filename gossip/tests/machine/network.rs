@@ -68,7 +68,9 @@ pub(crate) struct Network {
 }
 
 impl Network {
+    /// `TEST_SEED` is added to the seed.
     pub(crate) fn new(seed: u64) -> Self {
+        let seed = seed + std::env::var("TEST_SEED").map_or(0, |it| it.parse().unwrap());
         Self {
             now: secs(1000),
             nodes: BTreeMap::new(),
