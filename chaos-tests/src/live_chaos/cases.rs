@@ -13,7 +13,7 @@ const CLIENTS: usize = 2;
 /// A host with a publisher only.
 const ORIGIN: usize = 0;
 
-/// A host without clients.
+/// A host without clients. The runner ensures that messages of the load pass through its node.
 const OWNER: usize = 4;
 
 /// Number of messages that each subscriber must receive before, between and after faults: those of
@@ -336,6 +336,8 @@ fn split(site: &mut Site) {
 }
 
 fn reset(site: &mut Site) {
+    let sessions = |site: &Site| site.nodes[ORIGIN].metric("zmesh_link_sessions_total", "");
+    let before = sessions(site);
     for _ in 0..4 {
         for host in 0..5 {
             site.network.reset(host);
@@ -343,6 +345,11 @@ fn reset(site: &mut Site) {
         }
     }
     site.settle();
+    // `ss -K` also succeeds if the kernel cannot reset connections.
+    assert!(
+        sessions(site) > before,
+        "no link was reset: this fault needs a kernel with CONFIG_INET_DIAG_DESTROY"
+    );
 }
 
 fn seeds_gone(site: &mut Site) {

@@ -8,8 +8,9 @@ use super::limits::exceeded;
 use super::report::report;
 use super::state;
 use super::table::{Row, figures, table};
-use crate::live::site::Site;
+use crate::live::load::{ORDERED, topic};
 use crate::live::site::outcome::Outcome;
+use crate::live::site::{Plan, Site};
 use crate::live::state::Outcome as StateOutcome;
 use crate::page::Page;
 use anyhow::{Context, Result, bail, ensure};
@@ -17,6 +18,7 @@ use serde::de::DeserializeOwned;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use zmesh_node::report::Owner;
 
 /// Runs the selected faults, and prints the results.
 ///
@@ -188,12 +190,30 @@ fn run_alone(args: &LiveArgs, folder: &Path) -> Result<()> {
 /// # Panics
 /// If a step does not succeed.
 pub fn run_case(case: &Case, rate: u32, folder: &Path) -> Outcome {
-    let mut site = Site::start((case.plan)(rate), folder);
+    let mut site = start_with_owner(&(case.plan)(rate), folder);
     site.load();
     site.flow(SOME);
     (case.fault)(&mut site);
     site.flow(SOME);
     site.finish()
+}
+
+/// Starts a site whose last node owns one of the load's topics with one order. Other messages do
+/// not pass through an owner, so a fault of that node would hit nothing.
+fn start_with_owner(plan: &Plan, folder: &Path) -> Site {
+    let topics = plan.publishers.iter().map(|it| it.topics).min();
+    let topics = (0..topics.unwrap_or(0)).map(topic);
+    let ordered: Vec<String> = topics.filter(|it| it.starts_with(ORDERED)).collect();
+    let has_owner = |site: &Site| {
+        let last = &site.nodes[plan.hosts - 1];
+        let ask = |topic| last.ask::<Owner>(&format!("/api/v1/owner?topic={topic}"));
+        let mut owners = ordered.iter().filter_map(ask);
+        owners.any(|it| it.owner == last.options.name)
+    };
+    // Each site has another cluster name, and so other owners.
+    let mut sites = (0..20).map(|_| Site::start(plan.clone(), folder));
+    let found = sites.find(|site| plan.publishers.is_empty() || has_owner(site));
+    found.expect("the last node owns such a topic in two of three sites")
 }
 
 /// The folder for the files of a failed run.
