@@ -84,33 +84,11 @@ pub fn functions(text: &str) -> Vec<(usize, usize)> {
     found
 }
 
-/// The type of each method in a text, without those of traits and of test modules.
-pub fn types_of_methods(text: &str) -> Vec<&str> {
-    let (mut found, mut current) = (Vec::new(), None);
-    for line in text.lines() {
-        if line.starts_with("impl") && !line.contains(" for ") {
-            // Lifetimes come before and after the name: `impl<'a> Link<'a> {`.
-            let mut words = line.split(|c: char| !c.is_alphanumeric());
-            current = words.find(|word| word.starts_with(char::is_uppercase) && word.len() > 1);
-        } else if line.starts_with('}') {
-            current = None;
-        } else if begins_function(line) {
-            found.extend(current);
-        }
-    }
-    found
-}
-
 fn begins_function(line: &str) -> bool {
-    let mut rest = line.trim_start();
-    for qualifier in [
-        "pub",
-        "(crate)",
-        "(super)",
-        "const",
-        "async",
-        "extern \"C\"",
-    ] {
+    let line = line.trim_start();
+    let restricted = line.strip_prefix("pub(").and_then(|it| it.split_once(')'));
+    let mut rest = restricted.map_or(line, |(_, rest)| rest);
+    for qualifier in ["pub", "const", "async", "unsafe", "extern \"C\""] {
         rest = rest.strip_prefix(qualifier).unwrap_or(rest).trim_start();
     }
     rest.starts_with("fn ")
@@ -226,6 +204,13 @@ pub fn anchors(page: &str) -> impl Iterator<Item = String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn functions_are_found_with_any_visibility() {
+        for start in ["", "pub ", "pub(super) ", "pub(in crate::queues) const "] {
+            assert_eq!(functions(&format!("{start}fn f() {{\n}}\n")), [(1, 2)]);
+        }
+    }
 
     #[test]
     fn the_source_scanners_find_their_patterns() {

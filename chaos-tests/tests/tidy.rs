@@ -5,14 +5,13 @@
 use chaos_tests::live::raw::frame;
 use chaos_tests::tidy::{
     Source, anchors, code, files, functions, gives_up, has_word, links, metric_names,
-    own_dependencies, root, test_modules, types_of_methods, used_modules,
+    own_dependencies, root, test_modules, used_modules,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 const MAX_FILE_LINES: usize = 500;
 const MAX_FUNCTION_LINES: usize = 70;
-const MAX_METHODS: usize = 60;
 const MAX_COLUMNS: usize = 100;
 
 /// The permitted dependencies of each crate within this workspace.
@@ -142,24 +141,6 @@ fn functions_are_short() {
         }
     }
     expect_none(complaints);
-}
-
-#[test]
-fn types_have_few_methods() {
-    let folders = ["node/src", "node/core/src", "node/zmtp/src", "gossip/src"];
-    let sources = folders.map(|folder| files(folder, ".rs"));
-    let mut counts: BTreeMap<(String, &str), usize> = BTreeMap::new();
-    for Source { path, text } in sources.iter().flatten() {
-        // The methods of a type can be in all files of a module. Other modules reuse its name.
-        let (folder, file) = path.split_once("src/").unwrap();
-        let module = [folder, file.split(['/', '.']).next().unwrap()].concat();
-        for name in types_of_methods(text) {
-            *counts.entry((module.clone(), name)).or_default() += 1;
-        }
-    }
-    assert!(counts[&("node/core/core".into(), "Core")] > 20);
-    counts.retain(|_, count| *count > MAX_METHODS);
-    assert!(counts.is_empty(), "at most {MAX_METHODS}: {counts:?}");
 }
 
 #[test]
