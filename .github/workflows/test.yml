@@ -36,6 +36,14 @@ jobs:
       - run: cargo build --locked -p zmesh
       - run: .ci/smoke target/debug/zmesh
 
+  lint-windows:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    container: rust:1-bookworm
+    steps:
+      - uses: actions/checkout@v4
+      - run: make lint-windows
+
   dependencies:
     runs-on: ubuntu-24.04
     steps:
