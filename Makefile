@@ -5,11 +5,16 @@ CARGO ?= cargo
 # Debian has `tc` and `nft` in folders that only root searches by default.
 export PATH := $(PATH):/usr/sbin:/sbin
 
-.PHONY: help setup build fmt lint lint-python lint-js check test live chaos soak test-memory test-power sim detect fuzz console performance \
+# All random choices of the tests follow this seed.
+export TEST_SEED ?= 0
+export PROPTEST_RNG_SEED = $(TEST_SEED)
+
+.PHONY: help setup build fmt lint lint-python lint-js lint-shell lint-windows check test test-long \
+	test-packages live chaos soak test-memory test-power sim detect fuzz console performance \
 	deb test-deb test-chart test-image test-upgrade windows wheels dist test-dist
 
 help: ## Show this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 setup: ## Install what the tests need (Debian packages, npm): .ci/setup lists it
 	@.ci/setup
@@ -30,10 +35,13 @@ test-image: build ## Build the image with Docker, and run the nodes of docker-co
 	packaging/test-image
 
 RATE ?= 20000
-test-upgrade: ## Upgrade a mesh from the last release, under load, RATE=20000 a second (needs root)
+test-upgrade: ## Upgrade a mesh from each release, under load, RATE=20000 a second (needs root)
 	$(CARGO) build --locked --release -p zmesh -p chaos-tests
-	from=$$(packaging/build-older) && target/release/chaos-tests upgrade --from "$$from" --rate $(RATE) && \
-	target/release/chaos-tests upgrade --from "$$from" --rate $(RATE) --key
+	set -e; first=$$(packaging/build-older 7c08ff093e6e); second=$$(packaging/build-older c4d65c05ec1d); \
+	for key in "" --key; do \
+		target/release/chaos-tests upgrade --from "$$first" --rate $(RATE) $$key; \
+		target/release/chaos-tests upgrade --from "$$second" --rate $(RATE) --disks $$key; \
+	done
 
 windows: setup ## Build the program for Windows, and test its service under Wine (long at first)
 	packaging/windows/build
@@ -59,7 +67,7 @@ lint: ## Check the format, and clippy with warnings as errors
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 
-lint-python: setup ## Check pyzmesh with ruff and mypy
+lint-python: setup ## Check Python with ruff and mypy
 	target/programs/bin/ruff format --check
 	target/programs/bin/ruff check
 	cd packaging/python && ../../target/programs/bin/mypy
@@ -67,12 +75,20 @@ lint-python: setup ## Check pyzmesh with ruff and mypy
 lint-js: setup ## Check JavaScript with eslint
 	node_modules/.bin/eslint
 
+lint-shell: setup ## Check shell scripts with shellcheck
+	grep -rlIE '^#(!.*sh$$| shellcheck shell=)' .ci packaging chaos-tests/fuzz/run | xargs shellcheck -x
+
+lint-windows: ## Check the code for Windows with clippy (installs cross-compilers from Debian)
+	packaging/windows/lint
+
+check test live: export RUSTC_WRAPPER ?= $(CURDIR)/.ci/rustc
+
 check: lint ## Format, clippy and the fast tests
 	ZMESH_SEEDS=30 $(CARGO) test --locked -p zmesh-gossip -p zmesh-partition -p zmesh-zmtp -p zmesh-core \
 		-p zmesh-node -p zmesh
 
-# Most tests wait for nodes and clients, so one more than there are processors runs at a time.
-TEST_THREADS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
+# Most tests wait for nodes and clients, so four more than there are processors run at a time.
+TEST_THREADS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 4)))
 test live: export RUST_TEST_THREADS = $(TEST_THREADS)
 
 # Some tests create network namespaces. Where the kernel permits it, other users than root can do
@@ -80,27 +96,22 @@ test live: export RUST_TEST_THREADS = $(TEST_THREADS)
 AS_ROOT := $(shell [ "$$(id -u)" = 0 ] || \
 	unshare --map-root-user echo unshare --map-root-user 2>/dev/null)
 
-# The first letters of their files divide the tests into three groups. All commands select the same
-# packages, because other features would compile the nodes a second time.
+# All commands select the same packages, because other features would compile the nodes again.
 TESTS = $(AS_ROOT) $(CARGO) test --locked --workspace --no-fail-fast
-LIVE = --test '[cl]*'
-SIMULATED = --test 's*'
-OTHERS = --lib --bins --test '[!cls]*'
 
-# While the live tests wait for processes, the simulations compute. All others come later, because
-# one of them compiles the packaged crates.
-test: setup lint lint-python lint-js ## Run everything that CI runs
-	$(TESTS) --no-run
-	@log=$$(mktemp); trap 'rm -f $$log' EXIT; trap 'kill 0' INT; \
-	nice -n 19 $(TESTS) $(SIMULATED) >$$log 2>&1 & \
-	$(TESTS) $(LIVE); live=$$?; \
-	wait $$!; simulated=$$?; cat $$log; \
-	$(TESTS) $(OTHERS); others=$$?; \
-	$(TESTS) --doc; documented=$$?; \
-	exit $$((live | simulated | others | documented))
+test: ## Run everything that CI runs, with fixed seeds: TEST_SEED=0
+	@.ci/test $(TESTS)
+
+# A seed that nobody has run, unless one is given.
+NEW_SEED := $(if $(filter file,$(origin TEST_SEED)),$(shell date +%s)000,$(TEST_SEED))
+test-long: ## Run all tests with a new seed, the package check, the search for seeds and the soak
+	$(MAKE) --keep-going TEST_SEED=$(NEW_SEED) test test-packages sim soak
+
+test-packages: ## Compile the crates from their packages
+	$(TESTS) --test package
 
 live: setup ## Run only the tests with real processes and real ZeroMQ clients
-	$(TESTS) --test program $(LIVE)
+	$(TESTS) --test program --test chaos --test live
 
 chaos: setup ## Every fault against real nodes in network namespaces, under load (minutes; needs root)
 	$(CARGO) build --locked --release -p zmesh -p chaos-tests
@@ -123,7 +134,7 @@ test-power: ## Kill all nodes with disks under load, ROUNDS=100 times: three nod
 
 SEEDS ?= 1000
 sim: ## Simulate whole meshes with faults, SEEDS=1000 of them, from a first seed nobody has run
-	$(CARGO) run --locked --release -p chaos-tests -- sim --seeds $(SEEDS)
+	$(CARGO) run --locked --release -p chaos-tests -- sim --first $(NEW_SEED) --seeds $(SEEDS)
 
 detect: ## Measure how soon the dead are found, for docs/results-detection.md (long)
 	$(CARGO) run --locked --release -p chaos-tests -- detect --out docs

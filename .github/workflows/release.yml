@@ -24,6 +24,10 @@ jobs:
     needs: version
     uses: ./.github/workflows/test.yml
 
+  trials:
+    needs: version
+    uses: ./.github/workflows/nightly.yml
+
   build:
     needs: version
     runs-on: ubuntu-24.04
@@ -62,7 +66,7 @@ jobs:
           if-no-files-found: error
 
   publish:
-    needs: [test, build, other-systems]
+    needs: [test, trials, build, other-systems]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

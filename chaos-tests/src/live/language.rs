@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::Mutex;
+use std::sync::{Mutex, OnceLock};
 
 /// The language and ZeroMQ library of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +66,7 @@ fn clients() -> PathBuf {
 /// # Panics
 /// If there is none.
 pub fn python() -> &'static str {
+    static FOUND: OnceLock<Option<&str>> = OnceLock::new();
     let has_zmq = |python: &&str| {
         let quiet = Command::new(python)
             .args(["-c", "import zmq"])
@@ -73,7 +74,7 @@ pub fn python() -> &'static str {
             .status();
         quiet.is_ok_and(|status| status.success())
     };
-    let found = ["python3", "/usr/bin/python3"].into_iter().find(has_zmq);
+    let found = FOUND.get_or_init(|| ["/usr/bin/python3", "python3"].into_iter().find(has_zmq));
     found.expect("no Python with pyzmq here: run `make setup`")
 }
 

@@ -1,9 +1,10 @@
 //! Heartbeats: which clients get a PING, which PINGs get an answer, and that no active client is
 //! disconnected.
 
+use chaos_tests::live::mesh::settle;
 use chaos_tests::live::raw::{Raw, frame, greeting, ready};
 use chaos_tests::live::service::worker;
-use chaos_tests::live::socket::{connect, publisher, receive};
+use chaos_tests::live::socket::{connect, publisher, receive, receive_data, subscriber};
 use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Mesh, Node, wait};
 
@@ -261,4 +262,47 @@ fn throttled_publishers_with_heartbeats_stay_connected_and_lose_nothing() {
     }
     assert!(have_stayed(8.0), "the same connections");
     assert_eq!(node.closed("peer_closed"), 0);
+}
+
+#[test]
+fn a_paused_node_keeps_its_clients_and_delivers_what_was_sent_meanwhile() {
+    let mesh = Mesh::start(3);
+    let (paused, other) = (&mesh.nodes[0], &mesh.nodes[1]);
+    let context = zmq::Context::new();
+    let receivers = [paused, other].map(|it| subscriber(&context, it.endpoint(), &["A"]));
+    let sender = publisher(&context, paused.endpoint());
+    let registrations = [
+        ["$zmesh.serve", "echo", "1"],
+        ["$zmesh.work", "jobs", "1"],
+        ["$zmesh.subscribe", "B", "g"],
+    ];
+    let _workers = registrations.map(|registration| {
+        let socket = connect(&context, zmq::DEALER, &[paused.endpoint()]);
+        socket.send_multipart(registration, 0).unwrap();
+        socket
+    });
+    let wait_registered = || {
+        other.wait_workers("echo", 1);
+        let consumers = || other.queues().into_iter().flat_map(|it| it.workers).count();
+        wait::until_true("the consumers", || consumers() == 2);
+    };
+    wait_registered();
+    let addresses = || Vec::from_iter(paused.clients().iter().map(|it| it.peer.clone()));
+    let before = addresses();
+
+    paused.signal("STOP");
+    settle(&[other, &mesh.nodes[2]]);
+    sender.send("A", 0).unwrap();
+    // The pause outlasts the time after which a node gives up a silent worker.
+    let _silent = serve(other, &greeting(1), b"silent");
+    other.wait_workers("silent", 1);
+    other.wait_workers("silent", 0);
+    paused.signal("CONT");
+
+    mesh.settle();
+    wait_registered();
+    for receiver in &receivers {
+        assert_eq!(receive_data(receiver, TIMEOUT).unwrap(), [b"A"]);
+    }
+    assert_eq!((before.len(), addresses()), (5, before));
 }

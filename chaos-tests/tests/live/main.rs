@@ -55,7 +55,6 @@ mod requests;
 mod security;
 mod service_links;
 mod slow_consumers;
-mod soak;
 mod trading;
 mod two_nodes;
 mod unread_log;

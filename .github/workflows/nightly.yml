@@ -1,0 +1,29 @@
+# The trials that are too long for every push, or draw new seeds. A release calls them, too.
+name: Nightly
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+  workflow_call:
+permissions:
+  contents: read
+
+jobs:
+  trial:
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [test-long, test-upgrade]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    container:
+      image: rust:1-bookworm
+      # Some tests create network namespaces.
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The upgrade test builds earlier releases.
+          fetch-depth: 0
+      - run: git config --global --add safe.directory "$PWD"
+      - run: make setup ${{ matrix.target }}
