@@ -58,6 +58,7 @@ mod unmatched;
 mod worker;
 mod worker_pool;
 mod workers;
+mod wrappers;
 
 use std::collections::BTreeSet;
 
@@ -65,17 +66,16 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::Span;
 
 pub(crate) use self::acked::AckedPush;
-pub(crate) use self::backup::{Backup, Cursor};
+pub(crate) use self::backup::Cursor;
 use self::context::Context;
 pub use self::limits::Limits;
 pub use self::operations::{Operated, Operation, WaitingTask};
 use self::owner::QueueOwner;
 use self::pushes::Pushes;
 use self::replicas::Replicas;
-pub(crate) use self::stats::held_bytes;
 pub use self::stats::{Counts, DeadTask, QueueStats, Stats};
-pub(crate) use self::stored::Stored;
 use self::workers::Workers;
+pub(crate) use self::wrappers::{Backup, Stored, held_bytes};
 use crate::command::Command;
 use crate::mesh::{ClientId, Instance, Mesh, Time};
 use crate::output::{Grouped, Output};

@@ -20,26 +20,23 @@ const MAX_REPEATS: u64 = 1000;
 /// The queue and the position of the last task that a page has.
 pub(crate) type Cursor = (Bytes, Order);
 
-/// The operations on the queues for backups.
-pub(crate) struct Backup<'a>(pub(crate) &'a mut Queues);
-
-impl Backup<'_> {
+impl Queues {
     /// Whether each queue here is at its owner, and none is on its way.
     pub(crate) fn is_settled(&self) -> bool {
-        let (context, mut queues) = (&self.0.context, self.0.owner.queues.iter());
+        let (context, mut queues) = (&self.context, self.owner.queues.iter());
         let are_here = queues.all(|(name, it)| it.copy().store.len() == 0 || context.owns(name));
-        are_here && !self.0.replicas.has_orphans(context)
+        are_here && !self.replicas.has_orphans(context)
     }
 
     /// The number of tasks in the queues of this node.
-    pub(crate) fn len(&self) -> usize {
-        let queues = self.0.owner.queues.values();
+    pub(crate) fn owned_tasks(&self) -> usize {
+        let queues = self.owner.queues.values();
         queues.map(|it| it.copy().store.len()).sum()
     }
 
     /// Adds the tasks after a cursor to a page, up to these bytes. Returns the next cursor, unless
     /// these were the last.
-    pub(crate) fn read(
+    pub(crate) fn read_backup(
         &self,
         after: &Cursor,
         mut bytes: usize,
@@ -48,7 +45,6 @@ impl Backup<'_> {
     ) -> Option<Cursor> {
         let times = (page.header.clocks, now);
         let queues = self
-            .0
             .owner
             .queues
             .range::<Bytes, _>((Included(&after.0), Unbounded));
@@ -70,15 +66,15 @@ impl Backup<'_> {
 
     /// Adds the tasks of a backup to a queue, if this node owns it. With `again`, finished tasks
     /// get new ids. Returns the change that includes them.
-    pub(crate) fn add(
+    pub(crate) fn add_backup(
         &mut self,
         (queue, mut stored): (&Bytes, QueueRows),
         (clocks, again): (Clocks, bool),
         restored: &mut Restored,
         now: Time,
     ) -> Option<u64> {
-        self.0.enter(now);
-        let Queues { context, owner, .. } = &mut *self.0;
+        self.enter(now);
+        let Queues { context, owner, .. } = self;
         let owned = owner.queues.get(queue);
         let is_moving = owned.map_or(is_arriving(context, queue), |it| it.is_awaited(context));
         if !context.owns(queue) || is_moving {
@@ -122,7 +118,7 @@ impl Backup<'_> {
             owner.append(context, queue, rows::task_pieces(new, clocks));
         }
         let change = owner.queues.get(queue).map(|it| it.last_change());
-        self.0.dispatch_local();
+        self.dispatch_local();
         change
     }
 }

@@ -164,6 +164,12 @@ impl Queues {
         tasks.take(max).map(describe).collect()
     }
 
+    /// About the memory of all queues and replicas at a node.
+    pub(crate) fn held_bytes(&self) -> usize {
+        let owned = self.owner.queues.values().map(|it| it.copy().bytes());
+        owned.sum::<usize>() + self.replicas.bytes()
+    }
+
     /// Counters and sizes.
     pub fn stats(&self) -> Stats {
         let mut stats = Stats {
@@ -181,12 +187,6 @@ impl Queues {
         }
         stats
     }
-}
-
-/// About the memory of all queues and replicas at a node.
-pub(crate) fn held_bytes(queues: &Queues) -> usize {
-    let owned = queues.owner.queues.values().map(|it| it.copy().bytes());
-    owned.sum::<usize>() + queues.replicas.bytes()
 }
 
 impl Counts {

@@ -19,36 +19,33 @@ const RANGES_PER_ROW: usize = 256;
 /// After a restart of all nodes or a restore, the members of groups have this long to return.
 pub(super) const RETURN_TIME: Time = Time::from_secs(600);
 
-/// The inputs and outputs of the queues that concern the disk.
-pub(crate) struct Stored<'a>(pub(crate) &'a mut Queues);
-
-impl Stored<'_> {
+impl Queues {
     /// Whether there are changes for the disk, and if so, whether someone waits for them.
-    pub(crate) fn unsynced(queues: &Queues) -> Option<bool> {
-        let next = &queues.context.journal.as_ref()?.next;
+    pub(crate) fn unsynced(&self) -> Option<bool> {
+        let next = &self.context.journal.as_ref()?.next;
         let has_changes = next.is_urgent || !next.queues.is_empty() || !next.acks.is_empty();
         has_changes.then_some(next.is_urgent)
     }
 
     /// This node has a disk.
-    pub(crate) fn open(&mut self) {
-        self.0.context.journal = Some(Box::default());
+    pub(crate) fn open_disk(&mut self) {
+        self.context.journal = Some(Box::default());
     }
 
     /// Groups without members keep their messages for this time, or [`RETURN_TIME`] at most.
     pub(crate) fn keep_groups(&mut self, time: Time, now: Time) {
-        let until = &mut self.0.owner.keeps_groups_until;
+        let until = &mut self.owner.keeps_groups_until;
         *until = (now + time.min(RETURN_TIME)).max(*until);
     }
 
     /// For how long they still do.
     pub(crate) fn keeps_groups(&self, now: Time) -> Time {
-        self.0.owner.keeps_groups_until.saturating_sub(now)
+        self.owner.keeps_groups_until.saturating_sub(now)
     }
 
     /// The least age of the finished ids that were forgotten since the last call.
     pub(crate) fn take_forgotten(&mut self) -> Option<Time> {
-        self.0.context.forgotten_age.take()
+        self.context.forgotten_age.take()
     }
 
     /// Merges a queue from this node's disk.
@@ -59,7 +56,7 @@ impl Stored<'_> {
         clocks: Clocks,
         now: Time,
     ) {
-        self.0.enter(now);
+        self.enter(now);
         let tasks = stored.tasks.iter().map(|it| it.0);
         let tasks = Vec::from_iter(tasks.map(|(origin, number)| TaskId { origin, number }));
         let finished = std::mem::take(&mut stored.finished).into_values().flatten();
@@ -71,7 +68,7 @@ impl Stored<'_> {
         let mut pieces: Vec<Piece> = copy.pieces(now);
         pieces.extend(rows::task_pieces(stored.take_tasks(), clocks));
         self.journal().is_restoring = true;
-        let Queues { context, owner, .. } = &mut *self.0;
+        let Queues { context, owner, .. } = self;
         owner.merge_marked(context, queue, pieces);
         let store = &owner.queues[queue].copy().store;
         let finished = Vec::from_iter(tasks.into_iter().filter(|id| !store.contains(*id)));
@@ -80,13 +77,13 @@ impl Stored<'_> {
         let changed = journal.queue(queue);
         changed.note_tasks(finished);
         changed.has_forgotten = true;
-        self.0.dispatch_local();
+        self.dispatch_local();
     }
 
     /// Adds all changes to a batch. The disk must have synced the one before.
     pub(crate) fn take_changes(&mut self, batch: &mut Rows, recent: &mut RecentIds, now: Time) {
         let mut next = std::mem::take(&mut self.journal().next);
-        next.seq = self.0.context.seq;
+        next.seq = self.context.seq;
         for (queue, changed) in &mut next.queues {
             let mut changed = std::mem::take(changed);
             let mut rows = QueueRows::default();
@@ -149,11 +146,11 @@ impl Stored<'_> {
 
     /// The disk has synced the last batch, so the acks that have waited for it can follow.
     pub(crate) fn handle_synced(&mut self, now: Time) {
-        self.0.enter(now);
+        self.enter(now);
         let journal = self.journal();
         let written = std::mem::take(&mut journal.writing);
         journal.synced = written.seq;
-        let Queues { context, owner, .. } = &mut *self.0;
+        let Queues { context, owner, .. } = self;
         for ((node, queue), seq) in written.acks {
             context.replicated.insert((node, queue), seq);
             context.wake_link(node);
@@ -161,22 +158,22 @@ impl Stored<'_> {
         for queue in written.queues.keys() {
             owner.advance(context, queue);
         }
-        self.0.dispatch_local();
+        self.dispatch_local();
     }
 
     fn journal(&mut self) -> &mut Journal {
-        let journal = self.0.context.journal.as_mut();
+        let journal = self.context.journal.as_mut();
         journal.expect("only a node with a disk stores anything")
     }
 
     /// All copies of a queue in memory, and all stores with its tasks. The owner's come first.
     fn copies_of(&self, queue: &Bytes) -> (Vec<&QueueCopy>, Vec<&Store>) {
-        let owned = self.0.owner.queues.get(queue).map(|it| it.copy());
-        let replicas = self.0.replicas.of_queue(queue);
+        let owned = self.owner.queues.get(queue).map(|it| it.copy());
+        let replicas = self.replicas.of_queue(queue);
         let copies = Vec::from_iter(owned.into_iter().chain(replicas.iter().map(|it| it.0)));
         let stores = copies.iter().map(|it| &it.store);
         let stores = stores.chain(replicas.iter().filter_map(|it| it.1));
-        let parked = self.0.context.parked.queues.get(queue);
+        let parked = self.context.parked.queues.get(queue);
         let stores = stores.chain(parked.map(|it| &it.store));
         let stores = stores.collect();
         (copies, stores)
