@@ -27,11 +27,9 @@ pub use self::topology::{Peer, Ring, Topology};
 /// The first version of the link protocol with last values.
 const WITH_KEPT: u16 = 9;
 
-/// The first version of the link protocol that merges copies.
-const WITH_MERGE: u16 = 10;
-
-/// The first version with acked pushes, reports of progress, requests to all workers, and disks.
-const WITH_JOBS: u16 = 11;
+/// The next released version. It adds merged copies, shared rules, slow links, acked pushes,
+/// reports of progress, requests to all workers, and disks.
+const WITH_MERGE: u16 = 12;
 
 /// If an input comes this long after its deadline, this node was paused. Other nodes declare it
 /// dead only after a longer time.
@@ -143,7 +141,7 @@ impl Mesh {
 
     /// Like [`Mesh::handle_topology`], for nodes without zones or hosts. Missing ones have ended.
     pub fn handle_members(&mut self, live: HashSet<Instance>, ring: Arc<Ring>, now: Time) {
-        let live = live.into_iter().map(|it| (it, WITH_JOBS)).collect();
+        let live = live.into_iter().map(|it| (it, WITH_MERGE)).collect();
         self.set_members(live, &HashSet::new(), ring, now);
     }
 
@@ -254,29 +252,35 @@ impl Mesh {
         owners.find(|it| self.is_live(*it)).unwrap_or(self.me)
     }
 
-    /// Whether a node is known to merge copies, and to understand the messages for this.
-    pub fn merges(&self, node: Instance) -> bool {
-        self.speaks(node, WITH_MERGE)
-    }
-
-    /// Whether a node is known to support acked pushes, progress, and requests to all workers.
-    pub fn knows_jobs(&self, node: Instance) -> bool {
-        self.speaks(node, WITH_JOBS)
+    /// Whether a node is known to speak version 12 of the link protocol, or a later one.
+    pub fn speaks_12(&self, node: Instance) -> bool {
+        let contact = self.contacts.get(&node);
+        node == self.me || contact.is_some_and(|it| it.protocol >= WITH_MERGE)
     }
 
     /// Whether all live nodes do.
-    pub fn all_know_jobs(&self) -> bool {
-        self.oldest >= WITH_JOBS
-    }
-
-    fn speaks(&self, node: Instance, protocol: u16) -> bool {
-        let contact = self.contacts.get(&node);
-        node == self.me || contact.is_some_and(|it| it.protocol >= protocol)
-    }
-
-    /// Whether all live nodes merge copies.
-    pub fn all_merge(&self) -> bool {
+    pub fn all_speak_12(&self) -> bool {
         self.oldest >= WITH_MERGE
+    }
+
+    /// See [`Mesh::speaks_12`].
+    pub fn merges(&self, node: Instance) -> bool {
+        self.speaks_12(node)
+    }
+
+    /// See [`Mesh::speaks_12`].
+    pub fn knows_jobs(&self, node: Instance) -> bool {
+        self.speaks_12(node)
+    }
+
+    /// See [`Mesh::all_speak_12`].
+    pub fn all_merge(&self) -> bool {
+        self.all_speak_12()
+    }
+
+    /// See [`Mesh::all_speak_12`].
+    pub fn all_know_jobs(&self) -> bool {
+        self.all_speak_12()
     }
 
     /// Whether all live nodes support last values.
@@ -295,13 +299,13 @@ impl Mesh {
     pub fn replica_of(&self, partition: Partition) -> Option<Instance> {
         let is_other = |node: Instance| self.live.contains(&node);
         let is_reachable = |node: Instance| is_other(node) && self.is_reachable(node);
-        let best = |is_usable: &dyn Fn(Instance) -> bool| match self.all_merge() {
+        let best = |is_usable: &dyn Fn(Instance) -> bool| match self.all_speak_12() {
             true => self.sites.farthest(&self.ring, partition, is_usable),
             // Older nodes expect the replica at the next node in the partition's row.
             false => self.ring.owners(partition).find(|it| is_usable(*it)),
         };
         // The ring follows the members with a delay. A node that was alone must not ack alone then.
-        let arriving = || self.sites.staying().filter(|_| self.all_merge());
+        let arriving = || self.sites.staying().filter(|_| self.all_speak_12());
         let in_ring = best(&is_reachable).or_else(|| best(&is_other));
         in_ring.or_else(arriving)
     }

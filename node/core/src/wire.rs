@@ -32,7 +32,8 @@ use crate::mesh::Instance;
 /// The newest version of the link protocol. Two nodes use the newest that both support.
 pub const PROTOCOL: u16 = 12;
 
-/// The oldest version that this node supports: that of the release before this one, from 8 on.
+/// The oldest version that this node supports. Versions 10 and 11 were never released, and count
+/// as 9.
 pub const OLDEST: u16 = 8;
 
 /// The maximum size of a first frame. Only clients' messages can be larger.

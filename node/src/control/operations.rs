@@ -201,7 +201,7 @@ async fn operate_at(shared: &Shared, queue: &str, operation: Operation) -> Optio
 
 /// Older nodes lack these routes, and would bring removed tasks back.
 pub(super) async fn refuse_with_older_nodes(shared: &Shared) -> Result<Option<Response>, Stopping> {
-    let ask = |hub: &Hub| hub.read(|core| core.mesh().all_know_jobs());
+    let ask = |hub: &Hub| hub.read(|core| core.mesh().all_speak_12());
     let is_supported = shared.data.ask(ask).await.ok_or(Stopping)?;
     let refusal = || (StatusCode::BAD_REQUEST, format!("{NEEDS_UPGRADE}\n")).into_response();
     Ok((!is_supported).then(refusal))

@@ -44,7 +44,7 @@ impl Mesh {
             let staying = self.ring.members().filter(|it| self.stays(*it));
             staying.count() < 2 || !self.live.iter().all(|it| self.has_disk(*it))
         };
-        self.has_own_disk && self.all_know_jobs() && lacks_disks()
+        self.has_own_disk && self.all_speak_12() && lacks_disks()
     }
 
     fn stays(&self, node: Instance) -> bool {

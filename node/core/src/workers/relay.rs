@@ -63,7 +63,7 @@ pub(crate) struct Reporter {
 impl Reporter {
     /// The scope to send to a node. An older node cannot check it.
     pub(crate) fn scope_for(&self, mesh: &Mesh, to: Instance) -> Option<Arc<Scope>> {
-        self.scope.clone().filter(|_| mesh.merges(to))
+        self.scope.clone().filter(|_| mesh.speaks_12(to))
     }
 }
 

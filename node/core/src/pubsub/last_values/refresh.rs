@@ -225,7 +225,7 @@ fn announce_merged(context: &mut Context) {
     context.refresh.doubt(merged.iter());
     for peer in context.peers.iter_mut().filter(|it| !it.ended) {
         peer.due.merged.extend(merged.iter());
-        if !peer.due.merged.is_empty() && context.mesh.merges(peer.instance) {
+        if !peer.due.merged.is_empty() && context.mesh.speaks_12(peer.instance) {
             context.outputs.push_back(Output::Link(peer.instance));
         }
     }
@@ -236,7 +236,7 @@ fn announce_merged(context: &mut Context) {
 /// It must be reading, and have read the last ones. So a subscriber that has stopped costs nothing,
 /// and one that stays slow gets its values at its own pace.
 fn choose(context: &mut Context, id: ClientId) -> bool {
-    let must_wait = context.clients.stands_by(id) || !context.mesh.all_merge();
+    let must_wait = context.clients.stands_by(id) || !context.mesh.all_speak_12();
     let Some(client) = context.clients.get_mut(id) else {
         return false;
     };
@@ -266,7 +266,7 @@ fn ask(context: &mut Context) {
     let open = refresh.requests.values();
     open.for_each(|it| wanted.extend(it.partitions.iter()));
     // Older owners send no deletions, and their values can go back.
-    if wanted.is_empty() || !context.has_joined || !context.mesh.all_merge() {
+    if wanted.is_empty() || !context.has_joined || !context.mesh.all_speak_12() {
         return;
     }
     let mut owners: BTreeMap<Instance, PartitionSet> = BTreeMap::new();

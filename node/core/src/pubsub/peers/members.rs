@@ -231,7 +231,7 @@ impl Members {
             let records = due.done.drain(..count).collect();
             return Some((Message::Done { records }, OnAck::Other));
         }
-        if !due.merged.is_empty() && context.mesh.merges(instance) {
+        if !due.merged.is_empty() && context.mesh.speaks_12(instance) {
             let partitions = std::mem::take(&mut due.merged);
             return Some((Message::Merged(partitions), OnAck::Other));
         }

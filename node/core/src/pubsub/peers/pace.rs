@@ -43,7 +43,10 @@ impl Told {
 /// Schedules a message for a peer if this node's state has changed.
 pub(crate) fn review(context: &mut Context, slot: Slot) {
     let (own, peer) = (&context.slow_links, context.peers.get_mut(slot));
-    let Some(is_busy) = own.is_busy.filter(|_| context.mesh.merges(peer.instance)) else {
+    let Some(is_busy) = own
+        .is_busy
+        .filter(|_| context.mesh.speaks_12(peer.instance))
+    else {
         return;
     };
     let is_asked = peer.told.theirs.as_ref().is_some_and(|it| it.has_slow_link);

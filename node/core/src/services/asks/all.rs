@@ -30,7 +30,7 @@ pub(super) struct Survey {
 impl Asks {
     /// Asks all nodes for the workers of an open request's service.
     pub(super) fn begin_survey(&mut self, context: &mut Context, number: u64, body: &Bytes) {
-        if !context.mesh.all_know_jobs() {
+        if !context.mesh.all_speak_12() {
             return self.end(
                 context,
                 number,

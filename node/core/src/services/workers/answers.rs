@@ -76,7 +76,7 @@ impl Workers {
     ) {
         let requester = Instance(id.requester);
         let text = String::from_utf8_lossy(reason).into_owned();
-        if context.mesh.is_live(requester) && !context.mesh.knows_jobs(requester) {
+        if context.mesh.is_live(requester) && !context.mesh.speaks_12(requester) {
             // The requester must not wait for its deadline, and the credit must be free again.
             context.refuse(client, &Wrong::plain(NEEDS_UPGRADE.into()));
             return self.finish(
@@ -129,7 +129,7 @@ impl Workers {
             context.note(id, Step::Answered(client));
         }
         // An older node cannot check the scope.
-        let message = match scope.filter(|_| context.mesh.merges(requester)) {
+        let message = match scope.filter(|_| context.mesh.speaks_12(requester)) {
             Some(scope) => Message::AnswerWithin {
                 scope,
                 number,

@@ -1,4 +1,4 @@
-//! What version 11 adds to work queues: ids and delays of tasks, and reports of progress.
+//! What version 12 adds to work queues: ids and delays of tasks, and reports of progress.
 
 use std::sync::Arc;
 

@@ -74,7 +74,7 @@ pub struct ReportedTask {
 }
 
 impl Outcome {
-    /// Whether only nodes from version 11 on understand it.
+    /// Whether only nodes from version 12 on understand it.
     pub(crate) fn needs_jobs(&self) -> bool {
         matches!(self, Self::Rejected(_) | Self::Working)
     }
