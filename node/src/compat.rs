@@ -32,7 +32,7 @@ pub mod forward {
     pub use zmesh_core::output::{Hop, Output, PublishError, Receipt, Slow};
     pub use zmesh_core::pubsub::{
         ClientStats, DropReason, DropStage, Explained, LAST_CLIENT, LaneStats, Left, Limits,
-        PeerStats, Queries, Router, Segment, Stats, SubscribeError, TopicStats, message_key,
+        PeerStats, Router, Segment, Stats, SubscribeError, TopicStats, message_key,
     };
     pub use zmesh_core::stats::{Amount, Times};
     pub use zmesh_core::wire::pubsub::{
@@ -40,6 +40,8 @@ pub mod forward {
     };
     pub use zmesh_core::wire::values::Page;
     pub use zmesh_core::wire::{BadMessage, Batch, DIRECT, Header};
+
+    pub type Queries<'a> = &'a Router;
 
     pub mod groups {
         pub use zmesh_core::names::groups::{ABSENCE, GROUP, name, parts};

@@ -100,8 +100,7 @@ impl Run {
             200..=229 => drop(self.write(client)),
             230..=239 => self.close(client),
             240..=247 => {
-                self.now = (self.now + Duration::from_millis(250))
-                    .max(self.router.queries().next_deadline());
+                self.now = (self.now + Duration::from_millis(250)).max(self.router.next_deadline());
                 self.router.handle_timeout(self.now);
             }
             248..=255 => self.read(client, usize::MAX),
@@ -259,11 +258,7 @@ impl Run {
                 self.settle();
             }
             if let Some(client) = self.clients.get_mut(&id) {
-                let stats = self
-                    .router
-                    .queries()
-                    .client_stats(id)
-                    .expect("it is connected");
+                let stats = self.router.client_stats(id).expect("it is connected");
                 client.missed += client.expected.len() as u64;
                 // Notices of ready subscriptions can be dropped, too.
                 assert!(client.missed <= stats.dropped_messages, "{stats:?}");

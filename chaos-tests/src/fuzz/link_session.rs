@@ -394,10 +394,10 @@ impl Run {
     }
 
     fn pass(&mut self, time: Duration) {
-        self.now = (self.now + time).max(self.router.queries().next_deadline());
+        self.now = (self.now + time).max(self.router.next_deadline());
         self.router.handle_timeout(self.now);
         assert!(
-            self.router.queries().next_deadline() > self.now,
+            self.router.next_deadline() > self.now,
             "its deadline is always due"
         );
     }
@@ -410,7 +410,7 @@ impl Run {
             }
         });
         closing.into_iter().for_each(|client| self.close(client));
-        assert_eq!(self.router.queries().stats().unaccounted(), [0; 3]);
+        assert_eq!(self.router.stats().unaccounted(), [0; 3]);
         drain(&mut self.router, drop);
         conserves(&self.router, self.clients.iter().flatten());
     }

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use zmesh_core::mesh::{ClientId, Instance, Ring, Time};
 use zmesh_core::output::{Inner, Output};
 use zmesh_core::services::{Limits, Services};
+use zmesh_core::settings::{ServiceRule, TopicRule};
 use zmesh_core::wire::services::{Message, Registration};
 use zmesh_core::wire::values::{Fetch, Page};
 use zmesh_core::wire::{Batch, Carried, Head, PartitionSet, decode, encode_head};
-use zmesh_node::config::{ServiceRule, TopicRule};
 use zmesh_node::zmtp::frames::{FrameLimits, Item, item_at, put_header};
 use zmesh_partition::{Member, Table};
 

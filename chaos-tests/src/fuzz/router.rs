@@ -76,9 +76,9 @@ pub(crate) fn drain(router: &mut Router, mut each: impl FnMut(Output)) {
 
 /// Checks that the counters balance.
 pub(crate) fn conserves<'a>(router: &Router, clients: impl Iterator<Item = &'a ClientId>) {
-    let stats = router.queries().stats();
+    let stats = router.stats();
     let clients: Vec<_> = clients
-        .filter_map(|client| router.queries().client_stats(*client))
+        .filter_map(|client| router.client_stats(*client))
         .collect();
     let clients = || clients.iter();
     let waiting: u64 = clients().map(|client| client.queue_messages).sum();
@@ -103,14 +103,14 @@ pub(crate) fn conserves<'a>(router: &Router, clients: impl Iterator<Item = &'a C
 
 /// Checks that the core is empty after all nodes and clients have disconnected.
 pub(crate) fn is_empty(router: &Router) {
-    let stats = router.queries().stats();
+    let stats = router.stats();
     let left = [
         ("undone", stats.undone_bytes),
         ("queued", stats.queued_bytes),
         ("unacked", stats.unacked_bytes),
         ("moving", stats.moving_partitions),
         ("prefixes", stats.prefixes),
-        ("peers", router.queries().peer_stats().count()),
+        ("peers", router.peer_stats().count()),
         ("origins", stats.origins.saturating_sub(1)),
     ];
     let left: Vec<_> = left.iter().filter(|(_, count)| *count > 0).collect();

@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use futures_util::stream;
 use serde::Serialize;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
-use zmesh_core::pubsub::{PeerStats, Queries, Stats, TopicStats};
+use zmesh_core::pubsub::{PeerStats, Router, Stats, TopicStats};
 use zmesh_core::{text, values};
 
 use super::Shared;
@@ -81,7 +81,7 @@ struct Snapshot {
 
 impl Snapshot {
     fn at(hub: &Hub) -> Self {
-        let of_router = |it: Queries<'_>| (it.peer_stats().collect(), it.topics());
+        let of_router = |it: &Router| (it.peer_stats().collect(), it.topics());
         let (peers, topics) = hub.read(|core| of_router(core.router()));
         Self {
             stats: hub.stats(),

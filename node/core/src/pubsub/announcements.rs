@@ -86,3 +86,71 @@ impl Announcements<'_> {
         rests.collect()
     }
 }
+
+impl Router {
+    /// Announces a text. It stays until it is retracted as often.
+    pub(crate) fn announce(&mut self, text: &str) {
+        let Router {
+            context,
+            subscriptions,
+            ..
+        } = self;
+        subscriptions.keep(context, &prefix(text));
+    }
+
+    /// The names of all groups in the mesh, if the subscriptions have changed since this version.
+    pub(crate) fn changed_groups(&self, version: &mut u64) -> Option<Vec<Vec<u8>>> {
+        let nodes = &self.context.nodes;
+        let has_changed = std::mem::replace(version, nodes.changes()) != *version;
+        has_changed.then(|| nodes.beginning_with(GROUP))
+    }
+
+    /// Announces groups for as long as their members may take to return.
+    pub(crate) fn keep_groups(&mut self, names: Vec<Vec<u8>>, now: Time) {
+        let context = self.context.at(now);
+        self.subscriptions.inherit_groups(context, names);
+    }
+
+    pub(crate) fn retract(&mut self, text: &str) {
+        let Router {
+            context,
+            subscriptions,
+            ..
+        } = self;
+        subscriptions.release(context, &prefix(text));
+    }
+
+    /// Whether every member that can be reached has received this announcement of this node.
+    pub(crate) fn is_announced(&self, text: &str) -> bool {
+        let (context, interest) = (&self.context, &self.subscriptions.interest);
+        let peers = context.peers.members();
+        let mut peers = peers.filter(|it| context.mesh.is_reachable(it.instance));
+        let version = interest.version_of(&prefix(text));
+        context.has_joined && version.is_some() && peers.all(|it| it.acked_interest >= version)
+    }
+
+    /// The other nodes that have announced this text. Some may be dead.
+    pub(crate) fn announcers_of(&self, text: &str) -> impl Iterator<Item = Instance> {
+        let (prefix, peers) = (prefix(text), self.context.peers.iter());
+        peers.filter_map(move |it| it.prefixes.contains(&prefix[..]).then_some(it.instance))
+    }
+
+    /// The rest of each text that begins like this, and its node.
+    pub(crate) fn announcements_under(&self, start: &str) -> Vec<(Instance, String)> {
+        let (start, context) = (prefix(start), &self.context);
+        let own = self.subscriptions.interest.prefixes();
+        let own = own.map(|(prefix, _)| (context.me, prefix));
+        let others = context.peers.iter().flat_map(|peer| {
+            let later = peer
+                .prefixes
+                .range::<[u8], _>((Included(&start[..]), Unbounded));
+            let those = later.take_while(|it| it.starts_with(&start));
+            those.map(|it| (peer.instance, &it[..]))
+        });
+        let rests = own.chain(others).filter_map(|(node, prefix)| {
+            let rest = prefix.strip_prefix(&start[..])?;
+            Some((node, String::from_utf8_lossy(rest).into_owned()))
+        });
+        rests.collect()
+    }
+}

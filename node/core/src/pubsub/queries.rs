@@ -11,23 +11,22 @@ use crate::stats::Amount;
 use crate::wire::Carried;
 
 /// Reads the state of a [`Router`].
-#[derive(Clone, Copy, Debug)]
-pub struct Queries<'a>(pub(super) &'a Router);
+pub type Queries<'a> = &'a Router;
 
-impl<'a> Queries<'a> {
+impl Router {
     /// When [`Router::handle_timeout`] is to be called.
-    pub fn next_deadline(self) -> Time {
-        self.0.context.next_tick
+    pub fn next_deadline(&self) -> Time {
+        self.context.next_tick
     }
 
     /// Whether all members have answered, so that this node may join.
-    pub fn may_join(self, now: Time) -> bool {
-        self.0.members.joining.may_join(&self.0.context, now)
+    pub fn may_join(&self, now: Time) -> bool {
+        self.members.joining.may_join(&self.context, now)
     }
 
     /// Counters and sizes.
-    pub fn stats(self) -> Stats {
-        let (clients, in_flight) = (&self.0.context.clients, &self.0.origin.in_flight);
+    pub fn stats(&self) -> Stats {
+        let (clients, in_flight) = (&self.context.clients, &self.origin.in_flight);
         Stats {
             undone_messages: in_flight.outbox.undone_messages() + in_flight.direct.messages,
             undone_bytes: clients.undone(),
@@ -37,51 +36,51 @@ impl<'a> Queries<'a> {
             full_queues: clients.full_queues(),
             slow: clients.slow_count(),
             throttled: clients.throttled(),
-            other_topics: self.0.owner.topics.others(),
+            other_topics: self.owner.topics.others(),
             moving_partitions: in_flight.outbox.moving(),
-            prefixes: self.0.subscriptions.interest.len(),
-            origins: self.0.receiver.received.len(),
-            ..self.0.context.stats.clone()
+            prefixes: self.subscriptions.interest.len(),
+            origins: self.receiver.received.len(),
+            ..self.context.stats.clone()
         }
     }
 
-    /// [`Stats::matched_bytes`], without the cost of [`Queries::stats`].
-    pub fn matched_bytes(self) -> u64 {
-        self.0.context.stats.matched_bytes
+    /// [`Stats::matched_bytes`], without the cost of [`Router::stats`].
+    pub fn matched_bytes(&self) -> u64 {
+        self.context.stats.matched_bytes
     }
 
     /// How many records the publishers' messages on topics with one order have formed.
-    pub fn ordered_records(self) -> u64 {
-        self.0.origin.ordered.records
+    pub fn ordered_records(&self) -> u64 {
+        self.origin.ordered.records
     }
 
     /// Whether the data thread of this node or of a peer is hardly ever idle.
-    pub fn is_either_busy(self, peer: Instance) -> bool {
-        let (own, peers) = (&self.0.context.slow_links, &self.0.context.peers);
+    pub fn is_either_busy(&self, peer: Instance) -> bool {
+        let (own, peers) = (&self.context.slow_links, &self.context.peers);
         let theirs = peers.find(peer).and_then(|slot| peers.get(slot));
         let theirs = theirs.and_then(|it| it.told.theirs.as_ref());
         own.is_busy == Some(true) || theirs.is_some_and(|it| it.is_busy)
     }
 
     /// About the memory of the messages that wait for nodes and subscribers.
-    pub(crate) fn held_bytes(self) -> usize {
-        let clients = &self.0.context.clients;
+    pub(crate) fn held_bytes(&self) -> usize {
+        let clients = &self.context.clients;
         clients.undone() + clients.memory.bytes()
     }
 
     /// The busiest topics that this node owns, the busiest first; at most 20.
-    pub fn topics(self) -> Vec<TopicStats> {
-        self.0.owner.topics.listed()
+    pub fn topics(&self) -> Vec<TopicStats> {
+        self.owner.topics.listed()
     }
 
     /// Counters and sizes of one client.
-    pub fn client_stats(self, client: ClientId) -> Option<ClientStats> {
-        self.0.context.clients.stats(client)
+    pub fn client_stats(&self, client: ClientId) -> Option<ClientStats> {
+        self.context.clients.stats(client)
     }
 
     /// The messages in the queue of one client.
-    pub fn client_waiting(self, client: ClientId) -> Amount {
-        let (messages, bytes) = self.0.context.clients.waiting(client);
+    pub fn client_waiting(&self, client: ClientId) -> Amount {
+        let (messages, bytes) = self.context.clients.waiting(client);
         Amount {
             messages,
             bytes: bytes as u64,
@@ -89,31 +88,31 @@ impl<'a> Queries<'a> {
     }
 
     /// Whether some topics with this prefix can have kept messages.
-    pub fn may_keep(self, prefix: &[u8]) -> bool {
-        self.0.context.orders.may_keep(prefix)
+    pub fn may_keep(&self, prefix: &[u8]) -> bool {
+        self.context.orders.may_keep(prefix)
     }
 
     /// Whether a node that is about to stop may disconnect a client: it has no name, or another
     /// node delivers its messages.
-    pub fn is_free(self, client: ClientId) -> bool {
-        let progress = self.0.context.clients.progress(client);
+    pub fn is_free(&self, client: ClientId) -> bool {
+        let progress = self.context.clients.progress(client);
         progress.is_none_or(|progress| progress.is_over)
     }
 
     /// Whether publishers wait for a client whose queue is full.
-    pub fn holds_back(self, client: ClientId) -> bool {
-        self.0.receiver.blocked.lanes().any(|(id, _)| id == client)
+    pub fn holds_back(&self, client: ClientId) -> bool {
+        self.receiver.blocked.lanes().any(|(id, _)| id == client)
     }
 
     /// Whether all messages that a client has published are done.
-    pub fn has_published_all(self, client: ClientId) -> bool {
-        let acked = &self.0.origin.in_flight.acked;
-        self.0.context.clients.undone_of(client) == 0 && !acked.is_awaited_by(client)
+    pub fn has_published_all(&self, client: ClientId) -> bool {
+        let acked = &self.origin.in_flight.acked;
+        self.context.clients.undone_of(client) == 0 && !acked.is_awaited_by(client)
     }
 
     /// Counters and sizes of every peer.
-    pub fn peer_stats(self) -> impl Iterator<Item = PeerStats> + 'a {
-        let peers = &self.0.context.peers;
+    pub fn peer_stats(&self) -> impl Iterator<Item = PeerStats> {
+        let peers = &self.context.peers;
         let is_known = |instance| peers.find(instance).is_some();
         let known = peers
             .iter()
@@ -122,41 +121,41 @@ impl<'a> Queries<'a> {
     }
 
     /// Whether a process has a session, and so needs a link even if gossip considers it dead.
-    pub fn has_member(self, instance: Instance) -> bool {
-        let peers = &self.0.context.peers;
+    pub fn has_member(&self, instance: Instance) -> bool {
+        let peers = &self.context.peers;
         let peer = peers.find(instance).and_then(|slot| peers.get(slot));
         peer.is_some_and(|peer| !peer.ended)
     }
 
     /// Whether a message of this size may be read. A publisher with nothing in flight is within its
     /// budget, but many of them must not exhaust the memory with one large message each.
-    pub fn has_room_for(self, bytes: usize) -> bool {
-        let publishing = &self.0.context.clients.publishing;
+    pub fn has_room_for(&self, bytes: usize) -> bool {
+        let publishing = &self.context.clients.publishing;
         bytes <= publishing.reserve() || !publishing.is_overfull()
     }
 
     /// How many bytes the budgets allow for one read of a publisher's backlog.
-    pub fn wide_read(self) -> usize {
-        self.0.context.clients.publishing.wide_read()
+    pub fn wide_read(&self) -> usize {
+        self.context.clients.publishing.wide_read()
     }
 
     /// The unacked messages on the links that are up.
-    pub(crate) fn in_transit(self) -> impl Iterator<Item = &'a Carried> {
-        let linked = self.0.context.peers.iter().filter(|it| it.up);
+    pub(crate) fn in_transit(&self) -> impl Iterator<Item = &Carried> {
+        let linked = self.context.peers.iter().filter(|it| it.up);
         linked.flat_map(|it| it.session.messages())
     }
 
     /// Whether there is a link to a peer, and a session.
-    pub fn is_linked(self, peer: Instance) -> bool {
-        let peers = &self.0.context.peers;
+    pub fn is_linked(&self, peer: Instance) -> bool {
+        let peers = &self.context.peers;
         let peer = peers.find(peer).and_then(|slot| peers.get(slot));
         peer.is_some_and(|peer| peer.up && !peer.ended)
     }
 
     /// This node's subscriptions: each prefix, the number of connections that subscribe to it, and
     /// whether every member knows it.
-    pub fn subscriptions(self) -> impl Iterator<Item = (&'a [u8], u32, bool)> {
-        let interest = &self.0.subscriptions.interest;
+    pub fn subscriptions(&self) -> impl Iterator<Item = (&[u8], u32, bool)> {
+        let interest = &self.subscriptions.interest;
         let prefixes = interest
             .prefixes()
             .filter(|it| !it.0.starts_with(ANNOUNCED));
@@ -164,32 +163,32 @@ impl<'a> Queries<'a> {
     }
 
     /// Whether subscribers wait for an owner that lacks a message which this node has received.
-    pub fn awaits_values(self) -> bool {
-        self.0.context.refresh.is_waiting()
+    pub fn awaits_values(&self) -> bool {
+        self.context.refresh.is_waiting()
     }
 
     /// Whether every linked member knows the current subscriptions of this node.
-    pub fn is_interest_known(self) -> bool {
-        let version = self.0.subscriptions.interest.version();
-        let mut linked = self.0.context.peers.members().filter(|peer| peer.up);
+    pub fn is_interest_known(&self) -> bool {
+        let version = self.subscriptions.interest.version();
+        let mut linked = self.context.peers.members().filter(|peer| peer.up);
         linked.all(|peer| peer.acked_interest >= Some(version))
     }
 
     /// The epoch of a peer's session, and the number of its last message that was accepted.
-    pub fn accepted_from(self, peer: Instance) -> (u64, u64) {
-        self.0.receiver.received.up_to(peer)
+    pub fn accepted_from(&self, peer: Instance) -> (u64, u64) {
+        self.receiver.received.up_to(peer)
     }
 
     /// Whether this node knows a peer's subscriptions.
-    pub fn knows_interest_of(self, peer: Instance) -> bool {
-        let peers = &self.0.context.peers;
+    pub fn knows_interest_of(&self, peer: Instance) -> bool {
+        let peers = &self.context.peers;
         let peer = peers.find(peer).and_then(|slot| peers.get(slot));
         peer.is_some_and(|peer| peer.interest.is_some())
     }
 
     /// The prefixes of a client, without its groups.
-    pub(crate) fn subscriptions_of(self, client: ClientId) -> BTreeSet<Vec<u8>> {
-        let state = self.0.context.clients.clients.get(&client);
+    pub(crate) fn subscriptions_of(&self, client: ClientId) -> BTreeSet<Vec<u8>> {
+        let state = self.context.clients.clients.get(&client);
         state.map_or_else(BTreeSet::new, |it| {
             let own = it.subscriptions.iter().filter(|it| !it.starts_with(GROUP));
             own.cloned().collect()

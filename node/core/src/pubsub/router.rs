@@ -98,7 +98,7 @@ impl Router {
 
     /// Reads its state.
     pub fn queries(&self) -> Queries<'_> {
-        Queries(self)
+        self
     }
 
     /// Checks everything that depends on time.
@@ -441,5 +441,15 @@ impl Router {
         stats.delivered_messages -= messages;
         stats.delivered_bytes -= bytes as u64;
         stats.drop(DropReason::SubscriberGone, messages, bytes);
+    }
+
+    /// The driver has measured whether the data thread is hardly ever idle.
+    pub fn handle_busy(&mut self, is_busy: bool) {
+        self.context.slow_links.set_busy(is_busy);
+    }
+
+    /// A client drops messages when it is not read.
+    pub fn handle_lossy(&mut self, client: ClientId) {
+        self.context.slow_links.set_lossy(client, true);
     }
 }

@@ -78,7 +78,7 @@ impl Node {
     }
 
     fn dropped(&self, client: ClientId) -> u64 {
-        let stats = self.router.queries().client_stats(client);
+        let stats = self.router.client_stats(client);
         stats.map_or(0, |stats| stats.dropped_messages)
     }
 }
@@ -100,7 +100,7 @@ fn a_message_in_several_queues_counts_once() {
         node.publish(&message);
         assert_eq!(node.read(ClientId(20)), 1);
     }
-    let stats = node.router.queries().stats();
+    let stats = node.router.stats();
     assert!(stats.queued_bytes >= 20 * queue.bytes);
     assert!(stats.queue_memory_bytes < queue.bytes + (2 << 20));
 }
@@ -128,7 +128,7 @@ fn a_subscriber_with_the_policy_disconnect_is_disconnected_when_memory_runs_out(
     assert_eq!(node.closed, [idle]);
     assert_eq!(node.read(idle), 0, "it sees no gap");
     node.router.handle_client_closed(idle, node.now);
-    let stats = node.router.queries().stats();
+    let stats = node.router.stats();
     let dropped: u64 = stats.dropped.iter().sum();
     assert_eq!(stats.matched_messages, stats.delivered_messages + dropped);
 }
@@ -165,9 +165,9 @@ fn a_smaller_budget_applies_immediately() {
     let queue = QueueConfig::default();
     let mut node = Node::new(queue, 1 << 30, &["a".into()]);
     (0..100).for_each(|_| node.publish(&message("a", 1000)));
-    let before = node.router.queries().stats().queue_memory_bytes;
+    let before = node.router.stats().queue_memory_bytes;
     node.router.handle_queue_budget(50_000, node.now);
-    let after = node.router.queries().stats().queue_memory_bytes;
+    let after = node.router.stats().queue_memory_bytes;
     assert!(before > 100_000 && after <= 50_000 && after > 0);
 }
 
@@ -214,7 +214,7 @@ proptest! {
         for messages in turns {
             for (number, bytes) in messages {
                 node.publish(&message(&topic(number), bytes));
-                prop_assert!(node.router.queries().stats().queue_memory_bytes <= BUDGET);
+                prop_assert!(node.router.stats().queue_memory_bytes <= BUDGET);
             }
             for number in (0..reads.len()).filter(|number| reads[*number]) {
                 let client = ClientId(number as u32);

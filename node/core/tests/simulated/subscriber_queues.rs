@@ -146,7 +146,7 @@ impl Node {
     }
 
     fn dropped(&self) -> u64 {
-        let stats = self.router.queries().client_stats(READER);
+        let stats = self.router.client_stats(READER);
         stats.expect("the reader is there").dropped_messages
     }
 
@@ -170,7 +170,7 @@ impl Node {
         for prefix in ["", "stock", "stock."] {
             self.check_rule(prefix, got);
         }
-        let stats = self.router.queries().stats();
+        let stats = self.router.stats();
         let dropped: u64 = stats.dropped.iter().sum();
         assert_eq!(stats.matched_messages, stats.delivered_messages + dropped);
         assert_eq!(stats.delivered_messages, got.len() as u64);
@@ -246,7 +246,7 @@ proptest! {
         let mut got = Vec::new();
         for (topics, reads) in turns {
             node.publish(&topics);
-            prop_assert!(node.router.queries().stats().queue_memory_bytes <= budget);
+            prop_assert!(node.router.stats().queue_memory_bytes <= budget);
             got.extend(node.read(reads));
         }
         got.extend(node.read(usize::MAX));
@@ -283,7 +283,7 @@ proptest! {
         let mut node = Node::new(policies, LIMIT);
         for (topics, reads) in turns {
             node.publish(&topics);
-            let stats = node.router.queries().client_stats(READER).expect("the reader is there");
+            let stats = node.router.client_stats(READER).expect("the reader is there");
             for lane in stats.lanes.iter().filter(|it| it.policy != QueuePolicy::Block) {
                 // The queue may exceed its limit by the messages of one buffer.
                 prop_assert!(lane.bytes < LIMIT + 8 * 90, "{lane:?}");
@@ -365,7 +365,7 @@ fn disconnect_applies_only_to_its_rule() {
     (0..20).for_each(|_| node.publish(&[1]));
     assert!(node.closed);
     node.router.handle_client_closed(READER, node.now);
-    let stats = node.router.queries().stats();
+    let stats = node.router.stats();
     assert_eq!(stats.matched_messages, stats.dropped.iter().sum::<u64>());
 }
 
@@ -374,15 +374,15 @@ fn after_a_withdrawal_queues_keep_their_messages_and_get_no_new_ones() {
     let mut node = Node::new([QueuePolicy::DropNewest; 3], 1 << 20);
     node.publish(&[0, 1]);
     node.router.handle_withdrawal();
-    assert!(node.router.queries().is_interest_known());
+    assert!(node.router.is_interest_known());
     node.publish(&[0, 1]);
     node.subscribe("stock");
     node.publish(&[1]);
-    let waiting = node.router.queries().client_waiting(READER);
+    let waiting = node.router.client_waiting(READER);
     assert_eq!(waiting.messages, 2);
     assert_eq!(node.read(usize::MAX), [Got::Message(0), Got::Message(1)]);
-    assert!(node.router.queries().is_drained());
-    assert_eq!(node.router.queries().subscriptions().count(), 0);
+    assert!(node.router.is_drained());
+    assert_eq!(node.router.subscriptions().count(), 0);
 }
 
 #[test]

@@ -69,9 +69,9 @@ fn a_member_whose_session_ended_gets_messages_again_when_it_answers_a_ping() {
     greet(&mut router, Time::ZERO);
     router.handle_joined(Time::ZERO);
     let mut now = Time::ZERO;
-    while router.queries().is_linked(PEER) {
+    while router.is_linked(PEER) {
         assert!(now < Duration::from_secs(30), "its session ends after 20 s");
-        now = router.queries().next_deadline();
+        now = router.next_deadline();
         router.handle_timeout(now);
     }
     router.handle_link_alive(PEER, now);
@@ -81,8 +81,7 @@ fn a_member_whose_session_ended_gets_messages_again_when_it_answers_a_ping() {
 
 #[test]
 fn messages_for_a_member_that_did_not_greet_in_time_are_counted() {
-    let unknown =
-        |router: &Router| router.queries().stats().dropped[DropReason::InterestUnknown as usize];
+    let unknown = |router: &Router| router.stats().dropped[DropReason::InterestUnknown as usize];
     let mut router = linked();
     // The node joins without waiting any longer.
     router.handle_joined(Time::ZERO);
@@ -113,7 +112,7 @@ fn messages_of_a_pause_follow_those_that_a_dead_owner_had() {
     let owned = topics.find(|it| router.explain(it, Time::ZERO).sends_to == PEER);
     let topic = owned.expect("the peer owns half of the topics");
     publish_on(&mut router, &topic, Time::ZERO);
-    let now = router.queries().next_deadline() + Duration::from_secs(2);
+    let now = router.next_deadline() + Duration::from_secs(2);
     publish_on(&mut router, &topic, now);
     assert!(!router.may_read(CLIENT), "the peer has yet to answer");
     router.handle_refused(PEER, now);
@@ -154,10 +153,10 @@ fn a_forgotten_member_can_continue_its_session() {
     router.handle_topology(without_peer(), Time::ZERO);
     let mut now = Time::ZERO;
     while now < Duration::from_secs(60) {
-        now = router.queries().next_deadline();
+        now = router.next_deadline();
         router.handle_timeout(now);
     }
-    assert!(!router.queries().has_member(PEER));
+    assert!(!router.has_member(PEER));
     router.handle_accepted(PEER, now);
     take(
         &mut router,

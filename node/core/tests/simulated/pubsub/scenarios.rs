@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use zmesh_core::core::{Core, Input};
 use zmesh_core::mesh::Instance;
-use zmesh_core::pubsub::{DropReason, Queries};
+use zmesh_core::pubsub::{DropReason, Router};
 use zmesh_core::settings::QueuePolicy;
 use zmesh_core::wire::pubsub::Message;
 use zmesh_core::wire::{BadMessage, Carried};
@@ -15,7 +15,7 @@ use super::plan::Plan;
 use super::world::{A, B, C, World, owner};
 
 /// Number of messages that a node has dropped for this reason.
-fn dropped(router: Queries<'_>, reason: DropReason) -> u64 {
+fn dropped(router: &Router, reason: DropReason) -> u64 {
     router.stats().dropped[reason as usize]
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use zmesh_core::core::{ClientKind, Core, Input};
 use zmesh_core::mesh::{ClientId, Time};
 use zmesh_core::output::Output;
-use zmesh_core::pubsub::Queries;
+use zmesh_core::pubsub::Router;
 use zmesh_partition::Partition;
 
 use super::acked::{Acked, DEALER};
@@ -74,7 +74,7 @@ impl World {
         self.open_subscriber(node);
     }
 
-    pub(crate) fn router(&self, node: u64) -> Queries<'_> {
+    pub(crate) fn router(&self, node: u64) -> &Router {
         self.mesh.nodes[&node].router()
     }
 
