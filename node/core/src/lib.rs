@@ -7,10 +7,11 @@
 //! The modules are layers. Each uses only those before it:
 //!
 //! 1. Basics: [`text`], [`memory`], [`mesh`], [`stats`], [`names`] and [`settings`].
-//! 2. What enters and leaves: [`wire`] and `session` for other nodes, [`disk`] and [`output`] for
+//! 2. What enters and leaves: [`wire`] for other nodes, [`disk`] and [`output`] for
 //!    the driver, [`command`] and [`workers`] for clients.
-//! 3. The patterns: [`pubsub`], [`values`], [`queues`] and [`services`].
-//! 4. [`rules`] merges the settings of all members, and [`core`] combines everything.
+//! 3. `peers`: the other processes, and the sessions that carry the messages of all patterns.
+//! 4. The patterns: [`pubsub`], [`values`], [`queues`] and [`services`].
+//! 5. [`rules`] merges the settings of all members, and [`core`] combines everything.
 
 pub mod command;
 pub mod core;
@@ -19,11 +20,11 @@ pub mod memory;
 pub mod mesh;
 pub mod names;
 pub mod output;
+mod peers;
 pub mod pubsub;
 pub mod queues;
 pub mod rules;
 pub mod services;
-mod session;
 pub mod settings;
 pub mod stats;
 pub mod text;

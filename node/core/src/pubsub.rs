@@ -9,7 +9,7 @@
 //!
 //! - `Origin`: the publisher's node. It keeps the message until all interested nodes have it.
 //! - `Owner`: matches the message against the subscriptions of all nodes, and sends it to each
-//!   interested node in a session (`session`). The origin does this itself, unless the topic has
+//!   interested node in a session (`peers`). The origin does this itself, unless the topic has
 //!   one order for all publishers.
 //! - `Receiver`: a subscriber's node. It puts the message into its clients' queues.
 //!
@@ -19,7 +19,7 @@
 //! The folders:
 //!
 //! - `publish/`: the origin and the owner.
-//! - `peers/`: the other nodes, and the messages that wait for their links.
+//! - `remote/`: the subscriptions of other nodes, and the published messages that wait for them.
 //! - `subscribers/`: the receiver, and the queues of its clients.
 //! - `interest/`: the subscriptions and groups of this node's clients.
 //! - `named/`: clients with connections to several nodes, of which one delivers.
@@ -33,9 +33,9 @@ mod last_values;
 mod left;
 mod limits;
 mod named;
-mod peers;
 mod publish;
 mod queries;
+mod remote;
 mod router;
 mod stats;
 mod subscribers;

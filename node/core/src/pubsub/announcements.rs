@@ -3,8 +3,6 @@
 //! They travel as subscriptions to a reserved prefix. So a node knows those of all members before
 //! it joins, and older nodes take them for subscriptions that match no topic.
 
-use std::ops::Bound::{Included, Unbounded};
-
 use super::Router;
 use crate::mesh::{Instance, Time};
 use crate::names::groups::GROUP;
@@ -54,30 +52,35 @@ impl Announcements<'_> {
 
     /// Whether every member that can be reached has received this announcement of this node.
     pub(crate) fn is_known(&self, text: &str) -> bool {
-        let (context, interest) = (&self.0.context, &self.0.subscriptions.interest);
+        let (context, interest) = (&self.0.context, self.0.subscriptions.interest());
         let peers = context.peers.members();
-        let mut peers = peers.filter(|it| context.mesh.is_reachable(it.instance));
+        let mut peers = peers.filter(|it| context.mesh.is_reachable(it.instance()));
         let version = interest.version_of(&prefix(text));
-        context.has_joined && version.is_some() && peers.all(|it| it.acked_interest >= version)
+        context.has_joined
+            && version.is_some()
+            && peers.all(|it| it.traffic.answers.acked() >= version)
     }
 
     /// The other nodes that have announced this text. Some may be dead.
     pub(crate) fn nodes_with(&self, text: &str) -> impl Iterator<Item = Instance> {
         let (prefix, peers) = (prefix(text), self.0.context.peers.iter());
-        peers.filter_map(move |it| it.prefixes.contains(&prefix[..]).then_some(it.instance))
+        peers.filter_map(move |it| {
+            it.traffic
+                .interest
+                .prefixes()
+                .contains(&prefix[..])
+                .then_some(it.instance())
+        })
     }
 
     /// The rest of each text that begins like this, and its node.
     pub(crate) fn continuing(&self, start: &str) -> Vec<(Instance, String)> {
         let (start, context) = (prefix(start), &self.0.context);
-        let own = self.0.subscriptions.interest.prefixes();
+        let own = self.0.subscriptions.interest().prefixes();
         let own = own.map(|(prefix, _)| (context.me, prefix));
         let others = context.peers.iter().flat_map(|peer| {
-            let later = peer
-                .prefixes
-                .range::<[u8], _>((Included(&start[..]), Unbounded));
-            let those = later.take_while(|it| it.starts_with(&start));
-            those.map(|it| (peer.instance, &it[..]))
+            let those = peer.traffic.interest.beginning_with(&start);
+            those.map(|it| (peer.instance(), &it[..]))
         });
         let rests = own.chain(others).filter_map(|(node, prefix)| {
             let rest = prefix.strip_prefix(&start[..])?;
@@ -122,30 +125,35 @@ impl Router {
 
     /// Whether every member that can be reached has received this announcement of this node.
     pub(crate) fn is_announced(&self, text: &str) -> bool {
-        let (context, interest) = (&self.context, &self.subscriptions.interest);
+        let (context, interest) = (&self.context, self.subscriptions.interest());
         let peers = context.peers.members();
-        let mut peers = peers.filter(|it| context.mesh.is_reachable(it.instance));
+        let mut peers = peers.filter(|it| context.mesh.is_reachable(it.instance()));
         let version = interest.version_of(&prefix(text));
-        context.has_joined && version.is_some() && peers.all(|it| it.acked_interest >= version)
+        context.has_joined
+            && version.is_some()
+            && peers.all(|it| it.traffic.answers.acked() >= version)
     }
 
     /// The other nodes that have announced this text. Some may be dead.
     pub(crate) fn announcers_of(&self, text: &str) -> impl Iterator<Item = Instance> {
         let (prefix, peers) = (prefix(text), self.context.peers.iter());
-        peers.filter_map(move |it| it.prefixes.contains(&prefix[..]).then_some(it.instance))
+        peers.filter_map(move |it| {
+            it.traffic
+                .interest
+                .prefixes()
+                .contains(&prefix[..])
+                .then_some(it.instance())
+        })
     }
 
     /// The rest of each text that begins like this, and its node.
     pub(crate) fn announcements_under(&self, start: &str) -> Vec<(Instance, String)> {
         let (start, context) = (prefix(start), &self.context);
-        let own = self.subscriptions.interest.prefixes();
+        let own = self.subscriptions.interest().prefixes();
         let own = own.map(|(prefix, _)| (context.me, prefix));
         let others = context.peers.iter().flat_map(|peer| {
-            let later = peer
-                .prefixes
-                .range::<[u8], _>((Included(&start[..]), Unbounded));
-            let those = later.take_while(|it| it.starts_with(&start));
-            those.map(|it| (peer.instance, &it[..]))
+            let those = peer.traffic.interest.beginning_with(&start);
+            those.map(|it| (peer.instance(), &it[..]))
         });
         let rests = own.chain(others).filter_map(|(node, prefix)| {
             let rest = prefix.strip_prefix(&start[..])?;

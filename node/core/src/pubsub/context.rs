@@ -13,21 +13,22 @@ use super::interest::prefixes::PrefixIndex;
 use super::last_values::catching_up::CatchingUp;
 use super::last_values::refresh::Refresh;
 use super::limits::Limits;
-use super::peers::batches::Addition;
-use super::peers::slow_links::SlowLinks;
-use super::peers::{Peers, Slot, Standing};
 use super::publish::budgets::Budgets;
 use super::publish::flight::Tally;
 use super::publish::orders::Orders;
 use super::publish::owner::for_each_message;
 use super::publish::partitions::Partitions;
+use super::remote::Peers;
+use super::remote::batches::Addition;
+use super::remote::slow_links::SlowLinks;
 use super::subscribers::clients::{Asked, Clients};
 use super::subscribers::lane::LaneId;
 use super::subscribers::queue::Segment;
 use super::system::subject;
 use super::{DropReason, Stats};
-use crate::mesh::{ClientId, Instance, Mesh, Ring, Time};
+use crate::mesh::{ClientId, Instance, Mesh, Ring, Time, Topology};
 use crate::output::Output;
+use crate::peers::Slot;
 use crate::wire::values::KEPT;
 
 /// How often time-outs are checked; all of them are seconds long.
@@ -76,7 +77,7 @@ pub(super) struct Context {
 }
 
 impl Context {
-    pub(super) fn new(me: Instance, limits: Limits, ring: Arc<Ring>, now: Time) -> Self {
+    pub(super) fn new(me: Instance, limits: Limits, topology: Topology, now: Time) -> Self {
         let budgets = Budgets {
             connection: limits.connection_budget,
             node: limits.node_budget,
@@ -87,8 +88,8 @@ impl Context {
             now,
             next_tick: now + TICK,
             has_joined: false,
-            ring,
-            peers: Peers::new(),
+            ring: Arc::clone(&topology.ring),
+            peers: Peers::new(topology),
             nodes: PrefixIndex::default(),
             clients: Clients::new(budgets, limits.queue),
             orders: Orders::default(),
@@ -136,7 +137,7 @@ impl Context {
     }
 
     /// The owner of a partition, or its first usable successor if the link to the owner has been
-    /// down for long.
+    /// down for long. If the decision was wrong, receivers skip the duplicates from the next owner.
     pub(super) fn owner_of(&self, partition: u16) -> Instance {
         let Some(partition) = Partition::new(partition & !KEPT) else {
             return self.me;
@@ -160,15 +161,15 @@ impl Context {
     ) {
         let header = addition.header;
         let bytes = header.length as usize;
-        let is_stalled = self.peers.get_mut(slot).stalled;
+        let is_stalled = self.peers.get_mut(slot).liveness().is_stalled();
         let may_park = is_stalled && bytes <= self.parkable_bytes(slot);
         let peer = self.peers.get_mut(slot);
-        if peer.ended {
+        if !peer.is_member() {
             // The outbox sends them when the next session begins.
             return;
         }
-        if peer.outgoing.may_be_idle() {
-            self.outputs.push_back(Output::Link(peer.instance));
+        if peer.traffic.outgoing.may_be_idle() {
+            self.outputs.push_back(Output::Link(peer.instance()));
         }
         self.stats.forwarded_messages += u64::from(header.messages);
         self.stats.forwarded_bytes += u64::from(header.length);
@@ -181,38 +182,36 @@ impl Context {
     /// Closes the batches that refer to this buffer.
     pub(super) fn close_batches(&mut self, chunk: &Bytes) {
         for slot in self.open_batches.drain(..) {
-            self.peers.get_mut(slot).close_batch(chunk);
-        }
-    }
-
-    /// Schedules an ack for a peer's session.
-    pub(super) fn schedule_ack(&mut self, slot: Slot) {
-        let peer = self.peers.get_mut(slot);
-        if peer.accepted && !std::mem::replace(&mut peer.ack_due, true) {
-            self.outputs.push_back(Output::Accepted(peer.instance));
+            let peer = self.peers.get_mut(slot);
+            peer.traffic.outgoing.close_batch(chunk);
         }
     }
 
     /// How many more bytes may wait for a stalled node without counting towards publishers'
     /// budgets.
-    pub(super) fn parkable_bytes(&self, slot: Slot) -> usize {
+    fn parkable_bytes(&self, slot: Slot) -> usize {
         let budget = self.limits.node_budget;
-        let all: usize = self.peers.iter().map(|peer| peer.parked_bytes).sum();
-        let own = self.peers.get(slot).map_or(0, |peer| peer.parked_bytes);
+        let all: usize = self
+            .peers
+            .iter()
+            .map(|peer| peer.traffic.parked_bytes())
+            .sum();
+        let own = self
+            .peers
+            .get(slot)
+            .map_or(0, |peer| peer.traffic.parked_bytes());
         let own = (budget / PARKED).saturating_sub(own);
         own.min(budget.saturating_sub(all))
     }
 
-    /// Forgets a process without a session and a link, unless membership considers it alive.
-    pub(super) fn forget_if_unused(&mut self, slot: Slot) {
-        let Some(peer) = self.peers.get(slot) else {
-            return;
-        };
-        let is_used = peer.up || peer.accepted || peer.standing == Standing::Alive;
-        if peer.ended && !is_used {
-            self.peers.unindex_interest(slot, &mut self.nodes);
-            self.peers.forget(slot);
-        }
+    /// Marks a stalled node's messages as parked, so that publishers do not wait for them. Returns
+    /// whether there was room for all of them.
+    pub(super) fn park(&mut self, slot: Slot) -> bool {
+        let (room, mut resumed) = (self.parkable_bytes(slot), Vec::new());
+        let peer = self.peers.get_mut(slot);
+        let has_room = peer.park(room, |it| it.await_less(&mut self.clients, &mut resumed));
+        self.wake(resumed);
+        has_room
     }
 
     /// Puts a message on a system topic into a client's queue.

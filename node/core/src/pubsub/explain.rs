@@ -48,7 +48,7 @@ impl Router {
         let (ids, lane) = context.clients.wanted_by(set);
         let all = self
             .subscriptions
-            .interest
+            .interest()
             .prefixes()
             .map(|(prefix, _)| prefix);
         let wanted = |prefix: &&[u8]| {

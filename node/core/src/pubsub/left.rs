@@ -35,7 +35,7 @@ impl Router {
             let amounts = tallies.map(|it| (it.messages, it.bytes));
             let (messages, bytes) = amounts.fold((0, 0), |a, b| (a.0 + b.0, a.1 + b.1));
             if messages > 0 {
-                let amount = left.unacked.entry(peer.instance).or_default();
+                let amount = left.unacked.entry(peer.instance()).or_default();
                 amount.add(messages, bytes);
             }
         }

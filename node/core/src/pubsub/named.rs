@@ -18,11 +18,12 @@ use super::interest::subscriptions::Subscriptions;
 use super::last_values::catching_up;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
+use crate::peers::RETURN_AFTER;
 use crate::wire::pubsub::{Claim, ClientState, Message};
 
 /// After this silence, a node may have been replaced, or may have missed that another one was. So
 /// a node that delivers asks the others before it continues.
-pub(super) const RECHECK_AFTER: Time = Time::from_secs(1);
+pub(super) const RECHECK_AFTER: Time = RETURN_AFTER;
 
 /// How many stream positions one message reports at most.
 const MAX_POSITIONS: usize = 4096;
@@ -105,7 +106,7 @@ impl NamedClients {
         if context.clients.name_of(client) == Some(name) {
             subscriptions.release(context, name);
             context.clients.remove_name(client);
-            let is_ready = |prefix: &[u8]| subscriptions.interest.is_ready(prefix);
+            let is_ready = |prefix: &[u8]| subscriptions.interest().is_ready(prefix);
             catching_up::review(context, client, is_ready);
             if self.clients.get(name).is_some_and(|it| it.client == client) {
                 self.clients.remove(name);
@@ -165,7 +166,7 @@ impl NamedClients {
         subscriptions: &mut Subscriptions,
     ) {
         let mut changed = std::mem::take(&mut self.changed);
-        changed.append(&mut subscriptions.known_clients);
+        changed.append(&mut subscriptions.take_known_clients());
         if std::mem::take(&mut self.is_changed) {
             changed = self.clients.keys().cloned().collect();
             self.due
@@ -186,12 +187,12 @@ impl NamedClients {
             return;
         };
         let client = named.client;
-        let is_known = subscriptions.interest.is_ready(name);
+        let is_known = subscriptions.interest().is_ready(name);
         named.find_others(context, name);
         if named.review(context, is_known) {
             subscriptions.notify_ready(context, client);
         }
-        let is_ready = |prefix: &[u8]| subscriptions.interest.is_ready(prefix);
+        let is_ready = |prefix: &[u8]| subscriptions.interest().is_ready(prefix);
         catching_up::review(context, client, is_ready);
         for node in named.due() {
             self.due.entry(node).or_default().insert(name.to_vec());

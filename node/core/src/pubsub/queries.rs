@@ -38,8 +38,8 @@ impl Router {
             throttled: clients.throttled(),
             other_topics: self.owner.topics.others(),
             moving_partitions: in_flight.outbox.moving(),
-            prefixes: self.subscriptions.interest.len(),
-            origins: self.receiver.received.len(),
+            prefixes: self.subscriptions.interest().len(),
+            origins: self.receiver.origins(),
             ..self.context.stats.clone()
         }
     }
@@ -57,9 +57,9 @@ impl Router {
     /// Whether the data thread of this node or of a peer is hardly ever idle.
     pub fn is_either_busy(&self, peer: Instance) -> bool {
         let (own, peers) = (&self.context.slow_links, &self.context.peers);
-        let theirs = peers.find(peer).and_then(|slot| peers.get(slot));
-        let theirs = theirs.and_then(|it| it.told.theirs.as_ref());
-        own.is_busy == Some(true) || theirs.is_some_and(|it| it.is_busy)
+        let theirs = peers.by_instance(peer);
+        let theirs = theirs.and_then(|it| it.traffic.told.theirs());
+        own.is_busy() || theirs.is_some_and(|it| it.is_busy)
     }
 
     /// About the memory of the messages that wait for nodes and subscribers.
@@ -116,15 +116,14 @@ impl Router {
         let is_known = |instance| peers.find(instance).is_some();
         let known = peers
             .iter()
-            .filter(move |peer| peer.is_listed() && is_known(peer.instance));
+            .filter(move |peer| peer.is_listed() && is_known(peer.instance()));
         known.map(|peer| peer.stats())
     }
 
     /// Whether a process has a session, and so needs a link even if gossip considers it dead.
     pub fn has_member(&self, instance: Instance) -> bool {
-        let peers = &self.context.peers;
-        let peer = peers.find(instance).and_then(|slot| peers.get(slot));
-        peer.is_some_and(|peer| !peer.ended)
+        let peer = self.context.peers.by_instance(instance);
+        peer.is_some_and(|peer| peer.is_member())
     }
 
     /// Whether a message of this size may be read. A publisher with nothing in flight is within its
@@ -141,21 +140,20 @@ impl Router {
 
     /// The unacked messages on the links that are up.
     pub(crate) fn in_transit(&self) -> impl Iterator<Item = &Carried> {
-        let linked = self.context.peers.iter().filter(|it| it.up);
-        linked.flat_map(|it| it.session.messages())
+        let linked = self.context.peers.iter().filter(|it| it.links().is_up());
+        linked.flat_map(|it| it.unacked())
     }
 
     /// Whether there is a link to a peer, and a session.
     pub fn is_linked(&self, peer: Instance) -> bool {
-        let peers = &self.context.peers;
-        let peer = peers.find(peer).and_then(|slot| peers.get(slot));
-        peer.is_some_and(|peer| peer.up && !peer.ended)
+        let peer = self.context.peers.by_instance(peer);
+        peer.is_some_and(|peer| peer.is_linked())
     }
 
     /// This node's subscriptions: each prefix, the number of connections that subscribe to it, and
     /// whether every member knows it.
     pub fn subscriptions(&self) -> impl Iterator<Item = (&[u8], u32, bool)> {
-        let interest = &self.subscriptions.interest;
+        let interest = self.subscriptions.interest();
         let prefixes = interest
             .prefixes()
             .filter(|it| !it.0.starts_with(ANNOUNCED));
@@ -169,21 +167,24 @@ impl Router {
 
     /// Whether every linked member knows the current subscriptions of this node.
     pub fn is_interest_known(&self) -> bool {
-        let version = self.subscriptions.interest.version();
-        let mut linked = self.context.peers.members().filter(|peer| peer.up);
-        linked.all(|peer| peer.acked_interest >= Some(version))
+        let version = self.subscriptions.interest().version();
+        let mut linked = self
+            .context
+            .peers
+            .members()
+            .filter(|peer| peer.links().is_up());
+        linked.all(|peer| peer.traffic.answers.acked() >= Some(version))
     }
 
     /// The epoch of a peer's session, and the number of its last message that was accepted.
     pub fn accepted_from(&self, peer: Instance) -> (u64, u64) {
-        self.receiver.received.up_to(peer)
+        self.context.peers.accepted_from(peer)
     }
 
     /// Whether this node knows a peer's subscriptions.
     pub fn knows_interest_of(&self, peer: Instance) -> bool {
-        let peers = &self.context.peers;
-        let peer = peers.find(peer).and_then(|slot| peers.get(slot));
-        peer.is_some_and(|peer| peer.interest.is_some())
+        let peer = self.context.peers.by_instance(peer);
+        peer.is_some_and(|peer| peer.traffic.interest.is_known())
     }
 
     /// The prefixes of a client, without its groups.

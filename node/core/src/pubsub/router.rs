@@ -1,6 +1,8 @@
 //! [`Router`] takes the inputs and passes them to the roles. The inputs from links are in `links`,
 //! and its queries in `queries`, `left` and `explain`.
 
+mod links;
+
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
@@ -13,11 +15,11 @@ use super::interest::subscriptions::Subscriptions;
 use super::last_values::{catching_up, refresh};
 use super::limits::Limits;
 use super::named::NamedClients;
-use super::peers::members::Members;
-use super::peers::slow_links;
 use super::publish::origin::{Acked, Origin, Waiting};
 use super::publish::owner::Owner;
 use super::queries::Queries;
+use super::remote::members::Members;
+use super::remote::slow_links;
 use super::subscribers::budget::enforce_budget;
 use super::subscribers::queue::Segment;
 use super::subscribers::receiver::Receiver;
@@ -50,11 +52,11 @@ impl Router {
             peers: Vec::new(),
             dead: HashSet::new(),
             left: HashSet::new(),
-            ring: Arc::clone(&ring),
+            ring,
         };
         Self {
-            context: Context::new(me, limits, ring, now),
-            members: Members::new(topology),
+            context: Context::new(me, limits, topology, now),
+            members: Members::default(),
             subscriptions: Subscriptions::default(),
             origin: Origin::default(),
             owner: Owner::new(now),
@@ -72,7 +74,10 @@ impl Router {
     pub fn handle_queue_rules(&mut self, queue: QueueConfig, rules: &[QueueRule], now: Time) {
         let context = self.context.at(now);
         context.clients.set_rules(queue, rules);
-        context.peers.iter_mut().for_each(|it| it.told.repeat());
+        context
+            .peers
+            .iter_mut()
+            .for_each(|it| it.traffic.told.repeat());
         self.receiver.blocked.handle_rules(context);
         enforce_budget(context);
         self.propagate();
@@ -132,9 +137,7 @@ impl Router {
         members.check_sessions(context, in_flight);
         slow_links::handle_tick(context, in_flight);
         if must_greet {
-            members
-                .joining
-                .greet_again(context, &mut subscriptions.interest);
+            members.joining.greet_again(context, subscriptions);
             context.refresh.doubt_all();
         }
         members.joining.resume_if_due(now);
@@ -145,6 +148,7 @@ impl Router {
         in_flight.outbox.compact();
         for peer in context.peers.iter_mut() {
             peer.compact();
+            peer.traffic.outgoing.compact();
         }
         for client in context.clients.clients.values_mut() {
             client.queue.compact();
@@ -166,7 +170,7 @@ impl Router {
             receiver,
             named,
         } = self;
-        let groups = std::mem::take(&mut context.peers.orphaned_groups);
+        let groups = members.take_orphaned_groups();
         subscriptions.inherit_groups(context, groups);
         let ended = members.take_ended();
         if !ended.is_empty() {

@@ -2,6 +2,7 @@
 //! member knows their subscriptions.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::rc::Rc;
 
 use super::Interest;
 use super::prefixes::Prefix;
@@ -43,18 +44,38 @@ impl Limits {
 }
 
 /// The subscriptions of this node, and those of group members that may return.
+///
+/// Invariant: the index of nodes has exactly these prefixes for this node, and each change is
+/// scheduled for every member.
 #[derive(Debug, Default)]
 pub(crate) struct Subscriptions {
-    pub(crate) interest: Interest,
+    interest: Interest,
     /// Subscriptions of group members whose connections have ended, each with the time until which
     /// they may return.
     absent: VecDeque<(Time, Vec<u8>)>,
-    /// Named clients that every member has learned of since
-    /// [`crate::pubsub::named::NamedClients::review_changed`].
-    pub(crate) known_clients: BTreeSet<Vec<u8>>,
+    known_clients: BTreeSet<Vec<u8>>,
 }
 
 impl Subscriptions {
+    pub(crate) fn interest(&self) -> &Interest {
+        &self.interest
+    }
+
+    /// Begins a new version without a change, so that members have to answer again.
+    pub(crate) fn renew(&mut self) -> u64 {
+        self.interest.renew()
+    }
+
+    /// All prefixes, for a greeting.
+    pub(crate) fn snapshot(&mut self) -> Rc<Vec<Vec<u8>>> {
+        self.interest.snapshot()
+    }
+
+    /// The named clients that every member has learned of since the last call.
+    pub(crate) fn take_known_clients(&mut self) -> BTreeSet<Vec<u8>> {
+        std::mem::take(&mut self.known_clients)
+    }
+
     /// A client subscribes to a prefix.
     pub(crate) fn subscribe(
         &mut self,
@@ -234,9 +255,13 @@ impl Subscriptions {
     }
 
     fn notify_peers(&self, context: &mut Context, change: (bool, Prefix)) {
-        for peer in context.peers.iter_mut().filter(|peer| !peer.ended) {
-            if peer.due.queue_change(change.clone(), self.interest.len()) {
-                context.outputs.push_back(Output::Link(peer.instance));
+        for peer in context.peers.members_mut() {
+            if peer
+                .traffic
+                .due
+                .queue_change(change.clone(), self.interest.len())
+            {
+                context.outputs.push_back(Output::Link(peer.instance()));
             }
         }
     }
@@ -248,7 +273,7 @@ impl Subscriptions {
         }
         let mut level = self.interest.version();
         for peer in context.peers.members() {
-            match peer.acked_interest {
+            match peer.traffic.answers.acked() {
                 Some(acked) => level = level.min(acked),
                 None => return,
             }

@@ -76,8 +76,8 @@ impl Router {
             return;
         };
         let peer = context.peers.get_mut(slot);
-        if !peer.ended {
-            peer.outgoing.add_page(page);
+        if peer.is_member() {
+            peer.traffic.outgoing.add_page(page);
             context.outputs.push_back(crate::output::Output::Link(to));
         }
     }

@@ -223,10 +223,9 @@ pub(crate) fn handle_emptied(context: &mut Context, client: ClientId) {
 fn announce_merged(context: &mut Context) {
     let merged = std::mem::take(&mut context.refresh.merged);
     context.refresh.doubt(merged.iter());
-    for peer in context.peers.iter_mut().filter(|it| !it.ended) {
-        peer.due.merged.extend(merged.iter());
-        if !peer.due.merged.is_empty() && context.mesh.speaks_12(peer.instance) {
-            context.outputs.push_back(Output::Link(peer.instance));
+    for peer in context.peers.members_mut() {
+        if peer.traffic.due.queue_merged(&merged) && context.mesh.speaks_12(peer.instance()) {
+            context.outputs.push_back(Output::Link(peer.instance()));
         }
     }
 }
@@ -285,9 +284,9 @@ fn ask(context: &mut Context) {
 /// Whether a request reaches a node after this one's subscriptions. Only then do published
 /// messages follow its page without a gap.
 fn knows_subscriptions(context: &Context, node: Instance) -> bool {
-    let peer = context.peers.find(node);
-    let peer = peer.and_then(|slot| context.peers.get(slot));
-    node == context.me || peer.is_some_and(|it| !it.ended && !it.due.has_subscriptions())
+    let peer = context.peers.by_instance(node);
+    node == context.me
+        || peer.is_some_and(|it| it.is_member() && !it.traffic.due.has_subscriptions())
 }
 
 fn request(context: &mut Context, owner: Instance, partitions: PartitionSet) {

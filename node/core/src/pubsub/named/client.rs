@@ -8,7 +8,7 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
 use crate::pubsub::context::Context;
 use crate::pubsub::last_values::catching_up;
-use crate::pubsub::peers::PeerState;
+use crate::pubsub::remote::Peer;
 use crate::wire::pubsub::{Claim, ClientState};
 
 /// A node that delivers and has sent nothing for this long is replaced. It sends something with
@@ -167,11 +167,11 @@ impl NamedClient {
     /// Finds the other nodes that have announced the client.
     pub(super) fn find_others(&mut self, context: &mut Context, name: &[u8]) {
         let was_alone = self.others.is_empty();
-        let here = |peer: &&PeerState| peer.prefixes.contains(name);
+        let here = |peer: &&Peer| peer.traffic.interest.prefixes().contains(name);
         let mut others = BTreeMap::new();
         for peer in context.peers.members().filter(here) {
-            let epoch = peer.session.epoch();
-            let known = self.others.remove(&peer.instance);
+            let epoch = peer.epoch();
+            let known = self.others.remove(&peer.instance());
             let known = known.filter(|it| it.epoch == epoch);
             let other = known.unwrap_or(Other {
                 epoch,
@@ -181,9 +181,9 @@ impl NamedClient {
                 asks: true,
                 answers: false,
                 has_answered: false,
-                returned_at: peer.returned_at,
+                returned_at: peer.liveness().returned_at(),
             });
-            others.insert(peer.instance, other);
+            others.insert(peer.instance(), other);
         }
         self.others = others;
         if was_alone && !self.others.is_empty() {
@@ -217,7 +217,10 @@ impl NamedClient {
             for (node, other) in &mut self.others {
                 (other.reported, other.is_due) = (0, true);
                 // Earlier silences cannot have hidden a takeover from this claim.
-                other.returned_at = peer(context, *node).map_or(Time::ZERO, |it| it.returned_at);
+                other.returned_at = context
+                    .peers
+                    .by_instance(*node)
+                    .map_or(Time::ZERO, |it| it.liveness().returned_at());
             }
         }
         if takes_over || !is_vacant {
@@ -284,16 +287,17 @@ impl NamedClient {
         let is_stuck = context.clients.stuck_for(self.client, now) >= RECHECK_AFTER / 2;
         let mut must_recheck = false;
         for (node, other) in &mut self.others {
-            if let Some(peer) = peer(context, *node) {
-                let is_cut_off = is_stuck && now.saturating_sub(peer.received_at) >= RECHECK_AFTER;
-                must_recheck |= is_cut_off || peer.returned_at > other.returned_at;
-                other.returned_at = peer.returned_at;
+            if let Some(peer) = context.peers.by_instance(*node) {
+                let is_cut_off =
+                    is_stuck && now.saturating_sub(peer.liveness().received_at()) >= RECHECK_AFTER;
+                must_recheck |= is_cut_off || peer.liveness().returned_at() > other.returned_at;
+                other.returned_at = peer.liveness().returned_at();
             }
         }
         if must_recheck {
             return self.recheck(now);
         }
-        let has_gone = |node| peer(context, node).is_none_or(PeerState::has_gone);
+        let has_gone = |node| context.peers.by_instance(node).is_none_or(Peer::has_gone);
         let mut others = self.others.iter();
         let is_clear = others.all(|(node, other)| other.has_answered || has_gone(*node));
         let has_waited = |since: Time| now.saturating_sub(since) >= ANSWER_TIMEOUT;
@@ -383,16 +387,9 @@ impl NamedClient {
     }
 }
 
-fn peer(context: &Context, node: Instance) -> Option<&PeerState> {
-    context
-        .peers
-        .find(node)
-        .and_then(|it| context.peers.get(it))
-}
-
 /// Whether a node can take part in a decision.
 fn is_reachable(context: &Context, node: Instance) -> bool {
-    peer(context, node).is_some_and(|peer| {
-        !peer.has_gone() && context.now.saturating_sub(peer.received_at) < SILENCE
+    context.peers.by_instance(node).is_some_and(|peer| {
+        !peer.has_gone() && context.now.saturating_sub(peer.liveness().received_at()) < SILENCE
     })
 }

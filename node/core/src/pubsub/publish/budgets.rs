@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::mesh::ClientId;
-use crate::pubsub::peers::Slot;
+use crate::peers::Slot;
 use crate::pubsub::subscribers::client::Client;
 use crate::pubsub::subscribers::clients::Clients;
 

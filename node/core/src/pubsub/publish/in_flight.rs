@@ -234,10 +234,10 @@ impl InFlight {
         if origin == context.me {
             let (partition, last, receivers) = record;
             self.finish(context, partition, last, receivers);
-        } else if let Some(peer) = context.peers.by_instance(origin)
-            && !peer.ended
+        } else if let Some(peer) = context.peers.by_instance_mut(origin)
+            && peer.is_member()
         {
-            peer.due.done.push(record);
+            peer.traffic.due.queue_done(record);
             context.outputs.push_back(Output::Link(origin));
         }
     }

@@ -16,12 +16,12 @@ use super::in_flight::InFlight;
 use super::topics::Topics;
 use crate::mesh::{Instance, Time};
 use crate::output::{Hop, Inner, Output};
+use crate::peers::Slot;
 use crate::pubsub::DropReason;
 use crate::pubsub::context::{Context, SELF};
 use crate::pubsub::interest::prefixes::SetId;
-use crate::pubsub::peers::Slot;
-use crate::pubsub::peers::batches::Addition;
-use crate::pubsub::peers::slow_links::{self, Verdict};
+use crate::pubsub::remote::batches::Addition;
+use crate::pubsub::remote::slow_links::{self, Verdict};
 use crate::pubsub::subscribers::receiver::Receiver;
 use crate::pubsub::system::{Mark, marked, subject};
 use crate::wire;
@@ -152,7 +152,7 @@ impl Owner {
             [run] => self.route_whole(context, receiver, run.set, &flight, whole),
             _ => self.route_selections(context, receiver, &flight, whole),
         }
-        while let Some(tally) = context.slow_links.dropped.pop() {
+        while let Some(tally) = context.slow_links.take_dropped() {
             in_flight.release_batch(context, tally);
         }
         in_flight.begin_flight(context, flight);
@@ -298,7 +298,7 @@ fn route(
         return debug_assert!(delivered.is_ok(), "messages are matched before");
     }
     let peer = context.peers.get_mut(slot);
-    if peer.ended {
+    if !peer.is_member() {
         let reason = peer.loss();
         context.stats.drop(reason, messages, bytes);
         let lost = ranges.iter().map(|range| &chunk[range.clone()]);
@@ -330,7 +330,7 @@ fn count_for_the_unknown(context: &mut Context, header: &Header) {
     let unknown = context
         .peers
         .members()
-        .filter(|peer| peer.unknown_at_join)
+        .filter(|peer| peer.traffic.answers.is_missing())
         .count() as u64;
     if unknown > 0 {
         let (messages, bytes) = (u64::from(header.messages), header.length as usize);
@@ -343,7 +343,11 @@ fn count_for_the_unknown(context: &mut Context, header: &Header) {
 
 /// How many nodes get a message, or [`MISSED`] if a node with unknown subscriptions may miss it.
 fn count_receivers(context: &Context, set: SetId) -> u32 {
-    match context.peers.members().any(|peer| peer.unknown_at_join) {
+    match context
+        .peers
+        .members()
+        .any(|peer| peer.traffic.answers.is_missing())
+    {
         true => MISSED,
         false => context.nodes.ids(set).len() as u32,
     }
@@ -353,7 +357,7 @@ fn count_receivers(context: &Context, set: SetId) -> u32 {
 fn trace_served(context: &mut Context, id: u64, set: SetId) {
     let instance = |slot: &u32| match *slot {
         SELF => Some(context.me),
-        slot => context.peers.get(slot).map(|peer| peer.instance),
+        slot => context.peers.get(slot).map(|peer| peer.instance()),
     };
     let wanted = context.nodes.ids(set).iter();
     let to = wanted.filter_map(instance).collect();

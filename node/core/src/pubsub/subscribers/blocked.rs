@@ -110,10 +110,10 @@ impl Blocked {
     fn send_pause(&self, context: &mut Context, origin: Instance) {
         if origin == context.me {
             context.hold_publishers(SELF, self.publishers_at(origin), self.is_full);
-        } else if let Some(peer) = context.peers.by_instance(origin)
-            && !peer.ended
+        } else if let Some(peer) = context.peers.by_instance_mut(origin)
+            && peer.is_member()
         {
-            peer.due.pause = true;
+            peer.traffic.due.queue_pause();
             context.outputs.push_back(Output::Link(origin));
         }
     }
@@ -125,7 +125,7 @@ impl Blocked {
         let excess: usize = lanes.map(|lane| context.clients.excess_of(lane)).sum();
         let is_full = excess / MOST_LEFT_BEHIND >= context.limits.node_budget;
         if std::mem::replace(&mut self.is_full, is_full) != is_full {
-            let members = context.peers.members().map(|peer| peer.instance);
+            let members = context.peers.members().map(|peer| peer.instance());
             let all: Vec<Instance> = members.chain([context.me]).collect();
             all.into_iter().for_each(|it| self.send_pause(context, it));
         }

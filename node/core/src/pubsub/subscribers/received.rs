@@ -1,11 +1,10 @@
-//! Which messages this node has received from each process, so that it can skip duplicates.
+//! Which records this node has received from each origin, so that it can skip duplicates.
 
 use std::collections::{BTreeMap, HashMap};
 
 use foldhash::fast::FixedState;
 
 use crate::mesh::{Instance, Time};
-use crate::wire::BadMessage;
 use crate::wire::values::{KEPT, Page};
 
 /// How long a process is remembered after it has gone. If it was considered dead by mistake, or was
@@ -20,11 +19,6 @@ pub(crate) struct Received {
 
 #[derive(Debug, Default)]
 struct Process {
-    /// Its current session, and the last sequence number that was received in it.
-    epoch: u64,
-    last: u64,
-    /// The sequence number of the next message on its link; `None` until the link has announced it.
-    next: Option<u64>,
     /// The last sequence number of each partition whose topics have one order, if the process is
     /// their origin.
     partitions: HashMap<u16, u64, FixedState>,
@@ -64,45 +58,9 @@ impl Received {
         }
     }
 
-    /// A process has dialed a new link.
-    pub(crate) fn link_up(&mut self, peer: Instance) {
-        self.processes.entry(peer).or_default().next = None;
-    }
-
-    /// A process announces its next sequence number. Returns whether a new session begins.
-    pub(crate) fn begin(
-        &mut self,
-        peer: Instance,
-        epoch: u64,
-        next: u64,
-    ) -> Result<bool, BadMessage> {
-        let process = self.processes.entry(peer).or_default();
-        let begins = epoch > process.epoch;
-        if begins {
-            (process.epoch, process.last) = (epoch, next.saturating_sub(1));
-        }
-        if epoch < process.epoch || next == 0 || next > process.last + 1 {
-            return Err(BadMessage::Missing);
-        }
-        process.next = Some(next);
-        Ok(begins)
-    }
-
-    /// Whether the next message of a process is new.
-    pub(crate) fn is_new(&mut self, peer: Instance) -> Result<bool, BadMessage> {
-        let process = self.processes.entry(peer).or_default();
-        let next = process.next.as_mut().ok_or(BadMessage::Unnumbered)?;
-        let number = *next;
-        *next += 1;
-        let is_new = number > process.last;
-        process.last = number.max(process.last);
-        Ok(is_new)
-    }
-
-    /// The epoch and the last received sequence number of a process's session.
-    pub(crate) fn up_to(&self, peer: Instance) -> (u64, u64) {
-        let process = self.processes.get(&peer);
-        process.map_or((0, 0), |it| (it.epoch, it.last))
+    /// Remembers a process, even if it has published nothing.
+    pub(crate) fn remember(&mut self, peer: Instance) {
+        self.processes.entry(peer).or_default();
     }
 
     /// Whether the messages of an origin that end with this sequence number are new. If their owner
@@ -156,24 +114,6 @@ mod tests {
     use super::*;
 
     const PEER: Instance = Instance(1);
-
-    #[test]
-    fn a_message_resent_over_a_new_link_is_a_duplicate() {
-        let mut received = Received::default();
-        assert_eq!(received.is_new(PEER), Err(BadMessage::Unnumbered));
-        received.begin(PEER, 1, 1).unwrap();
-        let new = |received: &mut Received| received.is_new(PEER).unwrap();
-        assert!(new(&mut received) && new(&mut received));
-        received.link_up(PEER);
-        assert_eq!(received.begin(PEER, 1, 4), Err(BadMessage::Missing));
-        received.begin(PEER, 1, 2).unwrap();
-        assert!(!new(&mut received) && new(&mut received));
-        assert_eq!(received.up_to(PEER), (1, 3));
-        // Another session begins at 1 again, and the old one is over.
-        received.begin(PEER, 2, 1).unwrap();
-        assert!(new(&mut received));
-        assert_eq!(received.begin(PEER, 1, 4), Err(BadMessage::Missing));
-    }
 
     #[test]
     fn a_process_is_remembered_for_ten_minutes_after_it_has_gone() {

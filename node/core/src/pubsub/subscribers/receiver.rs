@@ -32,10 +32,13 @@ const EXPIRY: Time = Time::from_secs(30);
 pub(crate) type ClientLane = (ClientId, LaneId);
 
 /// Deduplicates messages and puts them into queues.
+///
+/// Invariant: a record of a topic with one order enters the queues at most once, and no run
+/// outlives its buffer.
 #[derive(Debug)]
 pub(crate) struct Receiver {
     /// Sequence numbers from other nodes, to skip duplicates.
-    pub(crate) received: Received,
+    received: Received,
     delivered: Delivered,
     pub(crate) blocked: Blocked,
     local_run: Option<LocalRun>,
@@ -248,6 +251,16 @@ impl Receiver {
             refresh::narrow(context);
             context.peers.expire(|it| self.received.remembers(it));
         }
+    }
+
+    /// A process has dialed this node. Its session can continue for as long as it is remembered.
+    pub(crate) fn remember(&mut self, peer: Instance) {
+        self.received.remember(peer);
+    }
+
+    /// Number of remembered processes.
+    pub(crate) fn origins(&self) -> usize {
+        self.received.len()
     }
 }
 

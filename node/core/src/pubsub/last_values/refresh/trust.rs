@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::mesh::{Mesh, Time};
-use crate::pubsub::peers::Peers;
+use crate::pubsub::remote::Peers;
 
 /// After a cut, published messages may still be on their way from a former owner. They must arrive
 /// before a page that includes them. A cut that lasts longer than this has ended the session.
@@ -31,7 +31,7 @@ pub(super) struct Trust {
 impl Trust {
     pub(super) fn handle_tick(&mut self, mesh: &Mesh, peers: &Peers, now: Time) {
         let mut members = peers.members();
-        let is_in_doubt = members.any(|it| mesh.is_in_doubt(it.instance, now));
+        let is_in_doubt = members.any(|it| mesh.is_in_doubt(it.instance(), now));
         self.unsettled_since = is_in_doubt.then(|| self.unsettled_since.unwrap_or(now));
         let since = self.unsettled_since;
         self.is_unsettled = since.is_some_and(|it| now < it + MOST_UNSETTLED);

@@ -10,10 +10,9 @@ use super::Prefixes;
 use super::outgoing::OnAck;
 use crate::memory::Shrink;
 use crate::mesh::Instance;
+use crate::peers::{PART_BYTES, cut};
 use crate::pubsub::publish::budgets::RECORD_BYTES;
 use crate::pubsub::publish::flight::{Flight, Tally};
-use crate::session;
-use crate::session::PART_BYTES;
 use crate::wire::pubsub::{Gap, Message, Part, Policy};
 use crate::wire::values::Page;
 use crate::wire::{Batch, Header};
@@ -367,7 +366,7 @@ impl Batches {
     fn take_part(&mut self) -> Option<Part> {
         let first = self.queue.front_mut()?;
         if first.parts.is_empty() && first.bytes() > PART_BYTES {
-            first.parts = session::cut(&first.message());
+            first.parts = cut(&first.message());
         }
         (first.parts.len() > 1).then(|| first.parts.pop_front())?
     }

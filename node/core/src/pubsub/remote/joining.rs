@@ -1,11 +1,11 @@
 //! Decides when this node may join the mesh and when it reads publishers: once all members have
 //! answered its greeting, which contains its subscriptions.
 
-use super::PeerState;
+use super::Peer;
 use crate::mesh::Time;
 use crate::output::Output;
 use crate::pubsub::context::Context;
-use crate::pubsub::interest::Interest;
+use crate::pubsub::interest::subscriptions::Subscriptions;
 
 /// Nodes that start at the same time wait this long for a member that had joined before them.
 const TOGETHER: Time = Time::from_secs(2);
@@ -15,6 +15,8 @@ const TOGETHER: Time = Time::from_secs(2);
 const GREETING_TIMEOUT: Time = Time::from_secs(10);
 
 /// Tracks which members have answered this node's greeting.
+///
+/// Invariant: each pause of the publishers ends once, and [`Joining::take_resumed`] reports it.
 #[derive(Debug, Default)]
 pub(crate) struct Joining {
     /// Members have to answer this version of the subscriptions, or a later one.
@@ -34,7 +36,8 @@ impl Joining {
         let is_alone = members.peek().is_none();
         is_alone
             || self.answered_since.is_some_and(|since| {
-                members.any(|peer| peer.joined) || now.saturating_sub(since) >= TOGETHER
+                members.any(|peer| peer.traffic.answers.has_joined)
+                    || now.saturating_sub(since) >= TOGETHER
             })
     }
 
@@ -42,11 +45,11 @@ impl Joining {
     pub(crate) fn handle_joined(&mut self, context: &mut Context) {
         context.has_joined = true;
         for peer in context.peers.iter_mut() {
-            if !peer.ended && peer.interest.is_none() {
-                peer.unknown_at_join = true;
+            if peer.is_member() && !peer.traffic.interest.is_known() {
+                peer.traffic.answers.is_missing = true;
                 context
                     .outputs
-                    .push_back(Output::JoinedWithout(peer.instance));
+                    .push_back(Output::JoinedWithout(peer.instance()));
             }
         }
         self.check_answers(context);
@@ -60,7 +63,10 @@ impl Joining {
     /// Checks whether all members have answered.
     pub(crate) fn check_answers(&mut self, context: &Context) {
         let version = Some(self.version);
-        let has_answered = |peer: &PeerState| peer.answered >= version || peer.unknown_at_join;
+        let has_answered = |peer: &Peer| {
+            let answers = &peer.traffic.answers;
+            answers.answered >= version || answers.is_missing
+        };
         if !context.peers.members().all(has_answered) {
             self.answered_since = None;
             return;
@@ -71,16 +77,16 @@ impl Joining {
 
     /// The node did not run for a while. Other nodes may have declared it dead, and their
     /// subscriptions may have changed. So it greets all of them before it reads publishers again.
-    pub(crate) fn greet_again(&mut self, context: &mut Context, interest: &mut Interest) {
+    pub(crate) fn greet_again(&mut self, context: &mut Context, own: &mut Subscriptions) {
         if !context.has_joined {
             return;
         }
-        self.version = interest.renew();
+        self.version = own.renew();
         self.answered_since = None;
         self.paused_since.get_or_insert(context.now);
-        for peer in context.peers.iter_mut().filter(|peer| !peer.ended) {
-            peer.due.greeting = true;
-            context.outputs.push_back(Output::Link(peer.instance));
+        for peer in context.peers.members_mut() {
+            peer.traffic.due.queue_greeting();
+            context.outputs.push_back(Output::Link(peer.instance()));
         }
         self.check_answers(context);
     }
@@ -102,5 +108,41 @@ impl Joining {
     /// Whether reading publishers was allowed again since the last call.
     pub(crate) fn take_resumed(&mut self) -> bool {
         std::mem::take(&mut self.is_resumed)
+    }
+}
+
+/// How a peer has responded to this node's greeting and subscriptions in the current session.
+///
+/// Invariant: the versions never decrease.
+#[derive(Debug, Default)]
+pub(crate) struct Answers {
+    /// The version of this node's greeting that it last answered.
+    answered: Option<u64>,
+    acked: Option<u64>,
+    has_joined: bool,
+    is_missing: bool,
+}
+
+impl Answers {
+    /// The version of this node's subscriptions that it last acked.
+    pub(crate) fn acked(&self) -> Option<u64> {
+        self.acked
+    }
+
+    /// Whether this node has joined without the peer's subscriptions, and still lacks them.
+    pub(crate) fn is_missing(&self) -> bool {
+        self.is_missing
+    }
+
+    pub(crate) fn handle_acked(&mut self, version: u64) {
+        self.acked = self.acked.max(Some(version));
+    }
+
+    pub(super) fn handle_answer(&mut self, version: u64, has_joined: bool) {
+        (self.answered, self.has_joined) = (self.answered.max(Some(version)), has_joined);
+    }
+
+    pub(super) fn handle_greeting(&mut self) {
+        self.is_missing = false;
     }
 }

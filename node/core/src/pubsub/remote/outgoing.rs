@@ -25,6 +25,8 @@ const QUEUEING: Time = Time::from_millis(500);
 const RECENT_TICKS: usize = 40;
 
 /// The queues of one link.
+///
+/// Invariant: the messages of one publisher in one stream leave in the order in which they came.
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing {
     main: Batches,
@@ -34,8 +36,7 @@ pub(crate) struct Outgoing {
     publishers: HashMap<u32, u64, FixedState>,
     window: Window,
     is_backlogs_turn: bool,
-    /// The bytes that the peer has acked lately.
-    pub(crate) recent: usize,
+    recent: usize,
 }
 
 /// What to update when a message is acked or lost.
@@ -196,5 +197,10 @@ impl Outgoing {
         if self.window.unacked == 0 && self.backlog.first().is_none() {
             self.window = Window::default();
         }
+    }
+
+    /// The bytes that the peer has acked lately.
+    pub(crate) fn recent(&self) -> usize {
+        self.recent
     }
 }

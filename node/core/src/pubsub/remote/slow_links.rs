@@ -11,9 +11,10 @@ use std::rc::Rc;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
-use super::{PeerState, Slot, Standing, has_named_clients, members, pace};
+use super::Peer;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
+use crate::peers::{Slot, Standing};
 use crate::pubsub::DropReason;
 use crate::pubsub::context::{Context, PARKED, SELF, TICK};
 use crate::pubsub::interest::prefixes::SetId;
@@ -23,7 +24,7 @@ use crate::pubsub::publish::in_flight::InFlight;
 use crate::pubsub::publish::owner::for_each_message;
 use crate::pubsub::system::subject;
 use crate::settings::QueuePolicy;
-use crate::wire::pubsub::Policy;
+use crate::wire::pubsub::{Pace, Policy};
 use crate::wire::{DIRECT, Header, RESENT};
 
 /// Messages are only dropped if the peer has still sent acks this long after the link became slow.
@@ -65,19 +66,21 @@ pub(crate) enum Verdict {
 }
 
 /// What a node knows about its slow links.
+///
+/// Invariant: no dropped batch is left here between two inputs.
 #[derive(Debug, Default)]
 pub(crate) struct SlowLinks {
     /// Whether the data thread is hardly ever idle; `None` if the driver does not measure this.
-    pub(crate) is_busy: Option<bool>,
+    is_busy: Option<bool>,
     /// This node's clients that drop messages when they are not read.
-    pub(crate) lossy: Rc<BTreeSet<u32>>,
+    lossy: Rc<BTreeSet<u32>>,
     /// The slow links, and the quotas of all backlogs, at the last tick.
     links: usize,
     quotas: usize,
     /// When each publisher last had a receiver that is not behind a slow link.
     shared_at: HashMap<Publisher, Time, FixedState>,
     /// Batches that were dropped during this input. Their flights have to be released.
-    pub(crate) dropped: Vec<Tally>,
+    dropped: Vec<Tally>,
 }
 
 impl SlowLinks {
@@ -104,6 +107,27 @@ impl SlowLinks {
             self.shared_at.insert(publisher, now);
         }
     }
+
+    pub(crate) fn is_busy(&self) -> bool {
+        self.is_busy == Some(true)
+    }
+
+    /// A batch that was dropped during this input.
+    pub(crate) fn take_dropped(&mut self) -> Option<Tally> {
+        self.dropped.pop()
+    }
+
+    /// This node's state for a peer. Only one with a slow link needs the lossy clients.
+    fn pace(&self, with_lossy: bool) -> Option<Pace> {
+        Some(Pace {
+            is_busy: self.is_busy?,
+            has_slow_link: self.is_any(),
+            lossy: match with_lossy {
+                true => Rc::clone(&self.lossy),
+                false => Rc::default(),
+            },
+        })
+    }
 }
 
 /// Finds the slow links, and reports this node's state to the others.
@@ -112,21 +136,26 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
     for slot in &slots {
         let speed = speed_of(context, *slot);
         let peer = context.peers.get_mut(*slot);
-        peer.outgoing.handle_tick();
-        let before = std::mem::replace(&mut peer.speed, speed);
+        peer.traffic.outgoing.handle_tick();
+        let before = std::mem::replace(&mut peer.traffic.speed, speed);
         if speed != before && matches!(speed, Speed::Slow(_) | Speed::Certain) {
             // The publishers may have used up their budgets by now.
-            members::park(context, *slot);
+            context.park(*slot);
         }
     }
     let (own, peers) = (&mut context.slow_links, &context.peers);
-    own.links = peers.iter().filter(|peer| peer.is_slow()).count();
-    own.quotas = peers.iter().map(|peer| peer.outgoing.quotas()).sum();
+    own.links = peers.iter().filter(|peer| peer.traffic.is_slow()).count();
+    own.quotas = peers
+        .iter()
+        .map(|peer| peer.traffic.outgoing.quotas())
+        .sum();
     own.shared_at.retain(|_, at| now < *at + SHARED_FOR);
     // An owner reports a record as done only when its backlog has sent or dropped it.
-    let has_slow_link =
-        |it: &&PeerState| it.told.theirs.as_ref().is_some_and(|it| it.has_slow_link);
-    let owners = peers.members().filter(has_slow_link).map(|it| it.instance);
+    let has_slow_link = |it: &&Peer| it.traffic.told.has_slow_link();
+    let owners = peers
+        .members()
+        .filter(has_slow_link)
+        .map(|it| it.instance());
     let owners: BTreeSet<Instance> = owners.chain(own.is_any().then_some(context.me)).collect();
     if !owners.is_empty() {
         let lossy = Rc::clone(&own.lossy);
@@ -134,16 +163,25 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
             |owner, client: ClientId| owners.contains(&owner) && lossy.contains(&client.0);
         in_flight.park(context, now.saturating_sub(TICK / 2), is_meant);
     }
-    slots.into_iter().for_each(|it| pace::review(context, it));
+    for peer in context.peers.iter_mut() {
+        let (instance, told) = (peer.instance(), &mut peer.traffic.told);
+        if context.mesh.speaks_12(instance)
+            && let Some(pace) = context.slow_links.pace(told.has_slow_link())
+            && told.schedule(pace)
+            && peer.is_member()
+        {
+            context.outputs.push_back(Output::Link(instance));
+        }
+    }
 }
 
 fn speed_of(context: &Context, slot: Slot) -> Speed {
     let Some(peer) = context.peers.get(slot) else {
         return Speed::Fast;
     };
-    let is_there = peer.up && peer.standing == Standing::Alive;
-    let is_idle = peer.told.theirs.as_ref().is_some_and(|it| !it.is_busy);
-    if !is_there || !is_idle || context.mesh.is_cut_off_from(peer.instance) {
+    let is_there = peer.links().is_up() && peer.liveness().standing() == Standing::Alive;
+    let is_idle = peer.traffic.told.theirs().is_some_and(|it| !it.is_busy);
+    if !is_there || !is_idle || context.mesh.is_cut_off_from(peer.instance()) {
         return Speed::Fast;
     }
     let has_unacked = |bytes: usize| {
@@ -154,11 +192,13 @@ fn speed_of(context: &Context, slot: Slot) -> Speed {
         })
     };
     let budget = context.limits.connection_budget;
-    match peer.speed {
-        Speed::Slow(since) if has_unacked(budget / 8) && peer.taken_at >= since + CERTAIN_AFTER => {
+    match peer.traffic.speed {
+        Speed::Slow(since)
+            if has_unacked(budget / 8) && peer.liveness().taken_at() >= since + CERTAIN_AFTER =>
+        {
             Speed::Certain
         }
-        Speed::Slow(_) | Speed::Certain if has_unacked(budget / 8) => peer.speed,
+        Speed::Slow(_) | Speed::Certain if has_unacked(budget / 8) => peer.traffic.speed,
         _ if context.slow_links.is_busy != Some(false) || !has_unacked(budget / 2) => Speed::Fast,
         Speed::Fast => Speed::Congested,
         _ => Speed::Slow(context.now),
@@ -168,8 +208,8 @@ fn speed_of(context: &Context, slot: Slot) -> Speed {
 /// A number that is equal for two topics if all slow peers have one policy for both. Only such
 /// messages may share a record, because a record is dropped as a whole.
 pub(crate) fn policies_of(context: &Context, topic: &[u8]) -> u64 {
-    let slow = context.peers.iter().filter(|peer| peer.is_slow());
-    let numbers = slow.filter_map(|peer| peer.told.policy_of(topic));
+    let slow = context.peers.iter().filter(|peer| peer.traffic.is_slow());
+    let numbers = slow.filter_map(|peer| peer.traffic.told.policy_of(topic));
     numbers.fold(0, |all, (number, _)| {
         crate::mesh::mix(all ^ number as u64) | 1 << 63
     })
@@ -187,8 +227,8 @@ pub(crate) fn must_not_wait(
     let lossy = match origin == context.me {
         true => Some(&context.slow_links.lossy),
         false => {
-            let peer = peers.find(origin).and_then(|slot| peers.get(slot));
-            peer.and_then(|it| it.told.theirs.as_ref())
+            let peer = peers.by_instance(origin);
+            peer.and_then(|it| it.traffic.told.theirs())
                 .map(|it| &it.lossy)
         }
     };
@@ -199,7 +239,7 @@ pub(crate) fn must_not_wait(
         *slot == SELF
             || peers
                 .get(*slot)
-                .is_some_and(|it| !it.ended && !it.is_slow())
+                .is_some_and(|it| it.is_member() && !it.traffic.is_slow())
     };
     if sets.any(|set| context.nodes.ids(set).iter().any(is_fast)) {
         context.slow_links.note_shared(publisher, context.now);
@@ -216,7 +256,7 @@ pub(crate) fn judge(
     ranges: &[Range<usize>],
 ) -> Verdict {
     let (limit, peer) = (limit_of(context, slot, header), context.peers.get_mut(slot));
-    if !peer.is_slow() {
+    if !peer.traffic.is_slow() {
         return Verdict::Wait;
     }
     let policy = common_policy(peer, chunk, ranges);
@@ -224,24 +264,26 @@ pub(crate) fn judge(
         return Verdict::Wait;
     };
     let limit = limit.min(usize::try_from(policy.bytes).unwrap_or(usize::MAX));
-    let queue = peer.outgoing.queue_of(header.partition);
+    let instance = peer.instance();
+    let prefixes = peer.traffic.interest.prefixes();
+    let queue = peer.traffic.outgoing.queue_of(header.partition);
     if queue.bytes_of(&policy) < limit.max(1) {
         return Verdict::Queue(policy);
     }
-    if peer.speed != Speed::Certain {
+    if peer.traffic.speed != Speed::Certain {
         return Verdict::Wait;
     }
-    context.outputs.push_back(Output::SlowLink(peer.instance));
+    context.outputs.push_back(Output::SlowLink(instance));
     if policy.when_full != QueuePolicy::DropOldest {
         let messages = ranges.iter().map(|it| &chunk[it.clone()]);
-        queue.refuse(&policy, &peer.prefixes, header.partition, messages.clone());
+        queue.refuse(&policy, prefixes, header.partition, messages.clone());
         let (count, bytes) = (header.messages.into(), header.length as usize);
         context.stats.drop(DropReason::SlowLink, count, bytes);
         messages.for_each(|it| context.note_drop(it, DropReason::SlowLink));
         return Verdict::Dropped;
     }
     queue.close_batch(chunk);
-    for (body, tally) in queue.drop_oldest(&policy, &peer.prefixes, limit - limit / FREED) {
+    for (body, tally) in queue.drop_oldest(&policy, prefixes, limit - limit / FREED) {
         context.count_lost(&body, &tally, DropReason::SlowLink);
         context.slow_links.dropped.push(tally);
     }
@@ -257,20 +299,20 @@ fn limit_of(context: &Context, slot: Slot, header: &Header) -> usize {
         _ => limits.node_budget / PARKED / (2 + context.peers.members().count()),
     };
     if let Some(peer) = context.peers.get(slot)
-        && (header.partition != DIRECT || has_named_clients(&peer.prefixes))
+        && (header.partition != DIRECT || peer.traffic.interest.has_named_clients())
     {
         // Acked messages wait behind this quota, and must not time out.
-        all = all.min(peer.outgoing.recent.max(limits.connection_budget));
+        all = all.min(peer.traffic.outgoing.recent().max(limits.connection_budget));
     }
     all / context.slow_links.quotas.max(1)
 }
 
 /// The peer's policy for these messages, if it is the same for all of them.
-fn common_policy(peer: &PeerState, chunk: &Bytes, ranges: &[Range<usize>]) -> Option<Rc<Policy>> {
+fn common_policy(peer: &Peer, chunk: &Bytes, ranges: &[Range<usize>]) -> Option<Rc<Policy>> {
     let (mut first, mut is_common) = (None, true);
     for range in ranges {
         let read = for_each_message(chunk, range.clone(), zmesh_zmtp::frames::WIDEST, |span| {
-            let policy = peer.told.policy_of(subject(span.topic(chunk)));
+            let policy = peer.traffic.told.policy_of(subject(span.topic(chunk)));
             let number = |it: Option<(usize, _)>| it.map(|it| it.0);
             is_common &= number(*first.get_or_insert(policy)) == number(policy);
         });

@@ -2,13 +2,13 @@
 
 use std::rc::Rc;
 
-use super::outgoing::OnAck;
-use super::{Slot, gap};
+use super::Router;
 use crate::mesh::{ClientId, Instance, LinkEvent, Mesh, Time};
 use crate::output::Output;
+use crate::peers::{Arrival, Slot};
 use crate::pubsub::publish::origin::Waiting;
-use crate::pubsub::router::Router;
-use crate::session::Joined;
+use crate::pubsub::remote::gap;
+use crate::pubsub::remote::outgoing::OnAck;
 use crate::stats::Amount;
 use crate::wire::pubsub::Message;
 use crate::wire::{BadMessage, Batch, Carried};
@@ -20,7 +20,7 @@ impl Router {
         self.context.feed_mesh(up);
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         let slot = self.members.meet(context, in_flight, peer);
-        context.peers.get_mut(slot).link_up(now);
+        context.peers.get_mut(slot).handle_link_up(now);
         self.members.revive(context, in_flight, slot);
         context.outputs.push_back(Output::Link(peer));
         in_flight.revise_all(context);
@@ -32,8 +32,8 @@ impl Router {
         let context = self.context.at(now);
         context.feed_mesh(|mesh| mesh.handle_link(peer, LinkEvent::Down, now));
         if let Some(slot) = context.peers.find(peer) {
-            context.peers.get_mut(slot).up = false;
-            context.forget_if_unused(slot);
+            context.peers.get_mut(slot).handle_link_down();
+            self.members.forget_if_unused(context, slot);
         }
     }
 
@@ -41,7 +41,7 @@ impl Router {
     pub fn handle_refused(&mut self, peer: Instance, now: Time) {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         if let Some(slot) = context.peers.find(peer) {
-            context.peers.get_mut(slot).refused = true;
+            context.peers.get_mut(slot).handle_refused();
             self.named.touch();
             self.members.review(context, in_flight, slot);
             self.propagate();
@@ -53,9 +53,8 @@ impl Router {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         let slot = self.members.meet(context, in_flight, peer);
         self.members.revive(context, in_flight, slot);
-        let state = context.peers.get_mut(slot);
-        (state.accepted, state.ack_due) = (true, false);
-        self.receiver.received.link_up(peer);
+        context.peers.handle_accepted(slot);
+        self.receiver.remember(peer);
         self.propagate();
     }
 
@@ -63,16 +62,15 @@ impl Router {
     pub fn handle_accepted_closed(&mut self, peer: Instance) {
         let context = &mut self.context;
         if let Some(slot) = context.peers.find(peer) {
-            let state = context.peers.get_mut(slot);
-            (state.accepted, state.ack_due) = (false, false);
-            context.forget_if_unused(slot);
+            context.peers.get_mut(slot).handle_closed();
+            self.members.forget_if_unused(context, slot);
         }
     }
 
     /// The link to a peer accepts bytes. So the peer is alive, even if one message takes long.
     pub fn handle_progress(&mut self, peer: Instance, now: Time) {
-        if let Some(peer) = self.context.peers.by_instance(peer) {
-            peer.progress_at = now;
+        if let Some(peer) = self.context.peers.by_instance_mut(peer) {
+            peer.note_progress(now);
         }
     }
 
@@ -80,7 +78,7 @@ impl Router {
     pub fn handle_link_alive(&mut self, peer: Instance, now: Time) {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         if let Some(slot) = context.peers.find(peer) {
-            context.peers.get_mut(slot).progress_at = now;
+            context.peers.get_mut(slot).note_progress(now);
             self.members.revive(context, in_flight, slot);
             self.propagate();
         }
@@ -88,27 +86,27 @@ impl Router {
 
     /// Requests, replies or tasks were given to the link to a peer.
     pub fn handle_given(&mut self, peer: Instance, given: Amount) {
-        if let Some(peer) = self.context.peers.by_instance(peer) {
-            peer.count_others(given);
+        if let Some(peer) = self.context.peers.by_instance_mut(peer) {
+            peer.count_given(given.messages, given.bytes);
         }
     }
 
     /// The next message that a new link has to repeat before it carries new ones.
     pub fn take_resend(&mut self, peer: Instance) -> Option<Rc<Carried>> {
-        let peer = self.context.peers.by_instance(peer)?;
-        (peer.up && !peer.ended).then(|| peer.session.take_resend())?
+        let peer = self.context.peers.by_instance_mut(peer)?;
+        peer.take_resend()
     }
 
     /// Adds a message of the request or queue core to the session to a peer, to be sent now.
     pub fn number(&mut self, peer: Instance, message: Carried) -> Option<Rc<Carried>> {
-        let peer = self.context.peers.by_instance(peer)?;
-        (peer.up && !peer.ended).then(|| peer.session.push(message, OnAck::Other))
+        let peer = self.context.peers.by_instance_mut(peer)?;
+        peer.number(message, OnAck::Other)
     }
 
     /// Removes unacked requests and tasks from the session to a peer, because other nodes get them.
     pub fn forget_others(&mut self, peer: Instance) {
-        if let Some(peer) = self.context.peers.by_instance(peer) {
-            peer.session.forget_others();
+        if let Some(peer) = self.context.peers.by_instance_mut(peer) {
+            peer.forget_others();
         }
     }
 
@@ -116,27 +114,22 @@ impl Router {
     pub fn take_message(&mut self, peer: Instance) -> Option<Rc<Carried>> {
         let slot = self.context.peers.find(peer)?;
         let state = self.context.peers.get_mut(slot);
-        if !state.up || state.ended {
+        if !state.is_linked() {
             return None;
         }
-        let (interest, blocked) = (&mut self.subscriptions.interest, &self.receiver.blocked);
+        let (own, blocked) = (&mut self.subscriptions, &self.receiver.blocked);
         let context = &mut self.context;
-        let next = self.members.next_due(context, interest, blocked, slot);
+        let next = self.members.next_due(context, own, blocked, slot);
         let mut clients = || self.named.next_due(context, peer);
         let next = next.or_else(|| Some((clients()?, OnAck::Other)));
         let (state, now) = (self.context.peers.get_mut(slot), self.context.now);
-        let (message, on_ack) = next.or_else(|| state.outgoing.take(now))?;
-        Some(state.session.push(Carried::Core(message), on_ack))
+        let (message, on_ack) = next.or_else(|| state.traffic.outgoing.take(now))?;
+        state.number(Carried::Core(message), on_ack)
     }
 
     /// The ack for a peer's session, if one is due. It is sent over the link that the peer dialed.
     pub fn take_reply(&mut self, peer: Instance) -> Option<Message> {
-        let state = self.context.peers.by_instance(peer)?;
-        if !std::mem::take(&mut state.ack_due) {
-            return None;
-        }
-        let (epoch, number) = self.receiver.received.up_to(peer);
-        Some(Message::Ack { epoch, number })
+        self.context.peers.take_ack(peer)
     }
 
     /// A peer has acked a part of this node's session.
@@ -150,20 +143,18 @@ impl Router {
             return Err(BadMessage::Direction);
         };
         let context = self.context.at(now);
-        let Some(peer) = context.peers.by_instance(from) else {
+        let Some(peer) = context.peers.by_instance_mut(from) else {
             return Ok(());
         };
-        (peer.progress_at, peer.taken_at) = (now, now);
-        peer.stalled = false;
         if peer.note_received(now) {
             self.named.touch();
         }
-        for on_ack in peer.session.take_acked(epoch, number) {
+        for on_ack in peer.take_acked(epoch, number, now) {
             match on_ack {
                 OnAck::Other => {}
                 OnAck::Interest(version) => {
-                    if let Some(peer) = context.peers.by_instance(from) {
-                        peer.acked_interest = peer.acked_interest.max(Some(version));
+                    if let Some(peer) = context.peers.by_instance_mut(from) {
+                        peer.traffic.answers.handle_acked(version);
                     }
                     self.subscriptions.check_ready(context);
                 }
@@ -171,13 +162,10 @@ impl Router {
                     context.stats.acked_messages += tally.messages;
                     context.stats.unacked_messages -= tally.messages;
                     context.stats.unacked_bytes -= tally.bytes;
-                    if let Some(peer) = context.peers.by_instance(from) {
-                        if tally.parked && !tally.is_droppable {
-                            peer.parked_bytes -= tally.bytes;
-                        }
-                        if peer.outgoing.handle_acked(&tally, now) {
-                            context.outputs.push_back(Output::Link(from));
-                        }
+                    if let Some(peer) = context.peers.by_instance_mut(from)
+                        && peer.traffic.handle_acked(&tally, now)
+                    {
+                        context.outputs.push_back(Output::Link(from));
                     }
                     self.origin.in_flight.release_batch(context, tally);
                 }
@@ -199,31 +187,29 @@ impl Router {
             return Ok(None);
         };
         self.members.revive(context, in_flight, slot);
-        context.schedule_ack(slot);
-        if context.peers.get_mut(slot).note_received(now) {
+        let peer = context.peers.get_mut(slot);
+        if peer.schedule_ack() {
+            context.outputs.push_back(Output::Accepted(from));
+        }
+        if peer.note_received(now) {
             self.named.touch();
         }
-        let received = &mut self.receiver.received;
-        if let Carried::Core(Message::Begin { epoch, next }) = message {
-            if received.begin(from, epoch, next)? {
+        let handled = match context.peers.receive(slot, message)? {
+            Arrival::Began => {
                 self.handle_new_session(from, slot);
+                Ok(())
             }
-            return Ok(None);
-        }
-        if !received.is_new(from)? {
-            context.stats.duplicate_records += 1;
-            return Ok(None);
-        }
-        let Carried::Core(message) = message else {
-            return Ok(Some(message));
-        };
-        let joined = &mut context.peers.get_mut(slot).joined_parts;
-        let handled = match joined.whole(message)? {
-            None => Ok(()),
-            Some(it @ (Message::Rules(_) | Message::Disk(_))) => {
-                return Ok(Some(Carried::Core(it)));
+            Arrival::Resumed => return Ok(None),
+            Arrival::Duplicate => {
+                context.stats.duplicate_records += 1;
+                return Ok(None);
             }
-            Some(message) => self.dispatch(from, slot, message),
+            Arrival::Part => Ok(()),
+            Arrival::Whole(it @ Carried::Core(Message::Rules(_) | Message::Disk(_))) => {
+                return Ok(Some(it));
+            }
+            Arrival::Whole(Carried::Core(message)) => self.dispatch(from, slot, message),
+            Arrival::Whole(other) => return Ok(Some(other)),
         };
         self.propagate();
         handled.map(|()| None)
@@ -250,13 +236,14 @@ impl Router {
                 is_full,
             } => {
                 // No publisher waits for a process that has left.
-                if !context.peers.get_mut(slot).ended {
+                if context.peers.get_mut(slot).is_member() {
                     let publishers = publishers.into_iter().map(ClientId).collect();
                     context.hold_publishers(slot, publishers, is_full);
                 }
             }
             Message::Pace { pace, policies } => {
-                context.peers.get_mut(slot).told.handle(pace, policies);
+                let peer = context.peers.get_mut(slot);
+                peer.traffic.told.handle(pace, policies);
             }
             Message::Clients(states) => self.named.handle_message(context, from, states),
             other => {
@@ -270,13 +257,11 @@ impl Router {
     /// A peer has begun a new session to this node.
     fn handle_new_session(&mut self, from: Instance, slot: Slot) {
         let peer = self.context.peers.get_mut(slot);
-        peer.joined_parts = Joined::default();
         // It has resumed its publishers when it ended the last session.
-        peer.due.pause = true;
-        peer.told.repeat();
+        peer.traffic.due.queue_pause();
+        peer.traffic.told.repeat();
         self.context.outputs.push_back(Output::Link(from));
         self.origin.in_flight.give_again(from);
-        self.propagate();
     }
 
     /// An origin has sent messages to this node, as the owner of their topics.

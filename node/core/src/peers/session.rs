@@ -4,12 +4,9 @@
 //! A session ends when its peer is gone, or has accepted nothing for too long. The next one has a
 //! higher epoch and starts at sequence number 1 again.
 
-mod parts;
-
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-pub(crate) use self::parts::{Joined, PART_BYTES, cut};
 use crate::wire::Carried;
 use crate::wire::pubsub::Message;
 
@@ -24,7 +21,7 @@ pub(crate) struct Unacked<OnAck> {
 
 /// The sending side of a session. `OnAck` says what to update when a message is acked or lost.
 #[derive(Debug)]
-pub(crate) struct Session<OnAck> {
+pub(super) struct Session<OnAck> {
     epoch: u64,
     /// Sequence number of the first message in `unacked`.
     first: u64,
@@ -35,7 +32,7 @@ pub(crate) struct Session<OnAck> {
 }
 
 impl<OnAck> Session<OnAck> {
-    pub(crate) fn new(epoch: u64) -> Self {
+    pub(super) fn new(epoch: u64) -> Self {
         Self {
             epoch,
             first: 1,
@@ -44,23 +41,23 @@ impl<OnAck> Session<OnAck> {
         }
     }
 
-    pub(crate) fn epoch(&self) -> u64 {
+    pub(super) fn epoch(&self) -> u64 {
         self.epoch
     }
 
     /// The messages that the peer has not acked.
-    pub(crate) fn messages(&self) -> impl Iterator<Item = &Carried> {
+    pub(super) fn messages(&self) -> impl Iterator<Item = &Carried> {
         self.unacked.iter().map(|it| &*it.message)
     }
 
     /// The session continues over a new link.
-    pub(crate) fn link_up(&mut self) {
+    pub(super) fn link_up(&mut self) {
         self.sent = None;
     }
 
     /// The next message that a new link has to carry before new ones: first [`Message::Begin`],
     /// then all unacked messages.
-    pub(crate) fn take_resend(&mut self) -> Option<Rc<Carried>> {
+    pub(super) fn take_resend(&mut self) -> Option<Rc<Carried>> {
         let Some(sent) = self.sent else {
             self.sent = Some(0);
             let (epoch, next) = (self.epoch, self.first);
@@ -72,7 +69,7 @@ impl<OnAck> Session<OnAck> {
     }
 
     /// Adds a message that is sent now.
-    pub(crate) fn push(&mut self, message: Carried, on_ack: OnAck) -> Rc<Carried> {
+    pub(super) fn push(&mut self, message: Carried, on_ack: OnAck) -> Rc<Carried> {
         let message = Rc::new(message);
         self.unacked.push_back(Unacked {
             message: Rc::clone(&message),
@@ -84,7 +81,7 @@ impl<OnAck> Session<OnAck> {
     }
 
     /// The peer has acked everything up to this sequence number. Returns what to update.
-    pub(crate) fn take_acked(&mut self, epoch: u64, number: u64) -> Vec<OnAck> {
+    pub(super) fn take_acked(&mut self, epoch: u64, number: u64) -> Vec<OnAck> {
         if epoch != self.epoch {
             return Vec::new();
         }
@@ -99,7 +96,7 @@ impl<OnAck> Session<OnAck> {
     }
 
     /// Replaces unacked requests and tasks by empty messages, so that the peer does not get them.
-    pub(crate) fn forget_others(&mut self) {
+    pub(super) fn forget_others(&mut self) {
         let nothing = Rc::new(Carried::Core(Message::Done {
             records: Vec::new(),
         }));
@@ -111,21 +108,21 @@ impl<OnAck> Session<OnAck> {
     }
 
     /// Whether the peer has acked everything.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.unacked.is_empty()
     }
 
     /// What waits for the acks.
-    pub(crate) fn on_acks(&self) -> impl Iterator<Item = &OnAck> {
+    pub(super) fn on_acks(&self) -> impl Iterator<Item = &OnAck> {
         self.unacked.iter().map(|it| &it.on_ack)
     }
 
-    pub(crate) fn on_acks_mut(&mut self) -> impl Iterator<Item = &mut OnAck> {
+    pub(super) fn on_acks_mut(&mut self) -> impl Iterator<Item = &mut OnAck> {
         self.unacked.iter_mut().map(|it| &mut it.on_ack)
     }
 
     /// Copies messages that have waited since the last call out of their buffers.
-    pub(crate) fn compact(&mut self) {
+    pub(super) fn compact(&mut self) {
         for unacked in self.unacked.iter_mut().rev() {
             if std::mem::replace(&mut unacked.compacted, true) {
                 return;
@@ -139,7 +136,7 @@ impl<OnAck> Session<OnAck> {
     }
 
     /// Ends the session. Returns the lost messages.
-    pub(crate) fn end(&mut self) -> VecDeque<Unacked<OnAck>> {
+    pub(super) fn end(&mut self) -> VecDeque<Unacked<OnAck>> {
         self.sent = None;
         std::mem::take(&mut self.unacked)
     }

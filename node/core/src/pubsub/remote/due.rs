@@ -11,23 +11,58 @@ use crate::wire::pubsub::Change;
 /// them without a pause.
 const CHANGES_AT_ONCE: usize = 4096;
 
+/// How many finished records one message reports at most.
+const MOST_DONE: usize = 4096;
+
 /// State that must be sent to a peer. The messages are built when its link is ready for them.
+///
+/// Invariant: the waiting changes end at the current version, unless a greeting replaces them.
 #[derive(Debug, Default)]
 pub(crate) struct Due {
     /// Whether to send all subscriptions.
-    pub(crate) greeting: bool,
+    greeting: bool,
     /// Changes of subscriptions, one for each version up to the current one.
-    pub(crate) changes: VecDeque<(bool, Prefix)>,
+    changes: VecDeque<(bool, Prefix)>,
     /// The version of its greeting that needs an answer.
-    pub(crate) answer: Option<u64>,
-    pub(crate) done: Vec<(u16, u64, u32)>,
+    answer: Option<u64>,
+    done: Vec<(u16, u64, u32)>,
     /// Whether to send the list of publishers that have to wait.
-    pub(crate) pause: bool,
+    pause: bool,
     /// Partitions of this node whose values have changed by a merge.
-    pub(crate) merged: PartitionSet,
+    merged: PartitionSet,
 }
 
 impl Due {
+    pub(super) fn for_new_session() -> Self {
+        Self {
+            greeting: true,
+            pause: true,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn queue_greeting(&mut self) {
+        self.greeting = true;
+    }
+
+    pub(super) fn queue_answer(&mut self, version: u64) {
+        self.answer = Some(version);
+    }
+
+    pub(crate) fn queue_done(&mut self, record: (u16, u64, u32)) {
+        self.done.push(record);
+    }
+
+    pub(crate) fn queue_pause(&mut self) {
+        self.pause = true;
+    }
+
+    /// Adds merged partitions. Returns whether any wait.
+    pub(crate) fn queue_merged(&mut self, partitions: &PartitionSet) -> bool {
+        self.merged.extend(partitions.iter());
+        !self.merged.is_empty()
+    }
+
     /// Whether subscriptions wait to be sent.
     pub(crate) fn has_subscriptions(&self) -> bool {
         self.greeting || !self.changes.is_empty()
@@ -65,5 +100,26 @@ impl Due {
         let changes = changes.map(|(add, it)| (add, it.into_vec())).collect();
         self.changes.shrink();
         (count > 0).then(|| (version - self.changes.len() as u64, changes))
+    }
+
+    pub(super) fn take_answer(&mut self) -> Option<u64> {
+        self.answer.take()
+    }
+
+    pub(super) fn take_done(&mut self) -> Option<Vec<(u16, u64, u32)>> {
+        let count = self.done.len().min(MOST_DONE);
+        (count > 0).then(|| self.done.drain(..count).collect())
+    }
+
+    /// The merged partitions. They wait while the peer would not understand them.
+    pub(super) fn take_merged(
+        &mut self,
+        is_understood: impl FnOnce() -> bool,
+    ) -> Option<PartitionSet> {
+        (!self.merged.is_empty() && is_understood()).then(|| std::mem::take(&mut self.merged))
+    }
+
+    pub(super) fn take_pause(&mut self) -> bool {
+        std::mem::take(&mut self.pause)
     }
 }

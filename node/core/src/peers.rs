@@ -1,0 +1,239 @@
+//! The other processes: the links to each, whether it is alive, and the sessions in both
+//! directions, which carry the messages of all patterns.
+//!
+//! There are two links between two nodes. Each node sends its session over the one that it dialed,
+//! and acks the peer's session over the other.
+//!
+//! Every process whose session has not ended is a member, whatever gossip reports: it can report a
+//! death by mistake, and then no message may be lost.
+
+mod incoming;
+mod links;
+mod liveness;
+mod parts;
+mod peer;
+mod session;
+
+use std::collections::HashMap;
+
+use foldhash::fast::FixedState;
+
+use self::incoming::Incoming;
+pub(crate) use self::liveness::{RETURN_AFTER, STALL, Standing};
+pub(crate) use self::parts::{PART_BYTES, cut};
+pub(crate) use self::peer::Peer;
+use crate::mesh::{Instance, Mesh, Time, Topology};
+use crate::wire::pubsub::{KnownMember, Message};
+use crate::wire::{BadMessage, Carried};
+
+/// Index of a node in the peer table; 0 is this node itself.
+pub(crate) type Slot = u32;
+
+/// All peers, by slot and by instance. The layer above stores a `T` with each peer, and an `A` with
+/// each unacked message.
+///
+/// Invariant: a process has at most one slot, and each session has a higher epoch than all before.
+#[derive(Debug)]
+pub(crate) struct Peers<T, A> {
+    /// Includes forgotten processes, see [`Peers::forget`].
+    slots: Vec<Option<Peer<T, A>>>,
+    by_instance: HashMap<Instance, Slot, FixedState>,
+    /// These outlive the slots, so that a process which returns causes no duplicates.
+    incoming: HashMap<Instance, Incoming, FixedState>,
+    topology: Topology,
+    /// The epoch of the last session that began.
+    epoch: u64,
+}
+
+/// What a message means for the session that it arrives in.
+#[derive(Debug)]
+pub(crate) enum Arrival {
+    /// A new session begins. Messages of the last one may be lost.
+    Began,
+    /// The session continues over a new link.
+    Resumed,
+    /// The message was received before.
+    Duplicate,
+    /// It is a part of a message, and not the last one.
+    Part,
+    /// The next message of the session.
+    Whole(Carried),
+}
+
+impl<T: Default, A> Peers<T, A> {
+    /// Creates an empty table, whose slot 0 stays unused, because it stands for this node.
+    pub(crate) fn new(topology: Topology) -> Self {
+        Self {
+            slots: vec![None],
+            by_instance: HashMap::default(),
+            incoming: HashMap::default(),
+            topology,
+            epoch: 0,
+        }
+    }
+
+    /// Makes a slot for an unknown or forgotten instance. `renew` returns what stays of the `T` of
+    /// a forgotten one.
+    pub(crate) fn add(&mut self, instance: Instance, renew: fn(T) -> T, now: Time) -> Slot {
+        let mut others = self.slots[1..].iter();
+        let free = others.clone().position(Option::is_none);
+        let before = others.position(|it| it.as_ref().is_some_and(|it| it.instance() == instance));
+        let slot = before.or(free).map_or(self.slots.len(), |it| it + 1);
+        if slot == self.slots.len() {
+            self.slots.push(None);
+        }
+        self.slots[slot] = Some(match self.slots[slot].take() {
+            Some(before) => before.renew(renew, now),
+            None => Peer::new(instance, T::default(), now),
+        });
+        let slot = slot as Slot;
+        self.by_instance.insert(instance, slot);
+        slot
+    }
+
+    pub(crate) fn find(&self, instance: Instance) -> Option<Slot> {
+        self.by_instance.get(&instance).copied()
+    }
+
+    pub(crate) fn get(&self, slot: Slot) -> Option<&Peer<T, A>> {
+        self.slots.get(slot as usize)?.as_ref()
+    }
+
+    /// A peer whose slot was just found: slots stay valid until [`Peers::forget`].
+    pub(crate) fn get_mut(&mut self, slot: Slot) -> &mut Peer<T, A> {
+        self.slots[slot as usize]
+            .as_mut()
+            .expect("a slot is in use until its peer is removed")
+    }
+
+    pub(crate) fn by_instance(&self, instance: Instance) -> Option<&Peer<T, A>> {
+        self.get(self.find(instance)?)
+    }
+
+    pub(crate) fn by_instance_mut(&mut self, instance: Instance) -> Option<&mut Peer<T, A>> {
+        let slot = self.find(instance)?;
+        self.slots[slot as usize].as_mut()
+    }
+
+    pub(crate) fn slots(&self) -> Vec<Slot> {
+        let slots = self.slots.iter().enumerate();
+        let used = slots.filter(|(_, peer)| peer.is_some());
+        used.map(|(slot, _)| slot as Slot).collect()
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Peer<T, A>> {
+        self.slots.iter().flatten()
+    }
+
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Peer<T, A>> {
+        self.slots.iter_mut().flatten()
+    }
+
+    /// Processes whose session has not ended.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Peer<T, A>> {
+        self.iter().filter(|peer| peer.is_member())
+    }
+
+    pub(crate) fn members_mut(&mut self) -> impl Iterator<Item = &mut Peer<T, A>> {
+        self.iter_mut().filter(|peer| peer.is_member())
+    }
+
+    /// Forgets a peer. If its process may still run, its own session can continue, and does not
+    /// repeat what this node has acked: its subscriptions, and parts of a message. They stay
+    /// until [`Peers::expire`].
+    pub(crate) fn forget(&mut self, slot: Slot) {
+        let peer = &mut self.slots[slot as usize];
+        if let Some(forgotten) = peer {
+            self.by_instance.remove(&forgotten.instance());
+            peer.take_if(|it| it.liveness().standing() == Standing::Gone);
+        }
+    }
+
+    /// Removes forgotten processes whose sessions can no longer continue.
+    pub(crate) fn expire(&mut self, can_continue: impl Fn(Instance) -> bool) {
+        let is_known = |it: Instance| self.by_instance.contains_key(&it) || can_continue(it);
+        self.incoming.retain(|it, _| is_known(*it));
+        for slot in &mut self.slots {
+            slot.take_if(|it| !is_known(it.instance()));
+        }
+    }
+
+    /// Whether a process can get messages: it is linked, and has a session.
+    pub(crate) fn is_usable(&self, instance: Instance, mesh: &Mesh) -> bool {
+        mesh.is_linked(instance) && self.by_instance(instance).is_some_and(Peer::is_member)
+    }
+
+    /// Gossip has a new view. [`Peers::update_standing`] applies it to a peer.
+    pub(crate) fn set_topology(&mut self, topology: Topology) {
+        self.topology = topology;
+    }
+
+    pub(crate) fn update_standing(&mut self, slot: Slot, now: Time) {
+        if let Some(peer) = &mut self.slots[slot as usize] {
+            peer.handle_topology(&self.topology, now);
+        }
+    }
+
+    /// The standing of a process that another member has listed, unless it is known or gone.
+    pub(crate) fn standing_of_new(&self, instance: Instance, now: Time) -> Option<Standing> {
+        let standing = Standing::Unknown(now).after(&self.topology, instance, now);
+        (self.find(instance).is_none() && standing != Standing::Gone).then_some(standing)
+    }
+
+    /// The gossip record of this node.
+    pub(crate) fn own_record(&self) -> &[u8] {
+        &self.topology.record
+    }
+
+    /// The other members, for one that has asked.
+    pub(crate) fn list_for(&self, requester: Instance, now: Time) -> Vec<KnownMember> {
+        let others = self.members().filter(|it| it.instance() != requester);
+        others.filter_map(|it| it.listing(now)).collect()
+    }
+
+    /// Begins a session to a peer, which makes it a member.
+    pub(crate) fn begin_session(&mut self, slot: Slot, now: Time) {
+        self.epoch += 1;
+        let epoch = self.epoch;
+        self.get_mut(slot).begin_session(epoch, now);
+    }
+
+    /// The link that a peer dialed is up.
+    pub(crate) fn handle_accepted(&mut self, slot: Slot) {
+        let peer = self.get_mut(slot);
+        peer.handle_accepted();
+        let instance = peer.instance();
+        self.incoming.entry(instance).or_default().link_up();
+    }
+
+    /// A message has arrived over the link that a peer dialed.
+    pub(crate) fn receive(&mut self, slot: Slot, message: Carried) -> Result<Arrival, BadMessage> {
+        let instance = self.get_mut(slot).instance();
+        let incoming = self.incoming.entry(instance).or_default();
+        if let Carried::Core(Message::Begin { epoch, next }) = message {
+            if !incoming.begin(epoch, next)? {
+                return Ok(Arrival::Resumed);
+            }
+            self.get_mut(slot).drop_parts();
+            return Ok(Arrival::Began);
+        }
+        if !incoming.is_new()? {
+            return Ok(Arrival::Duplicate);
+        }
+        let whole = self.get_mut(slot).join_parts(message)?;
+        Ok(whole.map_or(Arrival::Part, Arrival::Whole))
+    }
+
+    /// The epoch of a peer's session, and the number of its last message that was accepted.
+    pub(crate) fn accepted_from(&self, instance: Instance) -> (u64, u64) {
+        self.incoming.get(&instance).map_or((0, 0), Incoming::up_to)
+    }
+
+    /// The ack for a peer's session, if one is due.
+    pub(crate) fn take_ack(&mut self, instance: Instance) -> Option<Message> {
+        self.by_instance_mut(instance)?.take_ack_due().then(|| {
+            let (epoch, number) = self.accepted_from(instance);
+            Message::Ack { epoch, number }
+        })
+    }
+}

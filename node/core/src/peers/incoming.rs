@@ -1,0 +1,73 @@
+//! The receiving side of a session: it finds the messages that a new link repeats.
+
+use crate::wire::BadMessage;
+
+/// The sequence numbers of a peer's session.
+///
+/// Invariant: the epoch never decreases, and each number in it is new exactly once, in order.
+#[derive(Debug, Default)]
+pub(super) struct Incoming {
+    /// The current session, and the last sequence number that was received in it.
+    epoch: u64,
+    last: u64,
+    /// The sequence number of the next message on the link; `None` until the link has announced it.
+    next: Option<u64>,
+}
+
+impl Incoming {
+    /// The peer has dialed a new link.
+    pub(super) fn link_up(&mut self) {
+        self.next = None;
+    }
+
+    /// The link announces its next sequence number. Returns whether a new session begins.
+    pub(super) fn begin(&mut self, epoch: u64, next: u64) -> Result<bool, BadMessage> {
+        let begins = epoch > self.epoch;
+        if begins {
+            (self.epoch, self.last) = (epoch, next.saturating_sub(1));
+        }
+        if epoch < self.epoch || next == 0 || next > self.last + 1 {
+            return Err(BadMessage::Missing);
+        }
+        self.next = Some(next);
+        Ok(begins)
+    }
+
+    /// Whether the next message is new.
+    pub(super) fn is_new(&mut self) -> Result<bool, BadMessage> {
+        let next = self.next.as_mut().ok_or(BadMessage::Unnumbered)?;
+        let number = *next;
+        *next += 1;
+        let is_new = number > self.last;
+        self.last = number.max(self.last);
+        Ok(is_new)
+    }
+
+    /// The epoch and the last received sequence number.
+    pub(super) fn up_to(&self) -> (u64, u64) {
+        (self.epoch, self.last)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_resent_over_a_new_link_is_a_duplicate() {
+        let mut incoming = Incoming::default();
+        assert_eq!(incoming.is_new(), Err(BadMessage::Unnumbered));
+        incoming.begin(1, 1).unwrap();
+        let new = |incoming: &mut Incoming| incoming.is_new().unwrap();
+        assert!(new(&mut incoming) && new(&mut incoming));
+        incoming.link_up();
+        assert_eq!(incoming.begin(1, 4), Err(BadMessage::Missing));
+        incoming.begin(1, 2).unwrap();
+        assert!(!new(&mut incoming) && new(&mut incoming));
+        assert_eq!(incoming.up_to(), (1, 3));
+        // Another session begins at 1 again, and the old one is over.
+        incoming.begin(2, 1).unwrap();
+        assert!(new(&mut incoming));
+        assert_eq!(incoming.begin(1, 4), Err(BadMessage::Missing));
+    }
+}

@@ -1,0 +1,264 @@
+//! One other process: its links, its signs of life, and the session to it.
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use bytes::Bytes;
+
+use super::links::Links;
+use super::liveness::{Liveness, Standing};
+use super::parts::Joined;
+use super::session::{Session, Unacked};
+use crate::mesh::{Instance, Time, Topology};
+use crate::wire::pubsub::KnownMember;
+use crate::wire::{BadMessage, Carried};
+
+/// One peer. `A` says what to update when a message is acked or lost.
+///
+/// Invariant: only a member has unacked messages, and only a member with a link gets new ones.
+#[derive(Debug)]
+pub(crate) struct Peer<T, A> {
+    instance: Instance,
+    /// Its gossip record, if that is known.
+    record: Bytes,
+    links: Links,
+    liveness: Liveness,
+    is_member: bool,
+    session: Session<A>,
+    /// The received parts of a large message.
+    parts: Joined,
+    /// The state of the layer above, which this one never reads.
+    pub(crate) traffic: T,
+}
+
+impl<T, A> Peer<T, A> {
+    pub(super) fn new(instance: Instance, traffic: T, now: Time) -> Self {
+        Self {
+            instance,
+            record: Bytes::new(),
+            links: Links::default(),
+            liveness: Liveness::new(now),
+            is_member: false,
+            session: Session::new(0),
+            parts: Joined::default(),
+            traffic,
+        }
+    }
+
+    /// A forgotten process has returned. Its own session may continue in the middle of a message.
+    pub(super) fn renew(self, renew: fn(T) -> T, now: Time) -> Self {
+        Self {
+            parts: self.parts,
+            ..Self::new(self.instance, renew(self.traffic), now)
+        }
+    }
+
+    pub(crate) fn instance(&self) -> Instance {
+        self.instance
+    }
+
+    pub(crate) fn links(&self) -> &Links {
+        &self.links
+    }
+
+    pub(crate) fn liveness(&self) -> &Liveness {
+        &self.liveness
+    }
+
+    /// The epoch of the session to it.
+    pub(crate) fn epoch(&self) -> u64 {
+        self.session.epoch()
+    }
+
+    /// Whether there is a session to it.
+    pub(crate) fn is_member(&self) -> bool {
+        self.is_member
+    }
+
+    /// Whether there is a session, and a link for it.
+    pub(crate) fn is_linked(&self) -> bool {
+        self.links.is_up() && self.is_member
+    }
+
+    /// Whether to show it to users: it is alive, or may be.
+    pub(crate) fn is_listed(&self) -> bool {
+        matches!(
+            self.liveness.standing(),
+            Standing::Alive | Standing::Unknown(_)
+        )
+    }
+
+    /// Whether it has a session or a link, or gossip considers it alive.
+    pub(crate) fn is_needed(&self) -> bool {
+        self.is_member || self.links.is_any_up() || self.liveness.standing() == Standing::Alive
+    }
+
+    /// Whether a sign of life begins a new session.
+    pub(crate) fn may_return(&self) -> bool {
+        !self.is_member && self.liveness.standing() != Standing::Gone
+    }
+
+    /// Whether its process has probably ended: there is no session, or no link and its address
+    /// refuses connections.
+    pub(crate) fn has_gone(&self) -> bool {
+        !self.is_member || self.links.is_refused() && !self.links.is_any_up()
+    }
+
+    /// Whether its process has ended. A reported death may be wrong, so it only counts if the
+    /// process's address refuses connections.
+    pub(crate) fn is_gone(&self) -> bool {
+        match self.liveness.standing() {
+            Standing::Alive => false,
+            Standing::Dead | Standing::Unknown(_) => self.links.is_refused(),
+            Standing::Gone => true,
+        }
+    }
+
+    /// Gossip, another member or the peer itself has described it.
+    pub(crate) fn handle_record(&mut self, record: Bytes, standing: Standing) {
+        self.record = record;
+        self.liveness.set_standing(standing);
+    }
+
+    pub(super) fn handle_topology(&mut self, topology: &Topology, now: Time) {
+        let standing = self.liveness.standing().after(topology, self.instance, now);
+        self.liveness.set_standing(standing);
+    }
+
+    /// Describes it to another member, if its record is known.
+    pub(super) fn listing(&self, now: Time) -> Option<KnownMember> {
+        (!self.record.is_empty()).then(|| KnownMember {
+            instance: self.instance,
+            record: self.record.to_vec(),
+            silent_ms: self.liveness.silence(now).as_millis() as u32,
+        })
+    }
+
+    /// The link that this node dialed is up.
+    pub(crate) fn handle_link_up(&mut self, now: Time) {
+        self.links.handle_up();
+        self.liveness.restart(now);
+        self.session.link_up();
+    }
+
+    pub(crate) fn handle_link_down(&mut self) {
+        self.links.handle_down();
+    }
+
+    /// Its address refuses connections.
+    pub(crate) fn handle_refused(&mut self) {
+        self.links.handle_refused();
+    }
+
+    pub(super) fn handle_accepted(&mut self) {
+        self.links.set_accepted(true);
+    }
+
+    /// The link that it dialed is down.
+    pub(crate) fn handle_closed(&mut self) {
+        self.links.set_accepted(false);
+    }
+
+    /// It has accepted bytes at this time.
+    pub(crate) fn note_progress(&mut self, at: Time) {
+        self.liveness.note_progress(at);
+    }
+
+    /// It has sent something. Returns whether it was silent before.
+    pub(crate) fn note_received(&mut self, now: Time) -> bool {
+        self.liveness.note_received(now)
+    }
+
+    /// This node did not run for this long.
+    pub(crate) fn excuse(&mut self, late: Time, now: Time) {
+        self.liveness.excuse(late, now);
+    }
+
+    /// Notices that it is gone or stalled. `is_idle` says that nothing waits to enter the session.
+    pub(crate) fn check(&mut self, is_idle: bool, now: Time) {
+        self.liveness.check_standing(now);
+        if self.is_member {
+            let (is_up, has_acked_all) = (self.links.is_up(), is_idle && self.session.is_empty());
+            self.liveness.check_stall(is_up, has_acked_all, now);
+        }
+    }
+
+    pub(super) fn begin_session(&mut self, epoch: u64, now: Time) {
+        (self.is_member, self.session) = (true, Session::new(epoch));
+        self.liveness.restart(now);
+    }
+
+    /// Ends the session. Returns the lost messages.
+    pub(crate) fn end_session(&mut self) -> VecDeque<Unacked<A>> {
+        self.is_member = false;
+        self.liveness.end_stall();
+        self.session.end()
+    }
+
+    /// The next message that a new link has to repeat before it carries new ones.
+    pub(crate) fn take_resend(&mut self) -> Option<Rc<Carried>> {
+        self.is_linked().then(|| self.session.take_resend())?
+    }
+
+    /// Adds a message to the session, to be sent now.
+    pub(crate) fn number(&mut self, message: Carried, on_ack: A) -> Option<Rc<Carried>> {
+        self.is_linked().then(|| self.session.push(message, on_ack))
+    }
+
+    /// It has acked everything up to this sequence number. Returns what to update.
+    pub(crate) fn take_acked(&mut self, epoch: u64, number: u64, now: Time) -> Vec<A> {
+        self.liveness.restart(now);
+        self.liveness.end_stall();
+        self.session.take_acked(epoch, number)
+    }
+
+    /// Removes unacked requests and tasks, because other nodes get them.
+    pub(crate) fn forget_others(&mut self) {
+        self.session.forget_others();
+    }
+
+    pub(crate) fn unacked(&self) -> impl Iterator<Item = &Carried> {
+        self.session.messages()
+    }
+
+    /// What waits for acks, oldest first.
+    pub(crate) fn on_acks(&self) -> impl Iterator<Item = &A> {
+        self.session.on_acks()
+    }
+
+    /// All that the layer above has stored here.
+    pub(crate) fn stored_mut(&mut self) -> (&mut T, impl Iterator<Item = &mut A>) {
+        (&mut self.traffic, self.session.on_acks_mut())
+    }
+
+    /// Copies unacked messages out of their buffers.
+    pub(crate) fn compact(&mut self) {
+        self.session.compact();
+    }
+
+    /// Counts clients' messages that were given to its link.
+    pub(crate) fn count_given(&mut self, messages: u64, bytes: u64) {
+        self.links.count_given(messages, bytes);
+    }
+
+    /// Schedules an ack for its session. Returns whether its link must be woken.
+    pub(crate) fn schedule_ack(&mut self) -> bool {
+        self.links.schedule_ack()
+    }
+
+    pub(super) fn take_ack_due(&mut self) -> bool {
+        self.links.take_ack_due()
+    }
+
+    /// Returns a message once all its parts have arrived.
+    pub(super) fn join_parts(&mut self, message: Carried) -> Result<Option<Carried>, BadMessage> {
+        match message {
+            Carried::Core(message) => Ok(self.parts.whole(message)?.map(Carried::Core)),
+            other => Ok(Some(other)),
+        }
+    }
+
+    pub(super) fn drop_parts(&mut self) {
+        self.parts = Joined::default();
+    }
+}

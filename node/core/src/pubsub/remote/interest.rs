@@ -1,0 +1,102 @@
+//! The subscriptions of another node.
+
+use std::collections::BTreeSet;
+use std::ops::Bound::{Included, Unbounded};
+
+use crate::names::groups::GROUP;
+use crate::names::{CLIENT, MAX_PREFIX_BYTES};
+use crate::peers::Slot;
+use crate::pubsub::interest::prefixes::{Prefix, PrefixIndex};
+use crate::wire::pubsub::Change;
+
+/// The subscriptions of a node. In this order, the index takes them several times as fast.
+pub(crate) type Prefixes = BTreeSet<Prefix>;
+
+/// What a peer has reported about its subscriptions.
+///
+/// Invariant: the index that messages are matched against has either all of them or none.
+#[derive(Debug, Default)]
+pub(crate) struct PeerInterest {
+    prefixes: Prefixes,
+    is_known: bool,
+    is_indexed: bool,
+}
+
+impl PeerInterest {
+    pub(crate) fn prefixes(&self) -> &Prefixes {
+        &self.prefixes
+    }
+
+    /// Whether the peer has sent them.
+    pub(crate) fn is_known(&self) -> bool {
+        self.is_known
+    }
+
+    pub(crate) fn beginning_with(&self, start: &[u8]) -> impl Iterator<Item = &Prefix> {
+        let later = self.prefixes.range::<[u8], _>((Included(start), Unbounded));
+        later.take_while(move |it| it.starts_with(start))
+    }
+
+    /// The nodes of a named client compare positions in the order of all publishers, so no message
+    /// may overtake another on its way to such a node.
+    pub(super) fn has_named_clients(&self) -> bool {
+        self.beginning_with(CLIENT).next().is_some()
+    }
+
+    /// Adds the prefixes to the index.
+    pub(super) fn index(&mut self, slot: Slot, index: &mut PrefixIndex) {
+        if !std::mem::replace(&mut self.is_indexed, true) {
+            for prefix in &self.prefixes {
+                index.insert(prefix, slot);
+            }
+        }
+    }
+
+    /// Removes the prefixes from the index. Returns the groups among them.
+    pub(super) fn unindex(&mut self, slot: Slot, index: &mut PrefixIndex) -> Vec<Vec<u8>> {
+        if !std::mem::replace(&mut self.is_indexed, false) {
+            return Vec::new();
+        }
+        for prefix in &self.prefixes {
+            index.remove(prefix, slot);
+        }
+        self.beginning_with(GROUP).map(|it| it.to_vec()).collect()
+    }
+
+    /// The peer has sent all its prefixes.
+    pub(super) fn replace(&mut self, slot: Slot, all: &[Vec<u8>], index: &mut PrefixIndex) {
+        let fitting = all.iter().filter(|it| it.len() <= MAX_PREFIX_BYTES);
+        let prefixes: Prefixes = fitting.map(|it| it[..].into()).collect();
+        if self.is_indexed {
+            for prefix in self.prefixes.difference(&prefixes) {
+                index.remove(prefix, slot);
+            }
+            for prefix in prefixes.difference(&self.prefixes) {
+                index.insert(prefix, slot);
+            }
+        }
+        (self.prefixes, self.is_known) = (prefixes, true);
+        self.index(slot, index);
+    }
+
+    /// The peer has sent changes of its prefixes.
+    pub(super) fn change(&mut self, slot: Slot, changes: Vec<Change>, index: &mut PrefixIndex) {
+        if !self.is_known {
+            // The next greeting will contain all of them.
+            return;
+        }
+        let fits = |change: &Change| change.1.len() <= MAX_PREFIX_BYTES;
+        for (add, prefix) in changes.into_iter().filter(fits) {
+            if self.is_indexed && add {
+                index.insert(&prefix, slot);
+            } else if self.is_indexed {
+                index.remove(&prefix, slot);
+            }
+            if add {
+                self.prefixes.insert(prefix[..].into());
+            } else {
+                self.prefixes.remove(&prefix[..]);
+            }
+        }
+    }
+}

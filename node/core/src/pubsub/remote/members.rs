@@ -1,0 +1,316 @@
+//! The members of the mesh, and what they report to each other about themselves and their
+//! subscriptions.
+//!
+//! A starting node greets every member that it learns about. Each answers with its subscriptions
+//! and the members that it knows. When all have answered, every member knows the new node's
+//! subscriptions, and it knows theirs.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::Traffic;
+use super::joining::Joining;
+use super::outgoing::OnAck;
+use crate::mesh::{Instance, Time, Topology};
+use crate::output::{Inner, Output};
+use crate::peers::{STALL, Slot, Standing};
+use crate::pubsub::DropReason;
+use crate::pubsub::context::Context;
+use crate::pubsub::interest::subscriptions::Subscriptions;
+use crate::pubsub::publish::in_flight::InFlight;
+use crate::pubsub::subscribers::blocked::Blocked;
+use crate::wire::BadMessage;
+use crate::wire::pubsub::{KnownMember, Message};
+
+/// Starts and ends the sessions to other nodes, and exchanges subscriptions with them.
+///
+/// Invariant: the subscriptions of every member are in the index of nodes. When a session ends, its
+/// published messages are counted as dropped, and no publisher waits for it any longer.
+#[derive(Debug, Default)]
+pub(crate) struct Members {
+    pub(crate) joining: Joining,
+    /// Processes whose session has ended since [`Members::take_ended`].
+    ended: Vec<Instance>,
+    /// The groups of processes that have gone, until this node has inherited them.
+    orphaned_groups: Vec<Vec<u8>>,
+}
+
+impl Members {
+    /// Membership has changed.
+    pub(crate) fn handle_topology(
+        &mut self,
+        context: &mut Context,
+        in_flight: &mut InFlight,
+        topology: Topology,
+    ) {
+        for alive in &topology.peers {
+            let slot = self.meet(context, in_flight, alive.instance);
+            let known = context.peers.get_mut(slot);
+            known.handle_record(alive.record.clone(), Standing::Alive);
+        }
+        context.ring = Arc::clone(&topology.ring);
+        context.peers.set_topology(topology);
+        for slot in context.peers.slots() {
+            context.peers.update_standing(slot, context.now);
+            self.review(context, in_flight, slot);
+        }
+        in_flight.revise_all(context);
+    }
+
+    /// The slot of a process. A new process becomes a member and is greeted.
+    pub(crate) fn meet(
+        &mut self,
+        context: &mut Context,
+        in_flight: &mut InFlight,
+        instance: Instance,
+    ) -> Slot {
+        context.peers.find(instance).unwrap_or_else(|| {
+            let slot = context.peers.add(instance, Traffic::renew, context.now);
+            self.begin_session(context, in_flight, slot);
+            slot
+        })
+    }
+
+    /// A peer is alive. If it has no session, a new one begins.
+    pub(crate) fn revive(&mut self, context: &mut Context, in_flight: &mut InFlight, slot: Slot) {
+        if context.peers.get_mut(slot).may_return() {
+            self.begin_session(context, in_flight, slot);
+        }
+    }
+
+    fn begin_session(&mut self, context: &mut Context, in_flight: &mut InFlight, slot: Slot) {
+        context.peers.begin_session(slot, context.now);
+        self.joining.handle_member();
+        let peer = context.peers.get_mut(slot);
+        peer.traffic.begin();
+        let instance = peer.instance();
+        peer.traffic.interest.index(slot, &mut context.nodes);
+        context
+            .outputs
+            .push_back(Output::Inner(Inner::Began(instance)));
+        context.outputs.push_back(Output::Link(instance));
+        in_flight.handle_session(instance);
+        context.refresh.handle_session(instance, &context.ring);
+    }
+
+    /// Ends the session to a process that is gone. A reported death may be wrong, so it only counts
+    /// if the process's address refuses connections.
+    pub(crate) fn review(&mut self, context: &mut Context, in_flight: &mut InFlight, slot: Slot) {
+        let peer = context.peers.get_mut(slot);
+        if peer.is_gone() && peer.is_member() {
+            self.end_session(context, in_flight, slot);
+        }
+        self.forget_if_unused(context, slot);
+    }
+
+    /// Forgets a process without a session and a link, unless gossip considers it alive.
+    pub(crate) fn forget_if_unused(&mut self, context: &mut Context, slot: Slot) {
+        if context.peers.get(slot).is_some_and(|it| !it.is_needed()) {
+            self.unindex(context, slot);
+            context.peers.forget(slot);
+        }
+    }
+
+    fn unindex(&mut self, context: &mut Context, slot: Slot) {
+        let interest = &mut context.peers.get_mut(slot).traffic.interest;
+        let groups = interest.unindex(slot, &mut context.nodes);
+        self.orphaned_groups.extend(groups);
+    }
+
+    /// The groups of the processes that have gone since the last call.
+    pub(crate) fn take_orphaned_groups(&mut self) -> Vec<Vec<u8>> {
+        std::mem::take(&mut self.orphaned_groups)
+    }
+
+    /// Ends a session. Messages that the process has not acked are dropped and counted.
+    fn end_session(&mut self, context: &mut Context, in_flight: &mut InFlight, slot: Slot) {
+        let peer = context.peers.get_mut(slot);
+        let (instance, is_gone, reason) = (peer.instance(), peer.is_gone(), peer.loss());
+        let lost = peer.end();
+        if is_gone {
+            self.unindex(context, slot);
+        } else {
+            // Its clients may be alive and miss messages, so this is reported.
+            context.outputs.push_back(Output::PassedOver(instance));
+        }
+        for (body, tally) in lost {
+            context.count_lost(&body, &tally, reason);
+            for flight in &tally.flights {
+                match reason {
+                    DropReason::PassedOver => flight.miss(),
+                    _ => flight.lose(),
+                }
+            }
+            in_flight.release_batch(context, tally);
+        }
+        context.hold_publishers(slot, BTreeSet::new(), false);
+        in_flight.revise_all(context);
+        self.joining.check_answers(context);
+        self.ended.push(instance);
+    }
+
+    /// Processes whose session has ended since the last call.
+    pub(crate) fn take_ended(&mut self) -> Vec<Instance> {
+        std::mem::take(&mut self.ended)
+    }
+
+    /// Ends sessions to peers that are gone or silent. Before that, lets publishers continue
+    /// without stalled peers.
+    pub(crate) fn check_sessions(&mut self, context: &mut Context, in_flight: &mut InFlight) {
+        for slot in context.peers.slots() {
+            self.check_session(context, in_flight, slot);
+            self.review(context, in_flight, slot);
+        }
+        if context.peers.members().any(|it| it.liveness().is_stalled()) {
+            in_flight.park(context, context.now.saturating_sub(STALL), |_, _| true);
+        }
+    }
+
+    fn check_session(&mut self, context: &mut Context, in_flight: &mut InFlight, slot: Slot) {
+        let now = context.now;
+        let peer = context.peers.get_mut(slot);
+        peer.check(peer.traffic.outgoing.is_empty(), now);
+        if !peer.is_member() {
+            return;
+        }
+        let is_silent = peer.liveness().is_silent(now);
+        let is_dead = peer.liveness().standing() == Standing::Dead;
+        let is_parked = !peer.liveness().is_stalled() || context.park(slot);
+        // A node that is probably dead must not slow publishers down.
+        if is_silent || is_dead && !is_parked {
+            self.end_session(context, in_flight, slot);
+        } else if is_dead {
+            let flights = context.peers.get_mut(slot).excuse_batches();
+            in_flight.excuse(context, flights);
+        }
+    }
+
+    /// The next message about members and subscriptions for a peer. These go before published
+    /// messages.
+    pub(crate) fn next_due(
+        &self,
+        context: &mut Context,
+        own: &mut Subscriptions,
+        blocked: &Blocked,
+        slot: Slot,
+    ) -> Option<(Message, OnAck)> {
+        let peer = context.peers.get_mut(slot);
+        let (instance, due) = (peer.instance(), &mut peer.traffic.due);
+        let version = own.interest().version();
+        if due.take_greeting() {
+            let message = Message::Greeting {
+                knows: peer.traffic.interest.is_known(),
+                record: context.peers.own_record().to_vec(),
+                version,
+                prefixes: own.snapshot(),
+            };
+            return Some((message, OnAck::Interest(version)));
+        }
+        if let Some((version, changes)) = due.take_changes(version) {
+            let message = Message::Interest { version, changes };
+            return Some((message, OnAck::Interest(version)));
+        }
+        let message = if let Some(version) = due.take_answer() {
+            Message::Answer {
+                version,
+                joined: context.has_joined,
+                members: context.peers.list_for(instance, context.next_tick),
+            }
+        } else if let Some(records) = due.take_done() {
+            Message::Done { records }
+        } else if let Some(partitions) = due.take_merged(|| context.mesh.speaks_12(instance)) {
+            Message::Merged(partitions)
+        } else if due.take_pause() {
+            blocked.pause_for(instance)
+        } else {
+            peer.traffic.told.take_due(&context.clients.rules)?
+        };
+        Some((message, OnAck::Other))
+    }
+
+    /// A message about a peer itself, its subscriptions or the members that it knows.
+    pub(crate) fn handle_message(
+        &mut self,
+        context: &mut Context,
+        in_flight: &mut InFlight,
+        slot: Slot,
+        message: Message,
+    ) -> Result<(), BadMessage> {
+        match message {
+            Message::Greeting {
+                record,
+                version,
+                knows,
+                prefixes,
+            } => Self::take_greeting(context, slot, record, version, knows, &prefixes),
+            Message::Interest { changes, .. } => {
+                let interest = &mut context.peers.get_mut(slot).traffic.interest;
+                interest.change(slot, changes, &mut context.nodes);
+            }
+            Message::Answer {
+                version,
+                joined,
+                members,
+            } => self.take_answer(context, in_flight, slot, version, joined, members),
+            _ => return Err(BadMessage::Direction),
+        }
+        Ok(())
+    }
+
+    fn take_answer(
+        &mut self,
+        context: &mut Context,
+        in_flight: &mut InFlight,
+        slot: Slot,
+        version: u64,
+        joined: bool,
+        members: Vec<KnownMember>,
+    ) {
+        let now = context.now;
+        let peer = context.peers.get_mut(slot);
+        peer.traffic.answers.handle_answer(version, joined);
+        for member in members {
+            let instance = member.instance;
+            let standing = context.peers.standing_of_new(instance, now);
+            let Some(standing) = standing.filter(|_| instance != context.me) else {
+                continue;
+            };
+            let slot = self.meet(context, in_flight, instance);
+            let (peer, record) = (context.peers.get_mut(slot), Bytes::from(member.record));
+            peer.handle_record(record.clone(), standing);
+            let silent = Time::from_millis(member.silent_ms.into());
+            peer.note_progress(now.saturating_sub(silent));
+            context.outputs.push_back(Output::Learned(record));
+        }
+        self.joining.check_answers(context);
+    }
+
+    /// A peer sends all its subscriptions, and says whether it `knows` those of this node.
+    fn take_greeting(
+        context: &mut Context,
+        slot: Slot,
+        record: Vec<u8>,
+        version: u64,
+        knows: bool,
+        prefixes: &[Vec<u8>],
+    ) {
+        let peer = context.peers.get_mut(slot);
+        let (instance, standing) = (peer.instance(), peer.liveness().standing());
+        if matches!(standing, Standing::Unknown(_)) && !record.is_empty() {
+            let record = Bytes::from(record);
+            peer.handle_record(record.clone(), standing);
+            context.outputs.push_back(Output::Learned(record));
+        }
+        let traffic = &mut peer.traffic;
+        traffic.interest.replace(slot, prefixes, &mut context.nodes);
+        traffic.answers.handle_greeting();
+        traffic.due.queue_answer(version);
+        if !knows {
+            traffic.due.queue_greeting();
+        }
+        context.refresh.handle_session(instance, &context.ring);
+        context.outputs.push_back(Output::Link(instance));
+    }
+}
