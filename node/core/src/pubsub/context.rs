@@ -13,7 +13,7 @@ use super::interest::prefixes::PrefixIndex;
 use super::last_values::catching_up::CatchingUp;
 use super::last_values::refresh::Refresh;
 use super::limits::Limits;
-use super::publish::budgets::Budgets;
+use super::publish::budgets::{Budgets, Publishers};
 use super::publish::flight::Tally;
 use super::publish::orders::Orders;
 use super::publish::owner::for_each_message;
@@ -21,7 +21,8 @@ use super::publish::partitions::Partitions;
 use super::remote::Peers;
 use super::remote::batches::Addition;
 use super::remote::slow_links::SlowLinks;
-use super::subscribers::clients::{Asked, Clients};
+use super::subscribers::client::Asked;
+use super::subscribers::clients::Clients;
 use super::subscribers::lane::LaneId;
 use super::subscribers::queue::Segment;
 use super::system::subject;
@@ -59,6 +60,7 @@ pub(super) struct Context {
     /// Matches topics with nodes, including this one.
     pub(super) nodes: PrefixIndex,
     pub(super) clients: Clients,
+    pub(super) publishers: Publishers,
     /// The rules for topics.
     pub(super) orders: Orders,
     pub(super) catching_up: CatchingUp,
@@ -91,7 +93,8 @@ impl Context {
             ring: Arc::clone(&topology.ring),
             peers: Peers::new(topology),
             nodes: PrefixIndex::default(),
-            clients: Clients::new(budgets, limits.queue),
+            clients: Clients::new(limits.queue),
+            publishers: Publishers::new(budgets),
             orders: Orders::default(),
             catching_up: CatchingUp::default(),
             refresh: Refresh::default(),
@@ -209,14 +212,16 @@ impl Context {
     pub(super) fn park(&mut self, slot: Slot) -> bool {
         let (room, mut resumed) = (self.parkable_bytes(slot), Vec::new());
         let peer = self.peers.get_mut(slot);
-        let has_room = peer.park(room, |it| it.await_less(&mut self.clients, &mut resumed));
+        let has_room = peer.park(room, |it| it.await_less(&mut self.publishers, &mut resumed));
         self.wake(resumed);
         has_room
     }
 
     /// Puts a message on a system topic into a client's queue.
     pub(super) fn notify_client(&mut self, client: ClientId, segment: Segment) {
-        if !self.clients.takes_own(client) {
+        self.clients.set_record(None);
+        // Otherwise it would get the message from two nodes.
+        if self.clients.stands_by(client) {
             return;
         }
         let lane = LaneId::default();
@@ -239,14 +244,14 @@ impl Context {
         publishers: BTreeSet<ClientId>,
         is_full: bool,
     ) {
-        let resumed = self.clients.hold_for(slot, publishers, is_full);
+        let resumed = self.publishers.hold_for(slot, publishers, is_full);
         self.wake(resumed);
     }
 
     /// Resumes all publishers that are within their budgets again.
     pub(super) fn resume_publishers(&mut self) {
         let mut resumed = Vec::new();
-        self.clients.resume(&mut resumed);
+        self.publishers.resume(&mut resumed);
         self.wake(resumed);
     }
 

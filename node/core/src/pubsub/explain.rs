@@ -44,8 +44,8 @@ impl Router {
         let context = self.context.at(now);
         let partition = context.partitions.of_topic(topic);
         let stream = Origin::stream_of(context, topic);
-        let set = context.clients.index.find(topic);
-        let (ids, lane) = context.clients.wanted_by(set);
+        let set = context.clients.matcher.find(topic);
+        let (ids, lane) = context.clients.matcher.wanted_by(set);
         let all = self
             .subscriptions
             .interest()
@@ -67,7 +67,7 @@ impl Router {
             prefixes,
             subscribers: ids.len(),
             clients: ids.iter().take(LISTED).copied().map(ClientId).collect(),
-            policy: context.clients.policy(lane),
+            policy: context.clients.matcher.policy(lane),
             sends_to: match is_ordered {
                 true => context.owner_of(partition),
                 false => context.me,

@@ -8,7 +8,6 @@
 pub(super) mod client;
 pub(super) mod positions;
 pub(super) mod progress;
-pub(super) mod queues;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,6 +28,8 @@ pub(super) const RECHECK_AFTER: Time = RETURN_AFTER;
 const MAX_POSITIONS: usize = 4096;
 
 /// The named clients of this node.
+///
+/// Invariant: a name has one current connection here, and is announced while it has one.
 #[derive(Debug, Default)]
 pub(super) struct NamedClients {
     clients: BTreeMap<Vec<u8>, NamedClient>,
@@ -59,7 +60,9 @@ impl NamedClients {
         let mut named = NamedClient::new(client, context.now);
         if let Some(before) = self.clients.get(&name) {
             context.outputs.push_back(Output::Replaced(before.client));
-            context.clients.set_active(before.client, false);
+            if let Some(progress) = context.clients.progress_mut(before.client) {
+                progress.set_active(false);
+            }
             // The other nodes have messages that this connection was not there for.
             named.give_up(before.claim(), context.me);
             named.has_replaced = true;
@@ -77,18 +80,17 @@ impl NamedClients {
         subscriptions: &mut Subscriptions,
         client: ClientId,
     ) {
-        let Some(name) = context
-            .clients
-            .progress_mut(client)
-            .and_then(|it| it.name.take())
-        else {
+        let progress = context.clients.progress_mut(client);
+        let Some(name) = progress.and_then(|it| it.take_name()) else {
             return;
         };
         subscriptions.release(context, &name);
         let named = self.clients.get(&name);
-        if named.is_some_and(|it| it.others().next().is_some()) {
+        if named.is_some_and(|it| it.others().next().is_some())
+            && let Some(progress) = context.clients.progress_mut(client)
+        {
             // The messages in its queue are not lost: another node has them, too.
-            context.clients.hand_over(client);
+            progress.hand_over();
         }
         if named.is_some_and(|it| it.client == client) {
             self.clients.remove(&name);
@@ -201,14 +203,12 @@ impl NamedClients {
             return;
         };
         subscriptions.release(context, name);
-        context
-            .clients
-            .progress_mut(client)
-            .and_then(|it| it.name.take());
         self.clients.remove(name);
-        match how {
-            End::Replaced => context.clients.hand_over(client),
-            End::Alone => context.clients.remove_name(client),
+        if how == End::Alone {
+            context.clients.remove_name(client);
+        } else if let Some(progress) = context.clients.progress_mut(client) {
+            progress.take_name();
+            progress.hand_over();
         }
         context.outputs.push_back(Output::Client(client));
         self.released.push(client);
@@ -221,7 +221,8 @@ impl NamedClients {
 
     /// The host of a client has acked all segments up to this one.
     pub(super) fn handle_acked(&mut self, context: &mut Context, client: ClientId, number: u64) {
-        let is_news = context.clients.handle_acked(client, number, context.now);
+        let state = context.clients.get_mut(client);
+        let is_news = state.is_some_and(|it| it.handle_acked(number, context.now));
         let Some((name, named)) = self.find(context, client) else {
             return;
         };

@@ -26,16 +26,17 @@ impl Router {
 
     /// Counters and sizes.
     pub fn stats(&self) -> Stats {
-        let (clients, in_flight) = (&self.context.clients, &self.origin.in_flight);
+        let (clients, publishers) = (&self.context.clients, &self.context.publishers);
+        let in_flight = &self.origin.in_flight;
         Stats {
             undone_messages: in_flight.outbox.undone_messages() + in_flight.direct.messages,
-            undone_bytes: clients.undone(),
+            undone_bytes: publishers.undone(),
             queued_messages: clients.queued_messages(),
             queued_bytes: clients.queued(),
-            queue_memory_bytes: clients.memory.bytes(),
+            queue_memory_bytes: clients.memory().bytes(),
             full_queues: clients.full_queues(),
             slow: clients.slow_count(),
-            throttled: clients.throttled(),
+            throttled: publishers.throttled(),
             other_topics: self.owner.topics.others(),
             moving_partitions: in_flight.outbox.moving(),
             prefixes: self.subscriptions.interest().len(),
@@ -64,8 +65,7 @@ impl Router {
 
     /// About the memory of the messages that wait for nodes and subscribers.
     pub(crate) fn held_bytes(&self) -> usize {
-        let clients = &self.context.clients;
-        clients.undone() + clients.memory.bytes()
+        self.context.publishers.undone() + self.context.clients.memory().bytes()
     }
 
     /// The busiest topics that this node owns, the busiest first; at most 20.
@@ -75,7 +75,8 @@ impl Router {
 
     /// Counters and sizes of one client.
     pub fn client_stats(&self, client: ClientId) -> Option<ClientStats> {
-        self.context.clients.stats(client)
+        let publisher = self.context.publishers.of(client);
+        self.context.clients.stats(client, publisher)
     }
 
     /// The messages in the queue of one client.
@@ -96,7 +97,7 @@ impl Router {
     /// node delivers its messages.
     pub fn is_free(&self, client: ClientId) -> bool {
         let progress = self.context.clients.progress(client);
-        progress.is_none_or(|progress| progress.is_over)
+        progress.is_none_or(|progress| progress.is_over())
     }
 
     /// Whether publishers wait for a client whose queue is full.
@@ -107,7 +108,7 @@ impl Router {
     /// Whether all messages that a client has published are done.
     pub fn has_published_all(&self, client: ClientId) -> bool {
         let acked = &self.origin.in_flight.acked;
-        self.context.clients.undone_of(client) == 0 && !acked.is_awaited_by(client)
+        self.context.publishers.of(client).undone == 0 && !acked.is_awaited_by(client)
     }
 
     /// Counters and sizes of every peer.
@@ -129,13 +130,13 @@ impl Router {
     /// Whether a message of this size may be read. A publisher with nothing in flight is within its
     /// budget, but many of them must not exhaust the memory with one large message each.
     pub fn has_room_for(&self, bytes: usize) -> bool {
-        let publishing = &self.context.clients.publishing;
-        bytes <= publishing.reserve() || !publishing.is_overfull()
+        let publishers = &self.context.publishers;
+        bytes <= publishers.reserve() || !publishers.is_overfull()
     }
 
     /// How many bytes the budgets allow for one read of a publisher's backlog.
     pub fn wide_read(&self) -> usize {
-        self.context.clients.publishing.wide_read()
+        self.context.publishers.wide_read()
     }
 
     /// The unacked messages on the links that are up.
@@ -189,9 +190,13 @@ impl Router {
 
     /// The prefixes of a client, without its groups.
     pub(crate) fn subscriptions_of(&self, client: ClientId) -> BTreeSet<Vec<u8>> {
-        let state = self.context.clients.clients.get(&client);
+        let state = self.context.clients.get(client);
         state.map_or_else(BTreeSet::new, |it| {
-            let own = it.subscriptions.iter().filter(|it| !it.starts_with(GROUP));
+            let own = it
+                .subscribed()
+                .prefixes()
+                .iter()
+                .filter(|it| !it.starts_with(GROUP));
             own.cloned().collect()
         })
     }

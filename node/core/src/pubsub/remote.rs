@@ -3,7 +3,7 @@
 
 pub(super) mod batches;
 mod due;
-pub(super) mod gap;
+mod gap;
 mod interest;
 mod joining;
 pub(super) mod members;

@@ -23,7 +23,6 @@ use super::remote::slow_links;
 use super::subscribers::budget::enforce_budget;
 use super::subscribers::queue::Segment;
 use super::subscribers::receiver::Receiver;
-use super::subscribers::stalled;
 use super::system::EVENT_TOPIC;
 use super::{DropReason, SubscribeError, system};
 use crate::mesh::{ClientId, Instance, Ring, Time, Topology};
@@ -127,7 +126,7 @@ impl Router {
             peer.excuse(late, now);
         }
         // Publishers that wait because of closed connections are only resumed here.
-        context.stats.throttled_time += (TICK + late) * context.clients.throttled() as u32;
+        context.stats.throttled_time += (TICK + late) * context.publishers.throttled() as u32;
         context.resume_publishers();
         owner.topics.tick(now);
         let slow = context.clients.slow_changes(now).into_iter();
@@ -150,10 +149,14 @@ impl Router {
             peer.compact();
             peer.traffic.outgoing.compact();
         }
-        for client in context.clients.clients.values_mut() {
-            client.queue.compact();
-        }
-        stalled::handle_tick(context);
+        context.clients.compact();
+        let budget = context.limits.queue_budget;
+        let stalled = context
+            .clients
+            .close_stalled(budget, &mut context.stats, now);
+        context
+            .outputs
+            .extend(stalled.into_iter().map(Output::CloseClient));
         receiver.expire(context);
         named.handle_tick(context.me, was_paused, now);
         self.propagate();
@@ -216,6 +219,7 @@ impl Router {
     /// A client has connected.
     pub fn handle_client_opened(&mut self, client: ClientId) {
         self.context.clients.open(client);
+        self.context.publishers.open(client);
     }
 
     pub(crate) fn slow_links(&mut self) -> &mut slow_links::SlowLinks {
@@ -225,15 +229,18 @@ impl Router {
     /// A client's acks are estimated, and come late.
     pub(crate) fn handle_late_acks(&mut self, client: ClientId) {
         if let Some(client) = self.context.clients.get_mut(client) {
-            client.acks_late = true;
+            client.note_late_acks();
         }
     }
 
     /// A client is restricted by the rule with this name, or no longer.
     pub(crate) fn handle_share(&mut self, client: ClientId, name: Option<&str>) {
         if let Some(client) = self.context.clients.get_mut(client) {
-            client.share = name.map(Box::from);
+            client.set_share(name);
         }
+        self.context
+            .publishers
+            .set_restricted(client, name.is_some());
     }
 
     /// A client has disconnected. Its published messages are still delivered.
@@ -244,6 +251,7 @@ impl Router {
         context.refresh.forget(client);
         self.named.close(context, &mut self.subscriptions, client);
         self.receiver.release(context, client);
+        context.publishers.close(client);
         self.subscriptions.handle_closed(context, client);
         self.origin.in_flight.acked.forget(client);
         let blocked = &mut self.receiver.blocked;
@@ -386,16 +394,16 @@ impl Router {
     /// Whether a client may be read now. If not, [`Output::Client`] follows when it may.
     pub fn may_read(&mut self, client: ClientId) -> bool {
         if self.members.joining.is_paused() {
-            self.context.clients.pause(client);
+            self.context.publishers.pause(client);
             return false;
         }
-        self.context.clients.may_read(client)
+        self.context.publishers.may_read(client)
     }
 
     /// Whether a client with a REQ, DEALER or REP socket may be read now. Only its own published
     /// messages can pause it.
     pub fn may_read_dealer(&mut self, client: ClientId) -> bool {
-        !self.members.joining.is_paused() && self.context.clients.may_read_dealer(client)
+        !self.members.joining.is_paused() && self.context.publishers.may_read_dealer(client)
             || self.may_read(client)
     }
 
@@ -404,7 +412,7 @@ impl Router {
         let context = self.context.at(now);
         let is_catching_up = context.catching_up.contains(client);
         let was_full = is_catching_up && !catching_up::has_room(context, client);
-        if context.clients.named.contains(&client) {
+        if context.clients.is_named(client) {
             if context.pause().is_some() {
                 // This node has just stood still: another one may have taken over.
                 return None;

@@ -95,11 +95,11 @@ impl Subscriptions {
         if is_nobodys || context.clients.is_withdrawn() && !prefix.starts_with(SYSTEM) {
             return Ok(());
         }
-        let Some(state) = context.clients.get_mut(client) else {
+        let Some(state) = context.clients.get(client) else {
             return Ok(());
         };
-        let wanted_ready = state.wants_ready();
-        if !state.subscribe(prefix) {
+        let wanted_ready = state.subscribed().wants_ready();
+        if !context.clients.subscribe(client, prefix) {
             return Ok(());
         }
         if prefix.starts_with(SYSTEM) {
@@ -108,7 +108,6 @@ impl Subscriptions {
             }
             return Ok(());
         }
-        context.clients.index.insert(prefix, client.0);
         if context.orders.may_keep(prefix) {
             context.catching_up.begin(client, prefix);
             context.refresh.include(prefix);
@@ -133,31 +132,31 @@ impl Subscriptions {
         }
         let has_room = self.has_room_for(context, client, name);
         let withdrawn = context.clients.is_withdrawn();
-        let Some(state) = context.clients.get_mut(client) else {
+        let Some(state) = context.clients.get(client) else {
             return Ok(());
         };
-        if state.subscriptions.contains(name) || withdrawn {
+        if state.subscribed().prefixes().contains(name) || withdrawn {
             return Ok(());
         }
         if !has_room {
             return Err(SubscribeError::TooMany);
         }
-        state.subscribe(name);
+        context.clients.subscribe(client, name);
         self.hold(context, client, name);
         Ok(())
     }
 
     /// Whether the limits allow a client to subscribe to this prefix, or it already does.
-    fn has_room_for(&self, context: &mut Context, client: ClientId, prefix: &[u8]) -> bool {
+    fn has_room_for(&self, context: &Context, client: ClientId, prefix: &[u8]) -> bool {
         let free = NODE_PREFIX_BYTES.checked_sub(self.interest.bytes() + prefix.len());
         // A restricted client takes no more than it leaves to others.
         let is_fair = |free| free >= NODE_PREFIX_BYTES / 2 || share_of(context, client) <= free;
         let node = free.is_some_and(is_fair);
         let limits = context.limits;
-        context.clients.get_mut(client).is_none_or(|state| {
-            let bytes = state.prefix_bytes + prefix.len();
-            let own = limits.allow_prefixes(state.subscriptions.len() + 1, bytes);
-            own && node || state.subscriptions.contains(prefix)
+        context.clients.get(client).is_none_or(|state| {
+            let bytes = state.subscribed().bytes() + prefix.len();
+            let own = limits.allow_prefixes(state.subscribed().prefixes().len() + 1, bytes);
+            own && node || state.subscribed().prefixes().contains(prefix)
         })
     }
 
@@ -180,17 +179,10 @@ impl Subscriptions {
 
     /// A client unsubscribes from a prefix.
     pub(crate) fn unsubscribe(&mut self, context: &mut Context, client: ClientId, prefix: &[u8]) {
-        let Some(state) = context.clients.get_mut(client) else {
-            return;
-        };
-        if !state.unsubscribe(prefix) {
+        if !context.clients.unsubscribe(client, prefix) {
             return;
         }
-        context.clients.index.remove(prefix, client.0);
         context.catching_up.end(client, prefix);
-        if let Some(progress) = context.clients.progress_mut(client) {
-            progress.forget_read(prefix);
-        }
         self.interest.forget_prefix(client, prefix);
         self.release(context, prefix);
     }
@@ -206,8 +198,8 @@ impl Subscriptions {
     /// A connection has ended. A group member may return soon, so its subscription stays for a
     /// while and the group misses nothing.
     pub(crate) fn handle_closed(&mut self, context: &mut Context, client: ClientId) {
-        let most = match context.clients.get_mut(client) {
-            Some(state) if state.share.is_some() => MOST_ABSENT / 2,
+        let most = match context.clients.get(client) {
+            Some(state) if state.share().is_some() => MOST_ABSENT / 2,
             _ => MOST_ABSENT,
         };
         for prefix in context.clients.close(client, &mut context.stats) {
@@ -281,7 +273,7 @@ impl Subscriptions {
         for ready in self.interest.acked(level) {
             let took = context.now.saturating_sub(ready.since);
             context.outputs.push_back(Output::SubscriptionReady(took));
-            let client = context.clients.get_mut(ready.client);
+            let client = context.clients.get(ready.client);
             if ready.prefix.starts_with(GROUP) {
                 let name = ready.prefix.into();
                 context
@@ -292,20 +284,20 @@ impl Subscriptions {
                 self.known_clients.insert(ready.prefix.into());
             } else if context.catching_up.is_reading(ready.client, &ready.prefix) {
                 catching_up::start(context, ready.client, &ready.prefix);
-            } else if client.is_some_and(|client| client.wants_ready()) {
+            } else if client.is_some_and(|client| client.subscribed().wants_ready()) {
                 context.notify_client(ready.client, system::ready(&ready.prefix));
             }
         }
     }
 
     pub(crate) fn notify_ready(&self, context: &mut Context, client: ClientId) {
-        let Some(state) = context.clients.get_mut(client) else {
+        let Some(state) = context.clients.get(client) else {
             return;
         };
-        if !state.wants_ready() {
+        if !state.subscribed().wants_ready() {
             return;
         }
-        let mut ready: Vec<Vec<u8>> = state.subscriptions.iter().cloned().collect();
+        let mut ready: Vec<Vec<u8>> = state.subscribed().prefixes().iter().cloned().collect();
         let catching_up = &context.catching_up;
         ready.retain(|prefix| {
             self.interest.is_ready(prefix) && !catching_up.is_reading(client, prefix)
@@ -319,12 +311,10 @@ impl Subscriptions {
 
 /// The bytes of the prefixes of all connections of a restricted client; 0 for other clients.
 fn share_of(context: &Context, client: ClientId) -> usize {
-    let clients = &context.clients.clients;
-    let Some(name) = clients.get(&client).and_then(|it| it.share.as_ref()) else {
+    let clients = &context.clients;
+    let Some(name) = clients.get(client).and_then(|it| it.share()) else {
         return 0;
     };
-    let own = clients
-        .values()
-        .filter(|it| it.share.as_ref() == Some(name));
-    own.map(|it| it.prefix_bytes).sum()
+    let own = clients.values().filter(|it| it.share() == Some(name));
+    own.map(|it| it.subscribed().bytes()).sum()
 }

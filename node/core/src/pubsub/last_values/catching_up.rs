@@ -214,7 +214,7 @@ fn stand_by(context: &mut Context, client: ClientId) {
         reading.is_again = true;
     }
     if let Some(state) = context.clients.get_mut(client) {
-        state.queue.missed.record_written();
+        state.missed_mut().record_written();
     }
     if readings.is_empty() {
         context.catching_up.clients.remove(&client);
@@ -224,25 +224,16 @@ fn stand_by(context: &mut Context, client: ClientId) {
 /// This node takes over from a connection that may have belonged to another program. So it reads
 /// the kept messages that only the other connection has received.
 pub(crate) fn read_again(context: &mut Context, client: ClientId) {
-    let Some(state) = context.clients.clients.get_mut(&client) else {
+    let Some(state) = context.clients.get_mut(client) else {
         return;
     };
-    let Some(progress) = &mut state.progress else {
-        return;
-    };
-    for prefix in &state.subscriptions {
-        if progress.has_read(prefix) && !progress.has_read_here(prefix) {
-            progress.forget_read(prefix);
-            // What the other connection lacked is among them.
-            progress.take_over_missed();
-            state.queue.missed.record_written();
-            let reading = Reading {
-                is_again: true,
-                ..Reading::new(prefix.clone())
-            };
-            let readings = context.catching_up.clients.entry(client).or_default();
-            readings.insert(prefix.clone(), reading);
-        }
+    for prefix in state.take_read_elsewhere() {
+        let reading = Reading {
+            is_again: true,
+            ..Reading::new(prefix.clone())
+        };
+        let readings = context.catching_up.clients.entry(client).or_default();
+        readings.insert(prefix, reading);
     }
 }
 

@@ -41,7 +41,7 @@ impl Router {
         let (owner, receiver) = (&mut self.owner, &mut self.receiver);
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         context.nodes.trim();
-        context.clients.index.trim();
+        context.clients.matcher.trim();
         let partition = header.partition;
         let source = Source::Stream { origin, partition };
         let record = Buffered::whole(origin, header, body);

@@ -175,8 +175,10 @@ pub(crate) fn narrow(context: &mut Context) {
 
 /// The prefixes of all clients, except those of system topics and groups.
 fn subscriptions(context: &Context) -> impl Iterator<Item = &[u8]> {
-    let clients = context.clients.clients.values();
-    let prefixes = clients.flat_map(|it| &it.subscriptions).map(Vec::as_slice);
+    let clients = context.clients.values();
+    let prefixes = clients
+        .flat_map(|it| it.subscribed().prefixes())
+        .map(Vec::as_slice);
     prefixes.filter(|it| !is_reserved(it))
 }
 
@@ -196,13 +198,13 @@ pub(crate) fn handle_tick(context: &mut Context) {
         refresh.doubt(deferred.iter());
         refresh.retry_at = *now + RETRY_AFTER;
     }
-    let clients = context.clients.clients.iter_mut();
+    let clients = context.clients.iter_mut();
     let behind = clients.filter_map(|(id, client)| {
         if !context.catching_up.contains(*id) {
-            client.queue.missed.forget_written();
+            client.missed_mut().forget_written();
         }
         client.report_missed();
-        (!client.queue.missed.is_empty()).then_some(*id)
+        (!client.queue().missed.is_empty()).then_some(*id)
     });
     let behind: BTreeSet<ClientId> = behind.collect();
     context.refresh.waiting.retain(|id, _| behind.contains(id));
@@ -239,15 +241,15 @@ fn choose(context: &mut Context, id: ClientId) -> bool {
     let Some(client) = context.clients.get_mut(id) else {
         return false;
     };
-    let is_reading = context.now.saturating_sub(client.read_at) <= TICK;
-    let queue = &mut client.queue;
+    let is_reading = context.now.saturating_sub(client.read_at()) <= TICK;
+    let queue = client.queue();
     if must_wait || queue.refill_bytes() > 0 || !is_reading && !queue.is_empty() {
         return false;
     }
     let waiting = context.refresh.waiting.entry(id).or_default();
     if !std::mem::take(&mut waiting.was_full) {
         let start = queue.start();
-        let next = queue.missed.next_partitions(start, READ_AHEAD_BYTES);
+        let next = client.missed_mut().next_partitions(start, READ_AHEAD_BYTES);
         waiting.partitions.extend(next.iter());
     }
     !waiting.partitions.is_empty()

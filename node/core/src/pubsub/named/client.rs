@@ -9,6 +9,7 @@ use crate::output::Output;
 use crate::pubsub::context::Context;
 use crate::pubsub::last_values::catching_up;
 use crate::pubsub::remote::Peer;
+use crate::pubsub::subscribers::client::Client;
 use crate::wire::pubsub::{Claim, ClientState};
 
 /// A node that delivers and has sent nothing for this long is replaced. It sends something with
@@ -124,7 +125,8 @@ impl NamedClient {
         if others.is_empty() {
             return Some(End::Alone);
         }
-        let version = context.clients.has_delivered_all(self.client);
+        let client = context.clients.get(self.client);
+        let version = client.and_then(Client::has_delivered_all);
         let is_done = version.is_some_and(|version| {
             others
                 .iter()
@@ -133,7 +135,7 @@ impl NamedClient {
         // The queue can be empty between two pages of kept messages.
         let is_done = is_done && !context.catching_up.has_begun(self.client);
         let is_mine = self.claim.node == Some(context.me);
-        let is_replaced = !is_mine && !context.clients.is_only_here(self.client);
+        let is_replaced = !is_mine && !client.is_some_and(Client::is_only_here);
         (is_done || is_replaced).then_some(End::Replaced)
     }
 
@@ -186,8 +188,11 @@ impl NamedClient {
             others.insert(peer.instance(), other);
         }
         self.others = others;
-        if was_alone && !self.others.is_empty() {
-            context.clients.handle_other_node(self.client, false);
+        if was_alone
+            && !self.others.is_empty()
+            && let Some(client) = context.clients.get_mut(self.client)
+        {
+            client.handle_other_node();
         }
     }
 
@@ -201,7 +206,7 @@ impl NamedClient {
                 (other.asks, other.is_due) = (true, true);
             }
         }
-        self.is_silent &= context.clients.stuck_for(self.client, context.now) > Time::ZERO;
+        self.is_silent &= self.stuck_for(context) > Time::ZERO;
         let is_vacant = match self.claim.node {
             Some(node) if node == me => false,
             Some(node) => !self.others.contains_key(&node) || !is_reachable(context, node),
@@ -232,14 +237,16 @@ impl NamedClient {
         }
         let is_active = is_mine && self.recheck_since.is_none();
         let is_elsewhere = self.claim.node.is_some_and(|it| it != me);
+        let mut begins = false;
         if let Some(progress) = context.clients.progress_mut(self.client) {
             progress.set_elsewhere(is_elsewhere);
             if is_mine && self.is_leaving && progress.set_leaving(self.claim.term) {
                 self.report_to_all();
             }
+            begins = progress.set_active(is_active);
         }
-        let begins = context.clients.set_active(self.client, is_active);
-        if begins || !is_active && context.clients.is_only_here(self.client) {
+        let client = context.clients.get(self.client);
+        if begins || !is_active && client.is_some_and(Client::is_only_here) {
             context.outputs.push_back(Output::Client(self.client));
         }
         takes_over
@@ -284,7 +291,7 @@ impl NamedClient {
     /// Checks whether another node may have taken over without this one knowing.
     fn update_recheck(&mut self, context: &Context) {
         let now = context.now;
-        let is_stuck = context.clients.stuck_for(self.client, now) >= RECHECK_AFTER / 2;
+        let is_stuck = self.stuck_for(context) >= RECHECK_AFTER / 2;
         let mut must_recheck = false;
         for (node, other) in &mut self.others {
             if let Some(peer) = context.peers.by_instance(*node) {
@@ -344,9 +351,11 @@ impl NamedClient {
         }
         let is_behind = state.claim < self.claim;
         if let Some(other) = self.others.get_mut(&from) {
-            if since + ANSWER_TIMEOUT < other.since {
+            if since + ANSWER_TIMEOUT < other.since
+                && let Some(progress) = context.clients.progress_mut(self.client)
+            {
                 // The client was connected to it before. Only the nodes had lost each other.
-                context.clients.handle_other_node(self.client, true);
+                progress.set_alone_until(0);
             }
             other.since = since;
             other.has_answered |= state.answers;
@@ -384,6 +393,12 @@ impl NamedClient {
             answers: std::mem::take(&mut other.answers),
             received,
         })
+    }
+
+    /// For how long the client's host has acked nothing although it should.
+    fn stuck_for(&self, context: &Context) -> Time {
+        let progress = context.clients.progress(self.client);
+        progress.map_or(Time::ZERO, |it| it.stuck_for(context.now))
     }
 }
 

@@ -26,13 +26,13 @@ pub(crate) type Record = (Stream, u64);
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     /// How the client is announced to other nodes, if it is.
-    pub(crate) name: Option<Vec<u8>>,
+    name: Option<Vec<u8>>,
     /// Whether this node delivers them now. Otherwise it stands by.
-    pub(crate) is_active: bool,
+    is_active: bool,
     /// Another node has the right to deliver them.
-    pub(crate) is_elsewhere: bool,
+    is_elsewhere: bool,
     /// Another node has taken over for good, because this one is about to stop.
-    pub(crate) is_over: bool,
+    is_over: bool,
     /// The stream position of the latest message.
     latest: Option<(Stream, Position)>,
     /// Stream positions of the queued messages, by their queue position.
@@ -51,7 +51,7 @@ pub(crate) struct Progress {
     /// This node knows which values the client lacks, and has reported that it lacks some.
     is_behind: bool,
     /// No other node has the messages before this position of the queue.
-    pub(crate) alone_until: u64,
+    alone_until: u64,
     /// While this node stands by: the position of the latest message in the queue that the client
     /// had received when [`Progress::forget_old`] was last called.
     passed: u64,
@@ -73,6 +73,41 @@ impl Progress {
             name: Some(name.to_vec()),
             ..Self::default()
         }
+    }
+
+    pub(crate) fn name(&self) -> Option<&[u8]> {
+        self.name.as_deref()
+    }
+
+    pub(crate) fn is_active(&self) -> bool {
+        self.is_active
+    }
+
+    pub(crate) fn is_elsewhere(&self) -> bool {
+        self.is_elsewhere
+    }
+
+    pub(crate) fn is_over(&self) -> bool {
+        self.is_over
+    }
+
+    /// The client is no longer announced.
+    pub(super) fn take_name(&mut self) -> Option<Vec<u8>> {
+        self.name.take()
+    }
+
+    /// Sets whether this node delivers. Returns whether it begins to.
+    pub(super) fn set_active(&mut self, is_active: bool) -> bool {
+        !std::mem::replace(&mut self.is_active, is_active) && is_active
+    }
+
+    /// Another node delivers all messages that this one still has.
+    pub(super) fn hand_over(&mut self) {
+        (self.is_active, self.is_over) = (false, true);
+    }
+
+    pub(crate) fn set_alone_until(&mut self, position: u64) {
+        self.alone_until = position;
     }
 
     /// The client's name, and whether this node delivers.
@@ -294,7 +329,6 @@ mod tests {
     use super::*;
     use crate::mesh::ClientId;
     use crate::pubsub::Stats;
-    use crate::pubsub::publish::budgets::Budgets;
     use crate::pubsub::subscribers::clients::Clients;
     use crate::pubsub::subscribers::lane::LaneId;
     use crate::pubsub::system::event;
@@ -412,23 +446,19 @@ mod tests {
     #[test]
     fn the_positions_of_messages_that_a_full_queue_refused_are_forgotten() {
         let (id, lane) = (ClientId(1), LaneId::default());
-        let budgets = Budgets {
-            connection: 1,
-            node: 1,
-        };
         let queue = QueueConfig {
             bytes: 1,
             policy: QueuePolicy::DropNewest,
         };
-        let mut clients = Clients::new(budgets, queue);
+        let mut clients = Clients::new(queue);
         clients.open(id);
         clients.set_name(id, b"$client.a");
         let held = clients.hold(segment(1), lane);
         for last in 1..100 {
-            clients.record = Some((STREAM, last));
+            clients.set_record(Some((STREAM, last)));
             clients.push(id, &held, lane, &mut Stats::default(), NOW);
         }
-        let progress = clients.clients[&id].progress.as_ref();
+        let progress = clients.progress(id);
         assert!(progress.is_some_and(|it| it.waiting.len() <= 2));
     }
 }

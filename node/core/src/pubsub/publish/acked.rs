@@ -64,16 +64,16 @@ impl AckedPublishing {
         bytes: usize,
         partition: u16,
     ) -> bool {
-        let publishing = &context.clients.publishing;
-        if !publishing.full.is_empty() {
+        let publishers = &context.publishers;
+        if !publishers.full_nodes().is_empty() {
             let set = context.nodes.find(topic);
             let mut nodes = context.nodes.ids(set).iter();
-            if nodes.any(|slot| publishing.full.contains(slot)) {
+            if nodes.any(|slot| publishers.full_nodes().contains(slot)) {
                 return true;
             }
         }
         let undone = self.undone.get(&partition).copied();
-        publishing.is_overfull() && undone.unwrap_or_default().max(bytes) >= publishing.reserve()
+        publishers.is_overfull() && undone.unwrap_or_default().max(bytes) >= publishers.reserve()
     }
 
     /// Counts an acked message that is about to be sent.

@@ -1,11 +1,11 @@
 //! Budgets for unfinished messages: one for each publisher, and one for the whole node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use foldhash::fast::FixedState;
 
 use crate::mesh::ClientId;
 use crate::peers::Slot;
-use crate::pubsub::subscribers::client::Client;
-use crate::pubsub::subscribers::clients::Clients;
 
 /// Memory that a record in flight takes in addition to its bytes, at its origin and its owner.
 /// Without it, tiny messages on changing topics would take a multiple of their budget.
@@ -26,77 +26,70 @@ pub(crate) struct Budgets {
     pub(crate) node: usize,
 }
 
-/// What is in flight now, compared with the budgets.
+/// What each client has in flight, and whether it may be read.
+///
+/// Invariant: the bytes in flight are those of the connected clients plus those left behind.
 #[derive(Debug)]
-pub(crate) struct Publishing {
-    budgets: Budgets,
-    /// Bytes in flight of all publishers.
-    undone: usize,
-    /// Of those, the bytes of publishers that have disconnected.
-    left_behind: usize,
-    /// Nodes that reported queues far over their limits, see `Blocked`.
-    pub(crate) full: BTreeSet<Slot>,
+pub(crate) struct Publishers {
+    clients: HashMap<ClientId, Publisher, FixedState>,
+    load: Load,
+    /// Publishers that wait for subscribers, by the node of the subscribers.
+    held: BTreeMap<Slot, BTreeSet<ClientId>>,
 }
 
-impl Publishing {
+/// One client, as a publisher.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Publisher {
+    /// Messages that it has published.
+    pub(crate) taken: u64,
+    /// Bytes of those that are in flight.
+    pub(crate) undone: usize,
+    /// It is not read until it is within its budget again.
+    pub(crate) paused: bool,
+    is_restricted: bool,
+}
+
+/// What all publishers have in flight, compared with the budgets.
+#[derive(Debug)]
+struct Load {
+    budgets: Budgets,
+    undone: usize,
+    /// Of those bytes, the ones of publishers that have disconnected.
+    left_behind: usize,
+    /// Nodes that reported queues far over their limits, see `Blocked`.
+    full: BTreeSet<Slot>,
+}
+
+impl Publishers {
     pub(crate) fn new(budgets: Budgets) -> Self {
-        Self {
+        let load = Load {
             budgets,
             undone: 0,
             left_behind: 0,
             full: BTreeSet::new(),
+        };
+        Self {
+            clients: HashMap::default(),
+            load,
+            held: BTreeMap::new(),
         }
+    }
+
+    pub(crate) fn open(&mut self, id: ClientId) {
+        self.clients.insert(id, Publisher::default());
     }
 
     /// A client has disconnected. Its messages stay in flight.
-    pub(crate) fn leave_behind(&mut self, client: &Client) {
-        self.left_behind += client.undone;
+    pub(crate) fn close(&mut self, id: ClientId) {
+        self.load.left_behind += self.clients.remove(&id).map_or(0, |it| it.undone);
     }
 
-    /// What each publisher may have in flight even if the node's budget is used up.
-    pub(crate) fn reserve(&self) -> usize {
-        (self.budgets.connection / RESERVE).max(1)
-    }
-
-    /// How much may be read from a publisher at once: half of its budget, so that the read before
-    /// can still be in flight. Nothing if this could reach the part of the node's budget in which
-    /// publishers get less.
-    pub(crate) fn wide_read(&self) -> usize {
-        let Budgets { connection, node } = self.budgets;
-        match self.undone.saturating_add(connection) <= node / 2 {
-            true => connection / 2,
-            false => 0,
+    pub(crate) fn set_restricted(&mut self, id: ClientId, is_restricted: bool) {
+        if let Some(client) = self.clients.get_mut(&id) {
+            client.is_restricted = is_restricted;
         }
     }
 
-    /// Whether twice the node's budget is in flight.
-    pub(crate) fn is_overfull(&self) -> bool {
-        self.undone / 2 >= self.budgets.node
-    }
-
-    /// Whether a client is within its budgets.
-    ///
-    /// Publishers that wait for a full queue with the policy `block` can use up the node's budget.
-    /// They must not stop other publishers, which have little in flight.
-    fn has_room(&self, client: &Client) -> bool {
-        let Budgets { connection, node } = self.budgets;
-        let is_known = client.taken > 0;
-        if !is_known && !self.full.is_empty() {
-            return false;
-        }
-        if client.share.is_some() && self.undone >= node / 2 {
-            // Restricted clients leave half of the budget to the others.
-            let is_flooded = !is_known && self.left_behind >= node / 2;
-            return client.undone < (self.reserve() / RESERVE).max(1) && !is_flooded;
-        }
-        if self.undone < node {
-            return client.undone < connection;
-        }
-        client.undone < self.reserve() && (is_known || self.left_behind / MOST_LEFT_BEHIND < node)
-    }
-}
-
-impl Clients {
     /// Counts messages that a client has published.
     pub(crate) fn count_taken(&mut self, id: ClientId, messages: u64) {
         if let Some(client) = self.clients.get_mut(&id) {
@@ -107,10 +100,10 @@ impl Clients {
     /// Counts a record that is now in flight.
     pub(crate) fn charge(&mut self, id: ClientId, bytes: usize) {
         let bytes = bytes + RECORD_BYTES;
-        self.publishing.undone += bytes;
+        self.load.undone += bytes;
         match self.clients.get_mut(&id) {
             Some(client) => client.undone += bytes,
-            None => self.publishing.left_behind += bytes,
+            None => self.load.left_behind += bytes,
         }
     }
 
@@ -123,8 +116,8 @@ impl Clients {
         is_full: bool,
     ) -> Vec<ClientId> {
         match is_full {
-            true => self.publishing.full.insert(slot),
-            false => self.publishing.full.remove(&slot),
+            true => self.load.full.insert(slot),
+            false => self.load.full.remove(&slot),
         };
         let before = match publishers.is_empty() {
             true => self.held.remove(&slot),
@@ -136,7 +129,7 @@ impl Clients {
             if let Some(client) = self.clients.get_mut(&id)
                 && client.paused
                 && !is_held
-                && self.publishing.has_room(client)
+                && self.load.has_room(client)
             {
                 client.paused = false;
                 resumed.push(id);
@@ -155,20 +148,20 @@ impl Clients {
     pub(crate) fn discharge(&mut self, id: ClientId, bytes: usize, resumed: &mut Vec<ClientId>) {
         let bytes = bytes + RECORD_BYTES;
         let is_held = self.is_held(id);
-        let publishing = &mut self.publishing;
-        let was_full = publishing.undone >= publishing.budgets.node;
-        publishing.undone -= bytes;
+        let load = &mut self.load;
+        let was_full = load.undone >= load.budgets.node;
+        load.undone -= bytes;
         match self.clients.get_mut(&id) {
             Some(client) => {
                 client.undone -= bytes;
-                if client.paused && !is_held && publishing.has_room(client) {
+                if client.paused && !is_held && load.has_room(client) {
                     client.paused = false;
                     resumed.push(id);
                 }
             }
-            None => publishing.left_behind -= bytes,
+            None => load.left_behind -= bytes,
         }
-        if was_full && publishing.undone < publishing.budgets.node {
+        if was_full && load.undone < load.budgets.node {
             self.resume(resumed);
         }
     }
@@ -178,7 +171,7 @@ impl Clients {
         let Self { held, clients, .. } = self;
         let is_held = |id: &ClientId| held.values().any(|it| it.contains(id));
         for (id, client) in clients {
-            if client.paused && !is_held(id) && self.publishing.has_room(client) {
+            if client.paused && !is_held(id) && self.load.has_room(client) {
                 client.paused = false;
                 resumed.push(*id);
             }
@@ -191,11 +184,11 @@ impl Clients {
         let Some(client) = self.clients.get_mut(&id) else {
             return false;
         };
-        client.paused = is_held || !self.publishing.has_room(client);
+        client.paused = is_held || !self.load.has_room(client);
         !client.paused
     }
 
-    /// Pauses a client until [`Clients::resume`] finds that it may be read.
+    /// Pauses a client until [`Publishers::resume`] finds that it may be read.
     pub(crate) fn pause(&mut self, id: ClientId) {
         if let Some(client) = self.clients.get_mut(&id) {
             client.paused = true;
@@ -218,36 +211,88 @@ impl Clients {
 
     /// Bytes in flight that count towards the node's budget.
     pub(crate) fn undone(&self) -> usize {
-        self.publishing.undone
+        self.load.undone
     }
 
-    /// Bytes of one client in flight.
-    pub(crate) fn undone_of(&self, id: ClientId) -> usize {
-        self.clients.get(&id).map_or(0, |client| client.undone)
+    /// The state of one client.
+    pub(crate) fn of(&self, id: ClientId) -> Publisher {
+        self.clients.get(&id).copied().unwrap_or_default()
+    }
+
+    /// The nodes whose queues are far over their limits.
+    pub(crate) fn full_nodes(&self) -> &BTreeSet<Slot> {
+        &self.load.full
+    }
+
+    /// What each publisher may have in flight even if the node's budget is used up.
+    pub(crate) fn reserve(&self) -> usize {
+        self.load.reserve()
+    }
+
+    /// How much may be read from a publisher at once: half of its budget, so that the read before
+    /// can still be in flight. Nothing if this could reach the part of the node's budget in which
+    /// publishers get less.
+    pub(crate) fn wide_read(&self) -> usize {
+        let Budgets { connection, node } = self.load.budgets;
+        match self.load.undone.saturating_add(connection) <= node / 2 {
+            true => connection / 2,
+            false => 0,
+        }
+    }
+
+    /// Whether twice the node's budget is in flight.
+    pub(crate) fn is_overfull(&self) -> bool {
+        self.load.undone / 2 >= self.load.budgets.node
+    }
+}
+
+impl Load {
+    fn reserve(&self) -> usize {
+        (self.budgets.connection / RESERVE).max(1)
+    }
+
+    /// Whether a client is within its budgets.
+    ///
+    /// Publishers that wait for a full queue with the policy `block` can use up the node's budget.
+    /// They must not stop other publishers, which have little in flight.
+    fn has_room(&self, client: &Publisher) -> bool {
+        let Budgets { connection, node } = self.budgets;
+        let is_known = client.taken > 0;
+        if !is_known && !self.full.is_empty() {
+            return false;
+        }
+        if client.is_restricted && self.undone >= node / 2 {
+            // Restricted clients leave half of the budget to the others.
+            let is_flooded = !is_known && self.left_behind >= node / 2;
+            return client.undone < (self.reserve() / RESERVE).max(1) && !is_flooded;
+        }
+        if self.undone < node {
+            return client.undone < connection;
+        }
+        client.undone < self.reserve() && (is_known || self.left_behind / MOST_LEFT_BEHIND < node)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::QueueConfig;
 
     /// A record that takes a quarter of what one client may have on its way.
     const QUARTER: usize = (64 << 10) - RECORD_BYTES;
 
-    /// Clients with these numbers, and room for four that use all of their own.
-    fn clients(ids: impl Iterator<Item = u32>) -> Clients {
+    /// Publishers with these numbers, and room for four that use all of their own.
+    fn clients(ids: impl Iterator<Item = u32>) -> Publishers {
         let budgets = Budgets {
             connection: 256 << 10,
             node: 1 << 20,
         };
-        let mut clients = Clients::new(budgets, QueueConfig::default());
+        let mut clients = Publishers::new(budgets);
         ids.for_each(|id| clients.open(ClientId(id)));
         clients
     }
 
     /// Publishes until it is not read any more; returns how many records were taken.
-    fn flood(clients: &mut Clients, id: u32) -> usize {
+    fn flood(clients: &mut Publishers, id: u32) -> usize {
         let read = || {
             clients
                 .may_read(ClientId(id))
@@ -271,10 +316,10 @@ mod tests {
     #[test]
     fn reads_are_only_wide_while_the_node_has_much_room() {
         let (connection, node) = (400, 4000);
-        let mut publishing = Publishing::new(Budgets { connection, node });
-        assert_eq!(publishing.wide_read(), connection / 2);
-        publishing.undone = node / 2 - connection / 2;
-        assert_eq!(publishing.wide_read(), 0);
+        let mut publishers = Publishers::new(Budgets { connection, node });
+        assert_eq!(publishers.wide_read(), connection / 2);
+        publishers.load.undone = node / 2 - connection / 2;
+        assert_eq!(publishers.wide_read(), 0);
     }
 
     #[test]
@@ -287,11 +332,11 @@ mod tests {
         let come_and_go = |id: &u32| {
             clients.open(ClientId(*id));
             let taken = flood(&mut clients, *id);
-            clients.close(ClientId(*id), &mut Default::default());
+            clients.close(ClientId(*id));
             taken > 0
         };
         let gone = (2..1000).take_while(come_and_go).count() as u32;
-        assert!(clients.publishing.undone < 5 << 20);
+        assert!(clients.load.undone < 5 << 20);
         assert!(clients.may_read(known) && !clients.may_read(ClientId(1)));
         let mut resumed = Vec::new();
         clients.discharge(ClientId(gone + 1), QUARTER, &mut resumed);

@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use super::acked::MISSED;
+use super::budgets::Publishers;
 use crate::mesh::{ClientId, Instance, Time};
-use crate::pubsub::subscribers::clients::Clients;
 use crate::wire::Header;
 
 /// Messages that were read together. Each batch that carries some of them holds a reference, until
@@ -136,13 +136,13 @@ impl Flight {
 
     /// One node less counts towards the publisher's budget. After the last one, the publisher may
     /// be read again.
-    pub(crate) fn await_less(&self, clients: &mut Clients, resumed: &mut Vec<ClientId>) {
+    pub(crate) fn await_less(&self, publishers: &mut Publishers, resumed: &mut Vec<ClientId>) {
         self.awaited.set(self.awaited.get() - 1);
         if self.awaited.get() == 0
             && self.charged.replace(false)
             && let Source::Client { client, .. } = self.source
         {
-            clients.discharge(client, self.bytes, resumed);
+            publishers.discharge(client, self.bytes, resumed);
         }
     }
 

@@ -43,9 +43,9 @@ impl InFlight {
     pub(crate) fn assign(&mut self, context: &mut Context, new: New) -> Assigned {
         context.stats.taken_messages += u64::from(new.count);
         context.stats.taken_bytes += new.body.len() as u64;
-        let clients = &mut context.clients;
-        clients.count_taken(new.client, new.count.into());
-        clients.charge(new.client, new.body.len());
+        let publishers = &mut context.publishers;
+        publishers.count_taken(new.client, new.count.into());
+        publishers.charge(new.client, new.body.len());
         let partition = new.partition;
         let desired = || context.owner_of(partition);
         self.outbox.add(new, self.ring_version, desired)
@@ -146,9 +146,9 @@ impl InFlight {
                 self.direct.messages += flight.messages;
                 self.direct.bytes += flight.bytes;
                 self.direct.unasked += u64::from(!flight.is_acked_publish());
-                context.clients.count_taken(client, flight.messages);
+                context.publishers.count_taken(client, flight.messages);
                 if flight.awaited.get() > 0 {
-                    context.clients.charge(client, flight.bytes);
+                    context.publishers.charge(client, flight.bytes);
                     flight.charged.set(true);
                 }
             } else {
@@ -157,7 +157,7 @@ impl InFlight {
             return;
         }
         if let Source::Client { client, .. } = flight.source {
-            context.clients.count_taken(client, flight.messages);
+            context.publishers.count_taken(client, flight.messages);
         }
         if let Some(flight) = Rc::into_inner(flight) {
             arrive(context, &flight);
@@ -169,7 +169,7 @@ impl InFlight {
         let mut resumed = Vec::new();
         for flight in tally.flights {
             if !tally.parked {
-                flight.await_less(&mut context.clients, &mut resumed);
+                flight.await_less(&mut context.publishers, &mut resumed);
             }
             flight.close(tally.excused);
             self.answer_if_due(context, &flight);
@@ -247,7 +247,7 @@ impl InFlight {
 fn discharge(context: &mut Context, messages: impl IntoIterator<Item = (ClientId, usize)>) {
     let mut resumed = Vec::new();
     for (client, bytes) in messages {
-        context.clients.discharge(client, bytes, &mut resumed);
+        context.publishers.discharge(client, bytes, &mut resumed);
     }
     context.wake(resumed);
 }

@@ -82,7 +82,7 @@ impl Origin {
         spans: &[Span],
     ) {
         context.nodes.trim();
-        context.clients.index.trim();
+        context.clients.matcher.trim();
         let mut direct: Option<Messages<'_>> = None;
         let mut policies = 0;
         for span in spans {
@@ -215,7 +215,7 @@ impl Origin {
             return context.outputs.push_back(refusal);
         }
         context.nodes.trim();
-        context.clients.index.trim();
+        context.clients.matcher.trim();
         let Segment { bytes, .. } = system::acked(key, &topic, &rest);
         let groups = self.groups.queues_of(&context.nodes, &topic);
         let awaited = Awaited::new(client, id, groups.len() as u32, context.now);

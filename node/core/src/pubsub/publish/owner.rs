@@ -81,7 +81,7 @@ impl Owner {
         batch: &Batch,
     ) -> Result<(), BadMessage> {
         context.nodes.trim();
-        context.clients.index.trim();
+        context.clients.matcher.trim();
         let origin = batch.origin;
         let served = batch.for_each_record(|header, chunk, range| {
             let partition = header.partition;

@@ -1,16 +1,12 @@
-//! Tells the subscribers behind a slow link which messages were dropped for them.
+//! Counts the messages that were dropped for the subscribers behind a slow link.
 
 use std::ops::Bound;
 
 use zmesh_zmtp::frames::WIDEST;
 
 use super::Prefixes;
-use crate::mesh::ClientId;
-use crate::output::Output;
-use crate::pubsub::context::Context;
 use crate::pubsub::publish::owner::for_each_message;
 use crate::pubsub::system::subject;
-use crate::settings::QueuePolicy;
 use crate::wire::pubsub::Gap;
 use crate::wire::values::{KEPT, is_kept};
 
@@ -68,39 +64,6 @@ fn longest_match(prefixes: &Prefixes, mut topic: &[u8]) -> Option<usize> {
         }
         topic = &topic[..common];
     }
-}
-
-/// Applies the policy of each subscriber that has missed the messages.
-pub(crate) fn handle(context: &mut Context, gap: &Gap) {
-    context.clients.index.trim();
-    for (prefix, count) in &gap.counts {
-        let set = context.clients.index.find_next(prefix, &mut None);
-        let (ids, lane) = context.clients.wanted_by(set);
-        let ids: Vec<ClientId> = ids.iter().copied().map(ClientId).collect();
-        let config = context.clients.rules.config(lane);
-        for id in ids {
-            // Another node delivers these messages, unless it fails before the next ones.
-            let stands_by = context.clients.stands_by(id);
-            let Some(client) = context.clients.get_mut(id).filter(|it| !it.closing) else {
-                continue;
-            };
-            if config.policy == QueuePolicy::Disconnect && !stands_by {
-                client.closing = true;
-                context.outputs.push_back(Output::CloseClient(id));
-                continue;
-            }
-            // The number comes from another node, and sums of it must not overflow.
-            let count = (*count).min(1 << 40);
-            let reports_drops = client.wants_dropped();
-            client
-                .queue
-                .note_gap(count, lane, config, reports_drops, context.now);
-            context.outputs.push_back(Output::Client(id));
-        }
-    }
-    let partitions = gap.kept.iter().copied();
-    let partitions = partitions.filter(|it| *it < zmesh_partition::PARTITIONS);
-    context.refresh.doubt(partitions);
 }
 
 #[cfg(test)]

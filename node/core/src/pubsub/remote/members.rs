@@ -225,7 +225,9 @@ impl Members {
         } else if due.take_pause() {
             blocked.pause_for(instance)
         } else {
-            peer.traffic.told.take_due(&context.clients.rules)?
+            peer.traffic
+                .told
+                .take_due(context.clients.matcher.rules())?
         };
         Some((message, OnAck::Other))
     }

@@ -7,8 +7,8 @@ use crate::mesh::{ClientId, Instance, LinkEvent, Mesh, Time};
 use crate::output::Output;
 use crate::peers::{Arrival, Slot};
 use crate::pubsub::publish::origin::Waiting;
-use crate::pubsub::remote::gap;
 use crate::pubsub::remote::outgoing::OnAck;
+use crate::pubsub::subscribers::receiver::Receiver;
 use crate::stats::Amount;
 use crate::wire::pubsub::Message;
 use crate::wire::{BadMessage, Batch, Carried};
@@ -224,7 +224,7 @@ impl Router {
             }
             Message::Deliver(batch) => return self.receiver.handle_batch(context, &batch),
             Message::Page(page) => return self.receiver.handle_page(context, from, &page),
-            Message::Gap(gap) => gap::handle(context, &gap),
+            Message::Gap(gap) => Receiver::handle_gap(context, &gap),
             Message::Merged(partitions) => context.refresh.doubt(partitions.iter()),
             Message::Done { records } => {
                 for (partition, last, receivers) in records {

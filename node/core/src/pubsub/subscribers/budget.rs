@@ -2,7 +2,7 @@
 
 use std::collections::BinaryHeap;
 
-use super::lane::{LaneId, Pushed};
+use super::lane::LaneId;
 use super::queue::Segment;
 use super::receiver::ClientLane;
 use crate::output::Output;
@@ -19,12 +19,12 @@ const FREED: usize = 8;
 /// subscriber that keeps reading loses nothing because of others.
 pub(crate) fn enforce_budget(context: &mut Context) {
     let budget = context.limits.queue_budget;
-    if context.clients.memory.bytes() <= budget {
+    if context.clients.memory().bytes() <= budget {
         return;
     }
     let mut lanes: BinaryHeap<(u128, ClientLane)> =
         context.clients.droppable(context.now).collect();
-    while context.clients.memory.bytes() > budget - budget / FREED
+    while context.clients.memory().bytes() > budget - budget / FREED
         && let Some((weight, lane)) = lanes.pop()
     {
         if halve(context, lane) {
@@ -36,11 +36,11 @@ pub(crate) fn enforce_budget(context: &mut Context) {
 /// Drops the older half of a lane, or disconnects its subscriber if that is the policy.
 /// Returns whether there is more to drop.
 fn halve(context: &mut Context, (id, lane): ClientLane) -> bool {
-    let (now, policy) = (context.now, context.clients.policy(lane));
+    let (now, policy) = (context.now, context.clients.matcher.policy(lane));
     let Some(client) = context.clients.get_mut(id) else {
         return false;
     };
-    let Some(oldest) = client.queue.oldest(lane) else {
+    let Some(oldest) = client.queue().oldest(lane) else {
         return false;
     };
     if policy == QueuePolicy::Disconnect {
@@ -48,20 +48,13 @@ fn halve(context: &mut Context, (id, lane): ClientLane) -> bool {
         context.outputs.push_back(Output::CloseClient(id));
         return false;
     }
-    let reports_drops = client.wants_dropped();
-    let dropped = client.queue.halve(lane, reports_drops, now);
-    let reason = DropReason::of_policy(policy);
-    context.stats.drop(reason, dropped.messages, dropped.bytes);
-    let pushed = Pushed::Queued { dropped };
-    context
-        .clients
-        .watch(id, lane, pushed, 0, &mut context.stats, now);
+    context.clients.halve((id, lane), &mut context.stats, now);
     note_drop(context, &oldest, lane);
     true
 }
 
 /// Remembers that a queue dropped these messages, or older ones to make room for them.
 pub(crate) fn note_drop(context: &mut Context, segment: &Segment, lane: LaneId) {
-    let reason = DropReason::of_policy(context.clients.policy(lane));
+    let reason = DropReason::of_policy(context.clients.matcher.policy(lane));
     context.note_drop(&segment.bytes, reason);
 }

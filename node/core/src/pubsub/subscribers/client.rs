@@ -1,81 +1,301 @@
 //! One client of this node: its queue, its subscriptions and its counters.
 
-use std::collections::{BTreeSet, HashSet};
-
 use bytes::Bytes;
 
 use super::held::Held;
-use super::queue::Queue;
-use super::slow::Episode;
+use super::lane::{LaneId, Pushed, Waiting};
+use super::queue::{Popped, PushOptions, Queue, Segment};
+use super::rules::Rules;
+use super::stalled::is_large;
+use super::subscribed::Subscribed;
 use crate::mesh::Time;
 use crate::names;
-use crate::pubsub::last_values::missed::Count;
-use crate::pubsub::named::progress::Progress;
-use crate::pubsub::system::{DROPPED_TOPIC, EVENT_TOPIC, READY_TOPIC};
-use crate::pubsub::{DropReason, Stats};
+use crate::pubsub::last_values::missed::{Count, Missed};
+use crate::pubsub::named::progress::{Progress, Record};
+use crate::pubsub::publish::budgets::Publisher;
+use crate::pubsub::system::{self, DROPPED_TOPIC};
+use crate::pubsub::{ClientStats, DropReason, LaneStats, Stats};
+use crate::settings::{QueueConfig, QueuePolicy};
 
+/// One client, as a subscriber.
+///
+/// Invariant: each message that is offered to it counts as delivered or dropped, or is in its
+/// queue. Nothing enters the queue once it is closing.
 #[derive(Debug)]
 pub(crate) struct Client {
-    pub(crate) queue: Queue,
-    /// Its prefixes. As in libzmq this is a set: a SUB socket that subscribes to one prefix several
-    /// times cancels it with one message.
-    pub(crate) subscriptions: HashSet<Vec<u8>>,
-    pub(crate) prefix_bytes: usize,
-    /// Number of subscriptions that match [`READY_TOPIC`].
-    ready_prefixes: u32,
-    /// Number of subscriptions that match [`DROPPED_TOPIC`].
-    dropped_prefixes: u32,
-    /// Subscriptions that match topics of events.
-    pub(crate) event_prefixes: BTreeSet<Vec<u8>>,
-    /// Set while it does not keep up.
-    pub(crate) slow: Option<Episode>,
+    queue: Queue,
+    subscribed: Subscribed,
     /// Set if it is connected to several nodes.
-    pub(crate) progress: Option<Box<Progress>>,
-    /// When it last read from its queue, or when the queue was last empty.
-    pub(crate) read_at: Time,
-    /// The large message that it has last taken, until it asks for the next one.
-    pub(crate) writing: Option<Bytes>,
+    progress: Option<Box<Progress>>,
+    read_at: Time,
+    writing: Option<Bytes>,
     /// Number of dropped messages that `$zmesh.dropped` has reported or need not report, because
     /// they were dropped before the client subscribed to it.
-    pub(crate) reported: u64,
-    /// Bytes of its published messages that are in flight.
-    pub(crate) undone: usize,
-    /// It is not read until it is within its budget again.
-    pub(crate) paused: bool,
-    pub(crate) closing: bool,
-    pub(crate) taken: u64,
-    pub(crate) delivered: u64,
+    reported: u64,
+    closing: bool,
+    delivered: u64,
     /// Segments taken out of its queue.
-    pub(crate) segments: u64,
-    /// Its acks come too late to limit what is written to it.
-    pub(crate) acks_late: bool,
-    /// Its name, if a rule restricts it. All its connections have one share of common limits.
-    pub(crate) share: Option<Box<str>>,
+    segments: u64,
+    acks_late: bool,
+    share: Option<Box<str>>,
+}
+
+/// What the caller of a push has to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Asked {
+    Nothing,
+    /// The queue was empty: the connection must be woken.
+    Wake,
+    /// The queue is full and its policy is `block`: the publisher has to wait.
+    Hold,
+    /// The connection must be closed.
+    Close,
+}
+
+/// Messages that were taken out of a queue.
+#[derive(Debug)]
+pub(crate) struct Taken {
+    pub(crate) segment: Segment,
+    /// The lane for which publishers no longer need to wait.
+    pub(crate) freed: Option<LaneId>,
+    /// The queue is empty now, and its subscriber has missed last values.
+    pub(crate) lacks_values: bool,
 }
 
 impl Client {
-    pub(crate) fn new(queue: Queue) -> Self {
+    pub(super) fn new(queue: Queue) -> Self {
         Self {
             queue,
-            subscriptions: HashSet::new(),
-            prefix_bytes: 0,
-            ready_prefixes: 0,
-            dropped_prefixes: 0,
-            event_prefixes: BTreeSet::new(),
-            slow: None,
+            subscribed: Subscribed::default(),
             progress: None,
             read_at: Time::ZERO,
             writing: None,
             reported: 0,
-            undone: 0,
-            paused: false,
             closing: false,
-            taken: 0,
             delivered: 0,
             segments: 0,
             acks_late: false,
             share: None,
         }
+    }
+
+    pub(crate) fn queue(&self) -> &Queue {
+        &self.queue
+    }
+
+    pub(crate) fn subscribed(&self) -> &Subscribed {
+        &self.subscribed
+    }
+
+    /// When it last read from its queue, or when the queue was last empty.
+    pub(crate) fn read_at(&self) -> Time {
+        self.read_at
+    }
+
+    /// Its name, if a rule restricts it. All its connections have one share of common limits.
+    pub(crate) fn share(&self) -> Option<&str> {
+        self.share.as_deref()
+    }
+
+    /// The large message that it has last taken, until it asks for the next one.
+    pub(super) fn writing(&self) -> Option<&Bytes> {
+        self.writing.as_ref()
+    }
+
+    pub(super) fn is_closing(&self) -> bool {
+        self.closing
+    }
+
+    /// The last values that it has missed.
+    pub(crate) fn missed_mut(&mut self) -> &mut Missed {
+        &mut self.queue.missed
+    }
+
+    pub(crate) fn set_share(&mut self, name: Option<&str>) {
+        self.share = name.map(Box::from);
+    }
+
+    /// Its acks come too late to limit what is written to it.
+    pub(crate) fn note_late_acks(&mut self) {
+        self.acks_late = true;
+    }
+
+    pub(super) fn handle_rules(&mut self, rules: &Rules) {
+        self.queue.set_configs(|lane| rules.config_in_force(lane));
+    }
+
+    pub(super) fn compact(&mut self) {
+        self.queue.compact();
+    }
+
+    /// Adds a subscription. Returns `false` if the client had it already.
+    pub(super) fn subscribe(&mut self, prefix: &[u8]) -> bool {
+        let is_new = self.subscribed.insert(prefix);
+        if is_new && names::asks_for(DROPPED_TOPIC, prefix) {
+            // Messages dropped before this subscription appear only in the total.
+            self.reported = self.queue.dropped() - self.queue.unreported();
+        }
+        is_new
+    }
+
+    /// Removes a subscription. Returns `false` if the client did not have it.
+    pub(super) fn unsubscribe(&mut self, prefix: &[u8]) -> bool {
+        let had_it = self.subscribed.remove(prefix);
+        if had_it && let Some(progress) = &mut self.progress {
+            progress.forget_read(prefix);
+        }
+        had_it
+    }
+
+    pub(super) fn withdraw(&mut self) -> impl Iterator<Item = Vec<u8>> {
+        self.subscribed.withdraw()
+    }
+
+    /// Offers it messages of a record. If their lane was full, also returns how many it has lost.
+    #[inline]
+    pub(super) fn push(
+        &mut self,
+        held: &Held,
+        record: Option<Record>,
+        lane: LaneId,
+        config: QueueConfig,
+        stats: &mut Stats,
+        now: Time,
+    ) -> (Asked, Option<u64>) {
+        let (messages, bytes) = held.size();
+        stats.matched_messages += messages;
+        stats.matched_bytes += bytes as u64;
+        if self.closing {
+            stats.drop(DropReason::SubscriberGone, messages, bytes);
+            return (Asked::Nothing, None);
+        }
+        if let Some(progress) = &mut self.progress
+            && !progress.admit(record, messages)
+        {
+            stats.deliver_elsewhere(messages, bytes);
+            return (Asked::Nothing, None);
+        }
+        let (queue, reports_drops) = (&mut self.queue, self.subscribed.wants_dropped());
+        let was_empty = queue.is_empty();
+        let pushed = queue.push(held, lane, config, PushOptions { reports_drops, now });
+        if let Some(progress) = &mut self.progress {
+            progress.queued(queue.last(), queue.first());
+            progress.compact(queue.len(), |at| queue.holds(at));
+        }
+        let asked = if was_empty && !queue.is_empty() {
+            if self.writing.is_none() {
+                self.read_at = now;
+            }
+            Asked::Wake
+        } else {
+            Asked::Nothing
+        };
+        match pushed {
+            Pushed::Queued { dropped } => {
+                stats.drop(DropReason::QueueOldest, dropped.messages, dropped.bytes);
+                (asked, (dropped.messages > 0).then_some(dropped.messages))
+            }
+            Pushed::Blocked => (Asked::Hold, Some(0)),
+            Pushed::Refused => {
+                stats.drop(DropReason::QueueFull, messages, bytes);
+                (asked, Some(messages))
+            }
+            Pushed::Disconnect => {
+                self.closing = true;
+                stats.drop(DropReason::SubscriberGone, messages, bytes);
+                (Asked::Close, Some(0))
+            }
+        }
+    }
+
+    /// Takes the next messages out of its queue. Where messages were dropped, it returns a
+    /// `$zmesh.dropped` message instead.
+    pub(super) fn pop(&mut self, rules: &Rules, stats: &mut Stats, now: Time) -> Option<Taken> {
+        self.writing = None;
+        if let Some(progress) = &self.progress
+            && !progress.may_write(self.queue.first(), self.acks_late)
+        {
+            return None;
+        }
+        self.read_at = now;
+        let popped = loop {
+            match self.queue.pop() {
+                // The client has unsubscribed from `$zmesh.dropped` in the meantime.
+                Some(Popped {
+                    what: Waiting::Gap(messages),
+                    ..
+                }) if !self.subscribed.wants_dropped() => self.reported += messages,
+                popped => break popped,
+            }
+        };
+        let Popped {
+            what,
+            at,
+            lane,
+            freed,
+        } = popped?;
+        let segment = match what {
+            Waiting::Messages(held) => {
+                self.queue.missed.note_written(&held);
+                held.take()
+            }
+            Waiting::Gap(messages) => {
+                stats.matched_messages += 1;
+                self.reported += messages;
+                let reason = DropReason::of_policy(rules.config(lane).policy);
+                system::dropped(messages, reason, self.reported, rules.prefix(lane))
+            }
+        };
+        let messages = u64::from(segment.messages);
+        self.delivered += messages;
+        stats.delivered_messages += messages;
+        stats.delivered_bytes += segment.bytes.len() as u64;
+        self.segments += 1;
+        let segment = match &mut self.progress {
+            Some(progress) => progress.send(at, self.segments, segment, now),
+            None => segment,
+        };
+        stats.elsewhere_messages += messages - u64::from(segment.messages);
+        self.writing = is_large(&segment.bytes).then(|| segment.bytes.clone());
+        Some(Taken {
+            segment,
+            freed: freed.then_some(lane),
+            lacks_values: self.queue.is_empty() && !self.queue.missed.is_empty(),
+        })
+    }
+
+    /// Another node has dropped messages for it. Applies the policy of their lane.
+    pub(super) fn note_gap(
+        &mut self,
+        count: u64,
+        lane: LaneId,
+        config: QueueConfig,
+        now: Time,
+    ) -> Asked {
+        if self.closing {
+            return Asked::Nothing;
+        }
+        // If this node stands by, another one delivers these messages.
+        if config.policy == QueuePolicy::Disconnect && !self.stands_by() {
+            self.closing = true;
+            return Asked::Close;
+        }
+        let reports_drops = self.subscribed.wants_dropped();
+        self.queue.note_gap(count, lane, config, reports_drops, now);
+        Asked::Wake
+    }
+
+    /// Drops the older half of a lane. Returns the number of these messages.
+    pub(super) fn halve(
+        &mut self,
+        lane: LaneId,
+        reason: DropReason,
+        stats: &mut Stats,
+        now: Time,
+    ) -> u64 {
+        let dropped = self.queue.halve(lane, self.subscribed.wants_dropped(), now);
+        stats.drop(reason, dropped.messages, dropped.bytes);
+        dropped.messages
     }
 
     /// Queues a value that it has missed. Returns whether its connection must be woken.
@@ -94,20 +314,6 @@ impl Client {
         was_empty
     }
 
-    /// Lets the other nodes of a named client know whether it lacks values that this node has
-    /// dropped. If another node has left it behind, it may lack any value.
-    pub(crate) fn report_missed(&mut self) {
-        let Some(progress) = self.progress.as_mut().filter(|it| it.is_active) else {
-            return;
-        };
-        let queue = &mut self.queue;
-        if progress.take_over_missed() {
-            queue.missed.add_all();
-        }
-        let is_sending = queue.refill_bytes() > 0 || !progress.has_acked(queue.refilled_until());
-        progress.set_behind(!queue.missed.is_empty() || is_sending);
-    }
-
     /// Drops the queue of a client that has gone or must be disconnected.
     pub(crate) fn give_up(&mut self, stats: &mut Stats) {
         self.closing = true;
@@ -118,43 +324,155 @@ impl Client {
         stats.drop(DropReason::SubscriberGone, messages, bytes);
     }
 
-    /// Whether the client subscribes to `$zmesh.ready`.
-    pub(crate) fn wants_ready(&self) -> bool {
-        self.ready_prefixes > 0
+    /// It has gone. Returns its prefixes, sorted.
+    pub(super) fn close(mut self, stats: &mut Stats) -> Vec<Vec<u8>> {
+        self.give_up(stats);
+        self.subscribed.into_sorted()
     }
 
-    /// Whether the client subscribes to `$zmesh.dropped`.
-    pub(crate) fn wants_dropped(&self) -> bool {
-        self.dropped_prefixes > 0
+    pub(super) fn stats(&self, rules: &Rules, publisher: Publisher) -> ClientStats {
+        let lanes = self.queue.lanes().iter().map(|lane| {
+            let prefix = rules.prefix(lane.id()).to_vec();
+            LaneStats {
+                prefix,
+                policy: lane.config().policy,
+                limit_bytes: lane.config().bytes,
+                messages: lane.messages(),
+                bytes: lane.bytes(),
+                dropped_messages: lane.dropped().messages,
+                dropped_bytes: lane.dropped().bytes as u64,
+                reason: lane.reason(),
+                dropped_at: lane.dropped_at(),
+                full_since: lane.full_since(),
+            }
+        });
+        let lanes: Vec<LaneStats> = lanes.collect();
+        ClientStats {
+            subscriptions: self.subscribed.prefixes().len(),
+            taken_messages: publisher.taken,
+            delivered_messages: self.delivered,
+            dropped_messages: self.queue.dropped(),
+            queue_messages: self.queue.messages(),
+            queue_bytes: self.queue.bytes(),
+            full_since: lanes.iter().filter_map(|lane| lane.full_since).min(),
+            undone_bytes: publisher.undone,
+            paused: publisher.paused,
+            name: self.progress.as_ref().map(|it| it.shown()),
+            lanes,
+        }
     }
 
-    /// Adds a subscription. Returns `false` if the client had it already.
-    pub(crate) fn subscribe(&mut self, prefix: &[u8]) -> bool {
-        if !self.subscriptions.insert(prefix.to_vec()) {
+    /// What it has received, if it has a name.
+    pub(crate) fn progress(&self) -> Option<&Progress> {
+        self.progress.as_deref()
+    }
+
+    pub(super) fn progress_mut(&mut self) -> Option<&mut Progress> {
+        self.progress.as_deref_mut()
+    }
+
+    pub(super) fn set_name(&mut self, name: Option<&[u8]>) {
+        self.progress = name.map(|it| Box::new(Progress::new(it)));
+    }
+
+    /// Whether this node does not deliver its messages, or not yet.
+    pub(super) fn stands_by(&self) -> bool {
+        self.progress().is_some_and(|it| !it.is_active())
+    }
+
+    /// It has connected to another node, which does not have the messages that wait here.
+    pub(crate) fn handle_other_node(&mut self) {
+        if let Some(progress) = &mut self.progress
+            && progress.is_active()
+            && !self.queue.is_empty()
+        {
+            progress.set_alone_until(self.queue.last() + 1);
+        }
+    }
+
+    /// Whether this node must deliver its next messages, because no other node has them.
+    pub(crate) fn is_only_here(&self) -> bool {
+        let progress = self.progress();
+        progress.is_some_and(|it| it.is_only_here(self.queue.first()))
+    }
+
+    /// If its queue is empty and its host has acked everything: the version of the positions that
+    /// it has received.
+    pub(crate) fn has_delivered_all(&self) -> Option<u64> {
+        let progress = self.progress().filter(|it| it.has_acked_all())?;
+        self.queue.is_empty().then(|| progress.received.version())
+    }
+
+    /// Its host has acked all segments up to this one. Returns whether other nodes want to know.
+    pub(crate) fn handle_acked(&mut self, number: u64, now: Time) -> bool {
+        let before = self.progress().map(|it| it.received.version());
+        // The next positions must not hide dropped values from the other nodes.
+        self.report_missed();
+        let Some(progress) = &mut self.progress else {
             return false;
-        }
-        self.prefix_bytes += prefix.len();
-        if names::asks_for(EVENT_TOPIC, prefix) || prefix.starts_with(EVENT_TOPIC) {
-            self.event_prefixes.insert(prefix.to_vec());
-        }
-        self.ready_prefixes += u32::from(names::asks_for(READY_TOPIC, prefix));
-        if names::asks_for(DROPPED_TOPIC, prefix) {
-            self.dropped_prefixes += 1;
-            // Messages dropped before this subscription appear only in the total.
-            self.reported = self.queue.dropped() - self.queue.unreported();
-        }
-        true
+        };
+        progress.handle_acked(number, now);
+        progress.confirm_read(self.queue.first());
+        Some(progress.received.version()) != before
     }
 
-    /// Removes a subscription. Returns `false` if the client did not have it.
-    pub(crate) fn unsubscribe(&mut self, prefix: &[u8]) -> bool {
-        if !self.subscriptions.remove(prefix) {
-            return false;
+    /// Lets the other nodes of a named client know whether it lacks values that this node has
+    /// dropped. If another node has left it behind, it may lack any value.
+    pub(crate) fn report_missed(&mut self) {
+        let Some(progress) = self.progress.as_mut().filter(|it| it.is_active()) else {
+            return;
+        };
+        let queue = &mut self.queue;
+        if progress.take_over_missed() {
+            queue.missed.add_all();
         }
-        self.prefix_bytes -= prefix.len();
-        self.event_prefixes.remove(prefix);
-        self.ready_prefixes -= u32::from(names::asks_for(READY_TOPIC, prefix));
-        self.dropped_prefixes -= u32::from(names::asks_for(DROPPED_TOPIC, prefix));
-        true
+        let is_sending = queue.refill_bytes() > 0 || !progress.has_acked(queue.refilled_until());
+        progress.set_behind(!queue.missed.is_empty() || is_sending);
+    }
+
+    /// All kept messages of a subscription are in its queue.
+    pub(crate) fn note_read(&mut self, prefix: &[u8]) {
+        if let Some(progress) = &mut self.progress {
+            progress.note_read(prefix, self.queue.end());
+            progress.confirm_read(self.queue.first());
+        }
+    }
+
+    /// The subscriptions whose kept messages only another connection has received. They now count
+    /// as unread.
+    pub(crate) fn take_read_elsewhere(&mut self) -> Vec<Vec<u8>> {
+        let mut unread = Vec::new();
+        let Some(progress) = &mut self.progress else {
+            return unread;
+        };
+        for prefix in self.subscribed.prefixes() {
+            if progress.has_read(prefix) && !progress.has_read_here(prefix) {
+                progress.forget_read(prefix);
+                // What the other connection lacked is among them.
+                progress.take_over_missed();
+                self.queue.missed.record_written();
+                unread.push(prefix.clone());
+            }
+        }
+        unread
+    }
+
+    /// Removes the messages from the beginning of its queue that another node has delivered.
+    /// Returns the lanes for which publishers no longer need to wait.
+    pub(crate) fn release(&mut self, stats: &mut Stats, now: Time) -> Vec<LaneId> {
+        let mut freed = Vec::new();
+        let Some(progress) = &mut self.progress else {
+            return freed;
+        };
+        while let Some(first) = self.queue.first()
+            && (progress.is_over() || progress.is_received(first))
+            && let Some(popped) = self.queue.pop()
+        {
+            self.read_at = now;
+            let (messages, bytes) = popped.what.size();
+            stats.deliver_elsewhere(messages, bytes);
+            freed.extend(popped.freed.then_some(popped.lane));
+        }
+        freed
     }
 }

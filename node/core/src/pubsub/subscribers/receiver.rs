@@ -7,7 +7,7 @@ use zmesh_zmtp::frames::{FrameError, Item, item_at};
 
 use super::blocked::Blocked;
 use super::budget::{enforce_budget, note_drop};
-use super::clients::Asked;
+use super::client::Asked;
 use super::delivered::Delivered;
 use super::held::Kept;
 use super::lane::LaneId;
@@ -22,6 +22,7 @@ use crate::pubsub::last_values::catching_up::{self, that_have_read};
 use crate::pubsub::last_values::refresh;
 use crate::pubsub::publish::owner::{for_each_message, message_at};
 use crate::pubsub::system::{self, Mark, marked};
+use crate::wire::pubsub::Gap;
 use crate::wire::values::{KEPT, Page, is_kept, is_refresh};
 use crate::wire::{BadMessage, Batch, DIRECT, Header, RESENT};
 
@@ -72,12 +73,37 @@ impl Receiver {
         context: &mut Context,
         batch: &Batch,
     ) -> Result<(), BadMessage> {
-        context.clients.index.trim();
+        context.clients.matcher.trim();
         let delivered = batch.for_each_record(|header, chunk, range| {
             self.deliver(context, batch.origin, header, chunk, &[range])
         });
         self.end_buffer(context, &batch.chunk());
         delivered
+    }
+
+    /// A node has dropped messages for this one, because their link is slow.
+    pub(crate) fn handle_gap(context: &mut Context, gap: &Gap) {
+        let Context { clients, now, .. } = context;
+        clients.matcher.trim();
+        for (prefix, count) in &gap.counts {
+            let set = clients.matcher.find_next(prefix, &mut None);
+            let (ids, lane) = clients.matcher.wanted_by(set);
+            let ids: Vec<ClientId> = ids.iter().copied().map(ClientId).collect();
+            let config = clients.matcher.rules().config(lane);
+            // The number comes from another node, and sums of it must not overflow.
+            let count = (*count).min(1 << 40);
+            for id in ids {
+                let client = clients.get_mut(id);
+                match client.map(|it| it.note_gap(count, lane, config, *now)) {
+                    Some(Asked::Wake) => context.outputs.push_back(Output::Client(id)),
+                    Some(Asked::Close) => context.outputs.push_back(Output::CloseClient(id)),
+                    Some(Asked::Nothing | Asked::Hold) | None => {}
+                }
+            }
+        }
+        let partitions = gap.kept.iter().copied();
+        let partitions = partitions.filter(|it| *it < zmesh_partition::PARTITIONS);
+        context.refresh.doubt(partitions);
     }
 
     /// A node has sent kept messages.
@@ -108,7 +134,9 @@ impl Receiver {
             context.stats.duplicate_records += 1;
             return Ok(());
         }
-        context.clients.record = Some(((origin, partition), header.last()));
+        context
+            .clients
+            .set_record(Some(((origin, partition), header.last())));
         let mut full = Vec::new();
         let is_resent = header.publisher & RESENT != 0;
         for range in ranges {
@@ -123,7 +151,7 @@ impl Receiver {
         }
         let run = self.local_run.as_ref();
         let clients = &context.clients;
-        if run.is_some_and(|run| clients.may_block(run.set) || clients.has_named(run.set)) {
+        if run.is_some_and(|run| clients.matcher.may_block(run.set) || clients.has_named(run.set)) {
             // The run must end with the record, because the next record can have another publisher
             // and another position. Otherwise it would be unknown which publisher has to wait, and
             // up to which position a client has received the messages.
@@ -152,7 +180,7 @@ impl Receiver {
             at = span.end as usize;
             let topic = span.topic(buffer);
             let (mark, topic) = marked(topic).map_or((None, topic), |(it, of)| (Some(it), of));
-            let set = context.clients.index.find_next(topic, &mut last);
+            let set = context.clients.matcher.find_next(topic, &mut last);
             let span = span.range();
             if let Some(run) = &mut self.local_run
                 && mark.is_none()
@@ -229,13 +257,10 @@ impl Receiver {
 
     /// Removes messages from a client's queue that another node has delivered.
     pub(crate) fn release(&mut self, context: &mut Context, client: ClientId) {
-        let Context {
-            clients,
-            stats,
-            now,
-            ..
-        } = context;
-        for lane in clients.release(client, stats, *now) {
+        let Some(state) = context.clients.get_mut(client) else {
+            return;
+        };
+        for lane in state.release(&mut context.stats, context.now) {
             self.blocked.unblock(context, |it| *it == (client, lane));
         }
     }
@@ -272,7 +297,7 @@ fn put(
     kept_partition: Option<u16>,
     segment: Segment,
 ) -> Vec<ClientLane> {
-    let (ids, lane) = context.clients.wanted_by(set);
+    let (ids, lane) = context.clients.matcher.wanted_by(set);
     let ids = ids.to_vec();
     match kept_partition.filter(|_| !ids.is_empty()) {
         Some(partition) if context.catching_up.is_any_of(&ids) => {
@@ -355,7 +380,7 @@ pub(crate) fn push(
 
 /// Reports that a trace message has reached a subscriber's node.
 fn trace_delivered(context: &mut Context, id: u64, set: SetId) {
-    let (clients, _) = context.clients.wanted_by(set);
+    let (clients, _) = context.clients.matcher.wanted_by(set);
     let hop = Hop::Delivered(clients.len() as u32);
     context.outputs.push_back(Output::Hop(id, hop));
 }

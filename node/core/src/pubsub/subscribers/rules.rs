@@ -3,8 +3,8 @@
 
 use std::collections::HashSet;
 
-use super::clients::LAST_CLIENT;
 use super::lane::LaneId;
+use super::matcher::LAST_CLIENT;
 use crate::pubsub::interest::prefixes::PrefixIndex;
 use crate::settings::{QueueConfig, QueueRule};
 use crate::wire::pubsub::Policy;

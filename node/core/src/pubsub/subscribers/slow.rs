@@ -6,18 +6,29 @@
 //! All this is one episode. It ends when half of the queue is free and nothing was dropped for a
 //! while.
 
-use super::clients::Clients;
-use super::lane::{LaneId, Pushed};
+use std::collections::BTreeMap;
+
+use super::lane::LaneId;
+use super::queue::Queue;
+use super::rules::Rules;
 use crate::mesh::{ClientId, Time};
 use crate::output::Slow;
-use crate::pubsub::Stats;
 
 /// An episode ends only after this time without a dropped message.
 const QUIET: Time = Time::from_secs(2);
 
+/// The subscribers that do not keep up.
+///
+/// Invariant: a subscriber has at most one episode, whose beginning is reported before its end.
+#[derive(Debug, Default)]
+pub(super) struct SlowSubscribers {
+    /// `None` for a disconnected one, which is still counted until the next report.
+    episodes: BTreeMap<ClientId, Option<Episode>>,
+}
+
 /// A time during which a subscriber does not keep up.
 #[derive(Debug)]
-pub(crate) struct Episode {
+struct Episode {
     lane: LaneId,
     /// Bytes that waited when it began.
     queue_bytes: usize,
@@ -26,93 +37,79 @@ pub(crate) struct Episode {
     is_reported: bool,
 }
 
-impl Episode {
-    /// The lane that was full first.
-    pub(crate) fn lane(&self) -> LaneId {
-        self.lane
-    }
-}
-
-impl Clients {
-    /// Starts an episode if a push found the queue full.
-    pub(crate) fn watch(
+impl SlowSubscribers {
+    /// A lane was full, and has `lost` messages. Returns whether an episode begins.
+    pub(super) fn note_full(
         &mut self,
         id: ClientId,
         lane: LaneId,
-        pushed: Pushed,
-        messages: u64,
-        stats: &mut Stats,
+        queue: &Queue,
+        lost: u64,
         now: Time,
-    ) {
-        let lost = match pushed {
-            Pushed::Queued { dropped } if dropped.messages == 0 => return,
-            Pushed::Queued { dropped } => dropped.messages,
-            Pushed::Refused => messages,
-            Pushed::Disconnect | Pushed::Blocked => 0,
-        };
-        let policy = self.policy(lane);
-        let Some(client) = self.get_mut(id) else {
-            return;
-        };
-        if client.slow.is_some() {
-            return;
-        }
-        client.slow = Some(Episode {
+    ) -> bool {
+        let episode = self.episodes.entry(id).or_default();
+        let begins = episode.is_none();
+        episode.get_or_insert_with(|| Episode {
             lane,
-            queue_bytes: client.queue.bytes(),
+            queue_bytes: queue.bytes(),
             since: now,
-            dropped_before: client.queue.dropped().saturating_sub(lost),
+            dropped_before: queue.dropped().saturating_sub(lost),
             is_reported: false,
         });
-        self.slow.insert(id);
-        stats.became_slow[policy as usize] += 1;
+        begins
     }
 
-    /// Number of slow subscribers. A disconnected one is still counted for a moment.
-    pub(crate) fn slow_count(&self) -> usize {
-        self.slow.len()
+    pub(super) fn close(&mut self, id: ClientId) {
+        self.episodes.entry(id).and_modify(|it| *it = None);
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.episodes.len()
+    }
+
+    /// The lane that was full first in each episode.
+    pub(super) fn lanes(&self) -> impl Iterator<Item = LaneId> {
+        self.episodes.values().flatten().map(|it| it.lane)
     }
 
     /// Episodes that began or ended since the last call.
-    pub(crate) fn slow_changes(&mut self, now: Time) -> Vec<(ClientId, Slow)> {
-        let mut news = Vec::new();
-        for id in self.slow.clone() {
-            let change = self.change_of(id, now);
-            let is_slow = self.get_mut(id).is_some_and(|client| client.slow.is_some());
-            if !is_slow {
-                self.slow.remove(&id);
-            }
-            news.extend(change.map(|change| (id, change)));
-        }
-        news
+    pub(super) fn take_changes<'a>(
+        &mut self,
+        queue_of: impl Fn(ClientId) -> Option<&'a Queue>,
+        rules: &Rules,
+        now: Time,
+    ) -> Vec<(ClientId, Slow)> {
+        let mut changes = Vec::new();
+        self.episodes.retain(|id, episode| {
+            let Some((episode, queue)) = episode.as_mut().zip(queue_of(*id)) else {
+                return false;
+            };
+            let change = episode.take_change(queue, rules, now);
+            let is_over = matches!(change, Some(Slow::Relieved { .. }));
+            changes.extend(change.map(|change| (*id, change)));
+            !is_over
+        });
+        changes
     }
+}
 
-    fn change_of(&mut self, id: ClientId, now: Time) -> Option<Slow> {
-        let lane = self.get_mut(id)?.slow.as_ref()?.lane;
-        let (policy, prefix) = (self.policy(lane), self.prefix(lane));
-        let client = self.get_mut(id)?;
-        let episode = client.slow.as_mut()?;
-        if !std::mem::replace(&mut episode.is_reported, true) {
+impl Episode {
+    fn take_change(&mut self, queue: &Queue, rules: &Rules, now: Time) -> Option<Slow> {
+        if !std::mem::replace(&mut self.is_reported, true) {
             return Some(Slow::Full {
-                policy,
-                prefix,
-                queue_bytes: episode.queue_bytes,
+                policy: rules.config(self.lane).policy,
+                prefix: rules.prefix(self.lane).to_vec(),
+                queue_bytes: self.queue_bytes,
             });
         }
-        let well = client.queue.lanes().iter().all(|lane| {
-            let quiet = lane
-                .dropped_at()
-                .is_none_or(|at| now.saturating_sub(at) >= QUIET);
-            quiet && lane.full_since().is_none() && lane.bytes() <= lane.config().bytes / 2
+        let has_recovered = queue.lanes().iter().all(|lane| {
+            let dropped_at = lane.dropped_at();
+            let is_quiet = dropped_at.is_none_or(|at| now.saturating_sub(at) >= QUIET);
+            is_quiet && lane.full_since().is_none() && lane.bytes() <= lane.config().bytes / 2
         });
-        if !well {
-            return None;
-        }
-        let (since, before) = (episode.since, episode.dropped_before);
-        client.slow = None;
-        Some(Slow::Relieved {
-            dropped: client.queue.dropped().saturating_sub(before),
-            after: now.saturating_sub(since),
+        has_recovered.then(|| Slow::Relieved {
+            dropped: queue.dropped().saturating_sub(self.dropped_before),
+            after: now.saturating_sub(self.since),
         })
     }
 }

@@ -58,7 +58,7 @@ pub(crate) fn handle_page(
     let last = page.heard.iter().filter(|it| read.contains(it.0));
     let last = last.map(|(partition, origin, last)| ((*origin, partition | KEPT), *last));
     let last: Vec<(Stream, u64)> = last.collect();
-    context.clients.index.trim();
+    context.clients.matcher.trim();
     let queued = queued_values(context, client);
     page.batch.for_each_record(|header, chunk, range| {
         let partition = header.partition & !KEPT;
@@ -95,9 +95,11 @@ pub(crate) fn handle_page(
 /// A subscription has all kept messages.
 fn finish(context: &mut Context, client: ClientId, prefix: &[u8]) {
     context.catching_up.end(client, prefix);
-    context.clients.note_read(client, prefix);
-    let state = context.clients.get_mut(client);
-    if state.is_some_and(|it| it.wants_ready()) {
+    let Some(state) = context.clients.get_mut(client) else {
+        return;
+    };
+    state.note_read(prefix);
+    if state.subscribed().wants_ready() {
         context.notify_client(client, system::ready(prefix));
     }
 }
@@ -106,11 +108,11 @@ fn finish(context: &mut Context, client: ClientId, prefix: &[u8]) {
 /// read the kept ones, if another node has delivered.
 fn queued_values(context: &Context, client: ClientId) -> BTreeMap<Key, Digest> {
     let mut queued = BTreeMap::new();
-    if let Some(client) = context.clients.clients.get(&client)
-        && let Some(progress) = &client.progress
+    if let Some(client) = context.clients.get(client)
+        && let Some(progress) = client.progress()
     {
         for (_, held) in client
-            .queue
+            .queue()
             .positions()
             .filter(|it| !progress.will_skip(it.0))
         {
@@ -137,17 +139,17 @@ fn deliver(
     let has = queued
         .get(&key)
         .copied()
-        .or(state.queue.missed.written(key));
+        .or(state.queue().missed.written(key));
     let first = has.and_then(|it| topic.find(it)).map_or(0, |at| at + 1);
     // If another node stands by for the client, these messages count as old as the next ones.
-    context.clients.record = None;
+    context.clients.set_record(None);
     for (at, span) in topic.spans.iter().enumerate().skip(first) {
         let subject = span.topic(topic.chunk);
         if !subject.starts_with(prefix) || has_read_other(context, client, prefix, topic, at) {
             continue;
         }
-        let set = context.clients.index.find(subject);
-        let (_, lane) = context.clients.wanted_by(set);
+        let set = context.clients.matcher.find(subject);
+        let (_, lane) = context.clients.matcher.wanted_by(set);
         let segment = Segment {
             bytes: extract(topic.chunk, span.range()),
             messages: 1,

@@ -135,8 +135,8 @@ impl Topic<'_> {
     /// The subscribers of one of its messages.
     fn subscribers<'a>(&self, context: &'a mut Context, at: usize) -> &'a [u32] {
         let topic = self.spans[at].topic(self.chunk);
-        let set = context.clients.index.find(topic);
-        context.clients.wanted_by(set).0
+        let set = context.clients.matcher.find(topic);
+        context.clients.matcher.wanted_by(set).0
     }
 }
 
@@ -162,7 +162,7 @@ pub(crate) fn handle_page(
     let read = page.partitions.and(&request.partitions);
     let unread = request.unsure.iter().filter(|it| !read.contains(*it));
     context.refresh.doubt(unread);
-    context.clients.index.trim();
+    context.clients.matcher.trim();
     let (heard, now) = (Heard::of(page), context.now);
     let (mut pass, mut trusted) = (Pass::default(), PartitionSet::default());
     for partition in read.iter() {
@@ -219,15 +219,15 @@ impl Pass {
             refill(context, &topic, &clients, whole);
         }
         for id in waiting {
-            let Some(queue) = context.clients.get_mut(id).map(|it| &mut it.queue) else {
+            let Some(client) = context.clients.get_mut(id) else {
                 continue;
             };
-            let start = queue.start();
+            let (start, missed) = (client.queue().start(), client.missed_mut());
             if is_trusted {
-                queue.missed.settle(partition, start);
+                missed.settle(partition, start);
                 self.served.insert(id);
             }
-            is_settled &= !queue.missed.lacks(partition, start);
+            is_settled &= !missed.lacks(partition, start);
         }
         is_settled
     }
@@ -251,8 +251,8 @@ impl Pass {
 
     fn has_room(&mut self, context: &Context, id: ClientId) -> bool {
         *self.has_room.entry(id).or_insert_with(|| {
-            let client = context.clients.clients.get(&id);
-            let has_room = client.is_some_and(|it| it.queue.refill_bytes() < READ_AHEAD_BYTES);
+            let client = context.clients.get(id);
+            let has_room = client.is_some_and(|it| it.queue().refill_bytes() < READ_AHEAD_BYTES);
             has_room && !context.clients.stands_by(id)
         })
     }
@@ -282,14 +282,14 @@ pub(super) fn pass_on(
         if has_value || !catching_up::has_read(context, *id, topic.partition, subject) {
             return false;
         }
-        let queue = context.clients.get_mut(*id).map(|it| &mut it.queue);
-        queue.is_some_and(|queue| {
-            let (start, end) = (queue.start(), queue.end());
+        context.clients.get_mut(*id).is_some_and(|client| {
+            let (start, end) = (client.queue().start(), client.queue().end());
+            let missed = client.missed_mut();
             // A merge has undone the last changes. A subscriber that has missed them is up to date.
-            if !is_unknown && queue.missed.cancel(key, value, start) {
+            if !is_unknown && missed.cancel(key, value, start) {
                 return false;
             }
-            queue.missed.add(key, has, topic.message(topic.last()), end);
+            missed.add(key, has, topic.message(topic.last()), end);
             true
         })
     };
@@ -311,13 +311,13 @@ fn refill(
     let key = topic.key();
     let mut shared: BTreeMap<usize, Held> = BTreeMap::new();
     for id in clients.iter().copied() {
-        let Some(queue) = context.clients.get_mut(id).map(|it| &mut it.queue) else {
+        let Some(client) = context.clients.get_mut(id) else {
             continue;
         };
-        let start = queue.start();
-        let first = match queue.missed.take(key, start) {
+        let (start, missed) = (client.queue().start(), client.missed_mut());
+        let first = match missed.take(key, start) {
             Some(start) => topic.first_of(start),
-            None if queue.missed.lacks_whole(topic.partition) && takes_whole(id) => topic.last(),
+            None if missed.lacks_whole(topic.partition) && takes_whole(id) => topic.last(),
             None => continue,
         };
         for at in first..topic.spans.len() {
@@ -327,7 +327,7 @@ fn refill(
             let held = shared.entry(at).or_insert_with(|| {
                 let bytes = extract(topic.chunk, topic.spans[at].range());
                 let segment = Segment { bytes, messages: 1 };
-                Held::new(segment, &context.clients.memory, false)
+                Held::new(segment, context.clients.memory(), false)
                     .of(Some(Kept::unknown(topic.partition)))
             });
             let (stats, now) = (&mut context.stats, context.now);

@@ -54,8 +54,9 @@ pub(crate) fn note_first_read(
         latest.restrict(name.1, ids.into_iter().collect());
     } else if let Some(client) = context.clients.get_mut(client) {
         latest.restrict(name.1, others);
-        let (message, end) = (topic.message(topic.last()), client.queue.end());
-        (client.queue.missed).add(topic.key(), topic.value(), message, end);
+        let (message, end) = (topic.message(topic.last()), client.queue().end());
+        let missed = client.missed_mut();
+        missed.add(topic.key(), topic.value(), message, end);
     }
 }
 
@@ -103,9 +104,9 @@ fn holders(
     value: &Value,
 ) -> Rc<[u32]> {
     let subject = [name, b" "].concat();
-    context.clients.index.trim();
-    let set = context.clients.index.find(&subject);
-    let ids = context.clients.wanted_by(set).0.iter().copied();
+    context.clients.matcher.trim();
+    let set = context.clients.matcher.find(&subject);
+    let ids = context.clients.matcher.wanted_by(set).0.iter().copied();
     let has_it = |id: &u32| {
         let except = (*id == client.0).then_some(prefix);
         let (holder, partition) = (ClientId(*id), value.partition);

@@ -1,0 +1,92 @@
+//! The prefixes that one client subscribes to.
+
+use std::collections::{BTreeSet, HashSet};
+
+use crate::names::groups::GROUP;
+use crate::names::{self, SYSTEM};
+use crate::pubsub::system::{DROPPED_TOPIC, EVENT_TOPIC, READY_TOPIC};
+
+/// A client's prefixes. As in libzmq this is a set: a SUB socket that subscribes to one prefix
+/// several times cancels it with one message.
+///
+/// Invariant: the summaries of the system topics agree with the set.
+#[derive(Debug, Default)]
+pub(crate) struct Subscribed {
+    prefixes: HashSet<Vec<u8>>,
+    bytes: usize,
+    /// The numbers of prefixes that match [`READY_TOPIC`] and [`DROPPED_TOPIC`].
+    ready: u32,
+    dropped: u32,
+    /// The prefixes that match topics of events.
+    events: BTreeSet<Vec<u8>>,
+}
+
+impl Subscribed {
+    pub(crate) fn prefixes(&self) -> &HashSet<Vec<u8>> {
+        &self.prefixes
+    }
+
+    /// The bytes that count towards its limit. Withdrawn prefixes still do.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Whether the client subscribes to `$zmesh.ready`.
+    pub(crate) fn wants_ready(&self) -> bool {
+        self.ready > 0
+    }
+
+    /// Whether the client subscribes to `$zmesh.dropped`.
+    pub(crate) fn wants_dropped(&self) -> bool {
+        self.dropped > 0
+    }
+
+    pub(super) fn wants_event(&self, topic: &[u8]) -> bool {
+        // The number of look-ups depends on the topic's length, not on the number of prefixes.
+        let mut prefixes = (SYSTEM.len()..=topic.len()).map(|end| &topic[..end]);
+        !self.events.is_empty() && prefixes.any(|prefix| self.events.contains(prefix))
+    }
+
+    /// Adds a prefix. Returns whether it is new.
+    pub(super) fn insert(&mut self, prefix: &[u8]) -> bool {
+        if !self.prefixes.insert(prefix.to_vec()) {
+            return false;
+        }
+        self.bytes += prefix.len();
+        if names::asks_for(EVENT_TOPIC, prefix) || prefix.starts_with(EVENT_TOPIC) {
+            self.events.insert(prefix.to_vec());
+        }
+        self.ready += u32::from(names::asks_for(READY_TOPIC, prefix));
+        self.dropped += u32::from(names::asks_for(DROPPED_TOPIC, prefix));
+        true
+    }
+
+    /// Removes a prefix. Returns whether it was there.
+    pub(super) fn remove(&mut self, prefix: &[u8]) -> bool {
+        if !self.prefixes.remove(prefix) {
+            return false;
+        }
+        self.bytes -= prefix.len();
+        self.events.remove(prefix);
+        self.ready -= u32::from(names::asks_for(READY_TOPIC, prefix));
+        self.dropped -= u32::from(names::asks_for(DROPPED_TOPIC, prefix));
+        true
+    }
+
+    /// Removes the prefixes of published messages.
+    pub(super) fn withdraw(&mut self) -> impl Iterator<Item = Vec<u8>> {
+        self.prefixes.extract_if(|prefix| is_matched(prefix))
+    }
+
+    pub(super) fn into_sorted(self) -> Vec<Vec<u8>> {
+        let mut prefixes: Vec<_> = self.prefixes.into_iter().collect();
+        prefixes.sort_unstable();
+        prefixes
+    }
+}
+
+/// Whether published messages are matched against a prefix. The node itself sends those of system
+/// topics, and those of groups go into a work queue.
+pub(super) fn is_matched(prefix: &[u8]) -> bool {
+    !prefix.starts_with(SYSTEM) && !prefix.starts_with(GROUP)
+}
