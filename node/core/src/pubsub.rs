@@ -2,7 +2,7 @@
 //! once and in order. A slow subscriber can lose messages: see `subscribers/slow.rs`.
 //!
 //! [`Router`] is a pure state machine: pass one input (`handle_*` with the time), drain
-//! [`Router::poll_output`], then wait for the next input or [`Queries::next_deadline`]. It uses
+//! [`Router::poll_output`], then wait for the next input or [`Router::next_deadline`]. It uses
 //! no socket and no clock, so that thousands of seeded runs can test it.
 //!
 //! Three roles handle a message, each with its own type:
@@ -18,6 +18,7 @@
 //!
 //! The folders:
 //!
+//! - `router/`: further inputs of the router, and its queries.
 //! - `publish/`: the origin and the owner.
 //! - `remote/`: the subscriptions of other nodes, and the published messages that wait for them.
 //! - `subscribers/`: the receiver, and the queues of its clients.
@@ -25,29 +26,22 @@
 //! - `named/`: clients with connections to several nodes, of which one delivers.
 //! - `last_values/`: brings subscribers of topics with `keep` to the current values.
 
-mod announcements;
 mod context;
-mod explain;
 mod interest;
 mod last_values;
-mod left;
 mod limits;
 mod named;
 mod publish;
-mod queries;
 mod remote;
 mod router;
 mod stats;
 mod subscribers;
 mod system;
 
-pub(crate) use self::announcements::Announcements;
-pub use self::explain::Explained;
 pub(crate) use self::interest::prefixes::PrefixIndex;
 pub use self::interest::subscriptions::SubscribeError;
 pub use self::last_values::reader::READ_TICK;
 pub(crate) use self::last_values::reader::Reader;
-pub use self::left::Left;
 pub use self::limits::Limits;
 pub(crate) use self::publish::acked::MISSED;
 pub use self::publish::acked::message_key;
@@ -55,8 +49,11 @@ pub(crate) use self::publish::orders::Orders;
 pub(crate) use self::publish::owner::for_each_message;
 pub use self::publish::topics::TopicStats;
 pub(crate) use self::publish::trace::NOBODY;
-pub use self::queries::Queries;
+pub use self::router::Explained;
+pub use self::router::Left;
 pub use self::router::Router;
+pub(crate) use self::router::announcements::Announcements;
+pub use self::router::queries::Queries;
 pub use self::stats::{ClientStats, DropReason, DropStage, LaneStats, PeerStats, Stats};
 pub(crate) use self::subscribers::delivered::{REMEMBERED, RESTRICTED_KEY};
 pub use self::subscribers::matcher::LAST_CLIENT;

@@ -2,7 +2,6 @@
 
 pub(super) mod catching_up;
 pub(super) mod digest;
-pub(super) mod inputs;
 pub(super) mod latest;
 pub(super) mod missed;
 pub(super) mod reader;

@@ -27,6 +27,7 @@ use super::publish::flight::{Flight, Tally};
 use super::{DropReason, PeerStats};
 use crate::mesh::Time;
 use crate::peers::{self, Standing};
+use crate::stats::Amount;
 use crate::wire::Carried;
 use crate::wire::pubsub::Message;
 
@@ -134,7 +135,7 @@ impl Peer {
     }
 
     /// Published messages that it has not acked.
-    pub(crate) fn tallies(&self) -> impl Iterator<Item = &Tally> {
+    fn tallies(&self) -> impl Iterator<Item = &Tally> {
         let sent = self.on_acks().filter_map(|it| match it {
             OnAck::Published(tally) => Some(tally),
             _ => None,
@@ -191,5 +192,12 @@ impl Peer {
             prefixes: self.traffic.interest.prefixes().len(),
             sessions: links.times_up(),
         }
+    }
+
+    /// The sum of the published messages that it has not acked.
+    pub(crate) fn unacked_amount(&self) -> Amount {
+        let mut sum = Amount::default();
+        self.tallies().for_each(|it| sum.add(it.messages, it.bytes));
+        sum
     }
 }

@@ -1,7 +1,11 @@
 //! [`Router`] takes the inputs and passes them to the roles. The inputs from links are in `links`,
-//! and its queries in `queries`, `left` and `explain`.
+//! and its queries in `queries` and `explain`.
 
+pub(super) mod announcements;
+mod explain;
+mod last_values;
 mod links;
+pub(super) mod queries;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -10,6 +14,9 @@ use bytes::Bytes;
 use zmesh_partition::Table;
 use zmesh_zmtp::frames::Span;
 
+pub use self::explain::Explained;
+pub use self::queries::Left;
+use self::queries::Queries;
 use super::context::{Context, TICK};
 use super::interest::subscriptions::Subscriptions;
 use super::last_values::{catching_up, refresh};
@@ -17,7 +24,6 @@ use super::limits::Limits;
 use super::named::NamedClients;
 use super::publish::origin::{Acked, Origin, Waiting};
 use super::publish::owner::Owner;
-use super::queries::Queries;
 use super::remote::members::Members;
 use super::remote::slow_links;
 use super::subscribers::budget::enforce_budget;
@@ -25,7 +31,7 @@ use super::subscribers::queue::Segment;
 use super::subscribers::receiver::Receiver;
 use super::system::EVENT_TOPIC;
 use super::{DropReason, SubscribeError, system};
-use crate::mesh::{ClientId, Instance, Ring, Time, Topology};
+use crate::mesh::{ClientId, Instance, Mesh, Ring, Time, Topology};
 use crate::names;
 use crate::output::{Output, Receipt};
 use crate::settings::{QueueConfig, QueueRule, TopicRule};
@@ -33,13 +39,13 @@ use crate::settings::{QueueConfig, QueueRule, TopicRule};
 /// Publish/subscribe at one node, with all its roles.
 #[derive(Debug)]
 pub struct Router {
-    pub(super) context: Context,
-    pub(super) members: Members,
-    pub(super) subscriptions: Subscriptions,
-    pub(super) origin: Origin,
-    pub(super) owner: Owner,
-    pub(super) receiver: Receiver,
-    pub(super) named: NamedClients,
+    context: Context,
+    members: Members,
+    subscriptions: Subscriptions,
+    origin: Origin,
+    owner: Owner,
+    receiver: Receiver,
+    named: NamedClients,
 }
 
 impl Router {
@@ -128,7 +134,7 @@ impl Router {
         // Publishers that wait because of closed connections are only resumed here.
         context.stats.throttled_time += (TICK + late) * context.publishers.throttled() as u32;
         context.resume_publishers();
-        owner.topics.tick(now);
+        owner.handle_tick(now);
         let slow = context.clients.slow_changes(now).into_iter();
         let changes = slow.map(|(client, change)| Output::Slow(client, change));
         context.outputs.extend(changes);
@@ -144,7 +150,7 @@ impl Router {
         catching_up::retry(context);
         refresh::handle_tick(context);
         in_flight.revise_all(context);
-        in_flight.outbox.compact();
+        in_flight.compact();
         for peer in context.peers.iter_mut() {
             peer.compact();
             peer.traffic.outgoing.compact();
@@ -163,7 +169,7 @@ impl Router {
     }
 
     /// Handles the consequences of an input, such as ended sessions.
-    pub(super) fn propagate(&mut self) {
+    fn propagate(&mut self) {
         let Self {
             context,
             members,
@@ -192,6 +198,12 @@ impl Router {
             origin.take_backlog(context, owner, receiver);
             context.resume_publishers();
         }
+    }
+
+    /// The knowledge of the other nodes has changed.
+    pub fn handle_mesh(&mut self, mesh: &Mesh) {
+        self.context.mesh.clone_from(mesh);
+        self.context.is_mesh_shared = true;
     }
 
     /// Membership has changed.

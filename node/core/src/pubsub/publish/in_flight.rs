@@ -3,7 +3,7 @@
 //! [`InFlight`] knows who waits for them: publishers of acked messages, publishers whose budget
 //! they take, and origins that gave them to this node as their owner.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 use super::acked::AckedPublishing;
@@ -13,15 +13,20 @@ use super::trace::trace_of;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{Hop, Inner, Output};
 use crate::pubsub::context::{Context, PARKED};
+use crate::stats::Amount;
 use crate::wire::DIRECT;
 use crate::wire::values::is_kept;
 
+/// The unfinished messages of this node, as their origin or owner.
+///
+/// Invariant: a message of a client is in `outbox` or counts in `direct` until it is done. What it
+/// takes of the budgets is given back exactly once.
 #[derive(Debug, Default)]
 pub(crate) struct InFlight {
     /// Messages on topics with one order, until their owner reports them as done.
-    pub(crate) outbox: Outbox,
+    outbox: Outbox,
     pub(crate) acked: AckedPublishing,
-    pub(crate) direct: Direct,
+    direct: Direct,
     /// Increases whenever the preferred owner of a partition may have changed.
     ring_version: u64,
     /// Records that must go to an owner before the current input is finished.
@@ -30,12 +35,12 @@ pub(crate) struct InFlight {
 
 /// Totals of the messages that this node matched itself.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Direct {
+struct Direct {
     /// Taken from clients of this node.
-    pub(crate) messages: u64,
-    pub(crate) bytes: usize,
+    messages: u64,
+    bytes: usize,
     /// Number of flights without acked messages.
-    pub(crate) unasked: u64,
+    unasked: u64,
 }
 
 impl InFlight {
@@ -240,6 +245,56 @@ impl InFlight {
             peer.traffic.due.queue_done(record);
             context.outputs.push_back(Output::Link(origin));
         }
+    }
+
+    /// A node has refused the records of a partition, because another one owns it.
+    pub(crate) fn handle_elsewhere(&mut self, partition: u16, now: Time) {
+        self.outbox.refuse(partition, now);
+    }
+
+    /// Copies waiting records out of their buffers.
+    pub(crate) fn compact(&mut self) {
+        self.outbox.compact();
+    }
+
+    /// The number of messages from this node's clients that are not done.
+    pub(crate) fn undone_messages(&self) -> u64 {
+        self.outbox.undone_messages() + self.direct.messages
+    }
+
+    /// The same messages, by the node that matches them.
+    pub(crate) fn undone_by_owner(&self, me: Instance) -> BTreeMap<Instance, Amount> {
+        let mut undone = BTreeMap::<Instance, Amount>::new();
+        for (target, record) in self.outbox.undone() {
+            let amount = undone.entry(target).or_default();
+            amount.add(record.header.count.into(), record.body.len());
+        }
+        if self.direct.messages > 0 {
+            let amount = undone.entry(me).or_default();
+            amount.add(self.direct.messages, self.direct.bytes);
+        }
+        undone
+    }
+
+    /// The number of streams that wait to move to another owner.
+    pub(crate) fn moving(&self) -> usize {
+        self.outbox.moving()
+    }
+
+    /// The number of a stream's messages that are not done, and whether it waits to move.
+    pub(crate) fn standing(&self, stream: u16) -> (u64, bool) {
+        match stream {
+            DIRECT => (self.direct.messages, false),
+            _ => self.outbox.standing(stream),
+        }
+    }
+
+    /// Whether nothing is in flight, except acked messages if they are ignored.
+    pub(crate) fn is_drained(&self, ignores_acked: bool) -> bool {
+        let mut undone = self.outbox.undone();
+        self.direct.unasked == 0
+            && (ignores_acked || self.direct.messages == 0)
+            && undone.all(|(_, record)| ignores_acked && record.acked_on.is_some())
     }
 }
 

@@ -31,13 +31,15 @@ use crate::wire::values::{KEPT, Record};
 use crate::wire::{Batch, DIRECT, Header};
 
 /// The origin's state: unfinished messages, topic orders and groups.
+///
+/// Invariant: the messages of a publisher enter each stream in the order in which they were read.
 #[derive(Debug, Default)]
 pub(crate) struct Origin {
     groups: Groups,
     /// Messages that arrived while publishers must not be read.
     backlog: VecDeque<Waiting>,
     /// Messages on topics with one order, empty between inputs.
-    pub(crate) ordered: Gathered,
+    ordered: Gathered,
     pub(crate) in_flight: InFlight,
 }
 
@@ -488,5 +490,9 @@ impl Origin {
                 }
             }
         }
+    }
+
+    pub(crate) fn ordered_records(&self) -> u64 {
+        self.ordered.records
     }
 }

@@ -29,10 +29,12 @@ use crate::wire::values::Record;
 use crate::wire::{BadMessage, Batch, DIRECT, Header};
 
 /// Matches messages, and counts the busiest topics.
+///
+/// Invariant: each pair of a message and an interested node counts as acked, dropped or unacked.
 #[derive(Debug)]
 pub(crate) struct Owner {
     /// The traffic of topics.
-    pub(crate) topics: Topics,
+    topics: Topics,
     /// Memory for matching, reused for each record.
     runs: Vec<Run>,
     slots: Vec<Slot>,
@@ -70,6 +72,14 @@ impl Owner {
             runs: Vec::new(),
             slots: Vec::new(),
         }
+    }
+
+    pub(crate) fn topics(&self) -> &Topics {
+        &self.topics
+    }
+
+    pub(crate) fn handle_tick(&mut self, now: Time) {
+        self.topics.tick(now);
     }
 
     /// An origin has sent messages to this node, as the owner of their topics.

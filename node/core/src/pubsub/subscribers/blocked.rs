@@ -16,6 +16,8 @@ use crate::wire::pubsub::Message;
 type Publisher = (Instance, ClientId);
 
 /// Full lanes, and the publishers with messages in them.
+///
+/// Invariant: `waiting` counts the entries of `lanes`, and has no publisher without one.
 #[derive(Debug, Default)]
 pub(crate) struct Blocked {
     lanes: BTreeMap<ClientLane, BTreeSet<Publisher>>,

@@ -1,17 +1,27 @@
 //! Questions about a [`Router`] that change nothing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::Router;
 use super::announcements::ANNOUNCED;
-use super::router::Router;
-use super::{ClientStats, PeerStats, Stats, TopicStats};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::groups::GROUP;
+use crate::pubsub::{ClientStats, PeerStats, Stats, TopicStats};
 use crate::stats::Amount;
 use crate::wire::Carried;
 
 /// Reads the state of a [`Router`].
 pub type Queries<'a> = &'a Router;
+
+/// Messages that this node still has to hand over.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Left {
+    /// Messages from this node's clients that are not done, by the node that matches them.
+    pub undone: BTreeMap<Instance, Amount>,
+    /// Messages that this node matched and sent, by the node that has not acked them. A message
+    /// counts once for each such node.
+    pub unacked: BTreeMap<Instance, Amount>,
+}
 
 impl Router {
     /// When [`Router::handle_timeout`] is to be called.
@@ -29,7 +39,7 @@ impl Router {
         let (clients, publishers) = (&self.context.clients, &self.context.publishers);
         let in_flight = &self.origin.in_flight;
         Stats {
-            undone_messages: in_flight.outbox.undone_messages() + in_flight.direct.messages,
+            undone_messages: in_flight.undone_messages(),
             undone_bytes: publishers.undone(),
             queued_messages: clients.queued_messages(),
             queued_bytes: clients.queued(),
@@ -37,8 +47,8 @@ impl Router {
             full_queues: clients.full_queues(),
             slow: clients.slow_count(),
             throttled: publishers.throttled(),
-            other_topics: self.owner.topics.others(),
-            moving_partitions: in_flight.outbox.moving(),
+            other_topics: self.owner.topics().others(),
+            moving_partitions: in_flight.moving(),
             prefixes: self.subscriptions.interest().len(),
             origins: self.receiver.origins(),
             ..self.context.stats.clone()
@@ -52,7 +62,7 @@ impl Router {
 
     /// How many records the publishers' messages on topics with one order have formed.
     pub fn ordered_records(&self) -> u64 {
-        self.origin.ordered.records
+        self.origin.ordered_records()
     }
 
     /// Whether the data thread of this node or of a peer is hardly ever idle.
@@ -70,7 +80,7 @@ impl Router {
 
     /// The busiest topics that this node owns, the busiest first; at most 20.
     pub fn topics(&self) -> Vec<TopicStats> {
-        self.owner.topics.listed()
+        self.owner.topics().listed()
     }
 
     /// Counters and sizes of one client.
@@ -199,5 +209,24 @@ impl Router {
                 .filter(|it| !it.starts_with(GROUP));
             own.cloned().collect()
         })
+    }
+
+    /// What this node still has to hand over. It looks at every message, so it must not be called
+    /// often.
+    pub fn left(&self) -> Left {
+        let peers = self.context.peers.iter();
+        let unacked = peers.map(|it| (it.instance(), it.unacked_amount()));
+        Left {
+            undone: self.origin.in_flight.undone_by_owner(self.context.me),
+            unacked: unacked.filter(|(_, it)| it.messages > 0).collect(),
+        }
+    }
+
+    /// Whether everything from this node's clients is done and other nodes have acked everything.
+    /// Acked messages do not count until clients are disconnected: their publishers continue until
+    /// then, so there might never be a moment without one.
+    pub fn is_drained(&self) -> bool {
+        let ignores_acked = !self.context.clients.is_withdrawn();
+        self.origin.in_flight.is_drained(ignores_acked)
     }
 }

@@ -1,10 +1,10 @@
 //! What the core knows about one topic, for `zmesh explain`.
 
-use super::DropReason;
-use super::publish::origin::Origin;
-use super::router::Router;
+use super::Router;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::groups;
+use crate::pubsub::DropReason;
+use crate::pubsub::publish::origin::Origin;
 use crate::settings::{QueuePolicy, TopicOrder};
 use crate::wire::DIRECT;
 
@@ -59,10 +59,7 @@ impl Router {
         prefixes.sort_unstable();
         prefixes.truncate(LISTED);
         let is_ordered = stream != DIRECT;
-        let (undone_messages, moving) = match is_ordered {
-            true => self.origin.in_flight.outbox.standing(stream),
-            false => (self.origin.in_flight.direct.messages, false),
-        };
+        let (undone_messages, moving) = self.origin.in_flight.standing(stream);
         Explained {
             prefixes,
             subscribers: ids.len(),

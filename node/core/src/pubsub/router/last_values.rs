@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 
-use super::refresh;
-use crate::mesh::{Instance, Mesh, Time};
+use super::Router;
+use crate::mesh::{Instance, Time};
+use crate::pubsub::last_values::refresh;
 use crate::pubsub::publish::buffered::Buffered;
 use crate::pubsub::publish::flight::Source;
-use crate::pubsub::router::Router;
 use crate::wire::Header;
 use crate::wire::values::Page;
 
@@ -27,12 +27,6 @@ impl Router {
     /// will read them again.
     pub fn handle_merged(&mut self, partition: u16) {
         self.context.refresh.note_merged(partition);
-    }
-
-    /// The knowledge of the other nodes has changed.
-    pub fn handle_mesh(&mut self, mesh: &Mesh) {
-        self.context.mesh.clone_from(mesh);
-        self.context.is_mesh_shared = true;
     }
 
     /// Sends messages that this node owns to all interested nodes. `Inner::Kept` follows when they
@@ -61,7 +55,7 @@ impl Router {
 
     /// A node has refused messages, because another one owns their partition. They are sent again.
     pub fn handle_elsewhere(&mut self, partition: u16, now: Time) {
-        self.origin.in_flight.outbox.refuse(partition, now);
+        self.origin.in_flight.handle_elsewhere(partition, now);
     }
 
     /// Sends kept messages to a node, behind all earlier messages for it.
