@@ -9,12 +9,12 @@ use zmesh_zmtp::frames::{FrameLimits, Item, Span, item_at};
 const RECORDED: [&str; 8] = [
     include_str!("recorded/links-8.txt"),
     include_str!("recorded/links-9.txt"),
-    include_str!("recorded/links-10-rules.txt"),
-    include_str!("recorded/links-10-kept.txt"),
-    include_str!("recorded/links-10-queues.txt"),
-    include_str!("recorded/links-10-subscribers.txt"),
-    include_str!("recorded/links-10-local-faults.txt"),
-    include_str!("recorded/links-11.txt"),
+    include_str!("recorded/links-12-rules.txt"),
+    include_str!("recorded/links-12-kept.txt"),
+    include_str!("recorded/links-12-queues.txt"),
+    include_str!("recorded/links-12-subscribers.txt"),
+    include_str!("recorded/links-12-local-faults.txt"),
+    include_str!("recorded/links-12-jobs-and-disks.txt"),
 ];
 
 const LIMITS: FrameLimits = FrameLimits {
