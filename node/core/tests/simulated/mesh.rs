@@ -11,6 +11,8 @@
 //!   check what each owner publishes again. A [`Core`] numbers, finishes and deduplicates records
 //!   itself, and does not show this to its driver.
 //!
+//! Such a part runs in a [`Driven`].
+//!
 //! A test delivers messages at random ([`Mesh::deliver`]), at once ([`Mesh::carry_all`]), or with
 //! a delay over links that can break ([`Mesh::move_links`]).
 //!
@@ -20,13 +22,16 @@
 //! [`Queues`]: zmesh_core::queues::Queues
 
 mod cores;
+mod driven;
 mod faults;
 mod links;
 mod machine;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use machine::{Edge, Machine};
+pub(crate) use driven::Driven;
+use machine::Edge;
+pub(crate) use machine::Machine;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 use zmesh_core::mesh::{ClientId, Instance, Time};
@@ -117,6 +122,7 @@ impl<M: Machine> Mesh<M> {
     /// Passes an input to a node.
     pub(crate) fn at<T>(&mut self, node: u64, input: impl FnOnce(&mut M, Time) -> T) -> T {
         let machine = self.nodes.get_mut(&node).expect("it lives");
+        machine.enter(self.now);
         let result = input(machine, self.now);
         while let Some(output) = machine.poll_output() {
             match output {

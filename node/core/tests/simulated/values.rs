@@ -20,7 +20,7 @@ use zmesh_core::wire::values::{Fetch, KEPT, Message, Page, Record};
 use zmesh_core::wire::{self, Carried, Header, OLDEST, PROTOCOL, PartitionSet};
 use zmesh_partition::Partition;
 
-use crate::mesh::{Mesh, START as NOW};
+use crate::mesh::{Driven, Mesh, START as NOW};
 use crate::support;
 
 const SECOND: Time = Time::from_secs(1);
@@ -29,7 +29,7 @@ const SECOND: Time = Time::from_secs(1);
 const ORIGIN: Instance = Instance(100);
 
 /// Nodes that only keep messages.
-type Owners = Mesh<Kept>;
+type Owners = Mesh<Driven<Kept>>;
 
 fn ring(members: &[u64]) -> Arc<Ring> {
     support::ring(&members.iter().copied().collect())
@@ -53,7 +53,7 @@ impl Owners {
         let mut mesh = Self::apart(count, NOW, move |me| {
             let mut kept = Kept::new(me);
             prepare(&mut kept);
-            kept
+            Driven::new(me, kept)
         });
         mesh.tick = Time::from_millis(50);
         let all: Vec<u64> = (1..=count).collect();
@@ -165,7 +165,7 @@ fn a_message_is_published_when_its_replica_exists() {
 #[test]
 fn a_running_mesh_can_begin_to_keep_messages() {
     let mut mesh = Owners::of(3, |_| {});
-    mesh.nodes.values_mut().for_each(Owners::keep);
+    mesh.nodes.values_mut().for_each(|it| Owners::keep(it));
     mesh.carry_all();
     let [owner, _] = owners(&[1, 2, 3]);
     mesh.publish(owner, ORIGIN, 1, "1");
@@ -270,7 +270,7 @@ fn a_restarted_owner_that_was_alone_first_asks_the_others() {
     // It has no seeds, so it owns all partitions until the others find it.
     mesh.start(owner);
     mesh.view(owner, &[owner]);
-    mesh.at(owner, Kept::handle_joined);
+    mesh.at(owner, |it, now| it.handle_joined(now));
     mesh.carry_all();
     (1..=3).for_each(|node| mesh.view(node, &[1, 2, 3]));
     let partition = Partition::of_topic(b"a").get();
@@ -288,13 +288,13 @@ fn a_restarted_owner_that_was_alone_first_asks_the_others() {
 
 #[test]
 fn a_page_of_large_values_ends_early() {
-    let mut kept = Kept::new(Instance(1));
+    let mut kept = Driven::new(Instance(1), Kept::new(Instance(1)));
     let rule = TopicRule {
         keep: 1,
         ..TopicRule::new("")
     };
     kept.handle_rules(&[rule], 1 << 30, NOW);
-    kept.handle_topology(HashSet::new(), ring(&[1]), NOW);
+    kept.handle_members(HashSet::new(), ring(&[1]), NOW);
     kept.handle_joined(NOW);
     for topic in [b"a", b"b", b"c", b"d", b"e"] {
         let body = support::message(&[topic, &[0; 3 << 20]]);

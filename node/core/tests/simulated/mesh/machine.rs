@@ -4,7 +4,7 @@ use bytes::Bytes;
 use zmesh_core::command::Command;
 use zmesh_core::mesh::{ClientId, Instance, Time, Topology};
 use zmesh_core::output::Output;
-use zmesh_core::{queues, services, values};
+use zmesh_core::{queues, services};
 use zmesh_zmtp::parts::Parts;
 
 use crate::support::span;
@@ -21,6 +21,9 @@ pub(crate) trait Machine {
     fn handle_new_link(&mut self, peer: Instance, now: Time);
     fn take_message(&mut self, peer: Instance) -> Option<Self::Message>;
     fn handle_message(&mut self, peer: Instance, message: Self::Message, now: Time);
+
+    /// Comes before each input, to notice a pause. A whole core does that itself.
+    fn enter(&mut self, _: Time) {}
 
     /// Only whole cores have sessions, with acks and pings.
     fn take_ack(&mut self, _: Instance) -> Option<Self::Message> {
@@ -70,14 +73,6 @@ macro_rules! machine {
             $($rest)*
         }
     };
-}
-
-machine! {
-    values::Kept {
-        fn handle_new_link(&mut self, peer: Instance, now: Time) {
-            self.handle_session(peer, now);
-        }
-    }
 }
 
 machine! {

@@ -8,7 +8,6 @@ use rand::{RngExt, SeedableRng};
 use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::output::{Inner, Output};
 use zmesh_core::settings::TopicRule;
-use zmesh_core::values::Kept;
 use zmesh_core::wire::values::Message;
 
 use super::returning::{ALL, OTHER, others, pause, resume};
@@ -310,7 +309,7 @@ fn run(seed: u64) {
                 mesh.now += Time::from_millis(1);
                 let body = support::message(&[b"a", format!("{step:02}").as_bytes()]);
                 let record = record(Instance(100 + step), b"a", 1, body);
-                mesh.at(node, |it, now| Kept::handle_record(it, record, now));
+                mesh.at(node, |it, now| it.handle_record(record, now));
             }
         }
         for _ in 0..mesh.rng.random_range(0..40) {

@@ -2,8 +2,7 @@
 
 use std::cell::RefCell;
 
-use zmesh_core::mesh::{Instance, Mesh, Time};
-use zmesh_core::values::Kept;
+use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::wire::values::{End, LastRecord, Message, State, Values};
 use zmesh_core::wire::{Carried, decode, encode_carried};
 use zmesh_partition::Partition;
@@ -46,7 +45,7 @@ fn claimed(answers: Vec<State>) -> Vec<String> {
     let [owner, other] = owners(&ALL);
     mesh.start(owner);
     mesh.view(owner, &ALL);
-    mesh.at(owner, Kept::handle_joined);
+    mesh.at(owner, |it, now| it.handle_joined(now));
     for state in answers {
         mesh.now += Time::from_millis(7);
         let answer = Message::State(state);
@@ -88,9 +87,9 @@ fn an_older_replica_gets_only_messages_that_it_knows() {
     let [owner, replica] = owners(&ALL);
     let mut topology = support::topology(owner, &ALL.into(), &ALL.into());
     topology.peers.iter_mut().for_each(|it| it.protocol = 9);
-    let mut older = Mesh::new(Instance(owner));
-    older.handle_topology(&topology, mesh.now);
-    mesh.at(owner, |it, now| it.handle_mesh(&older, now));
+    mesh.at(owner, |it, now| {
+        it.feed(now, |mesh| mesh.handle_topology(&topology, now));
+    });
     mesh.intercept = |_, ends, message| {
         let is_new = matches!(message, Message::Append(_) | Message::Merge(_));
         assert!(!is_new || ends.0 != owners(&ALL)[0], "{message:?}");

@@ -1,12 +1,12 @@
 //! Owners that were paused or cut off, and return.
 
-use zmesh_core::mesh::{Instance, LinkEvent, Mesh, Time};
-use zmesh_core::values::Kept;
+use zmesh_core::mesh::{Instance, LinkEvent, Time};
 use zmesh_core::wire::PartitionSet;
 use zmesh_core::wire::values::{Fetch, Message, State};
 use zmesh_partition::Partition;
 
-use super::{ORIGIN, Owners, SECOND, owners, published_by, ring};
+use super::{ORIGIN, Owners, SECOND, owners, published_by};
+use crate::mesh::Machine;
 
 pub(super) const ALL: [u64; 3] = [1, 2, 3];
 
@@ -51,14 +51,16 @@ fn many_late_messages_at_a_paused_owner_do_not_replace_newer_ones() {
 fn a_message_from_a_stalled_link_counts_only_when_its_origin_sends_it_again() {
     let mut mesh = Owners::new(3);
     let [owner, next] = owners(&ALL);
-    let (origin, mut view) = (Instance(next), Mesh::new(Instance(owner)));
-    let live = others(owner).into_iter().map(Instance).collect();
-    view.handle_members(live, ring(&ALL), mesh.now);
-    view.handle_link(origin, LinkEvent::Received, mesh.now);
+    let origin = Instance(next);
+    let receive = |mesh: &mut Owners| {
+        mesh.at(owner, |it, now| {
+            it.handle_link(origin, LinkEvent::Received, now);
+        });
+    };
+    receive(&mut mesh);
     (0..2).for_each(|_| mesh.pass(SECOND));
     mesh.publish(owner, OTHER, 1, "new");
-    view.handle_link(origin, LinkEvent::Received, mesh.now);
-    mesh.at(owner, |it, now| it.handle_mesh(&view, now));
+    receive(&mut mesh);
     // Another owner may have acked it before "new". The link also holds a resend.
     (0..2).for_each(|_| mesh.publish(owner, origin, 1, "late"));
     assert_eq!(mesh.value(owner).as_deref(), Some("new"));
@@ -80,7 +82,7 @@ fn a_restarted_node_can_become_the_owner_before_a_paused_one_returns() {
     }
     mesh.start(next);
     ALL.iter().for_each(|it| mesh.view(*it, &ALL));
-    mesh.at(next, Kept::handle_joined);
+    mesh.at(next, |it, now| it.handle_joined(now));
     mesh.pass(SECOND);
     pause(&mut mesh, owner);
     mesh.publish(next, ORIGIN, 2, "new");
@@ -148,7 +150,7 @@ fn a_claim_is_repeated_less_and_less_often_while_copies_arrive() {
     mesh.start(3);
     mesh.separated.extend([(3, 1), (3, 2)]);
     mesh.view(3, &ALL);
-    mesh.at(3, Kept::handle_joined);
+    mesh.at(3, |it, now| it.handle_joined(now));
     let claims = |mesh: &mut Owners| {
         let kept = mesh.nodes.get_mut(&3).expect("it lives");
         let sent = std::iter::from_fn(|| kept.take_message(Instance(1)));
@@ -174,7 +176,7 @@ fn a_claim_is_repeated_less_and_less_often_while_copies_arrive() {
         assert_eq!(claims(&mut mesh), expected, "part {part}");
     }
     mesh.now += Time::from_secs(1);
-    mesh.at(3, Kept::handle_timeout);
+    mesh.at(3, Machine::handle_timeout);
     assert_eq!(claims(&mut mesh), 1);
 }
 
@@ -218,9 +220,8 @@ fn a_paused_owner_answers_readers_when_it_knows_the_newest_value() {
         prefix: Vec::new(),
         partitions: [Partition::of_topic(b"a").get()].into_iter().collect(),
     };
-    let now = mesh.now;
-    let kept = mesh.nodes.get_mut(&owner).expect("it lives");
-    kept.handle_message(ORIGIN, Message::Fetch(fetch), now);
+    let fetch = Message::Fetch(fetch);
+    mesh.at(owner, |it, now| it.handle_message(ORIGIN, fetch, now));
     mesh.carry_all();
     assert_eq!(mesh.pages(), []);
     ALL.iter().for_each(|it| mesh.view(*it, &ALL));
