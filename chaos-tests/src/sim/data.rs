@@ -6,7 +6,7 @@ mod outputs;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use zmesh_core::core::{self, ClientKind, Core, Input};
+use zmesh_core::core::{ClientKind, Core, Input};
 use zmesh_core::mesh::{ClientId, Instance};
 use zmesh_core::wire::Hello;
 use zmesh_gossip::{Member, NodeId};
@@ -316,7 +316,7 @@ impl Data {
     }
 
     fn join(&mut self, now: Time, gossiper: &mut Gossiper, outside: &mut Outside<'_>) {
-        let is_restoring = core::Disk::is_restoring(&self.core);
+        let is_restoring = self.core.is_restoring();
         if self.phase != Phase::Joining || !self.view.membership.joined || is_restoring {
             return;
         }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 
-use zmesh_core::core::{self, Batch, Core};
+use zmesh_core::core::{Batch, Core};
 use zmesh_core::disk::{Rows, Write};
 use zmesh_core::wire::queues::TaskId;
 
@@ -81,7 +81,7 @@ impl Disk {
 
     /// Takes the next batch of the core.
     pub fn begin(&mut self, core: &mut Core, now: Time, outside: &mut Outside<'_>) {
-        let Some(batch) = core::Disk::of(core, now).take_batch() else {
+        let Some(batch) = core.take_batch(now) else {
             return;
         };
         let mut synced_at = now + outside.dice.time(Time::ZERO, self.sync);
@@ -90,7 +90,7 @@ impl Disk {
                 self.cached.push(earlier);
                 synced_at = at;
             }
-            core::Disk::of(core, now).handle_synced();
+            core.handle_synced(now);
         }
         self.writing = Some((batch, synced_at));
     }
@@ -99,7 +99,7 @@ impl Disk {
     pub fn end(&mut self, core: &mut Core, by: Time, now: Time, watch: &mut Watch) {
         if self.deadline().is_some_and(|at| at <= by) {
             self.write(watch);
-            core::Disk::of(core, now).handle_synced();
+            core.handle_synced(now);
         }
     }
 
@@ -162,7 +162,7 @@ impl World {
         for (key, value) in table.iter().flatten() {
             rows.read(key, value).expect("a node reads its own rows");
         }
-        core::Disk::of(&mut data.core, Time::ZERO).open(rows);
+        data.core.open_disk(rows, Time::ZERO);
         data.disk = Some(Disk {
             table: table.unwrap_or_default(),
             sync: self.plan.disks.sync,

@@ -6,8 +6,14 @@
 //! [`Core::take_message`], [`Core::take_segment`]. The driver is the simulation, or the
 //! node's data thread: there, `link/session.rs` writes messages to other nodes, and
 //! `clients/session.rs` to clients.
+//!
+//! With a disk, the driver first calls [`Core::open_disk`]. Whenever an output asks for it, it then
+//! calls [`Core::take_batch`], writes and syncs the batch, and calls [`Core::handle_synced`].
 
+mod answers;
+mod backup;
 mod clients;
+mod context;
 mod deleting;
 mod disk;
 mod endpoints;
@@ -15,33 +21,35 @@ mod input;
 mod links;
 mod mesh;
 mod output;
+mod patterns;
 mod pushing;
 mod rights;
 mod rules;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
-use foldhash::fast::FixedState;
 
+pub use self::backup::{Added, BackupPage};
+use self::clients::Clients;
 pub use self::clients::{ClientKind, Segment};
+use self::context::Context;
 use self::deleting::Deletions;
 pub use self::deleting::{DeletedTopic, Deletion};
-pub use self::disk::{Added, Backup, BackupPage, Batch, Disk, START_WAIT};
-use self::disk::{Horizon, Storage};
+use self::disk::Disk;
+pub use self::disk::{Batch, START_WAIT};
 use self::endpoints::Candidacies;
 pub use self::endpoints::Endpoints;
 pub use self::input::{ClientMessages, Input, Rules};
-pub use self::links::Turn;
-use self::rights::Restricted;
+use self::patterns::Patterns;
+pub use self::patterns::Turn;
+use crate::disk::{FormatError, Rows};
 use crate::mesh::{ClientId, Instance, Mesh, Time};
-use crate::output::Output;
-use crate::pubsub::{Queries, Router, SubscribeError};
+use crate::pubsub::{Router, SubscribeError};
 use crate::queues::{Operated, Operation, Queues};
 use crate::rules::MeshRules;
 use crate::services::Services;
 use crate::values::Kept;
-use crate::wire::Carried;
 use crate::{pubsub, queues, services};
 
 /// The limits of a core.
@@ -55,75 +63,57 @@ pub struct Limits {
     pub services: services::Limits,
 }
 
-/// The core of a node: takes every input and passes it to the right part.
+/// The core of a node: takes every input and passes it to the right part. The driver must drain the
+/// outputs after each call that changes the core.
 #[derive(Debug)]
 pub struct Core {
-    mesh: Mesh,
-    router: Router,
-    services: Services,
-    queues: Queues,
-    kept: Kept,
+    context: Context,
+    patterns: Patterns,
     rules: MeshRules,
-    clients: HashMap<ClientId, ClientKind, FixedState>,
-    /// Clients with a permission rule.
-    restricted: HashMap<ClientId, Restricted, FixedState>,
+    clients: Clients,
     candidacies: Candidacies,
     deletions: Deletions,
-    /// Only a node with a disk has one.
-    storage: Option<Box<Storage>>,
-    horizon: Horizon,
-    /// Outputs that are not polled yet.
-    outputs: VecDeque<Output>,
-    /// The time of the last input.
-    now: Time,
+    disk: Disk,
 }
 
 impl Core {
     /// Creates a core that knows no other node.
     pub fn new(me: Instance, limits: Limits, now: Time) -> Self {
-        let (mesh, mut router) = (Mesh::new(me), Router::new(me, limits.router, now));
-        router.handle_mesh(&mesh);
+        let (mesh, outputs) = (Mesh::new(me), VecDeque::new());
         Self {
-            mesh,
-            router,
-            services: Services::new(me, limits.services),
-            queues: Queues::new(me, limits.queues),
-            kept: Kept::new(me),
+            patterns: Patterns::new(&mesh, limits, now),
+            context: Context { mesh, now, outputs },
             rules: MeshRules::new(me),
-            clients: HashMap::default(),
-            restricted: HashMap::default(),
-            candidacies: Candidacies::new(),
+            clients: Clients::default(),
+            candidacies: Candidacies::default(),
             deletions: Deletions::default(),
-            storage: None,
-            horizon: Horizon::default(),
-            outputs: VecDeque::new(),
-            now,
+            disk: Disk::default(),
         }
     }
 
     /// The other nodes, as this one sees them.
     pub fn mesh(&self) -> &Mesh {
-        &self.mesh
+        &self.context.mesh
     }
 
     /// The publish/subscribe part, read-only.
-    pub fn router(&self) -> Queries<'_> {
-        self.router.queries()
+    pub fn router(&self) -> &Router {
+        &self.patterns.router
     }
 
     /// The request/reply part, read-only.
     pub fn services(&self) -> &Services {
-        &self.services
+        &self.patterns.services
     }
 
     /// The work queues, read-only.
     pub fn queues(&self) -> &Queues {
-        &self.queues
+        &self.patterns.queues
     }
 
     /// The kept messages, read-only.
     pub fn kept(&self) -> &Kept {
-        &self.kept
+        &self.patterns.kept
     }
 
     /// The rules of all members, read-only.
@@ -137,62 +127,84 @@ impl Core {
         if let Some((peer, event)) = input.link_event() {
             self.take_link_event(peer, event);
         }
+        let (context, patterns) = (&mut self.context, &mut self.patterns);
+        let (clients, router) = (&mut self.clients, &mut patterns.router);
         match input {
-            Input::Clock(wall) => self.kept.handle_clock(wall, now),
-            Input::Topology(topology) => {
-                self.rules.handle_record(&topology.record);
-                disk::handle_topology(self, &topology);
-                self.take_topology(topology);
-                self.review_rules();
-            }
+            Input::Clock(wall) => patterns.kept.handle_clock(wall, now),
+            Input::Topology(topology) => self.take_topology(topology),
             Input::Joined => {
-                self.kept.handle_joined(now);
-                self.router.handle_joined(now);
+                patterns.kept.handle_joined(now);
+                router.handle_joined(now);
             }
             Input::Rules(rules) => self.take_rules(&rules),
-            Input::ClientRules(rules) => self.take_client_rules(rules),
-            Input::Busy(is_busy) => self.router.slow_links().set_busy(is_busy),
-            Input::Event { name, json } => self.router.handle_event(name, json, now),
-            Input::Trace { id, topic } => self.router.handle_trace(id, topic, now),
+            Input::ClientRules(rules) => patterns.handle_client_rules(rules),
+            Input::Busy(is_busy) => router.handle_busy(is_busy),
+            Input::Event { name, json } => router.handle_event(name, json, now),
+            Input::Trace { id, topic } => router.handle_trace(id, topic, now),
             Input::Leaving => {
-                disk::handle_leaving(self);
-                self.services.handle_leaving(now);
-                self.queues.handle_leaving(now);
+                self.disk.handle_leaving();
+                context.mesh.handle_leaving();
+                patterns.share_mesh(context);
+                patterns.handle_leaving(now);
             }
-            Input::Withdrawal => {
-                self.router.handle_withdrawal();
-                self.services.handle_withdrawal();
-                self.queues.handle_withdrawal();
-            }
+            Input::Withdrawal => patterns.handle_withdrawal(),
             Input::Timeout => self.take_timeout(),
             Input::LinkUp(peer) => {
-                self.router.handle_link_up(peer, now);
-                disk::handle_session(self, peer);
+                router.handle_link_up(peer, now);
+                self.disk.handle_session(context, patterns, peer);
             }
-            Input::LinkDown(peer) => self.router.handle_link_down(peer, now),
-            Input::LinkRefused(peer) => self.router.handle_refused(peer, now),
-            Input::LinkAccepted(peer) => self.router.handle_accepted(peer, now),
-            Input::LinkClosed(peer) => self.router.handle_accepted_closed(peer),
-            Input::LinkAlive(peer) => self.router.handle_link_alive(peer, now),
+            Input::LinkDown(peer) => router.handle_link_down(peer, now),
+            Input::LinkRefused(peer) => router.handle_refused(peer, now),
+            Input::LinkAccepted(peer) => router.handle_accepted(peer, now),
+            Input::LinkClosed(peer) => router.handle_accepted_closed(peer),
+            Input::LinkAlive(peer) => router.handle_link_alive(peer, now),
             Input::LinkHeard(_) | Input::LinkReceived(_) => {}
-            Input::LinkWritten(peer) => self.router.handle_progress(peer, now),
-            Input::LinkTook(peer, others) => self.router.handle_given(peer, others),
-            Input::ClientOpened(client, kind) => self.open_client(client, kind),
-            Input::ClientLossy(client) => self.router.slow_links().set_lossy(client, true),
-            Input::ClientAcksLate(client) => self.router.handle_late_acks(client),
-            Input::ClientClosed(client) => self.close_client(client),
-            Input::ClientRetired(client) => self.retire_client(client),
-            Input::ClientSent(client, messages) => self.take_messages(client, &messages),
-            Input::ClientExceeded(client, excess, text) => self.take_excess(client, excess, text),
-            Input::ClientAllowed(client, rule) => self.restrict(client, rule),
-            Input::Unsubscribe(client, prefix) => self.unsubscribe(client, prefix),
-            Input::TasksWritten(client, bytes) => self.queues.handle_written(client, bytes, now),
-            Input::ClientAcked(client, number) => {
-                self.router.handle_client_acked(client, number, now);
+            Input::LinkWritten(peer) => router.handle_progress(peer, now),
+            Input::LinkTook(peer, others) => router.handle_given(peer, others),
+            Input::ClientOpened(client, kind) => clients.open(patterns, client, kind, now),
+            Input::ClientLossy(client) => router.handle_lossy(client),
+            Input::ClientAcksLate(client) => router.handle_late_acks(client),
+            Input::ClientClosed(client) => clients.close(patterns, client, now),
+            Input::ClientRetired(client) => clients.retire(patterns, client, now),
+            Input::ClientSent(client, messages) => {
+                clients.handle_messages(context, patterns, client, &messages);
             }
-            Input::ClientSilent(client) => self.router.handle_client_silent(client, now),
-            Input::Unwritten { messages, bytes } => self.router.handle_unwritten(messages, bytes),
+            Input::ClientExceeded(client, excess, text) => {
+                clients.handle_excess(context, patterns, client, excess, text);
+            }
+            Input::ClientAllowed(client, rule) => {
+                let rights = clients.rights_mut();
+                rights.restrict(context, patterns, client, rule);
+            }
+            Input::Unsubscribe(client, prefix) => {
+                clients.rights_mut().unsubscribe(router, client, prefix);
+            }
+            Input::TasksWritten(client, bytes) => {
+                patterns.queues.handle_written(client, bytes, now);
+            }
+            Input::ClientAcked(client, number) => router.handle_client_acked(client, number, now),
+            Input::ClientSilent(client) => router.handle_client_silent(client, now),
+            Input::Unwritten { messages, bytes } => router.handle_unwritten(messages, bytes),
         }
+    }
+
+    /// Whether a client may be read now. If not, [`Output::Client`] follows when it may.
+    ///
+    /// [`Output::Client`]: crate::output::Output::Client
+    pub fn may_read(&mut self, client: ClientId) -> bool {
+        self.clients.may_read(&mut self.patterns, client)
+    }
+
+    /// Whether neither the client nor the node waits for the other. Publishers do not wait for
+    /// their messages, unless these are acked.
+    pub fn is_idle(&self, client: ClientId) -> bool {
+        self.clients.is_idle(&self.patterns, client)
+    }
+
+    /// The next messages to write to a client.
+    pub fn take_segment(&mut self, client: ClientId, now: Time) -> Option<Segment> {
+        self.enter(now);
+        self.clients.take_segment(&mut self.patterns, client, now)
     }
 
     /// A client subscribes to a prefix.
@@ -203,20 +215,21 @@ impl Core {
         now: Time,
     ) -> Result<(), SubscribeError> {
         self.enter(now);
-        self.subscribe_allowed(client, prefix)
+        let (rights, router) = (self.clients.rights_mut(), &mut self.patterns.router);
+        rights.subscribe(&mut self.context, router, client, prefix)
     }
 
     /// Gives the dead letters of a queue that this node owns to workers again. Returns their
     /// number.
     pub fn retry_dead(&mut self, queue: &Bytes, now: Time) -> usize {
         self.enter(now);
-        self.queues.handle_retry(queue, now)
+        self.patterns.queues.handle_retry(queue, now)
     }
 
     /// Applies an operator's change to this node's copy of a queue.
     pub fn operate(&mut self, queue: &Bytes, operation: Operation, now: Time) -> Operated {
         self.enter(now);
-        self.queues.operate(queue, operation, now)
+        self.patterns.queues.operate(queue, operation, now)
     }
 
     /// The kept messages of the topics with a prefix that this node owns, by name: those after a
@@ -230,65 +243,132 @@ impl Core {
         now: Time,
     ) -> (Vec<(Bytes, Vec<Bytes>)>, Option<Bytes>) {
         self.enter(now);
-        self.kept.read(prefix, after, limit, now)
+        self.patterns.kept.read(prefix, after, limit, now)
     }
 
     /// Whether some topics with this prefix can have kept messages.
     pub fn may_keep(&self, prefix: &[u8]) -> bool {
-        self.router.queries().may_keep(prefix)
+        self.patterns.router.may_keep(prefix)
     }
 
     /// Explains who gets the messages of a topic.
     pub fn explain(&mut self, topic: &[u8], now: Time) -> pubsub::Explained {
-        self.router.explain(topic, now)
+        self.patterns.router.explain(topic, now)
+    }
+
+    /// Deletes the values of these topics.
+    pub fn delete_values(&mut self, topics: &[DeletedTopic], now: Time) -> Deletion {
+        self.enter(now);
+        let (router, me) = (&mut self.patterns.router, self.context.mesh.me());
+        self.deletions.start(router, me, topics, now)
+    }
+
+    /// How many topics of a deletion are not deleted yet; `None` if one has failed.
+    pub fn undeleted(&self, deletion: Deletion) -> Option<usize> {
+        self.deletions.unacked(deletion)
+    }
+
+    /// Access for this node's endpoints.
+    pub fn endpoints(&mut self, now: Time) -> Endpoints<'_> {
+        self.enter(now);
+        let router = &mut self.patterns.router;
+        Endpoints::new(&self.context, router, &mut self.candidacies)
+    }
+
+    /// Gives the node a disk with these rows. Call it once, after the first [`Input::Clock`] and
+    /// before the node meets others.
+    pub fn open_disk(&mut self, rows: Rows, now: Time) {
+        self.enter(now);
+        self.disk.open(&mut self.context, &mut self.patterns, rows);
+    }
+
+    /// Whether the node may not join yet, because it has not merged its disk.
+    pub fn is_restoring(&self) -> bool {
+        self.disk.is_restoring()
+    }
+
+    /// The remembered members that have not returned since the whole mesh restarted.
+    pub fn missing_members(&self) -> Vec<String> {
+        self.disk.missing_members()
+    }
+
+    /// The next batch, after [`Output::Disk`](crate::output::Output::Disk).
+    pub fn take_batch(&mut self, now: Time) -> Option<Batch> {
+        self.enter(now);
+        self.disk.take_batch(&self.context, &mut self.patterns)
+    }
+
+    /// The disk has synced the last batch.
+    pub fn handle_synced(&mut self, now: Time) {
+        self.enter(now);
+        self.disk.handle_synced(&mut self.patterns, now);
+    }
+
+    /// The number of tasks and topics that this node owns, unless some are moving.
+    pub fn backup_size(&mut self, now: Time) -> Option<usize> {
+        self.enter(now);
+        let Patterns { queues, kept, .. } = &self.patterns;
+        let is_settled = queues.is_settled() && kept.is_settled() && !self.is_restoring();
+        is_settled.then(|| queues.owned_tasks() + kept.owned_topics())
+    }
+
+    /// The page of a backup at a cursor. That of the first page is empty.
+    pub fn read_backup(&mut self, cursor: &[u8], now: Time) -> Result<BackupPage, FormatError> {
+        self.enter(now);
+        BackupPage::read(self.queues(), self.kept(), cursor, now)
+    }
+
+    /// Adds what this node owns of a part of a backup. With `again`, finished tasks and values
+    /// return under new ids.
+    pub fn add_backup(&mut self, part: Rows, again: bool, now: Time) -> Added {
+        self.enter(now);
+        let Patterns { queues, kept, .. } = &mut self.patterns;
+        let has_groups = part.has_group_messages();
+        let added = Added::restore(queues, kept, part, again, now);
+        if has_groups {
+            // Their next owner must wait for the members, too.
+            self.disk.announce(&mut self.context, &self.patterns);
+        }
+        added
+    }
+
+    /// Whether the replicas and the disks have all that was added from a backup.
+    pub fn is_committed(&self, added: &Added) -> bool {
+        added.is_committed(self.queues(), self.kept())
+    }
+
+    /// About the memory of all tasks, last values and waiting messages.
+    pub fn held_bytes(&self) -> usize {
+        self.patterns.held_bytes()
     }
 
     /// When [`Input::Timeout`] is due.
     pub fn next_deadline(&self) -> Time {
-        let services = self.services.next_deadline().unwrap_or(Time::MAX);
-        let queues = self.queues.next_deadline().unwrap_or(Time::MAX);
-        let kept = self.kept.next_deadline().unwrap_or(Time::MAX);
-        let disk = disk::next_deadline(self).unwrap_or(Time::MAX);
-        let others = services.min(queues).min(kept).min(disk);
-        self.router.queries().next_deadline().min(others)
+        let disk = self.disk.next_deadline(&self.patterns, self.context.now);
+        self.patterns.next_deadline().min(disk.unwrap_or(Time::MAX))
     }
 
     /// Whether this node has finished everything for clients and other nodes.
     pub fn is_drained(&self) -> bool {
-        let requests = self.services.is_drained();
-        let kept = self.kept.is_drained() && Disk::is_drained(self);
-        self.router.queries().is_drained() && self.queues.is_drained() && kept && requests
+        self.patterns.is_drained() && self.is_disk_drained()
+    }
+
+    /// Whether a drain need not wait for the disk: it has everything, or it is stuck while other
+    /// nodes take over.
+    pub fn is_disk_drained(&self) -> bool {
+        self.disk.is_drained(&self.context, &self.patterns)
     }
 
     fn take_timeout(&mut self) {
-        let now = self.now;
-        self.mesh.handle_timeout(now);
-        self.share_mesh();
-        let is_due = |deadline: Option<Time>| deadline.is_some_and(|at| at <= now);
-        if self.router.queries().next_deadline() <= now {
-            self.router.handle_timeout(now);
+        let now = self.context.now;
+        self.context.mesh.handle_timeout(now);
+        self.patterns.share_mesh(&mut self.context);
+        if self.patterns.router.next_deadline() <= now {
+            self.patterns.router.handle_timeout(now);
             self.review_rules();
         }
-        if is_due(self.queues.next_deadline()) {
-            let unacked = self.router.queries().in_transit();
-            self.queues
-                .note_in_transit(unacked.filter_map(|it| match it {
-                    Carried::Queue(message) => Some(message),
-                    _ => None,
-                }));
-            self.queues.handle_timeout(now);
-        }
-        if is_due(self.kept.next_deadline()) {
-            self.kept.handle_timeout(now);
-        }
-        if is_due(self.services.next_deadline()) {
-            self.services.handle_timeout(now);
-        }
-        disk::check(self);
+        self.patterns.handle_timeout(now);
+        self.disk
+            .handle_timeout(&mut self.context, &mut self.patterns);
     }
-}
-
-/// About the memory of all tasks, last values and waiting messages of a core.
-pub fn held_bytes(core: &Core) -> usize {
-    crate::queues::held_bytes(&core.queues) + core.kept.stats().bytes + core.router().held_bytes()
 }

@@ -61,7 +61,7 @@ pub enum Output {
     /// A task of this queue was not done within this time, and is redelivered. Reported once for
     /// each queue.
     TaskTimeout(Bytes, Time),
-    /// The disk must take a batch: see [`crate::core::Disk`].
+    /// The disk must take a batch: see [`crate::core::Core::take_batch`].
     Disk,
     /// The node begins to merge what its disk has.
     Restoring {

@@ -15,7 +15,6 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use zmesh_core::core::{Backup, Disk};
 use zmesh_core::disk::{Restored, Rows};
 
 use super::Shared;
@@ -101,8 +100,7 @@ async fn own_plan(shared: &Shared) -> Result<Option<report::BackupNode>, Stoppin
     let mut live = Vec::from_iter(live.map(|it| (it.nonce, it.incarnation, it.in_view())));
     live.sort_unstable();
     let is_steady = live.iter().all(|it| it.2);
-    let ask =
-        |hub: &Hub| hub.input(|core, now| (Backup::of(core, now).size(), Disk::missing(core)));
+    let ask = |hub: &Hub| hub.input(|core, now| (core.backup_size(now), core.missing_members()));
     let (size, not_returned) = shared.data.ask(ask).await.ok_or(Stopping)?;
     missing.extend(not_returned.clone());
     Ok(size.filter(|_| is_steady).map(|size| report::BackupNode {
@@ -129,7 +127,7 @@ pub(super) async fn page(State(shared): Asked, Query(query): Query<PageQuery>) -
     let Ok(cursor) = BASE64.decode(&query.cursor) else {
         return Ok(malformed("the cursor must be `next` of the last page"));
     };
-    let read = move |hub: &Hub| hub.input(|core, now| Backup::of(core, now).read(&cursor));
+    let read = move |hub: &Hub| hub.input(|core, now| core.read_backup(&cursor, now));
     let Ok(page) = shared.data.ask(read).await.ok_or(Stopping)? else {
         return Ok(malformed("the cursor must be `next` of the last page"));
     };
@@ -196,12 +194,12 @@ pub(super) async fn restore_here(
 
 /// Adds what this node owns of a part. Returns the counts, if it is committed in time.
 async fn add(shared: &Shared, part: Rows, again: bool) -> Result<Option<Accepted>, Stopping> {
-    let add = move |hub: &Hub| hub.input(|core, now| Backup::of(core, now).add(part, again));
+    let add = move |hub: &Hub| hub.input(|core, now| core.add_backup(part, again, now));
     let added = Arc::new(shared.data.ask(add).await.ok_or(Stopping)?);
     let start = Instant::now();
     while start.elapsed() < TIMEOUT {
         let asked = Arc::clone(&added);
-        let is_committed = move |hub: &Hub| hub.read(|core| asked.is_committed(core));
+        let is_committed = move |hub: &Hub| hub.read(|core| core.is_committed(&asked));
         if shared.data.ask(is_committed).await.ok_or(Stopping)? {
             let (counts, queues) = (added.restored, added.queues.clone());
             return Ok(Some(Accepted { counts, queues }));

@@ -8,7 +8,7 @@ use axum::response::IntoResponse;
 use axum::{Extension, Json};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use zmesh_core::core::{DeletedTopic, Deletion};
+use zmesh_core::core::DeletedTopic;
 use zmesh_core::pubsub::READ_TICK;
 use zmesh_core::text;
 use zmesh_core::values::NOT_KEPT;
@@ -96,14 +96,14 @@ pub(super) async fn delete_values(State(shared): Asked, Query(query): Query<Valu
         has_one_frame: value.messages.last().is_some_and(|it| it.len() == 1),
     }));
     let (count, start) = (topics.len() as u64, Instant::now());
-    let delete = move |hub: &Hub| hub.input(|core, now| Deletion::start(core, &topics, now));
+    let delete = move |hub: &Hub| hub.input(|core, now| core.delete_values(&topics, now));
     let deletion = shared.data.ask(delete).await.ok_or(Stopping)?;
     tracing::info!(
         prefix = query.prefix(),
         topics = count,
         "an operator deletes last values"
     );
-    let unacked = move |hub: &Hub| hub.read(|core| deletion.unacked(core));
+    let unacked = move |hub: &Hub| hub.read(|core| core.undeleted(deletion));
     while let Some(unacked) = shared.data.ask(unacked).await.ok_or(Stopping)?
         && start.elapsed() < DELETION_TIMEOUT
     {

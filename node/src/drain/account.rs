@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use zmesh_core::core::Disk;
+use zmesh_core::core::Core;
 use zmesh_core::pubsub::{DropReason, Left};
 use zmesh_core::stats::Amount;
 
@@ -41,7 +41,7 @@ impl Remaining {
             requests: hub.read(|core| core.services().unfinished()),
             tasks: hub.read(|core| core.queues().tasks_left()),
             topics: hub.read(|core| core.kept().topics_left()),
-            is_synced: hub.read(Disk::is_drained),
+            is_synced: hub.read(Core::is_disk_drained),
             clients,
         }
     }

@@ -3,7 +3,6 @@
 use std::rc::Rc;
 
 use tokio::sync::Notify;
-use zmesh_core::core::Disk;
 use zmesh_core::disk::Rows;
 
 use super::Hub;
@@ -27,7 +26,7 @@ impl Storage {
 impl Hub {
     /// Passes the stored rows to the core. It must not have met other nodes yet.
     pub(crate) fn open_disk(&self, rows: Rows) {
-        self.input(|core, now| Disk::of(core, now).open(rows));
+        self.input(|core, now| core.open_disk(rows, now));
     }
 
     pub(crate) fn disk_report(&self) -> Option<report::Disk> {
@@ -42,11 +41,11 @@ pub(crate) async fn store(hub: Rc<Hub>) {
     };
     loop {
         due.notified().await;
-        if let Some(batch) = hub.input(|core, now| Disk::of(core, now).take_batch()) {
+        if let Some(batch) = hub.input(|core, now| core.take_batch(now)) {
             if !writer.write(batch).await {
                 return tracing::error!("the disk thread has ended: this is a bug");
             }
-            hub.input(|core, now| Disk::of(core, now).handle_synced());
+            hub.input(|core, now| core.handle_synced(now));
         }
     }
 }

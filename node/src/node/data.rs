@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::Instant;
-use zmesh_core::core::{Core, Disk, Input};
+use zmesh_core::core::{Core, Input};
 use zmesh_core::disk::Rows;
 use zmesh_core::mesh::Instance;
 use zmesh_gossip::NodeId;
@@ -255,7 +255,7 @@ async fn join(hub: Rc<Hub>, mut views: watch::Receiver<Arc<View>>) {
     // wait for their subscriptions.
     let topology = view.topology(NodeId(hub.me.id));
     hub.handle(Input::Topology(topology));
-    while hub.read(Disk::is_restoring) {
+    while hub.read(Core::is_restoring) {
         tokio::time::sleep(JOIN_POLL).await;
     }
     let waited = Instant::now();

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use zmesh_core::core::held_bytes;
+use zmesh_core::core::Core;
 
 use crate::driver::Hub;
 
@@ -41,7 +41,7 @@ pub(super) async fn trim_after_backlogs(hub: Rc<Hub>) {
     let mut peak = Peak::default();
     loop {
         tokio::time::sleep(CHECK_EVERY).await;
-        if peak.has_passed(hub.read(held_bytes)) {
+        if peak.has_passed(hub.read(Core::held_bytes)) {
             trim();
         }
     }

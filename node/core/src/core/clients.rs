@@ -1,16 +1,19 @@
 //! The clients of a node: their messages, and messages for them, by the type of their socket.
 
-use std::sync::Arc;
+use std::collections::HashMap;
 
 use bytes::Bytes;
+use foldhash::fast::FixedState;
 use zmesh_zmtp::address::Address;
 use zmesh_zmtp::excess::Excess;
 use zmesh_zmtp::frames::Span;
 use zmesh_zmtp::parts::Parts;
 
-use super::Core;
+use super::answers::refuse;
 use super::input::ClientMessages;
 use super::pushing::Enveloped;
+use super::rights::Rights;
+use super::{Context, Patterns};
 use crate::command::{Command, Wrong};
 use crate::mesh::{ClientId, Time};
 use crate::output::Output;
@@ -92,147 +95,181 @@ impl Segment {
     }
 }
 
-impl Core {
-    /// Whether a client may be read now. If not, [`Output::Client`] follows when it may.
-    pub fn may_read(&mut self, client: ClientId) -> bool {
-        match self.clients.get(&client) {
-            Some(ClientKind::Publisher) => self.router.may_read(client),
+/// The open clients of a node.
+///
+/// Invariant: a client is open in the router, and in the patterns that its kind uses, for as long
+/// as it is here. What it publishes or pushes reaches them only if its rights allow it.
+#[derive(Debug, Default)]
+pub(super) struct Clients {
+    kinds: HashMap<ClientId, ClientKind, FixedState>,
+    rights: Rights,
+}
+
+impl Clients {
+    pub(super) fn rights_mut(&mut self) -> &mut Rights {
+        &mut self.rights
+    }
+
+    pub(super) fn may_read(&self, patterns: &mut Patterns, client: ClientId) -> bool {
+        match self.kinds.get(&client) {
+            Some(ClientKind::Publisher) => patterns.router.may_read(client),
             Some(kind) if kind.uses_requests() => {
                 // A client with a task is always read, because it may report the task as done.
-                let has_tasks = self.queues.in_flight_of(client) > 0;
+                let has_tasks = patterns.queues.in_flight_of(client) > 0;
                 // Others wait for the replies of a service's worker.
-                let may_push = || self.may_push(client) || self.services.serves(client);
-                let has_room = || self.services.may_read(client) && may_push();
-                (has_tasks || has_room()) && self.router.may_read_dealer(client)
+                let may_push =
+                    || self.may_push(patterns, client) || patterns.services.serves(client);
+                let has_room = || patterns.services.may_read(client) && may_push();
+                (has_tasks || has_room()) && patterns.router.may_read_dealer(client)
             }
-            Some(ClientKind::Pusher) => self.may_push(client),
+            Some(ClientKind::Pusher) => self.may_push(patterns, client),
             _ => true,
         }
     }
 
-    fn may_push(&self, client: ClientId) -> bool {
-        let is_restricted = self.restricted.contains_key(&client);
-        self.queues.may_read(client) && (!is_restricted || self.queues.has_share(client))
+    fn may_push(&self, patterns: &Patterns, client: ClientId) -> bool {
+        let is_restricted = self.rights.rule_of(client).is_some();
+        patterns.queues.may_read(client) && (!is_restricted || patterns.queues.has_share(client))
     }
 
-    /// Whether neither the client nor the node waits for the other. Publishers do not wait for
-    /// their messages, unless these are acked.
-    pub fn is_idle(&self, client: ClientId) -> bool {
-        let is_publisher = self.clients.get(&client) == Some(&ClientKind::Publisher);
-        let published = is_publisher || self.router.queries().has_published_all(client);
-        let is_free = self.router.queries().is_free(client) && !self.queues.is_awaited_by(client);
-        is_free && published && self.services.is_idle(client) && self.queues.is_idle(client)
+    pub(super) fn is_idle(&self, patterns: &Patterns, client: ClientId) -> bool {
+        let is_publisher = self.kinds.get(&client) == Some(&ClientKind::Publisher);
+        let published = is_publisher || patterns.router.has_published_all(client);
+        let is_free = patterns.router.is_free(client) && !patterns.queues.is_awaited_by(client);
+        is_free && published && patterns.services.is_idle(client) && patterns.queues.is_idle(client)
     }
 
-    /// The next messages to write to a client.
-    pub fn take_segment(&mut self, client: ClientId, now: Time) -> Option<Segment> {
-        self.enter(now);
-        match self.clients.get(&client)? {
+    pub(super) fn take_segment(
+        &self,
+        patterns: &mut Patterns,
+        client: ClientId,
+        now: Time,
+    ) -> Option<Segment> {
+        match self.kinds.get(&client)? {
             ClientKind::Publisher | ClientKind::Subscriber | ClientKind::Pusher => {
-                let segment = self.router.take_segment(client, now)?;
+                let segment = patterns.router.take_segment(client, now)?;
                 return Some(Segment::Published(segment));
             }
             _ => {}
         }
-        if let Some(replies) = self.services.take_segment(client) {
-            self.services.handle_read(client, now);
+        if let Some(replies) = patterns.services.take_segment(client) {
+            patterns.services.handle_read(client, now);
             return Some(Segment::Replies(replies));
         }
-        self.queues.take_segment(client).map(Segment::Tasks)
+        patterns.queues.take_segment(client).map(Segment::Tasks)
     }
 
-    pub(super) fn open_client(&mut self, client: ClientId, kind: ClientKind) {
-        if self.clients.insert(client, kind.clone()).is_none() {
-            self.router.handle_client_opened(client);
+    pub(super) fn open(
+        &mut self,
+        patterns: &mut Patterns,
+        client: ClientId,
+        kind: ClientKind,
+        now: Time,
+    ) {
+        let (services, queues) = (&mut patterns.services, &mut patterns.queues);
+        if self.kinds.insert(client, kind.clone()).is_none() {
+            patterns.router.handle_client_opened(client);
         }
         match kind {
             ClientKind::Publisher | ClientKind::Subscriber | ClientKind::Absent => {}
-            ClientKind::Pusher => self.queues.handle_pusher_opened(client),
+            ClientKind::Pusher => queues.handle_pusher_opened(client),
             ClientKind::Puller(queue) => {
-                self.queues.handle_puller_opened(client, queue, self.now);
+                queues.handle_puller_opened(client, queue, now);
             }
-            ClientKind::Dealer => self.services.handle_client_opened(client),
-            ClientKind::Req => self.services.handle_req_opened(client),
-            ClientKind::Rep(service) => self.services.handle_rep_opened(client, service, self.now),
+            ClientKind::Dealer => services.handle_client_opened(client),
+            ClientKind::Req => services.handle_req_opened(client),
+            ClientKind::Rep(service) => services.handle_rep_opened(client, service, now),
             ClientKind::Requester { service, errors } => {
-                self.services
-                    .handle_requester_opened(client, service, errors);
+                services.handle_requester_opened(client, service, errors);
             }
             ClientKind::Router { service, credit } => {
-                self.services
-                    .handle_router_opened(client, service, credit, self.now);
+                services.handle_router_opened(client, service, credit, now);
             }
         }
-        let rule = self.restricted.get(&client).map(|it| Arc::clone(&it.rule));
+        let rule = self.rights.rule_of(client).cloned();
         let name = rule.as_ref().map(|it| it.name.as_str());
-        self.router.handle_share(client, name);
-        self.services.handle_client_rule(client, rule);
+        patterns.router.handle_share(client, name);
+        services.handle_client_rule(client, rule);
     }
 
-    pub(super) fn retire_client(&mut self, client: ClientId) {
-        match self.clients.get(&client) {
+    pub(super) fn retire(&self, patterns: &mut Patterns, client: ClientId, now: Time) {
+        match self.kinds.get(&client) {
             Some(ClientKind::Rep(service) | ClientKind::Router { service, .. }) => {
-                self.services.handle_retired(client, service, self.now);
+                patterns.services.handle_retired(client, service, now);
             }
-            Some(ClientKind::Puller(queue)) => self.queues.handle_retired(client, queue, self.now),
+            Some(ClientKind::Puller(queue)) => patterns.queues.handle_retired(client, queue, now),
             _ => {}
         }
     }
 
-    pub(super) fn close_client(&mut self, client: ClientId) {
-        let Some(kind) = self.clients.remove(&client) else {
+    pub(super) fn close(&mut self, patterns: &mut Patterns, client: ClientId, now: Time) {
+        let Some(kind) = self.kinds.remove(&client) else {
             return;
         };
-        self.router.handle_client_closed(client, self.now);
-        self.restricted.remove(&client);
+        patterns.router.handle_client_closed(client, now);
+        self.rights.handle_closed(client);
         match kind {
             ClientKind::Publisher | ClientKind::Subscriber | ClientKind::Absent => {}
-            ClientKind::Pusher => self.queues.handle_pusher_closed(client),
-            ClientKind::Puller(_) => self.queues.handle_client_closed(client, self.now),
+            ClientKind::Pusher => patterns.queues.handle_pusher_closed(client),
+            ClientKind::Puller(_) => patterns.queues.handle_client_closed(client, now),
             ClientKind::Dealer
             | ClientKind::Req
             | ClientKind::Rep(_)
             | ClientKind::Requester { .. }
             | ClientKind::Router { .. } => {
-                self.services.handle_client_closed(client, self.now);
-                self.queues.handle_pusher_closed(client);
-                self.queues.handle_client_closed(client, self.now);
+                patterns.services.handle_client_closed(client, now);
+                patterns.queues.handle_pusher_closed(client);
+                patterns.queues.handle_client_closed(client, now);
             }
         }
     }
 
-    pub(super) fn take_messages(&mut self, client: ClientId, messages: &ClientMessages<'_>) {
-        let ClientMessages { chunk, spans, .. } = *messages;
-        match self.clients.get(&client) {
+    pub(super) fn handle_messages(
+        &self,
+        context: &mut Context,
+        patterns: &mut Patterns,
+        client: ClientId,
+        messages: &ClientMessages<'_>,
+    ) {
+        let ClientMessages {
+            identity,
+            chunk,
+            spans,
+        } = *messages;
+        let (rights, now) = (&self.rights, context.now);
+        match self.kinds.get(&client) {
             Some(ClientKind::Publisher) => {
-                let spans = self.permitted(client, Right::Publish, chunk, spans);
-                self.router.handle_publish(client, chunk, &spans, self.now);
+                let spans = rights.permitted(context, client, Right::Publish, chunk, spans);
+                patterns.router.handle_publish(client, chunk, &spans, now);
             }
             Some(ClientKind::Pusher) => {
-                let spans = self.permitted(client, Right::Push, chunk, spans);
-                let wrong = self.queues.handle_pushes(client, chunk, &spans, self.now);
+                let spans = rights.permitted(context, client, Right::Push, chunk, spans);
+                let wrong = patterns.queues.handle_pushes(client, chunk, &spans, now);
                 let dropped = wrong.map(|text| Output::Dropped(client, text));
-                self.outputs.extend(dropped);
+                context.outputs.extend(dropped);
             }
-            Some(ClientKind::Dealer | ClientKind::Req) => {
+            Some(kind @ (ClientKind::Dealer | ClientKind::Req)) => {
+                let is_req = *kind == ClientKind::Req;
                 // Neighbouring pushes go to their owners together.
                 let mut pushes = Vec::new();
                 for span in spans {
-                    if let Some(push) = Enveloped::parse(self, client, chunk, span) {
-                        pushes.extend(push.accept(self, client, messages.identity));
+                    if let Some(push) = Enveloped::parse(chunk, span, is_req) {
+                        let services = &mut patterns.services;
+                        pushes.extend(push.accept(context, services, rights, client, identity));
                         continue;
                     }
                     let earlier = std::mem::take(&mut pushes);
-                    self.queues.handle_acked_pushes(client, earlier, self.now);
-                    self.take_dealer_message(client, messages, span);
+                    patterns.queues.handle_acked_pushes(client, earlier, now);
+                    self.handle_dealer_message(context, patterns, client, messages, span);
                 }
-                self.queues.handle_acked_pushes(client, pushes, self.now);
+                patterns.queues.handle_acked_pushes(client, pushes, now);
             }
             // These send no commands, whatever their payloads look like.
             Some(ClientKind::Rep(_) | ClientKind::Requester { .. } | ClientKind::Router { .. }) => {
                 for span in spans {
-                    self.services
-                        .handle_client_message(client, chunk, span, self.now);
+                    patterns
+                        .services
+                        .handle_client_message(client, chunk, span, now);
                 }
             }
             Some(ClientKind::Subscriber | ClientKind::Puller(_) | ClientKind::Absent) | None => {}
@@ -240,93 +277,107 @@ impl Core {
     }
 
     /// Handles a message of a REQ or DEALER socket, or of one behind it if it belongs to a proxy.
-    fn take_dealer_message(
-        &mut self,
+    fn handle_dealer_message(
+        &self,
+        context: &mut Context,
+        patterns: &mut Patterns,
         client: ClientId,
         messages: &ClientMessages<'_>,
         span: &Span,
     ) {
-        let (chunk, now) = (messages.chunk, self.now);
+        let (chunk, now) = (messages.chunk, context.now);
         let (address, content) = Address::take(chunk, span);
         if command::is_about_requests(content.topic(chunk)) {
-            let services = &mut self.services;
+            let services = &mut patterns.services;
             return services.handle_client_message(client, chunk, span, now);
         }
         if !address.is_empty() && content.topic(chunk) != command::PUBLISH {
-            return self.refuse(client, &address, NO_PROXY, b"");
+            return refuse(&mut patterns.services, client, &address, NO_PROXY, b"");
         }
         let command = Command::parse(&Parts::of(chunk, &content));
         if let Ok(command) = &command
-            && !self.permits(client, &address, command)
+            && !self
+                .rights
+                .permits(context, patterns, client, &address, command)
         {
             return;
         }
         match command {
             Ok(Command::Publish { id, topic, rest }) => {
                 let publisher = [messages.identity, &address.bytes()].concat();
-                let key = self.message_key(client, &publisher, &id);
+                let key = self.rights.message_key(client, &publisher, &id);
                 let (id, parts) = (address.join(&id), (&topic[..], &rest[..]));
-                self.router
+                patterns
+                    .router
                     .handle_acked_publish(client, id, key, parts, now);
             }
-            Err(Wrong { id, text }) => self.refuse(client, &address, &text, &id),
+            Err(Wrong { id, text }) => refuse(&mut patterns.services, client, &address, &text, &id),
             Ok(Command::Join {
                 name,
                 credit,
                 sticky,
-            }) => match self.router.handle_group_joined(client, &name, now) {
-                Ok(()) => self.queues.handle_member(client, name, credit, sticky, now),
-                Err(error) => self.refuse(client, &address, &error.to_string(), b""),
+            }) => match patterns.router.handle_group_joined(client, &name, now) {
+                Ok(()) => patterns
+                    .queues
+                    .handle_member(client, name, credit, sticky, now),
+                Err(error) => refuse(
+                    &mut patterns.services,
+                    client,
+                    &address,
+                    &error.to_string(),
+                    b"",
+                ),
             },
             Ok(Command::Leave { name }) => {
-                self.router.handle_unsubscribe(client, &name);
-                self.queues.handle_member_left(client, name, now);
+                patterns.router.handle_unsubscribe(client, &name);
+                patterns.queues.handle_member_left(client, name, now);
             }
             Ok(command) => {
-                let scope = self.restricted.get(&client).and_then(|it| it.scope.clone());
-                self.queues.handle_scoped(client, scope, command, now);
+                let scope = self.rights.scope_of(client);
+                patterns.queues.handle_scoped(client, scope, command, now);
             }
         }
     }
 
     /// A message over the limits was dropped. REQ and DEALER sockets get an error in the format of
     /// the reply that they wait for.
-    pub(super) fn take_excess(&mut self, client: ClientId, excess: &Excess, text: String) {
-        let head = &excess.head;
-        match self.clients.get(&client) {
+    pub(super) fn handle_excess(
+        &self,
+        context: &mut Context,
+        patterns: &mut Patterns,
+        client: ClientId,
+        excess: &Excess,
+        text: String,
+    ) {
+        let (services, queues) = (&mut patterns.services, &mut patterns.queues);
+        let (head, now) = (&excess.head, context.now);
+        match self.kinds.get(&client) {
             Some(ClientKind::Rep(_) | ClientKind::Router { .. }) => {
-                return self.services.handle_excess(client, excess, text, self.now);
+                return services.handle_excess(client, excess, text, now);
             }
             Some(ClientKind::Requester { .. }) => {
-                self.services
-                    .handle_excess(client, excess, text.clone(), self.now);
+                services.handle_excess(client, excess, text.clone(), now);
             }
-            Some(ClientKind::Dealer | ClientKind::Req) => {
-                if let Some(push) = Enveloped::parse(self, client, head, &excess.span) {
-                    return push.refuse_excess(self, client, &text);
+            Some(kind @ (ClientKind::Dealer | ClientKind::Req)) => {
+                let is_req = *kind == ClientKind::Req;
+                if let Some(push) = Enveloped::parse(head, &excess.span, is_req) {
+                    return push.refuse_excess(services, client, &text);
                 }
                 let (address, content) = Address::take(head, &excess.span);
                 if command::is_about_requests(content.topic(head)) {
-                    let services = &mut self.services;
-                    return services.handle_excess(client, excess, text, self.now);
+                    return services.handle_excess(client, excess, text, now);
                 }
                 let id = match Command::parse(&Parts::of(head, &content)) {
                     Ok(Command::Publish { id, .. }) => id,
                     Ok(_) => Bytes::new(),
                     Err(wrong) => wrong.id,
                 };
-                return self.refuse(client, &address, &text, &id);
+                return refuse(services, client, &address, &text, &id);
             }
-            Some(ClientKind::Publisher) => self.router.handle_excess(),
-            Some(ClientKind::Pusher) => self.queues.handle_excess(),
+            Some(ClientKind::Publisher) => patterns.router.handle_excess(),
+            Some(ClientKind::Pusher) => queues.handle_excess(),
             _ => {}
         }
-        self.outputs.push_back(Output::Dropped(client, text));
-    }
-
-    /// Sends an error to a client, or to the socket behind it with this address.
-    fn refuse(&mut self, client: ClientId, address: &Address, text: &str, id: &[u8]) {
-        let frames = [b"$zmesh.error", &b"bad_request"[..], text.as_bytes(), id];
-        self.services.send_to_client(client, address, &frames);
+        context.outputs.push_back(Output::Dropped(client, text));
     }
 }

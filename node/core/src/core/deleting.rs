@@ -6,9 +6,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use zmesh_zmtp::frames::last_frame;
 
-use super::Core;
-use crate::mesh::Time;
-use crate::pubsub::{NOBODY, message_key};
+use crate::mesh::{Instance, Time};
+use crate::pubsub::{NOBODY, Router, message_key};
 
 /// How many deletions are remembered. The oldest one then counts as failed.
 const MAX_DELETIONS: usize = 64;
@@ -24,6 +23,8 @@ pub struct DeletedTopic {
 
 /// The deletions that are under way, by number, each with its unacked topics. A failed one is
 /// removed.
+///
+/// Invariant: there are at most [`MAX_DELETIONS`], and no number is used twice.
 #[derive(Debug, Default)]
 pub(super) struct Deletions {
     unacked: BTreeMap<u64, usize>,
@@ -31,6 +32,38 @@ pub(super) struct Deletions {
 }
 
 impl Deletions {
+    /// Deletes the values of these topics.
+    pub(super) fn start(
+        &mut self,
+        router: &mut Router,
+        me: Instance,
+        topics: &[DeletedTopic],
+        now: Time,
+    ) -> Deletion {
+        self.last += 1;
+        let number = self.last;
+        self.unacked.insert(number, topics.len());
+        if self.unacked.len() > MAX_DELETIONS {
+            self.unacked.pop_first();
+        }
+        let publisher = me.0.to_le_bytes();
+        for (index, topic) in (0_u64..).zip(topics) {
+            let id = Bytes::from([number, index].map(u64::to_le_bytes).concat());
+            let (first, rest) = match topic.has_one_frame {
+                true => ([&topic.name[..], b" "].concat(), Bytes::new()),
+                false => (topic.name.clone(), last_frame(b"")),
+            };
+            let key = message_key(&publisher, &id);
+            router.handle_acked_publish(NOBODY, id, key, (&first, &rest), now);
+        }
+        Deletion(number)
+    }
+
+    /// How many topics are not deleted yet; `None` if one has failed.
+    pub(super) fn unacked(&self, deletion: Deletion) -> Option<usize> {
+        self.unacked.get(&deletion.0).copied()
+    }
+
     /// A message with this id is acked, or has failed.
     pub(super) fn handle_answer(&mut self, id: &[u8], is_acked: bool) {
         let number = id.first_chunk().copied().map_or(0, u64::from_le_bytes);
@@ -44,34 +77,3 @@ impl Deletions {
 /// The deletion of some last values.
 #[derive(Clone, Copy, Debug)]
 pub struct Deletion(u64);
-
-impl Deletion {
-    /// Deletes the values of these topics.
-    pub fn start(core: &mut Core, topics: &[DeletedTopic], now: Time) -> Self {
-        core.enter(now);
-        let deletions = &mut core.deletions;
-        deletions.last += 1;
-        let number = deletions.last;
-        deletions.unacked.insert(number, topics.len());
-        if deletions.unacked.len() > MAX_DELETIONS {
-            deletions.unacked.pop_first();
-        }
-        let publisher = core.mesh.me().0.to_le_bytes();
-        for (index, topic) in (0_u64..).zip(topics) {
-            let id = Bytes::from([number, index].map(u64::to_le_bytes).concat());
-            let (first, rest) = match topic.has_one_frame {
-                true => ([&topic.name[..], b" "].concat(), Bytes::new()),
-                false => (topic.name.clone(), last_frame(b"")),
-            };
-            let key = message_key(&publisher, &id);
-            let router = &mut core.router;
-            router.handle_acked_publish(NOBODY, id, key, (&first, &rest), now);
-        }
-        Self(number)
-    }
-
-    /// How many topics are not deleted yet; `None` if one has failed.
-    pub fn unacked(self, core: &Core) -> Option<usize> {
-        core.deletions.unacked.get(&self.0).copied()
-    }
-}

@@ -10,19 +10,84 @@ use std::collections::BTreeMap;
 
 use zmesh_partition::Partition;
 
-use super::Core;
+use super::Context;
 use crate::mesh::{Instance, Mesh, Time, mix};
-use crate::pubsub::Announcements;
+use crate::pubsub::Router;
 
 /// When all members know a new candidate, their own announcements may still be on the way, over
 /// other connections.
 const SETTLED_AFTER: Time = Time::from_millis(250);
 
+/// The inputs and questions of this node's endpoints.
+pub struct Endpoints<'a> {
+    router: &'a mut Router,
+    candidacies: &'a mut Candidacies,
+    mesh: &'a Mesh,
+    now: Time,
+}
+
+impl<'a> Endpoints<'a> {
+    pub(super) fn new(
+        context: &'a Context,
+        router: &'a mut Router,
+        candidacies: &'a mut Candidacies,
+    ) -> Self {
+        Self {
+            router,
+            candidacies,
+            mesh: &context.mesh,
+            now: context.now,
+        }
+    }
+
+    /// An endpoint with `failover` has started.
+    pub fn stand(&mut self, address: &str) {
+        self.candidacies.stand(self.router, address);
+    }
+
+    /// Such an endpoint has ended, and has no connection any more.
+    pub fn resign(&mut self, address: &str) {
+        self.candidacies.resign(self.router, address);
+    }
+
+    /// Whether this node is the one to connect. The endpoint must ask several times a second.
+    pub fn may_connect(&mut self, address: &str) -> bool {
+        self.candidacies
+            .may_connect(self.router, self.mesh, address, self.now)
+    }
+
+    /// Shows a text to all members, until it is retracted as often.
+    pub fn announce(&mut self, text: &str) {
+        self.router.announce(text);
+    }
+
+    /// Takes a text back.
+    pub fn retract(&mut self, text: &str) {
+        self.router.retract(text);
+    }
+
+    /// Whether every member that can be reached has received a text of this node.
+    pub fn is_known(&self, text: &str) -> bool {
+        self.router.is_announced(text)
+    }
+
+    /// The rest of each text that begins like this, at all live nodes.
+    pub fn announced(&self, start: &str) -> Vec<String> {
+        let all = self.router.announcements_under(start).into_iter();
+        let live = all.filter(|(node, _)| self.mesh.is_live(*node));
+        live.map(|(_, rest)| rest).collect()
+    }
+}
+
 /// The addresses that this node is a candidate for.
-pub(super) type Candidacies = BTreeMap<String, Candidacy>;
+///
+/// Invariant: the node announces a candidacy once for each endpoint, and announces itself as the
+/// holder exactly while it may connect.
+#[derive(Debug, Default)]
+pub(super) struct Candidacies(BTreeMap<String, Candidacy>);
 
 #[derive(Debug, Default)]
-pub(super) struct Candidacy {
+struct Candidacy {
     /// The number of endpoints with this address.
     endpoints: usize,
     /// Since when all members know it.
@@ -30,24 +95,52 @@ pub(super) struct Candidacy {
     holds: bool,
 }
 
-/// The inputs and questions of this node's endpoints.
-pub struct Endpoints<'a> {
-    announcements: Announcements<'a>,
-    candidacies: &'a mut Candidacies,
-    mesh: &'a Mesh,
-    now: Time,
-}
+impl Candidacies {
+    fn stand(&mut self, router: &mut Router, address: &str) {
+        router.announce(&candidate(address));
+        self.0.entry(address.into()).or_default().endpoints += 1;
+    }
 
-impl Core {
-    /// Access for this node's endpoints. The driver must drain the outputs afterwards.
-    pub fn endpoints(&mut self, now: Time) -> Endpoints<'_> {
-        self.enter(now);
-        Endpoints {
-            announcements: Announcements(&mut self.router),
-            candidacies: &mut self.candidacies,
-            mesh: &self.mesh,
-            now,
+    fn resign(&mut self, router: &mut Router, address: &str) {
+        let Some(candidacy) = self.0.get_mut(address) else {
+            return;
+        };
+        router.retract(&candidate(address));
+        candidacy.endpoints -= 1;
+        if candidacy.endpoints == 0 && self.0.remove(address).is_some_and(|it| it.holds) {
+            router.retract(&holder(address));
         }
+    }
+
+    fn may_connect(&mut self, router: &mut Router, mesh: &Mesh, address: &str, now: Time) -> bool {
+        let Some(candidacy) = self.0.get_mut(address) else {
+            return false;
+        };
+        if candidacy.known_at.is_none() && router.is_announced(&candidate(address)) {
+            candidacy.known_at = Some(now);
+        }
+        let seed = mix(Partition::of_key(address.as_bytes()).get().into());
+        let rank = |node: Instance| (mix(seed ^ node.0), node);
+        let best = |text: String| {
+            let nodes = router.announcers_of(&text);
+            nodes.filter(|it| mesh.is_live(*it)).map(rank).max()
+        };
+        let own = Some(rank(mesh.me()));
+        let is_settled = candidacy
+            .known_at
+            .is_some_and(|at| now >= at + SETTLED_AFTER);
+        let holds = match (candidacy.holds, best(holder(address))) {
+            (true, other) => own > other,
+            (false, Some(_)) => false,
+            // A node that was away does not know yet who has taken over.
+            (false, None) => is_settled && !mesh.was_paused(now) && own > best(candidate(address)),
+        };
+        match (std::mem::replace(&mut candidacy.holds, holds), holds) {
+            (false, true) => router.announce(&holder(address)),
+            (true, false) => router.retract(&holder(address)),
+            _ => {}
+        }
+        holds
     }
 }
 
@@ -57,84 +150,4 @@ fn candidate(address: &str) -> String {
 
 fn holder(address: &str) -> String {
     format!("holder {address}")
-}
-
-impl Endpoints<'_> {
-    /// An endpoint with `failover` has started.
-    pub fn stand(&mut self, address: &str) {
-        self.announcements.announce(&candidate(address));
-        self.candidacies
-            .entry(address.into())
-            .or_default()
-            .endpoints += 1;
-    }
-
-    /// Such an endpoint has ended, and has no connection any more.
-    pub fn resign(&mut self, address: &str) {
-        let Some(candidacy) = self.candidacies.get_mut(address) else {
-            return;
-        };
-        self.announcements.retract(&candidate(address));
-        candidacy.endpoints -= 1;
-        if candidacy.endpoints == 0 && self.candidacies.remove(address).is_some_and(|it| it.holds) {
-            self.announcements.retract(&holder(address));
-        }
-    }
-
-    /// Whether this node is the one to connect. The endpoint must ask several times a second.
-    pub fn may_connect(&mut self, address: &str) -> bool {
-        let (announcements, mesh) = (&mut self.announcements, self.mesh);
-        let Some(candidacy) = self.candidacies.get_mut(address) else {
-            return false;
-        };
-        if candidacy.known_at.is_none() && announcements.is_known(&candidate(address)) {
-            candidacy.known_at = Some(self.now);
-        }
-        let seed = mix(Partition::of_key(address.as_bytes()).get().into());
-        let rank = |node: Instance| (mix(seed ^ node.0), node);
-        let best = |text: String| {
-            let nodes = announcements.nodes_with(&text);
-            nodes.filter(|it| mesh.is_live(*it)).map(rank).max()
-        };
-        let own = Some(rank(mesh.me()));
-        let is_settled = candidacy
-            .known_at
-            .is_some_and(|at| self.now >= at + SETTLED_AFTER);
-        let holds = match (candidacy.holds, best(holder(address))) {
-            (true, other) => own > other,
-            (false, Some(_)) => false,
-            // A node that was away does not know yet who has taken over.
-            (false, None) => {
-                is_settled && !mesh.was_paused(self.now) && own > best(candidate(address))
-            }
-        };
-        match (std::mem::replace(&mut candidacy.holds, holds), holds) {
-            (false, true) => announcements.announce(&holder(address)),
-            (true, false) => announcements.retract(&holder(address)),
-            _ => {}
-        }
-        holds
-    }
-
-    /// Shows a text to all members, until it is retracted as often.
-    pub fn announce(&mut self, text: &str) {
-        self.announcements.announce(text);
-    }
-
-    /// Takes a text back.
-    pub fn retract(&mut self, text: &str) {
-        self.announcements.retract(text);
-    }
-
-    /// Whether every member that can be reached has received a text of this node.
-    pub fn is_known(&self, text: &str) -> bool {
-        self.announcements.is_known(text)
-    }
-
-    /// The rest of each text that begins like this, at all live nodes.
-    pub fn announced(&self, start: &str) -> Vec<String> {
-        let all = self.announcements.continuing(start).into_iter();
-        let live = all.filter(|(node, _)| self.mesh.is_live(*node));
-        live.map(|(_, rest)| rest).collect()
-    }
 }

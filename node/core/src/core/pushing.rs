@@ -5,11 +5,13 @@ use zmesh_zmtp::address::Address;
 use zmesh_zmtp::frames::{Span, frames};
 use zmesh_zmtp::parts::Parts;
 
-use super::{ClientKind, Core};
+use super::context::Context;
+use super::rights::Rights;
 use crate::command::{self, MAX_NAME_BYTES, NEEDS_UPGRADE, Push, Wrong};
 use crate::mesh::ClientId;
 use crate::output::{PushError, PushId};
 use crate::queues::AckedPush;
+use crate::services::Services;
 use crate::settings::Right;
 
 /// A message with a push command.
@@ -22,17 +24,16 @@ pub(super) struct Enveloped {
 }
 
 impl Enveloped {
-    /// Parses a message if it is a push.
-    pub(super) fn parse(core: &Core, client: ClientId, chunk: &Bytes, span: &Span) -> Option<Self> {
+    /// Parses a message if it is a push. `is_req` says whether the client is a REQ socket.
+    pub(super) fn parse(chunk: &Bytes, span: &Span, is_req: bool) -> Option<Self> {
         let (address, content) = Address::take(chunk, span);
         let mut all = frames(chunk, content.range());
         let mut next = || all.next().map(|(start, body)| (start, &chunk[body]));
         let (mut frame, mut skipped) = (next()?, 0);
         if !command::is_push(frame.1) {
             // A REQ socket sends an empty frame first, which can follow the number of its request.
-            let is_req =
-                || !address.is_empty() || core.clients.get(&client) == Some(&ClientKind::Req);
-            if !frame.1.is_empty() && frame.1.len() <= MAX_NAME_BYTES && is_req() {
+            let may_be_req = is_req || !address.is_empty();
+            if !frame.1.is_empty() && frame.1.len() <= MAX_NAME_BYTES && may_be_req {
                 (frame, skipped) = (next()?, 1);
             }
             frame = frame.1.is_empty().then(next)??;
@@ -52,7 +53,9 @@ impl Enveloped {
     /// Checks a push. If it is invalid or not permitted, the client gets an error.
     pub(super) fn accept(
         self,
-        core: &mut Core,
+        context: &mut Context,
+        services: &mut Services,
+        rights: &Rights,
         client: ClientId,
         identity: &[u8],
     ) -> Option<AckedPush> {
@@ -60,19 +63,25 @@ impl Enveloped {
         let push = match self.push {
             Ok(push) => push,
             Err(Wrong { id, text }) => {
-                refuse_push(core, client, &PushId { envelope, id }, "bad_request", &text);
+                refuse_push(
+                    services,
+                    client,
+                    &PushId { envelope, id },
+                    "bad_request",
+                    &text,
+                );
                 return None;
             }
         };
         let id = push.id;
-        if !core.may(client, Right::Push, &push.queue) {
+        if !rights.may(context, client, Right::Push, &push.queue) {
             let text = Right::Push.denial(&push.queue);
-            refuse_push(core, client, &PushId { envelope, id }, "denied", &text);
+            refuse_push(services, client, &PushId { envelope, id }, "denied", &text);
             return None;
         }
         let key = match self.address.is_empty() {
-            true => core.message_key(client, identity, &id),
-            false => core.message_key(client, &[identity, &self.address.bytes()].concat(), &id),
+            true => rights.message_key(client, identity, &id),
+            false => rights.message_key(client, &[identity, &self.address.bytes()].concat(), &id),
         };
         Some(AckedPush {
             id: PushId { envelope, id },
@@ -84,22 +93,28 @@ impl Enveloped {
     }
 
     /// A push was over the limits.
-    pub(super) fn refuse_excess(self, core: &mut Core, client: ClientId, text: &str) {
+    pub(super) fn refuse_excess(self, services: &mut Services, client: ClientId, text: &str) {
         let id = self.push.map_or_else(|it| it.id, |it| it.id);
         let envelope = self.envelope;
-        refuse_push(core, client, &PushId { envelope, id }, "bad_request", text);
+        refuse_push(
+            services,
+            client,
+            &PushId { envelope, id },
+            "bad_request",
+            text,
+        );
     }
 }
 
 /// Notifies a client that its task is committed, or why not.
 pub(super) fn notify_pushed(
-    core: &mut Core,
+    services: &mut Services,
     client: ClientId,
     id: &PushId,
     why: Option<PushError>,
 ) {
     let (code, text) = match why {
-        None => return answer_push(core, client, id, &[b"$zmesh.pushed", &id.id]),
+        None => return answer_push(services, client, id, &[b"$zmesh.pushed", &id.id]),
         Some(PushError::Late) => (
             "timeout",
             "the task is not committed yet, because its queue is full or a node does not \
@@ -116,14 +131,14 @@ pub(super) fn notify_pushed(
         ),
         Some(PushError::OlderNode) => ("bad_request", NEEDS_UPGRADE),
     };
-    refuse_push(core, client, id, code, text);
+    refuse_push(services, client, id, code, text);
 }
 
-fn refuse_push(core: &mut Core, client: ClientId, id: &PushId, code: &str, text: &str) {
+fn refuse_push(services: &mut Services, client: ClientId, id: &PushId, code: &str, text: &str) {
     let error = [b"$zmesh.error", code.as_bytes(), text.as_bytes(), &id.id];
-    answer_push(core, client, id, &error);
+    answer_push(services, client, id, &error);
 }
 
-fn answer_push(core: &mut Core, client: ClientId, id: &PushId, answer: &[&[u8]]) {
-    core.services.send_enveloped(client, &id.envelope, answer);
+fn answer_push(services: &mut Services, client: ClientId, id: &PushId, answer: &[&[u8]]) {
+    services.send_enveloped(client, &id.envelope, answer);
 }

@@ -11,12 +11,12 @@ use crate::wire::rules::{MemberRules, Settings};
 impl Core {
     /// This node's settings have changed.
     pub(super) fn take_rules(&mut self, rules: &Rules<'_>) {
-        let router = &mut self.router;
+        let router = &mut self.patterns.router;
         router.handle_kept_size(rules.kept_size);
-        router.handle_queue_budget(rules.queue_budget, self.now);
-        router.handle_queue_rules(rules.queue, rules.queue_rules, self.now);
-        self.services.handle_rules(rules.services);
-        self.queues.handle_rules(rules.queues);
+        router.handle_queue_budget(rules.queue_budget, self.context.now);
+        router.handle_queue_rules(rules.queue, rules.queue_rules, self.context.now);
+        self.patterns.services.handle_rules(rules.services);
+        self.patterns.queues.handle_rules(rules.queues);
         let settings = Settings::new(rules.topics, rules.kept_size, rules.queues);
         self.rules.handle_settings(settings);
         self.finish_rules(true);
@@ -24,19 +24,19 @@ impl Core {
 
     /// A peer has sent rules of members.
     pub(super) fn take_member_rules(&mut self, from: Instance, members: Vec<MemberRules>) {
-        let (mesh, router) = (&self.mesh, self.router.queries());
+        let (mesh, router) = (&self.context.mesh, &self.patterns.router);
         let is_present = |it| mesh.is_live(it) || router.has_member(it);
         let has_changed = self
             .rules
-            .handle_message(from, members, is_present, self.now);
+            .handle_message(from, members, is_present, self.context.now);
         self.finish_rules(has_changed);
     }
 
     /// Members may have come or gone, or time has passed.
     pub(super) fn review_rules(&mut self) {
-        let (mesh, router) = (&self.mesh, self.router.queries());
+        let (mesh, router) = (&self.context.mesh, &self.patterns.router);
         let is_present = |it| mesh.is_live(it) || router.has_member(it);
-        let has_changed = self.rules.review(is_present, self.now);
+        let has_changed = self.rules.review(is_present, self.context.now);
         self.finish_rules(has_changed);
     }
 
@@ -45,27 +45,29 @@ impl Core {
         if !self.takes_rules(peer) {
             return None;
         }
-        let members = self.rules.take_message(peer, self.now)?;
+        let members = self.rules.take_message(peer, self.context.now)?;
         Some(Carried::Core(Message::Rules(members)))
     }
 
     /// Whether a peer understands rules. The mesh only knows the versions of live nodes.
     fn takes_rules(&self, peer: Instance) -> bool {
-        self.mesh.is_live(peer) && self.mesh.merges(peer)
+        self.context.mesh.is_live(peer) && self.context.mesh.speaks_12(peer)
     }
 
     /// Wakes the links that have rules to send, and applies the merged rules if they have changed.
     fn finish_rules(&mut self, has_changed: bool) {
         for peer in self.rules.waiting_peers() {
             if self.takes_rules(peer) {
-                self.outputs.push_back(Output::Link(peer));
+                self.context.outputs.push_back(Output::Link(peer));
             }
         }
         if has_changed {
             let (topics, kept_size) = (self.rules.merged(), self.rules.kept_size());
-            self.router.handle_topic_rules(topics);
-            self.kept.handle_rules(topics, kept_size, self.now);
-            self.services.handle_topic_rules(topics);
+            self.patterns.router.handle_topic_rules(topics);
+            self.patterns
+                .kept
+                .handle_rules(topics, kept_size, self.context.now);
+            self.patterns.services.handle_topic_rules(topics);
         }
     }
 }

@@ -1,12 +1,14 @@
 //! A new owner of partitions asks all other nodes for what they know about them, before it accepts
 //! messages. So it does not matter whether the former owner has died, left or lost its role.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::context::Context;
+use super::copies::Copies;
+use super::offers::Offers;
 use crate::mesh::{Instance, Time};
 use crate::wire::PartitionSet;
-use crate::wire::values::{Fetch, Message, Record};
+use crate::wire::values::Message;
 
 /// A question without an answer is repeated after this time, because sessions can end.
 const RETRY_AFTER: Time = Time::from_secs(1);
@@ -19,16 +21,23 @@ const PATIENCE: Time = Time::from_secs(5);
 /// partitions cannot wait for them.
 const CUT_OFF: Time = Time::from_secs(20);
 
+/// Refused partitions are claimed again after this time, because other nodes can learn about a
+/// change a moment later.
+const CLAIM_PAUSE: Time = Time::from_millis(50);
+
 /// The partitions that this node is about to own.
+///
+/// Invariant: at most one claim is open, and its term is above all that were known when it began.
+/// It grants nothing until each node has answered, has gone or is cut off.
 #[derive(Debug, Default)]
 pub(super) struct Claims {
     /// The highest known term. Each claim has a higher one, so that of two owners the newer one
     /// prevails.
-    pub(super) term: u64,
+    term: u64,
     /// The term of the current claim.
-    pub(super) current: u64,
+    current: u64,
     /// The partitions that are claimed now.
-    pub(super) partitions: PartitionSet,
+    partitions: PartitionSet,
     /// Nodes that have not answered.
     waiting: BTreeSet<Instance>,
     asked_at: Time,
@@ -36,16 +45,39 @@ pub(super) struct Claims {
     received_at: Time,
     patience: Time,
     refused: PartitionSet,
-    /// Records for partitions that this node does not own yet, by origin, partition and number. An
-    /// origin can send them several times.
-    pub(super) held: BTreeMap<(Instance, u16, u64), Record>,
-    /// Requests for kept messages of such partitions.
-    pub(super) fetches: Vec<(Instance, Fetch)>,
+    /// When refused partitions are claimed again.
+    retry_at: Option<Time>,
 }
 
 impl Claims {
-    /// Claims these partitions.
-    pub(super) fn begin(&mut self, context: &mut Context, partitions: PartitionSet) {
+    pub(super) fn is_open(&self) -> bool {
+        !self.partitions.is_empty()
+    }
+
+    pub(super) fn contains(&self, partition: u16) -> bool {
+        self.partitions.contains(partition)
+    }
+
+    /// Another node has named this term.
+    pub(super) fn note_term(&mut self, term: u64) {
+        self.term = self.term.max(term);
+    }
+
+    /// Gives up the open claim, so that the next one asks all nodes again.
+    pub(super) fn cancel(&mut self) {
+        self.partitions = PartitionSet::default();
+    }
+
+    /// Claims what the ring assigns to this node, unless all of it is owned or claimed.
+    pub(super) fn claim_missing(&mut self, context: &mut Context, owned: &PartitionSet) {
+        let mut missing = context.mine.clone();
+        missing.subtract(owned);
+        if !missing.is_subset(&self.partitions) {
+            self.begin(context, missing);
+        }
+    }
+
+    fn begin(&mut self, context: &mut Context, partitions: PartitionSet) {
         self.term = self.term.saturating_add(1);
         self.current = self.term;
         self.partitions = partitions;
@@ -106,8 +138,23 @@ impl Claims {
         }
     }
 
+    /// Makes this node the owner of the partitions that are granted by now, and returns them.
+    pub(super) fn take_over(&mut self, context: &Context, copies: &mut Copies) -> PartitionSet {
+        let Some(granted) = self.take_granted(context) else {
+            return PartitionSet::default();
+        };
+        let granted = granted.and(&context.mine);
+        for partition in granted.iter() {
+            self.note_term(copies.take_over(partition, self.current));
+        }
+        if !context.mine.is_subset(copies.ownership().owned()) {
+            self.retry_at = Some(context.now + CLAIM_PAUSE);
+        }
+        granted
+    }
+
     /// The partitions that no node has refused, once all living nodes have answered.
-    pub(super) fn take_granted(&mut self, context: &Context) -> Option<PartitionSet> {
+    fn take_granted(&mut self, context: &Context) -> Option<PartitionSet> {
         let is_silent = context.now.saturating_sub(self.received_at) >= CUT_OFF;
         self.waiting
             .retain(|node| context.live.contains(node) && !is_silent);
@@ -117,5 +164,47 @@ impl Claims {
         let mut partitions = std::mem::take(&mut self.partitions);
         partitions.subtract(&self.refused);
         Some(partitions)
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Time> {
+        self.retry_at
+    }
+
+    /// Whether refused partitions must be claimed again now.
+    pub(super) fn take_retry(&mut self, now: Time) -> bool {
+        self.retry_at.take_if(|at| *at <= now).is_some()
+    }
+
+    /// Another node claims partitions.
+    pub(super) fn handle_claim(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        offers: &mut Offers,
+        from: Instance,
+        term: u64,
+        claimed: &PartitionSet,
+    ) {
+        if context.is_answering(from, term) {
+            return;
+        }
+        self.note_term(term);
+        let mut refused = PartitionSet::default();
+        let is_live = context.live.contains(&from);
+        for partition in claimed.iter() {
+            let has_copy = copies.log(partition).is_some();
+            let is_here = has_copy || copies.owns(partition);
+            let is_concerned = is_here || context.mine.contains(partition);
+            let is_owner = context.owner_of(partition) == Some(from);
+            if is_concerned && !(is_owner && is_live) {
+                refused.insert(partition);
+                continue;
+            }
+            copies.yield_to(partition, from, term);
+            if has_copy {
+                offers.offer(context, copies, partition, from);
+            }
+        }
+        context.reply(from, Message::Claimed { term, refused });
     }
 }

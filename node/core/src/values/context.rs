@@ -38,7 +38,7 @@ pub(super) struct Context {
     urgent: BTreeMap<Instance, VecDeque<Message>>,
     /// Bytes of the records in the last message for each node.
     open: BTreeMap<Instance, usize>,
-    pub(super) outputs: VecDeque<Output>,
+    outputs: VecDeque<Output>,
 }
 
 impl Context {
@@ -118,7 +118,7 @@ impl Context {
     /// The other node that is to get this node's copy of a partition, if it takes offers.
     pub(super) fn heir_of(&self, partition: u16) -> Option<Instance> {
         let owner = self.owner_of(partition);
-        owner.filter(|it| self.live.contains(it) && self.mesh.merges(*it))
+        owner.filter(|it| self.live.contains(it) && self.mesh.speaks_12(*it))
     }
 
     /// Whether a partition's owner has gone, so that the next ring will name another one.
@@ -132,6 +132,15 @@ impl Context {
         replica.filter(|it| self.live.contains(it))
     }
 
+    pub(super) fn poll_output(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+
+    /// Notifies the driver that the link to a node has something to take.
+    pub(super) fn wake(&mut self, to: Instance) {
+        self.outputs.push_back(Output::Link(to));
+    }
+
     /// Passes something to another part of the core.
     pub(super) fn output(&mut self, inner: Inner) {
         self.outputs.push_back(Output::Inner(inner));
@@ -141,6 +150,15 @@ impl Context {
     pub(super) fn report_done(&mut self, partition: u16, done: LastRecord) {
         let record = (partition | KEPT, done.number, done.receivers);
         self.output(Inner::Done(done.origin, record));
+    }
+
+    /// Notifies an origin that another node owns a partition.
+    pub(super) fn send_elsewhere(&mut self, origin: Instance, partition: u16) {
+        if origin == self.me {
+            self.output(Inner::Elsewhere(partition | KEPT));
+        } else {
+            self.reply(origin, Message::Elsewhere(partition));
+        }
     }
 
     /// Sends a message, unless its node has gone.
@@ -179,7 +197,7 @@ impl Context {
                 _ => {}
             }
         }
-        let message = match self.mesh.merges(to) {
+        let message = match self.mesh.speaks_12(to) {
             true => Message::Append(vec![record]),
             false => Message::Replicate(vec![record.logged]),
         };

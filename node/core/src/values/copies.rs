@@ -1,41 +1,269 @@
-//! Sends copies of partitions in pieces, and merges those that arrive.
+//! This node's copies of partitions, each with its log and its values, and its role in them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
+
+use foldhash::fast::FixedState;
 
 use super::context::Context;
-use super::log::Log;
-use super::older::Lineage;
-use super::{Kept, older};
-use crate::mesh::Instance;
-use crate::wire::values::{Contents, End, Message, Part, Stamped, State};
+use super::log::{Added, Log};
+use super::older;
+use super::ownership::Ownership;
+use super::pieces::{Splitter, Whole};
+use super::replication::{Change, Replica};
+use super::store::{FirstAttempt, Values};
+use crate::mesh::{Instance, Time};
+use crate::output::Inner;
+use crate::wire::values::{End, LastRecord, Message, Record, Stamped};
+use crate::wire::{PartitionSet, RESENT};
 
-/// A piece of a copy has about this many bytes.
-const PIECE_BYTES: usize = 256 << 10;
+/// In one check, this fraction of all partitions is searched for old topics.
+const SLICES: u16 = 64;
 
-/// About the bytes of an entry, a record, a range or a key in a piece, without any message.
-const ITEM_BYTES: usize = 48;
-
-/// A whole copy from another node.
-#[derive(Debug)]
-pub(super) struct Whole {
-    pub(super) from: Instance,
-    pub(super) partition: u16,
-    pub(super) contents: Contents,
-    pub(super) records: Vec<Stamped>,
-    pub(super) end: End,
-    /// Whether an older node has sent it.
-    pub(super) is_converted: bool,
-    /// Whether it is for the replica. The ack then lets the owner publish its records.
-    is_replica: bool,
+/// The copies at this node. Other parts can read their logs, but not change them.
+///
+/// Invariant: only the log of an owned partition has a replica, and only another log is one. The
+/// values include the records of a log up to [`Log::stored`]. An owner stores and publishes a
+/// record only after its replica has acked it.
+#[derive(Debug, Default)]
+pub(super) struct Copies {
+    values: Values,
+    logs: HashMap<u16, Log, FixedState>,
+    ownership: Ownership,
+    /// Partitions with unfinished records, or whose replica does not know yet that they are
+    /// finished.
+    busy: PartitionSet,
+    /// The slice of the partitions that is searched next.
+    slice: u16,
 }
 
-impl Kept {
+impl Copies {
+    pub(super) fn values(&self) -> &Values {
+        &self.values
+    }
+
+    /// For rules, reads and disks. Records reach the values only through their log.
+    pub(super) fn values_mut(&mut self) -> &mut Values {
+        &mut self.values
+    }
+
+    pub(super) fn ownership(&self) -> &Ownership {
+        &self.ownership
+    }
+
+    pub(super) fn owns(&self, partition: u16) -> bool {
+        self.ownership.owned().contains(partition)
+    }
+
+    pub(super) fn log(&self, partition: u16) -> Option<&Log> {
+        self.logs.get(&partition)
+    }
+
+    /// The partitions of which this node has a copy.
+    pub(super) fn partitions(&self) -> impl Iterator<Item = u16> {
+        self.logs.keys().copied()
+    }
+
+    /// The replica of an owned partition.
+    pub(super) fn replica(&self, partition: u16) -> Option<Replica> {
+        self.log(partition)?.replica
+    }
+
+    /// The term of a partition's owner, as far as this node knows it.
+    pub(super) fn term(&self, partition: u16) -> Option<u64> {
+        let log = self.log(partition).filter(|_| !self.owns(partition));
+        log.map(|it| it.term).or(self.ownership.term(partition))
+    }
+
+    /// This node becomes the owner of a partition, by a claim with this term. Returns its term.
+    pub(super) fn take_over(&mut self, partition: u16, claim: u64) -> u64 {
+        let written = self.log(partition).map_or(0, |log| log.written);
+        let term = claim.max(written.saturating_add(1));
+        self.ownership.acquire(partition, term);
+        let Some(log) = self.logs.get_mut(&partition) else {
+            return term;
+        };
+        (log.owner, log.is_replica, log.is_of_owner) = (None, false, false);
+        // Some subscribers may not have the last records. The others recognise their numbers.
+        log.rewind();
+        if !log.unfinished.is_empty() {
+            self.ownership.withhold(partition);
+        }
+        // A node that was alone sees no new owner, although the values come from another one.
+        // And each of two owners may have published to other subscribers.
+        self.ownership.note_merged(partition);
+        self.busy.insert(partition);
+        term
+    }
+
+    /// Another node owns a partition since this term.
+    pub(super) fn yield_to(&mut self, partition: u16, owner: Instance, term: u64) {
+        let own_term = self.ownership.release(partition);
+        let Some(log) = self.logs.get_mut(&partition) else {
+            if self.ownership.term(partition).is_some() {
+                self.ownership.fence(partition, term);
+            }
+            return;
+        };
+        (log.owner, log.term) = (Some(owner), term);
+        (log.replica, log.is_replica) = (None, false);
+        if let Some(own_term) = own_term {
+            (log.written, log.is_of_owner) = (own_term, true);
+        }
+    }
+
+    /// Gives up the partitions of which this node has nothing.
+    pub(super) fn release_empty(&mut self) {
+        self.ownership.retain(&self.partitions().collect());
+    }
+
+    /// Adds a record from an origin to the log of an owned partition.
+    pub(super) fn add(&mut self, record: Record, now: Time) -> (Added, &Log) {
+        let (partition, stamp) = (record.partition(), self.values.stamp(&record, now));
+        let log = self.logs.entry(partition).or_default();
+        let added = log.add(record, stamp);
+        if added == Added::New {
+            self.busy.insert(partition);
+        }
+        (added, log)
+    }
+
+    /// Replaces the replica of a partition. Returns the last number of its log.
+    pub(super) fn set_replica(&mut self, partition: u16, replica: Option<Replica>) -> u64 {
+        assert!(self.owns(partition), "only an owner has a replica");
+        let log = self.logs.entry(partition).or_default();
+        log.replica = replica;
+        log.last
+    }
+
+    /// A replica has acked a change. Unless the ack is outdated, returns whether it completes the
+    /// replica.
+    pub(super) fn note_acked(&mut self, change: Change) -> Option<bool> {
+        let replica = self.logs.get_mut(&change.partition)?.replica.as_mut()?;
+        (replica.copy == change.copy).then(|| !std::mem::replace(&mut replica.is_complete, true))
+    }
+
+    /// The replica has a partition up to a number. Publishes these records, and stores their last
+    /// messages. Returns whether subscribers must compare their values with the current ones: after
+    /// a merge, or because a published message has lost against a later one.
+    pub(super) fn publish(&mut self, context: &mut Context, partition: u16, number: u64) -> bool {
+        let mut is_behind = self.ownership.note_published(partition);
+        let log = self.logs.get_mut(&partition).expect("it was replicated");
+        let is_replicated = log.replica.is_none_or(|it| it.is_complete);
+        assert!(is_replicated, "the replica has the copy before the records");
+        let stored = log.stored;
+        for entry in log.take_unpublished(number) {
+            let record = &entry.logged.record;
+            if entry.logged.first > stored {
+                is_behind |= !self.values.store(record, entry.stamp, context.now);
+            }
+            let mut header = record.header;
+            match self.values.first_attempt(record) {
+                // A subscriber that has missed the first attempt would end with this old message.
+                Some(FirstAttempt::Outdated) => {
+                    entry.skip();
+                    continue;
+                }
+                Some(FirstAttempt::Current) => header.publisher |= RESENT,
+                None => {}
+            }
+            context.output(Inner::Publish {
+                origin: record.origin,
+                header,
+                body: record.body.0.clone(),
+            });
+        }
+        log.drop_finished();
+        is_behind
+    }
+
+    /// See [`Log::finish`].
+    pub(super) fn finish(&mut self, partition: u16, record: LastRecord) -> bool {
+        let log = self.logs.get_mut(&partition);
+        log.is_some_and(|log| log.finish(record.origin, record.number, record.receivers))
+    }
+
+    /// The skipped records of a partition that are done.
+    pub(super) fn take_skipped(&mut self, partition: u16) -> Vec<LastRecord> {
+        let log = self.logs.get_mut(&partition);
+        log.map_or_else(Vec::new, |log| std::mem::take(&mut log.done))
+    }
+
+    /// Tells replicas which records are finished, so that they do not publish them again.
+    pub(super) fn report_finished(&mut self, context: &mut Context) {
+        let mut finished: BTreeMap<Instance, Vec<(u16, u64)>> = BTreeMap::new();
+        let is_still_busy = |partition: &u16| {
+            let Some(log) = self.logs.get_mut(partition) else {
+                return false;
+            };
+            log.compact();
+            if let Some(replica) = log.replica {
+                let up_to = (*partition, log.finished());
+                finished.entry(replica.node).or_default().push(up_to);
+            }
+            !log.unfinished.is_empty()
+        };
+        self.busy = self.busy.iter().filter(is_still_busy).collect();
+        for (replica, records) in finished {
+            context.send(replica, Message::Finished(records));
+        }
+    }
+
+    /// Stores a record in a replica. Returns `false` unless it is the next one from its owner.
+    /// Those of older nodes have the stamp 0.
+    pub(super) fn append(&mut self, from: Instance, mut stamped: Stamped, now: Time) -> bool {
+        let (logged, partition) = (&stamped.logged, stamped.logged.record.partition());
+        let log = self.logs.get_mut(&partition).filter(|log| {
+            log.is_replica_of(from) && logged.is_sound() && logged.first == log.last + 1
+        });
+        let Some(log) = log else { return false };
+        if stamped.stamp == 0 {
+            stamped.stamp = self.values.stamp(&logged.record, now);
+        }
+        self.values.store(&logged.record, stamped.stamp, now);
+        log.append(stamped);
+        log.note_stored();
+        self.busy.insert(partition);
+        true
+    }
+
+    /// An owner reports finished records.
+    pub(super) fn forget_finished(&mut self, from: Instance, records: Vec<(u16, u64)>) {
+        for (partition, number) in records {
+            let log = self.logs.get_mut(&partition);
+            if let Some(log) = log.filter(|log| log.is_replica_of(from)) {
+                log.forget_finished(number);
+            }
+        }
+    }
+
+    /// This node no longer has an owner's replicas of these partitions. Returns those with a copy.
+    pub(super) fn end_replicas(
+        &mut self,
+        owner: Instance,
+        partitions: &PartitionSet,
+    ) -> PartitionSet {
+        let mut ended = PartitionSet::default();
+        for (partition, log) in &mut self.logs {
+            if log.owner == Some(owner) && partitions.contains(*partition) {
+                log.is_replica = false;
+                ended.insert(*partition);
+            }
+        }
+        ended
+    }
+
     /// Sends this node's copy of a partition: as an offer with this number, or else to the replica.
-    pub(super) fn send_copy(&mut self, partition: u16, to: Instance, offer: Option<u64>) {
+    pub(super) fn send(
+        &self,
+        context: &mut Context,
+        partition: u16,
+        to: Instance,
+        offer: Option<u64>,
+    ) {
         let log = &self.logs[&partition];
         let end = End {
             term: match offer {
-                None => self.terms[&partition],
+                None => self.ownership.term(partition).expect("an owner has a term"),
                 Some(_) => log.written,
             },
             was_owner: offer.is_some() && log.is_of_owner,
@@ -43,85 +271,32 @@ impl Kept {
             stored: log.stored,
             last_records: log.last_records(),
         };
-        let contents = self.values.export(partition, self.context.now);
+        let contents = self.values.export(partition, context.now);
         let records = log.unfinished.iter().map(|entry| entry.stamped());
         let mut pieces = Splitter::new(partition, offer);
         pieces.add(contents, records);
         for piece in pieces.end(end) {
-            let message = match self.context.mesh.merges(to) {
+            let message = match context.mesh.speaks_12(to) {
                 true => Message::Merge(piece),
                 false => Message::State(older::state_of(piece)),
             };
-            self.context.send(to, message);
+            context.send(to, message);
         }
     }
 
-    /// An older node sends a piece of a partition's state.
-    pub(super) fn handle_state(&mut self, from: Instance, state: State) {
-        let next = self.incoming.next_index(from, state.partition);
-        let index = if state.begins { 0 } else { next };
-        let piece = older::piece_of(state, index, self.values.wall(self.context.now));
-        self.handle_piece(from, piece, true);
-    }
-
-    /// A node sends a piece of a copy.
-    pub(super) fn handle_piece(&mut self, from: Instance, mut piece: Part, is_converted: bool) {
-        let (partition, offer, end) = (piece.partition, piece.offer, piece.end.take());
-        match offer {
-            Some(_) => self.claims.note_piece(from, self.context.now),
-            None => self.offers.note_piece(from, self.context.now),
-        }
-        self.incoming.add(from, piece);
-        let Some(end) = end else { return };
-        let all = self.incoming.take(from, partition);
-        let whole = all.filter(|it| is_sound(it, &end)).map(|all| Whole {
-            from,
-            partition,
-            contents: all.contents,
-            records: all.unfinished,
-            end,
-            is_converted,
-            is_replica: offer.is_none(),
-        });
-        if let Some(whole) = &whole {
-            self.claims.term = self.claims.term.max(whole.end.term);
-        }
-        match (whole, offer) {
-            (Some(whole), Some(offer)) => self.handle_offer(whole, offer),
-            (None, Some(_)) => {}
-            (whole, None) => self.handle_replica_copy(from, partition, whole),
-        }
+    /// Whether the log of another copy is at least as new as this node's.
+    pub(super) fn is_outranked_by(&self, whole: &Whole) -> bool {
+        let known = self.log(whole.partition);
+        known.is_none_or(|log| log.rank() <= whole.rank())
     }
 
     /// Merges a copy into this node's. With `takes_log`, its log replaces this node's, too. Returns
     /// whether the values have changed.
-    pub(super) fn merge(&mut self, mut whole: Whole, takes_log: bool) -> bool {
-        let (partition, now) = (whole.partition, self.context.now);
+    pub(super) fn merge(&mut self, context: &Context, mut whole: Whole, takes_log: bool) -> bool {
+        let (partition, now) = (whole.partition, context.now);
         let known = self.logs.get(&partition);
-        let lineage = known.map(|log| Lineage::of(&whole.end, log, &self.context));
-        let (latest, converted) = self.values.stamps_of(partition);
-        let contents = &mut whole.contents;
-        if whole.is_converted {
-            contents.converted = contents.converted.max(latest);
-        }
-        let mut stored = whole.end.stored;
-        match lineage {
-            Some(Lineage::Behind | Lineage::Same) if whole.is_converted => {
-                (*contents, stored) = (Contents::default(), whole.end.last);
-            }
-            Some(Lineage::Behind) if converted > 0 => {
-                for topic in &mut contents.topics {
-                    topic.entries.retain(|it| it.stamp > converted);
-                }
-            }
-            Some(Lineage::Ahead) if takes_log && contents.converted > 0 => {
-                self.values.give_way(partition, contents);
-            }
-            _ => {}
-        }
+        let stored = older::reconcile(context, &mut self.values, known, &mut whole, takes_log);
         let is_changed = self.values.merge(partition, whole.contents, now);
-        let is_all = known.is_none() && whole.is_replica;
-        self.offers.note_source(partition, whole.from, is_all);
         // Origins send unpublished records again, so they need not survive a log that has lost.
         if !takes_log && !whole.is_replica {
             return is_changed;
@@ -136,116 +311,52 @@ impl Kept {
         }
         if takes_log {
             let mut log = Log::of_copy(whole.records, whole.end);
-            log.owner = Some(whole.from);
+            (log.owner, log.is_replica) = (Some(whole.from), whole.is_replica);
             self.logs.insert(partition, log);
             self.busy.insert(partition);
         }
         is_changed
     }
-}
 
-/// Whether the numbers in a copy are consistent. Another node sent them, so they can be anything.
-fn is_sound(all: &Part, end: &End) -> bool {
-    let mut records = all.unfinished.iter().map(|it| &it.logged);
-    let is_partition = zmesh_partition::Partition::new(all.partition).is_some();
-    let are_sound = records.all(|it| it.is_sound() && it.record.partition() == all.partition);
-    is_partition && are_sound && end.is_sound()
-}
-
-/// Splits a copy into pieces.
-struct Splitter {
-    full: Vec<Part>,
-    next: Part,
-    bytes: usize,
-}
-
-impl Splitter {
-    fn new(partition: u16, offer: Option<u64>) -> Self {
-        let next = Part {
-            partition,
-            index: 0,
-            offer,
-            contents: Contents::default(),
-            unfinished: Vec::new(),
-            end: None,
-        };
-        Self {
-            full: Vec::new(),
-            next,
-            bytes: 0,
+    /// Values have arrived without a log, and may have changed a copy. If this node owns it, its
+    /// readers wait until the replica has them, too.
+    pub(super) fn note_merged(&mut self, partition: u16, is_changed: bool) {
+        self.logs.entry(partition).or_default();
+        if self.owns(partition) {
+            self.ownership.withhold(partition);
+            if is_changed {
+                self.ownership.note_merged(partition);
+            }
         }
     }
 
-    fn add(&mut self, contents: Contents, records: impl Iterator<Item = Stamped>) {
-        self.next.contents.forgotten = contents.forgotten;
-        self.next.contents.converted = contents.converted;
-        for topic in contents.topics {
-            let entries = topic.entries.iter().map(|it| it.message.len() + ITEM_BYTES);
-            let bytes = topic.name.len() + entries.sum::<usize>();
-            self.piece_for(bytes).contents.topics.push(topic);
-        }
-        for range in contents.finished {
-            self.piece_for(0).contents.finished.push(range);
-        }
-        for key in contents.keys {
-            self.piece_for(0).contents.keys.push(key);
-        }
-        for record in records {
-            let bytes = record.logged.record.body.len();
-            self.piece_for(bytes).unfinished.push(record);
+    /// Ends the log of a copy that is handed off. Its values stay.
+    pub(super) fn end_log(&mut self, partition: u16) {
+        if let Some(log) = self.logs.get_mut(&partition) {
+            *log = Log::empty(log.owner, log.term);
         }
     }
 
-    /// The piece for the next item.
-    fn piece_for(&mut self, bytes: usize) -> &mut Part {
-        if self.bytes >= PIECE_BYTES {
-            let mut next = Self::new(self.next.partition, self.next.offer).next;
-            next.index = self.next.index + 1;
-            self.full.push(std::mem::replace(&mut self.next, next));
-            self.bytes = 0;
-        }
-        self.bytes += bytes + ITEM_BYTES;
-        &mut self.next
-    }
-
-    fn end(mut self, end: End) -> Vec<Part> {
-        self.next.end = Some(end);
-        self.full.push(self.next);
-        self.full
-    }
-}
-
-/// Copies whose last piece has not arrived. Each piece could be merged alone, but readers would
-/// then see a topic without a value between its finished ids and its new entries.
-#[derive(Debug, Default)]
-pub(super) struct Incoming(BTreeMap<(Instance, u16), Part>);
-
-impl Incoming {
-    fn next_index(&self, from: Instance, partition: u16) -> u32 {
-        let all = self.0.get(&(from, partition));
-        all.map_or(u32::MAX, |it| it.index.saturating_add(1))
-    }
-
-    /// Adds a piece. If one before it is missing, the copy is dropped, and its sender repeats it.
-    fn add(&mut self, from: Instance, piece: Part) {
-        let key = (from, piece.partition);
-        let is_next = piece.index == self.next_index(from, piece.partition);
-        let before = self.0.remove(&key);
-        if piece.index == 0 {
-            self.0.insert(key, piece);
-        } else if let Some(mut all) = before.filter(|_| is_next) {
-            all.index = piece.index;
-            all.contents.append(piece.contents);
-            all.unfinished.extend(piece.unfinished);
-            self.0.insert(key, all);
+    /// Forgets a copy that is handed off.
+    pub(super) fn forget(&mut self, partition: u16) {
+        if let Some(log) = self.logs.remove(&partition) {
+            self.ownership.fence(partition, log.term);
+            self.values.forget(partition);
         }
     }
 
-    fn take(&mut self, from: Instance, partition: u16) -> Option<Part> {
-        self.0.remove(&(from, partition))
-    }
-
-    pub(super) fn forget_gone(&mut self, context: &mut Context) {
-        self.0.retain(|(node, _), _| !context.has_gone(*node));
+    /// Forgets old deletions, and old topics and origins in the next slice of the partitions.
+    pub(super) fn expire(&mut self, context: &mut Context) {
+        let now = context.now;
+        self.values.expire_history(context.may_be_split(), now);
+        self.slice = (self.slice + 1) % SLICES;
+        let partitions = self.logs.keys().copied();
+        let searched = partitions.filter(|partition| partition % SLICES == self.slice);
+        for partition in searched.collect::<Vec<u16>>() {
+            self.values.expire(partition, now);
+            if let Some(log) = self.logs.get_mut(&partition) {
+                log.forget_origins(|origin| context.has_gone(origin));
+            }
+        }
     }
 }

@@ -124,6 +124,10 @@ impl Log {
         }
     }
 
+    pub(super) fn is_replica_of(&self, owner: Instance) -> bool {
+        self.is_replica && self.owner == Some(owner)
+    }
+
     /// Adds a record from an origin, unless it is already here.
     pub(super) fn add(&mut self, record: Record, stamp: u64) -> Added {
         let (origin, number) = (record.origin, record.header.last());

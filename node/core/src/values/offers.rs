@@ -8,11 +8,9 @@ use std::collections::{BTreeMap, HashMap};
 
 use foldhash::fast::FixedState;
 
-use super::Kept;
 use super::context::Context;
-use super::copies::Whole;
-use super::parked::Parking;
-use super::syncs::{Ack, Acks};
+use super::copies::Copies;
+use super::parked::Parked;
 use crate::mesh::{Instance, Time};
 use crate::wire::values::{Message, Receipt};
 
@@ -23,7 +21,10 @@ pub(super) const GRACE: Time = Time::from_millis(500);
 /// An offer without a receipt is repeated after this time.
 const RETRY_AFTER: Time = Time::from_secs(2);
 
-/// The offers of this node, and those of others.
+/// The offers of this node.
+///
+/// Invariant: a copy is forgotten or parked only for a receipt from the owner in the ring, and only
+/// if no other node has added to it since the offer. No owned copy is offered or parked.
 #[derive(Debug, Default)]
 pub(super) struct Offers {
     /// The number of the last offer.
@@ -34,10 +35,7 @@ pub(super) struct Offers {
     covered: HashMap<u16, Cover, FixedState>,
     /// When each owner last sent a piece for a replica. More of them probably follow.
     pieces_at: BTreeMap<Instance, Time>,
-    /// Merged offers that wait for the replica's ack: their numbers, by partition and sender.
-    merged: BTreeMap<(u16, Instance), u64>,
-    /// Receipts that are not sent yet.
-    receipts: BTreeMap<Instance, Vec<Receipt>>,
+    parked: Parked,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,60 +46,63 @@ struct Cover {
 }
 
 impl Offers {
+    pub(super) fn parked(&self) -> &Parked {
+        &self.parked
+    }
+
+    /// An owner asks this node to park its copies.
+    pub(super) fn require_parking(&mut self) {
+        self.parked.require();
+    }
+
     /// Checks at this time whether a copy must be offered.
     pub(super) fn check_at(&mut self, partition: u16, at: Time) {
         let due = self.due.entry(partition).or_insert(at);
         *due = at.min(*due);
     }
 
+    /// The same for several copies.
+    pub(super) fn check_all_at(&mut self, partitions: impl Iterator<Item = u16>, at: Time) {
+        partitions.for_each(|it| self.check_at(it, at));
+    }
+
     pub(super) fn note_piece(&mut self, from: Instance, now: Time) {
         self.pieces_at.insert(from, now);
     }
 
-    /// A node has added to the copy of a partition, or has sent all of it (`is_all`).
-    pub(super) fn note_source(&mut self, partition: u16, node: Instance, is_all: bool) {
-        if is_all {
-            self.covered.insert(partition, Cover { node, offer: None });
-        } else if (self.covered.get(&partition)).is_some_and(|it| it.node != node) {
+    /// A node has added to the copy of a partition.
+    pub(super) fn note_source(&mut self, partition: u16, node: Instance) {
+        if (self.covered.get(&partition)).is_some_and(|it| it.node != node) {
             self.covered.remove(&partition);
         }
+    }
+
+    /// An owner has sent its copy for the replica. If this node had none (`is_first`), it has
+    /// nothing that the owner lacks.
+    pub(super) fn note_replica(
+        &mut self,
+        partition: u16,
+        node: Instance,
+        is_first: bool,
+        now: Time,
+    ) {
+        if is_first {
+            self.covered.insert(partition, Cover { node, offer: None });
+        } else {
+            self.note_source(partition, node);
+        }
+        self.parked.remove(partition);
+        self.check_at(partition, now + GRACE);
     }
 
     /// This node becomes the owner, so its copy will have more than any other.
     pub(super) fn note_owned(&mut self, partition: u16) {
         self.covered.remove(&partition);
-    }
-
-    /// No offer of a partition is due any more.
-    pub(super) fn cancel(&mut self, partition: u16) {
-        self.due.remove(&partition);
-    }
-
-    pub(super) fn add_receipt(
-        &mut self,
-        to: Instance,
-        partition: u16,
-        offer: u64,
-        is_replica: bool,
-    ) {
-        self.receipts.entry(to).or_default().push(Receipt {
-            partition,
-            offer,
-            is_replica,
-        });
-    }
-
-    /// Sends the receipts. Nodes that are considered dead get none: one of them may stay, and have
-    /// the only second copy.
-    pub(super) fn send_receipts(&mut self, context: &mut Context) {
-        while let Some((to, receipts)) = self.receipts.pop_first() {
-            context.send(to, Message::Merged(receipts));
-        }
+        self.parked.remove(partition);
     }
 
     pub(super) fn retain_live(&mut self, context: &Context) {
         self.pieces_at.retain(|node, _| context.live.contains(node));
-        self.merged.retain(|key, _| context.live.contains(&key.1));
     }
 
     /// The number for an offer. A repeated one keeps its number, so that a late receipt counts.
@@ -116,117 +117,102 @@ impl Offers {
         self.due.insert(partition, now + RETRY_AFTER);
         number
     }
-}
-
-impl Kept {
-    /// The replica has this node's copy of a partition, or there is no other node for it.
-    pub(super) fn confirm_offers(&mut self, partition: u16) {
-        let of_partition = (partition, Instance(0))..=(partition, Instance(u64::MAX));
-        while let Some((&key, &offer)) = self.offers.merged.range(of_partition.clone()).next() {
-            self.offers.merged.remove(&key);
-            Acks(self).ack_when_synced(partition, Ack::Receipt(key.1, offer));
-        }
-    }
 
     /// Offers the copy of a partition to a node.
-    pub(super) fn offer(&mut self, partition: u16, to: Instance) {
-        assert!(!self.owned.contains(partition), "an owner keeps its copy");
-        self.parked.partitions.remove(partition);
-        let number = self.offers.number(partition, to, self.context.now);
-        self.send_copy(partition, to, Some(number));
+    pub(super) fn offer(
+        &mut self,
+        context: &mut Context,
+        copies: &Copies,
+        partition: u16,
+        to: Instance,
+    ) {
+        assert!(!copies.owns(partition), "an owner keeps its copy");
+        self.parked.remove(partition);
+        let number = self.number(partition, to, context.now);
+        copies.send(context, partition, to, Some(number));
     }
 
     /// Sends the offers that are due.
-    pub(super) fn send_offers(&mut self) {
-        let now = self.context.now;
-        let due = self.offers.due.iter().filter(|(_, at)| **at <= now);
+    pub(super) fn send_due(&mut self, context: &mut Context, copies: &Copies) {
+        let now = context.now;
+        let due = self.due.iter().filter(|(_, at)| **at <= now);
         let due: Vec<u16> = due.map(|(partition, _)| *partition).collect();
         if due.is_empty() {
             return;
         }
-        let busy = self.context.awaiting_copies();
+        let busy = context.awaiting_copies();
         for partition in due {
-            let log = self.logs.get(&partition);
-            let log = log.filter(|_| !self.owned.contains(partition));
+            let log = copies.log(partition);
+            let log = log.filter(|_| !copies.owns(partition));
             // Without an heir, the next change of the mesh checks the partition again.
-            let Some((log, node)) = log.zip(self.context.heir_of(partition)) else {
-                self.offers.due.remove(&partition);
+            let Some((log, node)) = log.zip(context.heir_of(partition)) else {
+                self.due.remove(&partition);
                 continue;
             };
-            let cover = self.offers.covered.get(&partition);
+            let cover = self.covered.get(&partition);
             let cover = cover.filter(|it| it.node == node);
             let is_covered = cover.is_some_and(|it| it.offer.is_none());
             let is_repeat = cover.is_some_and(|it| it.offer.is_some());
-            let pieces_at = self.offers.pieces_at.get(&node);
+            let pieces_at = self.pieces_at.get(&node);
             let may_be_next = is_covered && pieces_at.is_some_and(|at| now < *at + GRACE);
-            if is_covered && log.is_replica && log.owner == Some(node) {
-                self.offers.due.remove(&partition);
+            if is_covered && log.is_replica_of(node) {
+                self.due.remove(&partition);
             } else if !(may_be_next || is_repeat && busy.contains(&node)) {
-                self.offer(partition, node);
+                self.offer(context, copies, partition, node);
             }
         }
     }
 
-    /// A node offers its copy, or answers a claim with it.
-    pub(super) fn handle_offer(&mut self, whole: Whole, offer: u64) {
-        let (partition, from, end) = (whole.partition, whole.from, &whole.end);
-        let is_owned = self.owned.contains(partition);
-        if !is_owned && !self.context.mine.contains(partition) {
-            return;
-        }
-        let merged = &mut self.offers.merged;
-        let is_new = !whole.is_converted && merged.insert((partition, from), offer) != Some(offer);
-        let known = self.logs.get(&partition);
-        let is_first = known.is_none();
-        let rank = (end.term, end.was_owner, end.last);
-        let takes_log = !is_owned && known.is_none_or(|log| log.rank() <= rank);
-        let is_changed = self.merge(whole, takes_log);
-        if is_changed && is_owned {
-            self.unannounced.insert(partition);
-        }
-        if !is_owned {
-            return;
-        }
-        let replica = self.logs.entry(partition).or_default().replica;
-        if is_changed || is_first {
-            self.withheld.insert(partition);
-            self.replicate(partition);
-        } else if is_new && replica.is_some_and(|it| it.node != from) {
-            // If this node was considered dead, its replica may have been handed off and forgotten.
-            self.replicate(partition);
-        } else if replica.is_none_or(|it| it.is_complete) {
-            self.confirm_offers(partition);
-        }
+    /// Offers the parked copies if they may be erased by now, and the others that are due.
+    pub(super) fn check(&mut self, context: &mut Context, copies: &Copies) {
+        let released = self.parked.take_needless(context);
+        self.check_all_at(released.iter(), context.now);
+        self.parked.ask_owners(context);
+        self.send_due(context, copies);
     }
 
     /// An owner and its replica have merged copies of this node.
-    pub(super) fn handle_receipts(&mut self, from: Instance, receipts: Vec<Receipt>) {
+    pub(super) fn handle_receipts(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        from: Instance,
+        receipts: Vec<Receipt>,
+    ) {
         for receipt in receipts {
             let (partition, offer) = (receipt.partition, Some(receipt.offer));
-            let cover = self.offers.covered.get_mut(&partition);
+            let cover = self.covered.get_mut(&partition);
             let cover = cover.filter(|it| **it == Cover { node: from, offer });
-            let Some((cover, log)) = cover.zip(self.logs.get(&partition)) else {
+            let Some((cover, log)) = cover.zip(copies.log(partition)) else {
                 continue;
             };
-            assert!(!self.owned.contains(partition), "an owner has no offer");
+            assert!(!copies.owns(partition), "an owner has no offer");
             cover.offer = None;
             if receipt.is_replica {
-                if !log.is_replica || log.owner != Some(from) {
-                    self.context.send(from, Message::Incomplete(partition));
+                if !log.is_replica_of(from) {
+                    context.send(from, Message::Incomplete(partition));
                 }
-            } else if self.context.heir_of(partition) == Some(from) {
-                let term = log.term;
-                if Parking(self).parks() {
-                    Parking(self).park(partition);
-                    continue;
+            } else if context.heir_of(partition) == Some(from) {
+                if self.parked.try_park(context, partition) {
+                    self.due.remove(&partition);
+                    copies.end_log(partition);
+                } else {
+                    self.covered.remove(&partition);
+                    copies.forget(partition);
                 }
-                // The term still fences off a former owner that takes this node for its replica.
-                self.terms.insert(partition, term);
-                self.logs.remove(&partition);
-                self.offers.covered.remove(&partition);
-                self.unannounced.remove(partition);
-                self.values.forget(partition);
             }
         }
+    }
+
+    /// The copies that this node must hand off before it stops. Older owners confirm none.
+    pub(super) fn to_hand_off(
+        &self,
+        context: &Context,
+        copies: &Copies,
+    ) -> impl Iterator<Item = u16> {
+        let all = context.mine.is_empty().then(|| copies.partitions());
+        let partitions = all.into_iter().flatten();
+        let partitions = partitions.filter(|it| !self.parked.contains(*it));
+        partitions.filter(|it| context.heir_of(*it).is_some() || context.is_orphaned(*it))
     }
 }

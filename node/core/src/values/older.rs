@@ -5,8 +5,9 @@
 
 use super::context::Context;
 use super::log::Log;
-use super::topic;
+use super::pieces::Whole;
 use super::topic::Entry;
+use super::{store, topic};
 use crate::wire::values::{Contents, End, Logged, Part, Stamped, State, TopicEntries, Values};
 
 /// A piece for an older node.
@@ -65,9 +66,43 @@ fn entries_of(values: Values, arrival: u64) -> Option<TopicEntries> {
     })
 }
 
+/// Before a merge, drops what the logs show to be outdated in either copy. Returns the number up to
+/// which the records of the other copy need not be stored.
+pub(super) fn reconcile(
+    context: &Context,
+    values: &mut store::Values,
+    known: Option<&Log>,
+    whole: &mut Whole,
+    takes_log: bool,
+) -> u64 {
+    let partition = whole.partition;
+    let lineage = known.map(|log| Lineage::of(&whole.end, log, context));
+    let (latest, converted) = values.stamps_of(partition);
+    let contents = &mut whole.contents;
+    if whole.is_converted {
+        contents.converted = contents.converted.max(latest);
+    }
+    let mut stored = whole.end.stored;
+    match lineage {
+        Some(Lineage::Behind | Lineage::Same) if whole.is_converted => {
+            (*contents, stored) = (Contents::default(), whole.end.last);
+        }
+        Some(Lineage::Behind) if converted > 0 => {
+            for topic in &mut contents.topics {
+                topic.entries.retain(|it| it.stamp > converted);
+            }
+        }
+        Some(Lineage::Ahead) if takes_log && contents.converted > 0 => {
+            values.give_way(partition, contents);
+        }
+        _ => {}
+    }
+    stored
+}
+
 /// How the log of another copy relates to this node's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Lineage {
+enum Lineage {
     /// This node has stored all its records, and more.
     Behind,
     Same,
@@ -77,7 +112,7 @@ pub(super) enum Lineage {
 }
 
 impl Lineage {
-    pub(super) fn of(other: &End, own: &Log, context: &Context) -> Self {
+    fn of(other: &End, own: &Log, context: &Context) -> Self {
         // Logs forget origins that have gone.
         let has = |next: Option<u64>, origin, number| match next {
             Some(next) => next > number,

@@ -7,9 +7,11 @@ use bytes::{Bytes, BytesMut};
 use zmesh_partition::Partition;
 use zmesh_zmtp::intake::freeze_tight;
 
-use super::Kept;
+use super::context::Context;
+use super::copies::Copies;
+use super::log::Log;
 use crate::mesh::{Instance, Time};
-use crate::output::{Inner, Output};
+use crate::output::Inner;
 use crate::wire::values::{FIRST_GET, Fetch, KEPT, Page, is_refresh};
 use crate::wire::{Batch, Header, PartitionSet};
 
@@ -27,6 +29,14 @@ const FEW_TOPICS: usize = 1000;
 /// How many requests can wait until this node owns the partitions. Others get an empty page.
 const MOST_WAITING: usize = 1000;
 
+/// Requests that wait until this node has the current values of their partitions.
+///
+/// Invariant: each request waits here or gets one page, and at most [`MOST_WAITING`] wait.
+#[derive(Debug, Default)]
+pub(super) struct Fetches {
+    waiting: Vec<(Instance, Fetch)>,
+}
+
 /// Collects messages for a page.
 #[derive(Default)]
 struct Builder {
@@ -35,77 +45,46 @@ struct Builder {
     body: BytesMut,
 }
 
-impl Kept {
-    /// The partitions that this node owns.
-    pub fn owned(&self) -> &PartitionSet {
-        &self.owned
+impl Fetches {
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
     }
 
-    /// The partitions whose current values this node has. After a pause or a cut, other nodes may
-    /// have newer ones, or the only ones.
-    pub fn readable(&self) -> PartitionSet {
-        let (mesh, now) = (&self.context.mesh, self.context.now);
-        if mesh.was_isolated(now) || mesh.lacks_copies(now) {
-            return PartitionSet::default();
+    /// Answers the requests that need not wait any longer.
+    pub(super) fn retry(&mut self, context: &mut Context, copies: &mut Copies) {
+        for (node, fetch) in std::mem::take(&mut self.waiting) {
+            self.handle(context, copies, node, &fetch);
         }
-        let mut readable = self.owned.clone();
-        readable.subtract(&self.withheld);
-        readable
-    }
-
-    /// The kept messages of the topics with a prefix that this node owns, by name: those after a
-    /// name, and at most `limit` or some MiB. If there are more, also returns the last name that
-    /// was read.
-    pub fn read(
-        &mut self,
-        prefix: &[u8],
-        after: Option<&[u8]>,
-        limit: usize,
-        now: Time,
-    ) -> (Vec<(Bytes, Vec<Bytes>)>, Option<Bytes>) {
-        let after = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let names = self.values.names(prefix, after);
-        let is_owned = |name: &&Bytes| self.owned.contains(Partition::of_topic(name).get());
-        let names: Vec<Bytes> = names.filter(is_owned).take(limit + 1).cloned().collect();
-        let (mut read, mut bytes, mut last) = (Vec::new(), 0, None);
-        for (count, name) in names.into_iter().enumerate() {
-            if count == limit || bytes >= ANSWER_BYTES {
-                return (read, last);
-            }
-            let messages = self.values.read(&name, prefix, now);
-            let messages: Vec<Bytes> = messages.cloned().collect();
-            bytes += messages.iter().map(Bytes::len).sum::<usize>();
-            last = Some(name.clone());
-            if !messages.is_empty() {
-                read.push((name, messages));
-            }
-        }
-        (read, None)
     }
 
     /// A node asks for kept messages.
-    pub fn handle_fetch(&mut self, from: Instance, fetch: &Fetch) {
-        self.activate();
+    pub(super) fn handle(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        from: Instance,
+        fetch: &Fetch,
+    ) {
         // A get must be complete or fail. A subscriber gets the missing values later.
-        if fetch.id >= FIRST_GET && self.context.mesh.lacks_copies(self.context.now) {
-            let refusal = Box::new(Page::refusal(self.context.me, fetch.id));
-            return self.context.output(Inner::Page(from, refusal));
+        if fetch.id >= FIRST_GET && context.mesh.lacks_copies(context.now) {
+            let refusal = Box::new(Page::refusal(context.me, fetch.id));
+            return context.output(Inner::Page(from, refusal));
         }
-        let mut wanted = fetch.partitions.and(&self.owned);
-        wanted.subtract(&self.withheld);
+        let mut wanted = fetch.partitions.and(copies.ownership().owned());
+        wanted.subtract(copies.ownership().withheld());
         let mut others = fetch.partitions.clone();
         others.subtract(&wanted);
-        let may_get_others = self.context.may_get(&others);
+        let may_get_others = context.may_get(&others);
         // An empty page would make the reader ask again and again.
-        let is_unsure = self.context.mesh.was_isolated(self.context.now);
+        let is_unsure = context.mesh.was_isolated(context.now);
         let waits = wanted.is_empty() && may_get_others || is_unsure;
-        if waits && self.claims.fetches.len() < MOST_WAITING {
-            return self.claims.fetches.push((from, fetch.clone()));
+        if waits && self.waiting.len() < MOST_WAITING {
+            return self.waiting.push((from, fetch.clone()));
         }
         if is_unsure {
             wanted = PartitionSet::default();
         }
-        let (read, builder) = read_page(self, fetch, &wanted);
+        let (read, builder) = read_page(context, copies, fetch, &wanted);
         let Builder {
             headers,
             heard,
@@ -115,26 +94,50 @@ impl Kept {
             id: fetch.id,
             more: read.len() < wanted.len() || may_get_others && !wanted.is_empty(),
             partitions: read,
-            batch: Batch::received(self.context.me, headers, freeze_tight(body)),
+            batch: Batch::received(context.me, headers, freeze_tight(body)),
             heard,
         };
-        self.context
-            .outputs
-            .push_back(Output::Inner(Inner::Page(from, Box::new(page))));
+        context.output(Inner::Page(from, Box::new(page)));
     }
+}
 
-    /// The values of an owned partition have changed by a merge, or messages that another owner has
-    /// published have lost in it. Subscribers must compare their values with the current ones.
-    pub(super) fn announce_merged(&mut self, partition: u16) {
-        let merged = Output::Inner(Inner::Merged(partition));
-        self.context.outputs.push_back(merged);
+/// See [`Kept::read`](super::Kept::read).
+pub(super) fn read(
+    copies: &mut Copies,
+    prefix: &[u8],
+    after: Option<&[u8]>,
+    limit: usize,
+    now: Time,
+) -> (Vec<(Bytes, Vec<Bytes>)>, Option<Bytes>) {
+    let after = after.map_or(Bound::Unbounded, Bound::Excluded);
+    let names = copies.values().names(prefix, after);
+    let is_owned = |name: &&Bytes| copies.owns(Partition::of_topic(name).get());
+    let names: Vec<Bytes> = names.filter(is_owned).take(limit + 1).cloned().collect();
+    let (mut read, mut bytes, mut last) = (Vec::new(), 0, None);
+    for (count, name) in names.into_iter().enumerate() {
+        if count == limit || bytes >= ANSWER_BYTES {
+            return (read, last);
+        }
+        let messages = copies.values_mut().read(&name, prefix, now);
+        let messages: Vec<Bytes> = messages.cloned().collect();
+        bytes += messages.iter().map(Bytes::len).sum::<usize>();
+        last = Some(name.clone());
+        if !messages.is_empty() {
+            read.push((name, messages));
+        }
     }
+    (read, None)
 }
 
 /// Reads the requested messages in some of these partitions, as many as fit into a page.
 /// Returns these partitions and the page.
-fn read_page(kept: &mut Kept, fetch: &Fetch, wanted: &PartitionSet) -> (PartitionSet, Builder) {
-    let names = kept.values.names(&fetch.prefix, Bound::Unbounded);
+fn read_page(
+    context: &mut Context,
+    copies: &mut Copies,
+    fetch: &Fetch,
+    wanted: &PartitionSet,
+) -> (PartitionSet, Builder) {
+    let names = copies.values().names(&fetch.prefix, Bound::Unbounded);
     let names: Vec<Bytes> = names.take(FEW_TOPICS + 1).cloned().collect();
     let mut few = (names.len() <= FEW_TOPICS).then(|| by_partition(names));
     let searched = match &few {
@@ -150,25 +153,26 @@ fn read_page(kept: &mut Kept, fetch: &Fetch, wanted: &PartitionSet) -> (Partitio
         }
         let names = match &mut few {
             Some(found) => found.remove(&partition).unwrap_or_default(),
-            None => kept.values.names_in(partition),
+            None => copies.values().names_in(partition),
         };
-        read_partition(kept, &mut builder, partition, &names, fetch);
+        read_partition(context, copies, &mut builder, partition, &names, fetch);
     }
     (read, builder)
 }
 
 /// Adds the messages of a partition to a page.
 fn read_partition(
-    kept: &mut Kept,
+    context: &mut Context,
+    copies: &mut Copies,
     builder: &mut Builder,
     partition: u16,
     names: &[Bytes],
     fetch: &Fetch,
 ) {
-    let (start, mut count, now) = (builder.body.len(), 0, kept.context.now);
+    let (start, mut count, now) = (builder.body.len(), 0, context.now);
     let is_refresh = is_refresh(fetch.id);
     for name in names {
-        let entries = kept.values.entries(name, &fetch.prefix, now);
+        let entries = copies.values_mut().entries(name, &fetch.prefix, now);
         for entry in entries.filter(|it| is_refresh || !it.is_deletion()) {
             builder.body.extend_from_slice(&entry.message);
             count += 1;
@@ -185,10 +189,24 @@ fn read_partition(
         });
     }
     if count > 0 || is_refresh {
-        let heard = kept.heard_in(partition).into_iter();
+        let heard = heard_in(context, copies, partition).into_iter();
         let heard = heard.map(|(origin, number)| (partition, origin, number));
         builder.heard.extend(heard);
     }
+}
+
+/// The last number of each origin that the values of a partition include: published by this
+/// node, or by an owner whose copy it has merged.
+fn heard_in(context: &mut Context, copies: &Copies, partition: u16) -> BTreeMap<Instance, u64> {
+    let log = copies.log(partition).into_iter();
+    let mut heard: BTreeMap<Instance, u64> = log.flat_map(Log::published_of).collect();
+    for (origin, number) in copies.values().last_seen(partition) {
+        if !context.has_gone(origin) {
+            let last = heard.entry(origin).or_default();
+            *last = number.max(*last);
+        }
+    }
+    heard
 }
 
 impl Builder {

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use super::Kept;
-use super::log::Log;
+use super::context::Context;
+use super::store::Values;
 use crate::mesh::{Instance, Time};
 use crate::wire::PartitionSet;
 use crate::wire::values::{Contents, FinishedIds, Message};
@@ -19,76 +19,98 @@ const ASK_EVERY: Time = Time::from_secs(60);
 /// have replaced them, so a topic would be empty if such a value were then lost.
 const SETTLED: Time = Time::from_secs(600);
 
+/// The partitions whose copies are parked.
+///
+/// Invariant: once an owner has required parking, it stays required.
 #[derive(Debug, Default)]
 pub(super) struct Parked {
-    pub(super) partitions: PartitionSet,
+    partitions: PartitionSet,
     /// An owner has asked for it. Its view of the members can be ahead of this node's.
-    pub(super) is_required: bool,
+    is_required: bool,
     ask_at: Time,
 }
 
-/// The operations of the last values on parked copies.
-pub(super) struct Parking<'a>(pub(super) &'a mut Kept);
-
-impl Parking<'_> {
-    pub(super) fn parks(&self) -> bool {
-        self.0.parked.is_required || self.0.context.mesh.parks()
+impl Parked {
+    pub(super) fn contains(&self, partition: u16) -> bool {
+        self.partitions.contains(partition)
     }
 
-    /// An owner has confirmed the copy of a partition. Its values stay, but its log ends.
-    pub(super) fn park(&mut self, partition: u16) {
-        if let Some(log) = self.0.logs.get_mut(&partition) {
-            *log = Log::empty(log.owner, log.term);
-        }
-        self.0.offers.cancel(partition);
-        self.0.parked.partitions.insert(partition);
+    pub(super) fn require(&mut self) {
+        self.is_required = true;
     }
 
-    /// Offers the parked copies if they may be erased by now, or else asks what is finished.
-    pub(super) fn check_parked(&mut self) {
-        let now = self.0.context.now;
-        if self.0.parked.partitions.is_empty() {
+    fn is_needed(&self, context: &Context) -> bool {
+        self.is_required || context.mesh.parks()
+    }
+
+    /// Parks a copy that its owner has confirmed. Returns `false` if it may be erased instead.
+    pub(super) fn try_park(&mut self, context: &Context, partition: u16) -> bool {
+        let is_needed = self.is_needed(context);
+        if is_needed {
+            self.partitions.insert(partition);
+        }
+        is_needed
+    }
+
+    pub(super) fn remove(&mut self, partition: u16) {
+        self.partitions.remove(partition);
+    }
+
+    /// Releases all copies if they may be erased by now, and returns their partitions.
+    pub(super) fn take_needless(&mut self, context: &Context) -> PartitionSet {
+        match self.partitions.is_empty() || self.is_needed(context) {
+            true => PartitionSet::default(),
+            false => std::mem::take(&mut self.partitions),
+        }
+    }
+
+    /// Asks the owners what is finished, if that is due.
+    pub(super) fn ask_owners(&mut self, context: &mut Context) {
+        if self.partitions.is_empty() || context.now < self.ask_at {
             return;
         }
-        if !self.parks() {
-            let parked = std::mem::take(&mut self.0.parked.partitions);
-            return parked.iter().for_each(|it| self.0.offers.check_at(it, now));
-        }
-        if now < self.0.parked.ask_at {
-            return;
-        }
-        self.0.parked.ask_at = now + ASK_EVERY;
+        self.ask_at = context.now + ASK_EVERY;
         let mut owners: BTreeMap<Instance, PartitionSet> = BTreeMap::new();
-        for partition in self.0.parked.partitions.iter() {
-            if let Some(owner) = self.0.context.heir_of(partition) {
+        for partition in self.partitions.iter() {
+            if let Some(owner) = context.heir_of(partition) {
                 owners.entry(owner).or_default().insert(partition);
             }
         }
         for (owner, partitions) in owners {
-            self.0.context.send(owner, Message::AskFinished(partitions));
+            context.send(owner, Message::AskFinished(partitions));
         }
     }
 
-    /// A node with parked copies asks what is finished.
-    pub(super) fn tell_finished(&mut self, to: Instance, partitions: &PartitionSet) {
-        for partition in partitions.and(&self.0.readable()).iter() {
-            let mut ids = self.0.values.finished_of(partition, self.0.context.now);
-            ids.retain(|it| Time::from_millis(it.age_ms) >= SETTLED);
-            if !ids.is_empty() {
-                self.0
-                    .context
-                    .send(to, Message::FinishedIds(partition, ids));
-            }
-        }
-    }
-
-    pub(super) fn handle_finished_ids(&mut self, partition: u16, finished: Vec<FinishedIds>) {
-        if self.0.parked.partitions.contains(partition) {
+    /// An owner has answered.
+    pub(super) fn handle_finished(
+        &self,
+        values: &mut Values,
+        partition: u16,
+        finished: Vec<FinishedIds>,
+        now: Time,
+    ) {
+        if self.contains(partition) {
             let contents = Contents {
                 finished,
                 ..Contents::default()
             };
-            self.0.values.merge(partition, contents, self.0.context.now);
+            values.merge(partition, contents, now);
+        }
+    }
+}
+
+/// Tells a node with parked copies what is finished in these partitions.
+pub(super) fn tell_finished(
+    context: &mut Context,
+    values: &Values,
+    to: Instance,
+    partitions: &PartitionSet,
+) {
+    for partition in partitions.iter() {
+        let mut ids = values.finished_of(partition, context.now);
+        ids.retain(|it| Time::from_millis(it.age_ms) >= SETTLED);
+        if !ids.is_empty() {
+            context.send(to, Message::FinishedIds(partition, ids));
         }
     }
 }

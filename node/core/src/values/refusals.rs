@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use super::context::Context;
 use super::log::Log;
 use crate::mesh::{Instance, Mesh, Time};
 use crate::wire::values::Record;
@@ -14,6 +15,7 @@ use crate::wire::values::Record;
 /// A stalled link can hold resends, too. They arrive within this time after the stall.
 const BURST: Time = Time::from_millis(100);
 
+/// Invariant: the origin is notified of each refusal that is noted here.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
     /// The number of the last refused record of each origin in a partition. If the origin sends
@@ -31,9 +33,10 @@ struct Stall {
 }
 
 impl Refusals {
-    pub(super) fn refuse(&mut self, record: &Record) {
+    pub(super) fn refuse(&mut self, context: &mut Context, record: &Record) {
         let key = (record.origin, record.partition());
         self.last.insert(key, record.header.first);
+        context.send_elsewhere(record.origin, record.partition());
     }
 
     pub(super) fn accept(&mut self, record: &Record) {

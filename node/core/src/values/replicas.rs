@@ -1,210 +1,197 @@
-//! Both sides of a replica: the owner sends its copy and then each record, and the replica stores
-//! or refuses them.
+//! This node as a replica: it stores or refuses the changes of owners, and acks them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::Context;
-use super::copies::Whole;
-use super::offers::GRACE;
-use super::replication::Change;
-use super::{Kept, Logs};
-use crate::mesh::{Instance, Time};
-use crate::wire::PartitionSet;
+use super::copies::Copies;
+use super::offers::Offers;
+use super::pieces::Whole;
+use crate::mesh::Instance;
 use crate::wire::values::{Message, Stamped};
 
-impl Kept {
-    /// Sends the copy of an owned partition to the node where its replica belongs. Only an owner
-    /// without any other node continues alone.
-    pub(super) fn replicate(&mut self, partition: u16) {
-        assert!(
-            self.owned.contains(partition),
-            "only an owner has a replica"
-        );
-        let node = self.context.replica_of(partition);
-        let replica = node.map(|it| self.replication.begin_copy(&mut self.context, it));
-        let log = self.logs.entry(partition).or_default();
-        let (before, last) = (std::mem::replace(&mut log.replica, replica), log.last);
-        if let Some(before) = before.filter(|it| Some(it.node) != node) {
-            let dismissed = self.dismissed.entry(before.node);
-            dismissed.or_default().insert(partition);
-        }
-        let Some(replica) = replica else {
-            self.confirm_offers(partition);
-            return self.publish(partition, last);
+/// The streams of changes from owners.
+///
+/// Invariant: an ack counts every change of its stream, and the refusals among them are sent before
+/// it. A request to sync is answered only after a batch that was taken later.
+#[derive(Debug, Default)]
+pub(super) struct Replicas {
+    receiving: BTreeMap<Instance, Receiving>,
+    /// Owners that an ack is due for.
+    unacked: BTreeSet<Instance>,
+    /// The last request of each owner, for the next batch and for the one that is being written.
+    asked: BTreeMap<Instance, u64>,
+    answering: BTreeMap<Instance, u64>,
+}
+
+#[derive(Debug, Default)]
+struct Receiving {
+    stream: u64,
+    count: u64,
+    /// Partitions with refused changes, and without a copy since.
+    refused: BTreeSet<u16>,
+}
+
+impl Replicas {
+    /// An owner begins a new stream.
+    pub(super) fn handle_begin(&mut self, from: Instance, stream: u64) {
+        let receiving = Receiving {
+            stream,
+            ..Receiving::default()
         };
-        self.send_copy(partition, replica.node, None);
-        let change = Change {
-            partition,
-            last,
-            copy: replica.copy,
-        };
-        (self.replication).note_sent(replica.node, change, self.context.now);
+        self.receiving.insert(from, receiving);
     }
 
-    /// Sends a node all partitions whose replica it has, in a new stream.
-    pub(super) fn replicate_all(&mut self, peer: Instance) {
-        self.replication.begin(&mut self.context, peer);
-        self.replicate_if(|_, replica| replica == Some(peer));
-    }
-
-    /// Replicates some of the owned partitions. `is_due` gets the node where the replica belongs,
-    /// and the node where it is.
-    pub(super) fn replicate_if(
+    /// An owner has sent its copy. `is_claimed` says whether this node claims the partition.
+    pub(super) fn handle_copy(
         &mut self,
-        is_due: impl Fn(Option<Instance>, Option<Instance>) -> bool,
+        context: &mut Context,
+        copies: &mut Copies,
+        offers: &mut Offers,
+        whole: Whole,
+        is_claimed: bool,
     ) {
-        let owned = self.logs.iter().filter(|(it, _)| self.owned.contains(**it));
-        let due = owned.filter(|(partition, log)| {
-            let desired = self.context.replica_of(**partition);
-            is_due(desired, log.replica.map(|it| it.node))
-        });
-        let due: PartitionSet = due.map(|(partition, _)| *partition).collect();
-        due.iter().for_each(|partition| self.replicate(partition));
-    }
-
-    /// A replica has stored a number of changes.
-    pub(super) fn handle_ack(&mut self, from: Instance, stream: u64, count: u64) {
-        let now = self.context.now;
-        for change in self.replication.handle_ack(from, stream, count, now) {
-            let log = self.logs.get_mut(&change.partition);
-            let replica = log.and_then(|log| log.replica.as_mut());
-            let Some(replica) = replica.filter(|it| it.copy == change.copy) else {
-                continue;
-            };
-            if !std::mem::replace(&mut replica.is_complete, true) {
-                self.confirm_offers(change.partition);
-            }
-            self.publish(change.partition, change.last);
+        let (from, partition) = (whole.from, whole.partition);
+        // The sender of a claimed partition answers the claim next, and stops publishing.
+        let is_outdated = !is_claimed && copies.term(partition) > Some(whole.end.term);
+        if copies.owns(partition) || is_outdated {
+            self.refuse(context, from, partition, superseded(copies, partition));
+        } else {
+            let takes_log = !is_claimed || copies.is_outranked_by(&whole);
+            let is_first = copies.log(partition).is_none();
+            copies.merge(context, whole, takes_log);
+            offers.note_replica(partition, from, is_first, context.now);
+            self.stream(from).refused.remove(&partition);
         }
+        self.note_stored(context, from, 1);
     }
 
-    /// A node has refused changes of a partition. If it has the replica, it gets the whole copy.
-    pub(super) fn handle_incomplete(&mut self, from: Instance, partition: u16) {
-        let replica = self.logs.get(&partition).and_then(|log| log.replica);
-        if replica.is_some_and(|it| it.node == from) {
-            self.replicate(partition);
-        }
-    }
-
-    /// This node no longer has an owner's replicas of these partitions. It offers their copies at
-    /// this time, unless the owner has sent them again.
-    pub(super) fn end_replicas(&mut self, from: Instance, partitions: &PartitionSet, at: Time) {
-        for (partition, log) in &mut self.logs {
-            if log.owner == Some(from) && partitions.contains(*partition) {
-                log.is_replica = false;
-                self.offers.check_at(*partition, at);
-            }
-        }
-    }
-
-    /// An owner sends its copy for the replica at this node, or pieces of it.
-    pub(super) fn handle_replica_copy(
+    /// An owner has sent a copy that is incomplete or unsound.
+    pub(super) fn handle_broken_copy(
         &mut self,
+        context: &mut Context,
         from: Instance,
         partition: u16,
-        whole: Option<Whole>,
     ) {
-        let known = self.logs.get(&partition);
-        let term = known.map_or(self.terms.get(&partition).copied(), |log| Some(log.term));
-        match whole {
-            None => self.refuse_changes(from, partition, false),
-            Some(_) if self.owned.contains(partition) => self.refuse_changes(from, partition, true),
-            // The sender answers the claim next, and stops publishing.
-            Some(whole) if self.claims.partitions.contains(partition) => {
-                let rank = (whole.end.term, whole.end.was_owner, whole.end.last);
-                let takes_log = known.is_none_or(|log| log.rank() <= rank);
-                self.store_replica(whole, takes_log);
-            }
-            Some(whole) if term <= Some(whole.end.term) => self.store_replica(whole, true),
-            Some(_) => self.refuse_changes(from, partition, true),
-        }
-        self.replication.note_stored(&mut self.context, from, 1);
+        self.refuse(context, from, partition, Message::Incomplete(partition));
+        self.note_stored(context, from, 1);
     }
 
-    fn store_replica(&mut self, whole: Whole, takes_log: bool) {
-        let (from, partition, now) = (whole.from, whole.partition, self.context.now);
-        self.merge(whole, takes_log);
-        self.parked.partitions.remove(partition);
-        if let Some(log) = self.logs.get_mut(&partition).filter(|_| takes_log) {
-            log.is_replica = true;
-        } else {
-            self.unannounced.insert(partition);
-        }
-        self.replication.set_refused(from, partition, false);
-        self.offers.check_at(partition, now + GRACE);
-    }
-
-    /// An owner sends records for the replicas at this node. Those of older nodes have the stamp 0.
-    pub(super) fn handle_append(&mut self, from: Instance, records: Vec<Stamped>) {
-        let (count, now, mut refused) = (records.len(), self.context.now, BTreeSet::new());
-        for mut it in records {
-            let partition = it.logged.record.partition();
-            let log = self.logs.get_mut(&partition).filter(|log| {
-                let is_next = it.logged.is_sound() && it.logged.first == log.last + 1;
-                log.is_replica && log.owner == Some(from) && is_next
-            });
-            let Some(log) = log else {
+    /// An owner sends records.
+    pub(super) fn handle_append(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        offers: &mut Offers,
+        from: Instance,
+        records: Vec<Stamped>,
+    ) {
+        let (count, mut refused) = (records.len(), BTreeSet::new());
+        for stamped in records {
+            let partition = stamped.logged.record.partition();
+            if copies.append(from, stamped, context.now) {
+                offers.note_source(partition, from);
+            } else {
                 refused.insert(partition);
-                continue;
-            };
-            if it.stamp == 0 {
-                it.stamp = self.values.stamp(&it.logged.record, now);
             }
-            self.values.store(&it.logged.record, it.stamp, now);
-            log.append(it);
-            log.note_stored();
-            self.offers.note_source(partition, from, false);
-            self.busy.insert(partition);
         }
         for partition in refused {
-            let owner = self.logs.get(&partition).and_then(|log| log.owner);
-            let has_other = self.owned.contains(partition) || owner.is_some_and(|it| it != from);
-            self.refuse_changes(from, partition, has_other);
+            let owner = copies.log(partition).and_then(|log| log.owner);
+            let refusal = match copies.owns(partition) || owner.is_some_and(|it| it != from) {
+                true => superseded(copies, partition),
+                false => Message::Incomplete(partition),
+            };
+            self.refuse(context, from, partition, refusal);
         }
-        self.replication.note_stored(&mut self.context, from, count);
+        self.note_stored(context, from, count);
     }
 
-    /// Refuses an owner's changes of a partition, because another node owns it (`has_other`), or
-    /// because earlier ones are missing.
-    fn refuse_changes(&mut self, from: Instance, partition: u16, has_other: bool) {
-        let log = self.logs.get(&partition);
-        let log = log.filter(|_| !self.owned.contains(partition));
-        let term = log.map_or(self.terms.get(&partition).copied(), |log| Some(log.term));
-        let refusal = match has_other {
-            true => Message::Superseded(vec![(partition, term.unwrap_or_default())]),
-            false => Message::Incomplete(partition),
-        };
-        self.context.reply(from, refusal);
-        self.replication.set_refused(from, partition, true);
+    fn refuse(&mut self, context: &mut Context, owner: Instance, partition: u16, refusal: Message) {
+        context.reply(owner, refusal);
+        self.stream(owner).refused.insert(partition);
+    }
+
+    fn stream(&mut self, owner: Instance) -> &mut Receiving {
+        self.receiving.entry(owner).or_default()
+    }
+
+    /// Changes from an owner are stored, or refused.
+    fn note_stored(&mut self, context: &mut Context, from: Instance, count: usize) {
+        self.stream(from).count += count as u64;
+        self.schedule_ack(context, from);
+    }
+
+    fn schedule_ack(&mut self, context: &mut Context, to: Instance) {
+        if self.unacked.insert(to) {
+            context.wake(to);
+        }
+    }
+
+    /// The ack for an owner, if one is due. One ack replaces all earlier ones.
+    pub(super) fn take_ack(&mut self, to: Instance) -> Option<Message> {
+        if !self.unacked.remove(&to) {
+            return None;
+        }
+        let Receiving { stream, count, .. } = *self.receiving.get(&to)?;
+        Some(Message::Replicated { stream, count })
+    }
+
+    /// Sends an owner the refusals and the ack again.
+    pub(super) fn repeat_answers(&mut self, context: &mut Context, to: Instance) {
+        if let Some(receiving) = self.receiving.get(&to) {
+            receiving.repeat_refusals(context, to);
+            self.schedule_ack(context, to);
+        }
+    }
+
+    /// Forgets nodes that have gone. An owner may consider this node alive although this node does
+    /// not, so its stream can continue.
+    pub(super) fn retain_live(&mut self, context: &mut Context) {
+        self.unacked.retain(|node| context.live.contains(node));
+        self.receiving.retain(|node, _| !context.has_gone(*node));
+        for (node, receiving) in &self.receiving {
+            if !context.live.contains(node) {
+                receiving.repeat_refusals(context, *node);
+            }
+        }
+    }
+
+    /// An owner asks this node to sync.
+    pub(super) fn handle_sync(&mut self, context: &mut Context, from: Instance, request: u64) {
+        if !context.mesh.has_disk(context.me) {
+            return context.reply(from, Message::Synced(request));
+        }
+        self.asked.insert(from, request);
+    }
+
+    /// Whether an owner waits for the next batch.
+    pub(super) fn awaits_batch(&self) -> bool {
+        !self.asked.is_empty()
+    }
+
+    /// The disk takes the next batch.
+    pub(super) fn note_batch(&mut self) {
+        self.answering = std::mem::take(&mut self.asked);
+    }
+
+    /// It has synced that batch.
+    pub(super) fn handle_synced(&mut self, context: &mut Context) {
+        for (owner, request) in std::mem::take(&mut self.answering) {
+            context.reply(owner, Message::Synced(request));
+        }
     }
 }
 
-/// An owner reports finished records.
-pub(super) fn handle_finished(logs: &mut Logs, from: Instance, records: Vec<(u16, u64)>) {
-    for (partition, number) in records {
-        let log = logs.get_mut(&partition);
-        if let Some(log) = log.filter(|log| log.is_replica && log.owner == Some(from)) {
-            log.forget_finished(number);
+impl Receiving {
+    /// Messages for the owner were dropped. Its next ack must not overtake the refusals among them.
+    fn repeat_refusals(&self, context: &mut Context, owner: Instance) {
+        for partition in &self.refused {
+            context.reply(owner, Message::Incomplete(*partition));
         }
     }
 }
 
-/// Tells replicas which records are finished, so that they do not publish them again.
-pub(super) fn report_finished(busy: &mut PartitionSet, logs: &mut Logs, context: &mut Context) {
-    let mut finished: BTreeMap<Instance, Vec<(u16, u64)>> = BTreeMap::new();
-    let is_still_busy = |partition: &u16| {
-        let Some(log) = logs.get_mut(partition) else {
-            return false;
-        };
-        log.compact();
-        if let Some(replica) = log.replica {
-            let up_to = (*partition, log.finished());
-            finished.entry(replica.node).or_default().push(up_to);
-        }
-        !log.unfinished.is_empty()
-    };
-    *busy = busy.iter().filter(is_still_busy).collect();
-    for (replica, records) in finished {
-        context.send(replica, Message::Finished(records));
-    }
+/// The refusal for a node that no longer owns a partition.
+fn superseded(copies: &Copies, partition: u16) -> Message {
+    let term = copies.term(partition).unwrap_or_default();
+    Message::Superseded(vec![(partition, term)])
 }

@@ -1,9 +1,11 @@
-//! The streams of changes between owners and replicas. An owner publishes a message when its
+//! The streams of changes from an owner to its replicas. It publishes a message when the
 //! replica has acked it.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use super::context::Context;
+use super::copies::Copies;
+use super::replicas::Replicas;
 use crate::mesh::{Instance, Time};
 use crate::wire::PartitionSet;
 use crate::wire::values::Message;
@@ -32,15 +34,17 @@ pub(super) struct Replica {
     pub(super) is_complete: bool,
 }
 
-/// What is replicated to other nodes, and from them.
+/// What is replicated to other nodes.
+///
+/// Invariant: a stream lists its unacked changes in the order in which they were sent, because an
+/// ack only counts them. No two streams or copies have the same number.
 #[derive(Debug, Default)]
 pub(super) struct Replication {
     /// The number of the last stream or copy.
     last: u64,
     sending: BTreeMap<Instance, Sending>,
-    receiving: BTreeMap<Instance, Receiving>,
-    /// Owners that an ack is due for.
-    unacked: BTreeSet<Instance>,
+    /// Replicas that have moved away from each node, until it is notified.
+    dismissed: BTreeMap<Instance, PartitionSet>,
 }
 
 #[derive(Debug)]
@@ -53,17 +57,10 @@ struct Sending {
     progress_at: Time,
 }
 
-#[derive(Debug, Default)]
-struct Receiving {
-    stream: u64,
-    count: u64,
-    /// Partitions with refused changes, and without a copy since.
-    refused: BTreeSet<u16>,
-}
-
 impl Replication {
-    /// A session to a node begins, so the stream to it begins again.
-    pub(super) fn begin(&mut self, context: &mut Context, to: Instance) {
+    /// A session to a node begins, so the stream to it begins again. What this node has answered as
+    /// its replica may be lost, too.
+    pub(super) fn begin(&mut self, context: &mut Context, replicas: &mut Replicas, to: Instance) {
         self.last += 1;
         let stream = self.last;
         let sending = Sending {
@@ -74,16 +71,18 @@ impl Replication {
         };
         self.sending.insert(to, sending);
         context.send(to, Message::Begin { stream });
-        if let Some(receiving) = self.receiving.get(&to) {
-            receiving.repeat_refusals(context, to);
-            self.schedule_ack(context, to);
-        }
+        replicas.repeat_answers(context, to);
     }
 
     /// Numbers a copy that is about to be sent to a replica.
-    pub(super) fn begin_copy(&mut self, context: &mut Context, node: Instance) -> Replica {
+    pub(super) fn begin_copy(
+        &mut self,
+        context: &mut Context,
+        replicas: &mut Replicas,
+        node: Instance,
+    ) -> Replica {
         if !self.sending.contains_key(&node) {
-            self.begin(context, node);
+            self.begin(context, replicas, node);
         }
         self.last += 1;
         Replica {
@@ -93,18 +92,8 @@ impl Replication {
         }
     }
 
-    /// Forgets nodes that have gone. An owner may consider this node alive although this node does
-    /// not, so its stream can continue.
-    pub(super) fn retain_live(&mut self, context: &mut Context) {
-        let is_live = |node: &Instance| context.live.contains(node);
-        self.sending.retain(|node, _| is_live(node));
-        self.unacked.retain(is_live);
-        self.receiving.retain(|node, _| !context.has_gone(*node));
-        for (node, receiving) in &self.receiving {
-            if !context.live.contains(node) {
-                receiving.repeat_refusals(context, *node);
-            }
-        }
+    pub(super) fn retain_live(&mut self, context: &Context) {
+        self.sending.retain(|node, _| context.live.contains(node));
     }
 
     /// Replicas that have everything on their way, but have not acked anything for a while, because
@@ -153,43 +142,20 @@ impl Replication {
         sending.unacked.drain(..new).collect()
     }
 
-    /// An owner begins a new stream.
-    pub(super) fn handle_begin(&mut self, from: Instance, stream: u64) {
-        let receiving = Receiving {
-            stream,
-            ..Receiving::default()
-        };
-        self.receiving.insert(from, receiving);
+    /// The replica of a partition has moved away from a node.
+    pub(super) fn dismiss(&mut self, node: Instance, partition: u16) {
+        self.dismissed.entry(node).or_default().insert(partition);
     }
 
-    /// Notes whether this node has refused an owner's last change of a partition.
-    pub(super) fn set_refused(&mut self, from: Instance, partition: u16, is_refused: bool) {
-        let refused = &mut self.receiving.entry(from).or_default().refused;
-        match is_refused {
-            true => refused.insert(partition),
-            false => refused.remove(&partition),
-        };
-    }
-
-    /// Changes from an owner are stored, or refused.
-    pub(super) fn note_stored(&mut self, context: &mut Context, from: Instance, count: usize) {
-        self.receiving.entry(from).or_default().count += count as u64;
-        self.schedule_ack(context, from);
-    }
-
-    fn schedule_ack(&mut self, context: &mut Context, to: Instance) {
-        if self.unacked.insert(to) {
-            context.outputs.push_back(crate::output::Output::Link(to));
+    /// Notifies nodes of the replicas that have moved away and have not returned.
+    pub(super) fn send_dismissals(&mut self, context: &mut Context, copies: &Copies) {
+        while let Some((node, mut partitions)) = self.dismissed.pop_first() {
+            let is_back = |it: &u16| copies.replica(*it).is_some_and(|it| it.node == node);
+            partitions.subtract(&partitions.iter().filter(is_back).collect());
+            if context.mesh.speaks_12(node) {
+                context.send(node, Message::Dismissed(partitions));
+            }
         }
-    }
-
-    /// The ack for an owner, if one is due. One ack replaces all earlier ones.
-    pub(super) fn take_ack(&mut self, to: Instance) -> Option<Message> {
-        if !self.unacked.remove(&to) {
-            return None;
-        }
-        let Receiving { stream, count, .. } = *self.receiving.get(&to)?;
-        Some(Message::Replicated { stream, count })
     }
 
     /// The partitions with changes that a replica does not have yet.
@@ -201,14 +167,5 @@ impl Replication {
     /// Whether replicas have everything.
     pub(super) fn is_complete(&self) -> bool {
         self.sending.values().all(|it| it.unacked.is_empty())
-    }
-}
-
-impl Receiving {
-    /// Messages for the owner were dropped. Its next ack must not overtake the refusals among them.
-    fn repeat_refusals(&self, context: &mut Context, owner: Instance) {
-        for partition in &self.refused {
-            context.reply(owner, Message::Incomplete(*partition));
-        }
     }
 }

@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use super::Kept;
+use super::context::Context;
+use super::copies::Copies;
 use crate::mesh::Instance;
-use crate::wire::values::{LastRecord, Message};
+use crate::wire::values::{LastRecord, Message, Receipt};
 
 /// An ack that waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,20 +38,22 @@ struct Requests {
     answered: u64,
 }
 
-/// What waits for disks, at an owner and at a replica.
+/// The acks of an owner.
+///
+/// Invariant: if this node or the replica has a disk, an ack is sent only after that disk has
+/// synced a batch that was taken after the ack was added.
 #[derive(Debug, Default)]
 pub(super) struct Syncs {
     waiting: BTreeMap<(u16, Ack), Wait>,
     /// How many batches this node's disk has taken, and synced.
     taken: u64,
     synced: u64,
-    /// Whether an ack or an owner waits for the next batch.
-    pub(super) is_urgent: bool,
+    /// Whether an ack waits for the next batch.
+    is_urgent: bool,
     replicas: BTreeMap<Instance, Requests>,
     last_request: u64,
-    /// The last request of each owner, for the next batch and for the one that is being written.
-    asked: BTreeMap<Instance, u64>,
-    answering: BTreeMap<Instance, u64>,
+    /// Receipts that are not sent yet.
+    receipts: BTreeMap<Instance, Vec<Receipt>>,
 }
 
 impl Syncs {
@@ -62,63 +65,79 @@ impl Syncs {
         self.waiting.contains_key(&(partition, Ack::Restored))
     }
 
-    /// The disk takes the next batch.
-    pub(super) fn note_taken(&mut self) {
-        (self.taken, self.is_urgent) = (self.taken + 1, false);
-        self.answering = std::mem::take(&mut self.asked);
+    pub(super) fn awaits_batch(&self) -> bool {
+        self.is_urgent
     }
-}
 
-/// The operations of the last values that wait for disks.
-pub(super) struct Acks<'a>(pub(super) &'a mut Kept);
+    /// The disk takes the next batch.
+    pub(super) fn note_batch(&mut self) {
+        (self.taken, self.is_urgent) = (self.taken + 1, false);
+    }
 
-impl Acks<'_> {
     /// Sends an ack about a partition, once the disks have everything that it has now.
-    pub(super) fn ack_when_synced(&mut self, partition: u16, ack: Ack) {
-        if !self.0.context.mesh.knows_disks() {
-            return self.send_ack(partition, ack);
+    pub(super) fn ack_when_synced(
+        &mut self,
+        context: &mut Context,
+        copies: &Copies,
+        partition: u16,
+        ack: Ack,
+    ) {
+        if !context.mesh.knows_disks() {
+            return self.send_ack(context, copies, partition, ack);
         }
-        let has_disk = self.0.context.mesh.has_disk(self.0.context.me);
+        let has_disk = context.mesh.has_disk(context.me);
         let mut wait = Wait {
-            batch: if has_disk { self.0.syncs.taken + 1 } else { 0 },
+            batch: if has_disk { self.taken + 1 } else { 0 },
             request: None,
         };
         // A repeated ack must not wait longer than the first.
-        let is_repeated =
-            ack != Ack::Restored && self.0.syncs.waiting.contains_key(&(partition, ack));
-        if !is_repeated && !self.try_ack(partition, ack, &mut wait) {
-            self.0.syncs.is_urgent |= has_disk;
-            self.0.syncs.waiting.insert((partition, ack), wait);
+        let is_repeated = ack != Ack::Restored && self.waiting.contains_key(&(partition, ack));
+        if !is_repeated && !self.try_ack(context, copies, partition, ack, &mut wait) {
+            self.is_urgent |= has_disk;
+            self.waiting.insert((partition, ack), wait);
         }
     }
 
     /// Acks the skipped records that are done.
-    pub(super) fn ack_skipped(&mut self, partition: u16) {
-        let log = self.0.logs.get_mut(&partition);
-        let done = log.map(|log| std::mem::take(&mut log.done));
-        for it in done.unwrap_or_default() {
-            self.ack_when_synced(partition, Ack::Done(it.origin, it.number, it.receivers));
+    pub(super) fn ack_skipped(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        partition: u16,
+    ) {
+        for it in copies.take_skipped(partition) {
+            let ack = Ack::Done(it.origin, it.number, it.receivers);
+            self.ack_when_synced(context, copies, partition, ack);
         }
     }
 
     /// Sends the acks that need not wait any longer.
-    pub(super) fn check_acks(&mut self) {
-        let mut waiting = std::mem::take(&mut self.0.syncs.waiting);
-        waiting.retain(|(partition, ack), wait| !self.try_ack(*partition, *ack, wait));
-        self.0.syncs.waiting = waiting;
+    pub(super) fn check_acks(&mut self, context: &mut Context, copies: &Copies) {
+        let mut waiting = std::mem::take(&mut self.waiting);
+        waiting.retain(|(partition, ack), wait| {
+            !self.try_ack(context, copies, *partition, *ack, wait)
+        });
+        self.waiting = waiting;
     }
 
     /// Returns whether an ack is settled.
-    fn try_ack(&mut self, partition: u16, ack: Ack, wait: &mut Wait) -> bool {
-        let log = self.0.logs.get(&partition);
-        let Some(log) = log.filter(|_| self.0.owned.contains(partition)) else {
+    fn try_ack(
+        &mut self,
+        context: &mut Context,
+        copies: &Copies,
+        partition: u16,
+        ack: Ack,
+        wait: &mut Wait,
+    ) -> bool {
+        let log = copies.log(partition);
+        let Some(log) = log.filter(|_| copies.owns(partition)) else {
             // The next owner acks it. Offers are repeated anyway.
             if let Ack::Done(origin, ..) = ack {
-                self.0.send_elsewhere(origin, partition);
+                context.send_elsewhere(origin, partition);
             }
             return true;
         };
-        let mesh = &self.0.context.mesh;
+        let mesh = &context.mesh;
         let is_replicated = match (log.replica, ack) {
             (None, Ack::Receipt(from, _)) => mesh.may_ack_alone(from),
             (None, _) => true,
@@ -126,22 +145,22 @@ impl Acks<'_> {
             (Some(replica), _) if !replica.is_complete => false,
             (Some(replica), _) if !mesh.has_disk(replica.node) => true,
             (Some(replica), _) => {
-                let requests = self.0.syncs.replicas.entry(replica.node).or_default();
+                let requests = self.replicas.entry(replica.node).or_default();
                 let known = wait.request.filter(|(copy, _)| *copy == replica.copy);
-                let request = known.map_or(self.0.syncs.last_request + 1, |it| it.1);
+                let request = known.map_or(self.last_request + 1, |it| it.1);
                 wait.request = Some((replica.copy, request));
                 requests.needed = requests.needed.max(request);
                 requests.answered >= request
             }
         };
-        let is_due = is_replicated && self.0.syncs.synced >= wait.batch;
+        let is_due = is_replicated && self.synced >= wait.batch;
         if is_due {
-            self.send_ack(partition, ack);
+            self.send_ack(context, copies, partition, ack);
         }
         is_due
     }
 
-    fn send_ack(&mut self, partition: u16, ack: Ack) {
+    fn send_ack(&mut self, context: &mut Context, copies: &Copies, partition: u16, ack: Ack) {
         match ack {
             Ack::Done(origin, number, receivers) => {
                 let done = LastRecord {
@@ -149,63 +168,64 @@ impl Acks<'_> {
                     number,
                     receivers,
                 };
-                self.0.context.report_done(partition, done);
+                context.report_done(partition, done);
             }
             Ack::Receipt(to, offer) => {
-                let replica = self.0.logs.get(&partition).and_then(|it| it.replica);
+                let replica = copies.replica(partition);
                 let is_replica = replica.is_some_and(|it| it.node == to);
-                if replica.is_none() && self.0.context.mesh.must_park(to) {
-                    self.0.context.send(to, Message::Park);
+                if replica.is_none() && context.mesh.must_park(to) {
+                    context.send(to, Message::Park);
                 }
-                self.0.offers.add_receipt(to, partition, offer, is_replica);
+                self.receipts.entry(to).or_default().push(Receipt {
+                    partition,
+                    offer,
+                    is_replica,
+                });
             }
             Ack::Restored => {}
         }
     }
 
     /// Asks replicas to sync. Each has one open request, unless that may be lost (`again`).
-    pub(super) fn send_sync_requests(&mut self, again: bool) {
-        let Syncs {
-            replicas,
-            last_request,
-            ..
-        } = &mut self.0.syncs;
+    pub(super) fn send_requests(&mut self, context: &mut Context, again: bool) {
         if again {
-            replicas.retain(|node, _| self.0.context.live.contains(node));
+            self.replicas.retain(|node, _| context.live.contains(node));
         }
-        for (node, it) in replicas {
-            let is_free = it.answered >= it.sent || again && !self.0.context.is_sending(*node);
+        for (node, it) in &mut self.replicas {
+            let is_free = it.answered >= it.sent || again && !context.is_sending(*node);
             if it.needed > it.answered && is_free {
-                *last_request += 1;
-                it.sent = *last_request;
-                self.0.context.send(*node, Message::Sync(it.sent));
+                self.last_request += 1;
+                it.sent = self.last_request;
+                context.send(*node, Message::Sync(it.sent));
             }
         }
     }
 
-    /// An owner asks this node to sync.
-    pub(super) fn handle_sync(&mut self, from: Instance, request: u64) {
-        if !self.0.context.mesh.has_disk(self.0.context.me) {
-            return self.0.context.reply(from, Message::Synced(request));
+    /// Sends the receipts. Nodes that are considered dead get none: one of them may stay, and have
+    /// the only second copy.
+    pub(super) fn send_receipts(&mut self, context: &mut Context) {
+        while let Some((to, receipts)) = self.receipts.pop_first() {
+            context.send(to, Message::Merged(receipts));
         }
-        self.0.syncs.asked.insert(from, request);
-        self.0.syncs.is_urgent = true;
     }
 
     /// A replica has synced everything before a request.
-    pub(super) fn handle_replica_synced(&mut self, from: Instance, request: u64) {
-        if let Some(requests) = self.0.syncs.replicas.get_mut(&from) {
+    pub(super) fn handle_replica_synced(
+        &mut self,
+        context: &mut Context,
+        copies: &Copies,
+        from: Instance,
+        request: u64,
+    ) {
+        if let Some(requests) = self.replicas.get_mut(&from) {
             requests.answered = requests.answered.max(request.min(requests.sent));
-            self.check_acks();
+            self.check_acks(context, copies);
         }
     }
 
     /// This node's disk has synced the last batch.
-    pub(super) fn handle_own_synced(&mut self) {
-        self.0.syncs.synced = self.0.syncs.taken;
-        for (owner, request) in std::mem::take(&mut self.0.syncs.answering) {
-            self.0.context.reply(owner, Message::Synced(request));
-        }
-        self.check_acks();
+    pub(super) fn handle_own_synced(&mut self, context: &mut Context, copies: &Copies) {
+        self.synced = self.taken;
+        self.check_acks(context, copies);
     }
 }

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use zmesh_core::core::{ClientKind, Core, Disk, Input, Rules};
+use zmesh_core::core::{ClientKind, Core, Input, Rules};
 use zmesh_core::disk::{FormatError, Rows, Write};
 use zmesh_core::mesh::{ClientId, Time};
 use zmesh_core::output::Output;
@@ -47,7 +47,7 @@ impl Stored {
             }];
             let rules = plain_rules(&limits);
             core.handle(Input::Rules(Rules { topics, ..rules }), now);
-            Disk::of(&mut core, now).open(rows);
+            core.open_disk(rows, now);
             core
         });
         mesh.tick = Time::from_millis(250);
@@ -73,7 +73,7 @@ impl Stored {
         self.tables.insert(node, table);
         self.mesh.accept_links();
         self.pass(2);
-        assert!(!Disk::is_restoring(&self.mesh.nodes[&node]));
+        assert!(!self.mesh.nodes[&node].is_restoring());
         self.mesh.input(node, Input::Joined);
         self.mesh.open(node, CLIENT, ClientKind::Dealer);
         self.pass(6);
@@ -102,7 +102,7 @@ impl Stored {
     }
 
     fn sync(&mut self, node: u64) {
-        let batch = self.mesh.at(node, |it, now| Disk::of(it, now).take_batch());
+        let batch = self.mesh.at(node, |it, now| it.take_batch(now));
         let (batch, table) = (batch.unwrap(), self.tables.get_mut(&node).unwrap());
         if batch.sets_aside {
             (*table, self.set_aside) = (Table::new(), self.set_aside + 1);
@@ -116,8 +116,7 @@ impl Stored {
             Ok::<(), ()>(())
         });
         written.unwrap();
-        self.mesh
-            .at(node, |it, now| Disk::of(it, now).handle_synced());
+        self.mesh.at(node, |it, now| it.handle_synced(now));
     }
 
     /// Sends a message, and returns what arrives within three seconds, with spaces between frames.
@@ -264,11 +263,11 @@ fn a_drain_waits_for_a_stuck_disk_only_if_no_node_stays() {
         let mut stored = Stored::new(nodes);
         stored.stalled = Some(1);
         stored.send(1, &["$zmesh.push", "1", "jobs", "task"]);
-        let take = |it: &mut Core, now| Disk::of(it, now).take_batch();
+        let take = |it: &mut Core, now| it.take_batch(now);
         assert!(stored.mesh.at(1, take).is_some());
         stored.mesh.input(1, Input::Leaving);
         stored.pass(5);
-        assert_eq!(Disk::is_drained(&stored.mesh.nodes[&1]), is_drained);
+        assert_eq!(stored.mesh.nodes[&1].is_disk_drained(), is_drained);
     }
 }
 

@@ -4,10 +4,8 @@
 //! This is measured in the running time of the mesh: a clock that advances while a member runs, and
 //! of which each node adopts the highest reading. The wall clock has no part in it.
 
-use std::collections::BTreeSet;
-
 use crate::disk::millis;
-use crate::mesh::{Instance, Time};
+use crate::mesh::Time;
 
 /// A mesh at its limit of ids forgets them early. After a shorter absence than this, a disk brings
 /// back so few that it stays in use.
@@ -17,8 +15,10 @@ const RESTART: Time = Time::from_secs(120);
 const NEWS_EVERY: Time = Time::from_secs(10);
 
 /// The clock and the horizon, which nodes without a disk keep, too.
+///
+/// Invariant: neither goes back, and the announced horizon is never ahead of the real one.
 #[derive(Debug, Default)]
-pub(in crate::core) struct Horizon {
+pub(super) struct Horizon {
     /// A reading of the clock, and when it was taken. There is none before a disk is known.
     clock: Option<(u64, Time)>,
     /// Ids that were finished up to this time may be forgotten.
@@ -26,8 +26,6 @@ pub(in crate::core) struct Horizon {
     /// The horizon that the members know, and when they may get the next one.
     announced_ms: u64,
     announce_at: Time,
-    /// The peers that must get this node's status.
-    pub(super) due: BTreeSet<Instance>,
 }
 
 impl Horizon {

@@ -5,12 +5,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{Core, Storage, announce};
-use crate::disk::{KeyRow, MessageIdRow, Rows};
+use super::members::Members;
+use crate::core::Patterns;
+use crate::disk::{Clocks, KeyRow, MessageIdRow, Rows};
 use crate::mesh::{Instance, Mesh, Time};
-use crate::output::Output;
-use crate::pubsub::Announcements;
-use crate::{queues, values};
 
 /// How long a node waits for the members that it remembers.
 pub const START_WAIT: Time = Time::from_secs(10);
@@ -19,6 +17,7 @@ pub const START_WAIT: Time = Time::from_secs(10);
 /// answers its peers.
 const STEP: usize = 20_000;
 
+/// Invariant: nothing is merged during the wait, because a member may know that the disk is stale.
 #[derive(Debug)]
 pub(super) struct Start {
     /// What is not merged yet.
@@ -33,6 +32,14 @@ pub(super) struct Start {
     knows_members: bool,
     /// When to continue, before the end of the wait.
     check_at: Option<Time>,
+}
+
+/// How the wait has ended.
+pub(super) struct Meeting {
+    /// No member was running, so the whole mesh has restarted.
+    pub(super) is_reboot: bool,
+    /// The remembered members that have not returned from that restart.
+    pub(super) missing: Vec<String>,
 }
 
 impl Start {
@@ -79,84 +86,66 @@ impl Start {
     /// Whether a member runs. It has met the others, or has waited for them.
     fn has_met_running(&self, mesh: &Mesh) -> bool {
         let mut live = mesh.live().iter();
-        live.any(|it| !mesh.knows_jobs(*it) || self.heard.get(it) == Some(&false))
+        live.any(|it| !mesh.speaks_12(*it) || self.heard.get(it) == Some(&false))
     }
-}
 
-/// Takes the next step of the start, if there is one.
-pub(super) fn advance(core: &mut Core) {
-    let Some(mut start) = core.storage.as_mut().and_then(|it| it.start.take()) else {
-        return;
-    };
-    start.check_at = None;
-    if start.is_waiting() {
-        end_wait(core, &mut start);
-    }
-    if !start.is_waiting() {
-        merge_some(core, &mut start);
-        start.check_at = Some(core.now);
-        if start.rows.queues.is_empty() && start.rows.partitions.is_empty() {
-            values::Stored(&mut core.kept).note_restored();
-            return announce(core);
+    /// Ends the wait, if the node has met the members or the time is over.
+    pub(super) fn end_wait(
+        &mut self,
+        mesh: &Mesh,
+        members: &Members,
+        now: Time,
+    ) -> Option<Meeting> {
+        let until = self.waits_until.filter(|_| self.knows_members)?;
+        let remembered = self.rows.header.members.keys();
+        let is_reboot = !self.has_met_running(mesh);
+        let missing = remembered.filter(|it| is_reboot && !members.is_live(it));
+        let missing = Vec::from_iter(missing.cloned());
+        let is_heard = |it: &Instance| !mesh.speaks_12(*it) || self.heard.contains_key(it);
+        let has_met = mesh.live().iter().all(is_heard) && missing.is_empty();
+        if !has_met && now < until {
+            return None;
         }
+        self.waits_until = None;
+        Some(Meeting { is_reboot, missing })
     }
-    core.storage.as_mut().expect("it had a start").start = Some(start);
-}
 
-/// Ends the wait if it is over, and decides whether the disk is stale.
-fn end_wait(core: &mut Core, start: &mut Start) {
-    let (mesh, now) = (&core.mesh, core.now);
-    let storage: &mut Storage = core.storage.as_mut().expect("it had a start");
-    if !start.knows_members || storage.is_leaving {
-        return;
+    /// What is not merged yet.
+    pub(super) fn rows(&self) -> &Rows {
+        &self.rows
     }
-    let remembered = start.rows.header.members.keys();
-    let missing = Vec::from_iter(remembered.filter(|it| !storage.live.contains(*it)).cloned());
-    let is_heard = |it: &Instance| !mesh.knows_jobs(*it) || start.heard.contains_key(it);
-    let is_reboot = !start.has_met_running(mesh);
-    let has_met = mesh.live().iter().all(is_heard) && (missing.is_empty() || !is_reboot);
-    if !has_met && start.waits_until.is_some_and(|at| now < at) {
-        return;
-    }
-    start.waits_until = None;
-    let (tasks, topics) = (start.rows.tasks(), start.rows.topics());
-    if tasks + topics > 0 && core.horizon.has_passed(start.rows.header.mesh_ms, now) {
-        (start.rows, storage.sets_aside) = (Rows::default(), true);
-        (storage.groups, storage.recent, storage.recent_ids) = Default::default();
-        return;
-    }
-    if is_reboot {
-        storage.missing = missing;
-        Announcements(&mut core.router).keep_groups(storage.groups.clone(), now);
-    }
-    // A running member may have started empty, so it does not prove that groups are abandoned.
-    if is_reboot || start.rows.has_group_messages() {
-        queues::Stored(&mut core.queues).keep_groups(Time::MAX, now);
-    }
-    core.outputs.push_back(Output::Restoring {
-        tasks,
-        topics,
-        missing: storage.missing.clone(),
-    });
-}
 
-fn merge_some(core: &mut Core, start: &mut Start) {
-    let (storage, now) = (core.storage.as_ref().expect("it had a start"), core.now);
-    let (clocks, mut merged) = (
-        storage.clocks(values::Stored::wall(&core.kept, now), now),
-        0,
-    );
-    while merged < STEP {
-        if let Some((queue, rows)) = start.rows.queues.pop_first() {
-            let ids = start.message_ids.remove(&queue).unwrap_or_default();
-            merged += 1 + rows.tasks.len() + ids.len();
-            queues::Stored(&mut core.queues).restore(&queue, (rows, ids), clocks, now);
-        } else if let Some((partition, rows)) = start.rows.partitions.pop_first() {
-            let keys = start.keys.remove(&partition).unwrap_or_default();
-            merged += 1 + rows.topics.len() + keys.len();
-            values::Stored(&mut core.kept).restore(partition, (rows, keys), clocks, now);
-        } else {
-            return;
+    /// The disk is stale, so nothing of it is merged.
+    pub(super) fn discard(&mut self) {
+        self.rows = Rows::default();
+    }
+
+    /// Merges the next rows, if the wait is over. Returns whether the start is complete.
+    pub(super) fn merge_some(
+        &mut self,
+        patterns: &mut Patterns,
+        clocks: Clocks,
+        now: Time,
+    ) -> bool {
+        if self.is_waiting() {
+            self.check_at = None;
+            return false;
         }
+        let mut merged = 0;
+        while merged < STEP {
+            if let Some((queue, rows)) = self.rows.queues.pop_first() {
+                let ids = self.message_ids.remove(&queue).unwrap_or_default();
+                merged += 1 + rows.tasks.len() + ids.len();
+                patterns.queues.restore(&queue, (rows, ids), clocks, now);
+            } else if let Some((partition, rows)) = self.rows.partitions.pop_first() {
+                let keys = self.keys.remove(&partition).unwrap_or_default();
+                merged += 1 + rows.topics.len() + keys.len();
+                patterns.kept.restore(partition, (rows, keys), clocks, now);
+            } else {
+                break;
+            }
+        }
+        self.check_at = Some(now);
+        self.rows.queues.is_empty() && self.rows.partitions.is_empty()
     }
 }

@@ -1,0 +1,87 @@
+//! The answers to clients' commands. They go through the services, which queue all replies.
+
+use zmesh_zmtp::address::Address;
+
+use crate::mesh::ClientId;
+use crate::names::groups;
+use crate::output::PublishError;
+use crate::services::Services;
+
+/// Notifies a client that every member knows that it has joined a group.
+pub(super) fn notify_joined(services: &mut Services, client: ClientId, name: &[u8]) {
+    if let Some((group, prefix)) = groups::parts(name) {
+        let frames = [b"$zmesh.subscribed", prefix, group];
+        services.send_to_client(client, &Address::NONE, &frames);
+    }
+}
+
+/// Notifies a client that its acked message is done. For a socket behind a proxy, `id` begins
+/// with its address.
+pub(super) fn notify_published(
+    services: &mut Services,
+    client: ClientId,
+    id: &[u8],
+    receivers: u32,
+) {
+    let ((address, id), receivers) = (Address::split(id), receivers.to_string());
+    let frames = [b"$zmesh.published", id, receivers.as_bytes()];
+    services.send_to_client(client, &address, &frames);
+}
+
+/// Notifies a client that its acked message was refused, or may not have reached all interested
+/// nodes.
+pub(super) fn notify_unpublished(
+    services: &mut Services,
+    client: ClientId,
+    id: &[u8],
+    why: PublishError,
+) {
+    let (code, text) = match why {
+        PublishError::Late => (
+            "timeout",
+            "an interested node has not acked the message in time, and may or may not have it: \
+             send it again with the same id",
+        ),
+        PublishError::Leaving => (
+            "busy",
+            "this node is about to end and has not taken the message: publish it at another",
+        ),
+        PublishError::Full => (
+            "busy",
+            "subscribers do not keep up, and this node can hold no more on its way to them: \
+             publish it again later",
+        ),
+        PublishError::GroupFull => (
+            "busy",
+            "a group that wants the message does not keep up and has no room for more; the \
+             others have it: send it again later with the same id",
+        ),
+    };
+    let (address, id) = Address::split(id);
+    let frames = [b"$zmesh.error", code.as_bytes(), text.as_bytes(), id];
+    services.send_to_client(client, &address, &frames);
+}
+
+/// Sends an error to a client, or to the socket behind it with this address.
+pub(super) fn refuse(
+    services: &mut Services,
+    client: ClientId,
+    address: &Address,
+    text: &str,
+    id: &[u8],
+) {
+    let frames = [b"$zmesh.error", &b"bad_request"[..], text.as_bytes(), id];
+    services.send_to_client(client, address, &frames);
+}
+
+/// The same for a command that is not permitted.
+pub(super) fn deny(
+    services: &mut Services,
+    client: ClientId,
+    address: &Address,
+    text: &str,
+    id: &[u8],
+) {
+    let frames = [&b"$zmesh.error"[..], b"denied", text.as_bytes(), id];
+    services.send_to_client(client, address, &frames);
+}

@@ -1,0 +1,101 @@
+//! Reads this node's part of a backup page by page, and adds the parts of a backup.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::disk::{Clocks, FormatError, Restored, Rows};
+use crate::mesh::Time;
+use crate::queues::{self, Queues};
+use crate::values::Kept;
+use crate::wire::PartitionSet;
+
+/// A page has about this many bytes, so that it delays messages only for a moment.
+const PAGE_BYTES: usize = 2 << 20;
+
+/// Where a page begins.
+#[derive(Debug, Serialize, Deserialize)]
+enum Cursor {
+    Tasks(queues::Cursor),
+    /// After this name, or with the first.
+    Topics(Option<Bytes>),
+}
+
+/// Some of the tasks and values that a node owns.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct BackupPage {
+    /// Their rows.
+    pub rows: Rows,
+    /// The cursor of the next page, if there is one.
+    pub next: Option<Vec<u8>>,
+}
+
+/// The result of restoring a part of a backup at one node.
+#[derive(Clone, Debug, Default)]
+pub struct Added {
+    /// The counts. They include only what this node owns.
+    pub restored: Restored,
+    /// The positions of the part's queues that this node owns.
+    pub queues: Vec<usize>,
+    changes: Vec<(Bytes, u64)>,
+    partitions: PartitionSet,
+}
+
+impl BackupPage {
+    pub(super) fn read(
+        queues: &Queues,
+        kept: &Kept,
+        cursor: &[u8],
+        now: Time,
+    ) -> Result<Self, FormatError> {
+        let cursor = match cursor {
+            [] => Cursor::Tasks(Default::default()),
+            _ => postcard::from_bytes(cursor).map_err(|_| FormatError::Malformed)?,
+        };
+        let mut rows = Rows::default();
+        rows.header.clocks = Clocks::new(kept.wall(now));
+        let next = match cursor {
+            Cursor::Tasks(after) => {
+                let next = queues.read_backup(&after, PAGE_BYTES, &mut rows, now);
+                Some(next.map_or(Cursor::Topics(None), Cursor::Tasks))
+            }
+            Cursor::Topics(after) => {
+                let next = kept.read_backup(after.as_deref(), PAGE_BYTES, &mut rows, now);
+                next.map(|name| Cursor::Topics(Some(name)))
+            }
+        };
+        let next = next.map(|it| postcard::to_allocvec(&it).expect("its lengths are known"));
+        Ok(Self { rows, next })
+    }
+}
+
+impl Added {
+    /// Adds what this node owns of a part.
+    pub(super) fn restore(
+        queues: &mut Queues,
+        kept: &mut Kept,
+        part: Rows,
+        again: bool,
+        now: Time,
+    ) -> Self {
+        let (mut added, clocks) = (Self::default(), part.header.clocks.resumed(kept.wall(now)));
+        for (position, (queue, rows)) in part.queues.into_iter().enumerate() {
+            let (before, restored) = (added.restored.total(), &mut added.restored);
+            let change = queues.add_backup((&queue, rows), (clocks, again), restored, now);
+            let is_owned = restored.total() > before;
+            added.queues.extend(is_owned.then_some(position));
+            added.changes.extend(change.map(|it| (queue, it)));
+        }
+        if !part.partitions.is_empty() {
+            let outcomes = &mut added.restored.topics;
+            added.partitions = kept.add_backup(part.partitions, clocks, again, outcomes, now);
+        }
+        added
+    }
+
+    pub(super) fn is_committed(&self, queues: &Queues, kept: &Kept) -> bool {
+        let mut changes = self.changes.iter();
+        changes.all(|(queue, change)| queues.is_replicated(queue, *change))
+            && kept.has_synced(&self.partitions)
+    }
+}

@@ -1,0 +1,44 @@
+//! The rows with ids for deduplication. Each batch adds one, and erases those that are too old.
+
+use std::collections::VecDeque;
+
+use crate::disk::{RecentIds, Rows, millis};
+use crate::pubsub::REMEMBERED;
+
+/// How many ids for deduplication the disk keeps: as many as queues and topics keep in memory.
+const MAX_RECENT_IDS: usize = 2_000_000;
+
+/// Invariant: it lists the rows on the disk, oldest first, and `ids` is the sum of their sizes.
+#[derive(Debug, Default)]
+pub(super) struct Recent {
+    /// The number, elapsed time and size of each row.
+    rows: VecDeque<(u64, u64, usize)>,
+    ids: usize,
+}
+
+impl Recent {
+    pub(super) fn of(stored: &Rows) -> Self {
+        let rows = stored.recent.iter();
+        let rows = VecDeque::from_iter(rows.map(|(key, it)| (*key, it.written_at, it.len())));
+        let ids = rows.iter().map(|it| it.2).sum();
+        Self { rows, ids }
+    }
+
+    /// Adds the row of new ids to a batch, and erases the rows of old ones.
+    pub(super) fn add(&mut self, batch: &mut Rows, mut ids: RecentIds) {
+        ids.written_at = batch.header.clocks.elapsed;
+        let is_old = |at: u64| at.saturating_add(millis(REMEMBERED)) < ids.written_at;
+        while let Some((number, at, count)) = self.rows.front().copied()
+            && (is_old(at) || self.ids > MAX_RECENT_IDS)
+        {
+            self.rows.pop_front();
+            (self.ids, batch.recent_from) = (self.ids - count, Some(number + 1));
+        }
+        if let count @ 1.. = ids.len() {
+            let number = batch.next_sequence();
+            self.rows.push_back((number, ids.written_at, count));
+            self.ids += count;
+            batch.recent.insert(number, ids);
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! Decides when the disk gets a batch, and builds it.
+
+use super::groups::Groups;
+use super::horizon::Horizon;
+use super::members::Members;
+use super::recent::Recent;
+use super::start::{Meeting, Start};
+use crate::core::{Context, Patterns};
+use crate::disk::{Clocks, Header, RecentIds, Rows};
+use crate::mesh::{Instance, Time, Topology};
+use crate::output::Output;
+
+/// How often changes are written that nobody waits for.
+const LAZY_EVERY: Time = Time::from_millis(100);
+
+/// How often the clocks are written while nothing else changes.
+const HEADER_EVERY: Time = Time::from_secs(60);
+
+/// A write that takes this long no longer delays a drain.
+const STUCK_AFTER: Time = Time::from_secs(3);
+
+/// Changes that the driver must write and sync together.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Batch {
+    /// The changes.
+    pub rows: Rows,
+    /// The disk is stale. The driver must first set its file aside, and begin an empty one.
+    pub sets_aside: bool,
+    /// Whether other disks may have replicas of the whole disk. `None` says: as before.
+    pub is_replicated: Option<bool>,
+}
+
+/// The state of a node with a disk.
+///
+/// Invariant: the driver has at most one batch at a time, and none until the stored rows are merged
+/// or set aside.
+#[derive(Debug)]
+pub(super) struct Storage {
+    /// The clocks at the time `opened_at`.
+    clocks: Clocks,
+    opened_at: Time,
+    /// See [`Header::sequence`].
+    sequence: u64,
+    phase: Phase,
+    members: Members,
+    groups: Groups,
+    recent: Recent,
+    sets_aside: bool,
+    is_leaving: bool,
+    lazy_at: Time,
+    header_at: Time,
+}
+
+#[derive(Debug)]
+enum Phase {
+    /// The stored rows are not merged yet.
+    Starting(Box<Start>),
+    Idle,
+    /// The driver knows that a batch is due.
+    Notified,
+    /// It has taken the batch.
+    Writing,
+}
+
+impl Storage {
+    pub(super) fn new(rows: Rows, wall: Time, now: Time) -> Self {
+        let clocks = rows.header.clocks.resumed(wall);
+        Self {
+            clocks,
+            opened_at: now,
+            sequence: rows.header.sequence,
+            members: Members::new(&rows.header, clocks),
+            groups: Groups::new(rows.groups.clone().unwrap_or_default()),
+            recent: Recent::of(&rows),
+            phase: Phase::Starting(Box::new(Start::new(rows, now))),
+            sets_aside: false,
+            is_leaving: false,
+            lazy_at: Time::ZERO,
+            header_at: Time::ZERO,
+        }
+    }
+
+    pub(super) fn is_restoring(&self) -> bool {
+        matches!(self.phase, Phase::Starting(_))
+    }
+
+    pub(super) fn missing_members(&self) -> Vec<String> {
+        self.members.missing()
+    }
+
+    pub(super) fn is_drained(&self, context: &Context, patterns: &Patterns) -> bool {
+        match &self.phase {
+            Phase::Starting(start) => start.is_waiting(),
+            Phase::Idle | Phase::Notified => {
+                !self.groups.is_changed() && patterns.unsynced().is_none()
+            }
+            Phase::Writing => {
+                let is_stuck = context.now >= self.lazy_at + STUCK_AFTER;
+                is_stuck && !context.mesh.stops_on_disk()
+            }
+        }
+    }
+
+    /// When the next batch is due, or the next step of the start.
+    pub(super) fn next_deadline(&self, patterns: &Patterns, now: Time) -> Option<Time> {
+        match &self.phase {
+            Phase::Starting(start) if self.is_leaving && start.is_waiting() => None,
+            Phase::Starting(start) => start.next_deadline(),
+            Phase::Idle => Some(self.next_batch_at(patterns, now)),
+            Phase::Notified | Phase::Writing => None,
+        }
+    }
+
+    fn next_batch_at(&self, patterns: &Patterns, now: Time) -> Time {
+        match patterns.unsynced() {
+            Some(true) => now,
+            Some(false) => self.lazy_at.max(now),
+            None if self.groups.is_changed() => now,
+            None => self.header_at.max(now),
+        }
+    }
+
+    /// [`Output::Disk`], if a batch is due.
+    pub(super) fn poll_output(&mut self, patterns: &Patterns, now: Time) -> Option<Output> {
+        if !matches!(self.phase, Phase::Idle) || now < self.next_batch_at(patterns, now) {
+            return None;
+        }
+        self.phase = Phase::Notified;
+        Some(Output::Disk)
+    }
+
+    pub(super) fn take_batch(
+        &mut self,
+        context: &Context,
+        patterns: &mut Patterns,
+        horizon: &Horizon,
+    ) -> Option<Batch> {
+        if !matches!(self.phase, Phase::Notified) {
+            return None;
+        }
+        let (mesh, now) = (&context.mesh, context.now);
+        let (mut rows, mut recent) = (Rows::default(), RecentIds::default());
+        let clocks = self.clocks(patterns.kept.wall(now), now);
+        let (mesh_ms, forgotten_ms) = horizon.times(now);
+        rows.header = Header {
+            clocks,
+            mesh_ms,
+            forgotten_ms,
+            sequence: self.sequence,
+            members: self.members.for_header(clocks),
+        };
+        patterns.queues.take_changes(&mut rows, &mut recent, now);
+        patterns.kept.take_changes(&mut rows, &mut recent, now);
+        self.recent.add(&mut rows, recent);
+        rows.groups = self.groups.take_changed();
+        (self.sequence, self.phase) = (rows.header.sequence, Phase::Writing);
+        (self.lazy_at, self.header_at) = (now + LAZY_EVERY, now + HEADER_EVERY);
+        let sets_aside = std::mem::take(&mut self.sets_aside);
+        let is_replicated = match mesh.live().iter().any(|it| mesh.has_disk(*it)) {
+            true => Some(true),
+            false if rows.header.members.is_empty() || rows.has_new_data() => Some(false),
+            false => None,
+        };
+        Some(Batch {
+            rows,
+            sets_aside,
+            is_replicated,
+        })
+    }
+
+    pub(super) fn handle_synced(&mut self, patterns: &mut Patterns, now: Time) {
+        if matches!(self.phase, Phase::Writing) {
+            self.phase = Phase::Idle;
+            patterns.queues.handle_synced(now);
+            patterns.kept.handle_synced(now);
+        }
+    }
+
+    pub(super) fn handle_topology(&mut self, topology: &Topology, wall: Time, now: Time) {
+        if self.members.set_live(topology, self.clocks(wall, now)) {
+            self.header_at = now;
+        }
+        if let Phase::Starting(start) = &mut self.phase {
+            start.note_members(now);
+        }
+    }
+
+    pub(super) fn note_status(&mut self, from: Instance, is_restoring: bool, now: Time) {
+        if let Phase::Starting(start) = &mut self.phase {
+            start.note_status(from, is_restoring, now);
+        }
+    }
+
+    pub(super) fn handle_leaving(&mut self) {
+        self.is_leaving = true;
+    }
+
+    /// Takes the next step of the start, or looks for changed groups.
+    pub(super) fn handle_timeout(
+        &mut self,
+        context: &mut Context,
+        patterns: &mut Patterns,
+        horizon: &Horizon,
+    ) {
+        if !self.is_leaving {
+            self.end_wait(context, patterns, horizon);
+        }
+        let clocks = self.clocks(patterns.kept.wall(context.now), context.now);
+        if let Phase::Starting(start) = &mut self.phase {
+            if !start.merge_some(patterns, clocks, context.now) {
+                return;
+            }
+            patterns.kept.note_restored();
+            self.phase = Phase::Idle;
+        }
+        self.groups.update(&patterns.router, self.is_leaving);
+    }
+
+    /// Ends the wait for the members if it is over, and decides whether the disk is stale.
+    fn end_wait(&mut self, context: &mut Context, patterns: &mut Patterns, horizon: &Horizon) {
+        let (Phase::Starting(start), now) = (&mut self.phase, context.now) else {
+            return;
+        };
+        let Some(meeting) = start.end_wait(&context.mesh, &self.members, now) else {
+            return;
+        };
+        let rows = start.rows();
+        let (tasks, topics) = (rows.tasks(), rows.topics());
+        if tasks + topics > 0 && horizon.has_passed(rows.header.mesh_ms, now) {
+            start.discard();
+            (self.groups, self.recent) = Default::default();
+            self.sets_aside = true;
+            return;
+        }
+        let Meeting { is_reboot, missing } = meeting;
+        if is_reboot {
+            self.members.set_missing(missing.clone());
+            patterns
+                .router
+                .keep_groups(self.groups.names().to_vec(), now);
+        }
+        // A running member may have started empty, so it does not prove that groups are abandoned.
+        if is_reboot || rows.has_group_messages() {
+            patterns.queues.keep_groups(Time::MAX, now);
+        }
+        context.outputs.push_back(Output::Restoring {
+            tasks,
+            topics,
+            missing,
+        });
+    }
+
+    fn clocks(&self, wall: Time, now: Time) -> Clocks {
+        self.clocks.after(now - self.opened_at, wall)
+    }
+}

@@ -1,0 +1,74 @@
+//! Reads topics for a backup, and adds those of a backup.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+use zmesh_partition::Partition;
+
+use super::store::{Values, topic_entries};
+use crate::disk::{Clocks, Outcomes, PartitionRows, Rows};
+use crate::mesh::Time;
+use crate::wire::PartitionSet;
+
+/// About the bytes that a topic adds to a page of a backup, without its name and messages.
+const TOPIC_BYTES: usize = 128;
+
+/// The partitions that have got topics from a backup, and those that this has changed.
+#[derive(Default)]
+pub(super) struct Additions {
+    pub(super) touched: PartitionSet,
+    pub(super) changed: PartitionSet,
+}
+
+/// Adds the topics after a name to a page, as far as their partitions are owned.
+pub(super) fn read(
+    values: &Values,
+    owned: &PartitionSet,
+    after: Option<&[u8]>,
+    mut bytes: usize,
+    page: &mut Rows,
+    now: Time,
+) -> Option<Bytes> {
+    let after = after.map_or(Bound::Unbounded, Bound::Excluded);
+    for name in values.names(b"", after) {
+        let partition = Partition::of_topic(name).get();
+        let mut cost = TOPIC_BYTES + name.len();
+        if owned.contains(partition)
+            && let Some(rows) = values.backup_rows(name, page.header.clocks, now)
+        {
+            let messages = rows.entries.iter().filter_map(|it| it.1.message.as_ref());
+            cost += messages.map(Bytes::len).sum::<usize>();
+            let topics = &mut page.partitions.entry(partition).or_default().topics;
+            topics.insert(name.clone(), rows);
+        }
+        bytes = bytes.saturating_sub(cost);
+        if bytes == 0 {
+            return Some(name.clone());
+        }
+    }
+    None
+}
+
+/// Adds the topics of a backup, as far as their partitions are readable.
+pub(super) fn add(
+    values: &mut Values,
+    readable: &PartitionSet,
+    partitions: impl IntoIterator<Item = (u16, PartitionRows)>,
+    clocks: Clocks,
+    again: bool,
+    outcomes: &mut Outcomes,
+    now: Time,
+) -> Additions {
+    let mut added = Additions::default();
+    for (name, rows) in partitions.into_iter().flat_map(|it| it.1.topics) {
+        let partition = Partition::of_topic(&name).get();
+        if readable.contains(partition) {
+            let topic = topic_entries(&name, rows, clocks);
+            added.touched.insert(partition);
+            if values.add_topic(topic, again, outcomes, now) {
+                added.changed.insert(partition);
+            }
+        }
+    }
+    added
+}

@@ -1,0 +1,123 @@
+//! Passes the messages of other nodes to the parts of [`Kept`].
+
+use super::offers::GRACE;
+use super::{Kept, older, parked};
+use crate::mesh::{Instance, Time};
+use crate::output::Inner;
+use crate::wire::PartitionSet;
+use crate::wire::values::{KEPT, Message, Part, Stamped, State};
+
+impl Kept {
+    /// A message has arrived over the link from a node.
+    pub fn handle_message(&mut self, from: Instance, message: Message, now: Time) {
+        self.context.now = now;
+        self.activate();
+        let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
+        let (owner, offers, claims) = (&mut self.owner, &mut self.offers, &mut self.claims);
+        match message {
+            Message::Begin { stream } => {
+                replicas.handle_begin(from, stream);
+                // The owner probably sends them again.
+                let ended = copies.end_replicas(from, &PartitionSet::all());
+                offers.check_all_at(ended.iter(), now + GRACE);
+            }
+            Message::Replicate(records) => {
+                let unstamped = |logged| Stamped { stamp: 0, logged };
+                let records = records.into_iter().map(unstamped).collect();
+                replicas.handle_append(context, copies, offers, from, records);
+            }
+            Message::Append(records) => {
+                replicas.handle_append(context, copies, offers, from, records);
+            }
+            Message::State(state) => self.handle_state(from, state),
+            Message::Merge(piece) => self.handle_piece(from, piece, false),
+            Message::Merged(receipts) => offers.handle_receipts(context, copies, from, receipts),
+            Message::Dismissed(partitions) => {
+                offers.check_all_at(copies.end_replicas(from, &partitions).iter(), now);
+                offers.send_due(context, copies);
+            }
+            Message::Finished(records) => copies.forget_finished(from, records),
+            Message::Replicated { stream, count } => self.handle_ack(from, stream, count),
+            Message::Incomplete(partition) => {
+                owner.handle_incomplete(context, copies, replicas, from, partition);
+            }
+            Message::Superseded(partitions) => self.handle_superseded(from, partitions),
+            // The claim is repeated, and its answer must include the copies on the disk.
+            Message::Claim { .. } if self.is_restoring => {}
+            Message::Claim { term, partitions } => {
+                claims.handle_claim(context, copies, offers, from, term, &partitions);
+            }
+            Message::Claimed { term, refused } => {
+                claims.handle_answer(from, term, &refused, now);
+                self.check_claims();
+            }
+            Message::Elsewhere(partition) => context.output(Inner::Elsewhere(partition | KEPT)),
+            Message::Fetch(fetch) => self.fetches.handle(context, copies, from, &fetch),
+            Message::Sync(request) => replicas.handle_sync(context, from, request),
+            Message::Synced(request) => {
+                let syncs = owner.syncs_mut();
+                syncs.handle_replica_synced(context, copies, from, request);
+            }
+            Message::AskFinished(partitions) => {
+                let readable = partitions.and(&copies.ownership().readable(context));
+                parked::tell_finished(context, copies.values(), from, &readable);
+            }
+            Message::FinishedIds(partition, ids) => {
+                let parked = offers.parked();
+                parked.handle_finished(copies.values_mut(), partition, ids, now);
+            }
+            Message::Park => offers.require_parking(),
+        }
+    }
+
+    /// An older node sends a piece of a partition's state.
+    fn handle_state(&mut self, from: Instance, state: State) {
+        let next = self.incoming.next_index(from, state.partition);
+        let index = if state.begins { 0 } else { next };
+        let arrival = self.copies.values().wall(self.context.now);
+        self.handle_piece(from, older::piece_of(state, index, arrival), true);
+    }
+
+    /// A node sends a piece of a copy.
+    fn handle_piece(&mut self, from: Instance, mut piece: Part, is_converted: bool) {
+        let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
+        let (owner, offers, incoming) = (&mut self.owner, &mut self.offers, &mut self.incoming);
+        let (partition, offer, end) = (piece.partition, piece.offer, piece.end.take());
+        match offer {
+            Some(_) => self.claims.note_piece(from, context.now),
+            None => offers.note_piece(from, context.now),
+        }
+        incoming.add(from, piece);
+        let Some(end) = end else { return };
+        let Some(whole) = incoming.finish(from, partition, end, offer, is_converted) else {
+            if offer.is_none() {
+                replicas.handle_broken_copy(context, from, partition);
+            }
+            return;
+        };
+        self.claims.note_term(whole.end.term);
+        let is_claimed = self.claims.contains(partition);
+        match offer {
+            Some(offer) => owner.handle_offer(context, copies, replicas, offers, whole, offer),
+            None => replicas.handle_copy(context, copies, offers, whole, is_claimed),
+        }
+    }
+
+    fn handle_ack(&mut self, from: Instance, stream: u64, count: u64) {
+        let (context, copies) = (&mut self.context, &mut self.copies);
+        let are_waiting = !self.fetches.is_empty() && !copies.ownership().withheld().is_empty();
+        self.owner.handle_ack(context, copies, from, stream, count);
+        if are_waiting {
+            self.check_claims();
+        }
+    }
+
+    fn handle_superseded(&mut self, from: Instance, partitions: Vec<(u16, u64)>) {
+        let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
+        let (owner, offers) = (&mut self.owner, &mut self.offers);
+        partitions.iter().for_each(|it| self.claims.note_term(it.1));
+        owner.handle_superseded(context, copies, replicas, offers, from, partitions);
+        self.review();
+        self.offers.send_due(&mut self.context, &self.copies);
+    }
+}

@@ -1,0 +1,365 @@
+//! This node as an owner: a record goes into the log, to the replica, and then to the subscribers.
+
+use std::collections::BTreeMap;
+
+use super::context::Context;
+use super::copies::Copies;
+use super::log::{Added, Log};
+use super::offers::Offers;
+use super::pieces::Whole;
+use super::refusals::Refusals;
+use super::replicas::Replicas;
+use super::replication::{Change, Replica, Replication};
+use super::syncs::{Ack, Syncs};
+use crate::mesh::{Instance, Time};
+use crate::output::Inner;
+use crate::wire::PartitionSet;
+use crate::wire::values::{KEPT, LastRecord, Message, Record};
+
+/// The records and offers that this node has received as an owner, until it has acked them.
+///
+/// Invariant: each record is added to its log, held or refused. A record is published, and an offer
+/// is confirmed, only when the replica has acked it, or if there is no other node for a replica.
+#[derive(Debug, Default)]
+pub(super) struct Owner {
+    /// Records for partitions that this node does not own yet, by origin, partition and number. An
+    /// origin can send them several times.
+    held: BTreeMap<(Instance, u16, u64), Record>,
+    refusals: Refusals,
+    replication: Replication,
+    /// Merged offers that wait for the replica's ack: their numbers, by partition and sender.
+    merged: BTreeMap<(u16, Instance), u64>,
+    syncs: Syncs,
+}
+
+impl Owner {
+    pub(super) fn replication(&self) -> &Replication {
+        &self.replication
+    }
+
+    pub(super) fn syncs(&self) -> &Syncs {
+        &self.syncs
+    }
+
+    pub(super) fn syncs_mut(&mut self) -> &mut Syncs {
+        &mut self.syncs
+    }
+
+    /// Whether records wait for a claim.
+    pub(super) fn holds_records(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    /// Whether nothing waits for a claim, a replica or a disk.
+    pub(super) fn is_idle(&self) -> bool {
+        self.held.is_empty() && self.replication.is_complete() && self.syncs.is_idle()
+    }
+
+    /// Refuses a record that may have waited in a stalled link. Returns whether it has done so.
+    pub(super) fn refuse_if_delayed(&mut self, context: &mut Context, record: &Record) -> bool {
+        let is_delayed = self.refusals.is_delayed(record, &context.mesh, context.now);
+        if is_delayed {
+            self.refusals.refuse(context, record);
+        }
+        is_delayed
+    }
+
+    /// Adds a record to its log, or keeps it until this node is the owner. If another node is the
+    /// owner, the origin must send it there.
+    pub(super) fn route(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        replicas: &mut Replicas,
+        record: Record,
+    ) {
+        let partition = record.partition();
+        if copies.owns(partition) {
+            let known = copies.log(partition);
+            if self.refusals.follows_a_gap(&record, known) {
+                return self.refusals.refuse(context, &record);
+            }
+            self.refusals.accept(&record);
+            self.add(context, copies, replicas, record);
+        } else if context.mine.contains(partition) {
+            let key = (record.origin, partition, record.header.first);
+            self.held.insert(key, record);
+        } else {
+            self.refusals.refuse(context, &record);
+        }
+    }
+
+    /// Routes the held records again, after a claim has ended.
+    pub(super) fn route_held(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        replicas: &mut Replicas,
+    ) {
+        let mut held = Vec::from_iter(std::mem::take(&mut self.held).into_values());
+        // An origin that is gone may have had its records acked elsewhere, so they are older.
+        held.sort_by_key(|it| context.mesh.is_live(it.origin));
+        for record in held {
+            self.route(context, copies, replicas, record);
+        }
+    }
+
+    fn add(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        replicas: &mut Replicas,
+        record: Record,
+    ) {
+        let (origin, partition, number) = (record.origin, record.partition(), record.header.last());
+        match copies.add(record, context.now) {
+            (Added::Unfinished, _) => {}
+            (Added::Finished(receivers), _) => {
+                let ack = Ack::Done(origin, number, receivers);
+                self.syncs.ack_when_synced(context, copies, partition, ack);
+            }
+            (Added::New, log) => {
+                // A new log has no replica yet. It gets the record with the copy.
+                let Some((replica, entry)) = log.replica.zip(log.unfinished.back()) else {
+                    return self.replicate(context, copies, replicas, partition);
+                };
+                context.replicate(replica.node, entry.stamped());
+                let change = Change {
+                    partition,
+                    last: log.last,
+                    copy: replica.copy,
+                };
+                self.replication
+                    .note_sent(replica.node, change, context.now);
+            }
+        }
+    }
+
+    /// A replica has stored a number of changes.
+    pub(super) fn handle_ack(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        from: Instance,
+        stream: u64,
+        count: u64,
+    ) {
+        let now = context.now;
+        for change in self.replication.handle_ack(from, stream, count, now) {
+            let Some(completes) = copies.note_acked(change) else {
+                continue;
+            };
+            if completes {
+                self.confirm_offers(context, copies, change.partition);
+            }
+            self.publish(context, copies, change.partition, change.last);
+        }
+    }
+
+    fn publish(&mut self, context: &mut Context, copies: &mut Copies, partition: u16, number: u64) {
+        let is_behind = copies.publish(context, partition, number);
+        self.syncs.ack_skipped(context, copies, partition);
+        if is_behind {
+            context.output(Inner::Merged(partition));
+        }
+    }
+
+    /// All interested nodes have a record.
+    pub(super) fn handle_finished(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        origin: Instance,
+        record: (u16, u64, u32),
+    ) {
+        let (partition, number, receivers) = (record.0 & !KEPT, record.1, record.2);
+        let finished = LastRecord {
+            origin,
+            number,
+            receivers,
+        };
+        let is_plain = copies.finish(partition, finished);
+        // Without disks, the router has notified the origin already.
+        if context.mesh.knows_disks() {
+            let ack = Ack::Done(origin, number, receivers);
+            match is_plain {
+                true => context.output(Inner::Done(origin, record)),
+                false => self.syncs.ack_when_synced(context, copies, partition, ack),
+            }
+        }
+        self.syncs.ack_skipped(context, copies, partition);
+    }
+
+    /// Sends the copy of an owned partition to the node where its replica belongs. Only an owner
+    /// without any other node continues alone.
+    pub(super) fn replicate(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        replicas: &mut Replicas,
+        partition: u16,
+    ) {
+        let node = context.replica_of(partition);
+        if let Some(before) = copies.replica(partition).filter(|it| Some(it.node) != node) {
+            self.replication.dismiss(before.node, partition);
+        }
+        let replica = node.map(|it| self.replication.begin_copy(context, replicas, it));
+        let last = copies.set_replica(partition, replica);
+        let Some(Replica { node, copy, .. }) = replica else {
+            self.confirm_offers(context, copies, partition);
+            return self.publish(context, copies, partition, last);
+        };
+        copies.send(context, partition, node, None);
+        let change = Change {
+            partition,
+            last,
+            copy,
+        };
+        self.replication.note_sent(node, change, context.now);
+    }
+
+    /// Sends a node all partitions whose replica it has, in a new stream.
+    pub(super) fn replicate_all(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        replicas: &mut Replicas,
+        peer: Instance,
+    ) {
+        self.replication.begin(context, replicas, peer);
+        for partition in owned_where(copies, |_, node| node == Some(peer)).iter() {
+            self.replicate(context, copies, replicas, partition);
+        }
+    }
+
+    /// Moves the replicas that belong at another node now.
+    pub(super) fn move_replicas(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        replicas: &mut Replicas,
+    ) {
+        for partition in owned_where(copies, |it, node| node != context.replica_of(it)).iter() {
+            self.replicate(context, copies, replicas, partition);
+        }
+    }
+
+    /// A node has refused changes of a partition. If it has the replica, it gets the whole copy.
+    pub(super) fn handle_incomplete(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        replicas: &mut Replicas,
+        from: Instance,
+        partition: u16,
+    ) {
+        if copies.replica(partition).is_some_and(|it| it.node == from) {
+            self.replicate(context, copies, replicas, partition);
+        }
+    }
+
+    /// Another node has become the owner of partitions, because this one was considered dead. Of
+    /// two owners, the one with the newer term stays.
+    pub(super) fn handle_superseded(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        replicas: &mut Replicas,
+        offers: &mut Offers,
+        from: Instance,
+        partitions: Vec<(u16, u64)>,
+    ) {
+        let mut newer = Vec::new();
+        for (partition, term) in partitions {
+            let Some(own) = copies.term(partition).filter(|_| copies.owns(partition)) else {
+                continue;
+            };
+            if own > term {
+                newer.push((partition, own));
+                self.handle_incomplete(context, copies, replicas, from, partition);
+                continue;
+            }
+            copies.yield_to(partition, from, term);
+            offers.check_at(partition, context.now);
+            for record in copies.log(partition).into_iter().flat_map(Log::unpublished) {
+                self.refusals.refuse(context, record);
+            }
+        }
+        if !newer.is_empty() {
+            context.reply(from, Message::Superseded(newer));
+        }
+    }
+
+    /// A node offers its copy, or answers a claim with it.
+    pub(super) fn handle_offer(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        replicas: &mut Replicas,
+        offers: &mut Offers,
+        whole: Whole,
+        offer: u64,
+    ) {
+        let (partition, from) = (whole.partition, whole.from);
+        let is_owned = copies.owns(partition);
+        if !is_owned && !context.mine.contains(partition) {
+            return;
+        }
+        let merged = &mut self.merged;
+        let is_new = !whole.is_converted && merged.insert((partition, from), offer) != Some(offer);
+        let is_first = copies.log(partition).is_none();
+        let takes_log = !is_owned && copies.is_outranked_by(&whole);
+        let is_changed = copies.merge(context, whole, takes_log);
+        offers.note_source(partition, from);
+        if !is_owned {
+            return;
+        }
+        let replica = copies.replica(partition);
+        if is_changed || is_first {
+            copies.note_merged(partition, is_changed);
+            self.replicate(context, copies, replicas, partition);
+        } else if is_new && replica.is_some_and(|it| it.node != from) {
+            // If this node was considered dead, its replica may have been handed off and forgotten.
+            self.replicate(context, copies, replicas, partition);
+        } else if replica.is_none_or(|it| it.is_complete) {
+            self.confirm_offers(context, copies, partition);
+        }
+    }
+
+    /// The replica has this node's copy of a partition, or there is no other node for it.
+    fn confirm_offers(&mut self, context: &mut Context, copies: &Copies, partition: u16) {
+        let of_partition = (partition, Instance(0))..=(partition, Instance(u64::MAX));
+        while let Some((&key, &offer)) = self.merged.range(of_partition.clone()).next() {
+            self.merged.remove(&key);
+            let ack = Ack::Receipt(key.1, offer);
+            self.syncs.ack_when_synced(context, copies, partition, ack);
+        }
+    }
+
+    /// Sends what an input has collected, so that a node gets at most one message of each kind.
+    pub(super) fn flush(&mut self, context: &mut Context, copies: &Copies) {
+        self.replication.send_dismissals(context, copies);
+        self.syncs.send_requests(context, false);
+        self.syncs.send_receipts(context);
+    }
+
+    /// The link to a node has taken a message.
+    pub(super) fn note_taken(&mut self, to: Instance, now: Time) {
+        self.replication.note_taken(to, now);
+    }
+
+    /// Forgets the nodes that have gone.
+    pub(super) fn retain_live(&mut self, context: &Context) {
+        self.replication.retain_live(context);
+        self.merged.retain(|key, _| context.live.contains(&key.1));
+        let is_here = |node: &Instance| *node == context.me || context.live.contains(node);
+        self.refusals.retain(is_here);
+    }
+}
+
+/// Selects owned partitions with a copy, by their number and the node of their replica.
+fn owned_where(copies: &Copies, selects: impl Fn(u16, Option<Instance>) -> bool) -> PartitionSet {
+    let owned = copies.partitions().filter(|it| copies.owns(*it));
+    let selected = owned.filter(|it| selects(*it, copies.replica(*it).map(|it| it.node)));
+    selected.collect()
+}

@@ -1,0 +1,113 @@
+//! Which partitions this node owns, and whose values it may show. Terms decide who may order new
+//! messages, but not which values stay.
+
+use std::collections::{BTreeMap, HashMap};
+
+use foldhash::fast::FixedState;
+
+use super::context::Context;
+use crate::mesh::Instance;
+use crate::wire::PartitionSet;
+use crate::wire::values::Message;
+
+/// Invariant: each owned partition has a term, and only owned ones are withheld or unannounced.
+#[derive(Debug, Default)]
+pub(super) struct Ownership {
+    /// The partitions that this node owns.
+    owned: PartitionSet,
+    /// Those with values that it has not published yet. Subscribers wait for the replica's ack.
+    withheld: PartitionSet,
+    /// Partitions whose subscribers must catch up, once the replica has the merged copy.
+    unannounced: PartitionSet,
+    /// Since which term it owns a partition, or else the last term that it knows without a log.
+    terms: HashMap<u16, u64, FixedState>,
+}
+
+impl Ownership {
+    pub(super) fn owned(&self) -> &PartitionSet {
+        &self.owned
+    }
+
+    pub(super) fn withheld(&self) -> &PartitionSet {
+        &self.withheld
+    }
+
+    pub(super) fn term(&self, partition: u16) -> Option<u64> {
+        self.terms.get(&partition).copied()
+    }
+
+    /// The partitions whose current values this node has. After a pause or a cut, other nodes may
+    /// have newer ones, or the only ones.
+    pub(super) fn readable(&self, context: &Context) -> PartitionSet {
+        let (mesh, now) = (&context.mesh, context.now);
+        if mesh.was_isolated(now) || mesh.lacks_copies(now) {
+            return PartitionSet::default();
+        }
+        let mut readable = self.owned.clone();
+        readable.subtract(&self.withheld);
+        readable
+    }
+
+    pub(super) fn acquire(&mut self, partition: u16, term: u64) {
+        self.owned.insert(partition);
+        self.terms.insert(partition, term);
+    }
+
+    /// Gives up a partition. If this node owned it, returns since which term.
+    pub(super) fn release(&mut self, partition: u16) -> Option<u64> {
+        self.withheld.remove(partition);
+        self.unannounced.remove(partition);
+        self.owned.remove(partition).then(|| self.terms[&partition])
+    }
+
+    /// Gives up all partitions but these.
+    pub(super) fn retain(&mut self, partitions: &PartitionSet) {
+        for set in [&mut self.owned, &mut self.withheld, &mut self.unannounced] {
+            *set = set.and(partitions);
+        }
+    }
+
+    /// Remembers the term of another owner. It fences off a former owner that takes this node for
+    /// its replica.
+    pub(super) fn fence(&mut self, partition: u16, term: u64) {
+        assert!(!self.owned.contains(partition), "an owner keeps its term");
+        self.terms.insert(partition, term);
+    }
+
+    /// Hides a partition from readers until it is published again.
+    pub(super) fn withhold(&mut self, partition: u16) {
+        assert!(self.owned.contains(partition), "only an owner has readers");
+        self.withheld.insert(partition);
+    }
+
+    /// A partition has values that its subscribers may not have.
+    pub(super) fn note_merged(&mut self, partition: u16) {
+        assert!(self.owned.contains(partition), "only an owner announces");
+        self.unannounced.insert(partition);
+    }
+
+    /// The replica has acked a partition. Returns whether its subscribers must catch up.
+    pub(super) fn note_published(&mut self, partition: u16) -> bool {
+        assert!(self.owned.contains(partition), "only an owner publishes");
+        self.withheld.remove(partition);
+        self.unannounced.remove(partition)
+    }
+
+    /// Reminds other nodes to claim the partitions that the ring assigns to them. Normally they do
+    /// so at once. A node that others have considered dead by mistake does not know that it has
+    /// lost them.
+    pub(super) fn remind_owners(&self, context: &mut Context) {
+        let mut others = self.owned.clone();
+        others.subtract(&context.mine);
+        let mut owners: BTreeMap<Instance, Vec<(u16, u64)>> = BTreeMap::new();
+        for partition in others.iter() {
+            if let Some(owner) = context.owner_of(partition) {
+                let term = self.terms.get(&partition).copied().unwrap_or_default();
+                owners.entry(owner).or_default().push((partition, term));
+            }
+        }
+        for (owner, partitions) in owners {
+            context.send(owner, Message::Superseded(partitions));
+        }
+    }
+}
