@@ -7,9 +7,9 @@ use bytes::Bytes;
 use zmesh_partition::Partition;
 
 use super::copy::QueueCopy;
-use super::journal::Journal;
-use super::parked::Parked;
-use super::store::Store;
+use super::copy::store::Store;
+use super::disk::journal::Journal;
+use super::disk::parked::Parked;
 use super::{Limits, older};
 use crate::mesh::{Instance, Mesh, Ring, Time};
 use crate::output::Output;

@@ -3,12 +3,20 @@
 //! The owner and its replica apply the same [`Change`]s. Only the owner decides what follows from
 //! a change (`merge`), so the replica cannot keep another task than the owner does.
 
+pub(crate) mod deduplication;
+pub(crate) mod finished;
+pub(crate) mod notes;
+pub(crate) mod store;
+pub(crate) mod table;
+pub(crate) mod task;
+
 use bytes::Bytes;
 
+use self::deduplication::Deduplication;
+use self::finished::Finished;
+use self::store::Store;
+use self::task::State;
 use super::context::Context;
-use super::deduplication::Deduplication;
-use super::finished::Finished;
-use super::store::{State, Store};
 use crate::mesh::Time;
 use crate::wire::queues::{Change, Entry, MessageId, Piece, Standing, TaskId, batches};
 
@@ -177,6 +185,7 @@ pub(super) fn fair_share(sizes: impl Iterator<Item = usize> + Clone, limit: usiz
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::owned::UNACKED;
+use super::owner::queue::UNACKED;
 use crate::wire::queues::{
     Carried, Change, Entry, FailureKind, FirstTask, Message, MessageId, NewEntry, Piece, Pushed,
 };

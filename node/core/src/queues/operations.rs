@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use super::Queues;
-use super::owned::is_arriving;
+use super::owner::queue::is_arriving;
 use crate::mesh::{Instance, Time};
 use crate::wire::queues::TaskId;
 

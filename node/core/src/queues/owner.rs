@@ -2,22 +2,24 @@
 //!
 //! [`QueueOwner`] has the state that all queues share, and [`OwnedQueue`] that of one queue.
 
-mod copies;
-mod groups;
-mod jobs;
-mod limits;
-mod reports;
-mod strays;
+pub(crate) mod backup;
+pub(crate) mod capacity;
+pub(crate) mod copies;
+pub(crate) mod groups;
+pub(crate) mod jobs;
+pub(crate) mod limits;
+pub(crate) mod queue;
+pub(crate) mod reports;
+pub(crate) mod strays;
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
 
 use bytes::Bytes;
 
+use self::queue::{OwnedQueue, Replication};
 use self::strays::Strays;
 use super::context::Context;
-use super::owned::{OwnedQueue, Replication};
-use super::replicas::Replica;
+use super::replica::Replica;
 use super::{Counts, Limits};
 use crate::mesh::{Instance, Pause, Time};
 use crate::wire::queues::{AckedTask, NewEntry, Piece};
@@ -90,8 +92,8 @@ impl QueueOwner {
     /// The queue with this name, which is created if necessary.
     fn open(&mut self, context: &mut Context, queue: &Bytes) -> &mut OwnedQueue {
         let owned = match self.queues.entry(queue.clone()) {
-            Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => {
+            btree_map::Entry::Occupied(entry) => entry.into_mut(),
+            btree_map::Entry::Vacant(entry) => {
                 let owned = entry.insert(OwnedQueue::new(queue.clone(), context.now));
                 self.replication.choose_replica(context, owned);
                 owned
@@ -358,9 +360,9 @@ impl QueueOwner {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
-    use crate::wire;
-    use crate::wire::queues::{Carried, Standing, TaskId};
+    use crate::wire::queues::{Carried, Entry, Standing, TaskId};
 
     #[test]
     fn idle_queues_are_checked_in_turn() {
@@ -381,7 +383,7 @@ mod tests {
             standing: Standing::Ready,
             body: Bytes::new().into(),
         };
-        let piece = Piece::of_tasks(vec![wire::queues::Entry::alone(task)]);
+        let piece = Piece::of_tasks(vec![Entry::alone(task)]);
         owner.merge(&mut context, &busy, [piece]);
         let mut checks: BTreeMap<Bytes, usize> = BTreeMap::new();
         for queue in (0..IDLE_SHARE).flat_map(|_| owner.due(&context)) {

@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use bytes::Bytes;
 
 use super::Queues;
-use super::owned::OwnedQueue;
-use super::store::Task;
+use super::copy::task::Task;
+use super::owner::queue::OwnedQueue;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::wire::queues::{TaskId, failures};
 use crate::workers::OutboundStats;

@@ -1,273 +1,368 @@
-//! A client of this node that is a worker: its credits, and the tasks that it has.
+//! The worker's node: passes tasks to workers, and reports the outcomes to the owner.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
+pub(crate) mod client;
+pub(crate) mod registering;
+pub(crate) mod relayed;
+pub(crate) mod unmatched;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use foldhash::fast::FixedState;
+use zmesh_zmtp::frames::last_frame;
 
-use super::isolation::Isolation;
-use super::progress::{MIN_REPORTED_TIME, Progress};
-use super::silent::Silent;
-use crate::memory::Shrink;
-use crate::mesh::{Instance, Time};
-use crate::names::groups::GROUP;
-use crate::pubsub::plain;
-use crate::wire::queues::{Carried, ReportedTask, TaskId, mark};
-use crate::workers::{Outbound, OutboundStats, Siblings};
+use self::client::{InFlight, Worker};
+use self::relayed::Relay;
+use self::unmatched::Unmatched;
+use super::context::Context;
+use super::failure::Failure;
+use crate::command::NEEDS_UPGRADE;
+use crate::mesh::{ClientId, Instance};
+use crate::output::Output;
+use crate::wire::queues::{
+    Carried, FailureKind, Message, Outcome, Registration, ReportedTask, TaskId,
+};
+use crate::workers::relay::Reporter;
 
-/// Queues of one worker. Further ones are refused.
-pub(super) const MAX_QUEUES: usize = 1000;
+/// An owner, one of its queues, and a worker of that queue.
+pub(super) type Key = (Instance, Bytes, ClientId);
 
-/// How many owners of a queue are remembered.
-const MAX_OWNERS: usize = 8;
-
-/// How many bytes of waiting tasks are encoded for one write.
-const WRITE_BYTES: usize = 32 << 10;
-
+/// The clients of this node that are workers.
 #[derive(Debug, Default)]
-pub(super) struct Worker {
-    /// Credit by queue.
-    pub(super) credits: BTreeMap<Bytes, u32>,
-    /// Groups whose messages of a topic it wants together.
-    pub(super) sticky: BTreeSet<Bytes>,
-    pub(super) in_flight: HashMap<TaskId, InFlight, FixedState>,
-    /// The number of tasks that it was given.
-    given: u64,
-    /// For each queue, the last owners that gave it tasks, and the last sequence number from each.
-    /// An owner that was declared dead by mistake returns, and must learn what has arrived.
-    last_seqs: BTreeMap<Bytes, Vec<(Instance, u64)>>,
-    /// Tasks that are not encoded yet, so that they can still be marked, each with the owner that
-    /// gave it.
-    waiting: VecDeque<(Carried, Instance)>,
-    waiting_bytes: usize,
-    pub(super) out: Outbound,
-    /// Too many bytes wait for it, so it gets no tasks until it has read most of them.
-    pub(super) is_backlogged: bool,
-    pub(super) silent: Silent,
-    /// Other connections of its socket.
-    pub(super) siblings: Siblings,
-    pub(super) progress: Progress,
-    pub(super) isolation: Isolation,
+pub(super) struct Workers {
+    pub(super) clients: BTreeMap<ClientId, Worker>,
+    /// Registrations that have changed. Their messages are built when the link is ready for them.
+    pub(super) changed: BTreeSet<Key>,
+    /// Finished tasks that have not been reported to their owners.
+    pub(super) done: BTreeMap<Key, Vec<TaskId>>,
+    pub(super) relay: Relay,
+    pub(super) unmatched: Unmatched,
+    /// Workers whose progress the owners do not know yet.
+    pub(super) progressed: BTreeSet<ClientId>,
+    /// Workers with tasks that are held back.
+    pub(super) isolating: BTreeSet<ClientId>,
+    /// The node is about to stop, so its workers get no more tasks.
+    pub(super) is_leaving: bool,
 }
 
-/// A task that a client has.
-#[derive(Debug)]
-pub(super) struct InFlight {
-    pub(super) queue: Bytes,
-    /// Increases with each task.
-    pub(super) number: u64,
-    /// How often the client has received it, without a delivery that is held.
-    pub(super) times: u32,
-    /// The redelivery marks that its id had, one bit for each.
-    marks: u128,
-    /// When its time began.
-    pub(super) at: Time,
-    /// When it came from the owner, or when it was no longer held.
-    pub(super) given_at: Time,
-    /// The client has had it for too long and has asked for other tasks, so it no longer uses
-    /// credit.
-    pub(super) is_late: bool,
-    /// A delivery to the client is held back: see [`Isolation`].
-    pub(super) is_held: bool,
-    /// The mark in the client's last report of progress.
-    pub(super) reported: Option<u8>,
-    /// The owner has yet to learn of this report.
-    pub(super) is_unsent: bool,
-}
+impl Workers {
+    /// The number of clients with a credit.
+    pub(super) fn len(&self) -> usize {
+        let clients = self.clients.values();
+        clients.filter(|it| !it.credits.is_empty()).count()
+    }
 
-impl InFlight {
-    fn new(queue: &Bytes, number: u64, now: Time) -> Self {
-        Self {
-            queue: queue.clone(),
-            number,
-            times: 0,
-            marks: 0,
-            at: now,
-            given_at: now,
-            is_late: false,
-            is_held: false,
-            reported: None,
-            is_unsent: false,
+    pub(super) fn works(&self, client: ClientId) -> bool {
+        let worker = self.clients.get(&client);
+        worker.is_some_and(|it| !it.credits.is_empty() || !it.in_flight.is_empty())
+    }
+
+    pub(super) fn in_flight_of(&self, client: ClientId) -> usize {
+        self.clients.get(&client).map_or(0, |it| it.in_flight.len())
+    }
+
+    /// Whether no worker has a task and no outcome waits.
+    pub(super) fn are_idle(&self) -> bool {
+        let is_idle = self.clients.values().all(|it| it.in_flight.is_empty());
+        is_idle && self.done.is_empty() && self.relay.is_empty()
+    }
+
+    /// Does everything whose time has come.
+    pub(super) fn check(&mut self, context: &mut Context) {
+        self.close_stuck(context);
+        self.check_held(context);
+        self.send_due_progress(context);
+        self.unmatched.check(context);
+    }
+
+    /// Whether something waits for [`Workers::check`].
+    pub(super) fn needs_checks(&self) -> bool {
+        let has_reports = !self.progressed.is_empty() || !self.unmatched.is_empty();
+        has_reports || self.is_any_unwritten() || !self.isolating.is_empty()
+    }
+
+    /// The next message for an owner, apart from those in the [`Context`].
+    pub(super) fn take_message(&mut self, context: &mut Context, to: Instance) -> Option<Message> {
+        if let Some(key) = self.next_done(to) {
+            return self.take_done(context, key);
+        }
+        if let Some(message) = self.relay.take_message(context, to) {
+            return Some(message);
+        }
+        let first = (to, Bytes::new(), ClientId(0));
+        let key = self.changed.range(first..).next();
+        let key = key.filter(|key| key.0 == to)?.clone();
+        self.changed.remove(&key);
+        // They wait in the context, so they follow the registration.
+        self.send_marks(context, &key, None);
+        let mut registration = self.registration(key);
+        if context.owner_of(&registration.queue) != to {
+            // The queue has moved since. A former owner that has workers cannot finish its drain.
+            registration.credit = 0;
+        }
+        Some(Message::Registration(registration))
+    }
+
+    pub(super) fn next_done(&self, owner: Instance) -> Option<Key> {
+        let first = (owner, Bytes::new(), ClientId(0));
+        let (key, _) = self.done.range(first..).next()?;
+        (key.0 == owner).then(|| key.clone())
+    }
+
+    fn take_done(&mut self, context: &Context, key: Key) -> Option<Message> {
+        let tasks = self.done.remove(&key)?;
+        let (_, queue, client) = key;
+        Some(Message::Done {
+            queue,
+            worker: (context.me, client),
+            tasks,
+        })
+    }
+
+    /// Reports finished tasks to an owner at once. This must come before any registration: a task
+    /// that is neither held nor done counts as lost.
+    pub(super) fn send_done(&mut self, context: &mut Context, key: Key) {
+        let owner = key.0;
+        if let Some(message) = self.take_done(context, key) {
+            context.send(owner, message);
         }
     }
 
-    /// When it has exceeded the `time` of its queue.
-    pub(super) fn late_at(&self, time: Time) -> Time {
-        self.at + self.reported.map_or(time, |_| time.max(MIN_REPORTED_TIME))
-    }
-}
-
-impl Worker {
-    pub(super) fn works_for(&self, queue: &Bytes) -> bool {
-        self.credits.contains_key(queue)
-    }
-
-    /// Notes the sequence number of the last tasks from an owner.
-    pub(super) fn note_seq(&mut self, queue: &Bytes, owner: Instance, seq: u64) {
-        let last_seqs = self.last_seqs.entry(queue.clone()).or_default();
-        last_seqs.retain(|(of, _)| *of != owner);
-        if last_seqs.len() >= MAX_OWNERS {
-            last_seqs.remove(0);
+    /// An owner gives tasks to a worker.
+    pub(super) fn handle_give(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        queue: Bytes,
+        client: ClientId,
+        seq: u64,
+        tasks: Vec<Carried>,
+    ) {
+        let time = context.rule(&queue).time;
+        let patience = time * 3 / 4;
+        let mut worker = self.clients.get_mut(&client);
+        if let Some(worker) = &mut worker {
+            // This is noted even if the worker takes no tasks: its registration may be lost, and it
+            // may take tasks again later.
+            worker.note_seq(&queue, from, seq);
+            // A single task may have any size.
+            worker.is_backlogged |= worker.unread() >= context.limits.client_bytes;
         }
-        last_seqs.push((owner, seq));
-    }
-
-    /// The last sequence number from an owner, or 0 if it gave no tasks.
-    pub(super) fn last_seq(&self, queue: &Bytes, owner: Instance) -> u64 {
-        let mut last_seqs = self.last_seqs.get(queue).into_iter().flatten();
-        let last = last_seqs.find(|(of, _)| *of == owner);
-        last.map_or(0, |(_, seq)| *seq)
-    }
-
-    /// Unregisters from a queue. Returns whether it was registered.
-    pub(super) fn leave(&mut self, queue: &Bytes) -> bool {
-        self.sticky.remove(queue);
-        self.silent.end(queue);
-        if self.last_seqs.len() > 2 * MAX_QUEUES {
-            let busy: HashSet<&Bytes> = self.in_flight.values().map(|it| &it.queue).collect();
-            let credits = &self.credits;
-            self.last_seqs
-                .retain(|queue, _| credits.contains_key(queue) || busy.contains(queue));
+        let takes = |it: &Worker| !it.is_backlogged && it.works_for(&queue) && !it.excludes(&queue);
+        let Some(worker) = worker.filter(|it| takes(it)) else {
+            let tasks = tasks.into_iter().map(|task| task.id).collect();
+            let unseen = Failure::new(FailureKind::Unseen, "");
+            send_failed(context, (from, queue, client), tasks, unseen);
+            // The worker may still be connected, and take other tasks.
+            return self.update_all(context, client);
+        };
+        if worker.silent.is_of(&queue) {
+            context.start_ticking();
         }
-        self.credits.remove(queue).is_some()
+        let mut wakes = false;
+        // If a stall has outlasted the time of a task, the owner has given it to another worker.
+        let is_late = context.mesh.backlog_age(from, context.now) >= Some(time);
+        let is_in_doubt = is_late || context.is_in_doubt(from);
+        for mut task in tasks {
+            if is_in_doubt {
+                task.mark();
+            }
+            wakes |= worker.give(from, &queue, task, patience, context.now);
+        }
+        if wakes {
+            context.outputs.push_back(Output::Client(client));
+        }
+        self.release_held(context, client);
     }
 
-    /// Marks tasks of a queue that it has had for longer than `time`. Returns whether any are new.
-    /// A task that is not written yet is not late, because the client will still get it.
-    pub(super) fn note_late(&mut self, queue: &Bytes, time: Time, now: Time) -> bool {
-        let unwritten = self.silent.unwritten();
-        let in_flight = self.in_flight.iter_mut();
-        let written = in_flight.filter(|(id, _)| !unwritten.contains(id));
-        let late = written.map(|(_, it)| it).filter(|it| {
-            !it.is_late && !it.is_held && it.queue == *queue && it.late_at(time) <= now
-        });
-        late.map(|it| it.is_late = true).count() > 0
+    /// Marks the unwritten tasks that others may have delivered, because this node was paused or
+    /// has lost contact to their owner.
+    pub(super) fn mark_cut_off(&mut self, context: &Context) {
+        let was_away = context.mesh.may_be_replaced(context.now);
+        for worker in self.clients.values_mut() {
+            worker.mark_waiting(|owner| was_away || context.mesh.is_cut_off_from(owner));
+        }
     }
 
-    /// The tasks of a queue that use its credit, sorted.
-    pub(super) fn holding(&self, queue: &Bytes) -> Vec<TaskId> {
-        let tasks = self.in_flight.iter();
-        let tasks = tasks.filter(|(_, it)| it.queue == *queue && !it.is_late);
-        let mut holding: Vec<TaskId> = tasks.map(|(id, _)| *id).collect();
-        holding.sort_unstable();
-        holding
-    }
-
-    /// Whether it was given a task with this mark.
-    pub(super) fn has(&self, task: ReportedTask) -> bool {
-        let mark = 1u128 << (task.mark & 127);
-        let in_flight = self.in_flight.get(&task.id);
-        in_flight.is_some_and(|it| it.marks & mark != 0)
-    }
-
-    /// Bytes that wait for it.
-    pub(super) fn unread(&self) -> usize {
-        self.out.bytes() + self.waiting_bytes
-    }
-
-    pub(super) fn outbound_stats(&self) -> OutboundStats {
-        let mut stats = self.out.stats();
-        stats.waiting.messages += self.waiting.len() as u64;
-        stats.waiting.bytes += self.waiting_bytes as u64;
-        stats
-    }
-
-    /// The next bytes to write: whole messages.
-    pub(super) fn take_bytes(&mut self) -> Option<Bytes> {
-        self.encode(WRITE_BYTES);
-        let segment = self.out.pop()?;
-        self.silent.take(segment.len());
+    /// The next bytes to write to a client: whole messages.
+    pub(super) fn take_bytes(&mut self, context: &mut Context, client: ClientId) -> Option<Bytes> {
+        let worker = self.clients.get_mut(&client)?;
+        let segment = worker.take_bytes()?;
+        if worker.is_backlogged && worker.unread() <= context.limits.client_bytes / 2 {
+            worker.is_backlogged = false;
+            self.update_all(context, client);
+        }
         Some(segment)
     }
 
-    /// Encodes waiting tasks until this many bytes are ready.
-    fn encode(&mut self, bytes: usize) {
-        while self.out.bytes() < bytes
-            && let Some((task, _)) = self.waiting.pop_front()
-        {
-            self.waiting_bytes -= task.body.len();
-            let id = task.id.shown(task.attempt);
-            self.out.push(&[id.as_bytes()], &task.body);
+    /// A worker makes a report about a task. It need not have the task: another node may have given
+    /// it, or the worker has reconnected since.
+    pub(super) fn handle_report(
+        &mut self,
+        context: &mut Context,
+        reporter: Reporter,
+        id: &[u8],
+        outcome: Outcome,
+    ) {
+        let client = reporter.at.1;
+        if id == b"$zmesh.error" {
+            // A worker may mistake an error for a task. This gets no answer, to avoid a loop.
+            return;
         }
-        self.waiting.shrink();
+        if outcome.needs_jobs() && !context.mesh.all_know_jobs() {
+            return self.refuse(context, client, NEEDS_UPGRADE);
+        }
+        let Some(task) = TaskId::parse_reported(id) else {
+            let text = "$zmesh.working, done, failed and reject name a task by the id that came \
+                        with it";
+            return self.refuse(context, client, text);
+        };
+        if !self.apply_report(context, client, task, &outcome) {
+            self.end_elsewhere(context, reporter, task, outcome);
+        }
     }
 
-    /// Marks the waiting tasks from some owners.
-    pub(super) fn mark_waiting(&mut self, is_in_doubt: impl Fn(Instance) -> bool) {
-        let unwritten = self.waiting.iter_mut().chain(&mut self.isolation.held);
-        for (task, _) in unwritten.filter(|it| is_in_doubt(it.1)) {
-            task.mark();
-            if let Some(in_flight) = self.in_flight.get_mut(&task.id) {
-                in_flight.marks |= 1u128 << (mark(task.attempt) & 127);
+    /// Passes a report about a task to the owner. Returns whether the client had the task.
+    pub(super) fn apply_report(
+        &mut self,
+        context: &mut Context,
+        client: ClientId,
+        task: ReportedTask,
+        outcome: &Outcome,
+    ) -> bool {
+        if *outcome == Outcome::Working {
+            return self.note_working(context, client, task);
+        }
+        let number = self.end(context, client, task.id, outcome);
+        number
+            .inspect(|it| self.note_progress(context, client, *it))
+            .is_some()
+    }
+
+    /// Reports the outcome of a task to the owner. Returns the task's number if the client had it.
+    pub(super) fn end(
+        &mut self,
+        context: &mut Context,
+        client: ClientId,
+        id: TaskId,
+        outcome: &Outcome,
+    ) -> Option<u64> {
+        let failure = Failure::of(outcome);
+        if failure.is_some() {
+            let queue = self.clients.get(&client)?.in_flight.get(&id)?.queue.clone();
+            let key = (context.owner_of(&queue), queue, client);
+            self.send_marks(context, &key, Some(id));
+        }
+        let (queue, number) = self.clients.get_mut(&client)?.end(id)?;
+        let key = (context.cached_owner_of(&queue), queue, client);
+        match failure {
+            Some(failure) => send_failed(context, key, vec![id], failure),
+            None => {
+                context.wake_link(key.0);
+                self.done.entry(key).or_default().push(id);
+            }
+        }
+        if self.isolating.contains(&client) {
+            self.release_held(context, client);
+        }
+        Some(number)
+    }
+
+    /// Answers an invalid command with an error.
+    pub(super) fn refuse(&mut self, context: &mut Context, client: ClientId, text: &str) {
+        let worker = self.clients.entry(client).or_default();
+        let frames = [b"$zmesh.error", &b"bad_request"[..], text.as_bytes()];
+        if worker.out.push(&frames, &last_frame(b"")) {
+            context.outputs.push_back(Output::Client(client));
+        }
+        if worker.unread() >= context.limits.client_bytes {
+            context.outputs.push_back(Output::CloseClient(client));
+        }
+    }
+
+    /// A client has disconnected. Its tasks go to other workers.
+    pub(super) fn remove(&mut self, context: &mut Context, client: ClientId) {
+        self.return_held(context, client, |_, _| true);
+        let Some(worker) = self.clients.remove(&client) else {
+            return;
+        };
+        self.unmatched.forget_claims(client);
+        // A silent worker never received what was not written to it.
+        let unwritten = worker.silent.unwritten();
+        let mut had = Vec::from_iter(&worker.in_flight);
+        had.sort_unstable_by_key(|(id, it)| (it.number, **id));
+        had.retain(|(id, _)| !unwritten.contains(id));
+        let why = match had.len() {
+            1 => FailureKind::CrashedAlone,
+            _ => FailureKind::Crashed,
+        };
+        let queues = worker.credits.keys();
+        let queues = queues.chain(worker.in_flight.values().map(|it| &it.queue));
+        let mut queues: BTreeMap<_, _> = queues.map(|it| (it.clone(), Vec::new())).collect();
+        for (id, InFlight { queue, .. }) in had {
+            queues.entry(queue.clone()).or_default().push(*id);
+        }
+        for (queue, tasks) in queues {
+            let owner = context.owner_of(&queue);
+            let key = (owner, queue.clone(), client);
+            self.changed.remove(&key);
+            self.send_done(context, key.clone());
+            let heard = worker.last_seq(&queue, owner);
+            let registration = Registration::end(queue, client, tasks.clone(), heard);
+            context.send(owner, Message::Registration(registration));
+            if !tasks.is_empty() {
+                send_failed(context, key, tasks, Failure::new(why, "its worker went"));
             }
         }
     }
+}
 
-    /// An owner gives it a task. Returns whether the driver must be notified that there is
-    /// something to write.
-    pub(super) fn give(
-        &mut self,
-        owner: Instance,
-        queue: &Bytes,
-        mut task: Carried,
-        patience: Time,
-        now: Time,
-    ) -> bool {
-        if queue.starts_with(GROUP) {
-            task.body = plain(&task.body).into();
-        }
-        self.given += 1;
-        let in_flight = self.in_flight.entry(task.id);
-        let in_flight = in_flight.or_insert_with(|| InFlight::new(queue, self.given, now));
-        let is_silent = self.silent.is_of(queue);
-        in_flight.is_held = !is_silent && self.isolation.holds(&task);
-        in_flight.times += u32::from(!in_flight.is_held);
-        in_flight.marks |= 1u128 << (mark(task.attempt) & 127);
-        (in_flight.at, in_flight.given_at) = (now, now);
-        (in_flight.is_late, in_flight.reported) = (false, None);
-        if is_silent {
-            let wakes = self.waiting.is_empty() && self.out.bytes() == 0;
-            self.encode(usize::MAX);
-            self.out.push::<&[u8]>(&[], &task.body);
-            self.silent.give(task.id, self.out.bytes(), patience, now);
-            return wakes;
-        }
-        if in_flight.is_held {
-            self.isolation
-                .hold(task, owner, in_flight.number < self.given);
-            return false;
-        }
-        self.enqueue(task, owner)
+pub(super) fn send_failed(
+    context: &mut Context,
+    (owner, queue, client): Key,
+    tasks: Vec<TaskId>,
+    failure: Failure,
+) {
+    let message = Message::Failed {
+        queue,
+        worker: (context.me, client),
+        tasks,
+        why: failure.why,
+        reason: failure.reason,
+    };
+    context.send(owner, message);
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::queues::Limits;
+
+    #[test]
+    fn tasks_that_a_worker_refused_are_not_in_flight_when_it_registers_again() {
+        let context = &mut Context::new(Instance(1), Limits::default());
+        let mut workers = Workers::default();
+        let (client, queue, owner) = (ClientId(1), Bytes::from_static(b"q"), Instance(2));
+        workers.work(context, client, queue.clone(), 1);
+        workers.unwork(context, client, queue.clone());
+        workers.handle_give(context, owner, queue.clone(), client, 7, Vec::new());
+        workers.work(context, client, queue.clone(), 1);
+        let registration = workers.registration((owner, queue, client));
+        assert_eq!(registration.heard, 7);
     }
 
-    /// Adds a task to those that wait to be written. Returns whether none did before.
-    pub(super) fn enqueue(&mut self, task: Carried, owner: Instance) -> bool {
-        let wakes = self.waiting.is_empty() && self.out.bytes() == 0;
-        self.waiting_bytes += task.body.len();
-        self.waiting.push_back((task, owner));
-        wakes
-    }
-
-    /// It has a task that it received over an earlier connection, so before all others.
-    pub(super) fn claim(&mut self, queue: &Bytes, task: ReportedTask, now: Time) {
-        self.in_flight.entry(task.id).or_insert_with(|| InFlight {
-            times: 1,
-            marks: 1u128 << (task.mark & 127),
-            reported: Some(task.mark),
-            ..InFlight::new(queue, 0, now)
-        });
-    }
-
-    /// It no longer has a task. Returns the task's queue and number.
-    pub(super) fn end(&mut self, id: TaskId) -> Option<(Bytes, u64)> {
-        let in_flight = self.in_flight.get_mut(&id)?;
-        let ended = (in_flight.queue.clone(), in_flight.number);
-        in_flight.times = in_flight.times.saturating_sub(1);
-        if in_flight.times == 0 {
-            self.in_flight.remove(&id);
-            // It has reported an earlier delivery of a task that it was about to get again.
-            self.isolation.held.retain(|(task, _)| task.id != id);
-        }
-        Some(ended)
+    #[test]
+    fn a_worker_that_has_caught_up_is_registered_though_nodes_change_just_then() {
+        let context = &mut Context::new(Instance(1), Limits::default());
+        let mut workers = Workers::default();
+        let (client, queue) = (ClientId(1), Bytes::from_static(b"q"));
+        workers.work(context, client, queue.clone(), 1);
+        workers.changed.clear();
+        let worker = workers.clients.get_mut(&client).unwrap();
+        worker.is_backlogged = true;
+        worker.out.push::<&[u8]>(&[], &Bytes::new());
+        workers.take_bytes(context, client);
+        workers.handle_nodes(context);
+        assert!(workers.changed.contains(&(Instance(1), queue, client)));
     }
 }

@@ -4,10 +4,10 @@ use bincode::serde::Compat;
 use bytes::Bytes;
 
 use super::QueueOwner;
+use super::queue::OwnedQueue;
 use crate::mesh::Instance;
 use crate::queues::context::Context;
-use crate::queues::owned::OwnedQueue;
-use crate::queues::replicas::Replica;
+use crate::queues::replica::Replica;
 use crate::wire::queues::{Message, Piece};
 
 impl QueueOwner {

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::QueueOwner;
+use super::queue::sticky::topic_of;
 use crate::mesh::{Time, mix};
 use crate::names::groups::{GROUP, name, parts};
 use crate::pubsub::PrefixIndex;
 use crate::queues::context::Context;
-use crate::queues::sticky::topic_of;
-use crate::queues::store::State;
+use crate::queues::copy::task::State;
 use crate::wire::queues::{Entry, Piece, Standing, TaskId, batches};
 
 /// How long a group without members keeps its messages.
@@ -114,12 +114,11 @@ impl QueueOwner {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
     use crate::mesh::{ClientId, Instance};
-    use crate::output::Grouped;
-    use crate::output::Inner;
-    use crate::output::Output;
-    use crate::queues::pushes::MAX_GROUPED_TASKS;
+    use crate::output::{Grouped, Inner, Output};
+    use crate::queues::pusher::MAX_GROUPED_TASKS;
     use crate::queues::{Limits, Queues};
 
     fn grouped(receipt: Option<(u16, u64)>) -> Grouped {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::QueueOwner;
 use crate::mesh::{Instance, WorkerId};
 use crate::queues::context::Context;
-use crate::queues::store::Store;
+use crate::queues::copy::store::Store;
 use crate::settings::Scope;
 use crate::wire::queues::{Job, Message, ReportedTask, TaskId};
 

@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::QueueOwner;
+use super::capacity::Capacity;
 use crate::mesh::Instance;
 use crate::output::Output;
-use crate::queues::capacity::Capacity;
 use crate::queues::context::Context;
 use crate::queues::copy::fair_share;
-use crate::queues::store::Store;
+use crate::queues::copy::store::Store;
 use crate::wire::queues::Message;
 
 /// How many refused queues are remembered, to ask for them later.

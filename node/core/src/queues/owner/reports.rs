@@ -5,10 +5,10 @@ use std::collections::HashSet;
 use bytes::Bytes;
 
 use super::QueueOwner;
+use super::queue::OwnedQueue;
 use crate::mesh::{Instance, WorkerId};
 use crate::queues::context::Context;
 use crate::queues::failure::Failure;
-use crate::queues::owned::OwnedQueue;
 use crate::wire::queues::{Message, Registration, TaskId};
 
 impl QueueOwner {

@@ -1,0 +1,195 @@
+//! Deduplication of acked pushes, and of acked messages for groups. The tasks that one id has
+//! created count as one entry: a copy keeps one of them, and all are finished when any is done.
+//!
+//! A task belongs to an id only if it is listed here, not because its body has this id. After two
+//! minutes, a publisher may use the id for another message.
+
+use std::collections::{BTreeSet, HashMap};
+
+use foldhash::fast::FixedState;
+use smallvec::SmallVec;
+use zmesh_zmtp::frames::frames;
+
+use crate::memory::Shrink;
+use crate::mesh::Time;
+use crate::pubsub::{Mark, REMEMBERED, marked};
+use crate::wire::queues::{MessageId, TaskId};
+
+/// How many tasks one id lists. It gets another one only if the queue lacks the first, as on the
+/// other side of a network partition.
+const MAX_TASKS: usize = 64;
+
+/// The ids of a queue's recent messages, each with its tasks.
+#[derive(Debug, Default)]
+pub(in crate::queues) struct Deduplication {
+    ids: HashMap<u128, Tasks, FixedState>,
+    keys: HashMap<TaskId, u128, FixedState>,
+    by_expiry: BTreeSet<(Time, u128)>,
+}
+
+#[derive(Debug, Default)]
+struct Tasks {
+    tasks: SmallVec<[TaskId; 1]>,
+    /// See [`MessageId::is_closed`].
+    is_closed: bool,
+    expires_at: Time,
+}
+
+/// The deduplication key in the body of a group's message, if it has one.
+pub(in crate::queues) fn key_in(body: &[u8]) -> Option<u128> {
+    let (_, first) = frames(body, 0..body.len()).next()?;
+    match marked(body.get(first)?)? {
+        (Mark::Acked(key), _) => Some(key),
+        _ => None,
+    }
+}
+
+fn age_ms(expires_at: Time, now: Time) -> u32 {
+    let left = expires_at.saturating_sub(now);
+    REMEMBERED.saturating_sub(left).as_millis() as u32
+}
+
+impl MessageId {
+    /// The id of a message that has just arrived.
+    pub(in crate::queues) fn new(key: u128, task: TaskId) -> Self {
+        Self {
+            key,
+            age_ms: 0,
+            is_closed: false,
+            tasks: vec![task],
+        }
+    }
+}
+
+impl Deduplication {
+    pub(in crate::queues) fn len(&self) -> usize {
+        self.ids.len()
+    }
+
+    pub(in crate::queues) fn is_empty(&self) -> bool {
+        self.ids.is_empty()
+    }
+
+    /// The id that a task belongs to.
+    pub(in crate::queues) fn key_of(&self, task: TaskId) -> Option<u128> {
+        self.keys.get(&task).copied()
+    }
+
+    /// The tasks of an id.
+    pub(in crate::queues) fn tasks(&self, key: u128) -> &[TaskId] {
+        self.ids.get(&key).map_or(&[], |it| &it.tasks)
+    }
+
+    pub(in crate::queues) fn is_closed(&self, key: u128) -> bool {
+        self.ids.get(&key).is_some_and(|it| it.is_closed)
+    }
+
+    /// Adds an id, or more tasks of a known one. Moving does not make an id younger.
+    pub(in crate::queues) fn merge(&mut self, other: &MessageId, now: Time) {
+        let left = REMEMBERED.saturating_sub(Time::from_millis(other.age_ms.into()));
+        if left.is_zero() {
+            // The id may stand for another message by now.
+            return;
+        }
+        let id = self.ids.entry(other.key).or_insert_with(|| {
+            self.by_expiry.insert((now + left, other.key));
+            Tasks {
+                expires_at: now + left,
+                ..Tasks::default()
+            }
+        });
+        id.is_closed |= other.is_closed;
+        for task in &other.tasks {
+            if id.tasks.len() < MAX_TASKS && !self.keys.contains_key(task) {
+                self.keys.insert(*task, other.key);
+                id.tasks.push(*task);
+            }
+        }
+    }
+
+    /// One id, for another copy.
+    pub(in crate::queues) fn get(&self, key: u128, now: Time) -> Option<MessageId> {
+        self.ids.get(&key).map(|it| MessageId {
+            key,
+            age_ms: age_ms(it.expires_at, now),
+            is_closed: it.is_closed,
+            tasks: it.tasks.to_vec(),
+        })
+    }
+
+    /// All ids, oldest first.
+    pub(in crate::queues) fn export(&self, now: Time) -> impl Iterator<Item = MessageId> {
+        let keys = self.by_expiry.iter();
+        keys.filter_map(move |(_, key)| self.get(*key, now))
+    }
+
+    /// The message id of a task that moves to another queue, where it is the task `new`.
+    pub(in crate::queues) fn moved(
+        &self,
+        task: TaskId,
+        new: TaskId,
+        now: Time,
+    ) -> Option<MessageId> {
+        let key = self.key_of(task)?;
+        Some(MessageId {
+            age_ms: age_ms(self.ids.get(&key)?.expires_at, now),
+            ..MessageId::new(key, new)
+        })
+    }
+
+    /// Forgets the ids whose time is over.
+    pub(in crate::queues) fn expire(&mut self, now: Time) {
+        while self.by_expiry.first().is_some_and(|(at, _)| *at <= now) {
+            self.forget_oldest(1);
+        }
+    }
+
+    /// Forgets this many ids.
+    pub(in crate::queues) fn forget_oldest(&mut self, count: usize) {
+        for (_, key) in std::iter::from_fn(|| self.by_expiry.pop_first()).take(count) {
+            for task in self.ids.remove(&key).unwrap_or_default().tasks {
+                self.keys.remove(&task);
+            }
+        }
+        self.ids.shrink();
+        self.keys.shrink();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    fn task(number: u64) -> TaskId {
+        TaskId { origin: 1, number }
+    }
+
+    #[test]
+    fn an_id_stays_for_two_minutes_wherever_it_moves() {
+        let (mut first, mut second) = (Deduplication::default(), Deduplication::default());
+        let second_of = Time::from_secs;
+        first.merge(&MessageId::new(7, task(1)), second_of(1000));
+        first.merge(&MessageId::new(7, task(2)), second_of(1050));
+        for id in first.export(second_of(1100)) {
+            second.merge(&id, Time::ZERO);
+        }
+        second.expire(second_of(19));
+        assert_eq!(second.tasks(7), [task(1), task(2)]);
+        assert_eq!(second.key_of(task(2)), Some(7));
+        second.expire(second_of(20));
+        assert!(second.is_empty() && second.key_of(task(2)).is_none());
+        let moved = first.moved(task(1), task(3), second_of(1100));
+        assert_eq!(moved.map(|it| it.age_ms), Some(100_000));
+    }
+
+    #[test]
+    fn an_expired_id_does_not_join_a_new_message_with_the_same_id() {
+        let (mut paused, mut owner) = (Deduplication::default(), Deduplication::default());
+        paused.merge(&MessageId::new(7, task(1)), Time::ZERO);
+        let now = REMEMBERED + Time::from_secs(5);
+        owner.merge(&MessageId::new(7, task(2)), now);
+        paused.export(now).for_each(|id| owner.merge(&id, now));
+        assert_eq!(owner.tasks(7), [task(2)]);
+    }
+}

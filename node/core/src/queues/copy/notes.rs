@@ -1,0 +1,84 @@
+//! What few tasks of a queue have: a delay, reports of progress, or earlier workers. It is stored
+//! apart, so that it takes no memory in the others.
+
+use std::collections::HashMap;
+
+use foldhash::fast::FixedState;
+
+use crate::command::MAX_DELAY;
+use crate::memory::Shrink;
+use crate::mesh::Time;
+use crate::wire::queues::{Note, TaskId};
+
+/// The notes of one queue.
+#[derive(Debug, Default)]
+pub(in crate::queues) struct Notes(HashMap<TaskId, TaskNotes, FixedState>);
+
+/// The notes of one task: see [`Note`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::queues) struct TaskNotes {
+    pub(in crate::queues) due_at: Option<Time>,
+    pub(in crate::queues) progress: Option<u8>,
+    pub(in crate::queues) is_suspect: bool,
+    pub(in crate::queues) free_mark: u8,
+    pub(in crate::queues) retries: u8,
+}
+
+impl TaskNotes {
+    /// Whether no progress is known, and no later worker than the one with this mark.
+    pub(in crate::queues) fn is_first_report(self, mark: u8) -> bool {
+        self.progress.is_none() && mark.saturating_add(1) >= self.free_mark
+    }
+}
+
+impl Notes {
+    pub(in crate::queues) fn of(&self, id: TaskId) -> TaskNotes {
+        self.0.get(&id).copied().unwrap_or_default()
+    }
+
+    pub(in crate::queues) fn add(&mut self, id: TaskId, note: &Note, now: Time) {
+        let mut notes = self.of(id);
+        match *note {
+            Note::Delay(0) => notes.due_at = None,
+            Note::Delay(ms) => notes.due_at = Some(now + Time::from_millis(ms).min(MAX_DELAY)),
+            Note::Progress(mark) => notes.progress = mark,
+            Note::Suspect => notes.is_suspect = true,
+            Note::FreeMark(mark) => notes.free_mark = mark,
+            Note::Retries(count) => notes.retries = count,
+            Note::Reason(_) => {}
+        }
+        match notes == TaskNotes::default() {
+            true => self.remove(id),
+            false => drop(self.0.insert(id, notes)),
+        }
+    }
+
+    pub(in crate::queues) fn remove(&mut self, id: TaskId) {
+        if !self.0.is_empty() && self.0.remove(&id).is_some() {
+            self.0.shrink();
+        }
+    }
+
+    /// The notes of a task, for another copy.
+    pub(in crate::queues) fn export(
+        &self,
+        id: TaskId,
+        now: Time,
+    ) -> impl Iterator<Item = Note> + use<> {
+        let notes = self.of(id);
+        let delay = notes.due_at.map(|at| millis_until(at, now));
+        let delay = delay.filter(|ms| *ms > 0).map(Note::Delay);
+        let progress = notes.progress.map(|mark| Note::Progress(Some(mark)));
+        let suspect = notes.is_suspect.then_some(Note::Suspect);
+        let mark = (notes.free_mark > 0).then_some(Note::FreeMark(notes.free_mark));
+        let retries = (notes.retries > 0).then_some(Note::Retries(notes.retries));
+        [delay, progress, suspect, mark, retries]
+            .into_iter()
+            .flatten()
+    }
+}
+
+/// The time until then, rounded up, so that no task comes early.
+pub(in crate::queues) fn millis_until(at: Time, now: Time) -> u64 {
+    at.saturating_sub(now).as_nanos().div_ceil(1_000_000) as u64
+}

@@ -1,0 +1,239 @@
+//! Tasks by their position and by their id, with little memory for each.
+//!
+//! Neighbouring positions share a page. So an ordered map needs one entry for 64 tasks, and a
+//! queue that empties frees whole pages.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::hash::BuildHasher;
+
+use foldhash::fast::FixedState;
+use hashbrown::HashTable;
+
+use super::task::{Order, Task};
+use crate::wire::queues::TaskId;
+
+/// The positions of a page: one for each bit of its mask.
+const PAGE: u64 = u64::BITS as u64;
+
+/// An index with room for this many tasks does not shrink.
+const SMALL_INDEX: usize = 512;
+
+/// The page of a position, and its bit there.
+fn place(order: Order) -> (u64, u64) {
+    (order / PAGE, 1 << (order % PAGE))
+}
+
+fn hash(id: TaskId) -> u64 {
+    FixedState::default().hash_one(id)
+}
+
+/// The tasks of one queue.
+#[derive(Debug, Default)]
+pub(in crate::queues) struct Table {
+    pages: BTreeMap<u64, Page>,
+    /// The positions, by the hash of their task's id.
+    index: HashTable<Order>,
+}
+
+#[derive(Debug, Default)]
+struct Page {
+    mask: u64,
+    /// One task for each set bit, in order.
+    tasks: VecDeque<Task>,
+}
+
+impl Page {
+    /// How many tasks come before a bit.
+    fn rank(&self, bit: u64) -> usize {
+        (self.mask & (bit - 1)).count_ones() as usize
+    }
+}
+
+impl Table {
+    pub(in crate::queues) fn len(&self) -> usize {
+        self.index.len()
+    }
+
+    pub(in crate::queues) fn at(&self, order: Order) -> Option<&Task> {
+        let (number, bit) = place(order);
+        let page = self.pages.get(&number).filter(|it| it.mask & bit != 0)?;
+        page.tasks.get(page.rank(bit))
+    }
+
+    pub(in crate::queues) fn get(&self, id: TaskId) -> Option<&Task> {
+        let mut candidates = self.index.iter_hash(hash(id));
+        candidates.find_map(|order| self.at(*order).filter(|task| task.id == id))
+    }
+
+    pub(in crate::queues) fn get_mut(&mut self, id: TaskId) -> Option<&mut Task> {
+        let (number, bit) = place(self.get(id)?.order);
+        let page = self.pages.get_mut(&number)?;
+        let rank = page.rank(bit);
+        page.tasks.get_mut(rank)
+    }
+
+    /// Adds a task whose id and position are both new.
+    pub(in crate::queues) fn insert(&mut self, task: Task) {
+        if self.index.len() == self.index.capacity() {
+            self.rebuild_index();
+        }
+        let has_room = |_: &Order| unreachable!("the index has room");
+        self.index
+            .insert_unique(hash(task.id), task.order, has_room);
+        let (number, bit) = place(task.order);
+        let page = self.pages.entry(number).or_default();
+        assert_eq!(page.mask & bit, 0, "each position has one task");
+        page.mask |= bit;
+        page.tasks.insert(page.rank(bit), task);
+    }
+
+    pub(in crate::queues) fn remove(&mut self, id: TaskId) -> Option<Task> {
+        let order = self.get(id)?.order;
+        let entry = self.index.find_entry(hash(id), |it| *it == order);
+        entry.ok()?.remove();
+        let (number, bit) = place(order);
+        let page = self.pages.get_mut(&number)?;
+        page.mask &= !bit;
+        let task = page.tasks.remove(page.rank(bit));
+        if page.mask == 0 {
+            self.pages.remove(&number);
+        } else if page.tasks.len() * 8 <= page.tasks.capacity() {
+            // A dead letter must not keep the memory of its former neighbours.
+            page.tasks.shrink_to_fit();
+        }
+        if self.index.capacity() > SMALL_INDEX.max(8 * self.len()) {
+            self.rebuild_index();
+        }
+        task
+    }
+
+    /// Leaves room for half as many tasks again. The index could resize itself, but it would read
+    /// the tasks in random order, which takes several times as long.
+    fn rebuild_index(&mut self) {
+        let mut index = HashTable::with_capacity(self.len() + self.len() / 2 + 1);
+        for task in self.from(0) {
+            let has_room = |_: &Order| unreachable!("the index has room");
+            index.insert_unique(hash(task.id), task.order, has_room);
+        }
+        self.index = index;
+    }
+
+    /// The tasks from a position on, in order.
+    pub(in crate::queues) fn from(&self, order: Order) -> impl Iterator<Item = &Task> {
+        let pages = self.pages.range(place(order).0..);
+        let tasks = pages.flat_map(|(_, page)| &page.tasks);
+        tasks.skip_while(move |task| task.order < order)
+    }
+
+    pub(in crate::queues) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Task> {
+        self.pages.values_mut().flat_map(|page| &mut page.tasks)
+    }
+}
+
+/// An ordered set of positions.
+#[derive(Debug, Default)]
+pub(in crate::queues) struct Positions {
+    masks: BTreeMap<u64, u64>,
+    len: usize,
+}
+
+impl Positions {
+    pub(in crate::queues) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(in crate::queues) fn insert(&mut self, order: Order) {
+        let (number, bit) = place(order);
+        let mask = self.masks.entry(number).or_default();
+        self.len += usize::from(*mask & bit == 0);
+        *mask |= bit;
+    }
+
+    pub(in crate::queues) fn remove(&mut self, order: Order) {
+        let (number, bit) = place(order);
+        let Some(mask) = self.masks.get_mut(&number) else {
+            return;
+        };
+        self.len -= usize::from(*mask & bit != 0);
+        *mask &= !bit;
+        if *mask == 0 {
+            self.masks.remove(&number);
+        }
+    }
+
+    pub(in crate::queues) fn iter(&self) -> impl Iterator<Item = Order> {
+        self.masks.iter().flat_map(|(number, mask)| {
+            let without_first = |mask: &u64| Some(mask & (mask - 1)).filter(|it| *it != 0);
+            let masks = std::iter::successors(Some(*mask), without_first);
+            masks.map(move |mask| number * PAGE + u64::from(mask.trailing_zeros()))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::wire::queues::{Carried, Entry, Standing};
+
+    fn id(order: Order) -> TaskId {
+        let (origin, number) = (order % 3, order + 1);
+        TaskId { origin, number }
+    }
+
+    fn task(order: Order) -> Task {
+        let task = Carried {
+            id: id(order),
+            attempt: 0,
+            standing: Standing::Ready,
+            body: bytes::Bytes::new().into(),
+        };
+        Task::new(&Entry { previous: 0, task }, order, 0)
+    }
+
+    fn bytes_of(table: &Table) -> usize {
+        let pages = table.pages.values().map(|it| it.tasks.capacity());
+        pages.sum::<usize>() * size_of::<Task>() + table.index.allocation_size()
+    }
+
+    #[test]
+    fn a_task_takes_little_memory_and_returns_it() {
+        let (mut table, count) = (Table::default(), 100_000);
+        (0..count).for_each(|order| table.insert(task(order)));
+        assert!(bytes_of(&table) <= 100 * table.len());
+        let done = (0..count).filter(|order| order % 1000 != 0);
+        done.for_each(|order| assert!(table.remove(id(order)).is_some()));
+        assert!(bytes_of(&table) <= 1000 * table.len());
+    }
+
+    proptest! {
+        #[test]
+        fn both_behave_like_an_ordered_set(
+            changes in prop::collection::vec((0u64..700, any::<bool>()), 0..3000),
+            start in 0u64..700,
+        ) {
+            let (mut table, mut positions) = (Table::default(), Positions::default());
+            let mut model = BTreeSet::new();
+            for (order, adds) in changes {
+                if adds {
+                    positions.insert(order);
+                    if model.insert(order) {
+                        table.insert(task(order));
+                    }
+                } else {
+                    positions.remove(order);
+                    let removed = table.remove(id(order)).map(|it| it.order);
+                    prop_assert_eq!(removed, model.take(&order));
+                }
+                let found = table.get_mut(id(start)).map(|it| it.order);
+                prop_assert_eq!(found, model.get(&start).copied());
+                prop_assert_eq!([table.len(), positions.len()], [model.len(); 2]);
+            }
+            prop_assert!(positions.iter().eq(model.iter().copied()));
+            prop_assert!(table.from(start).map(|it| &it.order).eq(model.range(start..)));
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! A task in a queue, and its state.
+
+use bytes::Bytes;
+
+use crate::mesh::{Time, WorkerId};
+use crate::queues::owner::queue::sticky::Bucket;
+use crate::wire::queues::{Carried, Entry, FailureKind, Standing, TaskId};
+
+/// Memory that a task takes in addition to its bytes.
+pub(in crate::queues) const OVERHEAD_BYTES: usize = 128;
+
+/// A task's position in the queue. Tasks from a former owner come before those from pushers' nodes.
+pub(in crate::queues) type Order = u64;
+
+/// The state of a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::queues) enum State {
+    /// It is not committed yet, so no worker gets it.
+    Uncommitted,
+    Ready,
+    /// A worker has failed it. It becomes [`State::Ready`] again at this time.
+    Later(Time),
+    /// Its pusher has delayed it until this time.
+    Delayed(Time),
+    /// Its worker was lost for this reason, and can claim it again until this time.
+    Reserved(Time, FailureKind),
+    /// The worker that has it, if known, and since when.
+    Given(Option<WorkerId>, Time),
+    Dead,
+}
+
+/// Workers that had a task and have not done it.
+#[derive(Debug, Default)]
+pub(in crate::queues) struct Tried {
+    /// The last of them, in order. Other workers are preferred.
+    pub(in crate::queues) by: Vec<WorkerId>,
+    pub(in crate::queues) at: Time,
+    /// The reason that the last one gave.
+    pub(in crate::queues) reason: Bytes,
+}
+
+/// A backlog consists of these, so what few tasks have is boxed.
+#[derive(Debug)]
+pub(in crate::queues) struct Task {
+    pub(in crate::queues) id: TaskId,
+    pub(in crate::queues) order: Order,
+    /// How many numbers before its own it stands for: see [`Entry::previous`]. With fewer, the
+    /// finished ids only have a gap.
+    earlier: u32,
+    pub(in crate::queues) attempt: u8,
+    is_ready: bool,
+    /// Its state, unless it is ready or uncommitted.
+    state: Option<Box<State>>,
+    /// The workers that had it and have not done it, if any.
+    pub(in crate::queues) tried: Option<Box<Tried>>,
+    pub(in crate::queues) bucket: Bucket,
+    pub(in crate::queues) body: Bytes,
+}
+
+impl Task {
+    /// An uncommitted task.
+    pub(in crate::queues) fn new(entry: &Entry, order: Order, bucket: Bucket) -> Self {
+        Self {
+            id: entry.task.id,
+            order,
+            earlier: u32::try_from(entry.task.id.number - entry.first()).unwrap_or(u32::MAX),
+            attempt: entry.task.attempt,
+            is_ready: false,
+            state: None,
+            tried: None,
+            bucket,
+            body: entry.task.body.0.clone(),
+        }
+    }
+
+    /// The first number that it stands for.
+    pub(in crate::queues) fn first(&self) -> u64 {
+        self.id.number - u64::from(self.earlier)
+    }
+
+    pub(in crate::queues) fn state(&self) -> State {
+        match &self.state {
+            Some(state) => **state,
+            None if self.is_ready => State::Ready,
+            None => State::Uncommitted,
+        }
+    }
+
+    pub(in crate::queues) fn set_state(&mut self, state: State) {
+        self.is_ready = state == State::Ready;
+        let is_rare = !self.is_ready && state != State::Uncommitted;
+        self.state = is_rare.then(|| Box::new(state));
+    }
+
+    /// Workers that had it and have not done it.
+    pub(in crate::queues) fn tried_by(&self) -> &[WorkerId] {
+        self.tried.as_ref().map_or(&[], |tried| &tried.by)
+    }
+
+    /// The reason that the last worker gave.
+    pub(in crate::queues) fn reason(&self) -> Bytes {
+        let tried = self.tried.as_ref();
+        tried.map(|tried| tried.reason.clone()).unwrap_or_default()
+    }
+
+    pub(in crate::queues) fn cost(&self) -> usize {
+        OVERHEAD_BYTES + self.body.len()
+    }
+
+    /// Whether a worker has it, or may have had it.
+    pub(in crate::queues) fn may_be_delivered(&self) -> bool {
+        self.attempt > 0 || matches!(self.state(), State::Given(..) | State::Reserved(..))
+    }
+
+    pub(in crate::queues) fn entry(&self, id: TaskId) -> Entry {
+        Entry {
+            previous: self.first().saturating_sub(1),
+            task: self.carried(id),
+        }
+    }
+
+    pub(in crate::queues) fn carried(&self, id: TaskId) -> Carried {
+        let standing = match self.state() {
+            State::Uncommitted | State::Ready | State::Later(_) | State::Delayed(_) => {
+                Standing::Ready
+            }
+            State::Given(..) | State::Reserved(..) => Standing::Given,
+            State::Dead => Standing::Dead,
+        };
+        Carried {
+            id,
+            attempt: self.attempt,
+            standing,
+            body: self.body.clone().into(),
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Converts between the copy of a queue and its rows on a disk.
+
+use crate::disk::{Clocks, FinishedRow, MessageIdRow, NotesRow, TaskRow};
+use crate::mesh::Time;
+use crate::queues::copy::notes::millis_until;
+use crate::queues::copy::store::Store;
+use crate::queues::copy::task::State;
+use crate::wire::queues::{
+    AGAIN, Carried, Entry, FinishedIds, MessageId, Note, Piece, Standing, TaskId, batches,
+};
+
+/// The row of a task, if the store has it.
+pub(in crate::queues) fn task_row(
+    store: &Store,
+    id: TaskId,
+    position: u64,
+    (clocks, now): (Clocks, Time),
+) -> Option<TaskRow> {
+    let (task, notes) = (store.get(id)?, store.notes().of(id));
+    let delay = notes.due_at.map(|at| millis_until(at, now));
+    let retries = notes.retries;
+    let notes = NotesRow {
+        due_at: delay.map(|ms| clocks.elapsed + ms + 1),
+        progress: notes.progress,
+        is_suspect: notes.is_suspect,
+        free_mark: notes.free_mark,
+        dead: (task.state() == State::Dead).then(|| task.reason()),
+    };
+    Some(TaskRow {
+        position,
+        previous: task.first().saturating_sub(1),
+        attempt: task.attempt,
+        notes: (notes != NotesRow::default()).then(|| Box::new(notes)),
+        body: task.body.clone(),
+        retries,
+    })
+}
+
+/// Stored tasks as pieces of a copy. They are marked, because a worker may have had them.
+pub(in crate::queues) fn task_pieces(
+    tasks: impl IntoIterator<Item = ((u64, u64), TaskRow)>,
+    clocks: Clocks,
+) -> Vec<Piece> {
+    let piece = |tasks: Vec<((u64, u64), TaskRow)>| {
+        let mut piece = Piece::default();
+        for ((origin, number), row) in tasks {
+            let id = TaskId { origin, number };
+            let is_dead = row.notes.as_ref().is_some_and(|it| it.dead.is_some());
+            let notes = row.notes.into_iter().flat_map(|it| notes_of(*it, clocks));
+            let retries = (row.retries > 0).then_some(Note::Retries(row.retries));
+            piece
+                .notes
+                .extend(notes.chain(retries).map(|note| (id, note)));
+            let task = Carried {
+                id,
+                attempt: row.attempt | AGAIN,
+                standing: if is_dead {
+                    Standing::Dead
+                } else {
+                    Standing::Ready
+                },
+                body: row.body.into(),
+            };
+            let previous = row.previous;
+            piece.tasks.push(Entry { previous, task });
+        }
+        piece
+    };
+    let batches = batches(tasks, |(_, row)| row.body.len());
+    batches.into_iter().map(piece).collect()
+}
+
+fn notes_of(row: NotesRow, clocks: Clocks) -> impl Iterator<Item = Note> {
+    let delay = row.due_at.map(|at| at.saturating_sub(clocks.elapsed));
+    let notes = [
+        delay.filter(|ms| *ms > 0).map(Note::Delay),
+        row.progress.map(|mark| Note::Progress(Some(mark))),
+        row.is_suspect.then_some(Note::Suspect),
+        (row.free_mark > 0).then_some(Note::FreeMark(row.free_mark)),
+        row.dead.map(Note::Reason),
+    ];
+    notes.into_iter().flatten()
+}
+
+pub(in crate::queues) fn finished_row(ids: FinishedIds, clocks: Clocks) -> FinishedRow {
+    FinishedRow {
+        origin: ids.origin,
+        used_at: clocks.running.saturating_sub(ids.age_ms),
+        ranges: ids.ranges,
+    }
+}
+
+pub(in crate::queues) fn finished_ids(row: FinishedRow, clocks: Clocks) -> FinishedIds {
+    FinishedIds {
+        origin: row.origin,
+        age_ms: clocks.running.saturating_sub(row.used_at),
+        ranges: row.ranges,
+    }
+}
+
+pub(in crate::queues) fn message_id_row(id: MessageId, clocks: Clocks) -> MessageIdRow {
+    MessageIdRow {
+        key: id.key,
+        at: clocks.elapsed.saturating_sub(id.age_ms.into()),
+        is_closed: id.is_closed,
+        tasks: id.tasks.iter().map(|it| (it.origin, it.number)).collect(),
+    }
+}
+
+pub(in crate::queues) fn message_id(row: MessageIdRow, clocks: Clocks) -> MessageId {
+    let tasks = row.tasks.into_iter();
+    MessageId {
+        key: row.key,
+        age_ms: u32::try_from(clocks.elapsed.saturating_sub(row.at)).unwrap_or(u32::MAX),
+        is_closed: row.is_closed,
+        tasks: Vec::from_iter(tasks.map(|(origin, number)| TaskId { origin, number })),
+    }
+}

@@ -1,0 +1,50 @@
+//! How much a queue may accept from pushers.
+
+use crate::queues::copy::store::Store;
+
+/// How much a queue may accept from pushers now.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::queues) struct Capacity {
+    /// Tasks of the queue, and their bytes.
+    pub(in crate::queues) tasks: usize,
+    pub(in crate::queues) bytes: usize,
+    /// Free bytes of the whole node.
+    pub(in crate::queues) free: usize,
+    /// Bytes that each queue may always have, so that queues without workers do not stop others.
+    pub(in crate::queues) share: usize,
+}
+
+impl Capacity {
+    pub(in crate::queues) const UNLIMITED: Self = Self {
+        tasks: usize::MAX,
+        bytes: usize::MAX,
+        free: usize::MAX,
+        share: usize::MAX,
+    };
+
+    /// How full a queue is, from 0 to 1, by the limit that it is closest to.
+    pub(in crate::queues) fn usage(&self, store: &Store) -> f64 {
+        let (tasks, bytes) = store.open();
+        let most_bytes = self
+            .bytes
+            .min(self.share.max(bytes.saturating_add(self.free)));
+        let part = |used: usize, limit: usize| used as f64 / limit.max(1) as f64;
+        part(tasks, self.tasks)
+            .max(part(bytes, most_bytes))
+            .min(1.0)
+    }
+
+    pub(in crate::queues) fn is_full(&self, store: &Store) -> bool {
+        self.is_full_with(store.open())
+    }
+
+    /// Whether a queue with these open tasks and bytes is full.
+    pub(in crate::queues) fn is_full_with(&self, (tasks, bytes): (usize, usize)) -> bool {
+        let is_over_share = self.free == 0 && bytes >= self.share;
+        tasks >= self.tasks || bytes >= self.bytes || is_over_share
+    }
+
+    pub(in crate::queues) fn take(&mut self, bytes: usize) {
+        self.free = self.free.saturating_sub(bytes);
+    }
+}

@@ -1,0 +1,230 @@
+//! How the owner accepts pushed tasks, and acks them when its replica has them, too.
+
+use std::collections::{BTreeMap, HashSet, VecDeque};
+
+use bytes::Bytes;
+
+use super::OwnedQueue;
+use crate::memory::Shrink;
+use crate::mesh::{Instance, Time};
+use crate::names::groups::GROUP;
+use crate::queues::context::Context;
+use crate::queues::copy::deduplication::key_in;
+use crate::queues::copy::store::Store;
+use crate::queues::copy::task::State;
+use crate::queues::owner::capacity::Capacity;
+use crate::wire::queues::{
+    AGAIN, AckedTask, Carried, Change, Entry, Message, MessageId, NewEntry, Note, Piece, Standing,
+    TaskId,
+};
+
+/// How long an owner remembers a pusher's node that is gone. If it returns later, it begins a new
+/// session, and sends its uncommitted tasks again.
+const REMEMBERED: Time = Time::from_secs(600);
+
+/// A node that is not cut off this long after an ack has received it. Nodes count as cut off after
+/// half this time.
+const CONFIRMED_AFTER: Time = Time::from_secs(4);
+
+/// What the pushers' nodes have sent to a queue.
+#[derive(Debug, Default)]
+pub(super) struct Commits {
+    origins: BTreeMap<Instance, Origin>,
+    /// Tasks without an ack, in order, each with the change that the replica must include.
+    unacked: VecDeque<(TaskId, u64)>,
+    /// No task is delivered before this time.
+    held_until: Time,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Origin {
+    /// The last number that was received, and the last one that is committed.
+    received: u64,
+    committed: u64,
+    /// The last number whose ack it has, and the one that follows at this time if it still answers.
+    confirmed: u64,
+    next_confirmed: (u64, Time),
+    /// It was asked for all uncommitted tasks.
+    is_asked: bool,
+    gone_since: Option<Time>,
+}
+
+impl Commits {
+    /// The number of tasks without an ack.
+    pub(super) fn len(&self) -> usize {
+        self.unacked.len()
+    }
+
+    /// Whether deliveries wait for the ids that another owner took while this node was paused.
+    pub(super) fn is_held(&self, now: Time) -> bool {
+        now < self.held_until
+    }
+
+    /// A new replica has all tasks when it includes this change.
+    pub(super) fn wait_for(&mut self, seq: u64) {
+        self.unacked.iter_mut().for_each(|it| it.1 = seq);
+    }
+
+    /// Repeats the last answers to a node, because its new link may have missed them.
+    pub(super) fn answer_again(&self, context: &mut Context, peer: Instance, queue: &Bytes) {
+        if let Some(origin) = self.origins.get(&peer) {
+            let queue = queue.clone();
+            context.ack_committed(peer, queue.clone(), origin.committed);
+            if origin.is_asked {
+                context.send(peer, Message::PushAgain { queue });
+            }
+        }
+    }
+
+    /// Marks the last tasks of nodes that are cut off. These may have missed the acks, and then
+    /// send the tasks to the next owner.
+    pub(super) fn mark_unconfirmed(&self, context: &Context, store: &mut Store) {
+        for (node, origin) in &self.origins {
+            if context.mesh.is_cut_off_from(*node) && origin.confirmed < origin.received {
+                store.mark_if(|id| id.origin == node.0 && id.number > origin.confirmed);
+            }
+        }
+    }
+
+    /// Commits the tasks up to the `acked` change, as far as there is capacity.
+    pub(super) fn commit(
+        &mut self,
+        context: &mut Context,
+        queue: &Bytes,
+        store: &mut Store,
+        acked: u64,
+        capacity: &mut Capacity,
+    ) {
+        let (origins, unacked) = (&mut self.origins, &mut self.unacked);
+        let mut numbers: BTreeMap<Instance, u64> = BTreeMap::new();
+        while let Some((id, _)) = unacked.front().copied().filter(|(_, seq)| *seq <= acked) {
+            if store.state(id) == Some(State::Uncommitted) {
+                if capacity.is_full(store) {
+                    break;
+                }
+                capacity.take(store.cost(id));
+                store.set(id, State::Ready);
+            }
+            unacked.pop_front();
+            let last = numbers.entry(Instance(id.origin)).or_default();
+            *last = id.number.max(*last);
+        }
+        unacked.shrink();
+        for (node, number) in numbers {
+            let origin = origins.entry(node).or_default();
+            origin.committed = origin.committed.max(number);
+            context.ack_committed(node, queue.clone(), number);
+        }
+    }
+
+    /// The tasks that a node has not sent before, or `None` if some before them are missing.
+    fn receive(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        queue: &Bytes,
+        after: u64,
+        mut tasks: Vec<NewEntry>,
+    ) -> Option<Vec<NewEntry>> {
+        let origin = self.origins.entry(from).or_default();
+        if after > origin.received {
+            // An ack includes all earlier tasks, so none may be missing. The node is asked for them
+            // once, since more messages may be on their way.
+            if !std::mem::replace(&mut origin.is_asked, true) {
+                let queue = queue.clone();
+                context.send(from, Message::PushAgain { queue });
+            }
+            return None;
+        }
+        origin.is_asked = false;
+        let first = tasks.first();
+        if first.is_some_and(|it| it.task.number <= origin.committed) {
+            // The ack was lost.
+            context.ack_committed(from, queue.clone(), origin.committed);
+        }
+        tasks.retain(|it| it.task.number > origin.received);
+        origin.received = tasks.last().map_or(origin.received, |it| it.task.number);
+        Some(tasks)
+    }
+
+    /// Notes which acks have arrived, and forgets nodes that have been gone for long.
+    pub(super) fn expire(&mut self, context: &Context) {
+        self.origins.retain(|node, origin| {
+            let next = (origin.committed, context.now + CONFIRMED_AFTER);
+            if context.mesh.is_in_doubt(*node, context.now) {
+                origin.next_confirmed = (origin.confirmed, next.1);
+            } else if origin.next_confirmed.1 <= context.now {
+                origin.confirmed = std::mem::replace(&mut origin.next_confirmed, next).0;
+            }
+            let since = origin.gone_since.unwrap_or(context.now);
+            origin.gone_since = (!context.mesh.is_live(*node)).then_some(since);
+            origin.gone_since.is_none() || context.now < since + REMEMBERED
+        });
+    }
+}
+
+impl OwnedQueue {
+    /// Adds the tasks that are not here or finished yet. All of them get an ack. Returns
+    /// `false` if tasks before them are missing.
+    pub(in crate::queues) fn push(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        after: u64,
+        (tasks, acked): (Vec<NewEntry>, &[AckedTask]),
+    ) -> bool {
+        let commits = &mut self.commits;
+        let Some(tasks) = commits.receive(context, from, &self.name, after, tasks) else {
+            return false;
+        };
+        // If the pusher's node has lost contact, it may have sent them to another owner, too.
+        let is_in_doubt = context.is_in_doubt(from);
+        let (is_group, origin) = (self.name.starts_with(GROUP), from.0);
+        let (mut piece, mut keys) = (Piece::default(), HashSet::new());
+        let first = self.commits.unacked.len();
+        self.copy.deduplication.expire(context.now);
+        if !acked.is_empty() {
+            // During a pause, another owner may have taken the same ids. Its copy is about to
+            // arrive. The whole queue waits for it, so that no later task overtakes these.
+            self.commits.held_until = context.now + context.mesh.doubt_after_pause(context.now);
+        }
+        for NewEntry { previous, task } in tasks {
+            let (copy, number) = (&self.copy, task.number);
+            let id = TaskId { origin, number };
+            self.commits.unacked.push_back((id, 0));
+            if copy.store.contains(id) || copy.finished.contains(id) {
+                continue;
+            }
+            let mut is_again = task.again || is_in_doubt;
+            let acked = acked
+                .binary_search_by_key(&number, |it| it.number)
+                .ok()
+                .map(|at| acked[at]);
+            // The bodies of pushers' tasks have no ids, whatever they look like.
+            let key = is_group.then(|| key_in(&task.body)).flatten();
+            if let Some(key) = key.or(acked.map(|it| it.key)) {
+                if copy.has_message(key, id) || !keys.insert(key) {
+                    continue;
+                }
+                is_again |= !copy.deduplication.tasks(key).is_empty();
+                piece.message_ids.push(MessageId::new(key, id));
+            }
+            let delay = acked.map(|it| it.delay_ms).filter(|ms| *ms > 0);
+            piece.notes.extend(delay.map(|ms| (id, Note::Delay(ms))));
+            let task = Carried {
+                id,
+                attempt: if is_again { AGAIN } else { 0 },
+                standing: Standing::Ready,
+                body: task.body,
+            };
+            piece.tasks.push(Entry { previous, task });
+        }
+        if !piece.tasks.is_empty() {
+            self.change(context, Change::Merge(piece));
+        }
+        let seq = self.feeds.last_change();
+        let new = self.commits.unacked.range_mut(first..);
+        new.for_each(|it| it.1 = seq);
+        true
+    }
+}

@@ -1,0 +1,112 @@
+//! How the owner gives the tasks of a queue to workers.
+
+use std::collections::BTreeMap;
+
+use super::sticky::Round;
+use super::worker_pool::{Load, WorkerPool};
+use super::{OwnedQueue, marks};
+use crate::mesh::{Time, WorkerId};
+use crate::queues::context::Context;
+use crate::queues::copy::store::Store;
+use crate::queues::copy::task::State;
+use crate::wire::queues::{BATCH_IDS, Carried, Change, Message, Piece, Standing, TaskId, batches};
+
+/// How long a redelivered task waits for a worker that has not had it.
+const OTHER_WORKER_TIMEOUT: Time = Time::from_secs(10);
+
+/// How many redelivered tasks are examined to find one for the free workers.
+const MAX_TRIED_TASKS: usize = 64;
+
+impl OwnedQueue {
+    /// Gives tasks to workers.
+    pub(super) fn give(&mut self, context: &mut Context) {
+        let is_idle = !self.copy.store.has_ready() || self.workers.is_empty();
+        if is_idle || context.cached_owner_of(&self.name) != context.me {
+            return;
+        }
+        if self.arrival.is_awaited(context, &self.name) || self.commits.is_held(context.now) {
+            return;
+        }
+        let mut given: BTreeMap<WorkerId, Vec<Carried>> = BTreeMap::new();
+        let mut reserved = Vec::new();
+        let mut round = Round::begin(&self.copy.store, &self.workers);
+        while let Some((id, worker_id)) = next(
+            &mut self.copy.store,
+            &mut self.workers,
+            &mut round,
+            context.now,
+        ) {
+            // Sequence numbers never repeat, so a worker that returns has only received lower ones.
+            let (number, load) = (context.next_seq(), self.copy.store.load(id));
+            self.workers
+                .change(&worker_id, |it| it.give(id, number, load));
+            self.copy
+                .store
+                .set(id, State::Given(Some(worker_id), context.now));
+            if let Some(task) = self.copy.store.get(id) {
+                self.counts.given += 1;
+                self.counts.again += u64::from(task.attempt > 0);
+                let mut task = task.carried(id);
+                let note = marks::choose(&mut task, self.copy.store.notes().of(id));
+                reserved.extend(note.map(|it| (id, it)));
+                if load.is_suspect && context.mesh.knows_jobs(worker_id.0) {
+                    task.standing = Standing::Alone;
+                }
+                given.entry(worker_id).or_default().push(task);
+            }
+        }
+        for notes in reserved.chunks(BATCH_IDS) {
+            self.change(context, Change::Merge(Piece::of_notes(notes.to_vec())));
+        }
+        for (worker_id, tasks) in given {
+            let worker = self.workers.get(&worker_id);
+            for tasks in batches(tasks, |task| task.body.len()) {
+                let last = tasks.last().map(|task| task.id);
+                let seq = worker.zip(last).and_then(|(it, last)| it.number(last));
+                let message = Message::Give {
+                    queue: self.name.clone(),
+                    worker: worker_id.1,
+                    // A worker's node that has received this has received all lower numbers.
+                    seq: seq.unwrap_or(0),
+                    tasks,
+                };
+                context.send(worker_id.0, message);
+            }
+        }
+    }
+}
+
+/// The next task and its worker.
+fn next(
+    store: &mut Store,
+    workers: &mut WorkerPool,
+    round: &mut Option<Round>,
+    now: Time,
+) -> Option<(TaskId, WorkerId)> {
+    if let Some(round) = round {
+        return round.next(store, workers);
+    }
+    let mut is_draining = false;
+    for (id, task) in store.next_ready(MAX_TRIED_TASKS) {
+        let tried = task.tried.as_deref();
+        let waits = tried.is_some_and(|it| now < it.at + OTHER_WORKER_TIMEOUT);
+        let load = Load {
+            bytes: task.cost(),
+            is_suspect: store.notes().of(id).is_suspect,
+        };
+        if load.is_suspect && is_draining {
+            continue;
+        }
+        match workers.pick(load, task.tried_by(), waits) {
+            Some(worker_id) => return Some((id, worker_id)),
+            None if load.is_suspect => {
+                workers.drain_one();
+                is_draining = true;
+            }
+            // This task waits for workers that are busy. The next one may not.
+            None if waits => {}
+            None => return None,
+        }
+    }
+    None
+}

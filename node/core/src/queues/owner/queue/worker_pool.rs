@@ -1,0 +1,336 @@
+//! The worker pool of a queue, at its owner, which chooses the worker for each task.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use foldhash::fast::FixedState;
+
+use crate::mesh::{ClientId, Instance, WorkerId};
+use crate::wire::queues::{ReportedTask, TaskId};
+
+/// How many bytes of a queue's tasks a worker has at a time. With more, other workers would have to
+/// wait for them, and a client with too many unread bytes is disconnected.
+const MAX_BYTES: usize = 64 << 20;
+
+/// What a task demands of its worker.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::queues) struct Load {
+    pub(in crate::queues) bytes: usize,
+    /// A worker has crashed with it, so it must be the only task. Then another crash shows its
+    /// guilt, and harms no other task.
+    pub(in crate::queues) is_suspect: bool,
+}
+
+/// A worker of one queue, as the owner knows it.
+#[derive(Debug, Default)]
+pub(in crate::queues) struct Worker {
+    pub(in crate::queues) credit: u32,
+    /// Its tasks, each with the number under which it was given.
+    tasks: HashMap<TaskId, (u64, Load), FixedState>,
+    /// The marks with which it has reported some of them.
+    marks: HashMap<TaskId, u8, FixedState>,
+    /// The bytes of all its tasks.
+    bytes: usize,
+    /// How many of them are suspects.
+    suspects: usize,
+    /// A suspect waits for it, so it gets no task until it has none.
+    is_draining: bool,
+    /// There is a new link to its node. Tasks that it does not hold were lost with the old one.
+    pub(in crate::queues) is_link_new: bool,
+    /// When it got its last task, counted in tasks that were given to all workers.
+    picked: u64,
+    /// It wants the messages of a topic to stay together.
+    pub(in crate::queues) sticky: bool,
+    /// It does not report what it has done.
+    pub(in crate::queues) silent: bool,
+    /// It has had a task for too long, and has not reported anything since.
+    is_late: bool,
+}
+
+impl Worker {
+    pub(in crate::queues) fn new(credit: u32, sticky: bool, silent: bool) -> Self {
+        Self {
+            credit,
+            sticky,
+            silent,
+            ..Self::default()
+        }
+    }
+
+    /// Its tasks, each with the number under which it was given.
+    pub(in crate::queues) fn tasks(&self) -> impl Iterator<Item = (TaskId, u64)> {
+        self.tasks.iter().map(|(id, (number, _))| (*id, *number))
+    }
+
+    /// The task that it has had longest.
+    pub(in crate::queues) fn first(&self) -> Option<TaskId> {
+        let first = self
+            .tasks
+            .iter()
+            .min_by_key(|(id, (number, _))| (*number, **id));
+        first.map(|(id, _)| *id)
+    }
+
+    pub(in crate::queues) fn busy(&self) -> usize {
+        self.tasks.len()
+    }
+
+    /// The number under which a task was given.
+    pub(in crate::queues) fn number(&self, id: TaskId) -> Option<u64> {
+        self.tasks.get(&id).map(|(number, _)| *number)
+    }
+
+    /// Whether it has a task, with this mark if there is one.
+    pub(in crate::queues) fn holds(&self, id: TaskId, mark: Option<u8>) -> bool {
+        self.tasks.contains_key(&id) && mark.is_none_or(|it| self.mark(id) == Some(it))
+    }
+
+    pub(in crate::queues) fn mark(&self, id: TaskId) -> Option<u8> {
+        self.marks.get(&id).copied()
+    }
+
+    pub(in crate::queues) fn note_mark(&mut self, task: ReportedTask) {
+        if self.tasks.contains_key(&task.id) {
+            self.marks.insert(task.id, task.mark);
+        }
+    }
+
+    pub(in crate::queues) fn give(&mut self, id: TaskId, number: u64, load: Load) {
+        self.end(id);
+        self.bytes += load.bytes;
+        self.suspects += usize::from(load.is_suspect);
+        self.is_draining = false;
+        self.tasks.insert(id, (number, load));
+    }
+
+    /// It no longer has a task.
+    pub(in crate::queues) fn end(&mut self, id: TaskId) {
+        if let Some((_, load)) = self.tasks.remove(&id) {
+            if !self.marks.is_empty() {
+                self.marks.remove(&id);
+            }
+            self.bytes -= load.bytes;
+            self.suspects -= usize::from(load.is_suspect);
+        }
+    }
+
+    /// Whether it takes another task. A single task may have any size.
+    pub(in crate::queues) fn takes(&self, load: Load) -> bool {
+        let shares = !load.is_suspect && !self.is_for_suspects();
+        let has_room = self.tasks.is_empty() || shares && self.bytes + load.bytes <= MAX_BYTES;
+        has_room && self.tasks.len() < self.credit as usize
+    }
+
+    fn is_for_suspects(&self) -> bool {
+        self.suspects > 0 || self.is_draining
+    }
+}
+
+/// The workers that an owner can choose from.
+#[derive(Debug, Default)]
+pub(in crate::queues) struct WorkerPool {
+    workers: BTreeMap<WorkerId, Worker>,
+    /// Workers with credit left, ordered by the number of their tasks and the time since the last
+    /// one.
+    free: BTreeSet<(usize, u64, WorkerId)>,
+    /// How many workers want the messages of a topic to stay together.
+    sticky: usize,
+    /// The number of tasks that were given.
+    picked: u64,
+    /// Increases when a worker is added, removed, becomes late or is on time again.
+    version: u64,
+}
+
+impl WorkerPool {
+    pub(in crate::queues) fn is_empty(&self) -> bool {
+        self.workers.is_empty()
+    }
+
+    pub(in crate::queues) fn len(&self) -> usize {
+        self.workers.len()
+    }
+
+    /// Changes whenever the workers do.
+    pub(in crate::queues) fn version(&self) -> u64 {
+        self.version
+    }
+
+    pub(in crate::queues) fn is_any_sticky(&self) -> bool {
+        self.sticky > 0
+    }
+
+    pub(in crate::queues) fn get(&self, worker_id: &WorkerId) -> Option<&Worker> {
+        self.workers.get(worker_id)
+    }
+
+    pub(in crate::queues) fn iter(&self) -> impl Iterator<Item = (&WorkerId, &Worker)> {
+        self.workers.iter()
+    }
+
+    /// The workers that are clients of a node.
+    pub(in crate::queues) fn of_node(&self, node: Instance) -> Vec<WorkerId> {
+        let workers = self.workers.range((node, ClientId(0))..);
+        let worker_ids = workers.map(|(worker_id, _)| *worker_id);
+        worker_ids.take_while(|(of, _)| *of == node).collect()
+    }
+
+    /// Adds a worker behind those that have as many tasks.
+    pub(in crate::queues) fn insert(&mut self, worker_id: WorkerId, mut worker: Worker) {
+        self.remove(&worker_id);
+        worker.picked = self.picked;
+        self.version += 1;
+        self.sticky += usize::from(worker.sticky);
+        self.workers.insert(worker_id, worker);
+        self.change(&worker_id, |_| {});
+    }
+
+    pub(in crate::queues) fn remove(&mut self, worker_id: &WorkerId) -> Option<Worker> {
+        let worker = self.workers.remove(worker_id)?;
+        self.free.remove(&rank(*worker_id, &worker));
+        self.version += 1;
+        self.sticky -= usize::from(worker.sticky);
+        Some(worker)
+    }
+
+    /// Changes a worker, and its rank with it.
+    pub(in crate::queues) fn change(
+        &mut self,
+        worker_id: &WorkerId,
+        change: impl FnOnce(&mut Worker),
+    ) {
+        if let Some(worker) = self.workers.get_mut(worker_id) {
+            self.free.remove(&rank(*worker_id, worker));
+            change(worker);
+            if worker.tasks.len() < worker.credit as usize {
+                self.free.insert(rank(*worker_id, worker));
+            }
+        }
+    }
+
+    /// A worker is late with a task, or has reported one.
+    pub(in crate::queues) fn note_late(&mut self, worker_id: &WorkerId, is_late: bool) {
+        if let Some(worker) = self.workers.get_mut(worker_id)
+            && worker.is_late != is_late
+        {
+            worker.is_late = is_late;
+            self.version += 1;
+        }
+    }
+
+    pub(in crate::queues) fn is_late(&self, worker_id: &WorkerId) -> bool {
+        self.workers.get(worker_id).is_some_and(|it| it.is_late)
+    }
+
+    /// A worker gets no task until it has none.
+    pub(in crate::queues) fn drain(&mut self, worker_id: &WorkerId) {
+        self.change(worker_id, |it| it.is_draining = true);
+    }
+
+    /// A suspect waits for an idle worker. With a backlog, none would become idle by itself.
+    pub(in crate::queues) fn drain_one(&mut self) {
+        let workers = self.workers.iter().filter(|(_, it)| !it.is_late);
+        let best = workers.min_by_key(|(_, it)| (!it.is_for_suspects(), it.busy()));
+        if let Some(worker_id) = best.map(|(worker_id, _)| *worker_id) {
+            self.drain(&worker_id);
+        }
+    }
+
+    /// Picks the worker with the fewest tasks. Among equals, it picks the one that has waited
+    /// longest. Workers that have `tried` the task come last, in this order, and only if there are
+    /// no others or the task no longer `waits`.
+    pub(in crate::queues) fn pick(
+        &mut self,
+        load: Load,
+        tried: &[WorkerId],
+        waits: bool,
+    ) -> Option<WorkerId> {
+        let free = self.free.iter().map(|(_, _, worker_id)| *worker_id);
+        let takes = |it: &WorkerId| self.workers.get(it).is_some_and(|it| it.takes(load));
+        let worker_id = free.filter(takes).find(|it| !tried.contains(it));
+        let worker_id = worker_id.or_else(|| {
+            let here = tried.iter().filter(|it| self.workers.contains_key(it));
+            let others = self.workers.len() > here.count();
+            let again = tried.iter().copied().find(takes);
+            again.filter(|_| !(others && waits))
+        })?;
+        self.picked += 1;
+        let picked = self.picked;
+        self.change(&worker_id, |worker| worker.picked = picked);
+        Some(worker_id)
+    }
+}
+
+fn rank(worker_id: WorkerId, worker: &Worker) -> (usize, u64, WorkerId) {
+    (worker.tasks.len(), worker.picked, worker_id)
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    fn worker(client: u32) -> WorkerId {
+        (Instance(1), ClientId(client))
+    }
+
+    fn task(number: u64) -> TaskId {
+        TaskId { origin: 1, number }
+    }
+
+    fn load(bytes: usize) -> Load {
+        let is_suspect = false;
+        Load { bytes, is_suspect }
+    }
+
+    /// The workers that are picked for successive tasks of these sizes.
+    fn picked(pool: &mut WorkerPool, sizes: &[usize]) -> Vec<Option<u32>> {
+        let numbered = sizes.iter().zip(pool.picked + 1..);
+        let pick = |(bytes, number): (&usize, u64)| {
+            let worker_id = pool.pick(load(*bytes), &[], false)?;
+            pool.change(&worker_id, |it| it.give(task(number), number, load(*bytes)));
+            Some(worker_id.1.0)
+        };
+        numbered.map(pick).collect()
+    }
+
+    #[test]
+    fn the_least_busy_worker_that_has_waited_longest_is_next() {
+        let mut pool = WorkerPool::default();
+        pool.insert(worker(1), Worker::new(2, false, false));
+        pool.insert(worker(2), Worker::new(3, false, false));
+        let all = [1, 2, 1, 2, 2].map(Some);
+        assert_eq!(picked(&mut pool, &[1; 5]), all);
+        assert_eq!(pool.pick(load(1), &[], false), None);
+        pool.change(&worker(2), |it| it.end(task(2)));
+        pool.change(&worker(1), |it| it.end(task(1)));
+        assert_eq!(picked(&mut pool, &[1; 3]), [Some(1), Some(2), None]);
+    }
+
+    #[test]
+    fn a_redelivered_task_goes_to_a_worker_that_has_not_had_it() {
+        let mut pool = WorkerPool::default();
+        for client in [1, 2, 3] {
+            pool.insert(worker(client), Worker::new(1, false, false));
+        }
+        let [first, second, third] = [1, 2, 3].map(worker);
+        assert_eq!(pool.pick(load(1), &[first], true), Some(second));
+        assert_eq!(pool.pick(load(1), &[first, second], true), Some(third));
+        pool.change(&third, |it| it.give(task(1), 1, load(1)));
+        assert_eq!(pool.pick(load(1), &[second, first], true), None, "it waits");
+        assert_eq!(pool.pick(load(1), &[second, first], false), Some(second));
+        assert_eq!(
+            pool.pick(load(1), &[third, second, first], true),
+            Some(second)
+        );
+    }
+
+    #[test]
+    fn a_worker_has_64_mib_at_most_or_one_task() {
+        let mut pool = WorkerPool::default();
+        pool.insert(worker(1), Worker::new(100, false, false));
+        let mib = 1 << 20;
+        assert_eq!(picked(&mut pool, &[60 * mib, 5 * mib]), [Some(1), None]);
+        assert_eq!(picked(&mut pool, &[4 * mib, 1]), [Some(1), None]);
+        pool.insert(worker(2), Worker::new(100, false, false));
+        assert_eq!(picked(&mut pool, &[200 * mib, 1]), [Some(2), None]);
+    }
+}

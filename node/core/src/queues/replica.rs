@@ -1,0 +1,278 @@
+//! Replicas of other nodes' queues, from which a new owner continues if the old one dies.
+
+use std::collections::{BTreeMap, HashSet};
+
+use bincode::serde::Compat;
+use bytes::Bytes;
+
+use super::context::Context;
+use super::copy::store::Store;
+use super::copy::{QueueCopy, pieces_of};
+use crate::mesh::{Instance, Time};
+use crate::settings::Scope;
+use crate::wire::queues::{Change, Note, Piece, ReportedTask, TaskId};
+
+/// The ack of a node that has no replica. The owner then sends everything.
+pub(super) const NO_REPLICA: u64 = 0;
+
+/// The ack of a node that has removed its replica on request.
+pub(super) const FORGOTTEN: u64 = u64::MAX;
+
+/// An owner that is considered dead can still send changes. If it stops for this long, it is dead
+/// after all.
+const ORPHANED_AFTER: Time = Time::from_secs(2);
+
+/// How many claims of one worker are looked up in each replica. A node can have thousands.
+const MAX_CLAIMS: usize = 256;
+
+/// The replica of one queue.
+#[derive(Debug, Default)]
+pub(super) struct Replica {
+    copy: QueueCopy,
+    /// Whether the owner has sent all its tasks.
+    is_complete: bool,
+    /// The last change that is included, and when it came.
+    seq: u64,
+    changed_at: Time,
+    /// The tasks of the last complete replica, in case the owner dies before this one is complete.
+    former: Option<Store>,
+    /// Whether the owner has got an ack for it, if only [`NO_REPLICA`].
+    is_reported: bool,
+}
+
+/// All replicas at this node, by owner and queue.
+#[derive(Debug, Default)]
+pub(super) struct Replicas {
+    queues: BTreeMap<(Instance, Bytes), Replica>,
+}
+
+impl Replicas {
+    pub(super) fn is_empty(&self) -> bool {
+        self.queues.is_empty()
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.queues.values().map(|it| it.copy.bytes()).sum()
+    }
+
+    pub(super) fn copies(&mut self) -> impl Iterator<Item = (&Bytes, &mut QueueCopy)> {
+        let replicas = self.queues.iter_mut();
+        replicas.map(|((_, queue), it)| (queue, &mut it.copy))
+    }
+
+    /// The replicas of a queue from any owner, each with its former tasks.
+    pub(super) fn of_queue(&self, queue: &Bytes) -> Vec<(&QueueCopy, Option<&Store>)> {
+        let next_owner = |from: u64| {
+            let mut later = self.queues.range((Instance(from), Bytes::new())..);
+            later.next().map(|((owner, _), _)| *owner)
+        };
+        let owners = std::iter::successors(next_owner(0), |it| next_owner(it.0.checked_add(1)?));
+        let replicas = owners.filter_map(|owner| self.queues.get(&(owner, queue.clone())));
+        replicas.map(|it| (&it.copy, it.former.as_ref())).collect()
+    }
+
+    /// A worker claims tasks. If their owner has died, this may be the only report that survives.
+    pub(super) fn note_claims(
+        &mut self,
+        context: &Context,
+        scope: Option<&Scope>,
+        claimed: &[ReportedTask],
+    ) {
+        let replicas = self
+            .queues
+            .iter_mut()
+            .filter(|(_, it)| it.copy.store.len() > 0);
+        for ((_, queue), replica) in replicas {
+            if scope.is_some_and(|it| !it.allows(queue)) {
+                continue;
+            }
+            let store = &mut replica.copy.store;
+            for task in claimed.iter().take(MAX_CLAIMS) {
+                if store.notes().of(task.id).is_first_report(task.mark) {
+                    store.note(task.id, &Note::Progress(Some(task.mark)), context.now);
+                }
+            }
+        }
+    }
+
+    /// Whether a replica's owner has gone.
+    pub(super) fn has_orphans(&self, context: &Context) -> bool {
+        let mut owners = self.queues.keys().map(|(owner, _)| *owner);
+        owners.any(|owner| !context.mesh.is_live(owner))
+    }
+
+    /// Whether no owner needs this node any more. An owner releases a replica when the next one is
+    /// complete. An older owner does not do so if no other node stays.
+    pub(super) fn are_released(&self, context: &Context) -> bool {
+        let mesh = &context.mesh;
+        let mut owners = self.queues.keys().map(|(owner, _)| *owner);
+        owners.all(|owner| mesh.is_live(owner) && !mesh.merges(owner))
+    }
+
+    /// Whether this node has tasks of a queue as the replica of another node than its owner.
+    pub(super) fn has_former(&self, context: &Context, queue: &Bytes) -> bool {
+        let owner = context.owner_of(queue);
+        let mut all = self.queues.iter();
+        all.any(|((of, name), it)| name == queue && *of != owner && it.copy.store.len() > 0)
+    }
+
+    /// The number of tasks whose owners cannot be reached, so that these may be their only copies.
+    pub(super) fn tasks_at_risk(&self, context: &Context) -> usize {
+        let replicas = self.queues.iter();
+        let at_risk = replicas.filter(|((owner, _), _)| !context.mesh.is_reachable(*owner));
+        at_risk.map(|(_, it)| it.copy.store.len()).sum()
+    }
+
+    /// Sends all acks again, because the owner may have missed some with the old link.
+    pub(super) fn handle_link_up(&self, context: &mut Context, peer: Instance) {
+        let replicas = self.queues.iter().filter(|((owner, _), _)| *owner == peer);
+        replicas.for_each(|(key, replica)| context.ack_replicated(key.clone(), replica.seq));
+        context.wake_link(peer);
+    }
+
+    /// An owner lists the replicas that belong here. Returns its other ones, to be merged: it may
+    /// have considered this node dead, and have no other replica.
+    pub(super) fn handle_list(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        queues: &[Compat<Bytes>],
+    ) -> Vec<(Bytes, Replica)> {
+        let listed: HashSet<&Bytes> = queues.iter().map(|it| &it.0).collect();
+        let mut others = self.take(|(owner, queue), _| *owner == from && !listed.contains(queue));
+        // An older owner would take finished tasks for new ones.
+        if !context.mesh.merges(from) {
+            let dropped = others.drain(..);
+            dropped.for_each(|(queue, replica)| replica.note_dropped(context, &queue));
+        }
+        for Compat(queue) in queues {
+            let key = (from, queue.clone());
+            if !self.queues.contains_key(&key) {
+                context.ack_replicated(key, NO_REPLICA);
+            }
+        }
+        context.wake_link(from);
+        others
+    }
+
+    /// An older owner sends message ids, which have no sequence number.
+    pub(super) fn handle_ids(&mut self, context: &mut Context, key: (Instance, Bytes), ids: Piece) {
+        let replica = self.queues.entry(key.clone()).or_default();
+        replica.apply(context, &key.1, &Change::Merge(ids));
+        context.start_ticking();
+    }
+
+    /// An owner sends a change, with the sequence number of the previous one.
+    pub(super) fn handle_change(
+        &mut self,
+        context: &mut Context,
+        key: (Instance, Bytes),
+        after: u64,
+        seq: u64,
+        change: &Change,
+    ) {
+        let ack = if matches!(change, Change::Forget) {
+            let replica = self.queues.remove(&key).unwrap_or_default();
+            context.note_change(&key.1, change, &replica.copy);
+            for store in replica.former.iter().chain([&replica.copy.store]) {
+                release(context, &key.1, store, &replica.copy, |_| true);
+            }
+            FORGOTTEN
+        } else {
+            let replica = self.queues.entry(key.clone()).or_default();
+            if matches!(change, Change::Reset) || after == replica.seq {
+                replica.apply(context, &key.1, change);
+                replica.seq = seq;
+            } else if replica.seq != NO_REPLICA || replica.is_reported {
+                return;
+            }
+            // Without a replica, this node considered the owner dead, and has continued with it.
+            replica.is_reported = true;
+            replica.seq
+        };
+        context.ack_replicated(key, ack);
+        context.start_ticking();
+    }
+
+    /// Removes and returns the replicas of owners that have just gone.
+    pub(super) fn take_of(&mut self, gone: &[Instance]) -> Vec<(Bytes, Replica)> {
+        self.take(|(owner, _), _| gone.contains(owner))
+    }
+
+    /// Removes and returns the replicas that arrived after their owner was reported dead, once that
+    /// owner has stopped. As long as it answers, it may deliver these tasks without a mark.
+    pub(super) fn take_orphans(&mut self, context: &Context) -> Vec<(Bytes, Replica)> {
+        let mesh = &context.mesh;
+        self.take(|(owner, _), replica| {
+            let is_quiet = context.now >= replica.changed_at + ORPHANED_AFTER;
+            is_quiet && !mesh.is_live(*owner) && !mesh.is_answering(*owner)
+        })
+    }
+
+    fn take(
+        &mut self,
+        is_due: impl Fn(&(Instance, Bytes), &Replica) -> bool,
+    ) -> Vec<(Bytes, Replica)> {
+        let due = self.queues.iter().filter(|(key, it)| is_due(key, it));
+        let due: Vec<(Instance, Bytes)> = due.map(|(key, _)| key.clone()).collect();
+        let take = |key: (Instance, Bytes)| Some((key.1.clone(), self.queues.remove(&key)?));
+        due.into_iter().filter_map(take).collect()
+    }
+}
+
+impl Replica {
+    /// Everything that it has. The former tasks may include some that were handed off.
+    pub(super) fn into_pieces(self, now: Time) -> Vec<Piece> {
+        let mut pieces = self.copy.pieces(now);
+        pieces.extend(self.former.iter().flat_map(|it| pieces_of(it, now)));
+        pieces
+    }
+
+    /// It is about to be dropped, or merged into the owner's copy.
+    pub(super) fn note_dropped(&self, context: &mut Context, queue: &Bytes) {
+        let stores = self.former.iter().chain([&self.copy.store]);
+        stores.for_each(|store| context.note_dropped(queue, store));
+    }
+
+    fn apply(&mut self, context: &mut Context, queue: &Bytes, change: &Change) {
+        self.changed_at = context.now;
+        context.note_change(queue, change, &self.copy);
+        match change {
+            Change::Reset => {
+                let tasks = std::mem::take(&mut self.copy.store);
+                match std::mem::take(&mut self.is_complete) {
+                    true => self.former = Some(tasks),
+                    false => context.note_dropped(queue, &tasks),
+                }
+            }
+            Change::Seen(_) => {
+                self.is_complete = true;
+                let QueueCopy {
+                    store, finished, ..
+                } = &self.copy;
+                if let Some(former) = self.former.take() {
+                    release(context, queue, &former, &self.copy, |id| {
+                        !store.contains(id) && !finished.contains(id)
+                    });
+                }
+            }
+            change => self.copy.apply(change, context.now),
+        }
+    }
+}
+
+/// A replica drops a store at its owner's request. Some tasks may have moved to other nodes.
+fn release(
+    context: &mut Context,
+    queue: &Bytes,
+    store: &Store,
+    replica: &QueueCopy,
+    has_moved: impl Fn(TaskId) -> bool,
+) {
+    if context.journal.is_some() {
+        let moved = store.iter().map(|(id, _)| id).filter(|id| has_moved(*id));
+        let moved = Vec::from_iter(moved);
+        context.park(queue, (store, &replica.deduplication), &moved);
+        context.note_dropped(queue, store);
+    }
+}

@@ -1,0 +1,151 @@
+//! Reports about tasks that no connection has, because the worker has reconnected or changed its
+//! node. An id does not name its queue, so this node asks all owners, until one finds the task.
+//!
+//! It asks several times: the owner may not have noticed the lost connection yet, and a dead
+//! owner's queues need a moment to reach the next one.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::{Workers, send_failed};
+use crate::mesh::{ClientId, Instance, Time};
+use crate::queues::context::Context;
+use crate::queues::failure::Failure;
+use crate::queues::owner::queue::CLAIM_TIME;
+use crate::wire::queues::{Job, Message, Outcome, ReportedTask, TaskId};
+use crate::workers::relay::Reporter;
+
+/// How many reports are remembered, or twice as many with claims: a repeated `done` is never
+/// confirmed, and must not crowd them out. The tasks of further reports are redelivered.
+const MAX_REPORTS: usize = 10_000;
+
+/// The pause before the owners are asked again. It doubles each time.
+const FIRST_PAUSE: Time = Time::from_millis(200);
+const MAX_PAUSE: Time = Time::from_secs(1);
+
+/// The reports that no node has confirmed.
+#[derive(Debug, Default)]
+pub(in crate::queues) struct Unmatched(BTreeMap<(ClientId, TaskId), Report>);
+
+#[derive(Debug)]
+struct Report {
+    by: Reporter,
+    mark: u8,
+    outcome: Outcome,
+    ask_at: Time,
+    pause: Time,
+    until: Time,
+}
+
+impl Unmatched {
+    pub(in crate::queues) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Notes a report. If the task is `at_sibling`, another node probably confirms it first.
+    pub(in crate::queues) fn add(
+        &mut self,
+        context: &mut Context,
+        by: &Reporter,
+        (task, outcome): (ReportedTask, Outcome),
+        at_sibling: bool,
+    ) {
+        let (key, now) = ((by.at.1, task.id), context.now);
+        let is_full = self.0.len() >= MAX_REPORTS * (1 + usize::from(outcome == Outcome::Working));
+        match self.0.get_mut(&key) {
+            // An owner's answer would not say which of two outcomes it is about.
+            Some(known) if known.outcome != Outcome::Working => return,
+            Some(known) if outcome == Outcome::Working => return known.until = now + CLAIM_TIME,
+            None if is_full || !context.mesh.all_know_jobs() => return,
+            _ => {}
+        }
+        let report = Report {
+            by: by.clone(),
+            mark: task.mark,
+            outcome,
+            ask_at: now + FIRST_PAUSE,
+            pause: FIRST_PAUSE,
+            until: now + CLAIM_TIME,
+        };
+        if !at_sibling {
+            // This comes before the worker's next registration, which would bring the task back.
+            ask(context, by, &[(task, report.outcome == Outcome::Done)]);
+        }
+        self.0.insert(key, report);
+        context.start_ticking();
+    }
+
+    /// Asks for the reports that are due, and gives up old ones.
+    pub(in crate::queues) fn check(&mut self, context: &mut Context) {
+        let now = context.now;
+        self.0.retain(|_, it| now < it.until);
+        let mut due: BTreeMap<&Reporter, Vec<(ReportedTask, bool)>> = BTreeMap::new();
+        for ((_, id), report) in self.0.iter_mut().filter(|it| it.1.ask_at <= now) {
+            report.pause = MAX_PAUSE.min(2 * report.pause);
+            report.ask_at = now + report.pause;
+            let (id, mark, is_done) = (*id, report.mark, report.outcome == Outcome::Done);
+            let tasks = due.entry(&report.by).or_default();
+            tasks.push((ReportedTask { id, mark }, is_done));
+        }
+        for (by, tasks) in due {
+            ask(context, by, &tasks);
+        }
+    }
+
+    /// Another connection of the worker had these tasks.
+    pub(in crate::queues) fn confirm(&mut self, client: ClientId, tasks: &[TaskId]) {
+        for id in tasks {
+            self.0.remove(&(client, *id));
+        }
+    }
+
+    /// A client has disconnected, so it claims nothing. Its outcomes still count.
+    pub(in crate::queues) fn forget_claims(&mut self, client: ClientId) {
+        let stays = |of: ClientId, it: &Report| of != client || it.outcome != Outcome::Working;
+        self.0.retain(|key, it| stays(key.0, it));
+    }
+}
+
+/// Asks all nodes for tasks, each with whether it is done.
+fn ask(context: &mut Context, by: &Reporter, tasks: &[(ReportedTask, bool)]) {
+    let done = tasks.iter().filter(|it| it.1).map(|it| it.0.id);
+    let claimed = tasks.iter().filter(|it| !it.1).map(|it| it.0);
+    let find = Job::Find {
+        worker: by.at.1,
+        scope: by.scope.clone(),
+        done: done.collect(),
+        claimed: claimed.collect(),
+    };
+    let mut nodes = Vec::from_iter(context.mesh.live().iter().copied().chain([context.me]));
+    nodes.sort_unstable();
+    for node in nodes {
+        context.send(node, Message::Job(find.clone()));
+    }
+}
+
+impl Workers {
+    /// An owner has found tasks. Those that are not done belong to the client again.
+    pub(in crate::queues) fn handle_found(
+        &mut self,
+        context: &mut Context,
+        (owner, queue, client): (Instance, Bytes, ClientId),
+        tasks: Vec<TaskId>,
+    ) {
+        for id in tasks {
+            let Some(report) = self.unmatched.0.remove(&(client, id)) else {
+                continue;
+            };
+            if let Some(failure) = Failure::of(&report.outcome) {
+                send_failed(context, (owner, queue.clone(), client), vec![id], failure);
+            } else if report.outcome == Outcome::Working
+                && let Some(worker) = self.clients.get_mut(&client)
+            {
+                let mark = report.mark;
+                worker.claim(&queue, ReportedTask { id, mark }, context.now);
+                self.update(context, client, queue.clone());
+                self.note_progress(context, client, 0);
+            }
+        }
+    }
+}
