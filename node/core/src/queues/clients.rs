@@ -1,17 +1,138 @@
-//! Commands of workers, and what the work queues do about restricted clients.
+//! Passes the inputs of this node's clients to the roles for pushers and for workers.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use zmesh_zmtp::frames::Span;
 
-use super::Queues;
+use super::{AckedPush, Queues};
 use crate::command::Command;
 use crate::mesh::{ClientId, Time};
+use crate::output::Grouped;
 use crate::settings::{Scope, Shares};
 use crate::wire::queues::{Outcome, TaskId};
 use crate::workers::relay::Reporter;
 
 impl Queues {
+    /// A PUSH socket has connected.
+    pub fn handle_pusher_opened(&mut self, client: ClientId) {
+        self.pushes.open(client);
+    }
+
+    /// A PUSH socket has disconnected. Its tasks stay.
+    pub fn handle_pusher_closed(&mut self, client: ClientId) {
+        self.pushes.close(client);
+    }
+
+    /// A PUSH socket has sent tasks. Returns the error of the last invalid one.
+    pub fn handle_pushes(
+        &mut self,
+        client: ClientId,
+        chunk: &Bytes,
+        spans: &[Span],
+        now: Time,
+    ) -> Option<String> {
+        self.enter(now);
+        let context = &mut self.context;
+        let wrong = self.pushes.handle_tasks(context, client, chunk, spans);
+        self.dispatch_local();
+        wrong
+    }
+
+    /// A message of a PUSH socket exceeded the limits, and was dropped.
+    pub fn handle_excess(&mut self) {
+        self.pushes.note_refused();
+    }
+
+    /// Whether a pusher may be read now. If not, [`Output::Client`] follows when it may.
+    pub fn may_read(&self, client: ClientId) -> bool {
+        self.pushes.budget().may_read(client, &self.context.limits)
+    }
+
+    /// The numbers of uncommitted tasks, in the order of their arrival.
+    pub fn uncommitted(&self) -> BTreeSet<u64> {
+        self.pushes.numbers()
+    }
+
+    /// Adds published messages to the queues of groups.
+    pub fn handle_grouped(&mut self, messages: &[Grouped], now: Time) {
+        self.enter(now);
+        self.pushes.handle_grouped(&mut self.context, messages);
+        self.dispatch_local();
+    }
+
+    /// A client has sent acked pushes.
+    pub(crate) fn handle_acked_pushes(&mut self, client: ClientId, all: Vec<AckedPush>, now: Time) {
+        if all.is_empty() {
+            return;
+        }
+        self.enter(now);
+        self.pushes.handle_acked(&mut self.context, client, all);
+        self.dispatch_local();
+    }
+
+    /// Whether a client waits for the ack of a push.
+    pub(crate) fn is_awaited_by(&self, client: ClientId) -> bool {
+        self.pushes.budget().is_awaited_by(client)
+    }
+
+    /// Whether a restricted pusher may be read. It reaches the limits of all pushers at half of
+    /// them. The driver must ask again after a while.
+    pub(crate) fn has_share(&self, client: ClientId) -> bool {
+        let mut limits = self.context.limits;
+        limits.uncommitted_bytes = (limits.uncommitted_bytes / 2).max(1);
+        self.pushes.budget().may_read(client, &limits)
+    }
+
+    /// Replaces the names of restricted clients.
+    pub(crate) fn handle_shares(&mut self, shares: Shares) {
+        self.owner.set_shares(&mut self.context, shares);
+    }
+
+    /// A client joins a group. With a credit, it reports which messages it has done. Without one, a
+    /// message is done when it is written. `sticky` keeps the messages of a topic together.
+    pub fn handle_member(
+        &mut self,
+        client: ClientId,
+        queue: Bytes,
+        credit: Option<u32>,
+        sticky: bool,
+        now: Time,
+    ) {
+        self.enter(now);
+        let context = &mut self.context;
+        self.workers.join(context, client, queue, credit, sticky);
+        self.dispatch_local();
+    }
+
+    /// A client leaves a group.
+    pub fn handle_member_left(&mut self, client: ClientId, queue: Bytes, now: Time) {
+        self.enter(now);
+        self.workers.unwork(&mut self.context, client, queue);
+        self.dispatch_local();
+    }
+
+    /// A PULL socket has connected. It is a worker for this queue.
+    pub fn handle_puller_opened(&mut self, client: ClientId, queue: Bytes, now: Time) {
+        self.enter(now);
+        let context = &mut self.context;
+        self.workers.work_silently(context, client, queue);
+        self.dispatch_local();
+    }
+
+    /// A PULL socket gets no more tasks.
+    pub(crate) fn handle_retired(&mut self, client: ClientId, queue: &Bytes, now: Time) {
+        self.enter(now);
+        self.workers.unwork_here(&mut self.context, client, queue);
+        self.dispatch_local();
+    }
+
+    /// A DEALER socket sends a command about queues.
+    pub fn handle_command(&mut self, client: ClientId, command: Command, now: Time) {
+        self.handle_scoped(client, None, command, now);
+    }
+
     /// Like [`Queues::handle_command`]. Other nodes only accept the client's reports within its
     /// scope, if it has one.
     pub(crate) fn handle_scoped(
@@ -46,22 +167,47 @@ impl Queues {
 
     /// The queue of a task that a client names, if a client of this node has the task.
     pub(crate) fn queue_of(&self, client: ClientId, id: &[u8]) -> Option<&Bytes> {
-        let (id, workers) = (TaskId::parse(id)?, &self.workers.clients);
-        let mut all = workers.get(&client).into_iter().chain(workers.values());
-        all.find_map(|it| it.in_flight.get(&id)).map(|it| &it.queue)
+        self.workers.queue_of(client, TaskId::parse(id)?)
     }
 
-    /// Replaces the names of restricted clients.
-    pub(crate) fn handle_shares(&mut self, shares: Shares) {
-        self.owner.shared = vec![0; shares.len()];
-        self.context.shares = shares;
+    /// A worker has disconnected.
+    pub fn handle_client_closed(&mut self, client: ClientId, now: Time) {
+        self.enter(now);
+        self.workers.remove(&mut self.context, client);
+        self.dispatch_local();
     }
 
-    /// Whether a restricted pusher may be read. It reaches the limits of all pushers at half of
-    /// them. The driver must ask again after a while.
-    pub(crate) fn has_share(&self, client: ClientId) -> bool {
-        let mut limits = self.context.limits;
-        limits.uncommitted_bytes = (limits.uncommitted_bytes / 2).max(1);
-        self.pushes.may_read(client, &limits)
+    /// The next bytes to write to a client: whole messages.
+    pub fn take_segment(&mut self, client: ClientId) -> Option<Bytes> {
+        self.workers.take_bytes(&mut self.context, client)
+    }
+
+    /// More bytes of a segment from [`Queues::take_segment`] have been written.
+    pub fn handle_written(&mut self, client: ClientId, bytes: usize, now: Time) {
+        self.enter(now);
+        let context = &mut self.context;
+        self.workers.handle_written(context, client, bytes);
+        self.dispatch_local();
+    }
+
+    /// Whether a client has no task.
+    pub fn is_idle(&self, client: ClientId) -> bool {
+        // Tasks that stay on the disk need no worker to finish them first.
+        self.in_flight_of(client) == 0 || self.context.mesh.stops_on_disk()
+    }
+
+    /// Whether a client is a worker.
+    pub fn works(&self, client: ClientId) -> bool {
+        self.workers.works(client)
+    }
+
+    /// Whether a client is a worker that does not report outcomes.
+    pub fn is_silent(&self, client: ClientId) -> bool {
+        self.workers.is_silent(client)
+    }
+
+    /// The number of tasks that a client has.
+    pub fn in_flight_of(&self, client: ClientId) -> usize {
+        self.workers.in_flight_of(client)
     }
 }

@@ -1,17 +1,22 @@
 //! State that the roles share: the other nodes, and the messages for them. It makes no decisions.
 
-use std::collections::{BTreeMap, HashSet, VecDeque};
+mod outbox;
+mod rings;
+
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use zmesh_partition::Partition;
 
-use super::copy::QueueCopy;
-use super::copy::store::Store;
-use super::disk::journal::Journal;
-use super::disk::parked::Parked;
-use super::{Limits, older};
-use crate::mesh::{Instance, Mesh, Ring, Time};
+pub(super) use self::outbox::Acks;
+use self::outbox::Outbox;
+use self::rings::FormerRings;
+pub(super) use self::rings::HANDOFF_TIMEOUT;
+use super::Limits;
+use super::copy::{Deduplication, QueueCopy, Store};
+use super::disk::{Journal, Parked};
+use crate::mesh::{Instance, Mesh, Time};
 use crate::output::Output;
 use crate::settings::{RuleSet, Shares, WorkQueueRule};
 use crate::wire::queues::{Change, Message, TaskId};
@@ -19,18 +24,10 @@ use crate::wire::queues::{Change, Message, TaskId};
 /// How often the queues are checked.
 const TICK: Time = Time::from_millis(100);
 
-/// How long a new owner waits for the tasks of the former one, so that tasks keep their order.
-pub(super) const HANDOFF_TIMEOUT: Time = Time::from_secs(2);
-
-/// How many former rings are remembered.
-const MAX_FORMER_RINGS: usize = 8;
-
-/// This many waiting messages show that a link is overloaded or down.
-const LONG_BACKLOG: usize = 1000;
-
-/// The highest number to ack, by node and queue.
-pub(super) type Acks = BTreeMap<(Instance, Bytes), u64>;
-
+/// What each role gets with an input.
+///
+/// **Invariant:** sequence numbers never repeat, and the driver is woken for whatever is sent. With
+/// a disk, a replica's acks wait in the journal until that is synced.
 #[derive(Debug)]
 pub(super) struct Context {
     pub(super) me: Instance,
@@ -40,28 +37,20 @@ pub(super) struct Context {
     pub(super) mesh: Mesh,
     rules: RuleSet<WorkQueueRule>,
     pub(super) shares: Shares,
-    /// The rings before this one, and when each was replaced.
-    former_rings: VecDeque<(Arc<Ring>, Time)>,
+    pub(super) former_rings: FormerRings,
     /// The last queue that was looked up, and its owner.
     last_owner: Option<(Bytes, Instance)>,
-    /// Messages for each node, including those of this node to itself.
-    messages: BTreeMap<Instance, VecDeque<Message>>,
-    /// Acks for owners: changes that this node has replicated.
-    pub(super) replicated: Acks,
-    /// Acks for pushers' nodes: tasks that this node has committed.
-    committed: Acks,
+    pub(super) outbox: Outbox,
     pub(super) outputs: VecDeque<Output>,
     /// When the queues are checked next.
-    pub(super) next_tick: Option<Time>,
+    next_tick: Option<Time>,
     /// The last sequence number. Changes, given tasks and pieces of hand-offs share these numbers.
-    pub(super) seq: u64,
-    /// Given tasks that may not have reached their worker's node yet.
-    pub(super) in_transit: HashSet<TaskId>,
+    seq: u64,
     /// Only a node with a disk has one.
     pub(super) journal: Option<Box<Journal>>,
     pub(super) parked: Parked,
     /// The least age of the finished ids that were forgotten lately.
-    pub(super) forgotten_age: Option<Time>,
+    forgotten_age: Option<Time>,
 }
 
 impl Context {
@@ -73,15 +62,12 @@ impl Context {
             mesh: Mesh::new(me),
             rules: RuleSet::new([], WorkQueueRule::named("")),
             shares: Shares::default(),
-            former_rings: VecDeque::new(),
+            former_rings: FormerRings::default(),
             last_owner: None,
-            messages: BTreeMap::new(),
-            replicated: Acks::new(),
-            committed: Acks::new(),
+            outbox: Outbox::default(),
             outputs: VecDeque::new(),
             next_tick: None,
             seq: 0,
-            in_transit: HashSet::new(),
             journal: None,
             parked: Parked::default(),
             forgotten_age: None,
@@ -100,14 +86,9 @@ impl Context {
     /// Replaces the mesh, and drops the messages for nodes that have gone. Returns whether the ring
     /// has changed.
     pub(super) fn set_mesh(&mut self, mesh: &Mesh) -> bool {
-        let live = mesh.live();
-        self.messages.retain(|node, _| mesh.is_live(*node));
-        self.replicated.retain(|(node, _), _| live.contains(node));
-        self.committed.retain(|(node, _), _| mesh.is_live(*node));
+        self.outbox.keep_nodes(mesh);
         if let Some(journal) = &mut self.journal {
-            for unsynced in [&mut journal.next, &mut journal.writing] {
-                unsynced.acks.retain(|(node, _), _| live.contains(node));
-            }
+            journal.keep_nodes(mesh);
         }
         let (former, now) = (Arc::clone(self.mesh.ring()), self.now);
         self.mesh = mesh.clone();
@@ -115,20 +96,8 @@ impl Context {
             return false;
         }
         self.last_owner = None;
-        self.former_rings
-            .retain(|(_, until)| now < *until + HANDOFF_TIMEOUT);
-        if self.former_rings.len() >= MAX_FORMER_RINGS {
-            self.former_rings.pop_front();
-        }
-        self.former_rings.push_back((former, now));
+        self.former_rings.push(former, now);
         true
-    }
-
-    /// Whether the ring has changed so recently that former owners may still hand off queues, or
-    /// not know yet which tasks are done.
-    pub(super) fn has_ring_changed_lately(&self) -> bool {
-        let last = self.former_rings.back();
-        self.now < last.map_or(Time::ZERO, |(_, until)| *until) + 2 * HANDOFF_TIMEOUT
     }
 
     /// Whether tasks from a node may have gone to others, too, while they waited during a pause or
@@ -164,26 +133,21 @@ impl Context {
         }
     }
 
-    /// The owner of a queue in the ring before this one.
-    pub(super) fn former_owner_of(&self, queue: &[u8]) -> Option<Instance> {
-        self.former_rings
-            .back()
-            .and_then(|(ring, _)| first_owner(ring, queue))
-    }
-
-    /// The last owner other than this node, if known, and until when. `None` if this node has owned
-    /// the queue for long. It need not be in the last ring, since several nodes may join in a row.
-    pub(super) fn last_other_owner_of(&self, queue: &[u8]) -> Option<(Option<Instance>, Time)> {
-        let mut changes = self.former_rings.iter().rev();
-        changes.find_map(|(ring, until)| match first_owner(ring, queue) {
-            Some(owner) if owner == self.me => None,
-            owner => Some((owner, *until)),
-        })
-    }
-
     pub(super) fn next_seq(&mut self) -> u64 {
         self.seq += 1;
         self.seq
+    }
+
+    pub(super) fn last_seq(&self) -> u64 {
+        self.seq
+    }
+
+    pub(super) fn next_tick(&self) -> Option<Time> {
+        self.next_tick
+    }
+
+    pub(super) fn stop_ticking(&mut self) {
+        self.next_tick = None;
     }
 
     /// Schedules the next check of the queues.
@@ -195,16 +159,7 @@ impl Context {
     pub(super) fn send(&mut self, to: Instance, message: Message) {
         if self.mesh.is_live(to) {
             self.wake_link(to);
-            let waiting = self.messages.entry(to).or_default();
-            if self.mesh.knows_jobs(to) {
-                return waiting.push_back(message);
-            }
-            for message in older::without_jobs(message) {
-                match self.mesh.merges(to) {
-                    true => waiting.push_back(message),
-                    false => waiting.extend(older::downgrade(message)),
-                }
-            }
+            self.outbox.push(&self.mesh, to, message);
         }
     }
 
@@ -217,7 +172,7 @@ impl Context {
 
     /// Notifies the driver that messages wait for a link, unless some already do.
     pub(super) fn wake_link(&mut self, to: Instance) {
-        if to != self.me && !self.is_sending(to) {
+        if to != self.me && !self.outbox.is_sending(to) {
             self.outputs.push_back(Output::Link(to));
         }
     }
@@ -225,8 +180,7 @@ impl Context {
     /// Notifies a pusher's node that its tasks up to this number are committed.
     pub(super) fn ack_committed(&mut self, to: Instance, queue: Bytes, number: u64) {
         if self.mesh.is_live(to) {
-            let last = self.committed.entry((to, queue)).or_default();
-            *last = number.max(*last);
+            self.outbox.ack_committed((to, queue), number);
             self.wake_link(to);
         }
     }
@@ -234,11 +188,34 @@ impl Context {
     /// Notifies an owner that its replica here includes a change, once the disk has that, too.
     pub(super) fn ack_replicated(&mut self, key: (Instance, Bytes), seq: u64) {
         match &mut self.journal {
-            Some(journal) => drop(journal.next.acks.insert(key, seq)),
+            Some(journal) => journal.defer_ack(key, seq),
             None => {
                 self.wake_link(key.0);
-                self.replicated.insert(key, seq);
+                self.outbox.ack_replicated(key, seq);
             }
+        }
+    }
+
+    /// The disk has synced a batch. Sends the acks that have waited for it, and returns its queues.
+    pub(super) fn handle_synced(&mut self) -> impl Iterator<Item = Bytes> + use<> {
+        let (acks, queues) = self.journal_mut().handle_synced();
+        for (key, seq) in acks {
+            self.wake_link(key.0);
+            self.outbox.ack_replicated(key, seq);
+        }
+        queues
+    }
+
+    pub(super) fn journal_mut(&mut self) -> &mut Journal {
+        let journal = self.journal.as_mut();
+        journal.expect("only a node with a disk stores anything")
+    }
+
+    /// Some tasks are about to leave a store, because other nodes have them.
+    pub(super) fn park(&mut self, queue: &Bytes, from: (&Store, &Deduplication), tasks: &[TaskId]) {
+        if !tasks.is_empty() && self.parked.is_needed(&self.mesh) {
+            self.parked.add(queue, from, tasks, self.now);
+            self.start_ticking();
         }
     }
 
@@ -265,69 +242,13 @@ impl Context {
         self.note_dropped(queue, &Store::default());
     }
 
+    /// The least age of the finished ids that were forgotten since the last call.
+    pub(super) fn take_forgotten(&mut self) -> Option<Time> {
+        self.forgotten_age.take()
+    }
+
     /// The last sequence number whose change is on this node's disk, or needs none.
     pub(super) fn synced(&self) -> u64 {
-        self.journal.as_ref().map_or(u64::MAX, |it| it.synced)
+        self.journal.as_ref().map_or(u64::MAX, |it| it.synced())
     }
-
-    /// The next message for a node. Acks come last, because one can replace many.
-    pub(super) fn take_message(&mut self, to: Instance) -> Option<Message> {
-        if let Some(message) = self.messages.get_mut(&to).and_then(VecDeque::pop_front) {
-            return Some(message);
-        }
-        if let Some((queue, seq)) = take_ack(&mut self.replicated, to) {
-            return Some(Message::Replicated { queue, seq });
-        }
-        let (queue, number) = take_ack(&mut self.committed, to)?;
-        Some(Message::Committed { queue, number })
-    }
-
-    /// Removes and returns all waiting messages for a node.
-    pub(super) fn take_messages(&mut self, to: Instance) -> VecDeque<Message> {
-        self.messages.remove(&to).unwrap_or_default()
-    }
-
-    /// Notes the tasks that wait for a link, or are in these unacked messages.
-    pub(super) fn note_in_transit<'a>(&mut self, unacked: impl Iterator<Item = &'a Message>) {
-        let tasks = |message: &Message| match message {
-            Message::Give { tasks, .. } => tasks.iter().map(|it| it.id).collect(),
-            _ => Vec::new(),
-        };
-        let linked = self.messages.iter().filter(|it| self.mesh.is_linked(*it.0));
-        let waiting = linked
-            .flat_map(|it| it.1.iter().take(LONG_BACKLOG))
-            .flat_map(tasks);
-        self.in_transit = unacked.flat_map(tasks).chain(waiting).collect();
-    }
-
-    /// Whether messages wait for a node.
-    fn is_sending(&self, to: Instance) -> bool {
-        self.messages.get(&to).is_some_and(|it| !it.is_empty())
-    }
-
-    /// Whether the link to a node has not taken all pieces of hand-offs yet. A repetition would
-    /// only add to its backlog.
-    pub(super) fn is_handing_off(&self, to: Instance) -> bool {
-        let waiting = self.messages.get(&to).into_iter().flatten();
-        let is_piece = |it: &Message| matches!(it, Message::Handoff { .. } | Message::Move { .. });
-        // A longer backlog is not searched, because each queue asks several times a second.
-        (0..)
-            .zip(waiting)
-            .any(|(at, it)| at >= LONG_BACKLOG || is_piece(it))
-    }
-
-    pub(super) fn has_messages(&self) -> bool {
-        !self.messages.values().all(VecDeque::is_empty)
-    }
-}
-
-fn first_owner(ring: &Ring, queue: &[u8]) -> Option<Instance> {
-    ring.owner(Partition::of_topic(queue))
-}
-
-fn take_ack(acks: &mut Acks, to: Instance) -> Option<(Bytes, u64)> {
-    let (key, _) = acks.range((to, Bytes::new())..).next()?;
-    let key = (key.0 == to).then(|| key.clone())?;
-    let number = acks.remove(&key)?;
-    Some((key.1, number))
 }

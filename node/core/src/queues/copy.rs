@@ -3,22 +3,27 @@
 //! The owner and its replica apply the same [`Change`]s. Only the owner decides what follows from
 //! a change (`merge`), so the replica cannot keep another task than the owner does.
 
-pub(crate) mod deduplication;
-pub(crate) mod finished;
-pub(crate) mod notes;
-pub(crate) mod store;
-pub(crate) mod table;
-pub(crate) mod task;
+mod buckets;
+mod deduplication;
+mod finished;
+mod notes;
+mod store;
+mod table;
+mod task;
 
 use bytes::Bytes;
 
-use self::deduplication::Deduplication;
-use self::finished::Finished;
-use self::store::Store;
-use self::task::State;
+pub(super) use self::buckets::{BUCKETS, Bucket, topic_of};
+pub(super) use self::deduplication::{Deduplication, key_in};
+pub(super) use self::finished::Finished;
+pub(super) use self::notes::{TaskNotes, millis_until};
+pub(super) use self::store::Store;
+pub(super) use self::task::{OVERHEAD_BYTES, Order, State, Task};
 use super::context::Context;
 use crate::mesh::Time;
-use crate::wire::queues::{Change, Entry, MessageId, Piece, Standing, TaskId, batches};
+use crate::wire::queues::{
+    Change, Entry, MessageId, Note, Piece, ReportedTask, Standing, TaskId, batches,
+};
 
 /// How many ranges of finished ids all copies of a node keep. Each takes about 32 bytes.
 const MAX_RANGES: usize = 1_000_000;
@@ -39,7 +44,20 @@ pub(super) struct QueueCopy {
     pub(super) deduplication: Deduplication,
 }
 
+/// The parts of a copy that expire.
+pub(super) struct Ids<'a> {
+    finished: &'a mut Finished,
+    pub(super) messages: &'a mut Deduplication,
+}
+
 impl QueueCopy {
+    pub(super) fn ids(&mut self) -> Ids<'_> {
+        Ids {
+            finished: &mut self.finished,
+            messages: &mut self.deduplication,
+        }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.store.len() == 0 && self.finished.is_empty() && self.deduplication.is_empty()
     }
@@ -99,6 +117,47 @@ impl QueueCopy {
         }
     }
 
+    /// Copies tasks from another store, with their notes and message ids.
+    pub(super) fn add_from(
+        &mut self,
+        store: &Store,
+        ids: &Deduplication,
+        tasks: &[TaskId],
+        now: Time,
+    ) {
+        for (id, task) in tasks.iter().filter_map(|id| Some((*id, store.get(*id)?))) {
+            let is_dead = task.state() == State::Dead;
+            let state = if is_dead {
+                task.state()
+            } else {
+                State::Uncommitted
+            };
+            self.store.add(&task.entry(id), state);
+            for note in store.export_notes(id, now) {
+                self.store.note(id, &note, now);
+            }
+            if let Some(id) = ids.key_of(id).and_then(|key| ids.get(key, now)) {
+                self.deduplication.merge(&id, now);
+            }
+        }
+    }
+
+    /// Notes a worker's claim, unless progress of the task is known.
+    pub(super) fn note_claim(&mut self, task: ReportedTask, now: Time) {
+        if self.store.notes().of(task.id).is_first_report(task.mark) {
+            self.store
+                .note(task.id, &Note::Progress(Some(task.mark)), now);
+        }
+    }
+
+    /// The message ids of these tasks.
+    pub(super) fn keys_of(
+        &self,
+        tasks: impl Iterator<Item = TaskId>,
+    ) -> impl Iterator<Item = u128> {
+        tasks.filter_map(|id| self.deduplication.key_of(id))
+    }
+
     /// The whole copy, in at least one piece. The finished ids come first, so that the receiver
     /// does not deliver such tasks while it gets the rest.
     pub(super) fn pieces(&self, now: Time) -> Vec<Piece> {
@@ -144,23 +203,23 @@ pub(super) fn pieces_of(store: &Store, now: Time) -> impl Iterator<Item = Piece>
 
 /// Forgets old finished ids and message ids. If a node still has too many, the copies with the most
 /// forget their oldest ones.
-pub(super) fn forget_old(context: &mut Context, mut copies: Vec<(&Bytes, &mut QueueCopy)>) {
+pub(super) fn forget_old(context: &mut Context, mut copies: Vec<(&Bytes, Ids<'_>)>) {
     let now = context.now;
     for (queue, copy) in &mut copies {
         if let Some(age) = copy.finished.expire(now) {
             context.note_forgotten(queue, age);
         }
-        copy.deduplication.expire(now);
+        copy.messages.expire(now);
     }
     let ranges = fair_share(copies.iter().map(|it| it.1.finished.len()), MAX_RANGES);
-    let ids = copies.iter().map(|it| it.1.deduplication.len());
+    let ids = copies.iter().map(|it| it.1.messages.len());
     let ids = fair_share(ids, MAX_MESSAGE_IDS);
     for (queue, copy) in copies {
         if let Some(excess @ 1..) = copy.finished.len().checked_sub(ranges) {
             context.note_forgotten(queue, copy.finished.forget_oldest(excess, now));
         }
-        if let Some(excess @ 1..) = copy.deduplication.len().checked_sub(ids) {
-            copy.deduplication.forget_oldest(excess);
+        if let Some(excess @ 1..) = copy.messages.len().checked_sub(ids) {
+            copy.messages.forget_oldest(excess);
         }
     }
 }
@@ -185,7 +244,6 @@ pub(super) fn fair_share(sizes: impl Iterator<Item = usize> + Clone, limit: usiz
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
 
     #[test]
@@ -203,7 +261,7 @@ mod tests {
         let mut context = Context::new(crate::mesh::Instance(1), Default::default());
         let (name, all) = (Bytes::new(), copies.iter_mut());
         context.now = Time::from_secs(1);
-        forget_old(&mut context, all.map(|it| (&name, it)).collect());
+        forget_old(&mut context, all.map(|it| (&name, it.ids())).collect());
         let sizes = copies.each_ref();
         let sizes = sizes.map(|it| (it.finished.len(), it.deduplication.len()));
         assert_eq!(sizes, [(10, 10), (MAX_RANGES - 10, MAX_MESSAGE_IDS - 10)]);

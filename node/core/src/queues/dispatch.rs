@@ -1,9 +1,11 @@
 //! Passes each message to the role that handles it.
 
+use bytes::Bytes;
+
 use super::failure::Failure;
 use super::{Queues, older};
 use crate::mesh::Instance;
-use crate::wire::queues::{Job, Message};
+use crate::wire::queues::{FinishedIds, Job, Message};
 
 impl Queues {
     /// Handles the messages between the roles of this node.
@@ -35,7 +37,7 @@ impl Queues {
             Message::Replicated { queue, seq } => owner.handle_ack(context, from, &queue, seq),
             Message::Replicas(queues) => {
                 let unlisted = replicas.handle_list(context, from, &queues);
-                owner.adopt(context, unlisted);
+                owner.promote(context, unlisted);
             }
             Message::Registrations(all) => owner.handle_registrations(context, from, all),
             Message::Registration(one) => owner.handle_registration(context, from, one),
@@ -78,8 +80,15 @@ impl Queues {
             Message::Relayed(relayed) => workers.handle_relayed(context, from, relayed),
             Message::Job(job) => self.dispatch_job(from, job),
             Message::AskFinished { queue } => self.owner.tell_finished(context, from, &queue),
-            Message::FinishedIds { queue, ids } => context.handle_finished(&queue, &ids),
-            Message::Park => context.parked.is_required = true,
+            Message::FinishedIds { queue, ids } => self.handle_finished(&queue, &ids),
+            Message::Park => context.parked.require(),
+        }
+    }
+
+    fn handle_finished(&mut self, queue: &Bytes, ids: &[FinishedIds]) {
+        let (parked, now) = (&mut self.context.parked, self.context.now);
+        if let Some(journal) = &mut self.context.journal {
+            parked.handle_finished(journal, queue, ids, now);
         }
     }
 
@@ -111,7 +120,7 @@ impl Queues {
                 worker,
                 tasks,
             } => owner.handle_holding(context, from, (queue, worker), tasks),
-            Job::Applied { worker, tasks } => workers.unmatched.confirm(worker, &tasks),
+            Job::Applied { worker, tasks } => workers.handle_applied(worker, &tasks),
         }
     }
 }

@@ -1,12 +1,15 @@
-//! Converts messages from and for older nodes. Those that do not merge copies know no finished ids,
-//! so their tasks are only ever forgotten.
+//! Converts messages from and for older nodes. These know no finished ids, so their tasks are only
+//! ever forgotten. They know no progress, rejections, crashes and disks either.
 
 use bytes::Bytes;
 
-use super::owner::queue::UNACKED;
 use crate::wire::queues::{
     Carried, Change, Entry, FailureKind, FirstTask, Message, MessageId, NewEntry, Piece, Pushed,
+    TaskId,
 };
+
+/// The number of a piece that needs no ack: an older node's message ids.
+pub(super) const UNACKED: u64 = 0;
 
 /// The message that says the same as one from an older node.
 pub(super) fn upgrade(message: Message) -> Message {
@@ -78,46 +81,48 @@ pub(super) fn message_ids(tasks: Vec<FirstTask>) -> Piece {
     Piece::of_message_ids(tasks.into_iter().map(closed).collect())
 }
 
-/// The messages for a node that knows no progress, rejections, crashes and disks.
-pub(super) fn without_jobs(mut message: Message) -> Vec<Message> {
-    if let Message::Replicate { change, .. } = &mut message
-        && let Change::HandedOff(tasks) = change
-    {
-        *change = Change::Gone(std::mem::take(tasks));
-    }
-    let Message::Failed {
-        queue,
-        worker,
-        mut tasks,
-        why,
-        reason,
-    } = message
-    else {
-        let is_new = matches!(message, Message::Job(_) | Message::AskFinished { .. });
-        return Vec::from_iter((!is_new).then_some(message));
-    };
-    let parts = match why {
-        FailureKind::Crashed | FailureKind::CrashedAlone => {
-            let others = tasks.split_off(tasks.len().min(1));
-            vec![(FailureKind::Stuck, tasks), (FailureKind::Unlucky, others)]
+/// The messages that tell an older node as much of a message as it understands.
+pub(super) fn downgrade(message: Message) -> Vec<Message> {
+    match message {
+        Message::Job(_) | Message::AskFinished { .. } => Vec::new(),
+        Message::Failed {
+            queue,
+            worker,
+            tasks,
+            why,
+            reason,
+        } => {
+            let failed = |(why, tasks)| Message::Failed {
+                queue: queue.clone(),
+                worker,
+                tasks,
+                why,
+                reason: reason.clone(),
+            };
+            downgrade_failure(why, tasks).map(failed).collect()
         }
-        FailureKind::Rejected => vec![(FailureKind::Failed, tasks)],
-        why => vec![(why, tasks)],
-    };
-    let failed = |(why, tasks)| Message::Failed {
-        queue: queue.clone(),
-        worker,
-        tasks,
-        why,
-        reason: reason.clone(),
-    };
-    let parts = parts.into_iter().enumerate();
-    let parts = parts.filter(|(index, (_, tasks))| *index == 0 || !tasks.is_empty());
-    parts.map(|(_, part)| failed(part)).collect()
+        other => downgrade_tasks(other).collect(),
+    }
 }
 
-/// The messages that tell a node that does not merge copies as much of a message as it understands.
-pub(super) fn downgrade(message: Message) -> impl Iterator<Item = Message> {
+/// Older nodes blame a crash on the worker's first task, and take a rejection for a failure.
+fn downgrade_failure(
+    why: FailureKind,
+    mut tasks: Vec<TaskId>,
+) -> impl Iterator<Item = (FailureKind, Vec<TaskId>)> {
+    let (why, others) = match why {
+        FailureKind::Crashed | FailureKind::CrashedAlone => {
+            (FailureKind::Stuck, tasks.split_off(tasks.len().min(1)))
+        }
+        FailureKind::Rejected => (FailureKind::Failed, Vec::new()),
+        why => (why, Vec::new()),
+    };
+    let others = (!others.is_empty()).then_some((FailureKind::Unlucky, others));
+    [(why, tasks)].into_iter().chain(others)
+}
+
+/// Converts pushes, hand-offs and changes. Their message ids go before them.
+fn downgrade_tasks(message: Message) -> impl Iterator<Item = Message> {
     let (ids, message) = match message {
         Message::Tasks {
             queue,
@@ -175,7 +180,7 @@ fn downgrade_change(queue: &Bytes, change: Change) -> (Option<Message>, Change) 
             let (ids, tasks) = split(queue, false, piece);
             (ids, Change::Add(tasks))
         }
-        Change::Done(tasks) => (None, Change::Gone(tasks)),
+        Change::Done(tasks) | Change::HandedOff(tasks) => (None, Change::Gone(tasks)),
         other => (None, other),
     }
 }
@@ -191,4 +196,21 @@ fn split(queue: &Bytes, moves: bool, piece: Piece) -> (Option<Message>, Vec<Carr
         tasks: ids,
     });
     (ids, piece.tasks.into_iter().map(|it| it.task).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn older_nodes_get_only_failures_that_they_know() {
+        use FailureKind::{Crashed, CrashedAlone, Failed, Rejected, Stuck, Unlucky, Unseen};
+        let [a, b, c] = [1, 2, 3].map(|number| TaskId { origin: 1, number });
+        let parts = |why, tasks| Vec::from_iter(downgrade_failure(why, tasks));
+        let blamed = [(Stuck, vec![a]), (Unlucky, vec![b, c])];
+        assert_eq!(parts(Crashed, vec![a, b, c]), blamed);
+        assert_eq!(parts(CrashedAlone, vec![a]), [(Stuck, vec![a])]);
+        assert_eq!(parts(Rejected, vec![a, b]), [(Failed, vec![a, b])]);
+        assert_eq!(parts(Unseen, vec![]), [(Unseen, vec![])]);
+    }
 }

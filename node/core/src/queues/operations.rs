@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 
-use super::Queues;
-use super::owner::queue::is_arriving;
+use super::{Cursor, Queues};
+use crate::disk::{Clocks, QueueRows, Restored, Rows};
 use crate::mesh::{Instance, Time};
 use crate::wire::queues::TaskId;
 
@@ -54,32 +54,61 @@ impl Queues {
     /// Applies an operation to this node's copy of a queue.
     pub fn operate(&mut self, queue: &Bytes, operation: Operation, now: Time) -> Operated {
         self.enter(now);
-        let context = &mut self.context;
-        let is_owner = context.owns(queue);
-        let mut operated = Operated::default();
-        match self.owner.queues.get_mut(queue) {
-            Some(owned) if is_owner => operated = owned.operate(context, operation),
-            Some(owned) => operated.is_partial = owned.copy().store.len() > 0,
-            None => operated.is_partial = is_owner && is_arriving(context, queue),
-        }
-        if is_owner && operation == Operation::Delete {
-            self.owner.retire_if_empty(context, queue);
-        }
-        operated.is_partial |= self.replicas.has_former(context, queue);
-        let owner = Some(context.owner_of(queue));
+        let mut operated = self.owner.operate(&mut self.context, queue, operation);
+        operated.is_partial |= self.replicas.has_former(&self.context, queue);
         self.dispatch_local();
-        Operated { owner, ..operated }
+        operated
+    }
+
+    /// Gives the dead letters of a queue to workers again. Returns their number.
+    pub fn handle_retry(&mut self, queue: &Bytes, now: Time) -> usize {
+        self.enter(now);
+        let context = &mut self.context;
+        let count = self.owner.retry(context, queue);
+        self.dispatch_local();
+        count
     }
 
     /// Whether the replica of a queue includes this change, and the disks of both nodes do.
     pub fn is_replicated(&self, queue: &[u8], change: u64) -> bool {
-        let owned = self.owner.queues.get(queue);
-        owned.is_none_or(|it| it.is_replicated(&self.context, change))
+        self.owner.is_replicated(&self.context, queue, change)
     }
 
     /// The first waiting tasks of a queue, `max` at most.
     pub fn waiting_tasks(&self, queue: &[u8], max: usize, now: Time) -> Vec<WaitingTask> {
-        let owned = self.owner.get(queue).into_iter();
-        owned.flat_map(|it| it.waiting(now)).take(max).collect()
+        self.owner.waiting_tasks(queue, max, now)
+    }
+
+    /// Whether each queue here is at its owner, and none is on its way.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.owner.is_settled(&self.context) && !self.replicas.has_orphans(&self.context)
+    }
+
+    /// Adds the tasks after a cursor to a page, up to these bytes. Returns the next cursor, unless
+    /// these were the last.
+    pub(crate) fn read_backup(
+        &self,
+        after: &Cursor,
+        bytes: usize,
+        page: &mut Rows,
+        now: Time,
+    ) -> Option<Cursor> {
+        self.owner.read_backup(after, bytes, page, now)
+    }
+
+    /// Adds the tasks of a backup to a queue, if this node owns it. With `again`, finished tasks
+    /// get new ids. Returns the change that includes them.
+    pub(crate) fn add_backup(
+        &mut self,
+        (queue, stored): (&Bytes, QueueRows),
+        (clocks, again): (Clocks, bool),
+        restored: &mut Restored,
+        now: Time,
+    ) -> Option<u64> {
+        self.enter(now);
+        let (context, owner) = (&mut self.context, &mut self.owner);
+        let change = owner.add_backup(context, (queue, stored), (clocks, again), restored);
+        self.dispatch_local();
+        change
     }
 }

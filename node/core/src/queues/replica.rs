@@ -6,11 +6,10 @@ use bincode::serde::Compat;
 use bytes::Bytes;
 
 use super::context::Context;
-use super::copy::store::Store;
-use super::copy::{QueueCopy, pieces_of};
+use super::copy::{Ids, QueueCopy, Store, pieces_of};
 use crate::mesh::{Instance, Time};
 use crate::settings::Scope;
-use crate::wire::queues::{Change, Note, Piece, ReportedTask, TaskId};
+use crate::wire::queues::{Change, Piece, ReportedTask, TaskId};
 
 /// The ack of a node that has no replica. The owner then sends everything.
 pub(super) const NO_REPLICA: u64 = 0;
@@ -26,6 +25,9 @@ const ORPHANED_AFTER: Time = Time::from_secs(2);
 const MAX_CLAIMS: usize = 256;
 
 /// The replica of one queue.
+///
+/// **Invariant:** it includes its owner's changes up to `seq` without a gap, and acks no others.
+/// While it is rebuilt, it keeps the tasks of the last complete replica.
 #[derive(Debug, Default)]
 pub(super) struct Replica {
     copy: QueueCopy,
@@ -55,9 +57,10 @@ impl Replicas {
         self.queues.values().map(|it| it.copy.bytes()).sum()
     }
 
-    pub(super) fn copies(&mut self) -> impl Iterator<Item = (&Bytes, &mut QueueCopy)> {
+    /// The ids of all replicas, to forget old ones.
+    pub(super) fn ids(&mut self) -> impl Iterator<Item = (&Bytes, Ids<'_>)> {
         let replicas = self.queues.iter_mut();
-        replicas.map(|((_, queue), it)| (queue, &mut it.copy))
+        replicas.map(|((_, queue), it)| (queue, it.copy.ids()))
     }
 
     /// The replicas of a queue from any owner, each with its former tasks.
@@ -86,11 +89,8 @@ impl Replicas {
             if scope.is_some_and(|it| !it.allows(queue)) {
                 continue;
             }
-            let store = &mut replica.copy.store;
             for task in claimed.iter().take(MAX_CLAIMS) {
-                if store.notes().of(task.id).is_first_report(task.mark) {
-                    store.note(task.id, &Note::Progress(Some(task.mark)), context.now);
-                }
+                replica.copy.note_claim(*task, context.now);
             }
         }
     }
@@ -106,7 +106,7 @@ impl Replicas {
     pub(super) fn are_released(&self, context: &Context) -> bool {
         let mesh = &context.mesh;
         let mut owners = self.queues.keys().map(|(owner, _)| *owner);
-        owners.all(|owner| mesh.is_live(owner) && !mesh.merges(owner))
+        owners.all(|owner| mesh.is_live(owner) && !mesh.speaks_12(owner))
     }
 
     /// Whether this node has tasks of a queue as the replica of another node than its owner.
@@ -141,7 +141,7 @@ impl Replicas {
         let listed: HashSet<&Bytes> = queues.iter().map(|it| &it.0).collect();
         let mut others = self.take(|(owner, queue), _| *owner == from && !listed.contains(queue));
         // An older owner would take finished tasks for new ones.
-        if !context.mesh.merges(from) {
+        if !context.mesh.speaks_12(from) {
             let dropped = others.drain(..);
             dropped.for_each(|(queue, replica)| replica.note_dropped(context, &queue));
         }

@@ -1,14 +1,11 @@
 //! Statistics of queues, for the console and for metrics.
 
-use std::cmp::Reverse;
-
 use bytes::Bytes;
 
 use super::Queues;
-use super::copy::task::Task;
-use super::owner::queue::OwnedQueue;
+use super::copy::QueueCopy;
 use crate::mesh::{ClientId, Instance, Time};
-use crate::wire::queues::{TaskId, failures};
+use crate::wire::queues::TaskId;
 use crate::workers::OutboundStats;
 
 /// The outcomes of tasks, counted since the node's start.
@@ -110,82 +107,51 @@ pub struct DeadTask {
 impl Queues {
     /// The queues that this node owns, sorted by name, `max` at most.
     pub fn list(&self, max: usize) -> Vec<QueueStats> {
-        let queues = self.owner.active().take(max);
-        queues.map(|it| it.stats(&self.context)).collect()
+        self.owner.list(&self.context, max)
     }
 
     /// At most `max` queues: first those without workers or replica, then those with the most
     /// tasks.
     pub fn busiest(&self, max: usize) -> Vec<QueueStats> {
-        let mut queues: Vec<&OwnedQueue> = self.owner.active().collect();
-        queues.sort_by_cached_key(|owned| Reverse(owned.urgency()));
-        queues
-            .into_iter()
-            .take(max)
-            .map(|it| it.stats(&self.context))
-            .collect()
+        self.owner.busiest(&self.context, max)
     }
 
     /// The `max` fullest queues, each with its usage from 0 to 1. At 1, its pushers wait.
     pub fn fullest(&self, max: usize) -> Vec<(Bytes, f64)> {
-        let usage = |owned: &OwnedQueue| {
-            let capacity = self.owner.capacity_of(&self.context, owned.name());
-            (owned.name().clone(), capacity.usage(&owned.copy().store))
-        };
-        let mut queues = Vec::from_iter(self.owner.active().map(usage));
-        queues.sort_by(|a, b| b.1.total_cmp(&a.1));
-        queues.truncate(max);
-        queues
+        self.owner.fullest(&self.context, max)
     }
 
     /// One queue.
     pub fn queue(&self, name: &[u8]) -> Option<QueueStats> {
-        self.owner.get(name).map(|it| it.stats(&self.context))
+        self.owner.queue(&self.context, name)
     }
 
     /// Counts of the messages that a client was given, and of those that wait for it.
     pub fn outbound_stats(&self, client: ClientId) -> OutboundStats {
-        let worker = self.workers.clients.get(&client);
-        worker.map(|it| it.outbound_stats()).unwrap_or_default()
+        self.workers.outbound_stats(client)
     }
 
     /// The dead letters of a queue, oldest first, `max` at most.
     pub fn dead_tasks(&self, name: &[u8], max: usize) -> Vec<DeadTask> {
-        let owned = self.owner.get(name);
-        let tasks = owned
-            .into_iter()
-            .flat_map(|it| it.copy().store.dead_tasks());
-        let describe = |(id, task): (TaskId, &Task)| DeadTask {
-            id,
-            attempts: failures(task.attempt),
-            body: task.body.clone(),
-            reason: task.reason(),
-        };
-        tasks.take(max).map(describe).collect()
-    }
-
-    /// About the memory of all queues and replicas at a node.
-    pub(crate) fn held_bytes(&self) -> usize {
-        let owned = self.owner.queues.values().map(|it| it.copy().bytes());
-        owned.sum::<usize>() + self.replicas.bytes()
+        self.owner.dead_tasks(name, max)
     }
 
     /// Counters and sizes.
     pub fn stats(&self) -> Stats {
-        let mut stats = Stats {
-            taken: self.pushes.committed,
-            uncommitted: self.pushes.len(),
-            workers: self.workers.len(),
-            queues: self.owner.len(),
-            stray_queues: self.owner.strays.len(),
-            counts: self.owner.past,
-            ..Stats::default()
-        };
-        stats.counts.add(self.pushes.counts);
-        for owned in self.owner.active() {
-            owned.add_to(&mut stats);
-        }
+        let mut stats = self.owner.stats();
+        stats.workers = self.workers.len();
+        self.pushes.add_to(&mut stats);
         stats
+    }
+
+    /// The number of tasks in the queues of this node.
+    pub(crate) fn owned_tasks(&self) -> usize {
+        self.owner.copies().map(|it| it.store.len()).sum()
+    }
+
+    /// About the memory of all queues and replicas at a node.
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.owner.copies().map(QueueCopy::bytes).sum::<usize>() + self.replicas.bytes()
     }
 }
 

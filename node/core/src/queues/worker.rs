@@ -1,97 +1,148 @@
 //! The worker's node: passes tasks to workers, and reports the outcomes to the owner.
 
-pub(crate) mod client;
-pub(crate) mod registering;
-pub(crate) mod relayed;
-pub(crate) mod unmatched;
+mod client;
+mod elsewhere;
+mod registering;
+mod relayed;
+mod reports;
+mod unmatched;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use zmesh_zmtp::frames::last_frame;
 
-use self::client::{InFlight, Worker};
+use self::client::Worker;
 use self::relayed::Relay;
+use self::reports::{Key, Reports, send_failed};
 use self::unmatched::Unmatched;
 use super::context::Context;
 use super::failure::Failure;
 use crate::command::NEEDS_UPGRADE;
-use crate::mesh::{ClientId, Instance};
+use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
 use crate::wire::queues::{
     Carried, FailureKind, Message, Outcome, Registration, ReportedTask, TaskId,
 };
+use crate::workers::OutboundStats;
 use crate::workers::relay::Reporter;
 
-/// An owner, one of its queues, and a worker of that queue.
-pub(super) type Key = (Instance, Bytes, ClientId);
-
 /// The clients of this node that are workers.
+///
+/// **Invariant:** each change of a worker's credit is noted in the `reports`. A worker with unsent
+/// progress is in `progressed`, and one with held tasks in `isolating`, so that checks find them.
 #[derive(Debug, Default)]
 pub(super) struct Workers {
-    pub(super) clients: BTreeMap<ClientId, Worker>,
-    /// Registrations that have changed. Their messages are built when the link is ready for them.
-    pub(super) changed: BTreeSet<Key>,
-    /// Finished tasks that have not been reported to their owners.
-    pub(super) done: BTreeMap<Key, Vec<TaskId>>,
-    pub(super) relay: Relay,
-    pub(super) unmatched: Unmatched,
+    clients: BTreeMap<ClientId, Worker>,
+    reports: Reports,
+    relay: Relay,
+    unmatched: Unmatched,
     /// Workers whose progress the owners do not know yet.
-    pub(super) progressed: BTreeSet<ClientId>,
+    progressed: BTreeSet<ClientId>,
     /// Workers with tasks that are held back.
-    pub(super) isolating: BTreeSet<ClientId>,
+    isolating: BTreeSet<ClientId>,
     /// The node is about to stop, so its workers get no more tasks.
-    pub(super) is_leaving: bool,
+    is_leaving: bool,
 }
 
 impl Workers {
     /// The number of clients with a credit.
     pub(super) fn len(&self) -> usize {
         let clients = self.clients.values();
-        clients.filter(|it| !it.credits.is_empty()).count()
+        clients.filter(|it| !it.credits().is_empty()).count()
     }
 
     pub(super) fn works(&self, client: ClientId) -> bool {
         let worker = self.clients.get(&client);
-        worker.is_some_and(|it| !it.credits.is_empty() || !it.in_flight.is_empty())
+        worker.is_some_and(|it| !it.credits().is_empty() || it.busy() > 0)
     }
 
     pub(super) fn in_flight_of(&self, client: ClientId) -> usize {
-        self.clients.get(&client).map_or(0, |it| it.in_flight.len())
+        self.clients.get(&client).map_or(0, |it| it.busy())
+    }
+
+    /// Whether a client gets tasks without reporting their outcomes.
+    pub(super) fn is_silent(&self, client: ClientId) -> bool {
+        let worker = self.clients.get(&client);
+        worker.is_some_and(|it| it.silent().has_queues())
+    }
+
+    /// The queue of a task, if this client or another one has it.
+    pub(super) fn queue_of(&self, client: ClientId, id: TaskId) -> Option<&Bytes> {
+        let first = self.clients.get(&client).into_iter();
+        let mut all = first.chain(self.clients.values());
+        all.find_map(|it| it.queue_of(id))
+    }
+
+    pub(super) fn outbound_stats(&self, client: ClientId) -> OutboundStats {
+        let worker = self.clients.get(&client);
+        worker.map(|it| it.backlog().stats()).unwrap_or_default()
     }
 
     /// Whether no worker has a task and no outcome waits.
     pub(super) fn are_idle(&self) -> bool {
-        let is_idle = self.clients.values().all(|it| it.in_flight.is_empty());
-        is_idle && self.done.is_empty() && self.relay.is_empty()
+        let is_idle = self.clients.values().all(|it| it.busy() == 0);
+        is_idle && !self.reports.has_done() && self.relay.is_empty()
     }
 
     /// Does everything whose time has come.
     pub(super) fn check(&mut self, context: &mut Context) {
         self.close_stuck(context);
         self.check_held(context);
-        self.send_due_progress(context);
+        self.progressed.retain(|client| {
+            let worker = self.clients.get_mut(client);
+            worker.is_some_and(|it| !it.send_progress(context, *client))
+        });
         self.unmatched.check(context);
+    }
+
+    /// Disconnects silent workers that have not read for nearly as long as a task may take.
+    /// Unwritten tasks then go to other workers, so these workers must not get them, too.
+    fn close_stuck(&self, context: &mut Context) {
+        let resumed_at = context.mesh.pause().map_or(Time::ZERO, |it| it.resumed_at);
+        let now = context.now;
+        let stuck = self.clients.iter();
+        let stuck = stuck.filter(|(_, worker)| worker.silent().is_stuck(now, resumed_at));
+        let stuck = stuck.map(|(client, _)| Output::CloseClient(*client));
+        context.outputs.extend(stuck);
+    }
+
+    /// Keeps held tasks from timing out, because their worker has not seen them.
+    fn check_held(&mut self, context: &mut Context) {
+        for client in std::mem::take(&mut self.isolating) {
+            if let Some(first) = self.clients.get(&client).and_then(Worker::first_held) {
+                self.note_progress(context, client, first);
+            }
+            self.release_held(context, client);
+        }
     }
 
     /// Whether something waits for [`Workers::check`].
     pub(super) fn needs_checks(&self) -> bool {
         let has_reports = !self.progressed.is_empty() || !self.unmatched.is_empty();
-        has_reports || self.is_any_unwritten() || !self.isolating.is_empty()
+        let mut workers = self.clients.values();
+        has_reports || workers.any(|it| it.silent().has_unwritten()) || !self.isolating.is_empty()
+    }
+
+    /// Nodes have joined or left.
+    pub(super) fn handle_nodes(&mut self, context: &mut Context) {
+        self.relay.keep_nodes(context.mesh.live());
+        self.reports.handle_nodes(context);
+    }
+
+    /// A session to a node begins. Relayed reports may have been lost.
+    pub(super) fn handle_link_up(&mut self, context: &mut Context, peer: Instance) {
+        self.relay.handle_link_up(context, peer);
     }
 
     /// The next message for an owner, apart from those in the [`Context`].
     pub(super) fn take_message(&mut self, context: &mut Context, to: Instance) -> Option<Message> {
-        if let Some(key) = self.next_done(to) {
-            return self.take_done(context, key);
+        if let Some(message) = self.reports.take_done(context, to) {
+            return Some(message);
         }
         if let Some(message) = self.relay.take_message(context, to) {
             return Some(message);
         }
-        let first = (to, Bytes::new(), ClientId(0));
-        let key = self.changed.range(first..).next();
-        let key = key.filter(|key| key.0 == to)?.clone();
-        self.changed.remove(&key);
+        let key = self.reports.take_changed(to)?;
         // They wait in the context, so they follow the registration.
         self.send_marks(context, &key, None);
         let mut registration = self.registration(key);
@@ -100,31 +151,6 @@ impl Workers {
             registration.credit = 0;
         }
         Some(Message::Registration(registration))
-    }
-
-    pub(super) fn next_done(&self, owner: Instance) -> Option<Key> {
-        let first = (owner, Bytes::new(), ClientId(0));
-        let (key, _) = self.done.range(first..).next()?;
-        (key.0 == owner).then(|| key.clone())
-    }
-
-    fn take_done(&mut self, context: &Context, key: Key) -> Option<Message> {
-        let tasks = self.done.remove(&key)?;
-        let (_, queue, client) = key;
-        Some(Message::Done {
-            queue,
-            worker: (context.me, client),
-            tasks,
-        })
-    }
-
-    /// Reports finished tasks to an owner at once. This must come before any registration: a task
-    /// that is neither held nor done counts as lost.
-    pub(super) fn send_done(&mut self, context: &mut Context, key: Key) {
-        let owner = key.0;
-        if let Some(message) = self.take_done(context, key) {
-            context.send(owner, message);
-        }
     }
 
     /// An owner gives tasks to a worker.
@@ -139,23 +165,19 @@ impl Workers {
     ) {
         let time = context.rule(&queue).time;
         let patience = time * 3 / 4;
-        let mut worker = self.clients.get_mut(&client);
-        if let Some(worker) = &mut worker {
-            // This is noted even if the worker takes no tasks: its registration may be lost, and it
-            // may take tasks again later.
-            worker.note_seq(&queue, from, seq);
-            // A single task may have any size.
-            worker.is_backlogged |= worker.unread() >= context.limits.client_bytes;
-        }
-        let takes = |it: &Worker| !it.is_backlogged && it.works_for(&queue) && !it.excludes(&queue);
-        let Some(worker) = worker.filter(|it| takes(it)) else {
+        let worker = self.clients.get_mut(&client);
+        let worker = worker.and_then(|it| it.admit(context, from, &queue, seq).then_some(it));
+        let Some(worker) = worker else {
             let tasks = tasks.into_iter().map(|task| task.id).collect();
             let unseen = Failure::new(FailureKind::Unseen, "");
             send_failed(context, (from, queue, client), tasks, unseen);
             // The worker may still be connected, and take other tasks.
-            return self.update_all(context, client);
+            if let Some(worker) = self.clients.get(&client) {
+                self.reports.update_all(context, client, worker);
+            }
+            return;
         };
-        if worker.silent.is_of(&queue) {
+        if worker.silent().is_of(&queue) {
             context.start_ticking();
         }
         let mut wakes = false;
@@ -186,12 +208,22 @@ impl Workers {
     /// The next bytes to write to a client: whole messages.
     pub(super) fn take_bytes(&mut self, context: &mut Context, client: ClientId) -> Option<Bytes> {
         let worker = self.clients.get_mut(&client)?;
-        let segment = worker.take_bytes()?;
-        if worker.is_backlogged && worker.unread() <= context.limits.client_bytes / 2 {
-            worker.is_backlogged = false;
-            self.update_all(context, client);
+        let was_full = worker.backlog().is_full();
+        let segment = worker.take_bytes(&context.limits)?;
+        if was_full && !worker.backlog().is_full() {
+            self.reports.update_all(context, client, worker);
         }
         Some(segment)
+    }
+
+    /// More bytes have been written to a client.
+    pub(super) fn handle_written(&mut self, context: &mut Context, client: ClientId, bytes: usize) {
+        let Some(worker) = self.clients.get_mut(&client) else {
+            return;
+        };
+        for id in worker.note_written(bytes, context.now) {
+            self.end(context, client, id, &Outcome::Done);
+        }
     }
 
     /// A worker makes a report about a task. It need not have the task: another node may have given
@@ -208,7 +240,7 @@ impl Workers {
             // A worker may mistake an error for a task. This gets no answer, to avoid a loop.
             return;
         }
-        if outcome.needs_jobs() && !context.mesh.all_know_jobs() {
+        if outcome.needs_jobs() && !context.mesh.all_speak_12() {
             return self.refuse(context, client, NEEDS_UPGRADE);
         }
         let Some(task) = TaskId::parse_reported(id) else {
@@ -222,24 +254,27 @@ impl Workers {
     }
 
     /// Passes a report about a task to the owner. Returns whether the client had the task.
-    pub(super) fn apply_report(
+    fn apply_report(
         &mut self,
         context: &mut Context,
         client: ClientId,
         task: ReportedTask,
         outcome: &Outcome,
     ) -> bool {
-        if *outcome == Outcome::Working {
-            return self.note_working(context, client, task);
-        }
-        let number = self.end(context, client, task.id, outcome);
+        let number = match outcome {
+            Outcome::Working => {
+                let worker = self.clients.get_mut(&client);
+                worker.and_then(|it| it.note_working(context, client, task))
+            }
+            _ => self.end(context, client, task.id, outcome),
+        };
         number
             .inspect(|it| self.note_progress(context, client, *it))
             .is_some()
     }
 
     /// Reports the outcome of a task to the owner. Returns the task's number if the client had it.
-    pub(super) fn end(
+    fn end(
         &mut self,
         context: &mut Context,
         client: ClientId,
@@ -248,7 +283,7 @@ impl Workers {
     ) -> Option<u64> {
         let failure = Failure::of(outcome);
         if failure.is_some() {
-            let queue = self.clients.get(&client)?.in_flight.get(&id)?.queue.clone();
+            let queue = self.clients.get(&client)?.queue_of(id)?.clone();
             let key = (context.owner_of(&queue), queue, client);
             self.send_marks(context, &key, Some(id));
         }
@@ -256,10 +291,7 @@ impl Workers {
         let key = (context.cached_owner_of(&queue), queue, client);
         match failure {
             Some(failure) => send_failed(context, key, vec![id], failure),
-            None => {
-                context.wake_link(key.0);
-                self.done.entry(key).or_default().push(id);
-            }
+            None => self.reports.note_done(context, key, id),
         }
         if self.isolating.contains(&client) {
             self.release_held(context, client);
@@ -267,48 +299,57 @@ impl Workers {
         Some(number)
     }
 
+    /// Sends an owner the marks of a worker's tasks, or of `only` one of them.
+    fn send_marks(&self, context: &mut Context, key: &Key, only: Option<TaskId>) {
+        if let Some(worker) = self.clients.get(&key.2) {
+            worker.send_marks(context, key, only);
+        }
+    }
+
+    /// A client has made a report about its task with this number.
+    fn note_progress(&mut self, context: &mut Context, client: ClientId, number: u64) {
+        let worker = self.clients.get_mut(&client);
+        if worker.is_some_and(|it| it.note_progress(context, client, number)) {
+            self.progressed.insert(client);
+            context.start_ticking();
+        }
+    }
+
+    /// Passes on the held tasks that a worker may get now.
+    fn release_held(&mut self, context: &mut Context, client: ClientId) {
+        let Some(worker) = self.clients.get_mut(&client) else {
+            return;
+        };
+        if worker.release_held(context, client) {
+            self.reports.update_all(context, client, worker);
+        }
+        if worker.is_isolating() {
+            self.isolating.insert(client);
+            context.start_ticking();
+        }
+    }
+
     /// Answers an invalid command with an error.
-    pub(super) fn refuse(&mut self, context: &mut Context, client: ClientId, text: &str) {
+    fn refuse(&mut self, context: &mut Context, client: ClientId, text: &str) {
         let worker = self.clients.entry(client).or_default();
-        let frames = [b"$zmesh.error", &b"bad_request"[..], text.as_bytes()];
-        if worker.out.push(&frames, &last_frame(b"")) {
-            context.outputs.push_back(Output::Client(client));
-        }
-        if worker.unread() >= context.limits.client_bytes {
-            context.outputs.push_back(Output::CloseClient(client));
-        }
+        worker.refuse(context, client, text);
     }
 
     /// A client has disconnected. Its tasks go to other workers.
     pub(super) fn remove(&mut self, context: &mut Context, client: ClientId) {
-        self.return_held(context, client, |_, _| true);
-        let Some(worker) = self.clients.remove(&client) else {
+        let Some(mut worker) = self.clients.remove(&client) else {
             return;
         };
+        worker.return_held(context, client, |_, _| true);
         self.unmatched.forget_claims(client);
-        // A silent worker never received what was not written to it.
-        let unwritten = worker.silent.unwritten();
-        let mut had = Vec::from_iter(&worker.in_flight);
-        had.sort_unstable_by_key(|(id, it)| (it.number, **id));
-        had.retain(|(id, _)| !unwritten.contains(id));
-        let why = match had.len() {
-            1 => FailureKind::CrashedAlone,
-            _ => FailureKind::Crashed,
-        };
-        let queues = worker.credits.keys();
-        let queues = queues.chain(worker.in_flight.values().map(|it| &it.queue));
-        let mut queues: BTreeMap<_, _> = queues.map(|it| (it.clone(), Vec::new())).collect();
-        for (id, InFlight { queue, .. }) in had {
-            queues.entry(queue.clone()).or_default().push(*id);
-        }
+        let (queues, why) = worker.crash();
         for (queue, tasks) in queues {
             let owner = context.owner_of(&queue);
             let key = (owner, queue.clone(), client);
-            self.changed.remove(&key);
-            self.send_done(context, key.clone());
-            let heard = worker.last_seq(&queue, owner);
+            self.reports.cancel_update(&key);
+            let heard = worker.credits().last_seq(&queue, owner);
             let registration = Registration::end(queue, client, tasks.clone(), heard);
-            context.send(owner, Message::Registration(registration));
+            self.reports.send_one(context, owner, registration);
             if !tasks.is_empty() {
                 send_failed(context, key, tasks, Failure::new(why, "its worker went"));
             }
@@ -316,25 +357,8 @@ impl Workers {
     }
 }
 
-pub(super) fn send_failed(
-    context: &mut Context,
-    (owner, queue, client): Key,
-    tasks: Vec<TaskId>,
-    failure: Failure,
-) {
-    let message = Message::Failed {
-        queue,
-        worker: (context.me, client),
-        tasks,
-        why: failure.why,
-        reason: failure.reason,
-    };
-    context.send(owner, message);
-}
-
 #[cfg(test)]
 mod tests {
-
     use super::*;
     use crate::queues::Limits;
 
@@ -357,12 +381,17 @@ mod tests {
         let mut workers = Workers::default();
         let (client, queue) = (ClientId(1), Bytes::from_static(b"q"));
         workers.work(context, client, queue.clone(), 1);
-        workers.changed.clear();
-        let worker = workers.clients.get_mut(&client).unwrap();
-        worker.is_backlogged = true;
-        worker.out.push::<&[u8]>(&[], &Bytes::new());
+        context.limits.client_bytes = 1;
+        workers.refuse(context, client, "unread");
+        workers.handle_give(context, context.me, queue.clone(), client, 1, Vec::new());
+        let credit = |message| match message {
+            Some(Message::Registration(it)) if it.queue == queue => Some(it.credit),
+            _ => None,
+        };
+        assert_eq!(credit(workers.take_message(context, context.me)), Some(0));
+        assert_eq!(credit(workers.take_message(context, context.me)), None);
         workers.take_bytes(context, client);
         workers.handle_nodes(context);
-        assert!(workers.changed.contains(&(Instance(1), queue, client)));
+        assert_eq!(credit(workers.take_message(context, context.me)), Some(1));
     }
 }

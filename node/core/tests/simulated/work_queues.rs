@@ -17,12 +17,13 @@ mod world;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use net::Net;
+use net::{Net, Node, start};
 use world::{QUEUES, Scenario, World};
 use zmesh_core::mesh::{ClientId, Instance};
-use zmesh_core::queues::{Limits, Queues};
+use zmesh_core::queues::Limits;
 use zmesh_partition::Partition;
 
+use crate::mesh::Machine;
 use crate::support::{messages, span};
 use crate::{each_seed, support};
 
@@ -159,11 +160,11 @@ fn an_owner_reports_queues_without_a_replica_and_without_workers() {
     let name = names.find(|name| owner(name) == Some(Instance(1)));
     let name = name.expect("some are the first node's");
     let second = |count| Duration::from_secs(count);
-    let mut net = Net::apart(2, second(0), |me| Queues::new(me, Limits::default()));
+    let mut net = Net::apart(2, second(0), |me| start(me, Limits::default()));
     (1..=2).for_each(|node| net.view(node, &net.ids()));
     net.at(1, |it, _| it.handle_pusher_opened(ClientId(1)));
     let task = support::message(&[name.as_bytes(), b"a task"]);
-    let push = |it: &mut Queues, _| it.handle_pushes(ClientId(1), &task, &[span(&task)], second(9));
+    let push = |it: &mut Node, _| it.handle_pushes(ClientId(1), &task, &[span(&task)], second(9));
     assert_eq!(net.at(1, push), None);
     net.at(1, |it, _| it.handle_timeout(second(10)));
     net.at(1, |it, _| it.handle_timeout(second(80)));

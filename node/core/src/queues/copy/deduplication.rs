@@ -62,7 +62,7 @@ impl MessageId {
 }
 
 impl Deduplication {
-    pub(in crate::queues) fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.ids.len()
     }
 
@@ -71,7 +71,7 @@ impl Deduplication {
     }
 
     /// The id that a task belongs to.
-    pub(in crate::queues) fn key_of(&self, task: TaskId) -> Option<u128> {
+    pub(super) fn key_of(&self, task: TaskId) -> Option<u128> {
         self.keys.get(&task).copied()
     }
 
@@ -80,7 +80,7 @@ impl Deduplication {
         self.ids.get(&key).map_or(&[], |it| &it.tasks)
     }
 
-    pub(in crate::queues) fn is_closed(&self, key: u128) -> bool {
+    pub(super) fn is_closed(&self, key: u128) -> bool {
         self.ids.get(&key).is_some_and(|it| it.is_closed)
     }
 
@@ -118,7 +118,7 @@ impl Deduplication {
     }
 
     /// All ids, oldest first.
-    pub(in crate::queues) fn export(&self, now: Time) -> impl Iterator<Item = MessageId> {
+    pub(super) fn export(&self, now: Time) -> impl Iterator<Item = MessageId> {
         let keys = self.by_expiry.iter();
         keys.filter_map(move |(_, key)| self.get(*key, now))
     }
@@ -145,7 +145,7 @@ impl Deduplication {
     }
 
     /// Forgets this many ids.
-    pub(in crate::queues) fn forget_oldest(&mut self, count: usize) {
+    pub(super) fn forget_oldest(&mut self, count: usize) {
         for (_, key) in std::iter::from_fn(|| self.by_expiry.pop_first()).take(count) {
             for task in self.ids.remove(&key).unwrap_or_default().tasks {
                 self.keys.remove(&task);
@@ -158,7 +158,6 @@ impl Deduplication {
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
 
     fn task(number: u64) -> TaskId {

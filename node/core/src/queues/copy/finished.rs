@@ -90,7 +90,7 @@ impl Finished {
     }
 
     /// Forgets the origins whose time is over. Returns their age, if there are any.
-    pub(in crate::queues) fn expire(&mut self, now: Time) -> Option<Time> {
+    pub(super) fn expire(&mut self, now: Time) -> Option<Time> {
         let before = self.origins.len();
         self.origins.retain(|_, it| now < it.expires_at);
         (self.origins.len() < before).then_some(REMEMBERED)
@@ -98,7 +98,7 @@ impl Finished {
 
     /// Forgets this many ranges: the lowest ones of the origins that have been idle longest.
     /// Returns the least age of these origins.
-    pub(in crate::queues) fn forget_oldest(&mut self, mut count: usize, now: Time) -> Time {
+    pub(super) fn forget_oldest(&mut self, mut count: usize, now: Time) -> Time {
         let mut age = REMEMBERED;
         let mut origins: Vec<&mut Numbers> = self.origins.values_mut().collect();
         origins.sort_by_key(|it| it.expires_at);

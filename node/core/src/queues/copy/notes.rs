@@ -36,7 +36,7 @@ impl Notes {
         self.0.get(&id).copied().unwrap_or_default()
     }
 
-    pub(in crate::queues) fn add(&mut self, id: TaskId, note: &Note, now: Time) {
+    pub(super) fn add(&mut self, id: TaskId, note: &Note, now: Time) {
         let mut notes = self.of(id);
         match *note {
             Note::Delay(0) => notes.due_at = None,
@@ -53,18 +53,14 @@ impl Notes {
         }
     }
 
-    pub(in crate::queues) fn remove(&mut self, id: TaskId) {
+    pub(super) fn remove(&mut self, id: TaskId) {
         if !self.0.is_empty() && self.0.remove(&id).is_some() {
             self.0.shrink();
         }
     }
 
     /// The notes of a task, for another copy.
-    pub(in crate::queues) fn export(
-        &self,
-        id: TaskId,
-        now: Time,
-    ) -> impl Iterator<Item = Note> + use<> {
+    pub(super) fn export(&self, id: TaskId, now: Time) -> impl Iterator<Item = Note> + use<> {
         let notes = self.of(id);
         let delay = notes.due_at.map(|at| millis_until(at, now));
         let delay = delay.filter(|ms| *ms > 0).map(Note::Delay);

@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::buckets::Buckets;
 use super::notes::Notes;
 use super::table::{Positions, Table};
-use super::task::{Order, State, Task};
+use super::{Order, State, Task};
 use crate::memory::compact;
 use crate::mesh::{Time, WorkerId};
-use crate::queues::owner::queue::sticky::Buckets;
-use crate::queues::owner::queue::worker_pool::Load;
 use crate::wire::queues::{AGAIN, Entry, FailureKind, Note, TaskId};
 
 /// The bit in the [`Order`] of a task that was pushed here, and not merged from another copy.
@@ -20,6 +19,9 @@ const PUSHED: Order = 1 << 63;
 const MAX_TRIED: usize = 8;
 
 /// The tasks of one queue, with an index for each [`State`].
+///
+/// **Invariant:** each task is in the index of its state, and in no other. Only a
+/// [`QueueCopy`](super::QueueCopy) can add or remove tasks.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Store {
     tasks: Table,
@@ -40,10 +42,22 @@ pub(in crate::queues) struct Store {
     /// The last position that was used.
     last: u64,
     /// Only for groups, whose members may want the messages of a topic together.
-    pub(in crate::queues) buckets: Option<Buckets>,
+    buckets: Option<Buckets>,
 }
 
 impl Store {
+    /// An empty store for a group.
+    pub(in crate::queues) fn with_buckets() -> Self {
+        Self {
+            buckets: Some(Buckets::default()),
+            ..Self::default()
+        }
+    }
+
+    pub(in crate::queues) fn buckets(&self) -> Option<&Buckets> {
+        self.buckets.as_ref()
+    }
+
     pub(in crate::queues) fn len(&self) -> usize {
         self.tasks.len()
     }
@@ -144,20 +158,12 @@ impl Store {
         self.get(id).map_or(0, Task::cost)
     }
 
-    /// What a task demands of its worker.
-    pub(in crate::queues) fn load(&self, id: TaskId) -> Load {
-        Load {
-            bytes: self.cost(id),
-            is_suspect: self.notes.of(id).is_suspect,
-        }
-    }
-
     pub(in crate::queues) fn notes(&self) -> &Notes {
         &self.notes
     }
 
     /// Adds a note to a task, if that is here.
-    pub(in crate::queues) fn note(&mut self, id: TaskId, note: &Note, now: Time) {
+    pub(super) fn note(&mut self, id: TaskId, note: &Note, now: Time) {
         let Some(task) = self.tasks.get_mut(id) else {
             return;
         };
@@ -172,11 +178,7 @@ impl Store {
     }
 
     /// The notes of a task, for another copy.
-    pub(in crate::queues) fn export_notes(
-        &self,
-        id: TaskId,
-        now: Time,
-    ) -> impl Iterator<Item = Note> {
+    pub(super) fn export_notes(&self, id: TaskId, now: Time) -> impl Iterator<Item = Note> {
         let dead = self.get(id).filter(|it| it.state() == State::Dead);
         let reason = dead.map(|it| Note::Reason(it.reason()));
         self.notes.export(id, now).chain(reason)
@@ -187,7 +189,7 @@ impl Store {
     }
 
     /// Adds a task at the end. A known one stays as it is.
-    pub(in crate::queues) fn add(&mut self, entry: &Entry, state: State) {
+    pub(super) fn add(&mut self, entry: &Entry, state: State) {
         let (id, body) = (entry.task.id, &entry.task.body.0);
         if self.contains(id) {
             return;
@@ -311,7 +313,7 @@ impl Store {
         }
     }
 
-    pub(in crate::queues) fn remove(&mut self, id: TaskId) -> Option<Task> {
+    pub(super) fn remove(&mut self, id: TaskId) -> Option<Task> {
         self.set(id, State::Uncommitted);
         let task = self.tasks.remove(id)?;
         self.notes.remove(id);

@@ -9,7 +9,7 @@ use std::hash::BuildHasher;
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 
-use super::task::{Order, Task};
+use super::{Order, Task};
 use crate::wire::queues::TaskId;
 
 /// The positions of a page: one for each bit of its mask.
@@ -29,7 +29,7 @@ fn hash(id: TaskId) -> u64 {
 
 /// The tasks of one queue.
 #[derive(Debug, Default)]
-pub(in crate::queues) struct Table {
+pub(super) struct Table {
     pages: BTreeMap<u64, Page>,
     /// The positions, by the hash of their task's id.
     index: HashTable<Order>,
@@ -50,22 +50,22 @@ impl Page {
 }
 
 impl Table {
-    pub(in crate::queues) fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.index.len()
     }
 
-    pub(in crate::queues) fn at(&self, order: Order) -> Option<&Task> {
+    pub(super) fn at(&self, order: Order) -> Option<&Task> {
         let (number, bit) = place(order);
         let page = self.pages.get(&number).filter(|it| it.mask & bit != 0)?;
         page.tasks.get(page.rank(bit))
     }
 
-    pub(in crate::queues) fn get(&self, id: TaskId) -> Option<&Task> {
+    pub(super) fn get(&self, id: TaskId) -> Option<&Task> {
         let mut candidates = self.index.iter_hash(hash(id));
         candidates.find_map(|order| self.at(*order).filter(|task| task.id == id))
     }
 
-    pub(in crate::queues) fn get_mut(&mut self, id: TaskId) -> Option<&mut Task> {
+    pub(super) fn get_mut(&mut self, id: TaskId) -> Option<&mut Task> {
         let (number, bit) = place(self.get(id)?.order);
         let page = self.pages.get_mut(&number)?;
         let rank = page.rank(bit);
@@ -73,7 +73,7 @@ impl Table {
     }
 
     /// Adds a task whose id and position are both new.
-    pub(in crate::queues) fn insert(&mut self, task: Task) {
+    pub(super) fn insert(&mut self, task: Task) {
         if self.index.len() == self.index.capacity() {
             self.rebuild_index();
         }
@@ -87,7 +87,7 @@ impl Table {
         page.tasks.insert(page.rank(bit), task);
     }
 
-    pub(in crate::queues) fn remove(&mut self, id: TaskId) -> Option<Task> {
+    pub(super) fn remove(&mut self, id: TaskId) -> Option<Task> {
         let order = self.get(id)?.order;
         let entry = self.index.find_entry(hash(id), |it| *it == order);
         entry.ok()?.remove();
@@ -119,37 +119,37 @@ impl Table {
     }
 
     /// The tasks from a position on, in order.
-    pub(in crate::queues) fn from(&self, order: Order) -> impl Iterator<Item = &Task> {
+    pub(super) fn from(&self, order: Order) -> impl Iterator<Item = &Task> {
         let pages = self.pages.range(place(order).0..);
         let tasks = pages.flat_map(|(_, page)| &page.tasks);
         tasks.skip_while(move |task| task.order < order)
     }
 
-    pub(in crate::queues) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Task> {
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Task> {
         self.pages.values_mut().flat_map(|page| &mut page.tasks)
     }
 }
 
 /// An ordered set of positions.
 #[derive(Debug, Default)]
-pub(in crate::queues) struct Positions {
+pub(super) struct Positions {
     masks: BTreeMap<u64, u64>,
     len: usize,
 }
 
 impl Positions {
-    pub(in crate::queues) fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.len
     }
 
-    pub(in crate::queues) fn insert(&mut self, order: Order) {
+    pub(super) fn insert(&mut self, order: Order) {
         let (number, bit) = place(order);
         let mask = self.masks.entry(number).or_default();
         self.len += usize::from(*mask & bit == 0);
         *mask |= bit;
     }
 
-    pub(in crate::queues) fn remove(&mut self, order: Order) {
+    pub(super) fn remove(&mut self, order: Order) {
         let (number, bit) = place(order);
         let Some(mask) = self.masks.get_mut(&number) else {
             return;
@@ -161,7 +161,7 @@ impl Positions {
         }
     }
 
-    pub(in crate::queues) fn iter(&self) -> impl Iterator<Item = Order> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = Order> {
         self.masks.iter().flat_map(|(number, mask)| {
             let without_first = |mask: &u64| Some(mask & (mask - 1)).filter(|it| *it != 0);
             let masks = std::iter::successors(Some(*mask), without_first);

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
+use super::Bucket;
 use crate::mesh::{Time, WorkerId};
-use crate::queues::owner::queue::sticky::Bucket;
 use crate::wire::queues::{Carried, Entry, FailureKind, Standing, TaskId};
 
 /// Memory that a task takes in addition to its bytes.
@@ -33,16 +33,16 @@ pub(in crate::queues) enum State {
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Tried {
     /// The last of them, in order. Other workers are preferred.
-    pub(in crate::queues) by: Vec<WorkerId>,
+    pub(super) by: Vec<WorkerId>,
     pub(in crate::queues) at: Time,
     /// The reason that the last one gave.
-    pub(in crate::queues) reason: Bytes,
+    pub(super) reason: Bytes,
 }
 
 /// A backlog consists of these, so what few tasks have is boxed.
 #[derive(Debug)]
 pub(in crate::queues) struct Task {
-    pub(in crate::queues) id: TaskId,
+    pub(super) id: TaskId,
     pub(in crate::queues) order: Order,
     /// How many numbers before its own it stands for: see [`Entry::previous`]. With fewer, the
     /// finished ids only have a gap.
@@ -53,13 +53,13 @@ pub(in crate::queues) struct Task {
     state: Option<Box<State>>,
     /// The workers that had it and have not done it, if any.
     pub(in crate::queues) tried: Option<Box<Tried>>,
-    pub(in crate::queues) bucket: Bucket,
+    pub(super) bucket: Bucket,
     pub(in crate::queues) body: Bytes,
 }
 
 impl Task {
     /// An uncommitted task.
-    pub(in crate::queues) fn new(entry: &Entry, order: Order, bucket: Bucket) -> Self {
+    pub(super) fn new(entry: &Entry, order: Order, bucket: Bucket) -> Self {
         Self {
             id: entry.task.id,
             order,
@@ -86,7 +86,7 @@ impl Task {
         }
     }
 
-    pub(in crate::queues) fn set_state(&mut self, state: State) {
+    pub(super) fn set_state(&mut self, state: State) {
         self.is_ready = state == State::Ready;
         let is_rare = !self.is_ready && state != State::Uncommitted;
         self.state = is_rare.then(|| Box::new(state));
@@ -112,7 +112,7 @@ impl Task {
         self.attempt > 0 || matches!(self.state(), State::Given(..) | State::Reserved(..))
     }
 
-    pub(in crate::queues) fn entry(&self, id: TaskId) -> Entry {
+    pub(super) fn entry(&self, id: TaskId) -> Entry {
         Entry {
             previous: self.first().saturating_sub(1),
             task: self.carried(id),

@@ -1,67 +1,79 @@
 //! What has changed in the queues since the disk last got a batch, and the acks that wait for it.
 //!
 //! The journal only names tasks. Their rows are built from the copies when the disk is ready for
-//! the next batch (`stored`), so a slow disk lets nothing grow.
+//! the next batch, so a slow disk lets nothing grow.
 
 use std::collections::{BTreeMap, HashSet};
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
-use crate::mesh::Time;
+use super::rows;
+use crate::disk::{QueueRows, RecentIds, Rows};
+use crate::mesh::{Instance, Mesh, Time};
 use crate::queues::context::Acks;
-use crate::queues::copy::finished::Finished;
-use crate::queues::copy::store::Store;
+use crate::queues::copy::{Finished, QueueCopy, Store};
 use crate::wire::queues::{Change, TaskId};
 
+/// Each batch adds a row with its finished ids. A queue's rows are replaced by one when there are
+/// this many, plus one for every so many ranges.
+const MIN_FINISHED_ROWS: usize = 32;
+const RANGES_PER_ROW: usize = 256;
+
 /// The journal of a node with a disk.
+///
+/// **Invariant:** each change after `synced` is in `next` or `writing`. An ack stays with the batch
+/// that has its change, and only leaves when that is synced.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Journal {
     /// The changes for the next batch, and those of the batch that is being written.
-    pub(in crate::queues) next: Unsynced,
-    pub(in crate::queues) writing: Unsynced,
+    next: Unsynced,
+    writing: Unsynced,
     /// The disk has all changes up to this sequence number.
-    pub(in crate::queues) synced: u64,
+    synced: u64,
     /// How many rows of finished ids each queue has on the disk.
-    pub(in crate::queues) finished_rows: BTreeMap<Bytes, usize>,
+    finished_rows: BTreeMap<Bytes, usize>,
     /// The changes come from the disk.
-    pub(in crate::queues) is_restoring: bool,
+    is_restoring: bool,
 }
 
 /// The changes of one batch.
 #[derive(Debug, Default)]
-pub(in crate::queues) struct Unsynced {
-    pub(in crate::queues) queues: BTreeMap<Bytes, Changed>,
+struct Unsynced {
+    queues: BTreeMap<Bytes, Changed>,
     /// Acks for owners, which follow the sync.
-    pub(in crate::queues) acks: Acks,
+    acks: Acks,
     /// The last sequence number that it includes.
-    pub(in crate::queues) seq: u64,
+    seq: u64,
     /// A pusher or a hand-off waits for it.
-    pub(in crate::queues) is_urgent: bool,
+    is_urgent: bool,
 }
 
 /// The changes of one queue.
 #[derive(Debug, Default)]
-pub(in crate::queues) struct Changed {
+struct Changed {
     /// In the order of their first change.
-    pub(in crate::queues) tasks: Vec<TaskId>,
+    tasks: Vec<TaskId>,
     listed: HashSet<TaskId, FixedState>,
-    pub(in crate::queues) finished: Finished,
+    finished: Finished,
     /// Finished ids were forgotten, so that all rows of them must be replaced.
-    pub(in crate::queues) has_forgotten: bool,
-    pub(in crate::queues) message_ids: HashSet<u128, FixedState>,
+    has_forgotten: bool,
+    message_ids: HashSet<u128, FixedState>,
 }
 
-impl Changed {
-    pub(in crate::queues) fn note_tasks(&mut self, tasks: impl IntoIterator<Item = TaskId>) {
-        let new = tasks.into_iter().filter(|id| self.listed.insert(*id));
-        self.tasks.extend(new);
-    }
-}
+/// All copies of a queue in memory, and all stores with its tasks. The owner's come first.
+pub(super) type Copies<'a> = (Vec<&'a QueueCopy>, Vec<&'a Store>);
 
 impl Journal {
-    pub(in crate::queues) fn queue(&mut self, queue: &Bytes) -> &mut Changed {
-        self.next.queues.entry(queue.clone()).or_default()
+    pub(in crate::queues) fn synced(&self) -> u64 {
+        self.synced
+    }
+
+    /// Whether there are changes for the disk, and if so, whether someone waits for them.
+    pub(super) fn unsynced(&self) -> Option<bool> {
+        let next = &self.next;
+        let has_changes = next.is_urgent || !next.queues.is_empty() || !next.acks.is_empty();
+        has_changes.then_some(next.is_urgent)
     }
 
     /// Notes a change that is about to be applied to a copy with these tasks.
@@ -110,5 +122,128 @@ impl Journal {
         let changed = self.queue(queue);
         changed.note_tasks(store.iter().map(|(id, _)| id));
         changed.has_forgotten = true;
+    }
+
+    /// Someone waits for this change of a queue, so its batch is urgent.
+    pub(in crate::queues) fn hurry(&mut self, queue: &Bytes, change: u64) {
+        if change > self.synced.max(self.writing.seq) {
+            self.queue(queue);
+            self.next.is_urgent = true;
+        }
+    }
+
+    /// Keeps an ack for an owner until the changes so far are synced.
+    pub(in crate::queues) fn defer_ack(&mut self, key: (Instance, Bytes), seq: u64) {
+        self.next.acks.insert(key, seq);
+    }
+
+    /// Drops the acks for nodes that have gone.
+    pub(in crate::queues) fn keep_nodes(&mut self, mesh: &Mesh) {
+        let live = mesh.live();
+        for unsynced in [&mut self.next, &mut self.writing] {
+            unsynced.acks.retain(|(node, _), _| live.contains(node));
+        }
+    }
+
+    /// The next merges come from the disk, so they need not be written.
+    pub(super) fn begin_restore(&mut self) {
+        self.is_restoring = true;
+    }
+
+    /// A queue is restored. These of its stored tasks have turned out to be finished.
+    pub(super) fn end_restore(&mut self, queue: &Bytes, finished: Vec<TaskId>) {
+        self.is_restoring = false;
+        let changed = self.queue(queue);
+        changed.note_tasks(finished);
+        changed.has_forgotten = true;
+    }
+
+    /// Adds all changes up to `seq` to a batch. The disk must have synced the one before.
+    pub(super) fn take_changes<'a>(
+        &mut self,
+        seq: u64,
+        copies_of: impl Fn(&Bytes) -> Copies<'a>,
+        batch: &mut Rows,
+        recent: &mut RecentIds,
+        now: Time,
+    ) {
+        let mut next = std::mem::take(&mut self.next);
+        next.seq = seq;
+        for (queue, changed) in &mut next.queues {
+            let mut changed = std::mem::take(changed);
+            let mut rows = QueueRows::default();
+            let (copies, stores) = copies_of(queue);
+            self.take_finished(queue, &copies, &mut changed, &mut rows, batch, now);
+            let clocks = batch.header.clocks;
+            for id in changed.tasks {
+                let position = batch.next_sequence();
+                let row = |store: &&Store| rows::task_row(store, id, position, (clocks, now));
+                let task = stores.iter().find_map(row);
+                rows.tasks.push(((id.origin, id.number), task));
+            }
+            let ids = changed.message_ids.iter().flat_map(|key| {
+                let ids = copies
+                    .iter()
+                    .filter_map(|it| it.deduplication.get(*key, now));
+                ids.map(|id| rows::message_id_row(id, clocks))
+            });
+            let ids = Vec::from_iter(ids);
+            recent
+                .queues
+                .extend((!ids.is_empty()).then(|| (queue.clone(), ids)));
+            batch.queues.insert(queue.clone(), rows);
+        }
+        self.writing = next;
+    }
+
+    /// Adds a row with the new finished ids of a queue, or one with all that replaces the others.
+    fn take_finished(
+        &mut self,
+        queue: &Bytes,
+        copies: &[&QueueCopy],
+        changed: &mut Changed,
+        rows: &mut QueueRows,
+        batch: &mut Rows,
+        now: Time,
+    ) {
+        if changed.finished.is_empty() && !changed.has_forgotten {
+            return;
+        }
+        let mut count = self.finished_rows.remove(queue).unwrap_or(0);
+        let ranges: usize = copies.iter().map(|it| it.finished.len()).sum();
+        if changed.has_forgotten || count >= MIN_FINISHED_ROWS + ranges / RANGES_PER_ROW {
+            (rows.replaces_finished, count) = (true, 0);
+            changed.finished = Finished::default();
+            let all = copies.iter().flat_map(|it| it.finished.export(now));
+            all.flatten()
+                .for_each(|it| changed.finished.merge(&it, now));
+        }
+        if !changed.finished.is_empty() {
+            let ids = changed.finished.export(now).into_iter().flatten();
+            let ids = ids.map(|it| rows::finished_row(it, batch.header.clocks));
+            let ids = ids.collect();
+            rows.finished.insert(batch.next_sequence(), ids);
+            self.finished_rows.insert(queue.clone(), count + 1);
+        }
+    }
+
+    /// The disk has synced the last batch. Returns its acks and its queues.
+    pub(in crate::queues) fn handle_synced(
+        &mut self,
+    ) -> (Acks, impl Iterator<Item = Bytes> + use<>) {
+        let written = std::mem::take(&mut self.writing);
+        self.synced = written.seq;
+        (written.acks, written.queues.into_keys())
+    }
+
+    fn queue(&mut self, queue: &Bytes) -> &mut Changed {
+        self.next.queues.entry(queue.clone()).or_default()
+    }
+}
+
+impl Changed {
+    fn note_tasks(&mut self, tasks: impl IntoIterator<Item = TaskId>) {
+        let new = tasks.into_iter().filter(|id| self.listed.insert(*id));
+        self.tasks.extend(new);
     }
 }

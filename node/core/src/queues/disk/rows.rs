@@ -1,10 +1,8 @@
 //! Converts between the copy of a queue and its rows on a disk.
 
-use crate::disk::{Clocks, FinishedRow, MessageIdRow, NotesRow, TaskRow};
+use crate::disk::{Clocks, FinishedRow, MessageIdRow, NotesRow, QueueRows, TaskRow};
 use crate::mesh::Time;
-use crate::queues::copy::notes::millis_until;
-use crate::queues::copy::store::Store;
-use crate::queues::copy::task::State;
+use crate::queues::copy::{QueueCopy, State, Store, millis_until};
 use crate::wire::queues::{
     AGAIN, Carried, Entry, FinishedIds, MessageId, Note, Piece, Standing, TaskId, batches,
 };
@@ -34,6 +32,24 @@ pub(in crate::queues) fn task_row(
         body: task.body.clone(),
         retries,
     })
+}
+
+/// A stored queue and its message ids as pieces of a copy.
+pub(super) fn queue_pieces(
+    mut stored: QueueRows,
+    ids: Vec<MessageIdRow>,
+    clocks: Clocks,
+    now: Time,
+) -> Vec<Piece> {
+    let finished = std::mem::take(&mut stored.finished).into_values().flatten();
+    let finished = finished.map(|it| finished_ids(it, clocks));
+    let ids = ids.into_iter().map(|it| message_id(it, clocks));
+    let mut copy = QueueCopy::default();
+    finished.for_each(|it| copy.finished.merge(&it, now));
+    ids.for_each(|it| copy.deduplication.merge(&it, now));
+    let mut pieces: Vec<Piece> = copy.pieces(now);
+    pieces.extend(task_pieces(stored.take_tasks(), clocks));
+    pieces
 }
 
 /// Stored tasks as pieces of a copy. They are marked, because a worker may have had them.
@@ -82,7 +98,7 @@ fn notes_of(row: NotesRow, clocks: Clocks) -> impl Iterator<Item = Note> {
     notes.into_iter().flatten()
 }
 
-pub(in crate::queues) fn finished_row(ids: FinishedIds, clocks: Clocks) -> FinishedRow {
+pub(super) fn finished_row(ids: FinishedIds, clocks: Clocks) -> FinishedRow {
     FinishedRow {
         origin: ids.origin,
         used_at: clocks.running.saturating_sub(ids.age_ms),
@@ -90,7 +106,7 @@ pub(in crate::queues) fn finished_row(ids: FinishedIds, clocks: Clocks) -> Finis
     }
 }
 
-pub(in crate::queues) fn finished_ids(row: FinishedRow, clocks: Clocks) -> FinishedIds {
+fn finished_ids(row: FinishedRow, clocks: Clocks) -> FinishedIds {
     FinishedIds {
         origin: row.origin,
         age_ms: clocks.running.saturating_sub(row.used_at),
@@ -98,7 +114,7 @@ pub(in crate::queues) fn finished_ids(row: FinishedRow, clocks: Clocks) -> Finis
     }
 }
 
-pub(in crate::queues) fn message_id_row(id: MessageId, clocks: Clocks) -> MessageIdRow {
+pub(super) fn message_id_row(id: MessageId, clocks: Clocks) -> MessageIdRow {
     MessageIdRow {
         key: id.key,
         at: clocks.elapsed.saturating_sub(id.age_ms.into()),
@@ -107,7 +123,7 @@ pub(in crate::queues) fn message_id_row(id: MessageId, clocks: Clocks) -> Messag
     }
 }
 
-pub(in crate::queues) fn message_id(row: MessageIdRow, clocks: Clocks) -> MessageId {
+fn message_id(row: MessageIdRow, clocks: Clocks) -> MessageId {
     let tasks = row.tasks.into_iter();
     MessageId {
         key: row.key,

@@ -4,14 +4,15 @@ use std::ops::Bound::{Included, Unbounded};
 
 use bytes::Bytes;
 
+use super::QueueOwner;
 use super::queue::is_arriving;
 use crate::disk::{Clocks, QueueRows, Restored, Rows};
 use crate::mesh::{Time, mix};
 use crate::names::groups::GROUP;
-use crate::queues::Queues;
-use crate::queues::copy::task::{OVERHEAD_BYTES, Order};
-use crate::queues::disk::{RETURN_TIME, rows};
-use crate::wire::queues::TaskId;
+use crate::queues::context::Context;
+use crate::queues::copy::{OVERHEAD_BYTES, Order};
+use crate::queues::disk::{task_pieces, task_row};
+use crate::wire::queues::{Piece, TaskId};
 
 /// How often the same task can be brought back while its earlier ids are remembered.
 const MAX_REPEATS: u64 = 1000;
@@ -19,23 +20,16 @@ const MAX_REPEATS: u64 = 1000;
 /// The queue and the position of the last task that a page has.
 pub(crate) type Cursor = (Bytes, Order);
 
-impl Queues {
-    /// Whether each queue here is at its owner, and none is on its way.
-    pub(crate) fn is_settled(&self) -> bool {
-        let (context, mut queues) = (&self.context, self.owner.queues.iter());
-        let are_here = queues.all(|(name, it)| it.copy().store.len() == 0 || context.owns(name));
-        are_here && !self.replicas.has_orphans(context)
-    }
-
-    /// The number of tasks in the queues of this node.
-    pub(crate) fn owned_tasks(&self) -> usize {
-        let queues = self.owner.queues.values();
-        queues.map(|it| it.copy().store.len()).sum()
+impl QueueOwner {
+    /// Whether no queue here has tasks that belong to another owner.
+    pub(in crate::queues) fn is_settled(&self, context: &Context) -> bool {
+        let mut queues = self.queues.all().iter();
+        queues.all(|(name, it)| it.store().len() == 0 || context.owns(name))
     }
 
     /// Adds the tasks after a cursor to a page, up to these bytes. Returns the next cursor, unless
     /// these were the last.
-    pub(crate) fn read_backup(
+    pub(in crate::queues) fn read_backup(
         &self,
         after: &Cursor,
         mut bytes: usize,
@@ -44,14 +38,14 @@ impl Queues {
     ) -> Option<Cursor> {
         let times = (page.header.clocks, now);
         let queues = self
-            .owner
             .queues
+            .all()
             .range::<Bytes, _>((Included(&after.0), Unbounded));
         for (name, owned) in queues {
             let start = if *name == after.0 { after.1 } else { 0 };
-            let store = &owned.copy().store;
+            let store = owned.store();
             for (id, task) in store.after(start) {
-                let row = rows::task_row(store, id, task.order, times);
+                let row = task_row(store, id, task.order, times);
                 let rows = page.queues.entry(name.clone()).or_default();
                 rows.tasks.push(((id.origin, id.number), row));
                 bytes = bytes.saturating_sub(task.body.len() + OVERHEAD_BYTES);
@@ -65,24 +59,23 @@ impl Queues {
 
     /// Adds the tasks of a backup to a queue, if this node owns it. With `again`, finished tasks
     /// get new ids. Returns the change that includes them.
-    pub(crate) fn add_backup(
+    pub(in crate::queues) fn add_backup(
         &mut self,
+        context: &mut Context,
         (queue, mut stored): (&Bytes, QueueRows),
         (clocks, again): (Clocks, bool),
         restored: &mut Restored,
-        now: Time,
     ) -> Option<u64> {
-        self.enter(now);
-        let Queues { context, owner, .. } = self;
-        let owned = owner.queues.get(queue);
+        let owned = self.queues.get(queue);
         let is_moving = owned.map_or(is_arriving(context, queue), |it| it.is_awaited(context));
         if !context.owns(queue) || is_moving {
             return None;
         }
         let (copy, mut new) = (owned.map(|it| it.copy()), Vec::new());
-        let mut capacity = owner.capacity_of(context, queue);
+        let mut capacity = self.admission.capacity_of(context, &self.queues, queue);
         let mut open = copy.map_or((0, 0), |it| it.store.open());
-        let has_slot = owner.get(queue).is_some() || owner.has_slot(context, queue);
+        let has_slot = self.queues.get_active(queue).is_some()
+            || self.admission.has_slot(context, &self.queues, queue);
         for ((origin, number), row) in stored.take_tasks() {
             let is_finished = |id| copy.is_some_and(|it| it.finished.contains(id));
             // The new ids are derived, so that a repeated restore finds the tasks present.
@@ -112,12 +105,20 @@ impl Queues {
         }
         if !new.is_empty() {
             if queue.starts_with(GROUP) {
-                owner.keeps_groups_until = now + RETURN_TIME;
+                self.groups.keep(Time::MAX, context.now);
             }
-            owner.append(context, queue, rows::task_pieces(new, clocks));
+            self.append(context, queue, task_pieces(new, clocks));
         }
-        let change = owner.queues.get(queue).map(|it| it.last_change());
-        self.dispatch_local();
-        change
+        self.queues.get(queue).map(|it| it.feeds().last_change())
+    }
+
+    /// Adds tasks of a backup that a queue lacks.
+    fn append(&mut self, context: &mut Context, queue: &Bytes, pieces: Vec<Piece>) {
+        let owned = self.queues.open(context, queue);
+        let before = owned.store().bytes();
+        pieces.into_iter().for_each(|it| owned.append(context, it));
+        let added = owned.store().bytes() - before;
+        self.admission.take(added);
+        self.advance(context, queue);
     }
 }

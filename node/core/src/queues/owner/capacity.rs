@@ -1,21 +1,21 @@
 //! How much a queue may accept from pushers.
 
-use crate::queues::copy::store::Store;
+use crate::queues::copy::Store;
 
 /// How much a queue may accept from pushers now.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::queues) struct Capacity {
+pub(super) struct Capacity {
     /// Tasks of the queue, and their bytes.
-    pub(in crate::queues) tasks: usize,
-    pub(in crate::queues) bytes: usize,
+    pub(super) tasks: usize,
+    pub(super) bytes: usize,
     /// Free bytes of the whole node.
-    pub(in crate::queues) free: usize,
+    pub(super) free: usize,
     /// Bytes that each queue may always have, so that queues without workers do not stop others.
-    pub(in crate::queues) share: usize,
+    pub(super) share: usize,
 }
 
 impl Capacity {
-    pub(in crate::queues) const UNLIMITED: Self = Self {
+    pub(super) const UNLIMITED: Self = Self {
         tasks: usize::MAX,
         bytes: usize::MAX,
         free: usize::MAX,
@@ -23,7 +23,7 @@ impl Capacity {
     };
 
     /// How full a queue is, from 0 to 1, by the limit that it is closest to.
-    pub(in crate::queues) fn usage(&self, store: &Store) -> f64 {
+    pub(super) fn usage(&self, store: &Store) -> f64 {
         let (tasks, bytes) = store.open();
         let most_bytes = self
             .bytes
@@ -34,17 +34,17 @@ impl Capacity {
             .min(1.0)
     }
 
-    pub(in crate::queues) fn is_full(&self, store: &Store) -> bool {
+    pub(super) fn is_full(&self, store: &Store) -> bool {
         self.is_full_with(store.open())
     }
 
     /// Whether a queue with these open tasks and bytes is full.
-    pub(in crate::queues) fn is_full_with(&self, (tasks, bytes): (usize, usize)) -> bool {
+    pub(super) fn is_full_with(&self, (tasks, bytes): (usize, usize)) -> bool {
         let is_over_share = self.free == 0 && bytes >= self.share;
         tasks >= self.tasks || bytes >= self.bytes || is_over_share
     }
 
-    pub(in crate::queues) fn take(&mut self, bytes: usize) {
+    pub(super) fn take(&mut self, bytes: usize) {
         self.free = self.free.saturating_sub(bytes);
     }
 }

@@ -1,12 +1,11 @@
 //! What the owner exchanges with the other copies of its queues: hand-offs and replicas.
 
-use bincode::serde::Compat;
 use bytes::Bytes;
 
 use super::QueueOwner;
-use super::queue::OwnedQueue;
 use crate::mesh::Instance;
 use crate::queues::context::Context;
+use crate::queues::copy::Store;
 use crate::queues::replica::Replica;
 use crate::wire::queues::{Message, Piece};
 
@@ -40,48 +39,32 @@ impl QueueOwner {
         let owned = self.queues.get_mut(queue);
         if owned.is_some_and(|it| it.handle_moved(context, from, seq)) {
             self.advance(context, queue);
-            self.drop_moved(context, queue);
+            self.queues.drop_moved(context, queue);
         }
     }
 
-    /// Forgets a queue that was handed off, once no worker's node reports its tasks here any more.
-    pub(super) fn drop_moved(&mut self, context: &mut Context, queue: &Bytes) {
-        if self.queues.get(queue).is_some_and(|it| it.is_vacated()) {
-            self.drop_queue(context, queue);
-        }
-    }
-
-    /// Continues with the replica of an owner that has died.
-    pub(super) fn promote(&mut self, context: &mut Context, queue: &Bytes, replica: Replica) {
-        replica.note_dropped(context, queue);
-        let owned = self.merge_marked(context, queue, replica.into_pieces(context.now));
-        owned.note_promoted(context.now);
-    }
-
-    /// Merges a copy that does not know whether workers have had its tasks.
-    pub(in crate::queues) fn merge_marked(
+    /// Continues with replicas that have no owner. The next check hands off those of other owners.
+    pub(in crate::queues) fn promote(
         &mut self,
         context: &mut Context,
-        queue: &Bytes,
-        mut pieces: Vec<Piece>,
-    ) -> &mut OwnedQueue {
-        pieces.iter_mut().for_each(Piece::mark);
-        self.merge(context, queue, pieces)
+        orphans: Vec<(Bytes, Replica)>,
+    ) {
+        for (queue, replica) in orphans {
+            replica.note_dropped(context, &queue);
+            let pieces = marked(replica.into_pieces(context.now));
+            self.merge(context, &queue, pieces)
+                .note_promoted(context.now);
+        }
     }
 
-    /// Adds tasks of a backup that a queue lacks.
-    pub(in crate::queues) fn append(
+    /// Merges a copy from this node's disk. Returns the tasks that the queue has then.
+    pub(in crate::queues) fn merge_stored(
         &mut self,
         context: &mut Context,
         queue: &Bytes,
         pieces: Vec<Piece>,
-    ) {
-        let owned = self.open(context, queue);
-        let before = owned.copy().store.bytes();
-        pieces.into_iter().for_each(|it| owned.append(context, it));
-        let added = owned.copy().store.bytes() - before;
-        self.free_bytes = self.free_bytes.saturating_sub(added);
-        self.advance(context, queue);
+    ) -> &Store {
+        self.merge(context, queue, marked(pieces)).store()
     }
 
     /// A replica includes all changes up to this one.
@@ -92,20 +75,38 @@ impl QueueOwner {
         queue: &Bytes,
         seq: u64,
     ) {
-        self.replication.note_forgotten(from, queue, seq);
-        if let Some(owned) = self.queues.get_mut(queue)
-            && self.replication.handle_ack(context, owned, from, seq)
-        {
+        if self.queues.handle_ack(context, from, queue, seq) {
             self.advance(context, queue);
         }
     }
 
-    /// Sends a node the list of the replicas that belong there. One of the nodes may have
-    /// considered the other dead by mistake. Then the other one has continued with its replicas, or
-    /// has missed a request to remove one.
-    pub(super) fn list_replicas(&self, context: &mut Context, to: Instance) {
-        let queues = self.queues.values().filter(|it| it.has_replica_at(to));
-        let queues = queues.map(|it| Compat(it.name().clone())).collect();
-        context.send(to, Message::Replicas(queues));
+    /// There is a new link to a node.
+    pub(in crate::queues) fn handle_link_up(&mut self, context: &mut Context, peer: Instance) {
+        self.queues.handle_link_up(context, peer);
     }
+
+    /// A node has a new link to this one.
+    pub(in crate::queues) fn handle_linked_back(&mut self, context: &mut Context, peer: Instance) {
+        self.queues.handle_linked_back(context, peer);
+    }
+
+    /// A node with parked tasks asks which are finished.
+    pub(in crate::queues) fn tell_finished(
+        &self,
+        context: &mut Context,
+        to: Instance,
+        queue: &Bytes,
+    ) {
+        let (owned, now) = (self.queues.get(queue).into_iter(), context.now);
+        for ids in owned.flat_map(|it| it.copy().finished.export(now)) {
+            let queue = queue.clone();
+            context.send(to, Message::FinishedIds { queue, ids });
+        }
+    }
+}
+
+/// Marks the tasks of a copy that does not know whether workers have had them.
+fn marked(mut pieces: Vec<Piece>) -> Vec<Piece> {
+    pieces.iter_mut().for_each(Piece::mark);
+    pieces
 }

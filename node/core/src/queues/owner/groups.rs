@@ -5,61 +5,100 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::QueueOwner;
-use super::queue::sticky::topic_of;
+use super::queue::OwnedQueue;
+use super::registry::Registry;
 use crate::mesh::{Time, mix};
 use crate::names::groups::{GROUP, name, parts};
 use crate::pubsub::PrefixIndex;
 use crate::queues::context::Context;
-use crate::queues::copy::task::State;
+use crate::queues::copy::{QueueCopy, State, topic_of};
 use crate::wire::queues::{Entry, Piece, Standing, TaskId, batches};
 
 /// How long a group without members keeps its messages.
 const ABANDONED_AFTER: Time = Time::from_secs(30);
 
-impl QueueOwner {
-    /// Drops the messages of a group without members, except those for members of another prefix.
-    pub(super) fn drop_abandoned(&mut self, context: &mut Context, queue: &Bytes) {
-        let Some(owned) = self.queues.get_mut(queue) else {
-            return;
-        };
-        let now = context.now;
-        let is_abandoned =
-            owned.unattended_for(now) >= ABANDONED_AFTER && now >= self.keeps_groups_until;
-        if !queue.starts_with(GROUP) || !is_abandoned || !context.owns(queue) {
-            return;
-        }
-        let tasks = owned.copy().store.iter();
-        let committed =
-            tasks.filter(|(_, task)| !matches!(task.state(), State::Uncommitted | State::Dead));
-        let waiting: Vec<TaskId> = committed.map(|(id, _)| id).collect();
-        if waiting.is_empty() {
-            return;
-        }
-        // The members may be on the other side of a network partition.
-        let may_return = self.split_at.is_some_and(|at| now < at + ABANDONED_AFTER);
-        let mut gone = Vec::new();
-        for (fallback, tasks) in self.by_fallback(queue, &waiting) {
-            match fallback {
-                Some(fallback) => self.move_tasks(context, queue, &fallback, &tasks),
-                None if may_return => continue,
-                None => self.past.unclaimed += tasks.len() as u64,
-            }
-            gone.extend(tasks);
-        }
-        // This comes last, so that there is always a replica of each message.
-        if let Some(owned) = self.queues.get_mut(queue) {
-            owned.forget(context, &gone);
-            if gone.len() < waiting.len() {
-                owned.attend(now);
-            }
+/// After a restart of all nodes or a restore, the members of groups have this long to return.
+const RETURN_TIME: Time = Time::from_secs(600);
+
+/// Decides what becomes of the messages of groups without members.
+///
+/// **Invariant:** a message is only dropped if no other prefix of its group has members for it, and
+/// none may be behind a network partition. It is then counted. Moved tasks never share an id.
+#[derive(Debug, Default)]
+pub(super) struct Groups {
+    /// The last number of a task that has moved to another queue of its group.
+    last_moved: u64,
+    /// When this node was last cut off from another one.
+    split_at: Option<Time>,
+    /// Until then, groups without members keep their messages.
+    keep_until: Time,
+    /// See [`Counts::unclaimed`](crate::queues::Counts::unclaimed).
+    unclaimed: u64,
+}
+
+/// Messages by the queue that takes them instead, if there is one.
+type Fallbacks = BTreeMap<Option<Bytes>, Vec<TaskId>>;
+
+impl Groups {
+    pub(super) fn unclaimed(&self) -> u64 {
+        self.unclaimed
+    }
+
+    /// Groups without members keep their messages for this time, or [`RETURN_TIME`] at most.
+    pub(super) fn keep(&mut self, time: Time, now: Time) {
+        self.keep_until = self.keep_until.max(now + time.min(RETURN_TIME));
+    }
+
+    /// For how long they still do.
+    pub(super) fn time_left(&self, now: Time) -> Time {
+        self.keep_until.saturating_sub(now)
+    }
+
+    /// Notes whether this node is cut off from another one now.
+    pub(super) fn observe(&mut self, context: &Context) {
+        if context.mesh.is_split() {
+            self.split_at = Some(context.now);
         }
     }
 
-    /// Adds tasks to another queue of their group, which has the same owner and replica. They get
+    /// The waiting messages of a queue, if it belongs to a group that has had no members for long.
+    pub(super) fn abandoned(
+        &self,
+        context: &Context,
+        queues: &Registry,
+        queue: &Bytes,
+    ) -> Option<Fallbacks> {
+        let (owned, now) = (queues.get(queue)?, context.now);
+        let is_abandoned =
+            owned.activity().unattended_for(now) >= ABANDONED_AFTER && now >= self.keep_until;
+        if !queue.starts_with(GROUP) || !is_abandoned || !context.owns(queue) {
+            return None;
+        }
+        let tasks = owned.store().iter();
+        let committed =
+            tasks.filter(|(_, task)| !matches!(task.state(), State::Uncommitted | State::Dead));
+        let waiting: Vec<TaskId> = committed.map(|(id, _)| id).collect();
+        (!waiting.is_empty()).then(|| by_fallback(queues, owned, &waiting))
+    }
+
+    /// Counts messages that no other queue takes as dropped. Returns `false` if they must stay.
+    pub(super) fn give_up(&mut self, count: usize, now: Time) -> bool {
+        // The members may be on the other side of a network partition.
+        let may_return = self.split_at.is_some_and(|at| now < at + ABANDONED_AFTER);
+        if !may_return {
+            self.unclaimed += count as u64;
+        }
+        !may_return
+    }
+
+    /// Tasks for another queue of their group, which has the same owner and replica. They get
     /// new ids, because that queue's finished ids may include the old numbers.
-    fn move_tasks(&mut self, context: &mut Context, from: &Bytes, to: &Bytes, ids: &[TaskId]) {
-        let copy = self.queues[from].copy();
+    pub(super) fn renumber(
+        &mut self,
+        context: &Context,
+        copy: &QueueCopy,
+        ids: &[TaskId],
+    ) -> Vec<Piece> {
         let tasks = ids
             .iter()
             .filter_map(|id| Some((*id, copy.store.get(*id)?)));
@@ -81,44 +120,41 @@ impl QueueOwner {
             }
             pieces.push(piece);
         }
-        self.merge(context, to, pieces);
-        self.advance(context, to);
+        pieces
     }
+}
 
-    /// Splits messages by the queue of the same group for the longest other prefix that matches
-    /// them and has members.
-    fn by_fallback(&self, queue: &Bytes, tasks: &[TaskId]) -> BTreeMap<Option<Bytes>, Vec<TaskId>> {
-        let all = name(parts(queue).unwrap_or_default().0, b"");
-        let others = self.queues.range(all.clone()..);
-        let others = others.take_while(|(name, _)| name.starts_with(&all));
-        let others = others.filter(|(name, it)| *name != queue && !it.workers().is_empty());
-        let others: Vec<&Bytes> = others.map(|(name, _)| name).collect();
-        // There can be many prefixes and many messages.
-        let mut index = PrefixIndex::default();
-        for (number, name) in (0..).zip(&others) {
-            index.insert(&name[all.len()..], number);
-        }
-        let mut by_fallback: BTreeMap<_, Vec<TaskId>> = BTreeMap::new();
-        let store = &self.queues[queue].copy().store;
-        for (id, task) in tasks.iter().filter_map(|id| Some((*id, store.get(*id)?))) {
-            let found = index.find(topic_of(&task.body));
-            // The last one is the longest, because they are sorted.
-            let last = index.ids(found).last();
-            let fallback = last.and_then(|number| others.get(*number as usize));
-            let fallback = fallback.copied().cloned();
-            by_fallback.entry(fallback).or_default().push(id);
-        }
-        by_fallback
+/// Splits messages by the queue of the same group for the longest other prefix that matches
+/// them and has members.
+fn by_fallback(queues: &Registry, owned: &OwnedQueue, tasks: &[TaskId]) -> Fallbacks {
+    let (queue, store) = (owned.name(), owned.store());
+    let all = name(parts(queue).unwrap_or_default().0, b"");
+    let others = queues.all().range(all.clone()..);
+    let others = others.take_while(|(name, _)| name.starts_with(&all));
+    let others = others.filter(|(name, it)| *name != queue && !it.workers().is_empty());
+    let others: Vec<&Bytes> = others.map(|(name, _)| name).collect();
+    // There can be many prefixes and many messages.
+    let mut index = PrefixIndex::default();
+    for (number, name) in (0..).zip(&others) {
+        index.insert(&name[all.len()..], number);
     }
+    let mut by_fallback = Fallbacks::new();
+    for (id, task) in tasks.iter().filter_map(|id| Some((*id, store.get(*id)?))) {
+        let found = index.find(topic_of(&task.body));
+        // The last one is the longest, because they are sorted.
+        let last = index.ids(found).last();
+        let fallback = last.and_then(|number| others.get(*number as usize));
+        let fallback = fallback.copied().cloned();
+        by_fallback.entry(fallback).or_default().push(id);
+    }
+    by_fallback
 }
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
     use crate::mesh::{ClientId, Instance};
-    use crate::output::{Grouped, Inner, Output};
-    use crate::queues::pusher::MAX_GROUPED_TASKS;
+    use crate::output::Grouped;
     use crate::queues::{Limits, Queues};
 
     fn grouped(receipt: Option<(u16, u64)>) -> Grouped {
@@ -138,7 +174,6 @@ mod tests {
         queues.handle_client_closed(ClientId(1), second(10));
         queues.handle_grouped(&vec![grouped(None); 5], second(10));
         let ready = |queues: &mut Queues, from, now| {
-            // Longer steps would count as pauses of the node.
             (from..=now).for_each(|at| queues.handle_timeout(second(at)));
             queues.stats().ready
         };
@@ -178,43 +213,5 @@ mod tests {
         // A pusher's tasks are never deduplicated, whatever their bodies contain.
         queues.handle_grouped(&vec![message("jobs"); 2], Time::ZERO);
         assert_eq!(queues.stats().ready, 3);
-    }
-
-    #[test]
-    fn groups_that_take_nothing_leave_room_for_others() {
-        let limits = Limits {
-            queue_tasks: 0,
-            uncommitted_bytes: 10_000,
-            ..Limits::default()
-        };
-        let mut queues = Queues::new(Instance(1), limits);
-        let message = |group: &str| Grouped {
-            queue: name(group.as_bytes(), b"A"),
-            ..grouped(None)
-        };
-        for group in 0..20 {
-            let stuck = message(&format!("stuck{group}"));
-            queues.handle_grouped(&vec![stuck; 1000], Time::ZERO);
-        }
-        let dropped = queues.stats().counts.unclaimed;
-        assert!(dropped > 19_000, "{dropped}");
-        queues.handle_grouped(&[message("busy")], Time::ZERO);
-        assert_eq!(queues.stats().counts.unclaimed, dropped);
-    }
-
-    #[test]
-    fn messages_for_a_full_group_are_dropped_and_reported() {
-        let limits = Limits {
-            queue_tasks: 10,
-            ..Limits::default()
-        };
-        let mut queues = Queues::new(Instance(1), limits);
-        queues.handle_grouped(&vec![grouped(None); MAX_GROUPED_TASKS], Time::ZERO);
-        queues.handle_grouped(&vec![grouped(None); 10], Time::ZERO);
-        assert_eq!(queues.stats().counts.unclaimed, 0);
-        queues.handle_grouped(&[grouped(None), grouped(Some((3, 7)))], Time::ZERO);
-        assert_eq!(queues.stats().counts.unclaimed, 2);
-        let outputs: Vec<Output> = std::iter::from_fn(|| queues.poll_output()).collect();
-        assert_eq!(outputs, [Output::Inner(Inner::GroupHas((3, 7), true))]);
     }
 }

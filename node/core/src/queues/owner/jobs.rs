@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::QueueOwner;
 use crate::mesh::{Instance, WorkerId};
 use crate::queues::context::Context;
-use crate::queues::copy::store::Store;
+use crate::queues::copy::Store;
 use crate::settings::Scope;
 use crate::wire::queues::{Job, Message, ReportedTask, TaskId};
 
@@ -65,22 +65,17 @@ impl QueueOwner {
     ) {
         let mut sought: Sought = claimed.iter().map(|it| (it.id, Some(it.mark))).collect();
         sought.extend(done.into_iter().map(|id| (id, None)));
-        let all = self.queues.iter();
-        let found = all.map(|(queue, it)| (queue, delivered(&it.copy().store, &sought)));
+        let all = self.queues.all().iter();
+        let found = all.map(|(queue, it)| (queue, delivered(it.store(), &sought)));
         let found = found.filter(|(queue, tasks)| {
             !tasks.is_empty() && scope.as_ref().is_none_or(|it| it.allows(queue))
         });
         let found = Vec::from_iter(found.map(|(queue, tasks)| (queue.clone(), tasks)));
         let (node, worker) = worker_id;
         for (queue, mut tasks) in found {
-            let (is_owner, owned) = (context.owns(&queue), self.open(context, &queue));
+            let owned = self.queues.open(context, &queue);
             tasks.retain(|id| match sought[id] {
-                Some(mark) => {
-                    let task = ReportedTask { id: *id, mark };
-                    let is_claimed = is_owner && owned.claim(context, task, worker_id);
-                    owned.note_early_claim(context, task);
-                    is_claimed
-                }
+                Some(mark) => owned.claim(context, ReportedTask { id: *id, mark }, worker_id),
                 None => true,
             });
             let done = Vec::from_iter(tasks.iter().copied().filter(|id| sought[id].is_none()));

@@ -1,264 +1,460 @@
-//! One queue at its owner. The files in `owned/` have its components, each with the methods that
-//! concern it.
+//! One queue at its owner. It passes each input to the parts that are concerned.
+//!
+//! `commits` accepts a task into the `replicated` copy, `delivery` gives it to one of the
+//! `consumers`, and `redelivery` takes it back if that one fails. A queue comes with an `arrival`
+//! and a `merge`, and goes with a `handoff`.
 
-pub(crate) mod arrival;
-pub(crate) mod claims;
-pub(crate) mod commits;
-pub(crate) mod delivery;
-pub(crate) mod feed;
-pub(crate) mod handoff;
-pub(crate) mod marks;
-pub(crate) mod merge;
-pub(crate) mod operations;
-pub(crate) mod redelivery;
-pub(crate) mod registrations;
-pub(crate) mod replication;
-pub(crate) mod stats;
-pub(crate) mod sticky;
-pub(crate) mod worker_pool;
-
-use std::collections::HashMap;
+mod activity;
+mod arrival;
+mod claims;
+mod commits;
+mod consumers;
+mod delivery;
+mod feed;
+mod handoff;
+mod marks;
+mod merge;
+mod operations;
+mod redelivery;
+mod replicated;
+mod stats;
+mod sticky;
+mod worker_pool;
 
 use bytes::Bytes;
-use foldhash::fast::FixedState;
 
+use self::activity::Activity;
 use self::arrival::Arrival;
-pub(in crate::queues) use self::arrival::{UNACKED, is_arriving};
-pub(in crate::queues) use self::claims::CLAIM_TIME;
+pub(super) use self::arrival::is_arriving;
 use self::commits::Commits;
+use self::consumers::Consumers;
 use self::feed::Feeds;
-use self::handoff::Phase;
-use self::registrations::LeavingWorkers;
-pub(in crate::queues) use self::replication::Replication;
-use self::sticky::Buckets;
+use self::handoff::Handoff;
+use self::merge::merge_piece;
+use self::operations::MAX_REMOVED;
+pub(super) use self::operations::waiting;
+pub(super) use self::redelivery::FailureReport;
+use self::redelivery::Redelivery;
+use self::replicated::ReplicatedCopy;
 use self::worker_pool::WorkerPool;
 use super::capacity::Capacity;
-use crate::mesh::{Instance, Pause, Time};
-use crate::names::groups::GROUP;
-use crate::queues::Counts;
+use super::releases::Releases;
+use crate::mesh::{Instance, Pause, Time, WorkerId};
 use crate::queues::context::Context;
-use crate::queues::copy::QueueCopy;
-use crate::wire::queues::{Change, TaskId};
+use crate::queues::copy::{Ids, QueueCopy, Store};
+use crate::queues::replica::NO_REPLICA;
+use crate::queues::{Counts, Operated, Operation};
+use crate::wire::queues::{AckedTask, NewEntry, Piece, Registration, ReportedTask, TaskId};
 
 /// A queue at the node that owns it, or that still has to hand it off.
-#[derive(Debug, Default)]
-pub(in crate::queues) struct OwnedQueue {
-    name: Bytes,
-    /// Only [`OwnedQueue::change`] adds or removes anything. Who has a task is not replicated.
-    copy: QueueCopy,
+///
+/// **Invariant:** its parts agree, as [`OwnedQueue::assert_invariants`] states.
+#[derive(Debug)]
+pub(super) struct OwnedQueue {
+    copy: ReplicatedCopy,
     commits: Commits,
-    workers: WorkerPool,
-    leaving: LeavingWorkers,
-    feeds: Feeds,
+    consumers: Consumers,
+    redelivery: Redelivery,
     arrival: Arrival,
-    /// Tasks that workers have failed while a hand-off was on its way.
-    /// Each has the mark with which this worker had reported it, if it gave the task back.
-    failed_early: HashMap<TaskId, Option<u8>, FixedState>,
-    phase: Phase,
-    /// It is no longer used, and stays only for its finished ids. Users do not see it.
-    is_dormant: bool,
-    used_at: Time,
-    /// When it last had a worker, or when it came here.
-    attended_at: Time,
-    /// A task has timed out here.
-    has_timed_out: bool,
+    handoff: Handoff,
+    activity: Activity,
+    /// Without those of dead letters.
     counts: Counts,
 }
 
 impl OwnedQueue {
-    pub(in crate::queues) fn new(name: Bytes, now: Time) -> Self {
-        let mut owned = Self {
-            attended_at: now,
-            ..Self::default()
-        };
-        owned.copy.store.buckets = name.starts_with(GROUP).then(Buckets::default);
-        owned.name = name;
-        owned
+    pub(super) fn new(name: Bytes, now: Time) -> Self {
+        Self {
+            copy: ReplicatedCopy::new(name),
+            commits: Commits::default(),
+            consumers: Consumers::default(),
+            redelivery: Redelivery::default(),
+            arrival: Arrival::default(),
+            handoff: Handoff::default(),
+            activity: Activity::new(now),
+            counts: Counts::default(),
+        }
     }
 
-    pub(in crate::queues) fn name(&self) -> &Bytes {
-        &self.name
+    pub(super) fn name(&self) -> &Bytes {
+        self.copy.name()
     }
 
-    pub(in crate::queues) fn copy(&self) -> &QueueCopy {
-        &self.copy
+    pub(super) fn copy(&self) -> &QueueCopy {
+        self.copy.content()
     }
 
-    /// The copy, to forget its old ids. Each node does that by itself, so it is not replicated.
-    pub(in crate::queues) fn copy_to_expire(&mut self) -> &mut QueueCopy {
-        &mut self.copy
+    pub(super) fn store(&self) -> &Store {
+        self.copy.store()
     }
 
-    pub(in crate::queues) fn workers(&self) -> &WorkerPool {
-        &self.workers
+    pub(super) fn ids(&mut self) -> Ids<'_> {
+        self.copy.ids()
     }
 
-    /// Whether a node has its replica, or a former one.
-    pub(in crate::queues) fn has_replica_at(&self, node: Instance) -> bool {
-        self.feeds.nodes().any(|it| it == node)
+    pub(super) fn feeds(&self) -> &Feeds {
+        self.copy.feeds()
     }
 
-    pub(in crate::queues) fn is_dormant(&self) -> bool {
-        self.is_dormant
+    pub(super) fn workers(&self) -> &WorkerPool {
+        self.consumers.pool()
     }
 
-    pub(in crate::queues) fn used_at(&self) -> Time {
-        self.used_at
+    pub(super) fn activity(&self) -> &Activity {
+        &self.activity
     }
 
-    /// For how long it has had no worker.
-    pub(in crate::queues) fn unattended_for(&self, now: Time) -> Time {
-        now.saturating_sub(self.attended_at)
+    pub(super) fn activity_mut(&mut self) -> &mut Activity {
+        &mut self.activity
+    }
+
+    pub(super) fn has_failed_early(&self, id: TaskId) -> bool {
+        self.redelivery.has_failed_early(id)
     }
 
     /// Whether nothing in it waits for a time to pass, or for another node.
-    pub(in crate::queues) fn is_idle(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         let waits = self.commits.len() > 0 || self.arrival.has_unacked();
-        self.copy.store.len() == 0 && !waits && self.phase.is_staying()
+        self.store().len() == 0 && !waits && self.handoff.is_staying()
     }
 
     /// Whether it has no workers and no tasks. Dead letters only count during a hand-off, or if
     /// the node does not need its slot.
-    pub(in crate::queues) fn is_empty(&self, is_slot_needed: bool) -> bool {
-        let store = &self.copy.store;
-        let only_dead = is_slot_needed && self.phase.is_staying() && store.len() == store.dead();
-        (store.len() == 0 || only_dead) && self.workers.is_empty()
+    pub(super) fn is_empty(&self, is_slot_needed: bool) -> bool {
+        let store = self.store();
+        let only_dead = is_slot_needed && self.handoff.is_staying() && store.len() == store.dead();
+        (store.len() == 0 || only_dead) && self.workers().is_empty()
     }
 
     /// Whether no other node needs this one for the queue.
-    pub(in crate::queues) fn is_drained(&self, context: &Context) -> bool {
-        match context.owns(&self.name) {
-            true => self.copy.store.len() == 0,
+    pub(super) fn is_drained(&self, context: &Context) -> bool {
+        match context.owns(self.name()) {
+            true => self.store().len() == 0,
             // Workers' nodes may still report tasks of queues that were handed off.
-            false => self.phase.has_moved() && self.workers.is_empty(),
+            false => self.handoff.is_complete(&self.copy) && self.workers().is_empty(),
         }
     }
 
-    /// It is used now. Returns whether it was dormant.
-    pub(in crate::queues) fn wake(&mut self, now: Time) -> bool {
-        if self.is_dormant {
-            self.attended_at = now;
+    /// Whether it was handed off, and no worker's node reports its tasks here any more.
+    pub(super) fn is_vacated(&self) -> bool {
+        if !self.handoff.is_complete(&self.copy) {
+            return false;
         }
-        self.used_at = now;
-        std::mem::take(&mut self.is_dormant)
+        assert_eq!(self.store().len(), 0, "all tasks were handed off");
+        self.workers().is_empty() && self.commits.len() == 0
     }
 
-    /// It is no longer used. Returns whether it was active.
-    pub(in crate::queues) fn make_dormant(&mut self) -> bool {
-        !std::mem::replace(&mut self.is_dormant, true)
+    /// Whether the tasks of a former owner may still arrive.
+    pub(super) fn is_awaited(&self, context: &Context) -> bool {
+        self.arrival.is_awaited(context, self.copy.name())
     }
 
-    /// Its time without workers begins again.
-    pub(in crate::queues) fn attend(&mut self, now: Time) {
-        self.attended_at = now;
-    }
-
-    /// Drops its dead letters, and takes its counts.
-    pub(in crate::queues) fn clear(&mut self, context: &mut Context) -> Counts {
-        let dead: Vec<TaskId> = self.copy.store.dead_tasks().map(|(id, _)| id).collect();
-        self.forget(context, &dead);
-        self.counts.dead_dropped += dead.len() as u64;
-        std::mem::take(&mut self.counts)
+    /// A pusher's node sends tasks. Returns `false` if tasks before them are missing.
+    pub(super) fn push(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        after: u64,
+        tasks: (Vec<NewEntry>, &[AckedTask]),
+    ) -> bool {
+        self.commits
+            .push(context, &mut self.copy, from, after, tasks)
     }
 
     /// Acks what the replica has, as far as there is room, and gives tasks to workers.
-    pub(in crate::queues) fn advance(&mut self, context: &mut Context, capacity: &mut Capacity) {
-        let (acked, store) = (self.feeds.acked_change(context), &mut self.copy.store);
+    pub(super) fn advance(&mut self, context: &mut Context, capacity: &mut Capacity) {
+        let acked = self.feeds().acked_change(context);
         self.commits
-            .commit(context, &self.name, store, acked, capacity);
-        if self.arrival.has_unacked() && context.owns(&self.name) {
-            self.stop_handoff();
-            let is_alone = self.feeds.replica().is_none();
-            self.arrival.ack(context, &self.name, acked, is_alone);
+            .commit(context, &mut self.copy, acked, capacity);
+        if self.arrival.has_unacked() && context.owns(self.name()) {
+            self.handoff.stop(&mut self.copy);
+            let is_alone = self.feeds().replica().is_none();
+            self.arrival.ack(context, self.copy.name(), acked, is_alone);
         }
         if let Some(journal) = &mut context.journal
-            && self.feeds.last_change() > journal.synced.max(journal.writing.seq)
             && (self.commits.len() > 0 || self.arrival.has_unacked())
         {
-            journal.queue(&self.name);
-            journal.next.is_urgent = true;
+            journal.hurry(self.copy.name(), self.feeds().last_change());
         }
         self.give(context);
     }
 
+    /// Gives tasks to workers, unless another node owns the queue or may have earlier tasks.
+    fn give(&mut self, context: &mut Context) {
+        let is_idle = !self.store().has_ready() || self.workers().is_empty();
+        if is_idle || context.cached_owner_of(self.name()) != context.me {
+            return;
+        }
+        if !self.is_awaited(context) && !self.commits.is_held(context.now) {
+            self.consumers
+                .give(context, &mut self.copy, &mut self.counts);
+        }
+    }
+
+    /// A worker was added, changed or removed.
+    pub(super) fn register(&mut self, context: &mut Context, node: Instance, new: Registration) {
+        let lost = self.consumers.register(context, &mut self.copy, node, new);
+        self.redelivery.handle_lost(context, &mut self.copy, lost);
+        self.give(context);
+    }
+
+    /// A worker has done these tasks.
+    pub(super) fn handle_done(&mut self, context: &mut Context, by: WorkerId, tasks: Vec<TaskId>) {
+        self.consumers.take_from(&by, &tasks);
+        for id in &tasks {
+            if let Some(state) = self.store().state(*id) {
+                self.consumers.release(*id, state);
+                self.counts.done += 1;
+            }
+        }
+        self.copy.finish(context, tasks);
+    }
+
+    pub(super) fn handle_failed(&mut self, context: &mut Context, report: FailureReport<'_>) {
+        self.redelivery
+            .handle_failed(context, &mut self.copy, &mut self.consumers, report);
+        self.give(context);
+    }
+
+    pub(super) fn handle_working(
+        &mut self,
+        context: &mut Context,
+        by: WorkerId,
+        reported: &[ReportedTask],
+        waiting: &[TaskId],
+    ) {
+        let (copy, consumers) = (&mut self.copy, &mut self.consumers);
+        claims::handle_working(context, copy, consumers, by, reported, waiting);
+    }
+
+    pub(super) fn handle_holding(
+        &mut self,
+        context: &mut Context,
+        by: WorkerId,
+        tasks: &[ReportedTask],
+        is_relayed: bool,
+    ) {
+        let (copy, consumers) = (&mut self.copy, &mut self.consumers);
+        claims::handle_holding(context, copy, consumers, by, tasks, is_relayed);
+    }
+
+    /// A worker claims a task from an earlier connection. Returns whether it gets the task.
+    pub(super) fn claim(
+        &mut self,
+        context: &mut Context,
+        task: ReportedTask,
+        by: WorkerId,
+    ) -> bool {
+        let (is_owner, copy) = (context.owns(self.name()), &mut self.copy);
+        let is_claimed = is_owner && claims::claim(context, copy, &mut self.consumers, task, by);
+        claims::note_early_claim(context, copy, task);
+        is_claimed
+    }
+
+    /// Merges a piece of another copy.
+    pub(super) fn merge(&mut self, context: &mut Context, piece: Piece) {
+        let (copy, workers) = (&mut self.copy, self.consumers.pool());
+        merge_piece(context, copy, workers, &mut self.redelivery, piece);
+        // A group's members may not have registered here yet.
+        self.activity.attend(context.now);
+    }
+
+    /// Adds tasks of a backup.
+    pub(super) fn append(&mut self, context: &mut Context, piece: Piece) {
+        merge::append(context, &mut self.copy, piece);
+        self.activity.attend(context.now);
+    }
+
+    /// A piece of a hand-off was just merged.
+    pub(super) fn note_piece(&mut self, from: Instance, seq: u64, last: bool, now: Time) {
+        let change = self.feeds().last_change();
+        self.arrival.note_piece(from, seq, last, change, now);
+    }
+
+    /// The replica of a dead owner was just merged.
+    pub(super) fn note_promoted(&mut self, now: Time) {
+        self.copy.extend_replica();
+        self.arrival.note_promoted(now);
+    }
+
+    /// Hands the queue off if it has another owner.
+    pub(super) fn hand_off(&mut self, context: &mut Context) {
+        self.handoff.advance(context, &mut self.copy, &self.arrival);
+    }
+
+    /// Begins a hand-off to this node again, if one waits for acks.
+    pub(super) fn repeat_handoff(&mut self, context: &mut Context, to: Instance) {
+        if self.handoff.is_moving_to(to) {
+            self.handoff.stop(&mut self.copy);
+            self.hand_off(context);
+        }
+    }
+
+    /// The next owner and its replica have a piece. Returns whether the hand-off waited for it.
+    pub(super) fn handle_moved(&mut self, context: &mut Context, from: Instance, seq: u64) -> bool {
+        let was_awaited = self.handoff.handle_ack(context, &mut self.copy, from, seq);
+        if was_awaited {
+            self.arrival.abandon(context);
+            self.hand_off(context);
+        }
+        was_awaited
+    }
+
+    /// Begins a new replica if it now belongs to another node.
+    pub(super) fn choose_replica(&mut self, context: &mut Context, releases: &mut Releases) {
+        if self.feeds().replica() != context.replica_of(self.name()) {
+            self.begin_replica(context, releases);
+        }
+    }
+
+    fn begin_replica(&mut self, context: &mut Context, releases: &mut Releases) {
+        if let Some(change) = self.copy.begin_replica(context, releases) {
+            self.commits.wait_for(change);
+            self.arrival.wait_for(change);
+        }
+    }
+
+    /// A replica includes all changes up to this one. Returns whether that counts for the queue.
+    pub(super) fn handle_ack(
+        &mut self,
+        context: &mut Context,
+        releases: &mut Releases,
+        from: Instance,
+        seq: u64,
+    ) -> bool {
+        if seq == NO_REPLICA && self.feeds().replica() == Some(from) {
+            // The node has continued with its replica, and may have delivered the tasks.
+            self.copy.states().mark_all();
+            self.begin_replica(context, releases);
+            return false;
+        }
+        self.copy.handle_ack(context, releases, from, seq)
+    }
+
+    /// Moves the replica and the queue to where they belong, and removes the workers of nodes that
+    /// have gone.
+    pub(super) fn rebalance(&mut self, context: &mut Context, releases: &mut Releases) {
+        self.choose_replica(context, releases);
+        for lost in self.consumers.remove_lost(context) {
+            self.redelivery.handle_lost(context, &mut self.copy, lost);
+        }
+        self.give(context);
+        self.hand_off(context);
+    }
+
+    pub(super) fn handle_ring(&mut self, context: &Context) {
+        self.arrival.handle_ring(context, self.copy.name());
+    }
+
     /// This node has not run for a while. If the whole machine was suspended, the workers have not
     /// run either, so they get this time in addition.
-    pub(in crate::queues) fn handle_pause(&mut self, pause: Pause, now: Time) {
-        self.copy.store.skip_pause(pause.length, now);
-        self.attended_at = (self.attended_at + pause.length).min(now);
+    pub(super) fn handle_pause(&mut self, pause: Pause, now: Time) {
+        self.copy.states().skip_pause(pause.length, now);
+        self.activity.skip_pause(pause.length, now);
     }
 
     /// Marks the tasks that a replica or a pusher's node may have passed on without this node.
-    pub(in crate::queues) fn mark_cut_off(&mut self, context: &Context, was_away: bool) {
+    pub(super) fn mark_cut_off(&mut self, context: &Context, was_away: bool) {
         let is_cut_off = |node| was_away || context.mesh.is_cut_off_from(node);
-        if self.feeds.nodes().any(is_cut_off) {
-            self.copy.store.mark_all();
+        if self.feeds().nodes().any(is_cut_off) {
+            self.copy.states().mark_all();
         } else if context.mesh.is_split() {
-            self.commits.mark_unconfirmed(context, &mut self.copy.store);
+            self.commits.mark_unconfirmed(context, self.copy.states());
         }
     }
 
     /// There is a new link to a node. Messages on the old one may be lost.
-    pub(in crate::queues) fn handle_link_up(
+    pub(super) fn handle_link_up(
         &mut self,
         context: &mut Context,
-        replication: &mut Replication,
+        releases: &mut Releases,
         peer: Instance,
     ) {
-        self.commits.answer_again(context, peer, &self.name);
-        // Tasks that its workers do not report were lost with the old link.
-        for worker_id in self.workers.of_node(peer) {
-            self.workers.change(&worker_id, |it| it.is_link_new = true);
+        self.commits.answer_again(context, peer, self.copy.name());
+        self.consumers.handle_link_up(peer);
+        if self.handoff.is_moving_to(peer) {
+            self.handoff.stop(&mut self.copy);
         }
-        if self.phase.is_moving_to(peer) {
-            self.stop_handoff();
-        }
-        if self.feeds.replica() == Some(peer) {
-            replication.begin_replica(context, self);
+        if self.feeds().replica() == Some(peer) {
+            self.begin_replica(context, releases);
         }
         self.hand_off(context);
     }
 
     /// Notes whether it has a replica and workers now.
-    pub(in crate::queues) fn observe(&mut self, context: &Context) {
-        self.feeds.observe(context);
-        if !self.workers.is_empty() || self.leaving.is_any_active() {
-            self.attended_at = context.now;
+    pub(super) fn observe(&mut self, context: &Context) {
+        self.copy.observe(context);
+        if self.consumers.is_any_active() {
+            self.activity.attend(context.now);
         }
     }
 
     /// Ends everything whose time has passed.
-    pub(in crate::queues) fn check(&mut self, context: &mut Context) {
+    pub(super) fn check(&mut self, context: &mut Context) {
         self.assert_invariants(context);
-        if !context.has_ring_changed_lately() {
-            // Unlike `HashMap::clear`, this frees its memory.
-            self.failed_early = HashMap::default();
-        }
         self.commits.expire(context);
-        self.redeliver_late(context);
-        self.end_reservations(context);
-        self.copy.store.end_pauses(context.now);
+        self.redelivery
+            .check(context, &mut self.copy, &mut self.consumers);
     }
 
-    /// Applies a change, and sends it to the replica. Nothing else adds or removes tasks.
-    fn change(&mut self, context: &mut Context, change: Change) {
-        context.note_change(&self.name, &change, &self.copy);
-        self.copy.apply(&change, context.now);
-        if matches!(change, Change::Merge(_)) {
-            self.phase.grow();
+    pub(super) fn operate(&mut self, context: &mut Context, operation: Operation) -> Operated {
+        let tasks = operations::select(self.store(), operation);
+        let count = tasks.len();
+        if matches!(operation, Operation::Retry(_)) {
+            self.revive(context, &tasks);
+        } else {
+            self.counts.purged += count as u64;
+            self.copy.finish(context, tasks);
         }
-        self.feeds.send(context, &self.name, change);
+        Operated {
+            tasks: count,
+            is_partial: count == MAX_REMOVED || self.is_awaited(context),
+            owner: Some(context.me),
+            change: self.feeds().last_change(),
+        }
     }
 
-    /// Panics if its components contradict each other.
+    /// Gives these dead letters to workers again.
+    pub(super) fn revive(&mut self, context: &mut Context, dead: &[TaskId]) {
+        if !dead.is_empty() {
+            // A group without members keeps them for a while, like new messages.
+            self.activity.attend(context.now);
+        }
+        operations::revive(context, &mut self.copy, dead);
+        self.give(context);
+    }
+
+    /// Removes tasks from this copy, without finishing them.
+    pub(super) fn forget(&mut self, context: &mut Context, tasks: &[TaskId]) {
+        self.copy.forget(context, tasks);
+    }
+
+    pub(super) fn limit_dead_letters(&mut self, context: &mut Context, max_bytes: usize) {
+        self.redelivery
+            .limit_dead_letters(context, &mut self.copy, max_bytes);
+    }
+
+    /// Drops its dead letters, and takes its counts.
+    pub(super) fn clear(&mut self, context: &mut Context) -> Counts {
+        let mut counts = std::mem::take(&mut self.counts);
+        counts.add(self.redelivery.clear(context, &mut self.copy));
+        counts
+    }
+
+    /// Ends the queue at this node, with its replicas.
+    pub(super) fn close(self, context: &mut Context, releases: &mut Releases) {
+        self.copy.release_all(context, releases);
+    }
+
+    /// Panics if its parts contradict each other.
     fn assert_invariants(&self, context: &Context) {
-        let store = &self.copy.store;
+        let store = self.store();
         store.assert_indexed();
         let is_awaited = store.uncommitted() <= self.commits.len();
         assert!(is_awaited, "each uncommitted task waits for its ack");
-        assert_eq!(self.feeds.replica(), context.replica_of(&self.name));
-        let next_owner = self.phase.next_owner();
-        assert!(next_owner.is_none_or(|it| it == context.owner_of(&self.name)));
-        assert!(!self.is_dormant || store.len() == 0 && self.workers.is_empty());
+        assert_eq!(self.feeds().replica(), context.replica_of(self.name()));
+        let next_owner = self.handoff.next_owner();
+        assert!(next_owner.is_none_or(|it| it == context.owner_of(self.name())));
+        assert!(!self.activity.is_dormant() || self.is_empty(false));
     }
 }

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use bytes::Bytes;
 
 use super::QueueOwner;
-use super::queue::OwnedQueue;
+use super::queue::{FailureReport, OwnedQueue};
 use crate::mesh::{Instance, WorkerId};
 use crate::queues::context::Context;
 use crate::queues::failure::Failure;
@@ -19,14 +19,10 @@ impl QueueOwner {
         node: Instance,
         registration: Registration,
     ) {
-        let queue = registration.queue.clone();
-        let is_news = registration.credit > 0 || self.get(&queue).is_some();
-        if is_news && self.accepts(context, &queue, node) {
-            if registration.credit > 0 {
-                self.strays.remove(context, &queue);
-            }
-            self.open(context, &queue)
-                .register(context, node, registration);
+        let (admission, queues) = (&mut self.admission, &mut self.queues);
+        if admission.accepts_worker(context, queues, node, &registration) {
+            let owned = queues.open(context, &registration.queue);
+            owned.register(context, node, registration);
         }
     }
 
@@ -40,7 +36,7 @@ impl QueueOwner {
         let listed = registrations.iter().map(|it| (&it.queue, it.worker));
         let listed: HashSet<_> = listed.collect();
         let mut gone = Vec::new();
-        for (queue, owned) in &self.queues {
+        for (queue, owned) in self.queues.all() {
             let workers = owned.workers().of_node(node).into_iter().map(|it| it.1);
             let missing = workers.filter(|worker| !listed.contains(&(queue, *worker)));
             let end = |worker| Registration::end(queue.clone(), worker, Vec::new(), u64::MAX);
@@ -69,7 +65,7 @@ impl QueueOwner {
             };
             context.send(to, message);
         }
-        let owned = self.open(context, queue);
+        let owned = self.queues.open(context, queue);
         owned.handle_done(context, worker_id, tasks);
         self.advance(context, queue);
     }
@@ -96,8 +92,15 @@ impl QueueOwner {
             };
             context.send(to, message);
         }
-        let owned = self.open(context, queue);
-        owned.handle_failed(context, from, worker_id, tasks, failure, next.is_some());
+        let owned = self.queues.open(context, queue);
+        let report = FailureReport {
+            from,
+            worker_id,
+            tasks,
+            failure,
+            is_passed_on: next.is_some(),
+        };
+        owned.handle_failed(context, report);
     }
 
     /// The next owner, if it must also learn the outcome of a task, because it may have the task

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::limits::MAX_REFUSED;
+use super::admission::MAX_REFUSED;
 use crate::mesh::Instance;
 use crate::output::Output;
 use crate::queues::context::Context;
@@ -18,14 +18,14 @@ use crate::wire::queues::Message;
 const SUSPICIOUS: usize = 100;
 
 #[derive(Debug, Default)]
-pub(in crate::queues) struct Strays {
+pub(super) struct Strays {
     names: BTreeSet<Bytes>,
     /// Further ones, and the nodes that have tasks for them.
     refused: BTreeMap<Bytes, BTreeSet<Instance>>,
 }
 
 impl Strays {
-    pub(in crate::queues) fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.names.len()
     }
 

@@ -6,10 +6,9 @@ use smallvec::SmallVec;
 
 use crate::mesh::{ClientId, Time};
 use crate::output::PushId;
-use crate::queues::Queues;
 
 /// A task that is not committed by then is reported as late. It may still be committed.
-pub(in crate::queues) const TIMEOUT: Time = Time::from_secs(30);
+pub(super) const TIMEOUT: Time = Time::from_secs(30);
 
 /// A task whose pusher wants an ack.
 #[derive(Debug)]
@@ -24,34 +23,17 @@ pub(crate) struct AckedPush {
 
 /// What the pusher's node keeps with such a task.
 #[derive(Debug)]
-pub(in crate::queues) struct Acked {
+pub(super) struct Acked {
     /// The connections that wait for its ack. A resend may come over another one.
-    pub(in crate::queues) waiters: SmallVec<[Waiter; 1]>,
-    pub(in crate::queues) key: u128,
-    pub(in crate::queues) due_at: Time,
+    pub(super) waiters: SmallVec<[Waiter; 1]>,
+    pub(super) key: u128,
+    pub(super) due_at: Time,
 }
 
 /// A client that waits for an ack.
 #[derive(Debug)]
-pub(in crate::queues) struct Waiter {
-    pub(in crate::queues) client: ClientId,
-    pub(in crate::queues) id: PushId,
-    pub(in crate::queues) since: Time,
-}
-
-impl Queues {
-    /// A client has sent acked pushes.
-    pub(crate) fn handle_acked_pushes(&mut self, client: ClientId, all: Vec<AckedPush>, now: Time) {
-        if all.is_empty() {
-            return;
-        }
-        self.enter(now);
-        self.pushes.handle_acked(&mut self.context, client, all);
-        self.dispatch_local();
-    }
-
-    /// Whether a client waits for the ack of a push.
-    pub(crate) fn is_awaited_by(&self, client: ClientId) -> bool {
-        self.pushes.is_awaited_by(client)
-    }
+pub(super) struct Waiter {
+    pub(super) client: ClientId,
+    pub(super) id: PushId,
+    pub(super) since: Time,
 }

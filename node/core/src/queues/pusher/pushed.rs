@@ -6,7 +6,7 @@ use zmesh_zmtp::frames::{Span, frames};
 use crate::command::wrong_queue_name;
 
 /// The queue and the body of a task from a PUSH socket, or what is wrong with it.
-pub(crate) fn task(chunk: &Bytes, span: &Span) -> Result<(Bytes, Bytes), String> {
+pub(super) fn task(chunk: &Bytes, span: &Span) -> Result<(Bytes, Bytes), String> {
     let range = span.range();
     let mut all = frames(chunk, range.clone());
     let first = all.next().map(|(_, body)| body);

@@ -1,144 +1,115 @@
 //! A client of this node that is a worker: its credits, and the tasks that it has.
 
-pub(crate) mod isolation;
-pub(crate) mod progress;
-pub(crate) mod silent;
+mod backlog;
+mod credits;
+mod in_flight;
+mod isolation;
+mod progress;
+mod silent;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use foldhash::fast::FixedState;
 
+use self::backlog::Backlog;
+use self::credits::Credits;
+use self::in_flight::{InFlight, Tasks};
 use self::isolation::Isolation;
-use self::progress::{MIN_REPORTED_TIME, Progress};
+use self::progress::{Progress, send_working};
 use self::silent::Silent;
-use crate::memory::Shrink;
-use crate::mesh::{Instance, Time};
+use super::reports::Key;
+use crate::mesh::{ClientId, Instance, Time, WorkerId};
 use crate::names::groups::GROUP;
+use crate::output::Output;
 use crate::pubsub::plain;
-use crate::wire::queues::{Carried, ReportedTask, TaskId, mark};
-use crate::workers::{Outbound, OutboundStats, Siblings};
+use crate::queues::Limits;
+use crate::queues::context::Context;
+use crate::wire::queues::{
+    Carried, FailureKind, Job, Message, Registration, ReportedTask, TaskId, mark,
+};
+use crate::workers::Siblings;
 
-/// Queues of one worker. Further ones are refused.
-pub(in crate::queues) const MAX_QUEUES: usize = 1000;
-
-/// How many owners of a queue are remembered.
-const MAX_OWNERS: usize = 8;
-
-/// How many bytes of waiting tasks are encoded for one write.
-const WRITE_BYTES: usize = 32 << 10;
-
+/// One connection of a worker.
+///
+/// **Invariant:** a task is in flight from when it is given or claimed, also while it is held or
+/// unwritten. It ends when each of its deliveries is reported, or when it goes back undelivered.
 #[derive(Debug, Default)]
-pub(in crate::queues) struct Worker {
-    /// Credit by queue.
-    pub(in crate::queues) credits: BTreeMap<Bytes, u32>,
-    /// Groups whose messages of a topic it wants together.
-    pub(in crate::queues) sticky: BTreeSet<Bytes>,
-    pub(in crate::queues) in_flight: HashMap<TaskId, InFlight, FixedState>,
+pub(super) struct Worker {
+    credits: Credits,
+    in_flight: Tasks,
     /// The number of tasks that it was given.
     given: u64,
-    /// For each queue, the last owners that gave it tasks, and the last sequence number from each.
-    /// An owner that was declared dead by mistake returns, and must learn what has arrived.
-    last_seqs: BTreeMap<Bytes, Vec<(Instance, u64)>>,
-    /// Tasks that are not encoded yet, so that they can still be marked, each with the owner that
-    /// gave it.
-    waiting: VecDeque<(Carried, Instance)>,
-    waiting_bytes: usize,
-    pub(in crate::queues) out: Outbound,
-    /// Too many bytes wait for it, so it gets no tasks until it has read most of them.
-    pub(in crate::queues) is_backlogged: bool,
-    pub(in crate::queues) silent: Silent,
+    backlog: Backlog,
+    silent: Silent,
     /// Other connections of its socket.
-    pub(in crate::queues) siblings: Siblings,
-    pub(in crate::queues) progress: Progress,
-    pub(in crate::queues) isolation: Isolation,
-}
-
-/// A task that a client has.
-#[derive(Debug)]
-pub(in crate::queues) struct InFlight {
-    pub(in crate::queues) queue: Bytes,
-    /// Increases with each task.
-    pub(in crate::queues) number: u64,
-    /// How often the client has received it, without a delivery that is held.
-    pub(in crate::queues) times: u32,
-    /// The redelivery marks that its id had, one bit for each.
-    marks: u128,
-    /// When its time began.
-    pub(in crate::queues) at: Time,
-    /// When it came from the owner, or when it was no longer held.
-    pub(in crate::queues) given_at: Time,
-    /// The client has had it for too long and has asked for other tasks, so it no longer uses
-    /// credit.
-    pub(in crate::queues) is_late: bool,
-    /// A delivery to the client is held back: see [`Isolation`].
-    pub(in crate::queues) is_held: bool,
-    /// The mark in the client's last report of progress.
-    pub(in crate::queues) reported: Option<u8>,
-    /// The owner has yet to learn of this report.
-    pub(in crate::queues) is_unsent: bool,
-}
-
-impl InFlight {
-    fn new(queue: &Bytes, number: u64, now: Time) -> Self {
-        Self {
-            queue: queue.clone(),
-            number,
-            times: 0,
-            marks: 0,
-            at: now,
-            given_at: now,
-            is_late: false,
-            is_held: false,
-            reported: None,
-            is_unsent: false,
-        }
-    }
-
-    /// When it has exceeded the `time` of its queue.
-    pub(in crate::queues) fn late_at(&self, time: Time) -> Time {
-        self.at + self.reported.map_or(time, |_| time.max(MIN_REPORTED_TIME))
-    }
+    siblings: Siblings,
+    progress: Progress,
+    isolation: Isolation,
 }
 
 impl Worker {
-    pub(in crate::queues) fn works_for(&self, queue: &Bytes) -> bool {
-        self.credits.contains_key(queue)
+    pub(super) fn credits(&self) -> &Credits {
+        &self.credits
     }
 
-    /// Notes the sequence number of the last tasks from an owner.
-    pub(in crate::queues) fn note_seq(&mut self, queue: &Bytes, owner: Instance, seq: u64) {
-        let last_seqs = self.last_seqs.entry(queue.clone()).or_default();
-        last_seqs.retain(|(of, _)| *of != owner);
-        if last_seqs.len() >= MAX_OWNERS {
-            last_seqs.remove(0);
+    pub(super) fn backlog(&self) -> &Backlog {
+        &self.backlog
+    }
+
+    pub(super) fn silent(&self) -> &Silent {
+        &self.silent
+    }
+
+    pub(super) fn siblings(&self) -> &Siblings {
+        &self.siblings
+    }
+
+    pub(super) fn note_sibling(&mut self, sibling: WorkerId) {
+        self.siblings.note(sibling);
+    }
+
+    /// The number of its tasks.
+    pub(super) fn busy(&self) -> usize {
+        self.in_flight.len()
+    }
+
+    /// The queue of a task, if it has that.
+    pub(super) fn queue_of(&self, id: TaskId) -> Option<&Bytes> {
+        self.in_flight.get(&id).map(|it| &it.queue)
+    }
+
+    /// Whether it was given a task with this mark.
+    pub(super) fn has(&self, task: ReportedTask) -> bool {
+        let in_flight = self.in_flight.get(&task.id);
+        in_flight.is_some_and(|it| it.had_mark(task.mark))
+    }
+
+    /// Returns whether this changes its registration.
+    pub(super) fn set_sticky(&mut self, queue: &Bytes, sticky: bool) -> bool {
+        self.credits.set_sticky(queue, sticky)
+    }
+
+    pub(super) fn set_silent(&mut self, queue: &Bytes, is_silent: bool) {
+        match is_silent {
+            true => self.silent.begin(queue.clone()),
+            false => self.silent.end(queue),
         }
-        last_seqs.push((owner, seq));
     }
 
-    /// The last sequence number from an owner, or 0 if it gave no tasks.
-    pub(in crate::queues) fn last_seq(&self, queue: &Bytes, owner: Instance) -> u64 {
-        let mut last_seqs = self.last_seqs.get(queue).into_iter().flatten();
-        let last = last_seqs.find(|(of, _)| *of == owner);
-        last.map_or(0, |(_, seq)| *seq)
-    }
-
-    /// Unregisters from a queue. Returns whether it was registered.
-    pub(in crate::queues) fn leave(&mut self, queue: &Bytes) -> bool {
-        self.sticky.remove(queue);
-        self.silent.end(queue);
-        if self.last_seqs.len() > 2 * MAX_QUEUES {
-            let busy: HashSet<&Bytes> = self.in_flight.values().map(|it| &it.queue).collect();
-            let credits = &self.credits;
-            self.last_seqs
-                .retain(|queue, _| credits.contains_key(queue) || busy.contains(queue));
-        }
-        self.credits.remove(queue).is_some()
+    /// It asks for tasks. Returns whether this changes its registration, or why it is refused.
+    pub(super) fn work(
+        &mut self,
+        context: &Context,
+        queue: &Bytes,
+        credit: u32,
+    ) -> Result<bool, String> {
+        let is_changed = self.credits.set(queue, credit)?;
+        Ok(self.note_late(queue, context.rule(queue).time, context.now) || is_changed)
     }
 
     /// Marks tasks of a queue that it has had for longer than `time`. Returns whether any are new.
     /// A task that is not written yet is not late, because the client will still get it.
-    pub(in crate::queues) fn note_late(&mut self, queue: &Bytes, time: Time, now: Time) -> bool {
+    fn note_late(&mut self, queue: &Bytes, time: Time, now: Time) -> bool {
         let unwritten = self.silent.unwritten();
         let in_flight = self.in_flight.iter_mut();
         let written = in_flight.filter(|(id, _)| !unwritten.contains(id));
@@ -148,8 +119,34 @@ impl Worker {
         late.map(|it| it.is_late = true).count() > 0
     }
 
+    /// Unregisters from a queue. Returns whether it was registered.
+    pub(super) fn leave(&mut self, queue: &Bytes) -> bool {
+        self.silent.end(queue);
+        self.credits.leave(queue, &self.in_flight)
+    }
+
+    /// Its registration with an owner. If the node `is_leaving`, it takes no tasks.
+    pub(super) fn registration(
+        &self,
+        (owner, queue, client): Key,
+        is_leaving: bool,
+    ) -> Registration {
+        let credit = self.credits.get(&queue);
+        let takes_none = is_leaving || self.is_blocked(&queue);
+        Registration {
+            credit: credit.filter(|_| !takes_none).unwrap_or(0),
+            sticky: self.credits.is_sticky(&queue),
+            silent: self.silent.is_of(&queue),
+            leaves: takes_none && credit.is_some(),
+            holding: self.holding(&queue),
+            heard: self.credits.last_seq(&queue, owner),
+            queue,
+            worker: client,
+        }
+    }
+
     /// The tasks of a queue that use its credit, sorted.
-    pub(in crate::queues) fn holding(&self, queue: &Bytes) -> Vec<TaskId> {
+    fn holding(&self, queue: &Bytes) -> Vec<TaskId> {
         let tasks = self.in_flight.iter();
         let tasks = tasks.filter(|(_, it)| it.queue == *queue && !it.is_late);
         let mut holding: Vec<TaskId> = tasks.map(|(id, _)| *id).collect();
@@ -157,59 +154,29 @@ impl Worker {
         holding
     }
 
-    /// Whether it was given a task with this mark.
-    pub(in crate::queues) fn has(&self, task: ReportedTask) -> bool {
-        let mark = 1u128 << (task.mark & 127);
-        let in_flight = self.in_flight.get(&task.id);
-        in_flight.is_some_and(|it| it.marks & mark != 0)
+    /// Whether it takes no tasks of a queue now, because of its backlog or a suspect.
+    fn is_blocked(&self, queue: &Bytes) -> bool {
+        self.backlog.is_full() || self.isolation.excludes(queue) && !self.silent.is_of(queue)
     }
 
-    /// Bytes that wait for it.
-    pub(in crate::queues) fn unread(&self) -> usize {
-        self.out.bytes() + self.waiting_bytes
-    }
-
-    pub(in crate::queues) fn outbound_stats(&self) -> OutboundStats {
-        let mut stats = self.out.stats();
-        stats.waiting.messages += self.waiting.len() as u64;
-        stats.waiting.bytes += self.waiting_bytes as u64;
-        stats
-    }
-
-    /// The next bytes to write: whole messages.
-    pub(in crate::queues) fn take_bytes(&mut self) -> Option<Bytes> {
-        self.encode(WRITE_BYTES);
-        let segment = self.out.pop()?;
-        self.silent.take(segment.len());
-        Some(segment)
-    }
-
-    /// Encodes waiting tasks until this many bytes are ready.
-    fn encode(&mut self, bytes: usize) {
-        while self.out.bytes() < bytes
-            && let Some((task, _)) = self.waiting.pop_front()
-        {
-            self.waiting_bytes -= task.body.len();
-            let id = task.id.shown(task.attempt);
-            self.out.push(&[id.as_bytes()], &task.body);
-        }
-        self.waiting.shrink();
-    }
-
-    /// Marks the waiting tasks from some owners.
-    pub(in crate::queues) fn mark_waiting(&mut self, is_in_doubt: impl Fn(Instance) -> bool) {
-        let unwritten = self.waiting.iter_mut().chain(&mut self.isolation.held);
-        for (task, _) in unwritten.filter(|it| is_in_doubt(it.1)) {
-            task.mark();
-            if let Some(in_flight) = self.in_flight.get_mut(&task.id) {
-                in_flight.marks |= 1u128 << (mark(task.attempt) & 127);
-            }
-        }
+    /// An owner has sent tasks up to this sequence number. Returns whether the worker takes them.
+    pub(super) fn admit(
+        &mut self,
+        context: &Context,
+        owner: Instance,
+        queue: &Bytes,
+        seq: u64,
+    ) -> bool {
+        // This is noted even if the worker takes no tasks: its registration may be lost, and it may
+        // take tasks again later.
+        self.credits.note_seq(queue, owner, seq);
+        self.backlog.check(context.limits.client_bytes);
+        self.credits.get(queue).is_some() && !self.is_blocked(queue)
     }
 
     /// An owner gives it a task. Returns whether the driver must be notified that there is
     /// something to write.
-    pub(in crate::queues) fn give(
+    pub(super) fn give(
         &mut self,
         owner: Instance,
         queue: &Bytes,
@@ -226,14 +193,13 @@ impl Worker {
         let is_silent = self.silent.is_of(queue);
         in_flight.is_held = !is_silent && self.isolation.holds(&task);
         in_flight.times += u32::from(!in_flight.is_held);
-        in_flight.marks |= 1u128 << (mark(task.attempt) & 127);
+        in_flight.note_mark(mark(task.attempt));
         (in_flight.at, in_flight.given_at) = (now, now);
         (in_flight.is_late, in_flight.reported) = (false, None);
         if is_silent {
-            let wakes = self.waiting.is_empty() && self.out.bytes() == 0;
-            self.encode(usize::MAX);
-            self.out.push::<&[u8]>(&[], &task.body);
-            self.silent.give(task.id, self.out.bytes(), patience, now);
+            let wakes = self.backlog.enqueue_plain(&task.body);
+            self.silent
+                .give(task.id, self.backlog.unread(), patience, now);
             return wakes;
         }
         if in_flight.is_held {
@@ -241,37 +207,178 @@ impl Worker {
                 .hold(task, owner, in_flight.number < self.given);
             return false;
         }
-        self.enqueue(task, owner)
-    }
-
-    /// Adds a task to those that wait to be written. Returns whether none did before.
-    pub(in crate::queues) fn enqueue(&mut self, task: Carried, owner: Instance) -> bool {
-        let wakes = self.waiting.is_empty() && self.out.bytes() == 0;
-        self.waiting_bytes += task.body.len();
-        self.waiting.push_back((task, owner));
-        wakes
-    }
-
-    /// It has a task that it received over an earlier connection, so before all others.
-    pub(in crate::queues) fn claim(&mut self, queue: &Bytes, task: ReportedTask, now: Time) {
-        self.in_flight.entry(task.id).or_insert_with(|| InFlight {
-            times: 1,
-            marks: 1u128 << (task.mark & 127),
-            reported: Some(task.mark),
-            ..InFlight::new(queue, 0, now)
-        });
+        self.backlog.enqueue(task, owner)
     }
 
     /// It no longer has a task. Returns the task's queue and number.
-    pub(in crate::queues) fn end(&mut self, id: TaskId) -> Option<(Bytes, u64)> {
+    pub(super) fn end(&mut self, id: TaskId) -> Option<(Bytes, u64)> {
         let in_flight = self.in_flight.get_mut(&id)?;
         let ended = (in_flight.queue.clone(), in_flight.number);
         in_flight.times = in_flight.times.saturating_sub(1);
         if in_flight.times == 0 {
             self.in_flight.remove(&id);
             // It has reported an earlier delivery of a task that it was about to get again.
-            self.isolation.held.retain(|(task, _)| task.id != id);
+            self.isolation.cancel(id);
         }
         Some(ended)
+    }
+
+    /// It has a task that it received over an earlier connection, so before all others.
+    pub(super) fn claim(&mut self, queue: &Bytes, task: ReportedTask, now: Time) {
+        self.in_flight.entry(task.id).or_insert_with(|| {
+            let mut claimed = InFlight::new(queue, 0, now);
+            (claimed.times, claimed.reported) = (1, Some(task.mark));
+            claimed.note_mark(task.mark);
+            claimed
+        });
+    }
+
+    /// Marks the waiting tasks from some owners.
+    pub(super) fn mark_waiting(&mut self, is_in_doubt: impl Fn(Instance) -> bool) {
+        self.backlog.mark(&mut self.in_flight, &is_in_doubt);
+        self.isolation.mark(&mut self.in_flight, &is_in_doubt);
+    }
+
+    /// Answers an invalid command with an error.
+    pub(super) fn refuse(&mut self, context: &mut Context, client: ClientId, text: &str) {
+        if self.backlog.enqueue_error(text) {
+            context.outputs.push_back(Output::Client(client));
+        }
+        if self.backlog.unread() >= context.limits.client_bytes {
+            context.outputs.push_back(Output::CloseClient(client));
+        }
+    }
+
+    /// The next bytes to write: whole messages.
+    pub(super) fn take_bytes(&mut self, limits: &Limits) -> Option<Bytes> {
+        let segment = self.backlog.take_bytes(limits.client_bytes)?;
+        self.silent.take(segment.len());
+        Some(segment)
+    }
+
+    /// More bytes have been written. Returns the tasks that are done with this.
+    pub(super) fn note_written(&mut self, bytes: usize, now: Time) -> Vec<TaskId> {
+        self.silent.note_written(bytes, now)
+    }
+
+    pub(super) fn is_isolating(&self) -> bool {
+        self.isolation.is_active()
+    }
+
+    /// The number of the first task that is held.
+    pub(super) fn first_held(&self) -> Option<u64> {
+        let held = self.in_flight.values().filter(|it| it.is_held);
+        held.map(|it| it.number).min()
+    }
+
+    /// Passes on the held tasks that it may get now. Returns whether its registrations change.
+    pub(super) fn release_held(&mut self, context: &mut Context, client: ClientId) -> bool {
+        while let Some((task, owner)) = self.isolation.take_held(context, &mut self.in_flight) {
+            if self.backlog.enqueue(task, owner) {
+                context.outputs.push_back(Output::Client(client));
+            }
+        }
+        self.isolation.review(context, client, &mut self.in_flight)
+    }
+
+    /// Gives held tasks back to their owners as undelivered, chosen by their id and queue.
+    pub(super) fn return_held(
+        &mut self,
+        context: &mut Context,
+        client: ClientId,
+        is_meant: impl Fn(TaskId, &Bytes) -> bool,
+    ) {
+        let tasks = &mut self.in_flight;
+        self.isolation.return_held(context, client, tasks, is_meant);
+    }
+
+    /// It reports that it is working on a task. Returns the task's number, if it has the task.
+    pub(super) fn note_working(
+        &mut self,
+        context: &mut Context,
+        client: ClientId,
+        task: ReportedTask,
+    ) -> Option<u64> {
+        let in_flight = self.in_flight.get_mut(&task.id)?;
+        if in_flight.is_held {
+            // It still runs an earlier delivery, maybe from another connection.
+            (in_flight.is_held, in_flight.times) = (false, in_flight.times.max(1));
+            self.isolation.cancel(task.id);
+        }
+        (in_flight.at, in_flight.is_late) = (context.now, false);
+        // From the first report on, the task must survive the loss of this node.
+        match in_flight.reported.replace(task.mark) {
+            Some(_) => in_flight.is_unsent = true,
+            None => send_working(context, client, &in_flight.queue, (vec![task], Vec::new())),
+        }
+        Some(in_flight.number)
+    }
+
+    /// Sends an owner the marks of its tasks, or of `only` one of them.
+    pub(super) fn send_marks(&self, context: &mut Context, key: &Key, only: Option<TaskId>) {
+        let (owner, queue, client) = key;
+        let in_flight = &self.in_flight;
+        let ids = only.map_or_else(|| Vec::from_iter(in_flight.keys().copied()), |id| vec![id]);
+        let reported = |id: TaskId| {
+            let task = in_flight
+                .get(&id)
+                .filter(|it| it.queue == *queue && !it.is_late)?;
+            task.reported.map(|mark| ReportedTask { id, mark })
+        };
+        let mut tasks = Vec::from_iter(ids.into_iter().filter_map(reported));
+        tasks.sort_unstable_by_key(|it| it.id);
+        if !tasks.is_empty() {
+            let holding = Job::Holding {
+                queue: queue.clone(),
+                worker: (context.me, *client),
+                tasks,
+            };
+            context.send(*owner, Message::Job(holding));
+        }
+    }
+
+    /// It has made a report about its task with this number. Returns whether its progress begins to
+    /// wait for [`Worker::send_progress`].
+    pub(super) fn note_progress(
+        &mut self,
+        context: &mut Context,
+        client: ClientId,
+        number: u64,
+    ) -> bool {
+        if self.in_flight.is_empty() {
+            return false;
+        }
+        let is_first = self.progress.note(number);
+        !self.send_progress(context, client) && is_first
+    }
+
+    /// Notifies the owners of its progress. Returns `false` if it is too early for that.
+    pub(super) fn send_progress(&mut self, context: &mut Context, client: ClientId) -> bool {
+        let is_due = self.progress.is_due(context.now);
+        if is_due {
+            let tasks = &mut self.in_flight;
+            self.progress.flush(context, client, tasks, &self.credits);
+        }
+        is_due
+    }
+
+    /// It has disconnected. Returns the tasks that it had in each of its queues, and their failure.
+    pub(super) fn crash(&self) -> (BTreeMap<Bytes, Vec<TaskId>>, FailureKind) {
+        // A silent worker never received what was not written to it.
+        let unwritten = self.silent.unwritten();
+        let mut had = Vec::from_iter(&self.in_flight);
+        had.sort_unstable_by_key(|(id, it)| (it.number, **id));
+        had.retain(|(id, _)| !unwritten.contains(id));
+        let why = match had.len() {
+            1 => FailureKind::CrashedAlone,
+            _ => FailureKind::Crashed,
+        };
+        let queues = self.credits.queues();
+        let queues = queues.chain(self.in_flight.values().map(|it| &it.queue));
+        let mut queues: BTreeMap<_, _> = queues.map(|it| (it.clone(), Vec::new())).collect();
+        for (id, InFlight { queue, .. }) in had {
+            queues.entry(queue.clone()).or_default().push(*id);
+        }
+        (queues, why)
     }
 }

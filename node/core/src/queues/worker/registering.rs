@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 
-use super::client::MAX_QUEUES;
-use super::{Key, Workers};
+use super::Workers;
+use super::reports::Key;
 use crate::mesh::{ClientId, Instance};
 use crate::queues::context::Context;
-use crate::wire::queues::{Message, Registration};
+use crate::wire::queues::Registration;
 
 /// How many messages may wait to be written to a silent worker. Other workers cannot get them in
 /// the meantime.
@@ -24,23 +24,20 @@ impl Workers {
         sticky: bool,
     ) {
         let worker = self.clients.entry(client).or_default();
-        let is_changed = match sticky {
-            true => worker.sticky.insert(queue.clone()),
-            false => worker.sticky.remove(&queue),
-        };
+        let is_changed = worker.set_sticky(&queue, sticky);
         match credit {
             Some(credit) => {
-                worker.silent.end(&queue);
+                worker.set_silent(&queue, false);
                 self.work(context, client, queue.clone(), credit);
             }
             None => self.work_silently(context, client, queue.clone()),
         }
         let worker = self.clients.entry(client).or_default();
-        if !worker.works_for(&queue) {
+        if worker.credits().get(&queue).is_none() {
             // The registration was refused.
             worker.leave(&queue);
         } else if is_changed {
-            self.update(context, client, queue);
+            self.reports.update(context, client, queue);
         }
     }
 
@@ -52,7 +49,7 @@ impl Workers {
         queue: Bytes,
     ) {
         let worker = self.clients.entry(client).or_default();
-        worker.silent.begin(queue.clone());
+        worker.set_silent(&queue, true);
         self.work(context, client, queue, SILENT_CREDIT);
     }
 
@@ -65,15 +62,11 @@ impl Workers {
         queue: Bytes,
         credit: u32,
     ) {
-        let time = context.rule(&queue).time;
         let worker = self.clients.entry(client).or_default();
-        if !worker.works_for(&queue) && worker.credits.len() >= MAX_QUEUES {
-            let text = format!("a worker has at most {MAX_QUEUES} queues");
-            return self.refuse(context, client, &text);
-        }
-        let is_changed = worker.credits.insert(queue.clone(), credit) != Some(credit);
-        if worker.note_late(&queue, time, context.now) || is_changed {
-            self.update(context, client, queue);
+        match worker.work(context, &queue, credit) {
+            Ok(true) => self.reports.update(context, client, queue),
+            Ok(false) => {}
+            Err(text) => worker.refuse(context, client, &text),
         }
     }
 
@@ -99,12 +92,14 @@ impl Workers {
         client: ClientId,
         queue: &Bytes,
     ) -> bool {
-        let worker = self.clients.get_mut(&client);
-        let has_worked = worker.is_some_and(|worker| worker.leave(queue));
+        let Some(worker) = self.clients.get_mut(&client) else {
+            return false;
+        };
+        let has_worked = worker.leave(queue);
         if has_worked {
-            self.return_held(context, client, |_, of| of == queue);
+            worker.return_held(context, client, |_, of| of == queue);
             self.release_held(context, client);
-            self.update(context, client, queue.clone());
+            self.reports.update(context, client, queue.clone());
         }
         has_worked
     }
@@ -112,64 +107,30 @@ impl Workers {
     /// The node is about to stop.
     pub(in crate::queues) fn handle_leaving(&mut self, context: &mut Context) {
         self.is_leaving = true;
-        for client in self.clients.keys().copied().collect::<Vec<_>>() {
-            self.update_all(context, client);
-        }
-    }
-
-    /// Notifies an owner that a registration has changed.
-    pub(in crate::queues) fn update(
-        &mut self,
-        context: &mut Context,
-        client: ClientId,
-        queue: Bytes,
-    ) {
-        let owner = context.owner_of(&queue);
-        self.changed.insert((owner, queue, client));
-        context.wake_link(owner);
-    }
-
-    /// Notifies the owners of all queues of a worker that its registration has changed.
-    pub(in crate::queues) fn update_all(&mut self, context: &mut Context, client: ClientId) {
-        let worker = self.clients.get(&client);
-        let queues = worker.into_iter().flat_map(|it| it.credits.keys().cloned());
-        for queue in queues.collect::<Vec<_>>() {
-            self.update(context, client, queue);
+        for (client, worker) in &self.clients {
+            self.reports.update_all(context, *client, worker);
         }
     }
 
     /// The current registration of a worker with an owner.
-    pub(in crate::queues) fn registration(&self, (owner, queue, client): Key) -> Registration {
-        let Some(worker) = self.clients.get(&client) else {
-            return Registration::end(queue, client, Vec::new(), 0);
-        };
-        let credit = worker.credits.get(&queue).copied();
-        let takes_none = self.is_leaving || worker.is_backlogged || worker.excludes(&queue);
-        Registration {
-            credit: credit.filter(|_| !takes_none).unwrap_or(0),
-            sticky: worker.sticky.contains(&queue),
-            silent: worker.silent.is_of(&queue),
-            leaves: takes_none && credit.is_some(),
-            holding: worker.holding(&queue),
-            heard: worker.last_seq(&queue, owner),
-            queue,
-            worker: client,
+    pub(super) fn registration(&self, (owner, queue, client): Key) -> Registration {
+        match self.clients.get(&client) {
+            Some(worker) => worker.registration((owner, queue, client), self.is_leaving),
+            None => Registration::end(queue, client, Vec::new(), 0),
         }
     }
 
     /// Sends an owner the registrations of all workers for its queues.
     pub(in crate::queues) fn send_registrations(&mut self, context: &mut Context, owner: Instance) {
-        while let Some(key) = self.next_done(owner) {
-            self.send_done(context, key);
-        }
         let mut keys = Vec::new();
         for (client, worker) in &self.clients {
-            let queues = worker.credits.keys();
+            let queues = worker.credits().queues();
             let queues = queues.filter(|queue| context.owner_of(queue) == owner);
             keys.extend(queues.map(|queue| (owner, queue.clone(), *client)));
         }
         let registrations = keys.iter().map(|key| self.registration(key.clone()));
-        context.send(owner, Message::Registrations(registrations.collect()));
+        let registrations = registrations.collect();
+        self.reports.send_all(context, owner, registrations);
         keys.iter()
             .for_each(|it| self.send_marks(context, it, None));
     }
@@ -178,42 +139,23 @@ impl Workers {
     pub(in crate::queues) fn handle_ring(&mut self, context: &mut Context) {
         let mut moved = Vec::new();
         for (client, worker) in &self.clients {
-            for queue in worker.credits.keys() {
+            for queue in worker.credits().queues() {
                 let owner = context.owner_of(queue);
-                let former = context.former_owner_of(queue).unwrap_or(context.me);
+                let former = context.former_rings.owner_of(queue).unwrap_or(context.me);
                 if owner != former {
-                    moved.push((owner, (former, queue.clone(), *client)));
+                    moved.push((former, queue.clone(), *client));
                 }
             }
         }
-        for (owner, key) in moved {
-            self.changed.insert((owner, key.1.clone(), key.2));
-            context.wake_link(owner);
-            self.send_done(context, key.clone());
+        for key in moved {
+            self.reports.update(context, key.2, key.1.clone());
             // The former owner gives the worker no more tasks, and forgets those that it has.
             let former = key.0;
             let registration = Registration {
                 credit: 0,
                 ..self.registration(key)
             };
-            context.send(former, Message::Registration(registration));
-        }
-    }
-
-    /// Nodes have joined or left. Finished tasks stay finished, so the new owners are notified of
-    /// them.
-    pub(in crate::queues) fn handle_nodes(&mut self, context: &mut Context) {
-        self.changed
-            .retain(|(owner, ..)| context.mesh.is_live(*owner));
-        self.relay.keep_nodes(context.mesh.live());
-        for ((owner, queue, client), tasks) in std::mem::take(&mut self.done) {
-            let owner = match context.mesh.is_live(owner) {
-                true => owner,
-                false => context.owner_of(&queue),
-            };
-            let done = self.done.entry((owner, queue, client)).or_default();
-            done.extend(tasks);
-            context.wake_link(owner);
+            self.reports.send_one(context, former, registration);
         }
     }
 }

@@ -6,13 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-
-use super::{Workers, send_failed};
-use crate::mesh::{ClientId, Instance, Time};
+use crate::mesh::{ClientId, Time};
 use crate::queues::context::Context;
-use crate::queues::failure::Failure;
-use crate::queues::owner::queue::CLAIM_TIME;
+use crate::queues::limits::CLAIM_TIME;
 use crate::wire::queues::{Job, Message, Outcome, ReportedTask, TaskId};
 use crate::workers::relay::Reporter;
 
@@ -25,8 +21,10 @@ const FIRST_PAUSE: Time = Time::from_millis(200);
 const MAX_PAUSE: Time = Time::from_secs(1);
 
 /// The reports that no node has confirmed.
+///
+/// **Invariant:** it has one report for each client and task. Only a claim is ever replaced.
 #[derive(Debug, Default)]
-pub(in crate::queues) struct Unmatched(BTreeMap<(ClientId, TaskId), Report>);
+pub(super) struct Unmatched(BTreeMap<(ClientId, TaskId), Report>);
 
 #[derive(Debug)]
 struct Report {
@@ -39,12 +37,12 @@ struct Report {
 }
 
 impl Unmatched {
-    pub(in crate::queues) fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Notes a report. If the task is `at_sibling`, another node probably confirms it first.
-    pub(in crate::queues) fn add(
+    pub(super) fn add(
         &mut self,
         context: &mut Context,
         by: &Reporter,
@@ -57,7 +55,7 @@ impl Unmatched {
             // An owner's answer would not say which of two outcomes it is about.
             Some(known) if known.outcome != Outcome::Working => return,
             Some(known) if outcome == Outcome::Working => return known.until = now + CLAIM_TIME,
-            None if is_full || !context.mesh.all_know_jobs() => return,
+            None if is_full || !context.mesh.all_speak_12() => return,
             _ => {}
         }
         let report = Report {
@@ -77,7 +75,7 @@ impl Unmatched {
     }
 
     /// Asks for the reports that are due, and gives up old ones.
-    pub(in crate::queues) fn check(&mut self, context: &mut Context) {
+    pub(super) fn check(&mut self, context: &mut Context) {
         let now = context.now;
         self.0.retain(|_, it| now < it.until);
         let mut due: BTreeMap<&Reporter, Vec<(ReportedTask, bool)>> = BTreeMap::new();
@@ -93,15 +91,21 @@ impl Unmatched {
         }
     }
 
+    /// An owner has found a task. Returns the client's report about it.
+    pub(super) fn take(&mut self, client: ClientId, id: TaskId) -> Option<(ReportedTask, Outcome)> {
+        let Report { mark, outcome, .. } = self.0.remove(&(client, id))?;
+        Some((ReportedTask { id, mark }, outcome))
+    }
+
     /// Another connection of the worker had these tasks.
-    pub(in crate::queues) fn confirm(&mut self, client: ClientId, tasks: &[TaskId]) {
+    pub(super) fn confirm(&mut self, client: ClientId, tasks: &[TaskId]) {
         for id in tasks {
             self.0.remove(&(client, *id));
         }
     }
 
     /// A client has disconnected, so it claims nothing. Its outcomes still count.
-    pub(in crate::queues) fn forget_claims(&mut self, client: ClientId) {
+    pub(super) fn forget_claims(&mut self, client: ClientId) {
         let stays = |of: ClientId, it: &Report| of != client || it.outcome != Outcome::Working;
         self.0.retain(|key, it| stays(key.0, it));
     }
@@ -121,31 +125,5 @@ fn ask(context: &mut Context, by: &Reporter, tasks: &[(ReportedTask, bool)]) {
     nodes.sort_unstable();
     for node in nodes {
         context.send(node, Message::Job(find.clone()));
-    }
-}
-
-impl Workers {
-    /// An owner has found tasks. Those that are not done belong to the client again.
-    pub(in crate::queues) fn handle_found(
-        &mut self,
-        context: &mut Context,
-        (owner, queue, client): (Instance, Bytes, ClientId),
-        tasks: Vec<TaskId>,
-    ) {
-        for id in tasks {
-            let Some(report) = self.unmatched.0.remove(&(client, id)) else {
-                continue;
-            };
-            if let Some(failure) = Failure::of(&report.outcome) {
-                send_failed(context, (owner, queue.clone(), client), vec![id], failure);
-            } else if report.outcome == Outcome::Working
-                && let Some(worker) = self.clients.get_mut(&client)
-            {
-                let mark = report.mark;
-                worker.claim(&queue, ReportedTask { id, mark }, context.now);
-                self.update(context, client, queue.clone());
-                self.note_progress(context, client, 0);
-            }
-        }
     }
 }

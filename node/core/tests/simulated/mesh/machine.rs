@@ -1,11 +1,9 @@
 //! The interface between the simulated mesh and the cores.
 
 use bytes::Bytes;
-use zmesh_core::command::Command;
 use zmesh_core::mesh::{ClientId, Instance, Time, Topology};
 use zmesh_core::output::Output;
-use zmesh_core::{queues, services};
-use zmesh_zmtp::parts::Parts;
+use zmesh_core::services;
 
 use crate::support::span;
 
@@ -83,29 +81,9 @@ machine! {
     }
 }
 
-machine! {
-    queues::Queues {
-        fn handle_new_link(&mut self, peer: Instance, now: Time) {
-            self.handle_linked(peer);
-            self.handle_link_up(peer, now);
-        }
-    }
-}
-
 impl Edge for services::Services {
     fn handle_frames(&mut self, client: ClientId, chunk: &Bytes, now: Time) {
         self.handle_client_message(client, chunk, &span(chunk), now);
-    }
-
-    fn take_bytes(&mut self, client: ClientId, _: Time) -> Option<Bytes> {
-        self.take_segment(client)
-    }
-}
-
-impl Edge for queues::Queues {
-    fn handle_frames(&mut self, client: ClientId, chunk: &Bytes, now: Time) {
-        let command = Command::parse(&Parts::of(chunk, &span(chunk))).expect("a command");
-        self.handle_command(client, command, now);
     }
 
     fn take_bytes(&mut self, client: ClientId, _: Time) -> Option<Bytes> {

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use rand::RngExt;
 use zmesh_core::mesh::ClientId;
 use zmesh_core::names::groups;
-use zmesh_core::queues::{Limits, Queues};
+use zmesh_core::queues::Limits;
 
-use super::net::{Net, nodes, owners};
+use super::net::{Net, nodes, owners, start};
 use crate::each_seed;
 
 const WORKER: u32 = 7;
@@ -69,7 +69,7 @@ struct Run {
 
 impl Run {
     fn new(seed: u64) -> Self {
-        let mut net = Net::of_seed(seed, 4, |me| Queues::new(me, Limits::default()));
+        let mut net = Net::of_seed(seed, 4, |me| start(me, Limits::default()));
         let groups = [b"A", b"B", b"C"].map(|it| groups::name(format!("g{seed}").as_bytes(), it));
         for node in net.ids() {
             for group in groups.clone() {
@@ -177,7 +177,7 @@ fn three_drain_at_once(seed: u64) {
     }
     let counts = (run.received.len() as u128, run.net.tasks());
     assert_eq!(counts, (run.published, 0));
-    assert!(run.net.nodes.values().all(Queues::is_drained));
+    assert!(run.net.nodes.values().all(|it| it.is_drained()));
 }
 
 #[test]

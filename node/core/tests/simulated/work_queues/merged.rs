@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use zmesh_core::mesh::{ClientId, Instance};
+use zmesh_core::mesh::{ClientId, Instance, LinkEvent};
 use zmesh_core::names::groups;
 use zmesh_core::queues::Limits;
 use zmesh_core::wire::queues::Message;
@@ -164,7 +164,9 @@ fn a_draining_node_keeps_the_replica_of_an_owner_that_it_cannot_reach() {
     let (mut net, [owner, next, other]) = with_tasks();
     let (all, stay) = (net.ids(), without(&net, next));
     net.nodes.remove(&owner);
-    net.at(next, |it, now| it.handle_link_down(Instance(owner), now));
+    net.at(next, |it, now| {
+        it.handle_link(Instance(owner), LinkEvent::Down, now)
+    });
     net.view_of(next, &all, &stay);
     net.pass(seconds(7));
     let node = &net.nodes[&next];

@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use zmesh_core::mesh::{ClientId, Instance, Ring, Time};
-use zmesh_core::queues::{Limits, Queues};
+use zmesh_core::queues::Limits;
 use zmesh_core::wire::queues::{
     Carried, FailureKind, Message, Pushed, Registration, Standing, TaskId,
 };
 use zmesh_partition::Partition;
 
+use super::net::{Node, start};
+use crate::mesh::Machine;
 use crate::support::{message, ring};
 
 const OLD: Instance = Instance(1);
@@ -39,11 +41,11 @@ fn name(ring: &Ring) -> Bytes {
 
 /// A node that becomes the owner of a queue with two tasks, which are in flight at a worker of the
 /// old owner. The tasks follow with the message.
-fn expecting() -> (Queues, Bytes, Message) {
-    let mut node = Queues::new(ME, Limits::default());
+fn expecting() -> (Node, Bytes, Message) {
+    let mut node = start(ME, Limits::default());
     let ring = ring(&BTreeSet::from([ME.0, REPLICA.0]));
     let queue = name(&ring);
-    node.handle_topology(HashSet::from([OLD, REPLICA]), ring, NOW);
+    node.handle_members(HashSet::from([OLD, REPLICA]), ring, NOW);
     let carried = |number: u64| Carried {
         id: task(number),
         attempt: 0,
@@ -61,14 +63,14 @@ fn expecting() -> (Queues, Bytes, Message) {
 }
 
 /// The same node, when it has received the tasks.
-fn moving() -> (Queues, Bytes) {
+fn moving() -> (Node, Bytes) {
     let (mut node, queue, part) = expecting();
     node.handle_message(OLD, part, NOW);
     (node, queue)
 }
 
 /// Lets the replica ack everything, so that all tasks are committed.
-fn commit_all(node: &mut Queues, queue: &Bytes) -> (usize, usize, usize, u64) {
+fn commit_all(node: &mut Node, queue: &Bytes) -> (usize, usize, usize, u64) {
     let sent = std::iter::from_fn(|| node.take_message(REPLICA));
     let last = sent.filter_map(|it| match it {
         Message::Replicate { seq, .. } => Some(seq),
@@ -144,19 +146,19 @@ fn a_worker_registered_before_the_hand_off_arrives_has_its_task() {
     node.handle_message(OLD, part, NOW);
     assert_eq!(commit_all(&mut node, &queue), (0, 2, 0, 0));
     let ring = ring(&BTreeSet::from([ME.0, REPLICA.0]));
-    node.handle_topology(HashSet::from([REPLICA]), ring, NOW);
+    node.handle_members(HashSet::from([REPLICA]), ring, NOW);
     let stats = node.queue(&queue).expect("it is here");
     assert_eq!((stats.ready, stats.given), (1, 1), "the worker's node died");
 }
 
 #[test]
 fn new_tasks_wait_for_those_of_the_former_owner() {
-    let mut node = Queues::new(ME, Limits::default());
+    let mut node = start(ME, Limits::default());
     let here = HashSet::from([OLD, REPLICA]);
     let now = ring(&BTreeSet::from([ME.0, REPLICA.0]));
     let queue = name(&now);
-    node.handle_topology(here.clone(), ring(&BTreeSet::from([OLD.0])), Time::ZERO);
-    node.handle_topology(here, now, NOW);
+    node.handle_members(here.clone(), ring(&BTreeSet::from([OLD.0])), Time::ZERO);
+    node.handle_members(here, now, NOW);
     let registration = Registration {
         queue: queue.clone(),
         worker: WORKER,
@@ -232,10 +234,10 @@ fn a_failure_reported_by_the_old_owner_causes_a_redelivery() {
 
 #[test]
 fn acks_to_the_old_owner_reach_the_new_one() {
-    let mut node = Queues::new(ME, Limits::default());
+    let mut node = start(ME, Limits::default());
     let (worker, owner) = (OLD, REPLICA);
     let ring = ring(&BTreeSet::from([owner.0]));
-    node.handle_topology(HashSet::from([worker, owner]), ring, NOW);
+    node.handle_members(HashSet::from([worker, owner]), ring, NOW);
     let queue = Bytes::from("jobs");
     let done = Message::Done {
         queue: queue.clone(),

@@ -4,15 +4,22 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use zmesh_core::mesh::ClientId;
+use zmesh_core::mesh::{ClientId, Instance};
 use zmesh_core::output::{Grouped, Output};
 use zmesh_core::queues::{Limits, Queues};
 use zmesh_partition::Partition;
 
-use crate::mesh::Mesh;
+use crate::mesh::{Driven, Mesh};
 use crate::support::{message, ring, span};
 
-pub(crate) type Net = Mesh<Queues>;
+pub(crate) type Net = Mesh<Node>;
+
+/// The queues of one node, with the mesh that they see.
+pub(crate) type Node = Driven<Queues>;
+
+pub(crate) fn start(me: Instance, limits: Limits) -> Node {
+    Driven::new(me, Queues::new(me, limits))
+}
 
 /// Nodes with these numbers.
 pub(crate) fn nodes(count: u64) -> BTreeSet<u64> {
@@ -28,7 +35,7 @@ pub(crate) fn owners(queue: &str, members: &BTreeSet<u64>) -> Vec<u64> {
 
 impl Net {
     pub(crate) fn new(count: u64, limits: Limits) -> Self {
-        let mut net = Self::of_seed(0, count, move |me| Queues::new(me, limits));
+        let mut net = Self::of_seed(0, count, move |me| start(me, limits));
         net.carry_all();
         // After this time, no node waits because the ring is new.
         net.now += Duration::from_secs(10);
@@ -97,7 +104,7 @@ impl Net {
 
     /// The number of tasks at all owners.
     pub(crate) fn tasks(&self) -> usize {
-        self.nodes.values().map(Queues::tasks_left).sum()
+        self.nodes.values().map(|it| it.tasks_left()).sum()
     }
 
     /// Whether a node's core had this output.

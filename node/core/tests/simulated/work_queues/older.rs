@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use zmesh_core::mesh::{Instance, Mesh};
 use zmesh_core::names::groups;
 use zmesh_core::queues::Limits;
 use zmesh_core::wire::queues::{Change, Message};
 
 use super::net::{Net, nodes, owners};
+use crate::mesh::Machine;
 use crate::support::topology;
 
 /// Tells all nodes that these are the members of the ring, and that all others are older.
@@ -16,9 +16,7 @@ fn view_as_older(net: &mut Net, members: &BTreeSet<u64>) {
     for node in net.ids() {
         let mut topology = topology(node, &net.ids(), members);
         topology.peers.iter_mut().for_each(|it| it.protocol = 9);
-        let mut mesh = Mesh::new(Instance(node));
-        mesh.handle_topology(&topology, net.now);
-        net.at(node, |it, now| it.handle_mesh(&mesh, now));
+        net.at(node, |it, now| it.handle_topology(topology, now));
     }
     net.pass(Duration::from_secs(1));
 }

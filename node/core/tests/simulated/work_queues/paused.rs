@@ -8,6 +8,7 @@ use zmesh_core::mesh::Instance;
 use zmesh_core::queues::Limits;
 
 use super::net::{Net, nodes, owners};
+use crate::mesh::Machine;
 
 /// The owner of the queue `jobs` in a mesh of three, the node of its replica, and the third node.
 fn roles() -> [u64; 3] {

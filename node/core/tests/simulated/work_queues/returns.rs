@@ -261,7 +261,7 @@ fn workers_with_new_names_leave_no_data_behind() {
             it.handle_member_left(ClientId(7), name, now);
         });
     }
-    let text = format!("{:?}", net.nodes[&1]);
+    let text = format!("{:?}", *net.nodes[&1]);
     let client = text.find("workers: Workers").expect("it has one");
     let rest = &text[client..];
     let length = rest.len();

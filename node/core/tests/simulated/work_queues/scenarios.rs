@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use zmesh_core::mesh::{ClientId, Instance};
+use zmesh_core::mesh::{ClientId, Instance, LinkEvent};
 use zmesh_core::output::Output;
 use zmesh_core::queues::Limits;
 use zmesh_core::settings::WorkQueueRule;
 use zmesh_core::wire::queues::{Message, Pushed};
 
 use super::net::{Net, nodes, owners};
+use crate::mesh::Machine;
 
 /// The owner of the queue `jobs` in a mesh of three, the node of its replica, and the third node.
 fn roles() -> [u64; 3] {
@@ -381,7 +382,9 @@ fn a_leaving_owner_waits_for_acks_of_workers_at_other_nodes() {
 fn a_node_without_a_link_gets_no_replica_if_another_node_is_available() {
     let mut net = Net::new(3, Limits::default());
     let [owner, next, other] = roles();
-    net.at(owner, |it, now| it.handle_link_down(Instance(next), now));
+    net.at(owner, |it, now| {
+        it.handle_link(Instance(next), LinkEvent::Down, now)
+    });
     net.push(owner, 1, "jobs", b"a");
     let replica = |net: &Net| net.nodes[&owner].queue(b"jobs").and_then(|it| it.replica);
     for _ in 0..60 {

@@ -6,8 +6,9 @@ use std::time::Duration;
 use rand::RngExt;
 use zmesh_core::mesh::{ClientId, Time};
 use zmesh_core::output::Output;
-use zmesh_core::queues::{Limits, Queues};
+use zmesh_core::queues::Limits;
 
+use super::net::{Node, start};
 use crate::mesh::Mesh;
 use crate::support::{message, span};
 
@@ -54,7 +55,7 @@ pub(crate) struct TaskState {
 }
 
 pub(crate) struct World {
-    pub(crate) mesh: Mesh<Queues>,
+    pub(crate) mesh: Mesh<Node>,
     pub(super) clients: BTreeMap<u32, Client>,
     next_client: u32,
     pub(crate) tasks: BTreeMap<u64, TaskState>,
@@ -68,7 +69,7 @@ pub(crate) struct World {
 impl World {
     pub(crate) fn new(seed: u64, nodes: u64, limits: Limits) -> Self {
         Self {
-            mesh: Mesh::of_seed(seed, nodes, move |me| Queues::new(me, limits)),
+            mesh: Mesh::of_seed(seed, nodes, move |me| start(me, limits)),
             clients: BTreeMap::new(),
             next_client: 1,
             tasks: BTreeMap::new(),
@@ -115,7 +116,7 @@ impl World {
             let queue = QUEUES[self.mesh.rng.random_range(0..QUEUES.len())];
             let chunk = message(&[queue.as_bytes(), tag.to_string().as_bytes()]);
             let spans = [span(&chunk)];
-            let push = |it: &mut Queues, now| it.handle_pushes(client, &chunk, &spans, now);
+            let push = |it: &mut Node, now| it.handle_pushes(client, &chunk, &spans, now);
             assert_eq!(self.mesh.at(node, push), None);
         }
         self.mesh.at(node, |it, _| it.handle_pusher_closed(client));
@@ -351,11 +352,11 @@ impl World {
                 }
             }
             self.deliver_all();
-            let left = |it: &Queues| it.stats().ready + it.stats().given + it.stats().uncommitted;
+            let left = |it: &Node| it.stats().ready + it.stats().given + it.stats().uncommitted;
             if self.mesh.nodes.values().all(|it| left(it) == 0) {
                 return;
             }
-            let stats: Vec<_> = self.mesh.nodes.values().map(Queues::stats).collect();
+            let stats: Vec<_> = self.mesh.nodes.values().map(|it| it.stats()).collect();
             assert!(self.mesh.now < end, "seed {seed}: {stats:#?}");
             self.pass(STEP);
         }

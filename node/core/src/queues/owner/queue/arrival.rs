@@ -4,13 +4,10 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::OwnedQueue;
 use crate::mesh::{Instance, Time};
 use crate::queues::context::{Context, HANDOFF_TIMEOUT};
+use crate::queues::older::UNACKED;
 use crate::wire::queues::Message;
-
-/// The number of a piece that needs no ack.
-pub(in crate::queues) const UNACKED: u64 = 0;
 
 /// How long the next owner waits for workers' registrations after the death of an owner.
 const REGISTRATION_TIMEOUT: Time = Time::from_millis(500);
@@ -20,6 +17,9 @@ const REGISTRATION_TIMEOUT: Time = Time::from_millis(500);
 const RETURN_DELAY: Time = Time::from_secs(1);
 
 /// What has arrived from former owners and from replicas.
+///
+/// **Invariant:** pieces are acked in their order, and only when the replica and the disk have
+/// them, because the sender then forgets their tasks.
 #[derive(Debug, Default)]
 pub(super) struct Arrival {
     /// Unacked pieces of hand-offs to this node, in order.
@@ -58,7 +58,8 @@ impl Arrival {
         if context.journal.is_some() && context.mesh.ring().members().next().is_none() {
             return true;
         }
-        let Some((former, since)) = context.last_other_owner_of(queue) else {
+        let Some((former, since)) = context.former_rings.last_other_owner_of(context.me, queue)
+        else {
             return false;
         };
         // A node that has just started does not know who owned the queue before.
@@ -76,6 +77,39 @@ impl Arrival {
             false => REGISTRATION_TIMEOUT,
         };
         context.now < since + timeout
+    }
+
+    /// A piece of a hand-off was just merged, with this `change`.
+    pub(super) fn note_piece(
+        &mut self,
+        from: Instance,
+        seq: u64,
+        last: bool,
+        change: u64,
+        now: Time,
+    ) {
+        if last {
+            (self.is_handed_off, self.arrived_at) = (true, Some(now));
+        }
+        if seq != UNACKED {
+            self.unacked.push_back(UnackedPiece {
+                from,
+                seq,
+                at: now,
+                change,
+            });
+        }
+    }
+
+    /// The replica of a dead owner was just merged.
+    pub(super) fn note_promoted(&mut self, now: Time) {
+        self.arrived_at = Some(now);
+    }
+
+    /// The ring has changed. A completed hand-off to this node stays complete, whichever nodes have
+    /// joined or left since.
+    pub(super) fn handle_ring(&mut self, context: &Context, queue: &Bytes) {
+        self.is_handed_off &= context.former_rings.owner_of(queue) == Some(context.me);
     }
 
     /// A new replica has all pieces when it includes this change.
@@ -106,7 +140,7 @@ impl Arrival {
         senders.sort_unstable();
         senders.dedup();
         for node in senders {
-            if !context.mesh.merges(node) {
+            if !context.mesh.speaks_12(node) {
                 // Only this makes an older node repeat a hand-off.
                 context.send(node, Message::TellRegistrations);
             }
@@ -115,42 +149,6 @@ impl Arrival {
 }
 
 /// Whether a queue that is not here yet may still arrive from its former owner.
-pub(in crate::queues) fn is_arriving(context: &Context, queue: &Bytes) -> bool {
+pub(in crate::queues::owner) fn is_arriving(context: &Context, queue: &Bytes) -> bool {
     Arrival::default().is_awaited(context, queue)
-}
-
-impl OwnedQueue {
-    /// A piece of a hand-off was just merged.
-    pub(in crate::queues) fn note_piece(
-        &mut self,
-        from: Instance,
-        seq: u64,
-        last: bool,
-        now: Time,
-    ) {
-        let arrival = &mut self.arrival;
-        if last {
-            (arrival.is_handed_off, arrival.arrived_at) = (true, Some(now));
-        }
-        if seq != UNACKED {
-            arrival.unacked.push_back(UnackedPiece {
-                from,
-                seq,
-                at: now,
-                change: self.feeds.last_change(),
-            });
-        }
-    }
-
-    /// The replica of a dead owner was just merged.
-    pub(in crate::queues) fn note_promoted(&mut self, now: Time) {
-        self.feeds.set_begun();
-        self.arrival.arrived_at = Some(now);
-    }
-
-    /// The ring has changed. A completed hand-off to this node stays complete, whichever nodes have
-    /// joined or left since.
-    pub(in crate::queues) fn handle_ring(&mut self, context: &Context) {
-        self.arrival.is_handed_off &= context.former_owner_of(&self.name) == Some(context.me);
-    }
 }

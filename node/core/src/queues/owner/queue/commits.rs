@@ -4,14 +4,12 @@ use std::collections::{BTreeMap, HashSet, VecDeque};
 
 use bytes::Bytes;
 
-use super::OwnedQueue;
+use super::replicated::ReplicatedCopy;
 use crate::memory::Shrink;
 use crate::mesh::{Instance, Time};
 use crate::names::groups::GROUP;
 use crate::queues::context::Context;
-use crate::queues::copy::deduplication::key_in;
-use crate::queues::copy::store::Store;
-use crate::queues::copy::task::State;
+use crate::queues::copy::{State, Store, key_in};
 use crate::queues::owner::capacity::Capacity;
 use crate::wire::queues::{
     AGAIN, AckedTask, Carried, Change, Entry, Message, MessageId, NewEntry, Note, Piece, Standing,
@@ -27,6 +25,9 @@ const REMEMBERED: Time = Time::from_secs(600);
 const CONFIRMED_AFTER: Time = Time::from_secs(4);
 
 /// What the pushers' nodes have sent to a queue.
+///
+/// **Invariant:** an ack includes all earlier tasks of its node. So tasks are accepted without gaps
+/// and committed in order, when the replica and the disk have them.
 #[derive(Debug, Default)]
 pub(super) struct Commits {
     origins: BTreeMap<Instance, Origin>,
@@ -86,15 +87,79 @@ impl Commits {
         }
     }
 
+    /// Adds the tasks that are not here or finished yet. All of them get an ack. Returns
+    /// `false` if tasks before them are missing.
+    pub(super) fn push(
+        &mut self,
+        context: &mut Context,
+        copy: &mut ReplicatedCopy,
+        from: Instance,
+        after: u64,
+        (tasks, acked): (Vec<NewEntry>, &[AckedTask]),
+    ) -> bool {
+        let Some(tasks) = self.receive(context, from, copy.name(), after, tasks) else {
+            return false;
+        };
+        // If the pusher's node has lost contact, it may have sent them to another owner, too.
+        let is_in_doubt = context.is_in_doubt(from);
+        let (is_group, origin) = (copy.name().starts_with(GROUP), from.0);
+        let (mut piece, mut keys) = (Piece::default(), HashSet::new());
+        let first = self.unacked.len();
+        copy.ids().messages.expire(context.now);
+        if !acked.is_empty() {
+            // During a pause, another owner may have taken the same ids. Its copy is about to
+            // arrive. The whole queue waits for it, so that no later task overtakes these.
+            self.held_until = context.now + context.mesh.doubt_after_pause(context.now);
+        }
+        for NewEntry { previous, task } in tasks {
+            let (copy, number) = (copy.content(), task.number);
+            let id = TaskId { origin, number };
+            self.unacked.push_back((id, 0));
+            if copy.store.contains(id) || copy.finished.contains(id) {
+                continue;
+            }
+            let mut is_again = task.again || is_in_doubt;
+            let acked = acked
+                .binary_search_by_key(&number, |it| it.number)
+                .ok()
+                .map(|at| acked[at]);
+            // The bodies of pushers' tasks have no ids, whatever they look like.
+            let key = is_group.then(|| key_in(&task.body)).flatten();
+            if let Some(key) = key.or(acked.map(|it| it.key)) {
+                if copy.has_message(key, id) || !keys.insert(key) {
+                    continue;
+                }
+                is_again |= !copy.deduplication.tasks(key).is_empty();
+                piece.message_ids.push(MessageId::new(key, id));
+            }
+            let delay = acked.map(|it| it.delay_ms).filter(|ms| *ms > 0);
+            piece.notes.extend(delay.map(|ms| (id, Note::Delay(ms))));
+            let task = Carried {
+                id,
+                attempt: if is_again { AGAIN } else { 0 },
+                standing: Standing::Ready,
+                body: task.body,
+            };
+            piece.tasks.push(Entry { previous, task });
+        }
+        if !piece.tasks.is_empty() {
+            copy.change(context, Change::Merge(piece));
+        }
+        let seq = copy.feeds().last_change();
+        let new = self.unacked.range_mut(first..);
+        new.for_each(|it| it.1 = seq);
+        true
+    }
+
     /// Commits the tasks up to the `acked` change, as far as there is capacity.
     pub(super) fn commit(
         &mut self,
         context: &mut Context,
-        queue: &Bytes,
-        store: &mut Store,
+        copy: &mut ReplicatedCopy,
         acked: u64,
         capacity: &mut Capacity,
     ) {
+        let store = copy.states();
         let (origins, unacked) = (&mut self.origins, &mut self.unacked);
         let mut numbers: BTreeMap<Instance, u64> = BTreeMap::new();
         while let Some((id, _)) = unacked.front().copied().filter(|(_, seq)| *seq <= acked) {
@@ -113,7 +178,7 @@ impl Commits {
         for (node, number) in numbers {
             let origin = origins.entry(node).or_default();
             origin.committed = origin.committed.max(number);
-            context.ack_committed(node, queue.clone(), number);
+            context.ack_committed(node, copy.name().clone(), number);
         }
     }
 
@@ -160,71 +225,5 @@ impl Commits {
             origin.gone_since = (!context.mesh.is_live(*node)).then_some(since);
             origin.gone_since.is_none() || context.now < since + REMEMBERED
         });
-    }
-}
-
-impl OwnedQueue {
-    /// Adds the tasks that are not here or finished yet. All of them get an ack. Returns
-    /// `false` if tasks before them are missing.
-    pub(in crate::queues) fn push(
-        &mut self,
-        context: &mut Context,
-        from: Instance,
-        after: u64,
-        (tasks, acked): (Vec<NewEntry>, &[AckedTask]),
-    ) -> bool {
-        let commits = &mut self.commits;
-        let Some(tasks) = commits.receive(context, from, &self.name, after, tasks) else {
-            return false;
-        };
-        // If the pusher's node has lost contact, it may have sent them to another owner, too.
-        let is_in_doubt = context.is_in_doubt(from);
-        let (is_group, origin) = (self.name.starts_with(GROUP), from.0);
-        let (mut piece, mut keys) = (Piece::default(), HashSet::new());
-        let first = self.commits.unacked.len();
-        self.copy.deduplication.expire(context.now);
-        if !acked.is_empty() {
-            // During a pause, another owner may have taken the same ids. Its copy is about to
-            // arrive. The whole queue waits for it, so that no later task overtakes these.
-            self.commits.held_until = context.now + context.mesh.doubt_after_pause(context.now);
-        }
-        for NewEntry { previous, task } in tasks {
-            let (copy, number) = (&self.copy, task.number);
-            let id = TaskId { origin, number };
-            self.commits.unacked.push_back((id, 0));
-            if copy.store.contains(id) || copy.finished.contains(id) {
-                continue;
-            }
-            let mut is_again = task.again || is_in_doubt;
-            let acked = acked
-                .binary_search_by_key(&number, |it| it.number)
-                .ok()
-                .map(|at| acked[at]);
-            // The bodies of pushers' tasks have no ids, whatever they look like.
-            let key = is_group.then(|| key_in(&task.body)).flatten();
-            if let Some(key) = key.or(acked.map(|it| it.key)) {
-                if copy.has_message(key, id) || !keys.insert(key) {
-                    continue;
-                }
-                is_again |= !copy.deduplication.tasks(key).is_empty();
-                piece.message_ids.push(MessageId::new(key, id));
-            }
-            let delay = acked.map(|it| it.delay_ms).filter(|ms| *ms > 0);
-            piece.notes.extend(delay.map(|ms| (id, Note::Delay(ms))));
-            let task = Carried {
-                id,
-                attempt: if is_again { AGAIN } else { 0 },
-                standing: Standing::Ready,
-                body: task.body,
-            };
-            piece.tasks.push(Entry { previous, task });
-        }
-        if !piece.tasks.is_empty() {
-            self.change(context, Change::Merge(piece));
-        }
-        let seq = self.feeds.last_change();
-        let new = self.commits.unacked.range_mut(first..);
-        new.for_each(|it| it.1 = seq);
-        true
     }
 }

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use super::sticky::Round;
+use super::marks;
+use super::replicated::ReplicatedCopy;
+use super::sticky::{Round, Sticky};
 use super::worker_pool::{Load, WorkerPool};
-use super::{OwnedQueue, marks};
 use crate::mesh::{Time, WorkerId};
+use crate::queues::Counts;
 use crate::queues::context::Context;
-use crate::queues::copy::store::Store;
-use crate::queues::copy::task::State;
+use crate::queues::copy::{State, Store};
 use crate::wire::queues::{BATCH_IDS, Carried, Change, Message, Piece, Standing, TaskId, batches};
 
 /// How long a redelivered task waits for a worker that has not had it.
@@ -17,70 +18,60 @@ const OTHER_WORKER_TIMEOUT: Time = Time::from_secs(10);
 /// How many redelivered tasks are examined to find one for the free workers.
 const MAX_TRIED_TASKS: usize = 64;
 
-impl OwnedQueue {
-    /// Gives tasks to workers.
-    pub(super) fn give(&mut self, context: &mut Context) {
-        let is_idle = !self.copy.store.has_ready() || self.workers.is_empty();
-        if is_idle || context.cached_owner_of(&self.name) != context.me {
-            return;
-        }
-        if self.arrival.is_awaited(context, &self.name) || self.commits.is_held(context.now) {
-            return;
-        }
-        let mut given: BTreeMap<WorkerId, Vec<Carried>> = BTreeMap::new();
-        let mut reserved = Vec::new();
-        let mut round = Round::begin(&self.copy.store, &self.workers);
-        while let Some((id, worker_id)) = next(
-            &mut self.copy.store,
-            &mut self.workers,
-            &mut round,
-            context.now,
-        ) {
-            // Sequence numbers never repeat, so a worker that returns has only received lower ones.
-            let (number, load) = (context.next_seq(), self.copy.store.load(id));
-            self.workers
-                .change(&worker_id, |it| it.give(id, number, load));
-            self.copy
-                .store
-                .set(id, State::Given(Some(worker_id), context.now));
-            if let Some(task) = self.copy.store.get(id) {
-                self.counts.given += 1;
-                self.counts.again += u64::from(task.attempt > 0);
-                let mut task = task.carried(id);
-                let note = marks::choose(&mut task, self.copy.store.notes().of(id));
-                reserved.extend(note.map(|it| (id, it)));
-                if load.is_suspect && context.mesh.knows_jobs(worker_id.0) {
-                    task.standing = Standing::Alone;
-                }
-                given.entry(worker_id).or_default().push(task);
+/// Gives ready tasks to the workers with credit left.
+pub(super) fn give(
+    context: &mut Context,
+    copy: &mut ReplicatedCopy,
+    workers: &mut WorkerPool,
+    sticky: &mut Sticky,
+    counts: &mut Counts,
+) {
+    let mut given: BTreeMap<WorkerId, Vec<Carried>> = BTreeMap::new();
+    let mut reserved = Vec::new();
+    let mut round = sticky.begin_round(copy.store(), workers);
+    while let Some((id, worker_id)) = next(copy.store(), workers, &mut round, context.now) {
+        // Sequence numbers never repeat, so a worker that returns has only received lower ones.
+        let (number, load) = (context.next_seq(), Load::of(copy.store(), id));
+        workers.change(&worker_id, |it| it.give(id, number, load));
+        copy.states()
+            .set(id, State::Given(Some(worker_id), context.now));
+        if let Some(task) = copy.store().get(id) {
+            counts.given += 1;
+            counts.again += u64::from(task.attempt > 0);
+            let mut task = task.carried(id);
+            let note = marks::choose(&mut task, copy.store().notes().of(id));
+            reserved.extend(note.map(|it| (id, it)));
+            if load.is_suspect && context.mesh.speaks_12(worker_id.0) {
+                task.standing = Standing::Alone;
             }
+            given.entry(worker_id).or_default().push(task);
         }
-        for notes in reserved.chunks(BATCH_IDS) {
-            self.change(context, Change::Merge(Piece::of_notes(notes.to_vec())));
-        }
-        for (worker_id, tasks) in given {
-            let worker = self.workers.get(&worker_id);
-            for tasks in batches(tasks, |task| task.body.len()) {
-                let last = tasks.last().map(|task| task.id);
-                let seq = worker.zip(last).and_then(|(it, last)| it.number(last));
-                let message = Message::Give {
-                    queue: self.name.clone(),
-                    worker: worker_id.1,
-                    // A worker's node that has received this has received all lower numbers.
-                    seq: seq.unwrap_or(0),
-                    tasks,
-                };
-                context.send(worker_id.0, message);
-            }
+    }
+    for notes in reserved.chunks(BATCH_IDS) {
+        copy.change(context, Change::Merge(Piece::of_notes(notes.to_vec())));
+    }
+    for (worker_id, tasks) in given {
+        let worker = workers.get(&worker_id);
+        for tasks in batches(tasks, |task| task.body.len()) {
+            let last = tasks.last().map(|task| task.id);
+            let seq = worker.zip(last).and_then(|(it, last)| it.number(last));
+            let message = Message::Give {
+                queue: copy.name().clone(),
+                worker: worker_id.1,
+                // A worker's node that has received this has received all lower numbers.
+                seq: seq.unwrap_or(0),
+                tasks,
+            };
+            context.send(worker_id.0, message);
         }
     }
 }
 
 /// The next task and its worker.
 fn next(
-    store: &mut Store,
+    store: &Store,
     workers: &mut WorkerPool,
-    round: &mut Option<Round>,
+    round: &mut Option<Round<'_>>,
     now: Time,
 ) -> Option<(TaskId, WorkerId)> {
     if let Some(round) = round {

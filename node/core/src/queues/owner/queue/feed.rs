@@ -9,8 +9,10 @@ use crate::queues::context::Context;
 use crate::wire::queues::{Change, Message};
 
 /// The replica of a queue, and the former ones.
+///
+/// **Invariant:** the node of the current replica is not among the former ones.
 #[derive(Debug, Default)]
-pub(super) struct Feeds {
+pub(in crate::queues::owner) struct Feeds {
     current: Option<Feed>,
     /// The nodes that had the replica before. They keep it until the new one is complete.
     former: BTreeSet<Instance>,
@@ -39,7 +41,7 @@ impl Feeds {
     }
 
     /// The nodes with the current replica or a former one.
-    pub(super) fn nodes(&self) -> impl Iterator<Item = Instance> {
+    pub(in crate::queues::owner) fn nodes(&self) -> impl Iterator<Item = Instance> {
         let former = self.former.iter().copied();
         self.replica().into_iter().chain(former)
     }
@@ -49,7 +51,7 @@ impl Feeds {
         self.former.remove(&to);
         self.current = Some(Feed {
             to,
-            first: context.seq + 1,
+            first: context.last_seq() + 1,
             seq: 0,
             acked: 0,
             begun: 0,
@@ -114,8 +116,13 @@ impl Feeds {
     }
 
     /// The sequence number of the last change.
-    pub(super) fn last_change(&self) -> u64 {
+    pub(in crate::queues::owner) fn last_change(&self) -> u64 {
         self.last
+    }
+
+    /// Whether the replica is complete and has this change, and the disks of both nodes have it.
+    pub(in crate::queues::owner) fn is_replicated(&self, context: &Context, change: u64) -> bool {
+        (self.current.is_none() || self.is_complete()) && self.acked_change(context) >= change
     }
 
     /// The last change that the replica has acked and this node's disk has, if there are these.

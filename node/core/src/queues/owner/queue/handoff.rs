@@ -6,7 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use super::OwnedQueue;
+use super::arrival::Arrival;
+use super::replicated::ReplicatedCopy;
 use crate::mesh::{Instance, Time};
 use crate::queues::context::Context;
 use crate::wire::queues::{AGAIN, Change, Message, TaskId};
@@ -17,171 +18,149 @@ const REPEAT_AFTER: Time = Time::from_secs(5);
 const MAX_REPEAT_AFTER: Time = Time::from_secs(80);
 
 /// How far a queue has moved to another owner.
+///
+/// **Invariant:** a task is only forgotten when the next owner has acked its piece. If a hand-off
+/// ends before, the task is marked, because that owner may have delivered it.
 #[derive(Debug, Default)]
-pub(super) enum Phase {
+pub(super) struct Handoff {
+    phase: Phase,
+    /// [`ReplicatedCopy::merges`] when the pieces were sent. Later merges need another hand-off.
+    merges: u64,
+}
+
+#[derive(Debug, Default)]
+enum Phase {
     /// No hand-off has begun.
     #[default]
     Staying,
     /// A hand-off waits for acks.
-    Moving(Handoff),
-    /// This owner has the whole copy.
-    Moved(Instance),
-    /// This owner has acked a hand-off, but the queue has grown since. So another one must follow.
-    Grown(Instance),
+    Moving(Transfer),
+    /// This owner has acked all pieces.
+    Acked(Instance),
 }
 
-/// A hand-off to another owner.
+/// The pieces on their way to another owner.
 #[derive(Debug)]
-pub(super) struct Handoff {
+struct Transfer {
     to: Instance,
     /// The tasks of each piece that the new owner has not acked. There is at least one piece.
     pieces: BTreeMap<u64, Vec<TaskId>>,
-    /// The queue has grown since the pieces were sent.
-    has_grown: bool,
     /// When the last piece was sent or acked, and for how long the next ack may be missing.
     progress_at: Time,
     patience: Time,
 }
 
-impl Phase {
+impl Handoff {
     /// The node that the last hand-off went to.
     pub(super) fn next_owner(&self) -> Option<Instance> {
-        match self {
-            Self::Staying => None,
-            Self::Moving(Handoff { to, .. }) | Self::Moved(to) | Self::Grown(to) => Some(*to),
+        match &self.phase {
+            Phase::Staying => None,
+            Phase::Moving(Transfer { to, .. }) | Phase::Acked(to) => Some(*to),
         }
     }
 
     pub(super) fn is_staying(&self) -> bool {
-        matches!(self, Self::Staying)
+        matches!(&self.phase, Phase::Staying)
     }
 
     pub(super) fn is_moving_to(&self, node: Instance) -> bool {
-        matches!(self, Self::Moving(handoff) if handoff.to == node)
+        matches!(&self.phase, Phase::Moving(transfer) if transfer.to == node)
     }
 
-    pub(super) fn has_moved(&self) -> bool {
-        matches!(self, Self::Moved(_))
+    /// Whether the next owner has the whole copy.
+    pub(super) fn is_complete(&self, copy: &ReplicatedCopy) -> bool {
+        matches!(self.phase, Phase::Acked(_)) && self.merges == copy.merges()
     }
 
-    /// Something was merged into the queue, which no earlier hand-off includes.
-    pub(super) fn grow(&mut self) {
-        match self {
-            Self::Moving(handoff) => handoff.has_grown = true,
-            Self::Moved(to) => *self = Self::Grown(*to),
-            Self::Staying | Self::Grown(_) => {}
-        }
-    }
-
-    /// A node acks a piece. Returns its tasks, if the hand-off has waited for this ack.
-    fn handle_ack(&mut self, from: Instance, seq: u64, now: Time) -> Option<Vec<TaskId>> {
-        let handoff = match self {
-            Self::Moving(handoff) if handoff.to == from => handoff,
-            _ => return None,
-        };
-        let tasks = handoff.pieces.remove(&seq)?;
-        handoff.progress_at = now;
-        if handoff.pieces.is_empty() {
-            *self = match handoff.has_grown {
-                true => Self::Grown(from),
-                false => Self::Moved(from),
-            };
-        }
-        Some(tasks)
-    }
-}
-
-impl OwnedQueue {
     /// Hands the queue off if it has another owner, unless that is under way or done.
-    pub(in crate::queues) fn hand_off(&mut self, context: &mut Context) {
-        let (to, now, mut patience) = (context.owner_of(&self.name), context.now, REPEAT_AFTER);
+    pub(super) fn advance(
+        &mut self,
+        context: &mut Context,
+        copy: &mut ReplicatedCopy,
+        arrival: &Arrival,
+    ) {
+        let (to, now, mut patience) = (context.owner_of(copy.name()), context.now, REPEAT_AFTER);
         match &mut self.phase {
-            Phase::Moving(handoff) if handoff.to == to => {
-                if context.is_handing_off(to) {
-                    handoff.progress_at = now;
+            Phase::Moving(transfer) if transfer.to == to => {
+                if context.outbox.is_handing_off(to) {
+                    transfer.progress_at = now;
                 }
-                if now < handoff.progress_at + handoff.patience {
+                if now < transfer.progress_at + transfer.patience {
                     return;
                 }
-                patience = MAX_REPEAT_AFTER.min(2 * handoff.patience);
+                patience = MAX_REPEAT_AFTER.min(2 * transfer.patience);
             }
-            Phase::Moved(owner) if *owner == to => return,
+            Phase::Acked(owner) if *owner == to && self.merges == copy.merges() => return,
             _ => {}
         }
-        self.stop_handoff();
+        self.stop(copy);
         // A node that has just handed the queue over probably has the newer ring.
-        if to != context.me && !self.arrival.is_recent_from(to, now) {
-            self.phase = Phase::Moving(Handoff {
+        if to != context.me && !arrival.is_recent_from(to, now) {
+            self.merges = copy.merges();
+            self.phase = Phase::Moving(Transfer {
                 to,
-                pieces: self.send_pieces(context, to),
-                has_grown: false,
+                pieces: send_pieces(context, copy, to),
                 progress_at: now,
                 patience,
             });
         }
     }
 
-    /// Begins a hand-off to this node again, if one waits for acks.
-    pub(in crate::queues) fn repeat_handoff(&mut self, context: &mut Context, to: Instance) {
-        if self.phase.is_moving_to(to) {
-            self.stop_handoff();
-            self.hand_off(context);
-        }
-    }
-
     /// The next owner and its replica have a piece. Returns whether the hand-off waited for it.
-    pub(in crate::queues) fn handle_moved(
+    pub(super) fn handle_ack(
         &mut self,
         context: &mut Context,
+        copy: &mut ReplicatedCopy,
         from: Instance,
         seq: u64,
     ) -> bool {
-        let Some(tasks) = self.phase.handle_ack(from, seq, context.now) else {
+        let transfer = match &mut self.phase {
+            Phase::Moving(transfer) if transfer.to == from => transfer,
+            _ => return false,
+        };
+        let Some(tasks) = transfer.pieces.remove(&seq) else {
             return false;
         };
-        assert!(!context.owns(&self.name), "an owner forgets no task");
-        if !tasks.is_empty() {
-            self.change(context, Change::HandedOff(tasks));
+        transfer.progress_at = context.now;
+        if transfer.pieces.is_empty() {
+            self.phase = Phase::Acked(from);
         }
-        self.arrival.abandon(context);
-        self.hand_off(context);
+        assert!(!context.owns(copy.name()), "an owner forgets no task");
+        if !tasks.is_empty() {
+            copy.change(context, Change::HandedOff(tasks));
+        }
         true
     }
 
-    /// Whether it was handed off, and no worker's node reports its tasks here any more.
-    pub(in crate::queues) fn is_vacated(&self) -> bool {
-        if !self.phase.has_moved() {
-            return false;
-        }
-        assert_eq!(self.copy.store.len(), 0, "all tasks were handed off");
-        self.workers.is_empty() && self.commits.len() == 0
-    }
-
     /// Ends a hand-off. The other owner may have received its tasks, and given them to workers.
-    pub(super) fn stop_handoff(&mut self) {
-        if let Phase::Moving(handoff) = std::mem::take(&mut self.phase) {
-            let store = &mut self.copy.store;
-            for id in handoff.pieces.into_values().flatten() {
+    pub(super) fn stop(&mut self, copy: &mut ReplicatedCopy) {
+        if let Phase::Moving(transfer) = std::mem::take(&mut self.phase) {
+            let store = copy.states();
+            for id in transfer.pieces.into_values().flatten() {
                 let attempt = store.get(id).map_or(0, |task| task.attempt);
                 store.set_attempt(id, attempt | AGAIN);
             }
         }
     }
+}
 
-    fn send_pieces(&self, context: &mut Context, to: Instance) -> BTreeMap<u64, Vec<TaskId>> {
-        let pieces = self.copy.pieces(context.now);
-        let (mut unacked, count) = (BTreeMap::new(), pieces.len());
-        for (number, piece) in (1..).zip(pieces) {
-            let seq = context.next_seq();
-            unacked.insert(seq, piece.tasks.iter().map(|it| it.task.id).collect());
-            let message = Message::Handoff {
-                queue: self.name.clone(),
-                seq,
-                last: number == count,
-                piece,
-            };
-            context.send(to, message);
-        }
-        unacked
+fn send_pieces(
+    context: &mut Context,
+    copy: &ReplicatedCopy,
+    to: Instance,
+) -> BTreeMap<u64, Vec<TaskId>> {
+    let pieces = copy.content().pieces(context.now);
+    let (mut unacked, count) = (BTreeMap::new(), pieces.len());
+    for (number, piece) in (1..).zip(pieces) {
+        let seq = context.next_seq();
+        unacked.insert(seq, piece.tasks.iter().map(|it| it.task.id).collect());
+        let message = Message::Handoff {
+            queue: copy.name().clone(),
+            seq,
+            last: number == count,
+            piece,
+        };
+        context.send(to, message);
     }
+    unacked
 }

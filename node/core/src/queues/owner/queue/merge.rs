@@ -3,188 +3,180 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use super::OwnedQueue;
+use super::claims::reservation;
+use super::redelivery::Redelivery;
+use super::replicated::ReplicatedCopy;
 use super::worker_pool::WorkerPool;
 use crate::mesh::WorkerId;
 use crate::queues::context::Context;
-use crate::queues::copy::QueueCopy;
-use crate::queues::copy::task::{State, Task};
+use crate::queues::copy::{QueueCopy, State, Task};
 use crate::wire::queues::{
-    AGAIN, BATCH_IDS, Carried, Change, Entry, FailureKind, FinishedIds, Note, Piece, Standing,
-    TaskId, failures, merge,
+    AGAIN, Carried, Change, Entry, FailureKind, FinishedIds, Note, Piece, Standing, TaskId,
+    failures, merge,
 };
 
-impl OwnedQueue {
-    /// Merges a piece of another copy. Its tasks come before those that were pushed here. Workers
-    /// can get them at once, because the sender keeps them until the replica has them.
-    pub(in crate::queues) fn merge(&mut self, context: &mut Context, mut piece: Piece) {
-        let mut keys: BTreeSet<u128> = piece.message_ids.iter().map(|it| it.key).collect();
-        if !piece.finished.is_empty() {
-            self.merge_finished(context, std::mem::take(&mut piece.finished));
-            keys.extend(keys_of(
-                &self.copy,
-                self.copy.store.iter().map(|(id, _)| id),
-            ));
-        }
-        let mut arrived: Vec<Carried> = Vec::new();
-        let (retries, mut revived) = (retries_of(&piece), BTreeSet::new());
-        for entry in std::mem::take(&mut piece.tasks) {
-            let id = entry.task.id;
-            if self.copy.finished.contains(id) {
-                piece.finished.extend(rest_of(&self.copy, &entry));
-                continue;
-            }
-            let mut task = entry.task.clone();
-            if self.copy.store.contains(id) {
-                let retries = retries.get(&id).copied().unwrap_or(0);
-                revived.extend(
-                    self.follow_retries(context, &mut task, retries)
-                        .then_some(id),
-                );
-            } else {
-                piece.tasks.push(entry);
-            }
-            arrived.push(task);
-        }
-        // This copy knows more about the tasks that it has, but not which marks the other has used.
-        let store = &self.copy.store;
-        piece.notes.retain(|(id, note)| match note {
-            Note::FreeMark(mark) => *mark > store.notes().of(*id).free_mark,
-            _ => !store.contains(*id) || revived.contains(id),
-        });
-        // Even an empty change is sent. Its ack shows that the replica still exists.
-        self.change(context, Change::Merge(piece));
-        let holders = holders(&self.workers, &self.copy, &arrived);
-        for task in &arrived {
-            self.take_over(context, task, holders.get(&task.id).copied());
-        }
-        keys.extend(keys_of(&self.copy, arrived.iter().map(|it| it.id)));
-        self.deduplicate(context, keys);
-        // A group's members may not have registered here yet.
-        self.attended_at = context.now;
+/// Merges a piece of another copy. Its tasks come before those that were pushed here. Workers
+/// can get them at once, because the sender keeps them until the replica has them.
+pub(super) fn merge_piece(
+    context: &mut Context,
+    copy: &mut ReplicatedCopy,
+    workers: &WorkerPool,
+    redelivery: &mut Redelivery,
+    mut piece: Piece,
+) {
+    let mut keys: BTreeSet<u128> = piece.message_ids.iter().map(|it| it.key).collect();
+    if !piece.finished.is_empty() {
+        merge_finished(context, copy, std::mem::take(&mut piece.finished));
+        let tasks = copy.store().iter().map(|(id, _)| id);
+        keys.extend(copy.content().keys_of(tasks));
     }
-
-    /// Adds tasks of a backup that this copy lacks, behind those that it has.
-    pub(in crate::queues) fn append(&mut self, context: &mut Context, piece: Piece) {
-        let tasks = Vec::from_iter(piece.tasks.iter().map(|it| it.task.id));
-        self.change(context, Change::Merge(piece));
-        for id in tasks {
-            if self.copy.store.state(id) == Some(State::Uncommitted) {
-                self.copy.store.set(id, State::Ready);
-            }
+    let mut arrived: Vec<Carried> = Vec::new();
+    let (retries, mut revived) = (retries_of(&piece), BTreeSet::new());
+    for entry in std::mem::take(&mut piece.tasks) {
+        let id = entry.task.id;
+        if copy.content().finished.contains(id) {
+            piece.finished.extend(rest_of(copy.content(), &entry));
+            continue;
         }
-        self.attended_at = context.now;
+        let mut task = entry.task.clone();
+        if copy.store().contains(id) {
+            let retries = retries.get(&id).copied().unwrap_or(0);
+            revived.extend(follow_retries(context, copy, &mut task, retries).then_some(id));
+        } else {
+            piece.tasks.push(entry);
+        }
+        arrived.push(task);
     }
-
-    fn merge_finished(&mut self, context: &mut Context, finished: Vec<FinishedIds>) {
-        self.change(context, Change::Merge(Piece::of_finished(finished)));
-        let tasks = self.copy.store.iter().map(|(id, _)| id);
-        let done = tasks.filter(|id| self.copy.finished.contains(*id));
-        self.finish(context, done.collect());
+    // This copy knows more about the tasks that it has, but not which marks the other has used.
+    let store = copy.store();
+    piece.notes.retain(|(id, note)| match note {
+        Note::FreeMark(mark) => *mark > store.notes().of(*id).free_mark,
+        _ => !store.contains(*id) || revived.contains(id),
+    });
+    // Even an empty change is sent. Its ack shows that the replica still exists.
+    copy.change(context, Change::Merge(piece));
+    let holders = holders(workers, copy.content(), &arrived);
+    for task in &arrived {
+        take_over(
+            context,
+            copy,
+            redelivery,
+            task,
+            holders.get(&task.id).copied(),
+        );
     }
+    keys.extend(copy.content().keys_of(arrived.iter().map(|it| it.id)));
+    deduplicate(context, copy, keys);
+}
 
-    /// Resets the attempts of a task in the copy that has missed its retry. Returns whether this
-    /// ends a dead letter here, which then counts as a new task.
-    fn follow_retries(&mut self, context: &mut Context, theirs: &mut Carried, retries: u8) -> bool {
-        let (id, own) = (theirs.id, self.copy.store.notes().of(theirs.id).retries);
-        if retries < own {
-            (theirs.attempt, theirs.standing) = (0, Standing::Ready);
-        }
-        let is_revived = retries > own && self.copy.store.state(id) == Some(State::Dead);
-        if retries > own {
-            let (attempt, dead) = (0, false);
-            self.change(context, Change::Attempt { id, attempt, dead });
-            self.note(context, id, Note::Retries(retries));
-        }
-        if is_revived {
-            self.copy.store.set(id, State::Uncommitted);
-        }
-        is_revived
-    }
-
-    /// Combines the state of a task with that in another copy.
-    fn take_over(&mut self, context: &mut Context, theirs: &Carried, holder: Option<WorkerId>) {
-        let id = theirs.id;
-        let Some(task) = self.copy.store.get(id) else {
-            return;
-        };
-        let (state, attempt) = (task.state(), task.attempt);
-        let failed = self.failed_early.remove(&id);
-        let has_failed = failed.is_some();
-        if state == State::Uncommitted && failed == Some(self.copy.store.notes().of(id).progress) {
-            self.note_progress(context, id, None);
-        }
-        let reserved = self.reservation(id, FailureKind::Unlucky, context.now);
-        let next = match (state, theirs.standing) {
-            // With a failure, it may be a dead letter that was put back into the queue.
-            (State::Uncommitted | State::Ready, Standing::Dead) if failures(attempt) == 0 => {
-                State::Dead
-            }
-            (State::Uncommitted, _) if holder.is_some() => State::Given(holder, context.now),
-            (State::Uncommitted, Standing::Given) if !has_failed => {
-                reserved.unwrap_or(State::Given(None, context.now))
-            }
-            (State::Uncommitted, _) => reserved.unwrap_or(State::Ready),
-            (state, _) => state,
-        };
-        let is_continued = state == State::Uncommitted && next != State::Ready;
-        let is_again = theirs.standing == Standing::Given && !is_continued;
-        let merged = merge(attempt, theirs.attempt) | if is_again { AGAIN } else { 0 };
-        if merged != attempt || next == State::Dead && state != State::Dead {
-            let (attempt, dead) = (merged, next == State::Dead);
-            self.change(context, Change::Attempt { id, attempt, dead });
-        }
-        self.copy.store.set(id, next);
-        self.copy.store.move_forward(id);
-    }
-
-    /// These tasks are done, and so are the others with their message ids.
-    pub(super) fn finish(&mut self, context: &mut Context, mut tasks: Vec<TaskId>) {
-        let ids = &self.copy.deduplication;
-        if !ids.is_empty() {
-            let keys = keys_of(&self.copy, tasks.iter().copied());
-            let same: Vec<TaskId> = keys.flat_map(|key| ids.tasks(key)).copied().collect();
-            tasks.extend(same);
-            tasks.sort_unstable();
-            tasks.dedup();
-        }
-        for tasks in tasks.chunks(BATCH_IDS) {
-            self.change(context, Change::Done(tasks.to_vec()));
+/// Adds tasks of a backup that this copy lacks, behind those that it has.
+pub(super) fn append(context: &mut Context, copy: &mut ReplicatedCopy, piece: Piece) {
+    let tasks = Vec::from_iter(piece.tasks.iter().map(|it| it.task.id));
+    copy.change(context, Change::Merge(piece));
+    for id in tasks {
+        if copy.store().state(id) == Some(State::Uncommitted) {
+            copy.states().set(id, State::Ready);
         }
     }
+}
 
-    /// Removes tasks from this copy. They are not finished: another copy may still have them.
-    pub(in crate::queues) fn forget(&mut self, context: &mut Context, tasks: &[TaskId]) {
-        for tasks in tasks.chunks(BATCH_IDS) {
-            self.change(context, Change::Gone(tasks.to_vec()));
-        }
+fn merge_finished(context: &mut Context, copy: &mut ReplicatedCopy, finished: Vec<FinishedIds>) {
+    copy.change(context, Change::Merge(Piece::of_finished(finished)));
+    let tasks = copy.store().iter().map(|(id, _)| id);
+    let done = tasks.filter(|id| copy.content().finished.contains(*id));
+    copy.finish(context, done.collect());
+}
+
+/// Resets the attempts of a task in the copy that has missed its retry. Returns whether this
+/// ends a dead letter here, which then counts as a new task.
+fn follow_retries(
+    context: &mut Context,
+    copy: &mut ReplicatedCopy,
+    theirs: &mut Carried,
+    retries: u8,
+) -> bool {
+    let (id, own) = (theirs.id, copy.store().notes().of(theirs.id).retries);
+    if retries < own {
+        (theirs.attempt, theirs.standing) = (0, Standing::Ready);
     }
+    let is_revived = retries > own && copy.store().state(id) == Some(State::Dead);
+    if retries > own {
+        let (attempt, dead) = (0, false);
+        copy.change(context, Change::Attempt { id, attempt, dead });
+        copy.note(context, id, Note::Retries(retries));
+    }
+    if is_revived {
+        copy.states().set(id, State::Uncommitted);
+    }
+    is_revived
+}
 
-    /// Leaves one task of each of these message ids, or none if one of them is done.
-    fn deduplicate(&mut self, context: &mut Context, keys: BTreeSet<u128>) {
-        let (mut done, mut duplicates) = (Vec::new(), Vec::new());
-        for key in keys {
-            let copy = &mut self.copy;
-            let all = copy.deduplication.tasks(key);
-            let here = all
-                .iter()
-                .filter_map(|id| Some((*id, copy.store.get(*id)?)));
-            let mut here: Vec<(TaskId, &Task)> = here.collect();
-            if all.iter().any(|id| copy.finished.contains(*id)) {
-                done.extend(here.iter().map(|(id, _)| *id));
-            } else if here.len() > 1 {
-                here.sort_by_key(|(_, task)| (precedence(task.state()), task.order));
-                let is_marked = here[1..].iter().any(|(_, task)| task.may_be_delivered());
-                let (stays, attempt) = (here[0].0, here[0].1.attempt);
-                duplicates.extend(here[1..].iter().map(|(id, _)| *id));
-                if is_marked {
-                    copy.store.set_attempt(stays, attempt | AGAIN);
-                }
+/// Combines the state of a task with that in another copy.
+fn take_over(
+    context: &mut Context,
+    copy: &mut ReplicatedCopy,
+    redelivery: &mut Redelivery,
+    theirs: &Carried,
+    holder: Option<WorkerId>,
+) {
+    let id = theirs.id;
+    let Some(task) = copy.store().get(id) else {
+        return;
+    };
+    let (state, attempt) = (task.state(), task.attempt);
+    let failed = redelivery.take_early_failure(id);
+    let has_failed = failed.is_some();
+    if state == State::Uncommitted && failed == Some(copy.store().notes().of(id).progress) {
+        copy.note_progress(context, id, None);
+    }
+    let reserved = reservation(copy.store(), id, FailureKind::Unlucky, context.now);
+    let next = match (state, theirs.standing) {
+        // With a failure, it may be a dead letter that was put back into the queue.
+        (State::Uncommitted | State::Ready, Standing::Dead) if failures(attempt) == 0 => {
+            State::Dead
+        }
+        (State::Uncommitted, _) if holder.is_some() => State::Given(holder, context.now),
+        (State::Uncommitted, Standing::Given) if !has_failed => {
+            reserved.unwrap_or(State::Given(None, context.now))
+        }
+        (State::Uncommitted, _) => reserved.unwrap_or(State::Ready),
+        (state, _) => state,
+    };
+    let is_continued = state == State::Uncommitted && next != State::Ready;
+    let is_again = theirs.standing == Standing::Given && !is_continued;
+    let merged = merge(attempt, theirs.attempt) | if is_again { AGAIN } else { 0 };
+    if merged != attempt || next == State::Dead && state != State::Dead {
+        let (attempt, dead) = (merged, next == State::Dead);
+        copy.change(context, Change::Attempt { id, attempt, dead });
+    }
+    copy.states().set(id, next);
+    copy.states().move_forward(id);
+}
+
+/// Leaves one task of each of these message ids, or none if one of them is done.
+fn deduplicate(context: &mut Context, copy: &mut ReplicatedCopy, keys: BTreeSet<u128>) {
+    let (mut done, mut duplicates) = (Vec::new(), Vec::new());
+    for key in keys {
+        let content = copy.content();
+        let all = content.deduplication.tasks(key);
+        let here = all
+            .iter()
+            .filter_map(|id| Some((*id, content.store.get(*id)?)));
+        let mut here: Vec<(TaskId, &Task)> = here.collect();
+        if all.iter().any(|id| content.finished.contains(*id)) {
+            done.extend(here.iter().map(|(id, _)| *id));
+        } else if here.len() > 1 {
+            here.sort_by_key(|(_, task)| (precedence(task.state()), task.order));
+            let is_marked = here[1..].iter().any(|(_, task)| task.may_be_delivered());
+            let (stays, attempt) = (here[0].0, here[0].1.attempt);
+            duplicates.extend(here[1..].iter().map(|(id, _)| *id));
+            if is_marked {
+                copy.states().set_attempt(stays, attempt | AGAIN);
             }
         }
-        self.finish(context, done);
-        self.forget(context, &duplicates);
     }
+    copy.finish(context, done);
+    copy.forget(context, &duplicates);
 }
 
 /// The other numbers that a finished task stands for, if it was done before it arrived here.
@@ -199,10 +191,6 @@ fn rest_of(copy: &QueueCopy, entry: &Entry) -> Option<FinishedIds> {
         age_ms: 0,
         ranges: vec![(first, number)],
     })
-}
-
-fn keys_of(copy: &QueueCopy, tasks: impl Iterator<Item = TaskId>) -> impl Iterator<Item = u128> {
-    tasks.filter_map(|id| copy.deduplication.key_of(id))
 }
 
 fn retries_of(piece: &Piece) -> HashMap<TaskId, u8> {

@@ -3,12 +3,19 @@
 
 use std::collections::HashMap;
 
-use super::OwnedQueue;
+use bytes::Bytes;
+use foldhash::fast::FixedState;
+
+use super::claims::reservation;
+use super::consumers::{Consumers, Lost};
+use super::marks;
+use super::replicated::ReplicatedCopy;
 use super::worker_pool::Worker;
 use crate::mesh::{Instance, Time, WorkerId};
 use crate::output::Output;
+use crate::queues::Counts;
 use crate::queues::context::Context;
-use crate::queues::copy::task::State;
+use crate::queues::copy::State;
 use crate::queues::failure::Failure;
 use crate::wire::queues::{AGAIN, Change, FailureKind, Note, TaskId, failures};
 
@@ -19,36 +26,73 @@ const MAX_PAUSE: Time = Time::from_secs(10);
 /// How many failed tasks of one queue are remembered until the former owner hands them off.
 const MAX_FAILED_EARLY: usize = 100_000;
 
-impl OwnedQueue {
+/// Decides what becomes of the tasks of a queue that workers have not done.
+///
+/// **Invariant:** a task that a worker may have seen becomes ready again only with a mark. Each
+/// dead letter that it makes or drops is counted.
+#[derive(Debug, Default)]
+pub(super) struct Redelivery {
+    /// Tasks that workers have failed while a hand-off was on its way.
+    /// Each has the mark with which this worker had reported it, if it gave the task back.
+    failed_early: HashMap<TaskId, Option<u8>, FixedState>,
+    /// A task has timed out here.
+    has_timed_out: bool,
+    /// See [`Counts::dead`] and [`Counts::dead_dropped`].
+    dead: u64,
+    dead_dropped: u64,
+}
+
+/// A node's report that a worker has not done some tasks.
+#[derive(Debug)]
+pub(in crate::queues::owner) struct FailureReport<'a> {
+    pub(in crate::queues::owner) from: Instance,
+    pub(in crate::queues::owner) worker_id: WorkerId,
+    pub(in crate::queues::owner) tasks: Vec<TaskId>,
+    pub(in crate::queues::owner) failure: &'a Failure,
+    /// The next owner got the report, too.
+    pub(in crate::queues::owner) is_passed_on: bool,
+}
+
+impl Redelivery {
+    /// These counts, with those of the dead letters.
+    pub(super) fn add_to(&self, mut counts: Counts) -> Counts {
+        counts.dead += self.dead;
+        counts.dead_dropped += self.dead_dropped;
+        counts
+    }
+
     /// Whether a worker has failed this task before it arrived here.
-    pub(in crate::queues) fn has_failed_early(&self, id: TaskId) -> bool {
+    pub(super) fn has_failed_early(&self, id: TaskId) -> bool {
         self.failed_early.contains_key(&id)
     }
 
-    /// A node reports that a worker has not done some tasks. `is_passed_on` says that the next
-    /// owner got the report, too.
-    pub(in crate::queues) fn handle_failed(
+    /// A task has arrived. If a worker has failed it before, returns the mark that it had.
+    pub(super) fn take_early_failure(&mut self, id: TaskId) -> Option<Option<u8>> {
+        self.failed_early.remove(&id)
+    }
+
+    /// A node reports that a worker has not done some tasks.
+    pub(super) fn handle_failed(
         &mut self,
         context: &mut Context,
-        from: Instance,
-        worker_id: WorkerId,
-        tasks: Vec<TaskId>,
-        failure: &Failure,
-        is_passed_on: bool,
+        copy: &mut ReplicatedCopy,
+        consumers: &mut Consumers,
+        report: FailureReport<'_>,
     ) {
+        let (worker_id, tasks, failure) = (report.worker_id, report.tasks, report.failure);
         let is_unseen = failure.why == FailureKind::Unseen;
         let is_given_back = matches!(failure.why, FailureKind::Failed | FailureKind::Rejected);
-        let worker = self.workers.get(&worker_id).filter(|_| is_given_back);
+        let worker = consumers.pool().get(&worker_id).filter(|_| is_given_back);
         let marks = Vec::from_iter(tasks.iter().map(|id| worker.and_then(|it| it.mark(*id))));
-        self.take_from_worker(&worker_id, &tasks);
-        if is_unseen && from == worker_id.0 {
+        consumers.take_from(&worker_id, &tasks);
+        if is_unseen && report.from == worker_id.0 {
             // The worker's other tasks will be sent back, too. A relayed report does not show this,
             // because it can be older than the worker's registration.
-            self.workers.remove(&worker_id);
+            consumers.suspend(&worker_id);
         }
         for (id, mark) in tasks.into_iter().zip(marks) {
-            let state = self.copy.store.state(id);
-            let is_early = is_passed_on || state.is_none_or(|it| it == State::Uncommitted);
+            let state = copy.store().state(id);
+            let is_early = report.is_passed_on || state.is_none_or(|it| it == State::Uncommitted);
             if is_early && self.failed_early.len() < MAX_FAILED_EARLY {
                 let known = self.failed_early.entry(id).or_default();
                 *known = mark.max(*known);
@@ -56,128 +100,77 @@ impl OwnedQueue {
             // If a former owner gave the task, it may have gone to other workers, too.
             let is_inherited = matches!(state, Some(State::Given(None, _)));
             if !is_unseen || is_inherited {
-                self.redeliver(context, id, Some(worker_id), failure);
+                self.redeliver(context, copy, id, Some(worker_id), failure);
             } else if matches!(state, Some(State::Given(Some(by), _)) if by == worker_id) {
                 // The task did not reach its worker, so it does not count as delivered.
-                self.copy.store.set(id, State::Ready);
-                self.release_mark(context, id);
+                copy.states().set(id, State::Ready);
+                marks::release(context, copy, id);
             }
         }
-        self.give(context);
     }
 
-    /// Gives the dead letters to workers again. Returns their number.
-    pub(in crate::queues) fn retry(&mut self, context: &mut Context) -> usize {
-        let dead: Vec<TaskId> = self.copy.store.dead_tasks().map(|(id, _)| id).collect();
-        self.revive(context, &dead);
-        dead.len()
-    }
-
-    /// Gives these dead letters to workers again.
-    pub(super) fn revive(&mut self, context: &mut Context, dead: &[TaskId]) {
-        for id in dead {
-            // A group without members keeps them for a while, like new messages.
-            self.attended_at = context.now;
-            let (id, attempt, dead) = (*id, 1, false);
-            self.change(context, Change::Attempt { id, attempt, dead });
-            let notes = self.copy.store.notes().of(id);
-            self.note(context, id, Note::Retries(notes.retries.saturating_add(1)));
-            if notes.free_mark > 0 {
-                self.note(context, id, Note::FreeMark(0));
-            }
-        }
-        self.give(context);
-    }
-
-    /// A worker has not done a task. Makes it ready for other workers, unless one of them already
-    /// has it.
-    pub(super) fn redeliver(
+    /// A worker no longer has some tasks, and has not reported them.
+    pub(super) fn handle_lost(
         &mut self,
         context: &mut Context,
-        id: TaskId,
-        from: Option<WorkerId>,
-        failure: &Failure,
+        copy: &mut ReplicatedCopy,
+        lost: Lost,
     ) {
-        use FailureKind::{Crashed, CrashedAlone, Failed, Rejected, Stuck, Unlucky, Unseen};
-        let (now, why) = (context.now, failure.why);
-        let Some(task) = self.copy.store.get(id) else {
-            return;
-        };
-        let (state, attempt) = (task.state(), task.attempt);
-        let is_reported = matches!(why, Failed | Rejected);
-        match state {
-            State::Given(by, _) if by == from || by.is_none() || from.is_none() => {}
-            State::Ready | State::Later(_) if why == Rejected => {}
-            _ => return,
-        }
-        if let Some(reserved) = self.reservation(id, why, now).filter(|_| !is_reported) {
-            return self.copy.store.set(id, reserved);
-        }
-        let (attempt, dead) = match why {
-            Unseen | Unlucky | Crashed => (attempt | AGAIN, false),
-            Failed | Rejected | Stuck | CrashedAlone => {
-                let failed = (failures(attempt) + 1).min(failures(u8::MAX));
-                let is_last = why == Rejected || failed >= context.rule(&self.name).attempts;
-                (failed | attempt & AGAIN, is_last)
+        let (worker_id, first, now) = (lost.worker_id, lost.first, context.now);
+        // A worker's node gives up a late task when the worker asks for more, which can be just
+        // before its time ends here.
+        let almost = context.rule(copy.name()).time * 3 / 4;
+        for id in lost.tasks {
+            if let Some(State::Given(Some(by), since)) = copy.store().state(id)
+                && (by, Some(id)) == (worker_id, first)
+                && since + almost <= now
+            {
+                self.time_out(context, copy, id, Some(by), FailureKind::Stuck);
+                continue;
             }
-        };
-        let pause = PAUSE * 2u32.pow(failures(attempt).clamp(1, 10).into()) / 2;
-        let next = match why {
-            _ if dead => State::Dead,
-            Failed => State::Later(now + pause.min(MAX_PAUSE)),
-            _ => State::Ready,
-        };
-        self.copy.store.set(id, State::Uncommitted);
-        self.copy.store.note_tried(id, from, &failure.reason, now);
-        self.copy.store.set(id, next);
-        self.counts.dead += u64::from(dead);
-        self.change(context, Change::Attempt { id, attempt, dead });
-        if is_reported && matches!(state, State::Given(..)) {
-            self.release_mark(context, id);
-        }
-        self.note_progress(context, id, None);
-        if matches!(why, Crashed | CrashedAlone) && !self.copy.store.notes().of(id).is_suspect {
-            self.note(context, id, Note::Suspect);
-        }
-        if dead {
-            self.note(context, id, Note::Reason(failure.reason.clone()));
-            let max_bytes = context.limits.dead_bytes;
-            self.limit_dead_letters(context, max_bytes);
+            let failure = Failure::new(FailureKind::Unlucky, "");
+            self.redeliver(context, copy, id, Some(worker_id), &failure);
         }
     }
 
-    /// Removes the oldest dead letters until the others have at most `max_bytes`.
-    pub(in crate::queues) fn limit_dead_letters(
+    /// Redelivers the tasks whose time has passed.
+    pub(super) fn check(
         &mut self,
         context: &mut Context,
-        max_bytes: usize,
+        copy: &mut ReplicatedCopy,
+        consumers: &mut Consumers,
     ) {
-        let max = context.limits.dead_tasks;
-        while (self.copy.store.dead() > max || self.copy.store.dead_bytes() > max_bytes)
-            && let Some(id) = self.copy.store.first_dead()
-        {
-            self.forget(context, &[id]);
-            self.counts.dead_dropped += 1;
+        if !context.former_rings.is_recent(context.now) {
+            // Unlike `HashMap::clear`, this frees its memory.
+            self.failed_early = HashMap::default();
         }
+        self.redeliver_late(context, copy, consumers);
+        self.end_reservations(context, copy);
+        copy.states().end_pauses(context.now);
     }
 
     /// Redelivers tasks that workers have had for too long.
-    pub(super) fn redeliver_late(&mut self, context: &mut Context) {
+    fn redeliver_late(
+        &mut self,
+        context: &mut Context,
+        copy: &mut ReplicatedCopy,
+        consumers: &mut Consumers,
+    ) {
         let now = context.now;
-        let Some(time) = now.checked_sub(context.rule(&self.name).time) else {
+        let Some(time) = now.checked_sub(context.rule(copy.name()).time) else {
             return;
         };
         // The first task of each late worker. It stays the same, since the worker keeps its tasks.
         let mut first = HashMap::new();
-        while let Some(id) = self.copy.store.given_before(time)
-            && let Some(State::Given(by, _)) = self.copy.store.state(id)
+        while let Some(id) = copy.store().given_before(time)
+            && let Some(State::Given(by, _)) = copy.store().state(id)
         {
-            let worker = by.and_then(|by| self.workers.get(&by));
+            let worker = by.and_then(|by| consumers.pool().get(&by));
             // A silent worker is disconnected by its node if it does not read. A task in transit
             // could arrive without a mark after its redelivery.
             let is_silent = worker.is_some_and(|it| it.silent && it.number(id).is_some());
-            if is_silent || context.in_transit.contains(&id) {
-                self.copy.store.set(id, State::Given(by, now));
+            if is_silent || context.outbox.is_in_transit(id) {
+                copy.states().set(id, State::Given(by, now));
                 continue;
             }
             let why = by.map_or(FailureKind::Stuck, |by| {
@@ -188,29 +181,124 @@ impl OwnedQueue {
                 }
             });
             if let Some(by) = by {
-                self.workers.note_late(&by, true);
-                self.leaving.take_from(&by, &[id]);
+                consumers.note_late(&by, id);
             }
-            self.time_out(context, id, by, why);
+            self.time_out(context, copy, id, by, why);
+        }
+    }
+
+    /// Redelivers the tasks whose workers have not returned.
+    fn end_reservations(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
+        while let Some((id, why)) = copy.store().reserved_until(context.now) {
+            copy.note_progress(context, id, None);
+            copy.states().set(id, State::Given(None, context.now));
+            let reason = Bytes::from_static(b"its worker was lost");
+            self.redeliver(context, copy, id, None, &Failure { why, reason });
         }
     }
 
     /// Redelivers a task that has exceeded its time.
-    pub(super) fn time_out(
+    fn time_out(
         &mut self,
         context: &mut Context,
+        copy: &mut ReplicatedCopy,
         id: TaskId,
         by: Option<WorkerId>,
         why: FailureKind,
     ) {
         if !std::mem::replace(&mut self.has_timed_out, true) {
-            let timeout = Output::TaskTimeout(self.name.clone(), context.rule(&self.name).time);
+            let timeout = Output::TaskTimeout(copy.name().clone(), context.rule(copy.name()).time);
             context.outputs.push_back(timeout);
         }
-        self.note_progress(context, id, None);
+        copy.note_progress(context, id, None);
         // The task uses the worker's credit until the worker reports something.
         let failure = Failure::new(why, "it was not done in time");
-        self.redeliver(context, id, by, &failure);
+        self.redeliver(context, copy, id, by, &failure);
+    }
+
+    /// A worker has not done a task. Makes it ready for other workers, unless one of them already
+    /// has it.
+    fn redeliver(
+        &mut self,
+        context: &mut Context,
+        copy: &mut ReplicatedCopy,
+        id: TaskId,
+        from: Option<WorkerId>,
+        failure: &Failure,
+    ) {
+        use FailureKind::{Crashed, CrashedAlone, Failed, Rejected, Stuck, Unlucky, Unseen};
+        let (now, why) = (context.now, failure.why);
+        let Some(task) = copy.store().get(id) else {
+            return;
+        };
+        let (state, attempt) = (task.state(), task.attempt);
+        let is_reported = matches!(why, Failed | Rejected);
+        match state {
+            State::Given(by, _) if by == from || by.is_none() || from.is_none() => {}
+            State::Ready | State::Later(_) if why == Rejected => {}
+            _ => return,
+        }
+        if let Some(reserved) = reservation(copy.store(), id, why, now).filter(|_| !is_reported) {
+            return copy.states().set(id, reserved);
+        }
+        let (attempt, dead) = match why {
+            Unseen | Unlucky | Crashed => (attempt | AGAIN, false),
+            Failed | Rejected | Stuck | CrashedAlone => {
+                let failed = (failures(attempt) + 1).min(failures(u8::MAX));
+                let is_last = why == Rejected || failed >= context.rule(copy.name()).attempts;
+                (failed | attempt & AGAIN, is_last)
+            }
+        };
+        let pause = PAUSE * 2u32.pow(failures(attempt).clamp(1, 10).into()) / 2;
+        let next = match why {
+            _ if dead => State::Dead,
+            Failed => State::Later(now + pause.min(MAX_PAUSE)),
+            _ => State::Ready,
+        };
+        copy.states().set(id, State::Uncommitted);
+        copy.states().note_tried(id, from, &failure.reason, now);
+        copy.states().set(id, next);
+        self.dead += u64::from(dead);
+        copy.change(context, Change::Attempt { id, attempt, dead });
+        if is_reported && matches!(state, State::Given(..)) {
+            marks::release(context, copy, id);
+        }
+        copy.note_progress(context, id, None);
+        if matches!(why, Crashed | CrashedAlone) && !copy.store().notes().of(id).is_suspect {
+            copy.note(context, id, Note::Suspect);
+        }
+        if dead {
+            copy.note(context, id, Note::Reason(failure.reason.clone()));
+            let max_bytes = context.limits.dead_bytes;
+            self.limit_dead_letters(context, copy, max_bytes);
+        }
+    }
+
+    /// Removes the oldest dead letters until the others have at most `max_bytes`.
+    pub(super) fn limit_dead_letters(
+        &mut self,
+        context: &mut Context,
+        copy: &mut ReplicatedCopy,
+        max_bytes: usize,
+    ) {
+        let max = context.limits.dead_tasks;
+        while (copy.store().dead() > max || copy.store().dead_bytes() > max_bytes)
+            && let Some(id) = copy.store().first_dead()
+        {
+            copy.forget(context, &[id]);
+            self.dead_dropped += 1;
+        }
+    }
+
+    /// Drops all dead letters, and takes the counts.
+    pub(super) fn clear(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) -> Counts {
+        let dead: Vec<TaskId> = copy.store().dead_tasks().map(|(id, _)| id).collect();
+        copy.forget(context, &dead);
+        Counts {
+            dead: std::mem::take(&mut self.dead),
+            dead_dropped: std::mem::take(&mut self.dead_dropped) + dead.len() as u64,
+            ..Counts::default()
+        }
     }
 }
 
@@ -218,13 +306,12 @@ impl OwnedQueue {
 mod tests {
     use std::sync::Arc;
 
-    use bytes::Bytes;
-
     use super::*;
     use crate::command::Command;
-    use crate::mesh::ClientId;
+    use crate::mesh::{ClientId, Mesh, Peer, Topology};
     use crate::output::Grouped;
     use crate::queues::{Limits, Queues};
+    use crate::wire::PROTOCOL;
     use crate::wire::queues::{Message, Registration};
 
     fn message(queue: &Bytes) -> Grouped {
@@ -235,7 +322,7 @@ mod tests {
         }
     }
 
-    /// Passes the time between two seconds, in steps that are no pause of the node.
+    /// Passes the time between two seconds, with a check at each tick.
     fn pass(queues: &mut Queues, from: u64, to: u64) {
         (10 * from..=10 * to)
             .for_each(|tenth| queues.handle_timeout(Time::from_millis(100 * tenth)));
@@ -257,7 +344,7 @@ mod tests {
         );
         queues.handle_grouped(&[message(&queue)], second(0));
         let attempts = |queues: &Queues| {
-            let tasks = queues.owner.queues[&queue].copy.store.iter();
+            let tasks = queues.owner.queues.all()[&queue].store().iter();
             tasks.map(|(_, task)| task.attempt).collect::<Vec<_>>()
         };
         assert_eq!(attempts(&queues), [0]);
@@ -271,10 +358,23 @@ mod tests {
     fn a_silent_worker_that_returns_does_not_keep_tasks_that_it_never_got() {
         let mut queues = Queues::new(Instance(1), Limits::default());
         let (queue, node, client) = (Bytes::from_static(b"$group.g A"), Instance(2), ClientId(7));
-        let ring = Arc::clone(queues.context.mesh.ring());
-        queues.handle_topology([node].into(), ring, Time::ZERO);
+        let mut mesh = Mesh::new(Instance(1));
+        let peer = Peer {
+            instance: node,
+            record: Bytes::new(),
+            protocol: PROTOCOL,
+        };
+        let topology = Topology {
+            record: Bytes::new(),
+            peers: vec![peer],
+            dead: Default::default(),
+            left: Default::default(),
+            ring: Arc::clone(mesh.ring()),
+        };
+        mesh.handle_topology(&topology, Time::ZERO);
+        queues.handle_mesh(&mesh, Time::ZERO);
         let busy = |queues: &Queues| {
-            let workers = &queues.owner.queues[&queue].workers;
+            let workers = queues.owner.queues.all()[&queue].workers();
             workers.get(&(node, client)).map(|it| it.busy())
         };
         let register = |queues: &mut Queues, now| {

@@ -8,53 +8,53 @@ use crate::queues::{QueueStats, Stats};
 impl OwnedQueue {
     /// Ready tasks, if there are no workers.
     fn unattended(&self) -> usize {
-        match self.workers.is_empty() {
-            true => self.copy.store.ready(),
+        match self.workers().is_empty() {
+            true => self.store().ready(),
             false => 0,
         }
     }
 
     /// Greater for queues that need attention sooner.
-    pub(in crate::queues) fn urgency(&self) -> (usize, bool, usize) {
-        let is_unreplicated = self.feeds.missing_since().is_some();
-        (self.unattended(), is_unreplicated, self.copy.store.len())
+    pub(in crate::queues::owner) fn urgency(&self) -> (usize, bool, usize) {
+        let is_unreplicated = self.feeds().missing_since().is_some();
+        (self.unattended(), is_unreplicated, self.store().len())
     }
 
     /// Adds its sizes and counts to those of the node.
-    pub(in crate::queues) fn add_to(&self, stats: &mut Stats) {
-        if self.name.starts_with(GROUP) {
-            stats.of_groups += self.copy.store.ready() + self.copy.store.given();
+    pub(in crate::queues::owner) fn add_to(&self, stats: &mut Stats) {
+        if self.copy.name().starts_with(GROUP) {
+            stats.of_groups += self.store().ready() + self.store().given();
         }
-        stats.ready += self.copy.store.ready();
-        stats.delayed += self.copy.store.delayed();
+        stats.ready += self.store().ready();
+        stats.delayed += self.store().delayed();
         stats.unattended += self.unattended();
-        stats.given += self.copy.store.given();
-        stats.dead += self.copy.store.dead();
-        stats.bytes += self.copy.store.bytes();
-        stats.unreplicated += usize::from(!self.feeds.is_complete());
-        stats.counts.add(self.counts);
+        stats.given += self.store().given();
+        stats.dead += self.store().dead();
+        stats.bytes += self.store().bytes();
+        stats.unreplicated += usize::from(!self.feeds().is_complete());
+        stats.counts.add(self.redelivery.add_to(self.counts));
     }
 
-    pub(in crate::queues) fn stats(&self, context: &Context) -> QueueStats {
-        let holders = self.feeds.replica().into_iter().chain([context.me]);
-        let workers = self.workers.iter();
+    pub(in crate::queues::owner) fn stats(&self, context: &Context) -> QueueStats {
+        let holders = self.feeds().replica().into_iter().chain([context.me]);
+        let workers = self.workers().iter();
         let workers = workers.map(|((node, client), it)| (*node, *client, it.credit, it.busy()));
         QueueStats {
-            name: self.name.clone(),
-            ready: self.copy.store.ready(),
-            delayed: self.copy.store.delayed(),
-            given: self.copy.store.given(),
-            dead: self.copy.store.dead(),
-            uncommitted: self.copy.store.uncommitted(),
-            bytes: self.copy.store.bytes(),
+            name: self.copy.name().clone(),
+            ready: self.store().ready(),
+            delayed: self.store().delayed(),
+            given: self.store().given(),
+            dead: self.store().dead(),
+            uncommitted: self.store().uncommitted(),
+            bytes: self.store().bytes(),
             replica: self
-                .feeds
+                .feeds()
                 .replica()
-                .map(|to| (to, self.feeds.is_complete())),
-            unreplicated_since: self.feeds.missing_since(),
+                .map(|to| (to, self.feeds().is_complete())),
+            unreplicated_since: self.feeds().missing_since(),
             disks: holders.filter(|it| context.mesh.has_disk(*it)).count() as u8,
             workers: workers.collect(),
-            counts: self.counts,
+            counts: self.redelivery.add_to(self.counts),
         }
     }
 }

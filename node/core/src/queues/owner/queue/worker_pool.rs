@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use foldhash::fast::FixedState;
 
 use crate::mesh::{ClientId, Instance, WorkerId};
+use crate::queues::copy::Store;
 use crate::wire::queues::{ReportedTask, TaskId};
 
 /// How many bytes of a queue's tasks a worker has at a time. With more, other workers would have to
@@ -13,17 +14,26 @@ const MAX_BYTES: usize = 64 << 20;
 
 /// What a task demands of its worker.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::queues) struct Load {
-    pub(in crate::queues) bytes: usize,
+pub(super) struct Load {
+    pub(super) bytes: usize,
     /// A worker has crashed with it, so it must be the only task. Then another crash shows its
     /// guilt, and harms no other task.
-    pub(in crate::queues) is_suspect: bool,
+    pub(super) is_suspect: bool,
+}
+
+impl Load {
+    pub(super) fn of(store: &Store, id: TaskId) -> Self {
+        Self {
+            bytes: store.cost(id),
+            is_suspect: store.notes().of(id).is_suspect,
+        }
+    }
 }
 
 /// A worker of one queue, as the owner knows it.
 #[derive(Debug, Default)]
-pub(in crate::queues) struct Worker {
-    pub(in crate::queues) credit: u32,
+pub(super) struct Worker {
+    pub(super) credit: u32,
     /// Its tasks, each with the number under which it was given.
     tasks: HashMap<TaskId, (u64, Load), FixedState>,
     /// The marks with which it has reported some of them.
@@ -35,19 +45,19 @@ pub(in crate::queues) struct Worker {
     /// A suspect waits for it, so it gets no task until it has none.
     is_draining: bool,
     /// There is a new link to its node. Tasks that it does not hold were lost with the old one.
-    pub(in crate::queues) is_link_new: bool,
+    pub(super) is_link_new: bool,
     /// When it got its last task, counted in tasks that were given to all workers.
     picked: u64,
     /// It wants the messages of a topic to stay together.
-    pub(in crate::queues) sticky: bool,
+    sticky: bool,
     /// It does not report what it has done.
-    pub(in crate::queues) silent: bool,
+    pub(super) silent: bool,
     /// It has had a task for too long, and has not reported anything since.
     is_late: bool,
 }
 
 impl Worker {
-    pub(in crate::queues) fn new(credit: u32, sticky: bool, silent: bool) -> Self {
+    pub(super) fn new(credit: u32, sticky: bool, silent: bool) -> Self {
         Self {
             credit,
             sticky,
@@ -57,12 +67,12 @@ impl Worker {
     }
 
     /// Its tasks, each with the number under which it was given.
-    pub(in crate::queues) fn tasks(&self) -> impl Iterator<Item = (TaskId, u64)> {
+    pub(super) fn tasks(&self) -> impl Iterator<Item = (TaskId, u64)> {
         self.tasks.iter().map(|(id, (number, _))| (*id, *number))
     }
 
     /// The task that it has had longest.
-    pub(in crate::queues) fn first(&self) -> Option<TaskId> {
+    pub(super) fn first(&self) -> Option<TaskId> {
         let first = self
             .tasks
             .iter()
@@ -70,31 +80,31 @@ impl Worker {
         first.map(|(id, _)| *id)
     }
 
-    pub(in crate::queues) fn busy(&self) -> usize {
+    pub(super) fn busy(&self) -> usize {
         self.tasks.len()
     }
 
     /// The number under which a task was given.
-    pub(in crate::queues) fn number(&self, id: TaskId) -> Option<u64> {
+    pub(super) fn number(&self, id: TaskId) -> Option<u64> {
         self.tasks.get(&id).map(|(number, _)| *number)
     }
 
     /// Whether it has a task, with this mark if there is one.
-    pub(in crate::queues) fn holds(&self, id: TaskId, mark: Option<u8>) -> bool {
+    pub(super) fn holds(&self, id: TaskId, mark: Option<u8>) -> bool {
         self.tasks.contains_key(&id) && mark.is_none_or(|it| self.mark(id) == Some(it))
     }
 
-    pub(in crate::queues) fn mark(&self, id: TaskId) -> Option<u8> {
+    pub(super) fn mark(&self, id: TaskId) -> Option<u8> {
         self.marks.get(&id).copied()
     }
 
-    pub(in crate::queues) fn note_mark(&mut self, task: ReportedTask) {
+    pub(super) fn note_mark(&mut self, task: ReportedTask) {
         if self.tasks.contains_key(&task.id) {
             self.marks.insert(task.id, task.mark);
         }
     }
 
-    pub(in crate::queues) fn give(&mut self, id: TaskId, number: u64, load: Load) {
+    pub(super) fn give(&mut self, id: TaskId, number: u64, load: Load) {
         self.end(id);
         self.bytes += load.bytes;
         self.suspects += usize::from(load.is_suspect);
@@ -103,7 +113,7 @@ impl Worker {
     }
 
     /// It no longer has a task.
-    pub(in crate::queues) fn end(&mut self, id: TaskId) {
+    pub(super) fn end(&mut self, id: TaskId) {
         if let Some((_, load)) = self.tasks.remove(&id) {
             if !self.marks.is_empty() {
                 self.marks.remove(&id);
@@ -114,7 +124,7 @@ impl Worker {
     }
 
     /// Whether it takes another task. A single task may have any size.
-    pub(in crate::queues) fn takes(&self, load: Load) -> bool {
+    pub(super) fn takes(&self, load: Load) -> bool {
         let shares = !load.is_suspect && !self.is_for_suspects();
         let has_room = self.tasks.is_empty() || shares && self.bytes + load.bytes <= MAX_BYTES;
         has_room && self.tasks.len() < self.credit as usize
@@ -126,8 +136,10 @@ impl Worker {
 }
 
 /// The workers that an owner can choose from.
+///
+/// **Invariant:** `free` has exactly the workers with credit left, each at its current rank.
 #[derive(Debug, Default)]
-pub(in crate::queues) struct WorkerPool {
+pub(in crate::queues::owner) struct WorkerPool {
     workers: BTreeMap<WorkerId, Worker>,
     /// Workers with credit left, ordered by the number of their tasks and the time since the last
     /// one.
@@ -141,40 +153,40 @@ pub(in crate::queues) struct WorkerPool {
 }
 
 impl WorkerPool {
-    pub(in crate::queues) fn is_empty(&self) -> bool {
+    pub(in crate::queues::owner) fn is_empty(&self) -> bool {
         self.workers.is_empty()
     }
 
-    pub(in crate::queues) fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.workers.len()
     }
 
     /// Changes whenever the workers do.
-    pub(in crate::queues) fn version(&self) -> u64 {
+    pub(super) fn version(&self) -> u64 {
         self.version
     }
 
-    pub(in crate::queues) fn is_any_sticky(&self) -> bool {
+    pub(super) fn is_any_sticky(&self) -> bool {
         self.sticky > 0
     }
 
-    pub(in crate::queues) fn get(&self, worker_id: &WorkerId) -> Option<&Worker> {
+    pub(super) fn get(&self, worker_id: &WorkerId) -> Option<&Worker> {
         self.workers.get(worker_id)
     }
 
-    pub(in crate::queues) fn iter(&self) -> impl Iterator<Item = (&WorkerId, &Worker)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&WorkerId, &Worker)> {
         self.workers.iter()
     }
 
     /// The workers that are clients of a node.
-    pub(in crate::queues) fn of_node(&self, node: Instance) -> Vec<WorkerId> {
+    pub(in crate::queues::owner) fn of_node(&self, node: Instance) -> Vec<WorkerId> {
         let workers = self.workers.range((node, ClientId(0))..);
         let worker_ids = workers.map(|(worker_id, _)| *worker_id);
         worker_ids.take_while(|(of, _)| *of == node).collect()
     }
 
     /// Adds a worker behind those that have as many tasks.
-    pub(in crate::queues) fn insert(&mut self, worker_id: WorkerId, mut worker: Worker) {
+    pub(super) fn insert(&mut self, worker_id: WorkerId, mut worker: Worker) {
         self.remove(&worker_id);
         worker.picked = self.picked;
         self.version += 1;
@@ -183,7 +195,7 @@ impl WorkerPool {
         self.change(&worker_id, |_| {});
     }
 
-    pub(in crate::queues) fn remove(&mut self, worker_id: &WorkerId) -> Option<Worker> {
+    pub(super) fn remove(&mut self, worker_id: &WorkerId) -> Option<Worker> {
         let worker = self.workers.remove(worker_id)?;
         self.free.remove(&rank(*worker_id, &worker));
         self.version += 1;
@@ -192,11 +204,7 @@ impl WorkerPool {
     }
 
     /// Changes a worker, and its rank with it.
-    pub(in crate::queues) fn change(
-        &mut self,
-        worker_id: &WorkerId,
-        change: impl FnOnce(&mut Worker),
-    ) {
+    pub(super) fn change(&mut self, worker_id: &WorkerId, change: impl FnOnce(&mut Worker)) {
         if let Some(worker) = self.workers.get_mut(worker_id) {
             self.free.remove(&rank(*worker_id, worker));
             change(worker);
@@ -207,7 +215,7 @@ impl WorkerPool {
     }
 
     /// A worker is late with a task, or has reported one.
-    pub(in crate::queues) fn note_late(&mut self, worker_id: &WorkerId, is_late: bool) {
+    pub(super) fn note_late(&mut self, worker_id: &WorkerId, is_late: bool) {
         if let Some(worker) = self.workers.get_mut(worker_id)
             && worker.is_late != is_late
         {
@@ -216,17 +224,17 @@ impl WorkerPool {
         }
     }
 
-    pub(in crate::queues) fn is_late(&self, worker_id: &WorkerId) -> bool {
+    pub(super) fn is_late(&self, worker_id: &WorkerId) -> bool {
         self.workers.get(worker_id).is_some_and(|it| it.is_late)
     }
 
     /// A worker gets no task until it has none.
-    pub(in crate::queues) fn drain(&mut self, worker_id: &WorkerId) {
+    pub(super) fn drain(&mut self, worker_id: &WorkerId) {
         self.change(worker_id, |it| it.is_draining = true);
     }
 
     /// A suspect waits for an idle worker. With a backlog, none would become idle by itself.
-    pub(in crate::queues) fn drain_one(&mut self) {
+    pub(super) fn drain_one(&mut self) {
         let workers = self.workers.iter().filter(|(_, it)| !it.is_late);
         let best = workers.min_by_key(|(_, it)| (!it.is_for_suspects(), it.busy()));
         if let Some(worker_id) = best.map(|(worker_id, _)| *worker_id) {
@@ -237,12 +245,7 @@ impl WorkerPool {
     /// Picks the worker with the fewest tasks. Among equals, it picks the one that has waited
     /// longest. Workers that have `tried` the task come last, in this order, and only if there are
     /// no others or the task no longer `waits`.
-    pub(in crate::queues) fn pick(
-        &mut self,
-        load: Load,
-        tried: &[WorkerId],
-        waits: bool,
-    ) -> Option<WorkerId> {
+    pub(super) fn pick(&mut self, load: Load, tried: &[WorkerId], waits: bool) -> Option<WorkerId> {
         let free = self.free.iter().map(|(_, _, worker_id)| *worker_id);
         let takes = |it: &WorkerId| self.workers.get(it).is_some_and(|it| it.takes(load));
         let worker_id = free.filter(takes).find(|it| !tried.contains(it));
@@ -265,7 +268,6 @@ fn rank(worker_id: WorkerId, worker: &Worker) -> (usize, u64, WorkerId) {
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
 
     fn worker(client: u32) -> WorkerId {

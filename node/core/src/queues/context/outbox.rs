@@ -1,0 +1,124 @@
+//! The messages and acks that wait for links, and for the other roles of this node.
+
+use std::collections::{BTreeMap, HashSet, VecDeque};
+
+use bytes::Bytes;
+
+use crate::mesh::{Instance, Mesh};
+use crate::queues::older;
+use crate::wire::queues::{Message, TaskId};
+
+/// This many waiting messages show that a link is overloaded or down.
+const LONG_BACKLOG: usize = 1000;
+
+/// The highest number to ack, by node and queue.
+pub(in crate::queues) type Acks = BTreeMap<(Instance, Bytes), u64>;
+
+/// What waits to be sent.
+///
+/// **Invariant:** the messages for a node keep their order, and are in a form that it understands.
+/// At most one ack of each kind waits for each node and queue.
+#[derive(Debug, Default)]
+pub(in crate::queues) struct Outbox {
+    /// Messages for each node, including those of this node to itself.
+    messages: BTreeMap<Instance, VecDeque<Message>>,
+    /// Acks for owners: changes that this node has replicated.
+    replicated: Acks,
+    /// Acks for pushers' nodes: tasks that this node has committed.
+    committed: Acks,
+    /// Given tasks that may not have reached their worker's node yet.
+    in_transit: HashSet<TaskId>,
+}
+
+impl Outbox {
+    pub(super) fn push(&mut self, mesh: &Mesh, to: Instance, message: Message) {
+        let waiting = self.messages.entry(to).or_default();
+        match mesh.speaks_12(to) {
+            true => waiting.push_back(message),
+            false => waiting.extend(older::downgrade(message)),
+        }
+    }
+
+    pub(super) fn ack_committed(&mut self, key: (Instance, Bytes), number: u64) {
+        let last = self.committed.entry(key).or_default();
+        *last = number.max(*last);
+    }
+
+    pub(super) fn ack_replicated(&mut self, key: (Instance, Bytes), seq: u64) {
+        self.replicated.insert(key, seq);
+    }
+
+    /// Drops everything for nodes that have gone.
+    pub(super) fn keep_nodes(&mut self, mesh: &Mesh) {
+        let live = mesh.live();
+        self.messages.retain(|node, _| mesh.is_live(*node));
+        self.replicated.retain(|(node, _), _| live.contains(node));
+        self.committed.retain(|(node, _), _| mesh.is_live(*node));
+    }
+
+    /// The next message for a node. Acks come last, because one can replace many.
+    pub(in crate::queues) fn take_message(&mut self, to: Instance) -> Option<Message> {
+        if let Some(message) = self.messages.get_mut(&to).and_then(VecDeque::pop_front) {
+            return Some(message);
+        }
+        if let Some((queue, seq)) = take_ack(&mut self.replicated, to) {
+            return Some(Message::Replicated { queue, seq });
+        }
+        let (queue, number) = take_ack(&mut self.committed, to)?;
+        Some(Message::Committed { queue, number })
+    }
+
+    /// Removes and returns all waiting messages for a node.
+    pub(in crate::queues) fn take_messages(&mut self, to: Instance) -> VecDeque<Message> {
+        self.messages.remove(&to).unwrap_or_default()
+    }
+
+    /// Notes the tasks that wait for a link, or are in these unacked messages.
+    pub(in crate::queues) fn note_in_transit<'a>(
+        &mut self,
+        mesh: &Mesh,
+        unacked: impl Iterator<Item = &'a Message>,
+    ) {
+        let tasks = |message: &Message| match message {
+            Message::Give { tasks, .. } => tasks.iter().map(|it| it.id).collect(),
+            _ => Vec::new(),
+        };
+        let linked = self.messages.iter().filter(|it| mesh.is_linked(*it.0));
+        let waiting = linked
+            .flat_map(|it| it.1.iter().take(LONG_BACKLOG))
+            .flat_map(tasks);
+        self.in_transit = unacked.flat_map(tasks).chain(waiting).collect();
+    }
+
+    /// Whether messages wait for a node.
+    pub(super) fn is_sending(&self, to: Instance) -> bool {
+        self.messages.get(&to).is_some_and(|it| !it.is_empty())
+    }
+
+    /// Whether the link to a node has not taken all pieces of hand-offs yet. A repetition would
+    /// only add to its backlog.
+    pub(in crate::queues) fn is_handing_off(&self, to: Instance) -> bool {
+        let waiting = self.messages.get(&to).into_iter().flatten();
+        let is_piece = |it: &Message| matches!(it, Message::Handoff { .. } | Message::Move { .. });
+        // A longer backlog is not searched, because each queue asks several times a second.
+        (0..)
+            .zip(waiting)
+            .any(|(at, it)| at >= LONG_BACKLOG || is_piece(it))
+    }
+
+    pub(in crate::queues) fn has_messages(&self) -> bool {
+        !self.messages.values().all(VecDeque::is_empty)
+    }
+
+    /// Whether a given task may not have reached its worker's node yet.
+    pub(in crate::queues) fn is_in_transit(&self, id: TaskId) -> bool {
+        self.in_transit.contains(&id)
+    }
+}
+
+fn take_ack(acks: &mut Acks, to: Instance) -> Option<(Bytes, u64)> {
+    let (key, _) = acks.range((to, Bytes::new())..).next()?;
+    let key = (key.0 == to).then(|| key.clone())?;
+    let number = acks.remove(&key)?;
+    Some((key.1, number))
+}

@@ -1,0 +1,228 @@
+//! Applies the limits of work queues: for each queue, for all queues of a node, and for their
+//! number.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::capacity::Capacity;
+use super::registry::Registry;
+use super::strays::Strays;
+use crate::mesh::Instance;
+use crate::output::Output;
+use crate::queues::Limits;
+use crate::queues::context::Context;
+use crate::queues::copy::{Store, fair_share};
+use crate::settings::Shares;
+use crate::wire::queues::{Message, Registration};
+
+/// How many refused queues are remembered, to ask for them later.
+pub(super) const MAX_REFUSED: usize = 100_000;
+
+/// Decides which queues and how many tasks this owner accepts.
+///
+/// **Invariant:** what it refuses stays at its sender, which is asked again when there is room, for
+/// up to [`MAX_REFUSED`] queues. `shared` has one count for each share in the [`Context`].
+#[derive(Debug)]
+pub(super) struct Admission {
+    /// Bytes that tasks may still take, without those of tasks removed since the last check.
+    free_bytes: usize,
+    /// Queues that were refused, and the nodes that have tasks or workers for them.
+    refused: BTreeMap<Bytes, BTreeSet<Instance>>,
+    strays: Strays,
+    /// How many queues belong to the share of each restricted client.
+    shared: Vec<usize>,
+}
+
+impl Admission {
+    pub(super) fn new(limits: &Limits) -> Self {
+        Self {
+            free_bytes: limits.all_bytes,
+            refused: BTreeMap::new(),
+            strays: Strays::default(),
+            shared: Vec::new(),
+        }
+    }
+
+    /// The number of queues that wait for a slot.
+    pub(super) fn refused(&self) -> usize {
+        self.refused.len()
+    }
+
+    /// The number of stray queues.
+    pub(super) fn strays(&self) -> usize {
+        self.strays.len()
+    }
+
+    /// Replaces the names of restricted clients. Their queues are counted at the next check.
+    pub(super) fn set_shares(&mut self, context: &mut Context, shares: Shares) {
+        self.shared = vec![0; shares.len()];
+        context.shares = shares;
+    }
+
+    /// Whether the node accepts tasks for a queue.
+    pub(super) fn accepts_tasks(
+        &mut self,
+        context: &mut Context,
+        queues: &Registry,
+        queue: &Bytes,
+        from: Instance,
+        has_bodies: bool,
+    ) -> bool {
+        let is_stray = !has_bodies && queues.get_active(queue).is_none();
+        if is_stray && !self.strays.admit(context, queue, from)
+            || !self.accepts(context, queues, queue, from)
+        {
+            return false;
+        }
+        if is_stray {
+            self.strays.insert(queue);
+        } else if has_bodies {
+            self.strays.remove(context, queue);
+        }
+        true
+    }
+
+    /// Whether the node accepts a registration. One without a credit creates no queue.
+    pub(super) fn accepts_worker(
+        &mut self,
+        context: &mut Context,
+        queues: &Registry,
+        from: Instance,
+        registration: &Registration,
+    ) -> bool {
+        let queue = &registration.queue;
+        if registration.credit == 0 {
+            return queues.get_active(queue).is_some();
+        }
+        let accepts = self.accepts(context, queues, queue, from);
+        if accepts {
+            self.strays.remove(context, queue);
+        }
+        accepts
+    }
+
+    /// A queue has come from another copy, which is never refused.
+    pub(super) fn note_arrived(&mut self, queue: &Bytes, store: &Store) {
+        if store.len() > 0 && store.iter().all(|(_, it)| it.body.is_empty()) {
+            // Its workers would register with this owner, too.
+            self.strays.insert(queue);
+        }
+    }
+
+    /// Tasks of a backup have taken these bytes.
+    pub(super) fn take(&mut self, bytes: usize) {
+        self.free_bytes = self.free_bytes.saturating_sub(bytes);
+    }
+
+    /// A queue has committed tasks, and has left this much of its capacity.
+    pub(super) fn note_left(&mut self, capacity: Capacity) {
+        self.free_bytes = capacity.free;
+    }
+
+    pub(super) fn capacity_of(
+        &self,
+        context: &Context,
+        queues: &Registry,
+        queue: &[u8],
+    ) -> Capacity {
+        if context.mesh.stops_on_disk() {
+            // No pusher is read any more, and tasks that wait for room would be lost.
+            return Capacity::UNLIMITED;
+        }
+        let (rule, limits) = (context.rule(queue), &context.limits);
+        // For other queues, all those of a restricted client count as one.
+        let extra = match context.shares.find(queue) {
+            Some(_) => 0,
+            None => self.shared.iter().map(|it| it.saturating_sub(1)).sum(),
+        };
+        Capacity {
+            tasks: rule.tasks.unwrap_or(limits.queue_tasks),
+            bytes: rule.bytes.unwrap_or(limits.queue_bytes),
+            free: self.free_bytes,
+            share: limits.all_bytes / queues.active_len().saturating_sub(extra).max(1),
+        }
+    }
+
+    /// Counts the free bytes, and removes dead letters if there are too many.
+    pub(super) fn count_usage(&mut self, context: &mut Context, queues: &mut Registry) {
+        let limits = context.limits;
+        let mut shared = vec![0; self.shared.len()];
+        let shares = queues
+            .active()
+            .filter_map(|it| context.shares.find(it.name()));
+        shares.for_each(|share| shared[share] += 1);
+        self.shared = shared;
+        let stores = queues.all().values().map(|owned| owned.store());
+        let open: usize = stores.clone().map(|it| it.open().1).sum();
+        let dead: usize = stores.clone().map(Store::dead_bytes).sum();
+        self.free_bytes = limits.all_bytes.saturating_sub(open);
+        if dead > limits.all_dead_bytes {
+            let share = fair_share(stores.map(Store::dead_bytes), limits.all_dead_bytes);
+            for (_, owned) in queues.iter_mut() {
+                owned.limit_dead_letters(context, share);
+            }
+        }
+    }
+
+    /// Whether the node accepts this queue. If not, it asks the sender again when there is room for
+    /// another queue.
+    fn accepts(
+        &mut self,
+        context: &mut Context,
+        queues: &Registry,
+        queue: &Bytes,
+        from: Instance,
+    ) -> bool {
+        if queues.get_active(queue).is_some() {
+            return true;
+        }
+        if self.has_slot(context, queues, queue) {
+            if let Some(share) = context.shares.find(queue) {
+                self.shared[share] += 1;
+            }
+            return true;
+        }
+        let refused = &mut self.refused;
+        if refused.len() < MAX_REFUSED || refused.contains_key(queue) {
+            let nodes = refused.entry(queue.clone()).or_default();
+            if nodes.is_empty() {
+                context
+                    .outputs
+                    .push_back(Output::TooManyQueues(queue.clone()));
+            }
+            nodes.insert(from);
+        }
+        false
+    }
+
+    /// Whether there is room for another queue. The names of a restricted client take no more slots
+    /// than they leave to others.
+    pub(super) fn has_slot(&self, context: &Context, queues: &Registry, queue: &[u8]) -> bool {
+        let share = context.shares.find(queue);
+        let taken = share.map_or(0, |share| self.shared[share]);
+        taken < context.limits.queues.saturating_sub(queues.active_len())
+    }
+
+    /// Asks for refused queues again, as far as there is room now.
+    pub(super) fn ask_refused(&mut self, context: &mut Context, queues: &Registry) {
+        let is_active = |it: &Bytes| queues.get_active(it).is_some();
+        self.strays.review(context, is_active);
+        let mut asked = BTreeSet::new();
+        let due = self
+            .refused
+            .keys()
+            .filter(|it| self.has_slot(context, queues, it));
+        let free = context.limits.queues.saturating_sub(queues.active_len());
+        for queue in due.take(free).cloned().collect::<Vec<Bytes>>() {
+            for node in self.refused.remove(&queue).unwrap_or_default() {
+                let queue = queue.clone();
+                context.send(node, Message::PushAgain { queue });
+                asked.insert(node);
+            }
+        }
+        for node in asked {
+            context.send(node, Message::TellRegistrations);
+        }
+    }
+}

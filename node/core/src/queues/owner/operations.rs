@@ -1,0 +1,134 @@
+//! What operators see of an owner's queues, and how they change them.
+
+use std::cmp::Reverse;
+
+use bytes::Bytes;
+
+use super::QueueOwner;
+use super::queue::{OwnedQueue, is_arriving, waiting};
+use crate::mesh::Time;
+use crate::queues::context::Context;
+use crate::queues::copy::Task;
+use crate::queues::{DeadTask, Operated, Operation, QueueStats, Stats, WaitingTask};
+use crate::wire::queues::{TaskId, failures};
+
+impl QueueOwner {
+    /// Applies an operation to this node's copy of a queue.
+    pub(in crate::queues) fn operate(
+        &mut self,
+        context: &mut Context,
+        queue: &Bytes,
+        operation: Operation,
+    ) -> Operated {
+        let is_owner = context.owns(queue);
+        let mut operated = Operated::default();
+        match self.queues.get_mut(queue) {
+            Some(owned) if is_owner => operated = owned.operate(context, operation),
+            Some(owned) => operated.is_partial = owned.store().len() > 0,
+            None => operated.is_partial = is_owner && is_arriving(context, queue),
+        }
+        if is_owner && operation == Operation::Delete {
+            self.queues.retire_if_empty(context, queue);
+        }
+        let owner = Some(context.owner_of(queue));
+        Operated { owner, ..operated }
+    }
+
+    /// Whether the replica of a queue includes this change, and the disks of both nodes do.
+    pub(in crate::queues) fn is_replicated(
+        &self,
+        context: &Context,
+        queue: &[u8],
+        change: u64,
+    ) -> bool {
+        let owned = self.queues.get(queue);
+        owned.is_none_or(|it| it.feeds().is_replicated(context, change))
+    }
+
+    /// The first waiting tasks of a queue, `max` at most.
+    pub(in crate::queues) fn waiting_tasks(
+        &self,
+        queue: &[u8],
+        max: usize,
+        now: Time,
+    ) -> Vec<WaitingTask> {
+        let owned = self.queues.get_active(queue).into_iter();
+        owned
+            .flat_map(|it| waiting(it.store(), now))
+            .take(max)
+            .collect()
+    }
+
+    /// Gives the dead letters of a queue to workers again. Returns their number.
+    pub(in crate::queues) fn retry(&mut self, context: &mut Context, queue: &Bytes) -> usize {
+        let Some(owned) = self.queues.get_mut(queue) else {
+            return 0;
+        };
+        let dead: Vec<TaskId> = owned.store().dead_tasks().map(|(id, _)| id).collect();
+        owned.revive(context, &dead);
+        dead.len()
+    }
+
+    /// The dead letters of a queue, oldest first, `max` at most.
+    pub(in crate::queues) fn dead_tasks(&self, name: &[u8], max: usize) -> Vec<DeadTask> {
+        let owned = self.queues.get_active(name);
+        let tasks = owned.into_iter().flat_map(|it| it.store().dead_tasks());
+        let describe = |(id, task): (TaskId, &Task)| DeadTask {
+            id,
+            attempts: failures(task.attempt),
+            body: task.body.clone(),
+            reason: task.reason(),
+        };
+        tasks.take(max).map(describe).collect()
+    }
+
+    /// The queues that this node owns, sorted by name, `max` at most.
+    pub(in crate::queues) fn list(&self, context: &Context, max: usize) -> Vec<QueueStats> {
+        let queues = self.queues.active().take(max);
+        queues.map(|it| it.stats(context)).collect()
+    }
+
+    /// At most `max` queues: first those without workers or replica, then those with the most
+    /// tasks.
+    pub(in crate::queues) fn busiest(&self, context: &Context, max: usize) -> Vec<QueueStats> {
+        let mut queues: Vec<&OwnedQueue> = self.queues.active().collect();
+        queues.sort_by_cached_key(|owned| Reverse(owned.urgency()));
+        queues
+            .into_iter()
+            .take(max)
+            .map(|it| it.stats(context))
+            .collect()
+    }
+
+    /// The `max` fullest queues, each with its usage from 0 to 1. At 1, its pushers wait.
+    pub(in crate::queues) fn fullest(&self, context: &Context, max: usize) -> Vec<(Bytes, f64)> {
+        let usage = |owned: &OwnedQueue| {
+            let capacity = self
+                .admission
+                .capacity_of(context, &self.queues, owned.name());
+            (owned.name().clone(), capacity.usage(owned.store()))
+        };
+        let mut queues = Vec::from_iter(self.queues.active().map(usage));
+        queues.sort_by(|a, b| b.1.total_cmp(&a.1));
+        queues.truncate(max);
+        queues
+    }
+
+    /// One queue.
+    pub(in crate::queues) fn queue(&self, context: &Context, name: &[u8]) -> Option<QueueStats> {
+        self.queues.get_active(name).map(|it| it.stats(context))
+    }
+
+    /// The counters and sizes of its queues.
+    pub(in crate::queues) fn stats(&self) -> Stats {
+        let mut stats = Stats {
+            queues: self.queues.active_len(),
+            stray_queues: self.admission.strays(),
+            counts: self.queues.past_counts(),
+            ..Stats::default()
+        };
+        stats.counts.unclaimed += self.groups.unclaimed();
+        self.queues.active().for_each(|it| it.add_to(&mut stats));
+        stats
+    }
+}

@@ -1,0 +1,62 @@
+//! When a queue was last used, and when it last had a worker.
+
+use crate::mesh::Time;
+
+/// How much a queue is in use.
+///
+/// **Invariant:** the time in which a queue is dormant, or this node is paused, does not count as
+/// time without workers.
+#[derive(Debug)]
+pub(in crate::queues::owner) struct Activity {
+    /// It is no longer used, and stays only for its finished ids. Users do not see it.
+    is_dormant: bool,
+    used_at: Time,
+    /// When it last had a worker, or when it came here.
+    attended_at: Time,
+}
+
+impl Activity {
+    pub(super) fn new(now: Time) -> Self {
+        Self {
+            is_dormant: false,
+            used_at: now,
+            attended_at: now,
+        }
+    }
+
+    pub(in crate::queues::owner) fn is_dormant(&self) -> bool {
+        self.is_dormant
+    }
+
+    pub(in crate::queues::owner) fn used_at(&self) -> Time {
+        self.used_at
+    }
+
+    /// For how long it has had no worker.
+    pub(in crate::queues::owner) fn unattended_for(&self, now: Time) -> Time {
+        now.saturating_sub(self.attended_at)
+    }
+
+    /// It is used now. Returns whether it was dormant.
+    pub(in crate::queues::owner) fn wake(&mut self, now: Time) -> bool {
+        if self.is_dormant {
+            self.attended_at = now;
+        }
+        self.used_at = now;
+        std::mem::take(&mut self.is_dormant)
+    }
+
+    /// It is no longer used. Returns whether it was active.
+    pub(in crate::queues::owner) fn make_dormant(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_dormant, true)
+    }
+
+    /// Its time without workers begins again.
+    pub(in crate::queues::owner) fn attend(&mut self, now: Time) {
+        self.attended_at = now;
+    }
+
+    pub(super) fn skip_pause(&mut self, paused: Time, now: Time) {
+        self.attended_at = (self.attended_at + paused).min(now);
+    }
+}

@@ -1,0 +1,304 @@
+//! The queues at an owner, from their creation until they become dormant and are dropped.
+
+use std::collections::{BTreeMap, btree_map};
+
+use bincode::serde::Compat;
+use bytes::Bytes;
+
+use super::queue::OwnedQueue;
+use super::releases::Releases;
+use crate::mesh::{Instance, Time};
+use crate::queues::Counts;
+use crate::queues::context::Context;
+use crate::wire::queues::{Message, Piece};
+
+/// When an empty queue becomes dormant.
+const DORMANT_AFTER: Time = Time::from_secs(600);
+
+/// When it does so if the node has many queues.
+const DORMANT_AFTER_IF_MANY: Time = Time::from_secs(60);
+
+/// Each check includes one in so many idle queues, because a node can have thousands of them.
+const IDLE_SHARE: usize = 10;
+
+/// The queues that this node owns, or still has to hand off.
+///
+/// **Invariant:** `dormant` is the number of dormant queues. A queue is only dropped without tasks.
+/// Its replicas are then released, and its counts stay.
+#[derive(Debug, Default)]
+pub(super) struct Registry {
+    queues: BTreeMap<Bytes, OwnedQueue>,
+    dormant: usize,
+    releases: Releases,
+    /// Counts of queues that are no longer active.
+    past: Counts,
+    /// Which idle queues are checked next, below [`IDLE_SHARE`].
+    turn: usize,
+}
+
+impl Registry {
+    /// All queues, with the dormant ones.
+    pub(super) fn all(&self) -> &BTreeMap<Bytes, OwnedQueue> {
+        &self.queues
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&Bytes, &mut OwnedQueue)> {
+        self.queues.iter_mut()
+    }
+
+    pub(super) fn get(&self, queue: &[u8]) -> Option<&OwnedQueue> {
+        self.queues.get(queue)
+    }
+
+    pub(super) fn get_mut(&mut self, queue: &[u8]) -> Option<&mut OwnedQueue> {
+        self.queues.get_mut(queue)
+    }
+
+    pub(super) fn past_counts(&self) -> Counts {
+        self.past
+    }
+
+    /// The queues that users see.
+    pub(super) fn active(&self) -> impl Iterator<Item = &OwnedQueue> {
+        self.queues
+            .values()
+            .filter(|it| !it.activity().is_dormant())
+    }
+
+    /// Their number.
+    pub(super) fn active_len(&self) -> usize {
+        self.queues.len() - self.dormant
+    }
+
+    /// One of them.
+    pub(super) fn get_active(&self, queue: &[u8]) -> Option<&OwnedQueue> {
+        self.queues
+            .get(queue)
+            .filter(|it| !it.activity().is_dormant())
+    }
+
+    /// Whether everything is handed over, so that no other node needs this one as an owner.
+    pub(super) fn is_drained(&self, context: &Context) -> bool {
+        self.releases.is_idle() && self.queues.values().all(|it| it.is_drained(context))
+    }
+
+    /// The queue with this name, which is created if necessary.
+    pub(super) fn open(&mut self, context: &mut Context, queue: &Bytes) -> &mut OwnedQueue {
+        let owned = match self.queues.entry(queue.clone()) {
+            btree_map::Entry::Occupied(entry) => entry.into_mut(),
+            btree_map::Entry::Vacant(entry) => {
+                let owned = entry.insert(OwnedQueue::new(queue.clone(), context.now));
+                owned.choose_replica(context, &mut self.releases);
+                owned
+            }
+        };
+        self.dormant -= usize::from(owned.activity_mut().wake(context.now));
+        context.start_ticking();
+        owned
+    }
+
+    /// Merges pieces of another copy into a queue. Old finished ids alone do not wake it.
+    pub(super) fn merge(
+        &mut self,
+        context: &mut Context,
+        queue: &Bytes,
+        pieces: impl IntoIterator<Item = Piece>,
+    ) -> &mut OwnedQueue {
+        let was_active = self.get_active(queue).is_some();
+        let owned = self.open(context, queue);
+        for piece in pieces {
+            owned.merge(context, piece);
+        }
+        let age = owned.copy().finished.age(context.now);
+        let is_old = age.is_some_and(|age| age >= DORMANT_AFTER_IF_MANY);
+        let is_dormant = !was_active && is_old && owned.store().len() == 0;
+        if is_dormant {
+            owned.activity_mut().make_dormant();
+            self.dormant += 1;
+        }
+        self.queues.get_mut(queue).expect("it was just opened")
+    }
+
+    /// A replica includes all changes up to this one. Returns whether that counts for its queue.
+    pub(super) fn handle_ack(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        queue: &Bytes,
+        seq: u64,
+    ) -> bool {
+        self.releases.handle_ack(from, queue, seq);
+        let owned = self.queues.get_mut(queue);
+        owned.is_some_and(|it| it.handle_ack(context, &mut self.releases, from, seq))
+    }
+
+    /// Nodes have joined or left.
+    pub(super) fn handle_nodes(&mut self, context: &Context) {
+        self.releases.handle_nodes(context);
+    }
+
+    /// Moves a queue and its replica to the nodes where they belong.
+    pub(super) fn rebalance(&mut self, context: &mut Context, queue: &Bytes) {
+        if let Some(owned) = self.queues.get_mut(queue) {
+            owned.rebalance(context, &mut self.releases);
+        }
+    }
+
+    /// There is a new link to a node. Messages on the old one may be lost.
+    pub(super) fn handle_link_up(&mut self, context: &mut Context, peer: Instance) {
+        for owned in self.queues.values_mut() {
+            owned.handle_link_up(context, &mut self.releases, peer);
+        }
+        self.releases.repeat(context, peer);
+        // This must come after the new replicas above, so that the peer only reports those that it
+        // really lacks.
+        self.list_replicas(context, peer);
+    }
+
+    /// A node has a new link to this one, so that it can receive lists and hand-offs again.
+    pub(super) fn handle_linked_back(&mut self, context: &mut Context, peer: Instance) {
+        self.list_replicas(context, peer);
+        for owned in self.queues.values_mut() {
+            owned.repeat_handoff(context, peer);
+        }
+    }
+
+    /// Sends a node the list of the replicas that belong there. One of the nodes may have
+    /// considered the other dead by mistake. Then the other one has continued with its replicas, or
+    /// has missed a request to remove one.
+    fn list_replicas(&self, context: &mut Context, to: Instance) {
+        let queues = self.queues.values();
+        let queues = queues.filter(|it| it.feeds().nodes().any(|node| node == to));
+        let queues = queues.map(|it| Compat(it.name().clone())).collect();
+        context.send(to, Message::Replicas(queues));
+    }
+
+    /// The queues to check now.
+    pub(super) fn due(&mut self, context: &Context) -> Vec<Bytes> {
+        self.turn = (self.turn + 1) % IDLE_SHARE;
+        // Even an empty queue may have to move to another owner.
+        let all = context.former_rings.is_recent(context.now);
+        let queues = self.queues.values().enumerate();
+        let due =
+            queues.filter(|(index, it)| all || !it.is_idle() || index % IDLE_SHARE == self.turn);
+        due.map(|(_, it)| it.name().clone()).collect()
+    }
+
+    /// Forgets a queue that was handed off, once no worker's node reports its tasks here any more.
+    pub(super) fn drop_moved(&mut self, context: &mut Context, queue: &Bytes) {
+        if self.queues.get(queue).is_some_and(|it| it.is_vacated()) {
+            self.drop_queue(context, queue);
+        }
+    }
+
+    /// Makes a queue dormant if it has been empty for long. `refused` queues wait for a slot.
+    pub(super) fn retire_if_unused(
+        &mut self,
+        context: &mut Context,
+        queue: &Bytes,
+        refused: usize,
+    ) {
+        let dormant_after = match self.active_len() > context.limits.queues / 2 {
+            true => DORMANT_AFTER_IF_MANY,
+            false => DORMANT_AFTER,
+        };
+        // Dead letters do not keep a queue while others wait for its slot.
+        let is_full = self.active_len() + refused > context.limits.queues;
+        let is_used = self.get_active(queue).is_some_and(|owned| {
+            !owned.is_empty(is_full) || context.now < owned.activity().used_at() + dormant_after
+        });
+        if !is_used {
+            self.retire(context, queue);
+        }
+    }
+
+    /// Makes a queue dormant at once if it has no tasks and no workers.
+    pub(super) fn retire_if_empty(&mut self, context: &mut Context, queue: &Bytes) {
+        if self.get_active(queue).is_some_and(|it| it.is_empty(false)) {
+            self.retire(context, queue);
+        }
+    }
+
+    /// Makes an unused queue dormant. It is removed when its ids have expired.
+    fn retire(&mut self, context: &mut Context, queue: &Bytes) {
+        let Some(owned) = self.queues.get_mut(queue) else {
+            return;
+        };
+        if owned.activity_mut().make_dormant() {
+            self.dormant += 1;
+            self.past.add(owned.clear(context));
+        }
+        if owned.copy().is_empty() && owned.is_idle() {
+            self.drop_queue(context, queue);
+        }
+    }
+
+    /// Removes the oldest dormant queues if there are more than the node may have active ones.
+    pub(super) fn limit_dormant(&mut self, context: &mut Context) {
+        let Some(excess @ 1..) = self.dormant.checked_sub(context.limits.queues) else {
+            return;
+        };
+        let dormant = self
+            .queues
+            .values()
+            .filter(|it| it.activity().is_dormant() && it.is_idle());
+        let mut dormant: Vec<_> = dormant
+            .map(|it| (it.activity().used_at(), it.name().clone()))
+            .collect();
+        dormant.sort_unstable();
+        for (_, queue) in dormant.into_iter().take(excess) {
+            if let Some(age) = self.queues[&queue].copy().finished.age(context.now) {
+                context.note_forgotten(&queue, age);
+            }
+            self.drop_queue(context, &queue);
+        }
+    }
+
+    /// Removes a queue without tasks.
+    fn drop_queue(&mut self, context: &mut Context, queue: &Bytes) {
+        if let Some(mut owned) = self.queues.remove(queue) {
+            assert_eq!(owned.store().len(), 0, "no task is dropped unnoticed");
+            self.dormant -= usize::from(owned.activity().is_dormant());
+            context.note_dropped(queue, owned.store());
+            self.past.add(owned.clear(context));
+            owned.close(context, &mut self.releases);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::queues::Limits;
+    use crate::wire::queues::{Carried, Entry, Standing, TaskId};
+
+    #[test]
+    fn idle_queues_are_checked_in_turn() {
+        let limits = Limits::default();
+        let mut context = Context::new(Instance(1), limits);
+        context.now = Time::from_secs(10);
+        let mut queues = Registry::default();
+        for number in 0..2 * IDLE_SHARE as u8 {
+            queues.open(&mut context, &Bytes::from(vec![number]));
+        }
+        let busy = Bytes::from_static(&[7]);
+        let task = Carried {
+            id: TaskId {
+                origin: 1,
+                number: 1,
+            },
+            attempt: 0,
+            standing: Standing::Ready,
+            body: Bytes::new().into(),
+        };
+        let piece = Piece::of_tasks(vec![Entry::alone(task)]);
+        queues.merge(&mut context, &busy, [piece]);
+        let mut checks: BTreeMap<Bytes, usize> = BTreeMap::new();
+        for queue in (0..IDLE_SHARE).flat_map(|_| queues.due(&context)) {
+            *checks.entry(queue).or_default() += 1;
+        }
+        assert_eq!(checks.remove(&busy), Some(IDLE_SHARE));
+        assert_eq!(checks.len(), 2 * IDLE_SHARE - 1);
+        assert!(checks.values().all(|count| *count == 1));
+    }
+}

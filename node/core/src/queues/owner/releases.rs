@@ -1,0 +1,65 @@
+//! Tells nodes to remove replicas that the owner no longer needs.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use crate::mesh::Instance;
+use crate::queues::context::Context;
+use crate::queues::replica::{FORGOTTEN, NO_REPLICA};
+use crate::wire::queues::{Change, Message};
+
+/// Replicas that nodes must remove but have not acked. A stopping node waits for these acks,
+/// because another node would continue with a replica that is left.
+///
+/// **Invariant:** each of these nodes is alive, and has no current replica of that queue.
+#[derive(Debug, Default)]
+pub(super) struct Releases {
+    unacked: BTreeSet<(Instance, Bytes)>,
+}
+
+impl Releases {
+    pub(super) fn is_idle(&self) -> bool {
+        self.unacked.is_empty()
+    }
+
+    /// Tells a node to remove a replica.
+    pub(super) fn release(&mut self, context: &mut Context, to: Instance, queue: &Bytes) {
+        if context.mesh.is_live(to) {
+            self.unacked.insert((to, queue.clone()));
+        }
+        context.ask_to_park(to, queue);
+        let message = Message::Replicate {
+            queue: queue.clone(),
+            after: 0,
+            seq: 0,
+            change: Change::Forget,
+        };
+        context.send(to, message);
+    }
+
+    /// Tells a node again which replicas to remove.
+    pub(super) fn repeat(&mut self, context: &mut Context, peer: Instance) {
+        let unacked = self.unacked.iter().filter(|(to, _)| *to == peer);
+        for (_, queue) in unacked.cloned().collect::<Vec<_>>() {
+            self.release(context, peer, &queue);
+        }
+    }
+
+    /// Notes an ack if it says that the node has no replica of a queue.
+    pub(super) fn handle_ack(&mut self, from: Instance, queue: &Bytes, seq: u64) {
+        if seq == FORGOTTEN || seq == NO_REPLICA {
+            self.unacked.remove(&(from, queue.clone()));
+        }
+    }
+
+    pub(super) fn handle_nodes(&mut self, context: &Context) {
+        let mesh = &context.mesh;
+        self.unacked.retain(|(peer, _)| mesh.is_live(*peer));
+    }
+
+    /// A node gets a new replica of a queue, so it keeps that one.
+    pub(super) fn cancel(&mut self, node: Instance, queue: &Bytes) {
+        self.unacked.remove(&(node, queue.clone()));
+    }
+}

@@ -1,0 +1,255 @@
+//! Counts the uncommitted tasks of each pusher and of all, and decides who may add more.
+
+use std::collections::HashMap;
+
+use super::acked::Waiter;
+use super::outgoing::{Push, Source};
+use crate::mesh::ClientId;
+use crate::output::{Inner, Output};
+use crate::queues::Limits;
+use crate::queues::context::Context;
+
+/// Limits for the uncommitted messages of a group. Further messages are dropped, because a slow
+/// group must not hold publishers back.
+const MAX_GROUPED_TASKS: usize = 100_000;
+const MAX_GROUPED_BYTES: usize = 64 << 20;
+
+/// What the uncommitted tasks take, and who waits for them.
+///
+/// **Invariant:** a task counts from [`Budget::add`] until [`Budget::release`], also if its pusher
+/// has gone. A pusher that was stopped by these limits is woken when it may be read again.
+#[derive(Debug, Default)]
+pub(in crate::queues) struct Budget {
+    pushers: HashMap<ClientId, Pusher>,
+    tasks: usize,
+    /// Number of acked messages and pushes without an answer.
+    awaited: usize,
+    /// Bytes from pushers, and bytes for groups.
+    bytes: usize,
+    grouped_bytes: usize,
+}
+
+/// A client that pushes tasks.
+#[derive(Debug, Default)]
+struct Pusher {
+    tasks: usize,
+    bytes: usize,
+    /// For how many acks it waits.
+    awaited: usize,
+}
+
+impl Budget {
+    pub(super) fn len(&self) -> usize {
+        self.tasks
+    }
+
+    pub(super) fn open(&mut self, client: ClientId) {
+        self.pushers.insert(client, Pusher::default());
+    }
+
+    /// A pusher has disconnected. Its tasks stay.
+    pub(super) fn close(&mut self, client: ClientId) {
+        self.pushers.remove(&client);
+    }
+
+    /// Whether a client may be read now.
+    pub(in crate::queues) fn may_read(&self, client: ClientId, limits: &Limits) -> bool {
+        let Some(pusher) = self.pushers.get(&client) else {
+            return true;
+        };
+        !pusher.is_full(limits)
+            && match self.fullness(limits) {
+                0 => true,
+                // A pusher without tasks still gets its turn.
+                1 => pusher.tasks == 0,
+                // Otherwise, pushers could connect, leave one task each, and disconnect, without
+                // end.
+                _ => false,
+            }
+    }
+
+    pub(in crate::queues) fn is_awaited_by(&self, client: ClientId) -> bool {
+        self.pushers.get(&client).is_some_and(|it| it.awaited > 0)
+    }
+
+    /// Whether a client waits for an ack.
+    pub(in crate::queues) fn is_awaited(&self) -> bool {
+        self.awaited > 0
+    }
+
+    /// Whether as many acks are awaited as there are tasks.
+    pub(super) fn are_all_awaited(&self) -> bool {
+        self.tasks <= self.awaited
+    }
+
+    /// Whether the acked pushes of a client are refused.
+    pub(super) fn refuses(&self, client: ClientId, mut limits: Limits) -> bool {
+        // A worker is read even at its limits, because it may report a task.
+        limits.pusher_tasks *= 2;
+        limits.pusher_bytes *= 2;
+        let pusher = self.pushers.get(&client);
+        pusher.is_some_and(|it| it.is_full(&limits)) || self.fullness(&limits) == 2
+    }
+
+    /// Whether the queue of a group accepts no more messages. When all groups together reach their
+    /// limit, each may still have an equal share, so that slow groups do not stop others.
+    pub(super) fn is_group_full(
+        &self,
+        (tasks, bytes): (usize, usize),
+        queues: usize,
+        limits: &Limits,
+    ) -> bool {
+        // Groups that were full earlier have more than their share, so the shares halve with each
+        // time that the limit is reached.
+        let share = match self.grouped_bytes / limits.uncommitted_bytes {
+            0 => MAX_GROUPED_BYTES,
+            times => (limits.uncommitted_bytes / queues.max(1)) >> (times - 1).min(63),
+        };
+        tasks >= MAX_GROUPED_TASKS || bytes >= share.min(MAX_GROUPED_BYTES)
+    }
+
+    pub(super) fn add(&mut self, push: &Push) {
+        let bytes = push.cost();
+        self.tasks += 1;
+        match push.source {
+            Source::Pusher(client) | Source::Acked(client, _) => {
+                self.bytes += bytes;
+                if let Some(pusher) = self.pushers.get_mut(&client) {
+                    pusher.tasks += 1;
+                    pusher.bytes += bytes;
+                }
+            }
+            Source::Publisher(receipt) => {
+                self.grouped_bytes += bytes;
+                self.awaited += usize::from(receipt.is_some());
+            }
+        }
+    }
+
+    /// A client waits for one more ack.
+    pub(super) fn begin_wait(&mut self, client: ClientId) {
+        self.pushers.entry(client).or_default().awaited += 1;
+        self.awaited += 1;
+    }
+
+    /// A client no longer waits for one of its acks.
+    pub(super) fn end_wait(&mut self, client: ClientId) {
+        self.awaited -= 1;
+        if let Some(pusher) = self.pushers.get_mut(&client) {
+            pusher.awaited -= 1;
+        }
+    }
+
+    /// Uncounts committed tasks, and notifies the clients that have waited for that.
+    pub(super) fn release(&mut self, context: &mut Context, committed: Vec<Push>) {
+        let fullness = self.fullness(&context.limits);
+        for push in committed {
+            self.release_one(context, push, fullness);
+        }
+        if self.fullness(&context.limits) < fullness {
+            let pushers = self.pushers.keys().copied();
+            context.outputs.extend(pushers.map(Output::Client));
+        }
+    }
+
+    /// Uncounts a committed task, and notifies its client. `fullness` is that before the ack.
+    fn release_one(&mut self, context: &mut Context, push: Push, fullness: usize) {
+        let bytes = push.cost();
+        self.tasks -= 1;
+        let client = match push.source {
+            Source::Pusher(client) => client,
+            Source::Acked(client, acked) => {
+                for Waiter { client, id, .. } in acked.waiters {
+                    self.end_wait(client);
+                    let answer = Inner::Pushed(client, id, None);
+                    context.outputs.push_back(Output::Inner(answer));
+                }
+                client
+            }
+            Source::Publisher(receipt) => {
+                self.grouped_bytes -= bytes;
+                self.awaited -= usize::from(receipt.is_some());
+                let answer = receipt.map(|receipt| Output::Inner(Inner::GroupHas(receipt, false)));
+                return context.outputs.extend(answer);
+            }
+        };
+        self.bytes -= bytes;
+        if let Some(pusher) = self.pushers.get_mut(&client) {
+            let was_full = pusher.is_full(&context.limits);
+            pusher.tasks -= 1;
+            pusher.bytes -= bytes;
+            let has_room = was_full && !pusher.is_full(&context.limits);
+            if has_room || fullness > 0 && pusher.tasks == 0 {
+                context.outputs.push_back(Output::Client(client));
+            }
+        }
+    }
+
+    /// How many times the limit of all pushers together is exceeded: 0, 1 or 2.
+    fn fullness(&self, limits: &Limits) -> usize {
+        (self.bytes / limits.uncommitted_bytes).min(2)
+    }
+}
+
+impl Pusher {
+    fn is_full(&self, limits: &Limits) -> bool {
+        self.tasks >= limits.pusher_tasks || self.bytes >= limits.pusher_bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::mesh::{Instance, Time};
+    use crate::names::groups::name;
+    use crate::output::Grouped;
+    use crate::queues::Queues;
+
+    fn grouped(receipt: Option<(u16, u64)>) -> Grouped {
+        Grouped {
+            queue: Bytes::from_static(b"$group.g A"),
+            body: Bytes::from_static(b"\0\x01A"),
+            receipt,
+        }
+    }
+
+    #[test]
+    fn groups_that_take_nothing_leave_room_for_others() {
+        let limits = Limits {
+            queue_tasks: 0,
+            uncommitted_bytes: 10_000,
+            ..Limits::default()
+        };
+        let mut queues = Queues::new(Instance(1), limits);
+        let message = |group: &str| Grouped {
+            queue: name(group.as_bytes(), b"A"),
+            ..grouped(None)
+        };
+        for group in 0..20 {
+            let stuck = message(&format!("stuck{group}"));
+            queues.handle_grouped(&vec![stuck; 1000], Time::ZERO);
+        }
+        let dropped = queues.stats().counts.unclaimed;
+        assert!(dropped > 19_000, "{dropped}");
+        queues.handle_grouped(&[message("busy")], Time::ZERO);
+        assert_eq!(queues.stats().counts.unclaimed, dropped);
+    }
+
+    #[test]
+    fn messages_for_a_full_group_are_dropped_and_reported() {
+        let limits = Limits {
+            queue_tasks: 10,
+            ..Limits::default()
+        };
+        let mut queues = Queues::new(Instance(1), limits);
+        queues.handle_grouped(&vec![grouped(None); MAX_GROUPED_TASKS], Time::ZERO);
+        queues.handle_grouped(&vec![grouped(None); 10], Time::ZERO);
+        assert_eq!(queues.stats().counts.unclaimed, 0);
+        queues.handle_grouped(&[grouped(None), grouped(Some((3, 7)))], Time::ZERO);
+        assert_eq!(queues.stats().counts.unclaimed, 2);
+        let outputs: Vec<Output> = std::iter::from_fn(|| queues.poll_output()).collect();
+        assert_eq!(outputs, [Output::Inner(Inner::GroupHas((3, 7), true))]);
+    }
+}

@@ -1,0 +1,46 @@
+//! Numbers the tasks of this node, so that the finished ids of each queue form few ranges.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+
+use crate::mesh::Mesh;
+
+/// For how many queues without uncommitted tasks the last number is remembered.
+const MAX_IDLE_QUEUES: usize = 100_000;
+
+/// One sequence of numbers for all queues.
+///
+/// **Invariant:** no number repeats, and a task never stands for the number of another task that
+/// can be in the same queue.
+#[derive(Debug, Default)]
+pub(super) struct Numbers {
+    last: u64,
+    /// The number of the last task of each queue without uncommitted tasks.
+    idle: HashMap<Bytes, u64>,
+    /// No task stands for this number or a lower one of another task: see
+    /// [`NewEntry::previous`](crate::wire::queues::NewEntry::previous).
+    floor: u64,
+}
+
+impl Numbers {
+    /// The number of a new task, and its `previous` one. `newest` is that of the last uncommitted
+    /// task in its queue.
+    pub(super) fn next(&mut self, mesh: &Mesh, queue: &Bytes, newest: Option<u64>) -> (u64, u64) {
+        if !mesh.all_speak_12() {
+            // An older owner can move a task to another queue of its group, with the same number.
+            self.floor = self.last + 1;
+        }
+        self.last += 1;
+        let previous = newest.or_else(|| self.idle.remove(queue)).unwrap_or(0);
+        (self.last, previous.max(self.floor).min(self.last - 1))
+    }
+
+    /// All tasks of a queue are committed. `newest` is the number of the last one.
+    pub(super) fn note_idle(&mut self, queue: Bytes, newest: u64) {
+        if self.idle.len() >= MAX_IDLE_QUEUES {
+            (self.idle, self.floor) = (HashMap::new(), self.last);
+        }
+        self.idle.insert(queue, newest);
+    }
+}

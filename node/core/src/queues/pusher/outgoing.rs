@@ -1,0 +1,220 @@
+//! The uncommitted tasks of one queue, and the window in which they go to its owner.
+
+use std::collections::{HashMap, VecDeque};
+
+use bytes::Bytes;
+use foldhash::fast::FixedState;
+
+use super::acked::{Acked, TIMEOUT, Waiter};
+use crate::mesh::{ClientId, Instance, Time};
+use crate::output::Receipt;
+use crate::queues::context::Context;
+use crate::queues::copy::millis_until;
+use crate::wire::Trailing;
+use crate::wire::queues::{AckedTask, Message, NewEntry, Pushed};
+
+/// How many tasks of a queue, and how many bytes, may be in flight to its owner. An owner may have
+/// to store as many from each node beyond its limit.
+const WINDOW_TASKS: usize = 8192;
+const WINDOW_BYTES: usize = 4 << 20;
+
+/// Limits of one message to an owner.
+const BATCH_TASKS: usize = 512;
+const BATCH_BYTES: usize = 256 << 10;
+
+/// Memory that a task takes in addition to its bytes.
+const OVERHEAD_BYTES: usize = 64;
+
+/// The client that a task comes from.
+#[derive(Debug)]
+pub(super) enum Source {
+    /// A PUSH socket.
+    Pusher(ClientId),
+    /// A DEALER or REQ socket.
+    Acked(ClientId, Box<Acked>),
+    /// A publisher whose message is for a group. It has a receipt if the message is acked.
+    Publisher(Option<Receipt>),
+}
+
+#[derive(Debug)]
+pub(super) struct Push {
+    pub(super) source: Source,
+    /// See [`NewEntry::previous`].
+    pub(super) previous: u64,
+    pub(super) task: Pushed,
+}
+
+/// Uncommitted tasks of one queue.
+///
+/// **Invariant:** the tasks are in the order of their numbers, and only leave with an ack. A task
+/// that is sent a second time is marked.
+#[derive(Debug)]
+pub(super) struct Outgoing {
+    owner: Instance,
+    tasks: VecDeque<Push>,
+    /// The numbers of the acked pushes among them.
+    keys: HashMap<u128, u64, FixedState>,
+    /// Bytes of all tasks.
+    bytes: usize,
+    /// How many of them, from the first one on, are in flight, and their bytes.
+    sent: usize,
+    sent_bytes: usize,
+    /// The number of the last one that was sent to this owner, or 0.
+    last: u64,
+}
+
+impl Push {
+    /// The memory that it takes.
+    pub(super) fn cost(&self) -> usize {
+        OVERHEAD_BYTES + self.task.body.len()
+    }
+}
+
+impl Outgoing {
+    pub(super) fn new(owner: Instance) -> Self {
+        Self {
+            owner,
+            tasks: VecDeque::new(),
+            keys: HashMap::default(),
+            bytes: 0,
+            sent: 0,
+            sent_bytes: 0,
+            last: 0,
+        }
+    }
+
+    /// The number of its tasks, and their bytes.
+    pub(super) fn size(&self) -> (usize, usize) {
+        (self.tasks.len(), self.bytes)
+    }
+
+    pub(super) fn numbers(&self) -> impl Iterator<Item = u64> {
+        self.tasks.iter().map(|it| it.task.number)
+    }
+
+    /// The number of the last task.
+    pub(super) fn newest(&self) -> Option<u64> {
+        self.tasks.back().map(|it| it.task.number)
+    }
+
+    pub(super) fn add(&mut self, push: Push) {
+        self.bytes += push.cost();
+        if let Source::Acked(_, acked) = &push.source {
+            self.keys.insert(acked.key, push.task.number);
+        }
+        self.tasks.push_back(push);
+    }
+
+    /// The uncommitted task with this key.
+    pub(super) fn find(&mut self, key: u128) -> Option<&mut Acked> {
+        let number = self.keys.get(&key)?;
+        let at = self.tasks.binary_search_by_key(number, |it| it.task.number);
+        match &mut self.tasks[at.ok()?].source {
+            Source::Acked(_, acked) => Some(acked),
+            _ => None,
+        }
+    }
+
+    /// Removes and returns the tasks up to this number.
+    pub(super) fn take_committed(&mut self, number: u64) -> Vec<Push> {
+        let count = self.tasks.partition_point(|it| it.task.number <= number);
+        let committed: Vec<Push> = self.tasks.drain(..count).collect();
+        for push in &committed {
+            if self.sent > 0 {
+                self.sent -= 1;
+                self.sent_bytes -= push.task.body.len();
+            }
+            self.bytes -= push.cost();
+            if let Source::Acked(_, acked) = &push.source {
+                self.keys.remove(&acked.key);
+            }
+        }
+        committed
+    }
+
+    /// Moves the clients that have waited too long for their acks to `late`.
+    pub(super) fn take_late(&mut self, late: &mut Vec<Waiter>, now: Time) {
+        for push in &mut self.tasks {
+            if let Source::Acked(_, acked) = &mut push.source {
+                // They are in the order of their arrival.
+                let old = acked
+                    .waiters
+                    .partition_point(|it| it.since + TIMEOUT <= now);
+                late.extend(acked.waiters.drain(..old));
+            }
+        }
+    }
+
+    /// A node may have missed tasks. It gets them again if it is the owner.
+    pub(super) fn repeat_for(&mut self, context: &mut Context, queue: &Bytes, node: Instance) {
+        if self.owner == node {
+            self.send_again(context, queue);
+        }
+    }
+
+    /// Sends the tasks to the queue's owner, if that is a new one.
+    pub(super) fn follow_owner(&mut self, context: &mut Context, queue: &Bytes) {
+        let owner = context.owner_of(queue);
+        if std::mem::replace(&mut self.owner, owner) != owner {
+            self.send_again(context, queue);
+        }
+    }
+
+    /// Sends as many tasks to the owner as may be in flight.
+    pub(super) fn send(&mut self, context: &mut Context, queue: &Bytes) {
+        loop {
+            let first = self.sent;
+            let tasks = self.next_batch();
+            let Some(last) = tasks.last().map(|it| it.task.number) else {
+                return;
+            };
+            let message = Message::Tasks {
+                queue: queue.clone(),
+                after: std::mem::replace(&mut self.last, last),
+                tasks,
+                acked: self.acked_from(first, context.now),
+            };
+            context.send(self.owner, message);
+        }
+    }
+
+    /// Sends everything again, because the owner may not have received it.
+    fn send_again(&mut self, context: &mut Context, queue: &Bytes) {
+        let sent = self.tasks.iter_mut().take(self.sent);
+        sent.for_each(|push| push.task.again = true);
+        (self.sent, self.sent_bytes, self.last) = (0, 0, 0);
+        self.send(context, queue);
+    }
+
+    /// The next tasks that may be in flight, as many as fit into one message.
+    fn next_batch(&mut self) -> Vec<NewEntry> {
+        let (mut tasks, mut bytes) = (Vec::new(), 0);
+        while self.sent < WINDOW_TASKS
+            && self.sent_bytes < WINDOW_BYTES
+            && tasks.len() < BATCH_TASKS
+            && bytes < BATCH_BYTES
+            && let Some(push) = self.tasks.get(self.sent)
+        {
+            self.sent += 1;
+            self.sent_bytes += push.task.body.len();
+            bytes += push.task.body.len();
+            let (previous, task) = (push.previous, push.task.clone());
+            tasks.push(NewEntry { previous, task });
+        }
+        tasks
+    }
+
+    /// The acked pushes among the sent tasks from this position on.
+    fn acked_from(&self, first: usize, now: Time) -> Trailing<AckedTask> {
+        let sent = self.tasks.range(first..self.sent);
+        let acked = sent.filter_map(|push| match &push.source {
+            Source::Acked(_, acked) => Some(AckedTask {
+                number: push.task.number,
+                key: acked.key,
+                delay_ms: millis_until(acked.due_at, now),
+            }),
+            _ => None,
+        });
+        Trailing(acked.collect())
+    }
+}

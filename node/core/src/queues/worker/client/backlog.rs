@@ -1,0 +1,102 @@
+//! The tasks and errors that wait to be written to a worker.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::last_frame;
+
+use super::in_flight::{Tasks, mark_unwritten};
+use crate::memory::Shrink;
+use crate::mesh::Instance;
+use crate::wire::queues::Carried;
+use crate::workers::{Outbound, OutboundStats};
+
+/// How many bytes of waiting tasks are encoded for one write.
+const WRITE_BYTES: usize = 32 << 10;
+
+/// What a client has not read yet.
+///
+/// **Invariant:** tasks are written in the order in which they were added. `waiting_bytes` is the
+/// size of the bodies in `waiting`.
+#[derive(Debug, Default)]
+pub(in crate::queues::worker) struct Backlog {
+    /// Tasks that are not encoded yet, so that they can still be marked, each with the owner that
+    /// gave it.
+    waiting: VecDeque<(Carried, Instance)>,
+    waiting_bytes: usize,
+    out: Outbound,
+    /// Too many bytes wait for it, so it gets no tasks until it has read most of them.
+    is_full: bool,
+}
+
+impl Backlog {
+    pub(in crate::queues::worker) fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    /// More tasks arrive. This comes before they are added, so a single task may have any size.
+    pub(super) fn check(&mut self, limit: usize) {
+        self.is_full |= self.unread() >= limit;
+    }
+
+    /// Bytes that wait for it.
+    pub(super) fn unread(&self) -> usize {
+        self.out.bytes() + self.waiting_bytes
+    }
+
+    pub(in crate::queues::worker) fn stats(&self) -> OutboundStats {
+        let mut stats = self.out.stats();
+        stats.waiting.messages += self.waiting.len() as u64;
+        stats.waiting.bytes += self.waiting_bytes as u64;
+        stats
+    }
+
+    /// Adds a task to those that wait to be written. Returns whether none did before.
+    pub(super) fn enqueue(&mut self, task: Carried, owner: Instance) -> bool {
+        let wakes = self.waiting.is_empty() && self.out.bytes() == 0;
+        self.waiting_bytes += task.body.len();
+        self.waiting.push_back((task, owner));
+        wakes
+    }
+
+    /// Adds a task without its id. Returns whether nothing waited before.
+    pub(super) fn enqueue_plain(&mut self, body: &Bytes) -> bool {
+        let wakes = self.waiting.is_empty() && self.out.bytes() == 0;
+        self.encode(usize::MAX);
+        self.out.push::<&[u8]>(&[], body);
+        wakes
+    }
+
+    /// Adds the answer to an invalid command. Returns whether the driver must be notified.
+    pub(super) fn enqueue_error(&mut self, text: &str) -> bool {
+        let frames = [b"$zmesh.error", &b"bad_request"[..], text.as_bytes()];
+        self.out.push(&frames, &last_frame(b""))
+    }
+
+    /// Marks the waiting tasks from some owners.
+    pub(super) fn mark(&mut self, tasks: &mut Tasks, is_in_doubt: impl Fn(Instance) -> bool) {
+        for (task, _) in self.waiting.iter_mut().filter(|it| is_in_doubt(it.1)) {
+            mark_unwritten(tasks, task);
+        }
+    }
+
+    /// The next bytes to write: whole messages.
+    pub(super) fn take_bytes(&mut self, limit: usize) -> Option<Bytes> {
+        self.encode(WRITE_BYTES);
+        let segment = self.out.pop()?;
+        self.is_full = self.is_full && self.unread() > limit / 2;
+        Some(segment)
+    }
+
+    /// Encodes waiting tasks until this many bytes are ready.
+    fn encode(&mut self, bytes: usize) {
+        while self.out.bytes() < bytes
+            && let Some((task, _)) = self.waiting.pop_front()
+        {
+            self.waiting_bytes -= task.body.len();
+            let id = task.id.shown(task.attempt);
+            self.out.push(&[id.as_bytes()], &task.body);
+        }
+        self.waiting.shrink();
+    }
+}

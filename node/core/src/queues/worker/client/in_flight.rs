@@ -1,0 +1,76 @@
+//! What a node knows about a task that one of its clients has.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use foldhash::fast::FixedState;
+
+use crate::mesh::Time;
+use crate::queues::limits::MIN_REPORTED_TIME;
+use crate::wire::queues::{Carried, TaskId, mark};
+
+/// The tasks of one client.
+pub(super) type Tasks = HashMap<TaskId, InFlight, FixedState>;
+
+/// A task that a client has.
+#[derive(Debug)]
+pub(super) struct InFlight {
+    pub(super) queue: Bytes,
+    /// Increases with each task.
+    pub(super) number: u64,
+    /// How often the client has received it, without a delivery that is held.
+    pub(super) times: u32,
+    /// The redelivery marks that its id had, one bit for each.
+    marks: u128,
+    /// When its time began.
+    pub(super) at: Time,
+    /// When it came from the owner, or when it was no longer held.
+    pub(super) given_at: Time,
+    /// The client has had it for too long and has asked for other tasks, so it no longer uses
+    /// credit.
+    pub(super) is_late: bool,
+    /// A delivery to the client is held back: see `isolation`.
+    pub(super) is_held: bool,
+    /// The mark in the client's last report of progress.
+    pub(super) reported: Option<u8>,
+    /// The owner has yet to learn of this report.
+    pub(super) is_unsent: bool,
+}
+
+impl InFlight {
+    pub(super) fn new(queue: &Bytes, number: u64, now: Time) -> Self {
+        Self {
+            queue: queue.clone(),
+            number,
+            times: 0,
+            marks: 0,
+            at: now,
+            given_at: now,
+            is_late: false,
+            is_held: false,
+            reported: None,
+            is_unsent: false,
+        }
+    }
+
+    /// When it has exceeded the `time` of its queue.
+    pub(super) fn late_at(&self, time: Time) -> Time {
+        self.at + self.reported.map_or(time, |_| time.max(MIN_REPORTED_TIME))
+    }
+
+    pub(super) fn note_mark(&mut self, mark: u8) {
+        self.marks |= 1u128 << (mark & 127);
+    }
+
+    pub(super) fn had_mark(&self, mark: u8) -> bool {
+        self.marks & 1u128 << (mark & 127) != 0
+    }
+}
+
+/// Marks a task that the client has not got yet, so that it will report it with this mark.
+pub(super) fn mark_unwritten(tasks: &mut Tasks, task: &mut Carried) {
+    task.mark();
+    if let Some(in_flight) = tasks.get_mut(&task.id) {
+        in_flight.note_mark(mark(task.attempt));
+    }
+}

@@ -1,0 +1,141 @@
+//! What the owners have yet to learn about the workers of this node. It waits here until the link
+//! is ready, so that one message can replace many.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::client::Worker;
+use crate::mesh::{ClientId, Instance};
+use crate::queues::context::Context;
+use crate::queues::failure::Failure;
+use crate::wire::queues::{Message, Registration, TaskId};
+
+/// An owner, one of its queues, and a worker of that queue.
+pub(super) type Key = (Instance, Bytes, ClientId);
+
+/// Finished tasks and changed registrations.
+///
+/// **Invariant:** a finished task stays until it is sent, to the next owner if its owner has gone.
+/// It goes before its worker's registration: a task that is neither held nor done counts as lost.
+#[derive(Debug, Default)]
+pub(super) struct Reports {
+    /// Registrations that have changed. Their messages are built when the link is ready for them.
+    changed: BTreeSet<Key>,
+    /// Finished tasks that have not been reported to their owners.
+    done: BTreeMap<Key, Vec<TaskId>>,
+}
+
+impl Reports {
+    pub(super) fn has_done(&self) -> bool {
+        !self.done.is_empty()
+    }
+
+    pub(super) fn note_done(&mut self, context: &mut Context, key: Key, id: TaskId) {
+        context.wake_link(key.0);
+        self.done.entry(key).or_default().push(id);
+    }
+
+    /// Notifies an owner that a registration has changed.
+    pub(super) fn update(&mut self, context: &mut Context, client: ClientId, queue: Bytes) {
+        let owner = context.owner_of(&queue);
+        self.changed.insert((owner, queue, client));
+        context.wake_link(owner);
+    }
+
+    /// Notifies the owners of all queues of a worker that its registration has changed.
+    pub(super) fn update_all(&mut self, context: &mut Context, client: ClientId, worker: &Worker) {
+        for queue in worker.credits().queues() {
+            self.update(context, client, queue.clone());
+        }
+    }
+
+    /// A worker has gone, so a change of its registration no longer matters.
+    pub(super) fn cancel_update(&mut self, key: &Key) {
+        self.changed.remove(key);
+    }
+
+    /// The next message with finished tasks for an owner.
+    pub(super) fn take_done(&mut self, context: &Context, owner: Instance) -> Option<Message> {
+        let first = (owner, Bytes::new(), ClientId(0));
+        let (key, _) = self
+            .done
+            .range(first..)
+            .next()
+            .filter(|it| it.0.0 == owner)?;
+        self.done_message(context, key.clone())
+    }
+
+    /// The next changed registration for an owner, once [`Reports::take_done`] has nothing for it.
+    pub(super) fn take_changed(&mut self, to: Instance) -> Option<Key> {
+        let first = (to, Bytes::new(), ClientId(0));
+        let key = self.changed.range(first..).next();
+        let key = key.filter(|key| key.0 == to)?.clone();
+        self.changed.remove(&key);
+        Some(key)
+    }
+
+    /// Sends one registration at once.
+    pub(super) fn send_one(&mut self, context: &mut Context, owner: Instance, one: Registration) {
+        if let Some(done) = self.done_message(context, (owner, one.queue.clone(), one.worker)) {
+            context.send(owner, done);
+        }
+        context.send(owner, Message::Registration(one));
+    }
+
+    /// Sends all registrations for an owner at once.
+    pub(super) fn send_all(
+        &mut self,
+        context: &mut Context,
+        owner: Instance,
+        all: Vec<Registration>,
+    ) {
+        while let Some(done) = self.take_done(context, owner) {
+            context.send(owner, done);
+        }
+        context.send(owner, Message::Registrations(all));
+    }
+
+    /// Nodes have joined or left. Finished tasks stay finished, so the new owners are notified of
+    /// them.
+    pub(super) fn handle_nodes(&mut self, context: &mut Context) {
+        self.changed
+            .retain(|(owner, ..)| context.mesh.is_live(*owner));
+        for ((owner, queue, client), tasks) in std::mem::take(&mut self.done) {
+            let owner = match context.mesh.is_live(owner) {
+                true => owner,
+                false => context.owner_of(&queue),
+            };
+            let done = self.done.entry((owner, queue, client)).or_default();
+            done.extend(tasks);
+            context.wake_link(owner);
+        }
+    }
+
+    fn done_message(&mut self, context: &Context, key: Key) -> Option<Message> {
+        let tasks = self.done.remove(&key)?;
+        let (_, queue, client) = key;
+        Some(Message::Done {
+            queue,
+            worker: (context.me, client),
+            tasks,
+        })
+    }
+}
+
+/// Failures do not wait.
+pub(super) fn send_failed(
+    context: &mut Context,
+    (owner, queue, client): Key,
+    tasks: Vec<TaskId>,
+    failure: Failure,
+) {
+    let message = Message::Failed {
+        queue,
+        worker: (context.me, client),
+        tasks,
+        why: failure.why,
+        reason: failure.reason,
+    };
+    context.send(owner, message);
+}
