@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use zmesh_core::mesh::{ClientId, Instance, Peer, Topology};
+use zmesh_core::mesh::{ClientId, Instance, LinkEvent, Mesh, Peer, Topology};
 use zmesh_core::output::Output;
 use zmesh_core::pubsub::Router;
 use zmesh_core::wire::pubsub::{KnownMember, Message};
@@ -48,6 +48,7 @@ struct Connection {
 
 struct Run {
     router: Router,
+    mesh: Mesh,
     now: Duration,
     peers: BTreeMap<Instance, Connection>,
     /// The connected clients. Ids are never used again.
@@ -63,6 +64,7 @@ pub fn run(bytes: &[u8]) {
     let policies = QueuePolicy::ALL.map(|(_, policy)| policy);
     let mut run = Run {
         router: small(script.pick(&policies)),
+        mesh: Mesh::new(ME),
         now: START,
         peers: PEERS.map(|peer| (peer, Connection::default())).into(),
         clients: [None; CLIENTS],
@@ -112,12 +114,10 @@ impl Run {
         match what {
             0 | 1 if !link.dialed => {
                 link.dialed = true;
-                router.handle_link_up(peer, now);
+                self.feed_mesh(|it, now| it.handle_link(peer, LinkEvent::Up, now));
+                self.router.handle_link_up(peer, now);
             }
-            2 if link.dialed => {
-                link.dialed = false;
-                router.handle_link_down(peer, now);
-            }
+            2 if link.dialed => self.hang_up(peer, false),
             3 | 4 if !link.accepted => {
                 link.accepted = true;
                 router.handle_accepted(peer, now);
@@ -217,6 +217,7 @@ impl Run {
             self.router.handle_accepted_closed(peer);
         }
         if !dialer && std::mem::take(&mut link.dialed) {
+            self.feed_mesh(|it, now| it.handle_link(peer, LinkEvent::Down, now));
             self.router.handle_link_down(peer, self.now);
         }
     }
@@ -390,11 +391,21 @@ impl Run {
             left: among(gone & !here & !5).collect(),
             ring: ring(owning.into()),
         };
+        self.feed_mesh(|it, now| it.handle_topology(&topology, now));
         self.router.handle_topology(topology, self.now);
+    }
+
+    /// Passes the time and an input to the mesh, and the mesh to the router, as a core does.
+    fn feed_mesh(&mut self, input: impl FnOnce(&mut Mesh, Duration)) {
+        let deadline = self.router.next_deadline();
+        self.mesh.handle_deadline(deadline, self.now);
+        input(&mut self.mesh, self.now);
+        self.router.handle_mesh(&self.mesh);
     }
 
     fn pass(&mut self, time: Duration) {
         self.now = (self.now + time).max(self.router.next_deadline());
+        self.feed_mesh(Mesh::handle_timeout);
         self.router.handle_timeout(self.now);
         assert!(
             self.router.next_deadline() > self.now,

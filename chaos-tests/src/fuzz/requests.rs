@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use zmesh_core::mesh::{ClientId, Instance, Ring, Time};
+use zmesh_core::mesh::{ClientId, Instance, Mesh, Peer, Ring, Time, Topology};
 use zmesh_core::output::{Inner, Output};
 use zmesh_core::services::{Limits, Services};
 use zmesh_core::settings::{ServiceRule, TopicRule};
 use zmesh_core::wire::services::{Message, Registration};
 use zmesh_core::wire::values::{Fetch, Page};
-use zmesh_core::wire::{Batch, Carried, Head, PartitionSet, decode, encode_head};
+use zmesh_core::wire::{Batch, Carried, Head, PROTOCOL, PartitionSet, decode, encode_head};
 use zmesh_node::zmtp::frames::{FrameLimits, Item, item_at, put_header};
 use zmesh_partition::{Member, Table};
 
@@ -57,6 +57,7 @@ const COMMON_FRAMES: [&[u8]; 21] = [
 struct Trial<'a> {
     script: Script<'a>,
     services: Services,
+    mesh: Mesh,
     open: HashSet<u32>,
     here: HashSet<Instance>,
     now: Time,
@@ -67,6 +68,7 @@ pub fn run(bytes: &[u8]) {
     let mut trial = Trial {
         script: Script::new(bytes),
         services: Services::new(ME, Limits::default()),
+        mesh: Mesh::new(ME),
         open: HashSet::new(),
         here: HashSet::new(),
         now: Duration::from_secs(60),
@@ -147,8 +149,21 @@ impl Trial<'_> {
             .collect();
         let ids: HashMap<_, _> = nodes.iter().map(|node| (id(*node), *node)).collect();
         let ring = Arc::new(Ring::new(Table::new(&members), ids));
-        self.services
-            .handle_topology(self.here.clone(), ring, self.now);
+        let others = nodes.into_iter().filter(|it| *it != ME);
+        let peers = others.map(|instance| Peer {
+            instance,
+            record: Bytes::new(),
+            protocol: PROTOCOL,
+        });
+        let topology = Topology {
+            record: Bytes::new(),
+            peers: peers.collect(),
+            dead: HashSet::new(),
+            left: HashSet::new(),
+            ring,
+        };
+        self.mesh.handle_topology(&topology, self.now);
+        self.services.handle_mesh(&self.mesh, self.now);
     }
 
     fn client_sends(&mut self) {

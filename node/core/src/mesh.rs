@@ -139,12 +139,6 @@ impl Mesh {
         self.record = record;
     }
 
-    /// Like [`Mesh::handle_topology`], for nodes without zones or hosts. Missing ones have ended.
-    pub fn handle_members(&mut self, live: HashSet<Instance>, ring: Arc<Ring>, now: Time) {
-        let live = live.into_iter().map(|it| (it, WITH_MERGE)).collect();
-        self.set_members(live, &HashSet::new(), ring, now);
-    }
-
     fn set_members(
         &mut self,
         protocols: BTreeMap<Instance, u16>,
@@ -261,26 +255,6 @@ impl Mesh {
     /// Whether all live nodes do.
     pub fn all_speak_12(&self) -> bool {
         self.oldest >= WITH_MERGE
-    }
-
-    /// See [`Mesh::speaks_12`].
-    pub fn merges(&self, node: Instance) -> bool {
-        self.speaks_12(node)
-    }
-
-    /// See [`Mesh::speaks_12`].
-    pub fn knows_jobs(&self, node: Instance) -> bool {
-        self.speaks_12(node)
-    }
-
-    /// See [`Mesh::all_speak_12`].
-    pub fn all_merge(&self) -> bool {
-        self.all_speak_12()
-    }
-
-    /// See [`Mesh::all_speak_12`].
-    pub fn all_know_jobs(&self) -> bool {
-        self.all_speak_12()
     }
 
     /// Whether all live nodes support last values.

@@ -31,7 +31,6 @@ mod stats;
 mod verbs;
 mod workers;
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -50,7 +49,7 @@ pub use self::stats::{ServiceStats, Stats, Step, WorkerStats};
 pub(crate) use self::verbs::NO_PROXY;
 use self::verbs::Sender;
 use self::workers::Workers;
-use crate::mesh::{ClientId, Instance, Mesh, Ring, Time};
+use crate::mesh::{ClientId, Instance, Mesh, Time};
 use crate::output::Output;
 use crate::settings::{ClientRule, Right, Scope, ServiceRule, TopicRule};
 use crate::wire::PartitionSet;
@@ -128,13 +127,6 @@ impl Services {
         self.pools.handle_timeout(&mut self.context);
         self.gets.handle_timeout(&mut self.context);
         self.dispatch_local();
-    }
-
-    /// The members or the ring have changed.
-    pub fn handle_topology(&mut self, live: HashSet<Instance>, ring: Arc<Ring>, now: Time) {
-        let mut mesh = self.context.mesh.clone();
-        mesh.handle_members(live, ring, now);
-        self.handle_mesh(&mesh, now);
     }
 
     /// The knowledge of the other nodes has changed.

@@ -38,10 +38,8 @@ pub(super) struct Patterns {
 impl Patterns {
     pub(super) fn new(mesh: &Mesh, limits: Limits, now: Time) -> Self {
         let me = mesh.me();
-        let mut router = Router::new(me, limits.router, now);
-        router.handle_mesh(mesh);
         Self {
-            router,
+            router: Router::new(me, limits.router, now),
             services: Services::new(me, limits.services),
             queues: Queues::new(me, limits.queues),
             kept: Kept::new(me),

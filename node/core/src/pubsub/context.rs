@@ -18,9 +18,9 @@ use super::publish::flight::Tally;
 use super::publish::orders::Orders;
 use super::publish::owner::for_each_message;
 use super::publish::partitions::Partitions;
-use super::remote::Peers;
 use super::remote::batches::Addition;
 use super::remote::slow_links::SlowLinks;
+use super::remote::{Peer, Peers};
 use super::subscribers::client::Asked;
 use super::subscribers::clients::Clients;
 use super::subscribers::lane::LaneId;
@@ -67,8 +67,6 @@ pub(super) struct Context {
     pub(super) refresh: Refresh,
     pub(super) slow_links: SlowLinks,
     pub(super) mesh: Mesh,
-    /// A core passes the mesh. A router on its own feeds it with its inputs.
-    pub(super) is_mesh_shared: bool,
     /// Peers whose last batch still refers to the buffer that is being processed.
     open_batches: Vec<Slot>,
     pub(super) partitions: Partitions,
@@ -100,7 +98,6 @@ impl Context {
             refresh: Refresh::default(),
             slow_links: SlowLinks::default(),
             mesh: Mesh::new(me),
-            is_mesh_shared: false,
             open_batches: Vec::new(),
             partitions: Partitions::default(),
             drops: HashMap::default(),
@@ -112,17 +109,7 @@ impl Context {
     /// Sets the time of a new input.
     pub(super) fn at(&mut self, now: Time) -> &mut Self {
         self.now = now;
-        let deadline = self.next_tick;
-        self.feed_mesh(|mesh| mesh.handle_deadline(deadline, now));
         self
-    }
-
-    /// Passes an input to the mesh, unless a core does so.
-    #[inline]
-    pub(super) fn feed_mesh(&mut self, input: impl FnOnce(&mut Mesh)) {
-        if !self.is_mesh_shared {
-            input(&mut self.mesh);
-        }
     }
 
     /// Whether this node did not run for a while, as after a suspend, and has not reacted yet.
@@ -194,15 +181,9 @@ impl Context {
     /// budgets.
     fn parkable_bytes(&self, slot: Slot) -> usize {
         let budget = self.limits.node_budget;
-        let all: usize = self
-            .peers
-            .iter()
-            .map(|peer| peer.traffic.parked_bytes())
-            .sum();
-        let own = self
-            .peers
-            .get(slot)
-            .map_or(0, |peer| peer.traffic.parked_bytes());
+        let parked = |peer: &Peer| peer.traffic.parked_bytes();
+        let all: usize = self.peers.iter().map(parked).sum();
+        let own = self.peers.get(slot).map_or(0, parked);
         let own = (budget / PARKED).saturating_sub(own);
         own.min(budget.saturating_sub(all))
     }

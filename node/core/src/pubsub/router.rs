@@ -1,11 +1,11 @@
 //! [`Router`] takes the inputs and passes them to the roles. The inputs from links are in `links`,
 //! and its queries in `queries` and `explain`.
 
-pub(super) mod announcements;
+mod announcements;
 mod explain;
 mod last_values;
 mod links;
-pub(super) mod queries;
+mod queries;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -16,7 +16,6 @@ use zmesh_zmtp::frames::Span;
 
 pub use self::explain::Explained;
 pub use self::queries::Left;
-use self::queries::Queries;
 use super::context::{Context, TICK};
 use super::interest::subscriptions::Subscriptions;
 use super::last_values::{catching_up, refresh};
@@ -79,10 +78,9 @@ impl Router {
     pub fn handle_queue_rules(&mut self, queue: QueueConfig, rules: &[QueueRule], now: Time) {
         let context = self.context.at(now);
         context.clients.set_rules(queue, rules);
-        context
-            .peers
-            .iter_mut()
-            .for_each(|it| it.traffic.told.repeat());
+        for peer in context.peers.iter_mut() {
+            peer.traffic.told.repeat();
+        }
         self.receiver.blocked.handle_rules(context);
         enforce_budget(context);
         self.propagate();
@@ -106,11 +104,6 @@ impl Router {
         self.context.outputs.pop_front()
     }
 
-    /// Reads its state.
-    pub fn queries(&self) -> Queries<'_> {
-        self
-    }
-
     /// Checks everything that depends on time.
     pub fn handle_timeout(&mut self, now: Time) {
         let Self {
@@ -126,7 +119,6 @@ impl Router {
         let late = now.saturating_sub(context.next_tick);
         let (was_paused, must_greet) =
             (context.at(now).pause().is_some(), context.has_stood_still());
-        context.feed_mesh(|mesh| mesh.handle_timeout(now));
         context.next_tick = now + TICK;
         for peer in context.peers.iter_mut() {
             peer.excuse(late, now);
@@ -156,13 +148,10 @@ impl Router {
             peer.traffic.outgoing.compact();
         }
         context.clients.compact();
-        let budget = context.limits.queue_budget;
-        let stalled = context
-            .clients
-            .close_stalled(budget, &mut context.stats, now);
-        context
-            .outputs
-            .extend(stalled.into_iter().map(Output::CloseClient));
+        let (budget, stats) = (context.limits.queue_budget, &mut context.stats);
+        for client in context.clients.close_stalled(budget, stats, now) {
+            context.outputs.push_back(Output::CloseClient(client));
+        }
         receiver.expire(context);
         named.handle_tick(context.me, was_paused, now);
         self.propagate();
@@ -203,13 +192,11 @@ impl Router {
     /// The knowledge of the other nodes has changed.
     pub fn handle_mesh(&mut self, mesh: &Mesh) {
         self.context.mesh.clone_from(mesh);
-        self.context.is_mesh_shared = true;
     }
 
     /// Membership has changed.
     pub fn handle_topology(&mut self, topology: Topology, now: Time) {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
-        context.feed_mesh(|mesh| mesh.handle_topology(&topology, now));
         let before = Arc::clone(&context.ring);
         self.members.handle_topology(context, in_flight, topology);
         self.named.touch();
@@ -234,8 +221,14 @@ impl Router {
         self.context.publishers.open(client);
     }
 
-    pub(crate) fn slow_links(&mut self) -> &mut slow_links::SlowLinks {
-        &mut self.context.slow_links
+    /// The driver has measured whether the data thread is hardly ever idle.
+    pub fn handle_busy(&mut self, is_busy: bool) {
+        self.context.slow_links.set_busy(is_busy);
+    }
+
+    /// A client drops messages when it is not read.
+    pub fn handle_lossy(&mut self, client: ClientId) {
+        self.context.slow_links.set_lossy(client, true);
     }
 
     /// A client's acks are estimated, and come late.
@@ -465,15 +458,5 @@ impl Router {
         stats.delivered_messages -= messages;
         stats.delivered_bytes -= bytes as u64;
         stats.drop(DropReason::SubscriberGone, messages, bytes);
-    }
-
-    /// The driver has measured whether the data thread is hardly ever idle.
-    pub fn handle_busy(&mut self, is_busy: bool) {
-        self.context.slow_links.set_busy(is_busy);
-    }
-
-    /// A client drops messages when it is not read.
-    pub fn handle_lossy(&mut self, client: ClientId) {
-        self.context.slow_links.set_lossy(client, true);
     }
 }

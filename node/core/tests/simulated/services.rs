@@ -15,7 +15,7 @@ use zmesh_core::output::Output;
 use zmesh_core::services::{Limits, Services};
 use zmesh_core::settings::ServiceRule;
 
-use crate::mesh::Mesh;
+use crate::mesh::{Driven, Mesh};
 use crate::{each_seed, seeds};
 
 const SERVICES: [&str; 3] = ["prices", "orders", "risk"];
@@ -63,7 +63,7 @@ struct Client {
 }
 
 struct World {
-    mesh: Mesh<Services>,
+    mesh: Mesh<Driven<Services>>,
     clients: BTreeMap<u32, Client>,
     next_client: u32,
     next_tag: u64,
@@ -87,7 +87,7 @@ impl World {
         let start = move |me| {
             let mut services = Services::new(me, Limits::default());
             services.handle_rules(&rules);
-            services
+            Driven::new(me, services)
         };
         Self {
             mesh: Mesh::of_seed(seed, nodes, start),

@@ -190,7 +190,6 @@ impl Members {
     /// The next message about members and subscriptions for a peer. These go before published
     /// messages.
     pub(crate) fn next_due(
-        &self,
         context: &mut Context,
         own: &mut Subscriptions,
         blocked: &Blocked,
@@ -225,9 +224,8 @@ impl Members {
         } else if due.take_pause() {
             blocked.pause_for(instance)
         } else {
-            peer.traffic
-                .told
-                .take_due(context.clients.matcher.rules())?
+            let rules = context.clients.matcher.rules();
+            peer.traffic.told.take_due(rules)?
         };
         Some((message, OnAck::Other))
     }

@@ -10,95 +10,10 @@ use crate::names::groups::GROUP;
 /// Clients' subscriptions to system topics stay at their node, so no client can announce anything.
 pub(super) const ANNOUNCED: &[u8] = b"$zmesh.announced ";
 
-/// The announcements of this node and the others.
-pub(crate) struct Announcements<'a>(pub(crate) &'a mut Router);
-
-fn prefix(text: &str) -> Vec<u8> {
-    [ANNOUNCED, text.as_bytes()].concat()
-}
-
-impl Announcements<'_> {
-    /// Announces a text. It stays until it is retracted as often.
-    pub(crate) fn announce(&mut self, text: &str) {
-        let Router {
-            context,
-            subscriptions,
-            ..
-        } = &mut *self.0;
-        subscriptions.keep(context, &prefix(text));
-    }
-
-    /// The names of all groups in the mesh, if the subscriptions have changed since this version.
-    pub(crate) fn groups(&self, version: &mut u64) -> Option<Vec<Vec<u8>>> {
-        let nodes = &self.0.context.nodes;
-        let has_changed = std::mem::replace(version, nodes.changes()) != *version;
-        has_changed.then(|| nodes.beginning_with(GROUP))
-    }
-
-    /// Announces groups for as long as their members may take to return.
-    pub(crate) fn keep_groups(&mut self, names: Vec<Vec<u8>>, now: Time) {
-        let context = self.0.context.at(now);
-        self.0.subscriptions.inherit_groups(context, names);
-    }
-
-    pub(crate) fn retract(&mut self, text: &str) {
-        let Router {
-            context,
-            subscriptions,
-            ..
-        } = &mut *self.0;
-        subscriptions.release(context, &prefix(text));
-    }
-
-    /// Whether every member that can be reached has received this announcement of this node.
-    pub(crate) fn is_known(&self, text: &str) -> bool {
-        let (context, interest) = (&self.0.context, self.0.subscriptions.interest());
-        let peers = context.peers.members();
-        let mut peers = peers.filter(|it| context.mesh.is_reachable(it.instance()));
-        let version = interest.version_of(&prefix(text));
-        context.has_joined
-            && version.is_some()
-            && peers.all(|it| it.traffic.answers.acked() >= version)
-    }
-
-    /// The other nodes that have announced this text. Some may be dead.
-    pub(crate) fn nodes_with(&self, text: &str) -> impl Iterator<Item = Instance> {
-        let (prefix, peers) = (prefix(text), self.0.context.peers.iter());
-        peers.filter_map(move |it| {
-            it.traffic
-                .interest
-                .prefixes()
-                .contains(&prefix[..])
-                .then_some(it.instance())
-        })
-    }
-
-    /// The rest of each text that begins like this, and its node.
-    pub(crate) fn continuing(&self, start: &str) -> Vec<(Instance, String)> {
-        let (start, context) = (prefix(start), &self.0.context);
-        let own = self.0.subscriptions.interest().prefixes();
-        let own = own.map(|(prefix, _)| (context.me, prefix));
-        let others = context.peers.iter().flat_map(|peer| {
-            let those = peer.traffic.interest.beginning_with(&start);
-            those.map(|it| (peer.instance(), &it[..]))
-        });
-        let rests = own.chain(others).filter_map(|(node, prefix)| {
-            let rest = prefix.strip_prefix(&start[..])?;
-            Some((node, String::from_utf8_lossy(rest).into_owned()))
-        });
-        rests.collect()
-    }
-}
-
 impl Router {
     /// Announces a text. It stays until it is retracted as often.
     pub(crate) fn announce(&mut self, text: &str) {
-        let Router {
-            context,
-            subscriptions,
-            ..
-        } = self;
-        subscriptions.keep(context, &prefix(text));
+        self.subscriptions.keep(&mut self.context, &prefix(text));
     }
 
     /// The names of all groups in the mesh, if the subscriptions have changed since this version.
@@ -115,12 +30,7 @@ impl Router {
     }
 
     pub(crate) fn retract(&mut self, text: &str) {
-        let Router {
-            context,
-            subscriptions,
-            ..
-        } = self;
-        subscriptions.release(context, &prefix(text));
+        self.subscriptions.release(&mut self.context, &prefix(text));
     }
 
     /// Whether every member that can be reached has received this announcement of this node.
@@ -161,4 +71,8 @@ impl Router {
         });
         rests.collect()
     }
+}
+
+fn prefix(text: &str) -> Vec<u8> {
+    [ANNOUNCED, text.as_bytes()].concat()
 }

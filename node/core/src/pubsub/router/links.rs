@@ -3,10 +3,11 @@
 use std::rc::Rc;
 
 use super::Router;
-use crate::mesh::{ClientId, Instance, LinkEvent, Mesh, Time};
+use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
 use crate::peers::{Arrival, Slot};
 use crate::pubsub::publish::origin::Waiting;
+use crate::pubsub::remote::members::Members;
 use crate::pubsub::remote::outgoing::OnAck;
 use crate::pubsub::subscribers::receiver::Receiver;
 use crate::stats::Amount;
@@ -16,8 +17,6 @@ use crate::wire::{BadMessage, Batch, Carried};
 impl Router {
     /// The link that this node dialed is up.
     pub fn handle_link_up(&mut self, peer: Instance, now: Time) {
-        let up = |mesh: &mut Mesh| mesh.handle_link(peer, LinkEvent::Up, now);
-        self.context.feed_mesh(up);
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         let slot = self.members.meet(context, in_flight, peer);
         context.peers.get_mut(slot).handle_link_up(now);
@@ -30,7 +29,6 @@ impl Router {
     /// The link that this node dialed is down.
     pub fn handle_link_down(&mut self, peer: Instance, now: Time) {
         let context = self.context.at(now);
-        context.feed_mesh(|mesh| mesh.handle_link(peer, LinkEvent::Down, now));
         if let Some(slot) = context.peers.find(peer) {
             context.peers.get_mut(slot).handle_link_down();
             self.members.forget_if_unused(context, slot);
@@ -119,7 +117,7 @@ impl Router {
         }
         let (own, blocked) = (&mut self.subscriptions, &self.receiver.blocked);
         let context = &mut self.context;
-        let next = self.members.next_due(context, own, blocked, slot);
+        let next = Members::next_due(context, own, blocked, slot);
         let mut clients = || self.named.next_due(context, peer);
         let next = next.or_else(|| Some((clients()?, OnAck::Other)));
         let (state, now) = (self.context.peers.get_mut(slot), self.context.now);

@@ -10,9 +10,6 @@ use crate::pubsub::{ClientStats, PeerStats, Stats, TopicStats};
 use crate::stats::Amount;
 use crate::wire::Carried;
 
-/// Reads the state of a [`Router`].
-pub type Queries<'a> = &'a Router;
-
 /// Messages that this node still has to hand over.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Left {

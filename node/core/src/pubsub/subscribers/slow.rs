@@ -1,6 +1,6 @@
 //! Slow subscribers: reports when a queue becomes full, and when it has recovered. `Lane::push`
 //! drops the messages if a queue is full, and `enforce_budget` if all queues take too much memory.
-//! The messages of a slow group are dropped in `queues/pushes.rs`.
+//! The messages of a slow group are dropped in `queues/pusher.rs`.
 //!
 //! The queue of a slow subscriber can become full and have room again thousands of times a second.
 //! All this is one episode. It ends when half of the queue is free and nothing was dropped for a

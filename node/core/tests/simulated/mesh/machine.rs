@@ -3,9 +3,6 @@
 use bytes::Bytes;
 use zmesh_core::mesh::{ClientId, Instance, Time, Topology};
 use zmesh_core::output::Output;
-use zmesh_core::services;
-
-use crate::support::span;
 
 /// A whole core, or one of its parts.
 pub(crate) trait Machine {
@@ -35,58 +32,4 @@ pub(crate) trait Machine {
 pub(crate) trait Edge: Machine {
     fn handle_frames(&mut self, client: ClientId, chunk: &Bytes, now: Time);
     fn take_bytes(&mut self, client: ClientId, now: Time) -> Option<Bytes>;
-}
-
-/// Implements the methods that have the same name in all parts. The braces contain the others.
-macro_rules! machine {
-    ($module:ident::$core:ident { $($rest:item)* }) => {
-        impl Machine for $module::$core {
-            type Message = zmesh_core::wire::$module::Message;
-
-            fn poll_output(&mut self) -> Option<Output> {
-                Self::poll_output(self)
-            }
-
-            fn next_deadline(&self) -> Option<Time> {
-                Self::next_deadline(self)
-            }
-
-            fn handle_timeout(&mut self, now: Time) {
-                Self::handle_timeout(self, now);
-            }
-
-            fn handle_topology(&mut self, topology: Topology, now: Time) {
-                let here = topology.peers.iter().map(|it| it.instance).collect();
-                Self::handle_topology(self, here, topology.ring, now);
-            }
-
-            fn take_message(&mut self, peer: Instance) -> Option<Self::Message> {
-                Self::take_message(self, peer)
-            }
-
-            fn handle_message(&mut self, peer: Instance, message: Self::Message, now: Time) {
-                Self::handle_message(self, peer, message, now);
-            }
-
-            $($rest)*
-        }
-    };
-}
-
-machine! {
-    services::Services {
-        fn handle_new_link(&mut self, peer: Instance, now: Time) {
-            self.handle_link_up(peer, now);
-        }
-    }
-}
-
-impl Edge for services::Services {
-    fn handle_frames(&mut self, client: ClientId, chunk: &Bytes, now: Time) {
-        self.handle_client_message(client, chunk, &span(chunk), now);
-    }
-
-    fn take_bytes(&mut self, client: ClientId, _: Time) -> Option<Bytes> {
-        self.take_segment(client)
-    }
 }

@@ -1,9 +1,10 @@
 //! A node with a client and a link to a peer, whose messages the test defines.
 
-use zmesh_core::mesh::{ClientId, Instance, Time, Topology};
+use zmesh_core::mesh::{ClientId, Instance, LinkEvent, Mesh, Time, Topology};
 use zmesh_core::pubsub::{Limits, Router};
 
 use super::plan::Plan;
+use crate::mesh::{Driven, Part};
 use crate::support;
 
 pub(crate) const CLIENT: ClientId = ClientId(1);
@@ -17,16 +18,49 @@ pub(crate) fn topology() -> Topology {
 }
 
 /// A core with a linked peer, and with high limits.
-pub(crate) fn linked() -> Router {
+pub(crate) fn linked() -> Driven<Router> {
     let limits = Limits {
         connection_budget: 1 << 20,
         subscriptions: 1_000_000,
         ..Plan::direct().limits()
     };
-    let mut router = Router::new(ME, limits, Time::ZERO);
-    router.handle_topology(topology(), Time::ZERO);
-    router.handle_link_up(PEER, Time::ZERO);
+    let mut router = Driven::new(ME, Router::new(ME, limits, Time::ZERO));
+    router.set_topology(topology(), Time::ZERO);
+    router.link_up(Time::ZERO);
     router.handle_accepted(PEER, Time::ZERO);
     router.handle_client_opened(CLIENT);
     router
+}
+
+impl Part for Router {
+    fn deadline(&self) -> Option<Time> {
+        Some(self.next_deadline())
+    }
+
+    fn take_mesh(&mut self, mesh: &Mesh, _: Time) {
+        self.handle_mesh(mesh);
+    }
+}
+
+/// The inputs that a core passes to both its mesh and its router.
+impl Driven<Router> {
+    pub(crate) fn set_topology(&mut self, topology: Topology, now: Time) {
+        self.feed(now, |it| it.handle_topology(&topology, now));
+        self.handle_topology(topology, now);
+    }
+
+    pub(crate) fn link_up(&mut self, now: Time) {
+        self.handle_link(PEER, LinkEvent::Up, now);
+        self.handle_link_up(PEER, now);
+    }
+
+    pub(crate) fn link_down(&mut self, now: Time) {
+        self.handle_link(PEER, LinkEvent::Down, now);
+        self.handle_link_down(PEER, now);
+    }
+
+    pub(crate) fn tick(&mut self, now: Time) {
+        self.feed(now, |it| it.handle_timeout(now));
+        self.handle_timeout(now);
+    }
 }

@@ -72,7 +72,7 @@ fn a_member_whose_session_ended_gets_messages_again_when_it_answers_a_ping() {
     while router.is_linked(PEER) {
         assert!(now < Duration::from_secs(30), "its session ends after 20 s");
         now = router.next_deadline();
-        router.handle_timeout(now);
+        router.tick(now);
     }
     router.handle_link_alive(PEER, now);
     publish(&mut router, now);
@@ -113,10 +113,12 @@ fn messages_of_a_pause_follow_those_that_a_dead_owner_had() {
     let topic = owned.expect("the peer owns half of the topics");
     publish_on(&mut router, &topic, Time::ZERO);
     let now = router.next_deadline() + Duration::from_secs(2);
+    // The mesh notices the pause.
+    router.feed(now, |_| {});
     publish_on(&mut router, &topic, now);
     assert!(!router.may_read(CLIENT), "the peer has yet to answer");
     router.handle_refused(PEER, now);
-    router.handle_topology(without_peer(), now);
+    router.set_topology(without_peer(), now);
     let segments = std::iter::from_fn(|| router.take_segment(SUBSCRIBER, now));
     assert_eq!(segments.map(|it| it.messages).sum::<u32>(), 2);
 }
@@ -148,13 +150,13 @@ fn a_forgotten_member_can_continue_its_session() {
         Time::ZERO,
     );
     router.handle_joined(Time::ZERO);
-    router.handle_link_down(PEER, Time::ZERO);
+    router.link_down(Time::ZERO);
     router.handle_accepted_closed(PEER);
-    router.handle_topology(without_peer(), Time::ZERO);
+    router.set_topology(without_peer(), Time::ZERO);
     let mut now = Time::ZERO;
     while now < Duration::from_secs(60) {
         now = router.next_deadline();
-        router.handle_timeout(now);
+        router.tick(now);
     }
     assert!(!router.has_member(PEER));
     router.handle_accepted(PEER, now);
@@ -163,7 +165,7 @@ fn a_forgotten_member_can_continue_its_session() {
         [Message::Begin { epoch: 1, next: 3 }, last],
         now,
     );
-    router.handle_link_up(PEER, now);
+    router.link_up(now);
     publish(&mut router, now);
     assert!(carries_messages(&mut router));
 }
@@ -222,7 +224,7 @@ fn no_publisher_waits_for_a_member_that_has_left() {
         left: HashSet::from([PEER]),
         ..topology()
     };
-    router.handle_topology(left, Time::ZERO);
+    router.set_topology(left, Time::ZERO);
     let pause = Message::Pause {
         publishers: vec![CLIENT.0],
         is_full: true,

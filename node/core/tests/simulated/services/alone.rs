@@ -11,11 +11,12 @@ use zmesh_core::settings::ServiceRule;
 use zmesh_core::wire::services::{Message, Patience, Registration, RequestId};
 use zmesh_zmtp::frames::{Item, item_at};
 
+use crate::mesh::Driven;
 use crate::support::{FRAMES, message, messages, ring};
 
 /// A single node with a client, and the messages of the client.
 pub(crate) struct Alone {
-    pub(crate) services: Services,
+    pub(crate) services: Driven<Services>,
     pub(crate) now: Time,
 }
 
@@ -41,11 +42,11 @@ impl Alone {
 
     /// A node that knows these others. The first of them owns everything.
     pub(crate) fn beside(others: &[u64], limits: Limits) -> Self {
-        let mut services = Services::new(ME, limits);
+        let mut services = Driven::new(ME, Services::new(ME, limits));
         let now = Duration::from_secs(10);
         let others_but_me = others.iter().filter(|it| **it != ME.0);
         let here = others_but_me.map(|it| Instance(*it)).collect();
-        services.handle_topology(here, ring(&BTreeSet::from([others[0]])), now);
+        services.handle_members(here, ring(&BTreeSet::from([others[0]])), now);
         services.handle_client_opened(CLIENT);
         Self { services, now }
     }
@@ -153,7 +154,7 @@ fn a_request_that_timed_out_is_not_executed_when_its_owner_is_declared_dead() {
     node.send(&[b"risk", b"new"]);
     node.pass(Duration::from_secs(4));
     let own = ring(&BTreeSet::from([ME.0]));
-    node.services.handle_topology(HashSet::new(), own, node.now);
+    node.services.handle_members(HashSet::new(), own, node.now);
     let given = node.received(worker).into_iter().map(|it| it[1].clone());
     assert_eq!(given.collect::<Vec<_>>(), [b"new"]);
 }
@@ -205,7 +206,7 @@ fn requests_of_the_previous_owner_wait_until_this_node_knows_that_it_is_the_owne
     assert_eq!(node.sent(requester), []);
     let here = HashSet::from([previous, requester]);
     let own = ring(&BTreeSet::from([ME.0]));
-    node.services.handle_topology(here, own, node.now);
+    node.services.handle_members(here, own, node.now);
     node.send(&[b"$zmesh.serve", b"risk", b"1"]);
     assert_eq!(node.replies().len(), 1);
     node.pass(Duration::from_secs(1));
@@ -286,10 +287,10 @@ fn a_worker_behind_a_blocked_link_gets_no_requests() {
         bytes: 3000,
         ..Limits::default()
     };
-    let mut owner = Services::new(ME, limits);
+    let mut owner = Driven::new(ME, Services::new(ME, limits));
     let now = Duration::from_secs(10);
     let here = HashSet::from([Instance(1), Instance(3)]);
-    owner.handle_topology(here, ring(&BTreeSet::from([ME.0])), now);
+    owner.handle_members(here, ring(&BTreeSet::from([ME.0])), now);
     for node in [1, 3] {
         let registration = Registration {
             service: "risk".into(),

@@ -323,8 +323,7 @@ fn new_owner() -> Alone {
     let mut node = Alone::single();
     node.services.handle_client_opened(WORKER);
     let ring = new_ring(&BTreeSet::from([ME.0]));
-    node.services
-        .handle_topology(HashSet::new(), ring, node.now);
+    node.services.handle_members(HashSet::new(), ring, node.now);
     node
 }
 
@@ -335,7 +334,7 @@ fn a_query_for_a_service_is_answered_although_its_owner_changes() {
     let next = Instance(1);
     let ring = new_ring(&BTreeSet::from([next.0]));
     node.services
-        .handle_topology(HashSet::from([next]), ring, node.now);
+        .handle_members(HashSet::from([next]), ring, node.now);
     let passed_on = node.sent(next).into_iter().find_map(|it| match it {
         Message::Ask {
             id, service, body, ..
