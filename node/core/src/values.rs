@@ -113,7 +113,7 @@ impl Kept {
 
     /// Replaces the topic rules, and the memory that kept messages may take.
     pub fn handle_rules(&mut self, rules: &[TopicRule], bytes: usize, now: Time) {
-        self.context.now = now;
+        self.enter(now);
         self.copies.values_mut().set_rules(rules, bytes, now);
         if rules.iter().any(|rule| rule.keep > 0) {
             self.activate();
@@ -123,6 +123,16 @@ impl Kept {
     /// Replaces the topics of restricted clients.
     pub(crate) fn handle_shares(&mut self, shares: crate::settings::Shares) {
         self.copies.values_mut().set_shares(shares);
+    }
+
+    /// Sets the time of an input.
+    fn enter(&mut self, now: Time) {
+        // The core sees a pause only in a gap between two inputs. An overloaded node can also miss
+        // its tick while inputs arrive.
+        if let Some(deadline) = self.next_tick.filter(|at| *at < now) {
+            self.context.mesh.handle_deadline(deadline, now);
+        }
+        self.context.now = now;
     }
 
     /// The next output, oldest first. The driver must drain all outputs after each input.
@@ -168,7 +178,7 @@ impl Kept {
 
     /// The node has joined the mesh.
     pub fn handle_joined(&mut self, now: Time) {
-        self.context.now = now;
+        self.enter(now);
         self.has_joined = true;
         self.review();
     }
@@ -213,7 +223,7 @@ impl Kept {
 
     /// A session to a node begins. Earlier messages may be lost.
     pub fn handle_session(&mut self, peer: Instance, now: Time) {
-        self.context.now = now;
+        self.enter(now);
         self.context.forget_messages(peer);
         if !self.is_active() {
             return;
@@ -229,7 +239,7 @@ impl Kept {
 
     /// An origin has sent messages to this node, as the owner of their partition.
     pub fn handle_record(&mut self, record: Record, now: Time) {
-        self.context.now = now;
+        self.enter(now);
         self.activate();
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
         if self.owner.refuse_if_delayed(context, &record) {
@@ -251,7 +261,7 @@ impl Kept {
 
     /// Asks a node, which can be this one, for kept messages.
     pub fn fetch(&mut self, node: Instance, fetch: Fetch, now: Time) {
-        self.context.now = now;
+        self.enter(now);
         if node == self.context.me {
             self.handle_fetch(node, &fetch);
         } else {
@@ -291,7 +301,7 @@ impl Kept {
 
     /// The deadline has passed.
     pub fn handle_timeout(&mut self, now: Time) {
-        self.context.now = now;
+        self.enter(now);
         if self.claims.take_retry(now) {
             self.review();
         }

@@ -22,8 +22,8 @@ const SLICES: u16 = 64;
 /// The copies at this node. Other parts can read their logs, but not change them.
 ///
 /// Invariant: only the log of an owned partition has a replica, and only another log is one. The
-/// values include the records of a log up to [`Log::stored`]. An owner stores and publishes a
-/// record only after its replica has acked it.
+/// values include the records of a log up to [`Log::stored`]. An owner publishes nothing while
+/// its replica is incomplete.
 #[derive(Debug, Default)]
 pub(super) struct Copies {
     values: Values,

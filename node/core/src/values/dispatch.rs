@@ -10,7 +10,7 @@ use crate::wire::values::{KEPT, Message, Part, Stamped, State};
 impl Kept {
     /// A message has arrived over the link from a node.
     pub fn handle_message(&mut self, from: Instance, message: Message, now: Time) {
-        self.context.now = now;
+        self.enter(now);
         self.activate();
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
         let (owner, offers, claims) = (&mut self.owner, &mut self.offers, &mut self.claims);

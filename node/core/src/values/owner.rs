@@ -18,8 +18,8 @@ use crate::wire::values::{KEPT, LastRecord, Message, Record};
 
 /// The records and offers that this node has received as an owner, until it has acked them.
 ///
-/// Invariant: each record is added to its log, held or refused. A record is published, and an offer
-/// is confirmed, only when the replica has acked it, or if there is no other node for a replica.
+/// Invariant: each new record is added to its log, held or refused. Records are published and
+/// offers confirmed only after the replica's ack, or if there is no other node for a replica.
 #[derive(Debug, Default)]
 pub(super) struct Owner {
     /// Records for partitions that this node does not own yet, by origin, partition and number. An

@@ -38,7 +38,7 @@ impl Kept {
         clocks: Clocks,
         now: Time,
     ) {
-        self.context.now = now;
+        self.enter(now);
         self.activate();
         if Partition::new(partition).is_some() {
             self.copies
@@ -75,7 +75,7 @@ impl Kept {
     }
 
     pub(crate) fn handle_synced(&mut self, now: Time) {
-        self.context.now = now;
+        self.enter(now);
         self.replicas.handle_synced(&mut self.context);
         let syncs = self.owner.syncs_mut();
         syncs.handle_own_synced(&mut self.context, &self.copies);
@@ -118,7 +118,7 @@ impl Kept {
         outcomes: &mut Outcomes,
         now: Time,
     ) -> PartitionSet {
-        self.context.now = now;
+        self.enter(now);
         self.activate();
         let (readable, values) = (self.readable(), self.copies.values_mut());
         let added = backup::add(values, &readable, partitions, clocks, again, outcomes, now);
