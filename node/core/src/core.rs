@@ -81,7 +81,7 @@ impl Core {
     pub fn new(me: Instance, limits: Limits, now: Time) -> Self {
         let (mesh, outputs) = (Mesh::new(me), VecDeque::new());
         Self {
-            patterns: Patterns::new(&mesh, limits, now),
+            patterns: Patterns::new(me, limits, now),
             context: Context { mesh, now, outputs },
             rules: MeshRules::new(me),
             clients: Clients::default(),

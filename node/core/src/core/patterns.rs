@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use super::Limits;
 use super::context::Context;
-use crate::mesh::{Instance, Mesh, Time};
+use crate::mesh::{Instance, Time};
 use crate::output::Output;
 use crate::pubsub::Router;
 use crate::queues::Queues;
@@ -36,8 +36,7 @@ pub(super) struct Patterns {
 }
 
 impl Patterns {
-    pub(super) fn new(mesh: &Mesh, limits: Limits, now: Time) -> Self {
-        let me = mesh.me();
+    pub(super) fn new(me: Instance, limits: Limits, now: Time) -> Self {
         Self {
             router: Router::new(me, limits.router, now),
             services: Services::new(me, limits.services),
