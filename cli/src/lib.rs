@@ -44,7 +44,18 @@ use crate::windows::service as service_manager;
 
 /// Runs the command on the command line.
 pub fn main() -> std::process::ExitCode {
-    let command = args::Cli::command().mut_subcommands(|verb| verb.mut_args(without_empty));
+    run(args::Cli::command())
+}
+
+/// Like [`main`], with a commit that `--version` shows.
+#[doc(hidden)]
+pub fn main_with_commit(commit: &str) -> std::process::ExitCode {
+    let version = format!("{} ({commit})", env!("CARGO_PKG_VERSION"));
+    run(args::Cli::command().version(&*version.leak()))
+}
+
+fn run(command: clap::Command) -> std::process::ExitCode {
+    let command = command.mut_subcommands(|verb| verb.mut_args(without_empty));
     let matches = command.try_get_matches_from(arguments());
     let parsed = matches.and_then(|matches| {
         let access = access::AccessArgs::of_verb(&matches)?;

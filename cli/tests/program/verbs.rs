@@ -8,6 +8,14 @@ use zmesh_node::zmtp::greeting::{TOPIC, ready_to_send};
 
 use crate::support::{Program, bound, http_answer, http_answers, run, subscription, zmesh};
 
+/// The scripts that build packages rely on this.
+#[test]
+fn the_version_is_the_second_word() {
+    let printed = run(&["--version"]).stdout;
+    let words: Vec<&str> = printed.split_whitespace().collect();
+    assert_eq!(words[..2], ["zmesh", env!("CARGO_PKG_VERSION")]);
+}
+
 #[test]
 fn completions_are_printed_for_every_shell() {
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
