@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use zmesh_node::auth::Guard;
-use zmesh_node::config::Security;
+use zmesh_node::settings::Security;
 
 use crate::private;
 

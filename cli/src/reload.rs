@@ -73,34 +73,27 @@ impl Reloader {
             Ok(settings) => settings,
             Err(poisoned) => poisoned.into_inner(),
         };
-        let reload = match Settings::load(&self.sources) {
-            Err(error) => Reload::Refused(format!("{error:#}")),
-            Ok(new) => self.apply(&mut settings, new),
+        let Err(why) = self.apply(&mut settings) else {
+            return true;
         };
-        let accepted = !matches!(reload, Reload::Refused(_));
-        self.node.reload(reload);
-        accepted
+        self.node.reload(Reload::Refused(why));
+        false
     }
 
     /// Applies all changes, or none if one of them is refused.
-    fn apply(&self, settings: &mut Settings, new: Settings) -> Reload {
-        let changes = match compare(settings, &new) {
-            Ok(changes) if changes.is_empty() => return Reload::Unchanged,
-            Ok(changes) => changes,
-            Err(why) => return Reload::Refused(why),
-        };
-        if let Err(error) = new.node.check() {
-            return Reload::Refused(error.to_string());
+    fn apply(&self, settings: &mut Settings) -> Result<(), String> {
+        let new = Settings::load(&self.sources).map_err(|error| format!("{error:#}"))?;
+        let changes = compare(settings, &new)?;
+        if changes.is_empty() {
+            self.node.reload(Reload::Unchanged);
+            return Ok(());
         }
-        if let Err(error) = self.filter.set(&new.log) {
-            return Reload::Refused(format!("{error:#}"));
-        }
+        new.node.check().map_err(|error| error.to_string())?;
+        self.filter.set(&new.log).map_err(|it| format!("{it:#}"))?;
         *settings = new;
         self.token.update(&settings.node.security);
-        Reload::Changed {
-            config: Box::new(settings.node.clone()),
-            changes,
-        }
+        self.node.apply(settings.node.clone(), changes);
+        Ok(())
     }
 }
 

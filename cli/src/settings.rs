@@ -28,14 +28,14 @@ use catalogue::{DATA_DIR, SETTINGS, Setting};
 use endpoints::EndpointSetting;
 use given::Given;
 use security::KeyFiles;
-pub(crate) use zmesh_node::config::units;
-use zmesh_node::config::{ANY_CLIENT, Config};
+pub(crate) use zmesh_node::settings::units;
+use zmesh_node::settings::{ANY_CLIENT, NodeConfig};
 
 /// All settings of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
     /// The settings of the node library.
-    pub(crate) node: Config,
+    pub(crate) node: NodeConfig,
     /// The log filter, such as `info`.
     pub(crate) log: String,
     /// The log format.
@@ -105,7 +105,7 @@ impl Settings {
     /// The defaults, without a name yet.
     pub(crate) fn defaults() -> Self {
         Self {
-            node: Config::named(""),
+            node: NodeConfig::named(""),
             log: "info".into(),
             log_format: LogFormat::Text,
             key_files: KeyFiles::default(),

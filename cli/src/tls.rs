@@ -61,7 +61,7 @@ pub(crate) fn config(node: &Address) -> TlsConfig {
         let of_system = || roots(&rustls_native_certs::load_native_certs().certs);
         config = config.root_certs(ROOTS.get_or_init(of_system).clone());
     }
-    let provider = zmesh_node::config::Tls::provider();
+    let provider = zmesh_node::settings::Tls::provider();
     config.unversioned_rustls_crypto_provider(provider).build()
 }
 

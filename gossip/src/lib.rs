@@ -8,6 +8,9 @@
 //! A [`Member`] record contains what is known about a node. Records form a lattice
 //! ([`Member::merge`]), so they can arrive in any order, repeatedly, and on any way. Everything
 //! else in this crate creates records or spreads them. `gossip.rs` lists the mechanisms.
+//!
+//! The public structs and enums get no new fields or variants. A record grows through
+//! [`Member::fields`], and [`Gossip`] through new methods.
 
 #![no_std]
 

@@ -19,8 +19,8 @@ pub(crate) use self::links::{LinkTls, Secured};
 pub use self::sealing::Sealing;
 pub use self::tokens::{sign_token, token_key};
 pub(crate) use self::web::{Credential, Grant, NEEDS_PASSWORD};
-use crate::config::{ANY_CLIENT, ClientRule, Endpoint, PlainClients, Role, Security};
 use crate::keys::PublicKey;
+use crate::settings::{ANY_CLIENT, ClientRule, Endpoint, PlainClients, Role, Security};
 use crate::zmtp::handshake::{Keys, Policy};
 
 /// The first byte of an encrypted gossip packet. Others begin with their version, a small number.
@@ -60,7 +60,8 @@ pub enum Closed {
 
 impl Guard {
     /// Creates a guard with these settings.
-    pub fn new(settings: Security) -> Self {
+    pub fn new(settings: impl Into<Security>) -> Self {
+        let settings: Security = settings.into();
         let used = settings
             .keys
             .iter()

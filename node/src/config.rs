@@ -1,35 +1,28 @@
-//! The configuration of a node: every setting, its default, and the trade-off behind it.
+//! The settings of a node, for programs that embed one.
+//!
+//! Programs may name every field and variant of these types, so the types get no new ones. A node
+//! converts a [`Config`] to a [`NodeConfig`], which can grow.
 
-mod checks;
 mod endpoints;
-mod limits;
-mod links;
+mod rules;
 mod security;
-mod tls;
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub(crate) use zmesh_core::settings::SHOWN_BYTES;
-pub use zmesh_core::settings::{
-    ANY_CLIENT, ClientRule, MAX_DEADLINE, MAX_KEEP, MAX_RULES, MAX_TASK_TIME, QueueConfig,
-    QueuePolicy, QueueRule, Right, RuleSubject, ServiceRule, TopicOrder, TopicRule, WorkQueueRule,
+pub use self::endpoints::Endpoint;
+pub use self::rules::{QueueRule, ServiceRule, TopicRule, WorkQueueRule};
+pub use self::security::{ClientRule, Security};
+#[doc(inline)]
+pub use crate::settings::{
+    ANY_CLIENT, ConfigError, EndpointAddress, Limits, LinkCompression, MAX_DEADLINE,
+    MAX_ENDPOINT_CREDIT, MAX_ENDPOINTS, MAX_KEEP, MAX_RULES, MAX_TASK_TIME, NodeConfig,
+    PlainClients, QueueConfig, QueuePolicy, Right, Role, RuleSubject, SocketType, Tls, TopicOrder,
     units,
 };
 
-pub(crate) use self::checks::bracketed;
-use self::checks::{NAME_RULE, check_table, is_host_and_port, is_name, own_address, require};
-use self::endpoints::check_endpoints;
-pub use self::endpoints::{
-    Endpoint, EndpointAddress, MAX_ENDPOINT_CREDIT, MAX_ENDPOINTS, Role, SocketType,
-};
-pub use self::limits::Limits;
-pub use self::links::LinkCompression;
-pub use self::security::{PlainClients, Security};
-pub use self::tls::Tls;
-
-/// All settings of a node. [`Config::named`] gives the defaults.
+/// The settings of version 0.1. [`Config::named`] gives the defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// Name of this node, unique in its cluster, 1 to 64 bytes; its identity across restarts.
@@ -93,178 +86,91 @@ pub struct Config {
 impl Config {
     /// The defaults, for a node of this name.
     pub fn named(name: impl Into<String>) -> Self {
+        let defaults = NodeConfig::named(name);
         Self {
-            name: name.into(),
-            cluster: "zmesh".into(),
-            bind: IpAddr::V4(Ipv4Addr::LOCALHOST),
-            port: 5555,
-            gossip_port: None,
-            link_port: None,
-            advertise: None,
-            advertise_ports: None,
-            http_hosts: Vec::new(),
-            seeds: Vec::new(),
-            join_timeout: Duration::from_secs(2),
-            weight: 1,
-            zone: String::new(),
-            data_dir: None,
-            limits: Limits::default(),
-            memory_limit: None,
-            queue: QueueConfig::default(),
+            name: defaults.name,
+            cluster: defaults.cluster,
+            bind: defaults.bind,
+            port: defaults.port,
+            gossip_port: defaults.gossip_port,
+            link_port: defaults.link_port,
+            advertise: defaults.advertise,
+            advertise_ports: defaults.advertise_ports,
+            http_hosts: defaults.http_hosts,
+            seeds: defaults.seeds,
+            join_timeout: defaults.join_timeout,
+            weight: defaults.weight,
+            zone: defaults.zone,
+            data_dir: defaults.data_dir,
+            limits: defaults.limits,
+            memory_limit: defaults.memory_limit,
+            queue: defaults.queue,
             queue_rules: Vec::new(),
             topic_rules: Vec::new(),
             service_rules: Vec::new(),
             work_queue_rules: Vec::new(),
             endpoints: Vec::new(),
             security: Security::default(),
-            drain_timeout: Duration::from_secs(30),
-            link_compression: LinkCompression::default(),
+            drain_timeout: defaults.drain_timeout,
+            link_compression: defaults.link_compression,
         }
     }
-}
 
-impl Config {
-    /// A hash of the settings that should be equal on all nodes of a mesh. The drain timeout and
-    /// the compression are not included, because each host can have its own. Nor are budgets that
-    /// follow the memory.
-    pub(crate) fn digest(&self) -> u64 {
-        let Self { limits, queue, .. } = self.unfitted();
-        let queues = (queue, &self.queue_rules, &self.topic_rules);
-        let mut services = self.service_rules.clone();
-        let mut work_queues = self.work_queue_rules.clone();
-        // Ports can differ between hosts. A rule that only sets a port does not count either.
-        services.iter_mut().for_each(|rule| rule.rep_port = None);
-        work_queues
-            .iter_mut()
-            .for_each(|rule| rule.pull_port = None);
-        // Beside a rule for a prefix, such a rule restores the defaults.
-        let is_prefix = |name: &str| matches!(RuleSubject::of(name), RuleSubject::Prefix(_));
-        if !services.iter().any(|rule| is_prefix(&rule.name)) {
-            services.retain(|rule| *rule != ServiceRule::named(&rule.name));
-        }
-        if !work_queues.iter().any(|rule| is_prefix(&rule.name)) {
-            work_queues.retain(|rule| *rule != WorkQueueRule::named(&rule.name));
-        }
-        let rules = (services, work_queues);
-        let common = (&self.cluster, limits, queues, rules);
-        let hash = blake3::hash(format!("{common:?}").as_bytes());
-        let mut first = [0; 8];
-        first.copy_from_slice(&hash.as_bytes()[..8]);
-        u64::from_be_bytes(first)
-    }
-}
-
-/// An invalid setting.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{setting}: {problem}")]
-pub struct ConfigError {
-    /// Name of the setting, as in the configuration file.
-    pub setting: &'static str,
-    /// The error, and the valid values.
-    pub problem: String,
-}
-
-impl Config {
     /// Checks the values that the types allow but a node does not.
     pub fn check(&self) -> Result<(), ConfigError> {
-        let limits = &self.limits;
-        require("name", is_name(&self.name), NAME_RULE)?;
-        require("cluster", is_name(&self.cluster), NAME_RULE)?;
-        require("weight", (1..=16).contains(&self.weight), "1 to 16")?;
-        let zone = self.zone.len() <= 64 && !self.zone.contains(char::is_control);
-        require("zone", zone, "at most 64 bytes, without control characters")?;
-        let seeds = self.seeds.iter().all(|seed| is_host_and_port(seed));
-        require("seed", seeds, "HOST:PORT of another node's gossip address")?;
-        let advertise = self
-            .advertise
-            .as_deref()
-            .is_none_or(|host| !host.is_empty());
-        require(
-            "advertise",
-            advertise,
-            "a host name or address, without a port",
-        )?;
-        let message = (64..=1 << 30).contains(&limits.max_message_bytes);
-        require("max-message", message, "64 bytes to 1 GiB")?;
-        require(
-            "max-frames",
-            (1..=1 << 20).contains(&limits.max_frames),
-            "1 to 1048576",
-        )?;
-        require("max-connections", limits.max_connections > 0, "at least 1")?;
-        require(
-            "max-subscriptions",
-            limits.max_subscriptions > 0,
-            "at least 1",
-        )?;
-        let timeout = !limits.handshake_timeout.is_zero();
-        require("handshake-timeout", timeout, "longer than 0")?;
-        require(
-            "connection-budget",
-            limits.connection_budget_bytes > 0,
-            "at least 1 byte",
-        )?;
-        require(
-            "node-budget",
-            limits.node_budget_bytes > 0,
-            "at least 1 byte",
-        )?;
-        require(
-            "tasks-budget",
-            limits.tasks_budget_bytes > 0,
-            "at least 1 byte",
-        )?;
-        require("queue-size", self.queue.bytes > 0, "at least 1 byte")?;
-        let budget = self.limits.queue_budget_bytes;
-        require("queue-budget", budget > 0, "at least 1 byte")?;
-        self.check_rules()?;
-        self.security.check(self)?;
-        check_endpoints(self)?;
-        let last = self.gossip_port.is_some() && self.link_port.is_some();
-        require(
-            "port",
-            last || self.port <= u16::MAX - 2,
-            "at most 65533: two more follow it",
-        )
+        NodeConfig::from(self.clone()).check()
     }
 
-    fn check_rules(&self) -> Result<(), ConfigError> {
-        let queues = self.queue_rules.iter();
-        let queues = queues.map(|rule| (&rule.prefix, rule.problem()));
-        check_table("queue", queues.collect())?;
-        let topics = self.topic_rules.iter();
-        let topics = topics.map(|rule| (&rule.prefix, rule.problem()));
-        check_table("topic", topics.collect())?;
-        let services = self.service_rules.iter();
-        let services = services.map(|rule| (&rule.name, rule.problem()));
-        check_table("service", services.collect())?;
-        let queues = self.work_queue_rules.iter();
-        let queues = queues.map(|rule| (&rule.name, rule.problem()));
-        check_table("work-queue", queues.collect())
+    /// Sets the memory that the node may use, and lowers the budgets that do not fit into it.
+    pub fn fit_to_memory(&mut self, bytes: usize) {
+        let mut fitted = NodeConfig::from(self.clone());
+        fitted.fit_to_memory(bytes);
+        self.memory_limit = fitted.memory_limit;
+        self.limits = fitted.limits;
+        self.queue = fitted.queue;
     }
 
-    /// The client port plus an offset, unless the client port is to be a free one.
-    pub(crate) fn port_after(&self, offset: u16) -> Option<u16> {
-        (self.port != 0).then(|| self.port.saturating_add(offset))
+    /// Whether an endpoint names this rule, which then has an effect without any key. The rule for
+    /// all clients does not count, because it also restricts the client port.
+    pub fn is_endpoint_rule(&self, rule: &ClientRule) -> bool {
+        NodeConfig::from(self.clone()).is_endpoint_rule(&rule.clone().into())
     }
+}
 
-    /// The host that others connect to, with IPv6 addresses in brackets.
-    pub(crate) fn advertised_host(&self) -> Result<String, ConfigError> {
-        if let Some(host) = &self.advertise {
-            return Ok(bracketed(host));
+impl From<Config> for NodeConfig {
+    fn from(config: Config) -> Self {
+        Self {
+            name: config.name,
+            cluster: config.cluster,
+            bind: config.bind,
+            port: config.port,
+            gossip_port: config.gossip_port,
+            link_port: config.link_port,
+            advertise: config.advertise,
+            advertise_ports: config.advertise_ports,
+            http_hosts: config.http_hosts,
+            seeds: config.seeds,
+            join_timeout: config.join_timeout,
+            weight: config.weight,
+            zone: config.zone,
+            data_dir: config.data_dir,
+            limits: config.limits,
+            memory_limit: config.memory_limit,
+            queue: config.queue,
+            queue_rules: converted(config.queue_rules),
+            topic_rules: converted(config.topic_rules),
+            service_rules: converted(config.service_rules),
+            work_queue_rules: converted(config.work_queue_rules),
+            endpoints: converted(config.endpoints),
+            security: config.security.into(),
+            drain_timeout: config.drain_timeout,
+            link_compression: config.link_compression,
         }
-        if !self.bind.is_unspecified() {
-            return Ok(bracketed(&self.bind.to_string()));
-        }
-        let address = own_address(self.bind).map_err(|_| ConfigError {
-            setting: "advertise",
-            problem: format!(
-                "binding to {} does not give an address that others can reach: name the host",
-                self.bind
-            ),
-        })?;
-        Ok(bracketed(&address.to_string()))
     }
+}
+
+fn converted<T>(all: Vec<impl Into<T>>) -> Vec<T> {
+    all.into_iter().map(Into::into).collect()
 }
 
 #[cfg(test)]
@@ -272,19 +178,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_specific_port_does_not_change_the_digest() {
-        let with = |change: fn(&mut ServiceRule)| {
-            let mut rule = ServiceRule::named("upper");
-            change(&mut rule);
-            let service_rules = vec![rule];
-            Config {
-                service_rules,
-                ..Config::named("n1")
-            }
+    fn both_types_have_the_same_defaults_and_budgets() {
+        let (mut released, mut current) = (Config::named("n1"), NodeConfig::named("n1"));
+        assert_eq!(NodeConfig::from(released.clone()), current);
+        released.fit_to_memory(512 << 20);
+        current.fit_to_memory(512 << 20);
+        assert_eq!(NodeConfig::from(released), current);
+    }
+
+    /// Otherwise a mesh reports differing settings while it is upgraded.
+    #[test]
+    fn released_settings_keep_their_digest() {
+        let config = Config {
+            queue_rules: vec![QueueRule {
+                prefix: "A".into(),
+                policy: QueuePolicy::Block,
+                bytes: None,
+            }],
+            topic_rules: vec![TopicRule {
+                order: TopicOrder::Topic,
+                ..TopicRule::new("B")
+            }],
+            service_rules: vec![ServiceRule {
+                breaker: 1,
+                ..ServiceRule::named("c")
+            }],
+            work_queue_rules: vec![WorkQueueRule::named(RuleSubject::Prefix("d").rule_name())],
+            ..Config::named("n1")
         };
-        let port = with(|rule| rule.rep_port = Some(5600));
-        assert_eq!(port.digest(), Config::named("n1").digest());
-        let breaker = with(|rule| rule.breaker = 1);
-        assert_ne!(breaker.digest(), Config::named("n1").digest());
+        assert_eq!(NodeConfig::from(config).digest() >> 16, 8_618_309_632_270);
     }
 }

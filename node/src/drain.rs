@@ -25,7 +25,7 @@ pub use self::steps::{Act, Facts, Steps};
 use crate::driver::{DataHandle, Handle, Hub};
 use crate::gossip::GossipCommands;
 use crate::gossip::view::View;
-use crate::report;
+use crate::report::current as report;
 
 /// How often the state of the current step is checked.
 const POLL: Duration = Duration::from_millis(10);

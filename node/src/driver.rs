@@ -47,12 +47,12 @@ pub(crate) use self::settings::frame_limits;
 pub(crate) use self::turn::{ReadTurn, after_woken_tasks};
 use crate::auth::Guards;
 use crate::clock::uptime;
-use crate::config::{Config, Limits, LinkCompression};
 use crate::events::Events;
 use crate::gossip::GossipCommands;
 use crate::keys::PublicKey;
 use crate::listen::Pending;
 use crate::metrics::Metrics;
+use crate::settings::{Limits, LinkCompression, NodeConfig};
 use crate::zmtp::CloseReason;
 use crate::zmtp::intake::Arena;
 
@@ -204,7 +204,7 @@ pub(crate) struct Handles {
 }
 
 impl Hub {
-    pub(crate) fn new(config: &Config, handles: Handles, storage: Option<Storage>) -> Self {
+    pub(crate) fn new(config: &NodeConfig, handles: Handles, storage: Option<Storage>) -> Self {
         let mut core = Core::new(handles.me.instance, settings::limits(config), Time::ZERO);
         core.handle(Input::Clock(crate::clock::wall()), Time::ZERO);
         settings::apply(config, &mut core, Time::ZERO);

@@ -12,9 +12,9 @@ use tokio::sync::watch;
 use tokio::task::spawn_local;
 use zmesh_core::core::ClientKind;
 
-use crate::config::{Config, Endpoint, EndpointAddress, Role};
 use crate::driver::{EndpointState, Hub};
 use crate::listen::Bound;
+use crate::settings::{Endpoint, EndpointAddress, NodeConfig, Role};
 
 /// How long the subscribers and requesters of a removed endpoint may take to finish. Other programs
 /// have no limit, because their messages, tasks or replies would be lost.
@@ -44,7 +44,7 @@ struct Running {
 type Ended = watch::Receiver<()>;
 
 /// All endpoints in the settings, including the short forms.
-pub(crate) fn wanted(config: &Config) -> Vec<Wanted> {
+pub(crate) fn wanted(config: &NodeConfig) -> Vec<Wanted> {
     let long = config.endpoints.iter().cloned().map(|it| (it, false));
     let all = long.chain(config.worker_ports().map(|it| (it, true)));
     let wanted = all.map(|(endpoint, is_short_form)| Wanted {

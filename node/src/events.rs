@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::sync::mpsc;
 
 use crate::metrics::{EVENTS, Metrics};
-use crate::report::{Event, EventKind};
+use crate::report::current::{Event, EventKind};
 
 /// How many events are remembered for the HTTP API.
 const REMEMBERED: usize = 256;

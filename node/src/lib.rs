@@ -32,10 +32,16 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
+//! # Later versions
+//!
+//! A program that uses only documented items keeps compiling. Structs and enums get new fields and
+//! variants only if they are `non_exhaustive`. So new settings appear in [`NodeConfig`], which
+//! [`Node::start`] and [`ReloadHandle::apply`] take.
+//!
 //! # Reading the code
 //!
 //! This crate has the threads and the sockets. All decisions are in the crate `zmesh-core`.
-//! Begin at [`start`]. ARCHITECTURE.md shows the threads of a node, and which of them communicate.
+//! Begin at [`Node::start`]. ARCHITECTURE.md shows the threads, and which of them communicate.
 
 // Writing to a pipe that nobody reads would block. The log drops lines instead.
 #![warn(clippy::print_stderr, clippy::print_stdout)]
@@ -60,6 +66,8 @@ pub mod link;
 #[doc(hidden)]
 pub mod metrics;
 #[doc(hidden)]
+pub mod settings;
+#[doc(hidden)]
 pub mod zmtp;
 
 mod clock;
@@ -73,6 +81,6 @@ mod node;
 mod offload;
 
 pub use self::compat::*;
-pub use self::config::Config;
+pub use self::config::{Config, NodeConfig};
 pub use self::drain::StopHandle;
 pub use self::node::{Fatal, Node, Reload, ReloadHandle, StartError, start};

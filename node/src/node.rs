@@ -28,7 +28,7 @@ use self::ports::{bind, bind_endpoints, log_access, supported};
 use self::reload::Asked;
 pub use self::reload::{Reload, ReloadHandle};
 use crate::auth::Guard;
-use crate::config::{Config, ConfigError};
+use crate::config::Config;
 use crate::control::{MeshCache, Shared, Web};
 use crate::disk::{Folder, FolderError};
 use crate::drain::{Drain, StopHandle};
@@ -38,7 +38,8 @@ use crate::gossip::Gossip;
 use crate::gossip::view::View;
 use crate::listen::Bound;
 use crate::metrics::Metrics;
-use crate::report::{Event, EventKind};
+use crate::report::current::{Event, EventKind};
+use crate::settings::{ConfigError, NodeConfig};
 use crate::{control, driver, endpoints, gossip};
 
 /// How long a stopping node waits until its last HTTP answers are sent, so that programs that
@@ -97,78 +98,83 @@ pub struct Node {
 
 /// Starts a node. It is listening when this returns. `dropped_log_lines` returns how many lines the
 /// log has dropped, for the metrics.
-pub fn start(mut config: Config, dropped_log_lines: fn() -> u64) -> Result<Node, StartError> {
-    config.check()?;
-    config.bind = supported(config.bind);
-    let clients = bind("clients", "--port", &config, Some(config.port))?;
-    let link_port = config.link_port.or(config.port_after(2));
-    let links = bind("links", "--link-port", &config, link_port)?;
-    let bound = bind_endpoints(&config, &endpoints::wanted(&config))?;
-    let host = config.advertised_host()?;
-    let open = |path| Folder::open(path, &config.cluster, &config.name);
-    let disk = config.data_dir.as_deref().map(open).transpose()?;
-    let (client_port, ports) = (clients.local_addr()?.port(), config.advertise_ports);
-    let link_port = links.local_addr()?.port();
-    let client = format!("{host}:{}", ports.map_or(client_port, |it| it[0]));
-    let link = format!("{host}:{}", ports.map_or(link_port, |it| it[2]));
-    let version = env!("CARGO_PKG_VERSION");
-    let metrics = Metrics::new(&config.cluster, &config.name, version)?;
-    let (events, for_clients) = Events::new(&config.name, metrics.clone());
-    let guard = Arc::new(Guard::new(config.security.clone()));
-    let (guard, guards) = watch::channel(guard);
-    let gossip = gossip::start(gossip::Settings {
-        name: config.name.clone(),
-        cluster: config.cluster.clone(),
-        partitions: PARTITIONS.into(),
-        bind: config.bind,
-        port: config.gossip_port.or(config.port_after(1)).unwrap_or(0),
-        host,
-        advertised_port: ports.map(|it| it[1]),
-        seeds: config.seeds.clone(),
-        join_timeout: config.join_timeout,
-        zone: config.zone.clone(),
-        weight: config.weight,
-        client: client.clone(),
-        link: link.clone(),
-        versions: (wire::OLDEST, wire::PROTOCOL),
-        guards,
-        events: events.clone(),
-    })?;
-    log_access(&config);
-    log_memory(&config);
-    let status = Arc::new(Latch::default());
-    let (stop, stopped) = StopHandle::new();
-    let (reload, reloads) = ReloadHandle::new();
-    let started = Started {
-        config,
-        clients,
-        links,
-        bound,
-        disk,
-        client,
-        link,
-        gossip,
-        events,
-        guard,
-        for_clients,
-        stopped,
-        reloads,
-        dropped_log_lines,
-    };
-    Ok(Node {
-        name: started.config.name.clone(),
-        client: started.client.clone(),
-        client_port,
-        gossip: started.gossip.address().to_string(),
-        link: started.link.clone(),
-        control: spawn_control(started, Arc::clone(&status), stop.clone())?,
-        status,
-        stop,
-        reload,
-    })
+pub fn start(config: Config, dropped_log_lines: fn() -> u64) -> Result<Node, StartError> {
+    Node::start(config.into(), dropped_log_lines)
 }
 
 impl Node {
+    /// Like [`start`], with all settings of this version.
+    pub fn start(
+        mut config: NodeConfig,
+        dropped_log_lines: fn() -> u64,
+    ) -> Result<Self, StartError> {
+        config.check()?;
+        config.bind = supported(config.bind);
+        let clients = bind("clients", "--port", &config, Some(config.port))?;
+        let link_port = config.link_port.or(config.port_after(2));
+        let links = bind("links", "--link-port", &config, link_port)?;
+        let bound = bind_endpoints(&config, &endpoints::wanted(&config))?;
+        let host = config.advertised_host()?;
+        let open = |path| Folder::open(path, &config.cluster, &config.name);
+        let disk = config.data_dir.as_deref().map(open).transpose()?;
+        let (client_port, ports) = (clients.local_addr()?.port(), config.advertise_ports);
+        let link_port = links.local_addr()?.port();
+        let client = format!("{host}:{}", ports.map_or(client_port, |it| it[0]));
+        let link = format!("{host}:{}", ports.map_or(link_port, |it| it[2]));
+        let metrics = Metrics::new(&config.cluster, &config.name, env!("CARGO_PKG_VERSION"))?;
+        let (events, for_clients) = Events::new(&config.name, metrics.clone());
+        let guard = Arc::new(Guard::new(config.security.clone()));
+        let (guard, guards) = watch::channel(guard);
+        let gossip = gossip::start(gossip::Settings {
+            name: config.name.clone(),
+            cluster: config.cluster.clone(),
+            partitions: PARTITIONS.into(),
+            bind: config.bind,
+            port: config.gossip_port.or(config.port_after(1)).unwrap_or(0),
+            host,
+            advertised_port: ports.map(|it| it[1]),
+            seeds: config.seeds.clone(),
+            join_timeout: config.join_timeout,
+            zone: config.zone.clone(),
+            weight: config.weight,
+            client: client.clone(),
+            link: link.clone(),
+            versions: (wire::OLDEST, wire::PROTOCOL),
+            guards,
+            events: events.clone(),
+        })?;
+        let status = Arc::new(Latch::default());
+        let (stop, stopped) = StopHandle::new();
+        let (reload, reloads) = ReloadHandle::new();
+        let started = Started {
+            config,
+            clients,
+            links,
+            bound,
+            disk,
+            client,
+            link,
+            gossip,
+            events,
+            guard,
+            for_clients,
+            stopped,
+            reloads,
+            dropped_log_lines,
+        };
+        Ok(Self {
+            name: started.config.name.clone(),
+            client: started.client.clone(),
+            client_port,
+            gossip: started.gossip.address().to_string(),
+            link: started.link.clone(),
+            control: spawn_control(started, Arc::clone(&status), stop.clone())?,
+            status,
+            stop,
+            reload,
+        })
+    }
+
     /// Its name.
     pub fn name(&self) -> &str {
         &self.name
@@ -235,9 +241,9 @@ impl Node {
     }
 }
 
-/// What [`start`] passes to the control thread.
+/// What [`Node::start`] passes to the control thread.
 struct Started {
-    config: Config,
+    config: NodeConfig,
     clients: TcpListener,
     links: TcpListener,
     /// The listener of each endpoint that binds.
@@ -261,6 +267,8 @@ fn spawn_control(
 ) -> Result<thread::JoinHandle<()>, StartError> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let (config, gossip, events) = (started.config, started.gossip, started.events);
+    log_access(&config);
+    log_memory(&config);
     let me = gossip.me();
     let (to_http, http) = driver::http_channel();
     let (phase, phases) = watch::channel(Phase::Joining);
@@ -372,7 +380,7 @@ async fn control(
 
 /// The handles that the data thread needs from other threads.
 fn handles(
-    config: &Config,
+    config: &NodeConfig,
     gossip: &Gossip,
     events: &Events,
     guard: &watch::Sender<Arc<Guard>>,

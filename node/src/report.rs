@@ -1,6 +1,10 @@
-//! The JSON types of the HTTP API. Fields are added, but never renamed, because scripts rely on
-//! them.
+//! The JSON types of the HTTP API. Answers get new fields, but none is renamed or removed, because
+//! scripts rely on them.
+//!
+//! Only the types that are `non_exhaustive` get the new fields, too. The others ignore them.
 
+#[doc(hidden)]
+pub mod current;
 mod differences;
 mod disk;
 mod endpoints;

@@ -12,7 +12,7 @@ use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde::de::DeserializeOwned;
 use zmesh_core::disk::{Outcomes, Restored, Rows};
 use zmesh_node::disk::DataFile;
-use zmesh_node::report::{BackupPage, BackupPlan};
+use zmesh_node::report::current::{BackupPage, BackupPlan};
 
 use super::ask::AskArgs;
 use crate::address::Address;

@@ -13,7 +13,7 @@ use anyhow::Result;
 use clap::ValueEnum;
 use findings::{Finding, Snapshot};
 use serde::Serialize;
-use zmesh_node::report::{Differences, Drain, Mesh};
+use zmesh_node::report::current::{Drain, Mesh};
 
 use crate::address::Address;
 use crate::args::{Target, duration};
@@ -187,15 +187,10 @@ fn snapshot(node: &Address) -> Result<Snapshot, Finding> {
     };
     let unknown = |error| Finding::new("node", Level::Unknown, "", format!("{error:#}"));
     let mesh: Mesh = http::read(node, &body).map_err(unknown)?;
-    let Differences { differences } = http::read(node, &body).map_err(unknown)?;
     let leaving = mesh.nodes.iter().filter_map(|it| it.overview.as_ref());
     let leaving = leaving.filter(|it| it.node.state == "leaving");
     let drains = leaving.filter_map(|it| drain(&it.node.client)).collect();
-    Ok(Snapshot {
-        mesh,
-        drains,
-        differences,
-    })
+    Ok(Snapshot { mesh, drains })
 }
 
 /// The progress of a node's drain, from the node itself.

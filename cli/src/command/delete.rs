@@ -1,7 +1,7 @@
 //! `zmesh delete PREFIX`: deletes last values.
 
 use anyhow::{Result, bail};
-use zmesh_node::report::Deleted;
+use zmesh_node::report::current::Deleted;
 
 use super::ask::AskArgs;
 use crate::confirm::Confirm;

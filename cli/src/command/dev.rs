@@ -13,7 +13,7 @@ use anyhow::{Result, bail, ensure};
 use child::{Child, Event};
 pub(crate) use child::{Ready, node_command};
 use flags::{Flags, quoted};
-use zmesh_node::report::Node;
+use zmesh_node::report::current::Node;
 
 use crate::exit::Outcome;
 use crate::http::Answer;

@@ -4,7 +4,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use zmesh_node::report::{Amount, Drain};
+use zmesh_node::report::current::{Amount, Drain};
 
 use super::ask::AskArgs;
 use crate::address::Address;
@@ -194,7 +194,7 @@ fn amount(amount: Amount) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use zmesh_node::report::{DrainClient, DrainNode};
+    use zmesh_node::report::current::{DrainClient, DrainNode};
 
     #[test]
     fn a_successful_drain_prints_one_line() {

@@ -4,7 +4,7 @@ mod follow;
 
 use anyhow::{Context, Result};
 use follow::Following;
-use zmesh_node::report::Event;
+use zmesh_node::report::current::Event;
 
 use crate::args::Target;
 use crate::date;

@@ -1,7 +1,7 @@
 //! `zmesh explain TOPIC`: shows the path of messages on a topic, and the reason for it.
 
 use anyhow::Result;
-use zmesh_node::report::{Explain, ExplainNode};
+use zmesh_node::report::current::{Explain, ExplainNode};
 
 use super::ask::{AskArgs, answer};
 use crate::exit::Outcome;
@@ -140,7 +140,7 @@ fn note(report: &Explain, node: &ExplainNode) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use zmesh_node::report::LastDrop;
+    use zmesh_node::report::current::LastDrop;
 
     fn node(name: &str, subscribers: u32) -> ExplainNode {
         ExplainNode {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use zmesh_core::text;
-use zmesh_node::report::{Value, Values};
+use zmesh_node::report::current::{Value, Values};
 
 use super::ask::AskArgs;
 use crate::exit::Outcome;

@@ -176,7 +176,7 @@ pub(crate) fn run(args: &NodeArgs) -> Result<Outcome> {
     }
     // This warns about files that other users can read, so it comes after the start of the log.
     settings.read_files()?;
-    let node = zmesh_node::start(settings.node.clone(), stderr::dropped)?;
+    let node = Node::start(settings.node.clone(), stderr::dropped)?;
     stop_on_request(&node, args.stop_with_stdin)?;
     let token = Arc::new(LocalToken::new(settings.node.bind, node.client_port()));
     token.update(&settings.node.security);

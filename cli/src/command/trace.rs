@@ -3,7 +3,7 @@
 mod request;
 
 use anyhow::Result;
-use zmesh_node::report::{Hop, Trace};
+use zmesh_node::report::current::{Hop, Trace};
 
 use super::ask::AskArgs;
 use crate::exit::Outcome;

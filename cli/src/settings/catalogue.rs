@@ -6,7 +6,7 @@ mod security;
 
 use std::time::Duration;
 
-use zmesh_node::config::{QueuePolicy, ServiceRule, WorkQueueRule};
+use zmesh_node::settings::{QueuePolicy, ServiceRule, WorkQueueRule};
 
 use super::given::{Given, Refusal};
 use super::named::Named;

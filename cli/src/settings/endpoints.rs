@@ -6,8 +6,8 @@ mod parse;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use zmesh_node::config::{Endpoint, EndpointAddress};
 use zmesh_node::keys::{KeyPair, PublicKey};
+use zmesh_node::settings::{Endpoint, EndpointAddress};
 
 pub(super) use self::parse::{of_tables, read};
 use super::catalogue::Shown;

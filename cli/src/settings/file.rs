@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 use toml::de::{DeTable, DeValue};
-use zmesh_node::config::{ClientRule, ServiceRule, WorkQueueRule};
+use zmesh_node::settings::{ClientRule, ServiceRule, WorkQueueRule};
 
 use super::catalogue::SETTINGS;
 use super::given::Given;

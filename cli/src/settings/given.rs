@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use zmesh_node::config::{ClientRule, QueueRule, ServiceRule, TopicRule, WorkQueueRule};
+use zmesh_node::settings::{ClientRule, QueueRule, ServiceRule, TopicRule, WorkQueueRule};
 
 use super::endpoints::EndpointSetting;
 use super::units;

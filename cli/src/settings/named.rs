@@ -2,7 +2,7 @@
 //! variable, tables in the file. `prefix=PREFIX` or `group=GROUP` can replace the name.
 
 use toml::de::DeTable;
-use zmesh_node::config::{MAX_RULES, RuleSubject};
+use zmesh_node::settings::{MAX_RULES, RuleSubject};
 
 use super::given::{Given, Refusal};
 use super::tables::{RefusalAt, Table, refuse_twice};

@@ -4,7 +4,7 @@
 use std::ops::RangeInclusive;
 
 use toml::de::DeTable;
-use zmesh_node::config::{MAX_RULES, QueuePolicy, QueueRule};
+use zmesh_node::settings::{MAX_RULES, QueuePolicy, QueueRule};
 
 use super::given::{Given, Refusal};
 use super::tables::{RefusalAt, Table, refuse_twice};

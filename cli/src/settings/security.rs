@@ -5,8 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use zmesh_node::config::{ANY_CLIENT, ClientRule, Config, Security, Tls};
 use zmesh_node::keys::{KeyError, KeyPair, PublicKey, public_key};
+use zmesh_node::settings::{ANY_CLIENT, ClientRule, NodeConfig, Security, Tls};
 
 use super::given::{Given, Refusal};
 use super::named::Named;
@@ -227,7 +227,7 @@ fn prefixes(given: &Given) -> Result<Vec<String>, Refusal> {
 
 /// Warns about rules for clients without a key file, because only tokens can use them. The rule of
 /// an endpoint needs no file.
-pub(super) fn check_rules(config: &Config, folder: Option<&Path>) {
+pub(super) fn check_rules(config: &NodeConfig, folder: Option<&Path>) {
     let security = &config.security;
     let named = security.rules.iter().filter(|rule| rule.name != ANY_CLIENT);
     let mut named = named.filter(|rule| !config.is_endpoint_rule(rule));

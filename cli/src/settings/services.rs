@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use zmesh_node::config::{MAX_DEADLINE, ServiceRule};
+use zmesh_node::settings::{MAX_DEADLINE, ServiceRule};
 
 use super::given::{Given, Refusal};
 use super::named::Named;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use toml::de::DeTable;
 use zmesh_core::names::{RESERVED_RULE, is_reserved};
-use zmesh_node::config::{MAX_KEEP, MAX_RULES, TopicOrder, TopicRule};
+use zmesh_node::settings::{MAX_KEEP, MAX_RULES, TopicOrder, TopicRule};
 
 use super::given::{Given, Refusal};
 use super::tables::{RefusalAt, Table, refuse_twice};

@@ -2,13 +2,13 @@
 
 use zmesh_core::settings::RuleSubject;
 use zmesh_core::text::wildcard_hint;
-use zmesh_node::Config;
-use zmesh_node::config::{ANY_CLIENT, ClientRule, Right, Security};
+use zmesh_node::settings::NodeConfig;
+use zmesh_node::settings::{ANY_CLIENT, ClientRule, Right, Security};
 
 /// The prefix of the subscriptions with which clients name themselves.
 const NAMES: &str = "$zmesh.client.";
 
-pub(super) fn of(config: &Config) -> Vec<String> {
+pub(super) fn of(config: &NodeConfig) -> Vec<String> {
     let rules = &config.security.rules;
     let topics = config.topic_rules.iter().map(|it| ("topic", &it.prefix));
     let queues = config.queue_rules.iter().map(|it| ("queue", &it.prefix));

@@ -24,8 +24,8 @@ use tokio_rustls::rustls::{
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use crate::config::Tls;
 use crate::keys::{KeyPair, PublicKey};
+use crate::settings::Tls;
 
 /// The purpose of the derived key.
 const FOR_LINKS: &str = "zmesh link key 1";

@@ -9,7 +9,7 @@ use zmesh_core::text;
 
 use super::{Guard, tokens};
 use crate::clock;
-use crate::config::{ClientRule, Tls};
+use crate::settings::{ClientRule, Tls};
 
 /// The answer to a request without the password.
 pub(crate) const NEEDS_PASSWORD: &str = "this mesh has a key: `zmesh` needs --key FILE or \

@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use zmesh_core::names::MAX_PREFIX_BYTES;
 use zmesh_core::pubsub::SubscribeError;
 
-use crate::config::{Endpoint, SocketType};
+use crate::settings::{Endpoint, SocketType};
 use crate::zmtp::frames::{Item, Span, WIDEST, frames, item_at, put_header};
 
 /// Shorter messages are copied together, so that one write has fewer slices.
@@ -196,7 +196,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::config::Role;
+    use crate::settings::Role;
     use crate::zmtp::frames::message;
 
     fn endpoint(socket: SocketType, topic: Option<&str>, prefixes: &[&str]) -> Endpoint {

@@ -9,8 +9,10 @@ use bytes::Bytes;
 use zmesh_core::command;
 use zmesh_core::core::ClientKind;
 
-use crate::config::SocketType::{self, Dealer, Pub, Pull, Push, Rep, Req, Router, Sub, XPub, XSub};
 use crate::driver::EndpointState;
+use crate::settings::SocketType::{
+    self, Dealer, Pub, Pull, Push, Rep, Req, Router, Sub, XPub, XSub,
+};
 
 /// The beginning of the user name with which a REP or PULL socket names its service or queue.
 const SERVES: &[u8] = b"serve:";
@@ -128,8 +130,8 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::config::{Endpoint, Role};
     use crate::metrics::SOCKET_TYPES;
+    use crate::settings::{Endpoint, Role};
 
     fn bound(socket: SocketType, is_short_form: bool) -> EndpointState {
         let endpoint = Endpoint {

@@ -1,20 +1,10 @@
 //! Endpoints: addresses that a node binds or connects to, for programs that know nothing of zmesh.
 
-mod address;
-mod checks;
-
 use std::fmt;
 
-pub use self::address::EndpointAddress;
-pub(super) use self::checks::check_endpoints;
-use super::Config;
+use super::{EndpointAddress, Role, SocketType};
 use crate::keys::{KeyPair, PublicKey};
-
-/// The maximum number of endpoints of a node.
-pub const MAX_ENDPOINTS: usize = 1000;
-
-/// The highest `credit`. An endpoint that connects opens this many connections.
-pub const MAX_ENDPOINT_CREDIT: u32 = 1000;
+use crate::settings;
 
 /// An address that a node binds or connects to, and the program behind it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,31 +40,6 @@ pub struct Endpoint {
     pub client: Option<String>,
 }
 
-/// Which side of a connection the node is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
-    /// It listens, and programs connect.
-    Bind,
-    /// It connects to a program that listens.
-    Connect,
-}
-
-/// The socket type of a program.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "these are the names of ZeroMQ")]
-pub enum SocketType {
-    Pub,
-    XPub,
-    Sub,
-    XSub,
-    Req,
-    Dealer,
-    Rep,
-    Router,
-    Push,
-    Pull,
-}
-
 impl Endpoint {
     /// An endpoint without any further setting.
     pub fn new(role: Role, address: EndpointAddress) -> Self {
@@ -102,89 +67,36 @@ impl Endpoint {
         names.into_iter().find_map(Option::as_deref)
     }
 
-    /// The socket type that stands for all with the same meaning: PUB for XPUB, and so on.
-    pub(crate) fn pattern(&self) -> Option<SocketType> {
-        self.socket.map(SocketType::basic)
+    /// Why the endpoint is not valid, if it is not.
+    pub fn problem(&self) -> Option<String> {
+        settings::Endpoint::from(self.clone()).problem()
     }
 }
 
 /// As in the settings: `connect tcp://host:5000`.
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.role.name(), self.address)
+        settings::Endpoint::from(self.clone()).fmt(f)
     }
 }
 
-impl Role {
-    /// Its key in the settings.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Bind => "bind",
-            Self::Connect => "connect",
+impl From<Endpoint> for settings::Endpoint {
+    fn from(endpoint: Endpoint) -> Self {
+        Self {
+            role: endpoint.role,
+            address: endpoint.address,
+            socket: endpoint.socket,
+            topic: endpoint.topic,
+            service: endpoint.service,
+            queue: endpoint.queue,
+            prefixes: endpoint.prefixes,
+            credit: endpoint.credit,
+            errors: endpoint.errors,
+            failover: endpoint.failover,
+            mode: endpoint.mode,
+            server_key: endpoint.server_key,
+            key: endpoint.key,
+            client: endpoint.client,
         }
-    }
-}
-
-impl SocketType {
-    /// Every type with its name.
-    pub const ALL: [(&'static str, Self); 10] = [
-        ("PUB", Self::Pub),
-        ("XPUB", Self::XPub),
-        ("SUB", Self::Sub),
-        ("XSUB", Self::XSub),
-        ("REQ", Self::Req),
-        ("DEALER", Self::Dealer),
-        ("REP", Self::Rep),
-        ("ROUTER", Self::Router),
-        ("PUSH", Self::Push),
-        ("PULL", Self::Pull),
-    ];
-
-    /// Its name in ZeroMQ.
-    pub fn name(self) -> &'static str {
-        Self::ALL[self as usize].0
-    }
-
-    /// The type with this name.
-    pub fn named(name: &str) -> Option<Self> {
-        let found = Self::ALL.iter().find(|(it, _)| *it == name);
-        found.map(|(_, socket)| *socket)
-    }
-
-    /// The type that stands for all with the same meaning.
-    pub(crate) fn basic(self) -> Self {
-        match self {
-            Self::XPub => Self::Pub,
-            Self::XSub => Self::Sub,
-            Self::Dealer => Self::Req,
-            Self::Router => Self::Rep,
-            basic => basic,
-        }
-    }
-}
-
-impl Config {
-    /// The endpoints that `rep-port` and `pull-port` are short for.
-    pub(crate) fn worker_ports(&self) -> impl Iterator<Item = Endpoint> {
-        let bound = |port: Option<u16>, socket| {
-            let (host, port) = (self.bind.to_string(), port?);
-            let endpoint = Endpoint::new(Role::Bind, EndpointAddress::Tcp { host, port });
-            let socket = Some(socket);
-            Some(Endpoint { socket, ..endpoint })
-        };
-        let services = self.service_rules.iter().filter_map(move |rule| {
-            let (endpoint, service) = (bound(rule.rep_port, SocketType::Rep)?, rule.name.clone());
-            let service = Some(service);
-            Some(Endpoint {
-                service,
-                ..endpoint
-            })
-        });
-        let queues = self.work_queue_rules.iter().filter_map(move |rule| {
-            let (endpoint, queue) = (bound(rule.pull_port, SocketType::Pull)?, rule.name.clone());
-            let queue = Some(queue);
-            Some(Endpoint { queue, ..endpoint })
-        });
-        services.chain(queues)
     }
 }

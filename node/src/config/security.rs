@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{ANY_CLIENT, ClientRule, Config, ConfigError, Tls};
+use super::{PlainClients, Right, Tls, converted};
 use crate::keys::{KeyPair, PublicKey};
+use crate::settings;
 
 /// Decides who may connect. Without a key, everybody may, and nothing is encrypted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,152 +33,108 @@ pub struct Security {
     pub tls: Option<Tls>,
 }
 
-/// Which clients may connect without encryption.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PlainClients {
-    /// None.
-    Refuse,
-    /// Those on the node's own host.
-    Loopback,
-    /// All.
-    Allow,
-}
-
-impl PlainClients {
-    /// Every choice with its name in configuration files.
-    pub const ALL: [(&'static str, Self); 3] = [
-        ("refuse", Self::Refuse),
-        ("loopback", Self::Loopback),
-        ("allow", Self::Allow),
-    ];
-}
-
-impl Config {
-    /// Whether an endpoint names this rule, which then has an effect without any key. The rule for
-    /// all clients does not count, because it also restricts the client port.
-    pub fn is_endpoint_rule(&self, rule: &ClientRule) -> bool {
-        let mut names = self.endpoints.iter().filter_map(|it| it.client.as_ref());
-        rule.name != ANY_CLIENT && names.any(|name| *name == rule.name)
+impl From<Security> for settings::Security {
+    fn from(security: Security) -> Self {
+        Self {
+            keys: security.keys,
+            clients: security.clients,
+            plain_clients: security.plain_clients,
+            plain_nodes: security.plain_nodes,
+            rules: converted(security.rules),
+            http_token: security.http_token,
+            http_origins: security.http_origins,
+            tls: security.tls,
+        }
     }
 }
 
-impl Security {
-    /// Refuses settings that have no effect without a key, because they would leave a node open
-    /// that should be secured.
-    pub(super) fn check(&self, config: &Config) -> Result<(), ConfigError> {
-        let is_for_keys = |rule| !config.is_endpoint_rule(rule);
-        let needs_key = [
-            ("clients", self.clients.is_some()),
-            ("plain-clients", self.plain_clients.is_some()),
-            ("client", self.rules.iter().any(is_for_keys)),
-            ("http-token", self.http_token.is_some()),
-        ];
-        let set = needs_key.into_iter().find(|(_, is_set)| *is_set);
-        if let Some((setting, _)) = set.filter(|_| self.keys.is_empty()) {
-            let problem = "it needs a key: create one with `zmesh key mesh`, and use it with \
-                           --key mesh.key_secret"
-                .into();
-            return Err(ConfigError { setting, problem });
+/// The permissions of one client. Each list contains prefixes of names. If a list is unset, all
+/// names are allowed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClientRule {
+    /// The client's name, which is that of its file in the folder of clients. `*` stands for all
+    /// others.
+    pub name: String,
+    /// Topics that it may publish on.
+    pub publish: Option<Vec<String>>,
+    /// Topics that it may subscribe to, also as a member of a group.
+    pub subscribe: Option<Vec<String>>,
+    /// Services that it may send requests to.
+    pub request: Option<Vec<String>>,
+    /// Services that it may be a worker for.
+    pub serve: Option<Vec<String>>,
+    /// Work queues that it may push tasks to.
+    pub push: Option<Vec<String>>,
+    /// Work queues that it may be a worker for.
+    pub work: Option<Vec<String>>,
+}
+
+impl ClientRule {
+    /// A rule that allows everything.
+    pub const ANY: Self = Self {
+        name: String::new(),
+        publish: None,
+        subscribe: None,
+        request: None,
+        serve: None,
+        push: None,
+        work: None,
+    };
+
+    /// A rule that allows nothing.
+    pub fn nothing(name: &str) -> Self {
+        let none = || Some(Vec::new());
+        Self {
+            name: name.into(),
+            publish: none(),
+            subscribe: none(),
+            request: none(),
+            serve: none(),
+            push: none(),
+            work: none(),
         }
-        self.check_origins()?;
-        let token = self.http_token.as_ref();
-        if token
-            .is_some_and(|token| token.len() < 16 || !token.bytes().all(|it| it.is_ascii_graphic()))
-        {
-            let problem = "the password needs at least 16 ASCII characters, and no spaces".into();
-            return Err(ConfigError {
-                setting: "http-token",
-                problem,
-            });
-        }
-        Ok(())
     }
 
-    fn check_origins(&self) -> Result<(), ConfigError> {
-        let is_origin = |origin: &str| {
-            origin.split_once("://").is_some_and(|(scheme, host)| {
-                let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b".-_:[]".contains(&it);
-                let is_default = matches!(
-                    (scheme, host.rsplit_once(':')),
-                    ("http", Some((_, "80"))) | ("https", Some((_, "443")))
-                );
-                let parts = [scheme, host];
-                !is_default
-                    && parts
-                        .iter()
-                        .all(|it| !it.is_empty() && it.bytes().all(is_allowed))
-            })
+    /// The allowed prefixes of a right; `None` if all names are allowed.
+    pub fn prefixes(&self, right: Right) -> Option<&[String]> {
+        let prefixes = match right {
+            Right::Publish => &self.publish,
+            Right::Subscribe => &self.subscribe,
+            Right::Request => &self.request,
+            Right::Serve => &self.serve,
+            Right::Push => &self.push,
+            Right::Work => &self.work,
         };
-        let problem = self.http_origins.iter().find_map(|it| match &it[..] {
-            "*" if self.keys.is_empty() => Some(
-                "without a key, * would open the mesh to every web page: list the origins".into(),
-            ),
-            origin if origin != "*" && !is_origin(origin) => Some(format!(
-                "{origin:?} must be an origin as browsers send it, without a path or a default \
-                 port: https://example.org or http://localhost:8000"
-            )),
-            _ => None,
-        });
-        let setting = "http-origin";
-        problem.map_or(Ok(()), |problem| Err(ConfigError { setting, problem }))
+        prefixes.as_deref()
+    }
+
+    /// Whether this permission includes a name.
+    pub fn allows(&self, right: Right, name: &[u8]) -> bool {
+        settings::ClientRule::from(self.clone()).allows(right, name)
+    }
+
+    /// The permitted part of a subscription, as prefixes. A subscription to everything does not
+    /// include system topics. Every client may subscribe to `$zmesh.denied`.
+    pub fn narrowed(&self, asked: &[u8]) -> Vec<Vec<u8>> {
+        settings::ClientRule::from(self.clone()).narrowed(asked)
+    }
+
+    /// Whether the permissions of workers and group members differ between two rules.
+    pub fn differs_for_workers(&self, other: &Self) -> bool {
+        settings::ClientRule::from(self.clone()).differs_for_workers(&other.clone().into())
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::config::Right;
-    use zmesh_core::names::DENIED_TOPIC;
-
-    fn rule(subscribe: &[&str]) -> ClientRule {
-        let subscribe = subscribe.iter().map(|it| (*it).to_string()).collect();
-        ClientRule {
-            subscribe: Some(subscribe),
-            publish: Some(Vec::new()),
-            ..ClientRule::default()
+impl From<ClientRule> for settings::ClientRule {
+    fn from(rule: ClientRule) -> Self {
+        Self {
+            name: rule.name,
+            publish: rule.publish,
+            subscribe: rule.subscribe,
+            request: rule.request,
+            serve: rule.serve,
+            push: rule.push,
+            work: rule.work,
         }
-    }
-
-    #[test]
-    fn a_subscription_is_narrowed_to_what_is_allowed() {
-        let rule = rule(&["STOCK.", "STOCK.A", "FX.", "$zmesh."]);
-        let narrowed = |asked: &str| {
-            let narrowed = rule.narrowed(asked.as_bytes()).into_iter();
-            let narrowed = narrowed.map(|it| String::from_utf8(it).unwrap());
-            narrowed.collect::<Vec<_>>()
-        };
-        assert_eq!(narrowed("STOCK.AAPL"), ["STOCK.AAPL"]);
-        assert_eq!(narrowed("STO"), ["STOCK."]);
-        assert_eq!(narrowed(""), ["FX.", "STOCK."]);
-        assert_eq!(narrowed("$zm"), ["$zmesh."]);
-        assert_eq!(narrowed("ORDER."), Vec::<String>::new());
-    }
-
-    #[test]
-    fn an_origin_that_no_browser_sends_is_refused() {
-        let is_valid = |origin: &str| {
-            let mut config = Config::named("n1");
-            config.security.http_origins = vec![origin.into()];
-            config.check().is_ok()
-        };
-        assert!(["https://a.example", "http://[::1]:8000"].map(is_valid) == [true; 2]);
-        for origin in [
-            "*",
-            "null",
-            "a.example",
-            "https://a/",
-            "https://*.a",
-            "https://a:443",
-        ] {
-            assert!(!is_valid(origin), "{origin}");
-        }
-    }
-
-    #[test]
-    fn an_empty_list_allows_nothing_and_no_list_everything() {
-        let rule = rule(&[]);
-        assert!(!rule.allows(Right::Publish, b"A"));
-        assert!(rule.allows(Right::Request, b"A"));
-        assert_eq!(rule.narrowed(DENIED_TOPIC), [DENIED_TOPIC.to_vec()]);
     }
 }

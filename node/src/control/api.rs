@@ -32,7 +32,7 @@ use super::values::{delete_values, values, values_here};
 use super::{Shared, backup, console, runbook, web};
 use crate::driver::Phase;
 use crate::gossip::view::View;
-use crate::report;
+use crate::report::current as report;
 
 /// How many subscriptions one answer lists at most.
 const SUBSCRIPTIONS_LISTED: usize = 10_000;

@@ -22,7 +22,7 @@ use super::api::{Answer, Asked, Stopping, hash_text};
 use super::elsewhere::{ask_all, with_query};
 use super::operations::refuse_with_older_nodes;
 use crate::driver::Hub;
-use crate::report;
+use crate::report::current as report;
 
 /// The largest page or part: one message of the largest size, or the messages of one topic.
 pub(super) const MAX_BYTES: usize = 2 << 30;

@@ -13,7 +13,7 @@ use zmesh_core::workers::OutboundStats;
 
 use super::api::{Answer, Asked, Stopping};
 use crate::driver::{ClientInfo, Hub};
-use crate::report;
+use crate::report::current as report;
 
 /// How many slow connections an overview lists at most.
 const SLOW_LISTED: usize = 10;

@@ -17,7 +17,7 @@ use super::api::{Answer, Asked, Stopping, hash_text, name_of};
 use super::elsewhere::{ask_all, with_query};
 use super::services::name_in;
 use crate::gossip::view::View;
-use crate::report;
+use crate::report::current as report;
 
 #[derive(Deserialize)]
 pub(super) struct TopicQuery {

@@ -11,7 +11,6 @@ use axum::http::{Method, StatusCode, header};
 use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream;
-use serde::Serialize;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use zmesh_core::pubsub::{PeerStats, Router, Stats, TopicStats};
 use zmesh_core::{text, values};
@@ -23,7 +22,7 @@ use super::elsewhere::ask_all;
 use super::work::{MeshWork, WorkSnapshot, latency};
 use crate::driver::Hub;
 use crate::events::wall_clock_ms;
-use crate::report;
+use crate::report::current as report;
 
 /// How many streams there may be at the same time. Each gets an answer a second.
 const STREAMS: usize = 64;
@@ -55,15 +54,6 @@ impl Default for MeshCache {
             streams: Arc::new(Semaphore::new(STREAMS)),
         }
     }
-}
-
-/// The answer about the whole mesh.
-#[derive(Serialize)]
-struct MeshAnswer {
-    #[serde(flatten)]
-    mesh: report::Mesh,
-    #[serde(flatten)]
-    settings: report::Differences,
 }
 
 /// The state of the data thread at one moment.
@@ -182,10 +172,7 @@ async fn mesh_json(shared: &Shared) -> Option<Bytes> {
         return Some(json.clone());
     }
     let mesh = gather(shared).await?;
-    let ask = |hub: &Hub| hub.read(|core| core.rules().differences(hub.now()));
-    let differences = shared.data.ask(ask).await?;
-    let settings = report::Differences { differences };
-    let json = Bytes::from(serde_json::to_vec(&MeshAnswer { mesh, settings }).ok()?);
+    let json = Bytes::from(serde_json::to_vec(&mesh).ok()?);
     *last = Some((Instant::now(), json.clone()));
     Some(json)
 }
@@ -219,6 +206,8 @@ async fn gather(shared: &Shared) -> Option<report::Mesh> {
     let surplus = events.len().saturating_sub(MESH_EVENTS);
     events.drain(..surplus);
     let view = Arc::clone(&shared.view.borrow());
+    let ask = |hub: &Hub| hub.read(|core| core.rules().differences(hub.now()));
+    let differences = shared.data.ask(ask).await?;
     Some(report::Mesh {
         node: shared.name.clone(),
         cluster: shared.cluster.clone(),
@@ -228,6 +217,7 @@ async fn gather(shared: &Shared) -> Option<report::Mesh> {
         services,
         queues,
         events,
+        differences,
     })
 }
 

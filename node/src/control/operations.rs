@@ -19,7 +19,7 @@ use super::api::{Answer, Asked, Stopping};
 use super::elsewhere::{ask_all, with_query};
 use super::queues::{TASKS_LISTED, shown_frames};
 use crate::driver::Hub;
-use crate::report;
+use crate::report::current as report;
 
 /// How long an operation is repeated while its queue moves. It is shorter than the timeout of the
 /// commands.

@@ -19,7 +19,7 @@ use super::api::{Answer, Asked, Stopping};
 use super::elsewhere::{ask_all, with_query};
 use super::services::{name_in, staff};
 use crate::driver::Hub;
-use crate::report;
+use crate::report::current as report;
 use crate::zmtp::frames::frames;
 
 /// How many queues of one node are listed at most.

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use super::api::Asked;
 use super::elsewhere::{ask, travel_time};
-use crate::report::{Reach, ReachAttempt};
+use crate::report::current::{Reach, ReachAttempt};
 use crate::zmtp::handshake::{self, Keys};
 
 /// How long all attempts together may take. Other nodes wait for two seconds for this answer.

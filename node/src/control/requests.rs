@@ -16,7 +16,7 @@ use super::Shared;
 use super::api::{Answer, Asked, Stopping};
 use super::elsewhere::{ask_all, with_query};
 use crate::driver::Hub;
-use crate::report;
+use crate::report::current as report;
 
 #[derive(Deserialize)]
 pub(super) struct IdQuery {

@@ -19,12 +19,12 @@ use zmesh_partition::PARTITIONS;
 use super::Shared;
 use super::api::{Answer, Asked, Stopping, state_name};
 use super::token::Unauthenticated;
-use crate::config::QueuePolicy;
 use crate::driver::{Hub, Phase};
 use crate::gossip::view::View;
 use crate::metrics as catalogue;
 use crate::metrics::{Metrics, SOCKET_TYPES};
-use crate::report::{Disk, Endpoint};
+use crate::report::current::{Disk, Endpoint};
+use crate::settings::QueuePolicy;
 
 /// How many services and queues have their own series: as many as topics.
 const NAMED: usize = 20;

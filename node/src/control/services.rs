@@ -18,7 +18,7 @@ use super::api::{Answer, Asked, Stopping, name_of};
 use super::elsewhere::ask_all;
 use crate::driver::Hub;
 use crate::gossip::view::View;
-use crate::report;
+use crate::report::current as report;
 
 /// How many services of one node are listed at most.
 const LISTED: usize = 10_000;

@@ -21,7 +21,7 @@ use super::api::{Answer, Asked, Stopping};
 use super::elsewhere::ask_all;
 use super::explain::TopicQuery;
 use crate::gossip::view::View;
-use crate::report;
+use crate::report::current as report;
 
 /// How long the message may take.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -19,10 +19,10 @@ use super::Shared;
 use super::api::{Answer, Asked, Stopping};
 use super::elsewhere::{TIMEOUT, ask_all, with_query};
 use crate::auth::Grant;
-use crate::config::Right;
 use crate::driver::Hub;
 use crate::metrics::DENIED;
-use crate::report;
+use crate::report::current as report;
+use crate::settings::Right;
 use crate::zmtp::frames::frames;
 
 /// How many topics one answer lists at most.

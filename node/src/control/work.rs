@@ -11,7 +11,7 @@ use super::queues::describe as describe_queue;
 use super::services::{by_code, describe as describe_service, describe_asked, join};
 use crate::driver::Hub;
 use crate::gossip::view::View;
-use crate::report;
+use crate::report::current as report;
 
 /// How many services, and how many queues, one node reports.
 const OF_A_NODE: usize = 50;

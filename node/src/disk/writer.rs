@@ -11,7 +11,7 @@ use zmesh_core::core::Batch;
 use super::file::FileError;
 use super::folder::Folder;
 use crate::metrics::{DISK_SYNC, Metrics};
-use crate::report;
+use crate::report::current as report;
 
 /// How often a failed batch is repeated, and how often the log says so.
 const RETRY_EVERY: Duration = Duration::from_secs(1);

@@ -8,7 +8,7 @@ use zmesh_core::stats::Amount;
 
 use crate::driver::{ClientInfo, Hub};
 use crate::gossip::view::View;
-use crate::report;
+use crate::report::current as report;
 
 /// How many clients a report lists at most.
 const CLIENTS_LISTED: usize = 100;

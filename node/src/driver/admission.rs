@@ -8,8 +8,8 @@ use zmesh_core::core::Input;
 use zmesh_core::mesh::Time;
 
 use super::{EndpointState, Hub};
-use crate::config::ClientRule;
 use crate::keys::PublicKey;
+use crate::settings::ClientRule;
 use crate::zmtp::CloseReason;
 
 /// The rule for clients without one: everything is allowed.

@@ -10,8 +10,8 @@ use zmesh_core::settings::Right;
 
 use super::web::WebInfo;
 use super::{EndpointState, Handle};
-use crate::config::ClientRule;
 use crate::keys::PublicKey;
+use crate::settings::ClientRule;
 use crate::zmtp::stream::Peer;
 
 /// A client connection, for the HTTP API.

@@ -1,7 +1,7 @@
 //! Announces to all members which topics a connection carries to or from another mesh.
 
 use super::Hub;
-use crate::config::{Endpoint, MAX_RULES, SocketType};
+use crate::settings::{Endpoint, MAX_RULES, SocketType};
 
 /// The most that an endpoint tells another mesh about itself. Further prefixes are left out.
 const MOST_TOLD_BYTES: usize = 2 << 10;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::Hub;
 use crate::events::Events;
-use crate::report::{Difference, EventKind};
+use crate::report::current::{Difference, EventKind};
 
 /// How often the settings are compared, if any have changed. Nodes that reload at the same time
 /// rarely differ for this long.

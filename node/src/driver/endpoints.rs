@@ -7,8 +7,8 @@ use zmesh_core::core::{ClientKind, Input};
 use zmesh_core::mesh::{ClientId, Time};
 
 use super::{Handle, Hub};
-use crate::config::{Endpoint, Role, SocketType};
-use crate::report;
+use crate::report::current as report;
+use crate::settings::{Endpoint, Role, SocketType};
 use crate::zmtp::CloseReason;
 
 /// An endpoint of a running node.

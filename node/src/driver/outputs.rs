@@ -9,9 +9,9 @@ use zmesh_core::wire::services::{Code, RequestId};
 use zmesh_gossip::Member;
 
 use super::{Hub, Side, disk};
-use crate::config::SHOWN_BYTES;
 use crate::metrics::{DENIED, SUBSCRIPTION_READY};
 use crate::report::EventKind;
+use crate::settings::SHOWN_BYTES;
 use crate::zmtp::CloseReason;
 
 /// How many refused names are kept for each client and permission.

@@ -4,7 +4,7 @@ use zmesh_core::core::{self, Core, Input, Rules};
 use zmesh_core::mesh::Time;
 use zmesh_core::{pubsub, queues, services};
 
-use crate::config::{Config, Limits};
+use crate::settings::{Limits, NodeConfig};
 use crate::zmtp::frames::{FrameLimits, WIDEST};
 
 /// How much may be read ahead from all clients together. This is enough for fifty that send as fast
@@ -14,7 +14,7 @@ pub(super) const AHEAD_BYTES: usize = 512 << 20;
 /// The budget of large messages that have not arrived completely.
 pub(super) const INCOMPLETE_BYTES: usize = 128 << 20;
 
-pub(super) fn limits(config: &Config) -> core::Limits {
+pub(super) fn limits(config: &NodeConfig) -> core::Limits {
     let limits = &config.limits;
     let (requests, tasks) = (services::Limits::default(), queues::Limits::default());
     // What waits for one client or link must have room for the largest message.
@@ -46,7 +46,7 @@ pub(super) fn limits(config: &Config) -> core::Limits {
 }
 
 /// Passes the settings that can change while the core runs.
-pub(crate) fn apply(config: &Config, core: &mut Core, now: Time) {
+pub(crate) fn apply(config: &NodeConfig, core: &mut Core, now: Time) {
     let rules = Rules {
         queue: config.queue,
         queue_budget: config.limits.queue_budget_bytes,

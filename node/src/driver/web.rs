@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 
 use super::HttpPermit;
 use crate::auth::{Credential, Grant, Guard};
-use crate::config::ClientRule;
+use crate::settings::ClientRule;
 use crate::zmtp::CloseReason;
 use crate::zmtp::local::Local;
 

@@ -7,9 +7,9 @@ use tokio::task::spawn_blocking;
 
 use super::{FIRST_PAUSE, LAST_PAUSE, report_error};
 use crate::clients;
-use crate::config::{EndpointAddress, SocketType};
 use crate::driver::{EndpointState, Hub, State};
 use crate::listen::{Bound, Listener};
+use crate::settings::{EndpointAddress, SocketType};
 
 /// Accepts programs until the endpoint is removed. `bound` is its listener, if it has one already.
 pub(super) async fn run(

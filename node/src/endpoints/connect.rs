@@ -14,9 +14,9 @@ use zmesh_core::text;
 
 use super::{FIRST_PAUSE, LAST_PAUSE, loops, report_error};
 use crate::clients::{self, Shaken};
-use crate::config::{Endpoint, EndpointAddress, SocketType};
 use crate::driver::{Crossing, EndpointState, Hub, Phase, State};
 use crate::keys::KeyPair;
+use crate::settings::{Endpoint, EndpointAddress, SocketType};
 use crate::zmtp::CloseReason;
 use crate::zmtp::greeting::ENDPOINT;
 use crate::zmtp::handshake::{self, HandshakeError, Keys};

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use zmesh_core::mesh::Instance;
 
-use crate::config::Endpoint;
 use crate::driver::{Crossing, Direction, Hub};
+use crate::settings::Endpoint;
 use crate::zmtp::greeting::{CLUSTER, INSTANCE, property_of};
 
 /// How often an endpoint asks whether all nodes know its announcement. It waits as long again for

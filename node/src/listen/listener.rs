@@ -6,8 +6,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 #[cfg(unix)]
 use super::ipc::{self, SocketFile};
 use super::{listen, recover};
-use crate::config::{Endpoint, EndpointAddress};
 use crate::metrics::Metrics;
+use crate::settings::{Endpoint, EndpointAddress};
 use crate::zmtp::stream::{Peer, Stream};
 
 /// A socket that listens, before a runtime has it.

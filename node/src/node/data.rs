@@ -17,7 +17,6 @@ use zmesh_core::disk::Rows;
 use zmesh_core::mesh::Instance;
 use zmesh_gossip::NodeId;
 
-use crate::config::Config;
 use crate::disk::{Folder, Writer};
 use crate::driver::web::WebClient;
 use crate::driver::{DataHandle, Handles, Hub, Phase, Query, Storage};
@@ -27,7 +26,8 @@ use crate::link::Target;
 use crate::link::timing::JOIN_TIMEOUT;
 use crate::listen::Bound;
 use crate::metrics::DATA_LAG;
-use crate::report::Event;
+use crate::report::current::Event;
+use crate::settings::NodeConfig;
 use crate::{clients, driver, endpoints, link};
 
 /// How many queries may wait for the data thread.
@@ -54,7 +54,7 @@ pub(crate) struct DataThread {
 
 /// The settings and sockets of the data thread.
 pub(crate) struct Settings {
-    pub(crate) config: Config,
+    pub(crate) config: NodeConfig,
     pub(crate) clients: StdListener,
     pub(crate) links: StdListener,
     /// The endpoints, and the listener of each that binds at the start.

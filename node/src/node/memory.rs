@@ -1,9 +1,9 @@
 //! Logs the budgets of a node whose memory is limited.
 
-use crate::config::Config;
-use crate::config::units::show_size;
+use crate::settings::NodeConfig;
+use crate::settings::units::show_size;
 
-pub(super) fn log_memory(config: &Config) {
+pub(super) fn log_memory(config: &NodeConfig) {
     let (Some(memory), limits) = (config.memory_limit, &config.limits) else {
         return;
     };

@@ -6,9 +6,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use socket2::{Domain, Socket, Type};
 
 use super::StartError;
-use crate::config::{Config, ConfigError, EndpointAddress, PlainClients, Role};
 use crate::endpoints::Wanted;
 use crate::listen::{Bound, listen};
+use crate::settings::{ConfigError, EndpointAddress, NodeConfig, PlainClients, Role};
 
 /// `::` stands for all addresses, also on a system without IPv6.
 pub(super) fn supported(bind: IpAddr) -> IpAddr {
@@ -20,7 +20,7 @@ pub(super) fn supported(bind: IpAddr) -> IpAddr {
 }
 
 /// Logs who can connect to the node.
-pub(super) fn log_access(config: &Config) {
+pub(super) fn log_access(config: &NodeConfig) {
     let (bind, security) = (config.bind, &config.security);
     let has_key = !security.keys.is_empty();
     let needs_no_key = security.plain_clients == Some(PlainClients::Allow) || security.plain_nodes;
@@ -47,7 +47,7 @@ pub(super) fn log_access(config: &Config) {
 pub(super) fn bind(
     what: &str,
     flag: &str,
-    config: &Config,
+    config: &NodeConfig,
     port: Option<u16>,
 ) -> Result<TcpListener, StartError> {
     let address = SocketAddr::new(config.bind, port.unwrap_or(0));
@@ -71,7 +71,7 @@ pub(super) fn bind(
 
 /// Listens on the endpoints that bind. A node does not start without them.
 pub(super) fn bind_endpoints(
-    config: &Config,
+    config: &NodeConfig,
     endpoints: &[Wanted],
 ) -> Result<Vec<Option<Bound>>, StartError> {
     let bind_one = |wanted: &Wanted| {

@@ -11,6 +11,7 @@ use crate::driver::settings;
 use crate::endpoints::{Wanted, wanted};
 use crate::metrics::CONFIG_RELOADS;
 use crate::report::EventKind;
+use crate::settings::NodeConfig;
 
 /// How many reloads may wait.
 const WAITING: usize = 8;
@@ -33,9 +34,16 @@ pub enum Reload {
     Refused(String),
 }
 
+/// A [`Reload`] with all settings of this version.
+enum Update {
+    Changed(Box<NodeConfig>, String),
+    Unchanged,
+    Refused(String),
+}
+
 /// A reload, and who waits for it.
 pub(crate) struct Asked {
-    reload: Reload,
+    update: Update,
     done: oneshot::Sender<()>,
 }
 
@@ -54,9 +62,22 @@ impl ReloadHandle {
 
     /// Applies the changed settings, and logs the result in any case. Returns after that.
     pub fn reload(&self, reload: Reload) {
+        match reload {
+            Reload::Changed { config, changes } => self.apply((*config).into(), changes),
+            Reload::Unchanged => self.send(Update::Unchanged),
+            Reload::Refused(why) => self.send(Update::Refused(why)),
+        }
+    }
+
+    /// Like [`Self::reload`] with [`Reload::Changed`], with all settings of this version.
+    pub fn apply(&self, config: NodeConfig, changes: String) {
+        self.send(Update::Changed(Box::new(config), changes));
+    }
+
+    fn send(&self, update: Update) {
         let (done, wait) = oneshot::channel();
         // Both fail only if the node has ended.
-        let _ = self.sender.blocking_send(Asked { reload, done });
+        let _ = self.sender.blocking_send(Asked { update, done });
         let _ = wait.blocking_recv();
     }
 }
@@ -67,20 +88,20 @@ pub(crate) async fn follow(
     mut reloads: mpsc::Receiver<Asked>,
     endpoints: watch::Sender<Vec<Wanted>>,
 ) {
-    while let Some(Asked { reload, done }) = reloads.recv().await {
-        let result = match reload {
-            Reload::Changed { config, changes } => {
+    while let Some(Asked { update, done }) = reloads.recv().await {
+        let result = match update {
+            Update::Changed(config, changes) => {
                 let wanted = wanted(&config);
                 take_over(&shared, *config, changes).await;
                 // This comes last, because new endpoints may name new rules.
                 endpoints.send_replace(wanted);
                 "applied"
             }
-            Reload::Unchanged => {
+            Update::Unchanged => {
                 tracing::info!("settings reloaded: nothing has changed");
                 "unchanged"
             }
-            Reload::Refused(why) => {
+            Update::Refused(why) => {
                 tracing::warn!("new settings refused, the old ones stay: {why}");
                 "refused"
             }
@@ -91,7 +112,7 @@ pub(crate) async fn follow(
     }
 }
 
-async fn take_over(shared: &Shared, config: Config, changes: String) {
+async fn take_over(shared: &Shared, config: NodeConfig, changes: String) {
     shared.drain.set_timeout(config.drain_timeout);
     shared.config_hash.store(config.digest(), Ordering::Relaxed);
     let hosts = shared.http_hosts.lock();

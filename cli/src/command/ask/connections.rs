@@ -1,7 +1,7 @@
 //! `zmesh connections`: the clients of one node, which of them are slow, and its endpoints.
 
 use anyhow::Result;
-use zmesh_node::report::{Connection, Connections, Endpoint};
+use zmesh_node::report::current::{Connection, Connections, Endpoint};
 
 use super::{AskArgs, answer};
 use crate::exit::Outcome;
@@ -132,7 +132,7 @@ fn quoted(names: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use zmesh_node::report::QueuePart;
+    use zmesh_node::report::current::QueuePart;
 
     #[test]
     fn a_slow_client_is_marked() {

@@ -1,7 +1,7 @@
 //! `zmesh members`: who is in the mesh, as one node sees it.
 
 use anyhow::Result;
-use zmesh_node::report::Members;
+use zmesh_node::report::current::Members;
 
 use super::{AskArgs, answer};
 use crate::exit::Outcome;
@@ -63,7 +63,7 @@ fn started(epoch_millis: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use zmesh_node::report::Member;
+    use zmesh_node::report::current::Member;
 
     use super::*;
 

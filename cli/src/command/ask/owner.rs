@@ -1,7 +1,7 @@
 //! `zmesh owner TOPIC`: which node owns a topic.
 
 use anyhow::Result;
-use zmesh_node::report::Owner;
+use zmesh_node::report::current::Owner;
 
 use super::{OwnerArgs, answer};
 use crate::exit::Outcome;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::io::IsTerminal;
 
 use anyhow::{Result, bail};
-use zmesh_node::report::{DeadTasks, Queue, Queues, Retried, WaitingTasks};
+use zmesh_node::report::current::{DeadTasks, Queue, Queues, Retried, WaitingTasks};
 
 use super::{AskArgs, answer};
 use crate::confirm::Confirm;
@@ -319,7 +319,7 @@ fn dead_table(report: &DeadTasks) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use zmesh_node::report::Worker;
+    use zmesh_node::report::current::Worker;
 
     #[test]
     fn dead_letters_of_silent_nodes_are_reported_as_missing() {

@@ -1,7 +1,7 @@
 //! `zmesh ring`: each node's share of the ring.
 
 use anyhow::Result;
-use zmesh_node::report::Ring;
+use zmesh_node::report::current::Ring;
 
 use super::{AskArgs, answer};
 use crate::exit::Outcome;
@@ -36,7 +36,7 @@ fn table(report: &Ring) -> String {
 
 #[cfg(test)]
 mod tests {
-    use zmesh_node::report::RingShare;
+    use zmesh_node::report::current::RingShare;
 
     use super::*;
 

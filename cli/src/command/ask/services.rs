@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use zmesh_node::report::{Service, Services};
+use zmesh_node::report::current::{Service, Services};
 
 use super::{AskArgs, answer};
 use crate::exit::Outcome;
@@ -52,7 +52,7 @@ fn rows(services: &[Service]) -> String {
         let workers = &service.workers;
         let nodes: BTreeSet<&str> = workers.iter().map(|it| it.node.as_str()).collect();
         let nodes: Vec<&str> = nodes.into_iter().collect();
-        let sum = |of: fn(&zmesh_node::report::Worker) -> u32| {
+        let sum = |of: fn(&zmesh_node::report::current::Worker) -> u32| {
             thousands(workers.iter().map(|it| u64::from(of(it))).sum())
         };
         table.row([
@@ -79,7 +79,7 @@ fn failed(service: &Service) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use zmesh_node::report::Worker;
+    use zmesh_node::report::current::Worker;
 
     #[test]
     fn each_service_has_a_row_and_silent_nodes_are_named() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use zmesh_node::report::Node;
+use zmesh_node::report::current::Node;
 
 use super::{AskArgs, answer};
 use crate::exit::Outcome;

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use serde::de::DeserializeOwned;
-use zmesh_node::report::{Explain, Node};
+use zmesh_node::report::current::{Explain, Node};
 
 use super::plan::{Path, Plan};
 use crate::http;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use serde::Deserialize;
-use zmesh_node::report::Node;
+use zmesh_node::report::current::Node;
 
 use super::plan;
 use crate::command::dev::{Ready, node_command};

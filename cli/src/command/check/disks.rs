@@ -1,6 +1,6 @@
 //! The problems of disks.
 
-use zmesh_node::report::{Disk, Mesh};
+use zmesh_node::report::current::{Disk, Mesh};
 
 use super::Level;
 use super::findings::{Finding, overviews};

@@ -1,6 +1,6 @@
 //! The problems of endpoints.
 
-use zmesh_node::report::Overview;
+use zmesh_node::report::current::Overview;
 
 use super::Level;
 use super::findings::Finding;
@@ -23,7 +23,7 @@ pub(super) fn problems_of(overview: &Overview) -> impl Iterator<Item = Finding> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use zmesh_node::report::Endpoint;
+    use zmesh_node::report::current::Endpoint;
 
     #[test]
     fn only_an_endpoint_that_is_down_is_a_warning() {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
-use zmesh_node::report::{Difference, Drain, Mesh, Node, Overview};
+use zmesh_node::report::current::{Difference, Drain, Mesh, Node, Overview};
 
 use super::{Level, disks, endpoints, queues};
 use crate::output::{bytes, counted, thousands};
@@ -37,7 +37,6 @@ pub(super) struct Snapshot {
     pub(super) mesh: Mesh,
     /// The drains of the nodes that are leaving.
     pub(super) drains: Vec<Drain>,
-    pub(super) differences: Vec<Difference>,
 }
 
 /// A problem.
@@ -104,7 +103,7 @@ fn now(snapshot: &Snapshot, members: Option<u32>) -> Vec<Finding> {
     found.extend(disks::problems_of(mesh));
     found.extend(mesh.queues.iter().flat_map(queues::problems_of));
     found.extend(snapshot.drains.iter().filter_map(hanging));
-    found.extend(snapshot.differences.iter().map(differing));
+    found.extend(snapshot.mesh.differences.iter().map(differing));
     found
 }
 
@@ -294,7 +293,7 @@ fn some_of(names: &[&str]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use zmesh_node::report::{Connection, Member, MeshNode, Queue};
+    use zmesh_node::report::current::{Connection, Member, MeshNode, Queue};
 
     fn snapshot(names: &[&str]) -> Snapshot {
         let member = |name: &&str| Member {
@@ -325,7 +324,6 @@ mod tests {
         Snapshot {
             mesh,
             drains: Vec::new(),
-            differences: Vec::new(),
         }
     }
 

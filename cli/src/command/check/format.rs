@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use anyhow::Result;
 use serde_json::json;
-use zmesh_node::report::{Mesh, Overview};
+use zmesh_node::report::current::{Mesh, Overview};
 
 use super::findings::{CHECKS, Finding, by_view, living, overviews};
 use super::{Checked, Level};

@@ -1,6 +1,6 @@
 //! The problems of work queues.
 
-use zmesh_node::report::{Mesh, Queue};
+use zmesh_node::report::current::{Mesh, Queue};
 
 use super::Level;
 use super::findings::{Finding, overviews};

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use zmesh_node::Config;
+use zmesh_node::settings::NodeConfig;
 
 use super::DevArgs;
 use super::child::{FIRST_NODE, OWN_VARIABLES, Ready, SECURITY_VARIABLES, program};
@@ -18,7 +18,7 @@ const DRAIN_TIMEOUT: &str = "5s";
 pub(super) struct Flags {
     common: Vec<String>,
     /// The settings in the file, or the defaults.
-    file: Config,
+    file: NodeConfig,
     /// Whether the file has endpoints.
     has_endpoints: bool,
     /// The folder that has the data folder of each node.
@@ -31,7 +31,7 @@ impl Flags {
         let data_dir = args.data_dir.as_ref().map(std::path::absolute).transpose();
         let mut flags = Self {
             common: Vec::new(),
-            file: Config::named(""),
+            file: NodeConfig::named(""),
             has_endpoints: false,
             data_dir: data_dir.context("--data-dir must be the path of a folder")?,
         };

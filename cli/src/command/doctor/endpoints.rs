@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zmesh_node::config::EndpointAddress;
-use zmesh_node::report::{Endpoint, Mesh, Node, Overview};
+use zmesh_node::report::current::{Endpoint, Mesh, Node, Overview};
+use zmesh_node::settings::EndpointAddress;
 
 use super::{Diagnosis, Finding};
 use crate::output::{age, thousands};
@@ -146,7 +146,7 @@ fn stray_queues(mesh: &Mesh) -> Option<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use zmesh_node::report::MeshNode;
+    use zmesh_node::report::current::MeshNode;
 
     const FEED: &str = "tcp://feed:1";
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zmesh_node::report::Difference;
+use zmesh_node::report::current::Difference;
 
 use super::survey::Survey;
 use super::{Diagnosis, Finding};
@@ -26,11 +26,11 @@ pub(super) fn judge(survey: &Survey, diagnosis: &mut Diagnosis) {
     diagnosis.problems.extend(links(survey));
     diagnosis.notes.extend(members(survey));
     diagnosis.notes.extend(versions(survey));
-    for difference in &survey.differences {
+    for difference in &survey.mesh.differences {
         judge_difference(difference, diagnosis);
     }
     // The hashes of the settings only add something if no named difference explains them.
-    let mut differences = survey.differences.iter();
+    let mut differences = survey.mesh.differences.iter();
     if differences.all(|it| it.ends_in_seconds.is_some()) {
         diagnosis.notes.extend(settings(survey));
     }
@@ -51,13 +51,13 @@ fn differ<'a>(values: impl Iterator<Item = (&'a str, String)>) -> Option<String>
     (sides.len() > 1).then(|| sides.join(" / "))
 }
 
-fn nodes(survey: &Survey) -> impl Iterator<Item = &zmesh_node::report::Node> {
+fn nodes(survey: &Survey) -> impl Iterator<Item = &zmesh_node::report::current::Node> {
     let overviews = survey.mesh.nodes.iter();
     overviews.filter_map(|node| Some(&node.overview.as_ref()?.node))
 }
 
 /// Other members may have found a node whose own seeds are silent.
-fn judge_seeds(node: &zmesh_node::report::Node, diagnosis: &mut Diagnosis) {
+fn judge_seeds(node: &zmesh_node::report::current::Node, diagnosis: &mut Diagnosis) {
     if node.silent_seeds.is_empty() {
         return;
     }
@@ -218,7 +218,7 @@ fn samples<'a>(page: &'a str, name: &'a str) -> impl Iterator<Item = (&'a str, f
 mod tests {
     use super::super::survey::Seen;
     use super::*;
-    use zmesh_node::report::{Mesh, MeshNode, Node, Overview};
+    use zmesh_node::report::current::{Mesh, MeshNode, Node, Overview};
 
     fn seen(name: &str, ahead: i64, metrics: &str) -> Seen {
         Seen {
@@ -252,7 +252,6 @@ mod tests {
         };
         Survey {
             mesh,
-            differences: Vec::new(),
             reaches: Vec::new(),
             seen,
             other_nodes: Vec::new(),

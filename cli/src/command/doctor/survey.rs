@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::thread;
 
 use anyhow::{Result, bail};
-use zmesh_node::report::{Difference, Differences, Endpoints, Mesh, Node, Reach};
+use zmesh_node::report::current::{Endpoints, Mesh, Node, Reach};
 
 use crate::address::Address;
 use crate::http::Answer;
@@ -21,8 +21,6 @@ const MANY: usize = 20;
 /// The collected data.
 pub(super) struct Survey {
     pub(super) mesh: Mesh,
-    /// The settings that differ between members.
-    pub(super) differences: Vec<Difference>,
     /// Each living member's attempts to reach the others, or why it did not answer.
     pub(super) reaches: Vec<(String, Result<Reach, String>)>,
     /// The living members as seen from this machine.
@@ -66,7 +64,6 @@ impl Survey {
         };
         let mut mesh: Mesh = http::read(node, &body)?;
         add_unlisted_endpoints(node, &mut mesh);
-        let Differences { differences } = http::read(node, &body)?;
         let nodes: Vec<(String, Node)> = mesh.nodes.iter().map(|it| of_member(&mesh, it)).collect();
         if std::io::stderr().is_terminal() && nodes.len() > MANY {
             eprintln!("asking {} members", nodes.len());
@@ -79,7 +76,6 @@ impl Survey {
         let other_nodes = each(others, |address| (address.clone(), other_node(address)));
         Ok(Self {
             mesh,
-            differences,
             reaches,
             seen,
             other_nodes,
@@ -110,7 +106,7 @@ fn add_unlisted_endpoints(node: &Address, mesh: &mut Mesh) {
 
 /// Name and addresses of a living member, from the member itself or else from the node that was
 /// asked.
-fn of_member(mesh: &Mesh, node: &zmesh_node::report::MeshNode) -> (String, Node) {
+fn of_member(mesh: &Mesh, node: &zmesh_node::report::current::MeshNode) -> (String, Node) {
     if let Some(overview) = &node.overview {
         return (node.name.clone(), overview.node.clone());
     }

@@ -237,7 +237,7 @@ fn gossip_of(survey: &Survey) -> &str {
 mod tests {
     use super::super::survey::Seen;
     use super::*;
-    use zmesh_node::report::{Mesh, Node, Reach, ReachAttempt};
+    use zmesh_node::report::current::{Mesh, Node, Reach, ReachAttempt};
 
     fn attempt(peer: &str, port: &str, error: Option<&str>) -> ReachAttempt {
         ReachAttempt {
@@ -260,7 +260,6 @@ mod tests {
         Survey {
             mesh: Mesh::default(),
             reaches: reaches.collect(),
-            differences: Vec::new(),
             seen: Vec::new(),
             other_nodes: Vec::new(),
         }

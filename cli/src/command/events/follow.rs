@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use zmesh_node::report::Members;
+use zmesh_node::report::current::Members;
 
 use crate::address::Address;
 use crate::http::Answer;

@@ -178,7 +178,7 @@ impl App {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use zmesh_node::report::{Member, Mesh, MeshNode};
+    use zmesh_node::report::current::{Member, Mesh, MeshNode};
 
     fn app() -> App {
         let member = |name: &str| Member {

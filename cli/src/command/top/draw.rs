@@ -155,7 +155,7 @@ mod tests {
     use super::*;
     use ratatui::Terminal;
     use ratatui::backend::TestBackend;
-    use zmesh_node::report::{Kept, Member, Mesh, MeshNode, Node, Overview, Topic};
+    use zmesh_node::report::current::{Kept, Member, Mesh, MeshNode, Node, Overview, Topic};
 
     fn node(number: usize) -> MeshNode {
         let name = format!("node{number}");

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::time::Duration;
 
-use zmesh_node::report::{Connection, Link};
+use zmesh_node::report::current::{Connection, Link};
 
 use super::sample::{History, dropped, requests, short};
 use super::work;
@@ -355,7 +355,7 @@ fn note(client: &Connection) -> String {
 mod tests {
     use super::super::sample::Sample;
     use super::*;
-    use zmesh_node::report::{
+    use zmesh_node::report::current::{
         Connections, Links, Member, Mesh, MeshNode, Node, Overview, Queue, Service, Topic,
         WorkerTotals,
     };

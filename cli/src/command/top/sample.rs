@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 use serde::de::DeserializeOwned;
-use zmesh_node::report::{Connections, Links, Mesh, Overview};
+use zmesh_node::report::current::{Connections, Links, Mesh, Overview};
 
 use crate::address::Address;
 use crate::http;

@@ -1,6 +1,6 @@
 //! The rows of services and of work queues.
 
-use zmesh_node::report::Queue;
+use zmesh_node::report::current::Queue;
 
 use super::grid::Cell;
 use super::sample::History;

@@ -1,7 +1,7 @@
 //! `zmesh trace --request ID`: shows the steps of a request.
 
 use anyhow::Result;
-use zmesh_node::report::{RequestStep, RequestTrace};
+use zmesh_node::report::current::{RequestStep, RequestTrace};
 
 use super::TraceArgs;
 use crate::exit::Outcome;

@@ -1,6 +1,6 @@
 //! Settings for the links between nodes.
 
-use zmesh_node::config::LinkCompression;
+use zmesh_node::settings::LinkCompression;
 
 use super::security::name_of;
 use super::{LIMITS, Setting, text};

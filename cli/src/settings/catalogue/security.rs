@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use zmesh_node::config::{ClientRule, PlainClients};
+use zmesh_node::settings::{ClientRule, PlainClients};
 
 use super::{Setting, Shown, tables, text};
 use crate::settings::named::{self, Named};

@@ -1,7 +1,7 @@
 //! Parses endpoints from tables, and from `KEY=VALUE` pairs.
 
 use toml::de::{DeTable, DeValue};
-use zmesh_node::config::{Endpoint, MAX_ENDPOINT_CREDIT, MAX_ENDPOINTS, Role, SocketType};
+use zmesh_node::settings::{Endpoint, MAX_ENDPOINT_CREDIT, MAX_ENDPOINTS, Role, SocketType};
 
 use super::{EndpointSetting, NAME, is_key};
 use crate::settings::given::{Given, Refusal};

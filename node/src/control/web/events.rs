@@ -14,11 +14,11 @@ use zmesh_core::names::{DENIED_TOPIC, MAX_PREFIX_BYTES, is_name, is_reserved};
 
 use super::json::Encoder;
 use super::{Caller, Failure, Session, parameters};
-use crate::config::{ClientRule, Right};
 use crate::control::Shared;
 use crate::control::api::Asked;
 use crate::driver::web::{Refusal, STREAM_TOPICS, WebProtocol, WebSocketType};
 use crate::metrics::DENIED;
+use crate::settings::{ClientRule, Right};
 use crate::zmtp::frames::put_command;
 use crate::zmtp::heartbeat;
 use crate::zmtp::local::{Reader, Received};

@@ -1,7 +1,7 @@
 //! `zmesh queue purge`, `delete`, `discard` and `retry` with an id.
 
 use anyhow::{Result, bail};
-use zmesh_node::report::{Changed, Queue};
+use zmesh_node::report::current::{Changed, Queue};
 
 use super::{QueueArgs, find};
 use crate::exit::Outcome;

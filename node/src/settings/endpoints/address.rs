@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use crate::config::bracketed;
+use crate::settings::bracketed;
 
 /// The longest path of a Unix socket, on all systems.
 const MAX_PATH_BYTES: usize = 103;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::Config;
+use super::NodeConfig;
 
 /// Limits that keep one client from harming the node or its other clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl Default for Limits {
     }
 }
 
-impl Config {
+impl NodeConfig {
     /// Sets the memory that the node may use, and lowers the budgets that do not fit into it.
     pub fn fit_to_memory(&mut self, bytes: usize) {
         self.memory_limit = Some(bytes);
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn nodes_with_different_memory_have_the_same_settings_unless_one_is_set() {
-        let (mut small, large) = (Config::named("a"), Config::named("b"));
+        let (mut small, large) = (NodeConfig::named("a"), NodeConfig::named("b"));
         small.fit_to_memory(512 << 20);
         assert_eq!(small.limits.queue_budget_bytes, 32 << 20);
         assert_eq!(small.digest(), large.digest());

@@ -5,12 +5,12 @@ use zmesh_core::names::{RESERVED_RULE, is_reserved};
 
 use super::SocketType::{Pub, Pull, Push, Rep, Req, Router, Sub};
 use super::{Endpoint, EndpointAddress, MAX_ENDPOINT_CREDIT, MAX_ENDPOINTS, Role};
-use crate::config::{Config, ConfigError, MAX_RULES};
+use crate::settings::{ConfigError, MAX_RULES, NodeConfig};
 
 /// The longest topic or prefix. A topic is added to each message, however small that is.
 const MAX_TOPIC_BYTES: usize = 255;
 
-pub(in crate::config) fn check_endpoints(config: &Config) -> Result<(), ConfigError> {
+pub(in crate::settings) fn check_endpoints(config: &NodeConfig) -> Result<(), ConfigError> {
     let (setting, all) = ("endpoint", &config.endpoints);
     if all.len() > MAX_ENDPOINTS {
         let problem = format!("at most {MAX_ENDPOINTS}");
@@ -140,7 +140,7 @@ impl Endpoint {
         }
     }
 
-    fn unknown_client(&self, config: &Config) -> Option<String> {
+    fn unknown_client(&self, config: &NodeConfig) -> Option<String> {
         let (name, rules) = (self.client.as_ref()?, &config.security.rules);
         let is_known = rules.iter().any(|rule| rule.name == *name);
         (!is_known).then(|| format!("no [[client]] rule has the name {name:?}: add one"))
@@ -197,7 +197,7 @@ impl Endpoint {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::SocketType;
+    use crate::settings::SocketType;
 
     fn site(socket: SocketType, topic: Option<&str>, prefixes: &[&str]) -> Endpoint {
         Endpoint {
@@ -209,7 +209,7 @@ mod tests {
     }
 
     fn problem(endpoints: &[Endpoint]) -> String {
-        let mut config = Config::named("a");
+        let mut config = NodeConfig::named("a");
         config.endpoints = endpoints.to_vec();
         config.check().err().map_or(String::new(), |it| it.problem)
     }

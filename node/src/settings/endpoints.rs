@@ -1,0 +1,190 @@
+//! Endpoints: addresses that a node binds or connects to, for programs that know nothing of zmesh.
+
+mod address;
+mod checks;
+
+use std::fmt;
+
+pub use self::address::EndpointAddress;
+pub(super) use self::checks::check_endpoints;
+use super::NodeConfig;
+use crate::keys::{KeyPair, PublicKey};
+
+/// The maximum number of endpoints of a node.
+pub const MAX_ENDPOINTS: usize = 1000;
+
+/// The highest `credit`. An endpoint that connects opens this many connections.
+pub const MAX_ENDPOINT_CREDIT: u32 = 1000;
+
+/// An address that a node binds or connects to, and the program behind it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Endpoint {
+    /// Whether the node binds or connects.
+    pub role: Role,
+    /// The address.
+    pub address: EndpointAddress,
+    /// The socket type of the program. Without one, a bound endpoint is like the client port.
+    pub socket: Option<SocketType>,
+    /// The topic of a publisher or subscriber. The node adds or removes it as the first frame.
+    pub topic: Option<String>,
+    /// The service of a REQ, DEALER, REP or ROUTER socket.
+    pub service: Option<String>,
+    /// The queue of a PUSH or PULL socket.
+    pub queue: Option<String>,
+    /// Only messages whose first frame in the program begins with one of these cross the endpoint.
+    /// If it is empty, all do.
+    pub prefixes: Vec<String>,
+    /// How many requests a ROUTER socket has at a time; 1 if unset.
+    pub credit: Option<u32>,
+    /// Whether requests have the deadline of their service, and requesters get errors.
+    pub errors: bool,
+    /// Whether only one of the nodes with this `connect` address connects at a time.
+    pub failover: bool,
+    /// The permissions of a bound `ipc://` file; `0o660` if unset.
+    pub mode: Option<u32>,
+    /// The public key of the program. With it, the node connects with CURVE.
+    pub server_key: Option<PublicKey>,
+    /// The node's key for that; a random one if unset.
+    pub key: Option<KeyPair>,
+    /// The name of the client rule that applies. A client with a key of its own keeps its rule.
+    pub client: Option<String>,
+}
+
+/// Which side of a connection the node is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// It listens, and programs connect.
+    Bind,
+    /// It connects to a program that listens.
+    Connect,
+}
+
+/// The socket type of a program.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "these are the names of ZeroMQ")]
+pub enum SocketType {
+    Pub,
+    XPub,
+    Sub,
+    XSub,
+    Req,
+    Dealer,
+    Rep,
+    Router,
+    Push,
+    Pull,
+}
+
+impl Endpoint {
+    /// An endpoint without any further setting.
+    pub fn new(role: Role, address: EndpointAddress) -> Self {
+        Self {
+            role,
+            address,
+            socket: None,
+            topic: None,
+            service: None,
+            queue: None,
+            prefixes: Vec::new(),
+            credit: None,
+            errors: false,
+            failover: false,
+            mode: None,
+            server_key: None,
+            key: None,
+            client: None,
+        }
+    }
+
+    /// The topic, service or queue that the program does not send.
+    pub fn name(&self) -> Option<&str> {
+        let names = [&self.topic, &self.service, &self.queue];
+        names.into_iter().find_map(Option::as_deref)
+    }
+
+    /// The socket type that stands for all with the same meaning: PUB for XPUB, and so on.
+    pub(crate) fn pattern(&self) -> Option<SocketType> {
+        self.socket.map(SocketType::basic)
+    }
+}
+
+/// As in the settings: `connect tcp://host:5000`.
+impl fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.role.name(), self.address)
+    }
+}
+
+impl Role {
+    /// Its key in the settings.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Bind => "bind",
+            Self::Connect => "connect",
+        }
+    }
+}
+
+impl SocketType {
+    /// Every type with its name.
+    pub const ALL: [(&'static str, Self); 10] = [
+        ("PUB", Self::Pub),
+        ("XPUB", Self::XPub),
+        ("SUB", Self::Sub),
+        ("XSUB", Self::XSub),
+        ("REQ", Self::Req),
+        ("DEALER", Self::Dealer),
+        ("REP", Self::Rep),
+        ("ROUTER", Self::Router),
+        ("PUSH", Self::Push),
+        ("PULL", Self::Pull),
+    ];
+
+    /// Its name in ZeroMQ.
+    pub fn name(self) -> &'static str {
+        Self::ALL[self as usize].0
+    }
+
+    /// The type with this name.
+    pub fn named(name: &str) -> Option<Self> {
+        let found = Self::ALL.iter().find(|(it, _)| *it == name);
+        found.map(|(_, socket)| *socket)
+    }
+
+    /// The type that stands for all with the same meaning.
+    pub(crate) fn basic(self) -> Self {
+        match self {
+            Self::XPub => Self::Pub,
+            Self::XSub => Self::Sub,
+            Self::Dealer => Self::Req,
+            Self::Router => Self::Rep,
+            basic => basic,
+        }
+    }
+}
+
+impl NodeConfig {
+    /// The endpoints that `rep-port` and `pull-port` are short for.
+    pub(crate) fn worker_ports(&self) -> impl Iterator<Item = Endpoint> {
+        let bound = |port: Option<u16>, socket| {
+            let (host, port) = (self.bind.to_string(), port?);
+            let endpoint = Endpoint::new(Role::Bind, EndpointAddress::Tcp { host, port });
+            let socket = Some(socket);
+            Some(Endpoint { socket, ..endpoint })
+        };
+        let services = self.service_rules.iter().filter_map(move |rule| {
+            let (endpoint, service) = (bound(rule.rep_port, SocketType::Rep)?, rule.name.clone());
+            let service = Some(service);
+            Some(Endpoint {
+                service,
+                ..endpoint
+            })
+        });
+        let queues = self.work_queue_rules.iter().filter_map(move |rule| {
+            let (endpoint, queue) = (bound(rule.pull_port, SocketType::Pull)?, rule.name.clone());
+            let queue = Some(queue);
+            Some(Endpoint { queue, ..endpoint })
+        });
+        services.chain(queues)
+    }
+}
