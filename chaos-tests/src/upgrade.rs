@@ -1,10 +1,12 @@
 //! Upgrades a mesh node by node under load, and checks that no message, task or last value is lost.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Instant;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
+use tempfile::TempDir;
 use zmesh_node::auth::http_token;
 use zmesh_node::keys::KeyPair;
 use zmesh_node::report;
@@ -29,7 +31,7 @@ const SIZE: usize = 100;
 /// `upgrade`
 #[derive(Clone, Debug, Args)]
 pub struct UpgradeArgs {
-    /// The older program. `packaging/build-older` builds one
+    /// The older program. `packaging/build-older COMMIT` builds one
     #[arg(long, value_name = "PROGRAM")]
     pub from: PathBuf,
     /// Messages per second of all publishers together
@@ -38,13 +40,32 @@ pub struct UpgradeArgs {
     /// Give the mesh a key, so that its links are encrypted
     #[arg(long)]
     pub key: bool,
+    /// Give each node a data folder, and also upgrade a mesh that was killed whole
+    #[arg(long)]
+    pub disks: bool,
+}
+
+/// A `zmesh` program.
+struct Program {
+    path: PathBuf,
+    version: String,
+}
+
+/// What all meshes of a run have in common.
+struct Plan {
+    from: Program,
+    to: Program,
+    flags: Vec<String>,
+    disks: bool,
 }
 
 /// A mesh with its clients. Its network is dropped last, because everything runs in it.
-struct Site {
+struct Site<'a> {
+    plan: &'a Plan,
     publishers: Vec<Loader>,
     subscribers: Vec<Subscriber>,
     nodes: Vec<Node>,
+    _data: TempDir,
     network: Network,
 }
 
@@ -61,32 +82,96 @@ enum Stop {
 /// the clients received. The nodes of the first mesh drain, and those of the second are killed.
 ///
 /// # Errors
-/// If a message, a task or a last value is lost.
+/// If a message, a task or a last value is lost, or both programs have the same version.
 pub fn run(args: &UpgradeArgs) -> Result<()> {
-    let (folder, mut flags) = (tempfile::tempdir()?, State::flags());
+    let mut plan = Plan::new(&args.from)?;
+    let (from, to) = (&plan.from.version, &plan.to.version);
+    ensure!(
+        from != to,
+        "both programs have version {to}: build an older one with `packaging/build-older COMMIT`"
+    );
+    plan.disks = args.disks;
+    let folder = tempfile::tempdir()?;
     if args.key {
         let (file, key) = (folder.path().join("mesh.key_secret"), KeyPair::generate());
         write_secret(&file, &key);
         http::use_password(&http_token(&key));
-        flags.push(format!("--key={}", file.display()));
-        flags.push("--plain-clients=allow".into());
+        plan.flags.push(format!("--key={}", file.display()));
+        plan.flags.push("--plain-clients=allow".into());
     }
-    let mut complaints = drain_each(args, &flags);
-    // A killed node loses the messages of its publishers, so this mesh has only tasks and values.
-    complaints.extend(Site::start(&args.from, &flags).upgrade_each(Stop::Kill));
-    ensure!(complaints.is_empty(), "{}", complaints.join("\n"));
-    Ok(())
+    plan.run(args.rate)
+}
+
+/// Like [`run`], but restarts the nodes with the same program.
+///
+/// # Errors
+/// If a message, a task or a last value is lost.
+pub fn restart(rate: u32) -> Result<()> {
+    Plan::new(&program())?.run(rate)
+}
+
+impl Program {
+    fn at(path: &Path) -> Result<Self> {
+        let output = Command::new(path).arg("--version").output();
+        let output = output.with_context(|| format!("cannot run {}", path.display()))?;
+        let text = String::from_utf8_lossy(&output.stdout);
+        let version = text
+            .strip_prefix("zmesh ")
+            .and_then(|it| it.split_whitespace().next());
+        let version = version.with_context(|| format!("{} is not zmesh", path.display()))?;
+        Ok(Self {
+            path: path.into(),
+            version: version.into(),
+        })
+    }
+}
+
+impl Plan {
+    fn new(from: &Path) -> Result<Self> {
+        Ok(Self {
+            from: Program::at(from)?,
+            to: Program::at(&program())?,
+            flags: State::flags(),
+            disks: false,
+        })
+    }
+
+    fn run(&self, rate: u32) -> Result<()> {
+        let mut complaints = drain_each(self, rate);
+        // A killed node loses its publishers' messages, so these meshes have only tasks and values.
+        complaints.extend(Site::start(self).upgrade_each(Stop::Kill));
+        if self.disks {
+            complaints.extend(Site::start(self).upgrade_all());
+        }
+        ensure!(complaints.is_empty(), "{}", complaints.join("\n"));
+        Ok(())
+    }
+
+    /// Asserts that a node runs this program, and uses its disk. Replicas would hide a node that
+    /// has set the older program's file aside.
+    fn assert_runs(&self, node: &Node, program: &Program) {
+        let name = &node.options.name;
+        let overview: report::Overview =
+            wait::until("an overview", || node.ask("/api/v1/overview"));
+        assert_eq!(overview.node.version, program.version, "version of {name}");
+        let set_aside = overview.disk.map(|it| it.set_aside_files);
+        assert_eq!(
+            set_aside,
+            self.disks.then_some(0),
+            "files that {name} has set aside"
+        );
+    }
 }
 
 /// Upgrades a mesh that also has publishers and subscribers. Returns the violations.
-fn drain_each(args: &UpgradeArgs, flags: &[String]) -> Vec<String> {
-    let mut site = Site::start(&args.from, flags);
+fn drain_each(plan: &Plan, rate: u32) -> Vec<String> {
+    let mut site = Site::start(plan);
     site.subscribe();
     let began = Instant::now();
-    site.publish(args.rate);
-    site.flow(args.rate);
+    site.publish(rate);
+    site.flow(rate);
     let mut complaints = site.upgrade_each(Stop::Drain);
-    site.flow(args.rate);
+    site.flow(rate);
     let sent = site.finish();
     let seconds = began.elapsed().as_secs_f32();
     println!("{sent} messages published in {seconds:.0} s");
@@ -101,8 +186,9 @@ fn drain_each(args: &UpgradeArgs, flags: &[String]) -> Vec<String> {
     complaints
 }
 
-impl Site {
-    fn start(program: &Path, flags: &[String]) -> Self {
+impl<'a> Site<'a> {
+    fn start(plan: &'a Plan) -> Self {
+        let data = tempfile::tempdir().expect("a temporary folder can be created");
         let network = Network::new(NODES);
         let cluster = new_cluster();
         let options = |host: usize| {
@@ -111,17 +197,26 @@ impl Site {
                 let address = &network.host(seed).address;
                 options = options.seed(&format!("{address}:{}", CLIENT_PORT + 1));
             }
-            options.program = Some(program.into());
-            options.flags = flags.into();
+            options.program = Some(plan.from.path.clone());
+            options.flags = plan.flags.clone();
+            if plan.disks {
+                let folder = data.path().join(&options.name);
+                options
+                    .flags
+                    .push(format!("--data-dir={}", folder.display()));
+            }
             options.on(network.host(host), [0, 1, 2].map(|it| CLIENT_PORT + it))
         };
         let mut nodes: Vec<Node> = (0..NODES).map(|it| Node::spawn(options(it))).collect();
         nodes.iter_mut().for_each(Node::wait_ready);
         settle(&nodes.iter().collect::<Vec<_>>());
+        nodes.iter().for_each(|it| plan.assert_runs(it, &plan.from));
         Self {
+            plan,
             publishers: Vec::new(),
             subscribers: Vec::new(),
             nodes,
+            _data: data,
             network,
         }
     }
@@ -181,17 +276,46 @@ impl Site {
             self.upgrade(number, stop);
             let seconds = start.elapsed().as_secs_f32();
             let name = &self.nodes[number].options.name;
-            println!("{stop:?}: {name} upgraded in {seconds:.1} s");
+            let (from, to) = (&self.plan.from.version, &self.plan.to.version);
+            println!("{stop:?}: {name} went from {from} to {to} in {seconds:.1} s");
             state.flow();
             state.check(&format!("after the upgrade of {name}"), &self.all());
         }
+        self.finish_state(state, &format!("{stop:?}"))
+    }
+
+    /// Kills all nodes before it starts the new program. So every task and value must come from the
+    /// disks that the older program has written. Returns the violations.
+    fn upgrade_all(&mut self) -> Vec<String> {
+        let mut state = State::start(&self.network, &self.nodes[0]);
+        state.flow();
+        state.check("before the upgrade", &self.all());
+        self.nodes.iter_mut().for_each(Node::kill);
+        for node in &mut self.nodes {
+            node.options.program = Some(self.plan.to.path.clone());
+            node.spawn_again();
+        }
+        for node in &mut self.nodes {
+            node.wait_ready();
+            self.plan.assert_runs(node, &self.plan.to);
+        }
+        settle(&self.all());
+        state.move_to(&self.nodes[0]);
+        state.check("after the upgrade", &self.all());
+        state.flow();
+        state.check("after new writes", &self.all());
+        self.finish_state(state, "Kill all")
+    }
+
+    /// Finishes all tasks, and prints the totals. Returns the violations.
+    fn finish_state(&self, state: State, title: &str) -> Vec<String> {
         let outcome = state.finish(&self.all());
         println!(
-            "{stop:?}: {} tasks, {} messages for groups, {} changes and deletions of values",
+            "{title}: {} tasks, {} messages for groups, {} changes and deletions of values",
             outcome.tasks, outcome.group_messages, outcome.writes
         );
         let complaints = outcome.complaints.iter();
-        complaints.map(|it| format!("{stop:?}: {it}")).collect()
+        complaints.map(|it| format!("{title}: {it}")).collect()
     }
 
     fn all(&self) -> Vec<&Node> {
@@ -208,8 +332,9 @@ impl Site {
             }
             Stop::Kill => node.kill(),
         }
-        node.options.program = Some(program());
+        node.options.program = Some(self.plan.to.path.clone());
         node.restart();
+        self.plan.assert_runs(node, &self.plan.to);
         wait::until_true("all nodes to be alive", || self.are_alive(number));
     }
 
