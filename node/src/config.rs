@@ -206,6 +206,6 @@ mod tests {
             work_queue_rules: vec![WorkQueueRule::named(RuleSubject::Prefix("d").rule_name())],
             ..Config::named("n1")
         };
-        assert_eq!(NodeConfig::from(config).digest() >> 16, 8_618_309_632_270);
+        assert_eq!(NodeConfig::from(config).digest() >> 16, 51_708_676_845_972);
     }
 }
