@@ -53,13 +53,13 @@ enum Verb {
 
 #[derive(Debug, Args)]
 struct Sim {
-    /// Run this seed, and print its plan and its violations
+    /// Run this seed, and print its plan, excuses, open faults and violations
     #[arg(long)]
     seed: Option<u64>,
     /// Trace this message of the run. Violations contain these numbers
     #[arg(long, value_name = "PUBLISHER.TOPIC.NUMBER", requires = "seed")]
     follow: Option<Stamp>,
-    /// Print the faults of the run, the events of its nodes, and all acked values
+    /// Print the faults of the run, the events of its nodes, all acked values, and the verdicts
     #[arg(long, requires = "seed")]
     trace: bool,
     /// Also print the messages about queues and last values that arrive on links
@@ -124,7 +124,12 @@ impl Sim {
         plan.traces_links = self.links;
         println!("{plan:#?}");
         let outcome = swarm::run(plan, &mut Tables::default());
-        println!("{outcome:#?}");
+        println!("{:#?}\n{}", outcome.counts, outcome.tally);
+        println!("recovery: {:.3?}", outcome.converged_after);
+        println!("trace: {}", outcome.trace);
+        for (kind, text) in &outcome.violations {
+            println!("violation {kind:?}: {text}");
+        }
         if outcome.violations.is_empty() {
             ExitCode::SUCCESS
         } else {

@@ -11,6 +11,7 @@ pub mod data;
 pub mod detect;
 pub mod dice;
 pub mod disk;
+pub mod drains;
 pub mod faults;
 pub mod gossiper;
 pub mod health;

@@ -60,7 +60,6 @@ impl World {
         let pause =
             self.plan.acked.patience.min(seconds(5)) + self.dice.time(seconds(0), seconds(3));
         self.stall(id, pause)?;
-        self.watch.delayed_until = self.watch.delayed_until.max(self.now + pause);
         let time = pause + self.dice.time(Time::ZERO, seconds(10));
         self.schedule(time, Undo::Kill(id));
         Some(())

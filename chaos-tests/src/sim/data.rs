@@ -77,6 +77,8 @@ pub struct Data {
     gone: bool,
     /// Whether it knew no other live member then, or only leaving ones and kept its values.
     pub has_left_alone: bool,
+    /// Whether it has reported values as left.
+    pub has_reported_values: bool,
     /// Whether the drain timed out.
     pub overdue: bool,
     /// Clients that publish.
@@ -123,6 +125,7 @@ impl Data {
             withdrawn: false,
             gone: false,
             has_left_alone: false,
+            has_reported_values: false,
             overdue: false,
             publishers: BTreeMap::new(),
             subscribers: BTreeMap::new(),
@@ -272,6 +275,10 @@ impl Data {
         outside
             .watch
             .table(outside.tables, &membership, outside.dice);
+        outside
+            .watch
+            .contacts
+            .note_ring(self.process, &ring, outside.now);
         let ring_hash = membership.view_hash;
         self.view = Arc::new(View {
             membership,
@@ -372,6 +379,11 @@ impl Data {
         self.overdue && stats.undone_bytes + stats.unacked_bytes + stats.queued_bytes > 0
     }
 
+    /// Whether its drain waits for that of another node.
+    pub fn awaits(&self, other: &Self) -> bool {
+        self.awaited.contains(&other.me.0)
+    }
+
     /// What a draining node waits for, as text.
     pub fn waits_for(&self) -> &'static str {
         self.leaving
@@ -381,8 +393,8 @@ impl Data {
     fn announce_leave(&mut self, now: Time, gossiper: &mut Gossiper) {
         let members = self.view.membership.members.iter().map(|it| &it.member);
         let mut others = members.filter(|it| it.is_live() && it.id != self.id);
-        let has_reported = self.core.kept().topics_left() > 0;
-        self.has_left_alone = others.all(|it| has_reported && !it.in_view());
+        self.has_reported_values = self.core.kept().topics_left() > 0;
+        self.has_left_alone = others.all(|it| self.has_reported_values && !it.in_view());
         self.has_left_alone |= self.core.mesh().stops_on_disk();
         self.gone = true;
         gossiper.machine.leave(now);

@@ -10,7 +10,7 @@ use super::data::Phase;
 use super::network::HostId;
 use super::plan::Fault;
 use super::process::{Process, ProcessId};
-use super::watch::{Ended, Planted};
+use super::watch::{Ended, Obstacle, Planted};
 use super::world::World;
 
 /// The end of a fault, or its next step.
@@ -223,13 +223,9 @@ impl World {
     /// Injects one fault of this kind, if it is possible now.
     pub fn inject(&mut self, fault: Fault) {
         if self.try_inject(fault).is_some() {
-            self.watch.counts.faults += 1;
-            if fault.delays() {
-                let until = self.now + self.plan.longest_fault;
-                self.watch.delayed_until = self.watch.delayed_until.max(until);
-            }
+            *self.watch.counts.faults.entry(fault).or_default() += 1;
             if matches!(fault, Fault::Reset | Fault::ClockJump) {
-                self.watch.health.interrupt(self.now);
+                self.watch.health.interrupt();
             }
             self.observe();
             self.note(&("fault", fault));
@@ -253,6 +249,8 @@ impl World {
             Fault::Reset => {
                 let open = self.net.open_connections();
                 let conn = self.dice.pick(&open)?;
+                let hosts = self.net.hosts_of(conn);
+                self.watch.contacts.note(hosts, Obstacle::Delay, self.now);
                 self.net.reset(conn, self.now, &mut self.agenda);
                 Some(())
             }
@@ -335,6 +333,7 @@ impl World {
             }
             _ => {
                 process.jump(time);
+                self.watch.contacts.note_jump(id, time, self.now);
                 // After a clock jump, many time-outs are due at once. They do not count as late.
                 process.freeze(self.now);
                 self.watch.excuse_silence(id, self.now);
@@ -346,7 +345,7 @@ impl World {
     }
 
     /// Pauses a process for this time.
-    pub(super) fn stall(&mut self, id: ProcessId, time: Time) -> Option<()> {
+    pub fn stall(&mut self, id: ProcessId, time: Time) -> Option<()> {
         let until = self.now + time;
         self.processes.get_mut(&id)?.freeze(until);
         self.watch

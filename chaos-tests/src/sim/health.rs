@@ -21,14 +21,15 @@ impl World {
         }
     }
 
-    /// Looks at the mesh. Only the checks of tasks and values need this.
+    /// Looks at the mesh. Only the checks of tasks, values and drains need this.
     pub(super) fn observe(&mut self) {
-        if !self.plan.has_state() {
+        if !self.plan.has_state() && self.in_phase(Phase::Leaving).is_empty() {
             return;
         }
         let ids = self.ids().into_iter();
         let sights: BTreeMap<_, _> = ids.filter_map(|id| Some((id, self.sight(id)?))).collect();
         self.watch.observe_disks(&sights);
+        self.watch.contacts.observe(&sights, self.now);
         for alone in self.watch.health.observe(&sights, self.now) {
             self.watch.trace(|| format!("{alone:?} is alone"));
             for (id, process) in &self.processes {
@@ -47,44 +48,35 @@ impl World {
         let others = members.filter(|it| it.is_live() && it.nonce != data.me.0);
         let others = others.filter_map(|it| self.watch.process_of(Instance(it.nonce)));
         let normal = self.plan.path();
-        let mut is_impaired = is_slow(process, self.now);
-        let mut reachable = Vec::new();
+        let (mut ways, mut cut_from) = (BTreeMap::new(), Vec::new());
         for other in self.processes.values().filter(|it| it.id != id) {
-            let is_normal = [(process, other), (other, process)].iter().all(|(a, b)| {
-                let path = self.net.path(a.host, b.host);
-                path.open && path.loss == normal.loss && path.latency == normal.latency
-            });
-            is_impaired |= !is_normal;
-            if is_normal && hears(process, other, self.now) && hears(other, process, self.now) {
-                reachable.push(other.id);
+            let (mut is_open, mut is_heard, mut is_normal) = (true, true, true);
+            for (from, to) in [(process, other), (other, process)] {
+                let path = self.net.path(from.host, to.host);
+                is_open &= path.open;
+                is_heard &= hears(from, to, self.now);
+                is_normal &= path.loss == normal.loss && path.latency == normal.latency;
+                is_normal &= !is_slow(from, self.now);
             }
+            let reach = match (is_open && is_heard, is_normal) {
+                (true, true) => Reach::Works,
+                (true, false) => Reach::Slow,
+                (false, _) => Reach::Fails,
+            };
+            ways.insert(other.id, reach);
+            cut_from.extend((!is_open).then_some(other.id));
         }
-        let reach = |other| match (reachable.contains(&other), self.processes.get(&other)) {
-            (true, _) => Reach::Works,
-            (false, Some(_)) => Reach::Fails,
-            (false, None) => Reach::Ended,
-        };
+        let reach = |other| ways.get(&other).copied().unwrap_or(Reach::Ended);
         Some(Sight {
             phase: data.phase,
             host: process.host,
             zone: self.plan.site.zone_of(process.host),
             view: data.view.ring_hash,
             is_paused: process.frozen_until > self.now,
-            is_impaired,
+            has_left: !process.gossiper.machine.me().is_live(),
+            cut_from,
             peers: others.map(|other| (other, reach(other))).collect(),
         })
-    }
-
-    /// Whether a node leaves without having handed everything off. It cannot if all others leave.
-    pub(super) fn ends_abruptly(&self, process: &Process) -> bool {
-        let is_leaving = |it: &Process| {
-            it.data
-                .as_ref()
-                .is_some_and(|it| it.phase == Phase::Leaving)
-        };
-        let stops_with_mesh = is_leaving(process) && self.processes.values().all(is_leaving);
-        let data = process.data.as_ref();
-        stops_with_mesh || data.is_none_or(|data| data.overdue || data.has_left_alone)
     }
 }
 
@@ -94,9 +86,9 @@ fn is_slow(process: &Process, now: Time) -> bool {
     process.slowness > Time::ZERO || disk.is_some_and(|it| it.stalled_until > process.clock(now))
 }
 
-/// Whether a process runs at normal speed, and its link to another one works.
+/// Whether a process runs, and its link to another one works.
 fn hears(process: &Process, other: &Process, now: Time) -> bool {
-    let runs = process.frozen_until <= now && !is_slow(process, now);
+    let runs = process.frozen_until <= now;
     let both = process.data.as_ref().zip(other.data.as_ref());
     runs && both.is_some_and(|(data, other)| data.links.works(other.me, process.clock(now)))
 }

@@ -208,6 +208,11 @@ impl Network {
         }
     }
 
+    /// The hosts at the ends of an open connection.
+    pub fn hosts_of(&self, conn: u64) -> [HostId; 2] {
+        self.conns[&conn].hosts
+    }
+
     /// All connections that are open at both ends.
     pub fn open_connections(&self) -> Vec<u64> {
         let open = |conn: &Conn| {

@@ -46,7 +46,7 @@ pub enum Socket {
 
 impl Socket {
     /// The kind of client, as the core knows it.
-    fn kind(self) -> ClientKind {
+    pub fn kind(self) -> ClientKind {
         let name = |name: &'static str| Bytes::from_static(name.as_bytes());
         match self {
             Self::Push => ClientKind::Pusher,
@@ -209,7 +209,8 @@ impl Data {
         }
     }
 
-    fn seen_by<'a, 'b>(
+    /// The node, as this client uses it.
+    pub fn seen_by<'a, 'b>(
         &'a mut self,
         client: ClientId,
         now: Time,

@@ -7,8 +7,8 @@ use std::time::Duration;
 use zmesh_core::core::{self, Core, Input, Rules};
 use zmesh_core::mesh::Instance;
 use zmesh_core::pubsub::Limits;
+use zmesh_core::settings::{QueueConfig, QueuePolicy, QueueRule};
 use zmesh_gossip::Config;
-use zmesh_node::config::{QueueConfig, QueuePolicy, QueueRule};
 
 pub use self::fault::Fault;
 use self::fault::draw_faults;
@@ -26,9 +26,6 @@ use super::patterns::tasks::TaskPlan;
 use super::patterns::values::ValuePlan;
 use super::site::Site;
 use super::watch::{Kind, Planted, Stamp};
-
-/// Above this, repeated clock jumps can add up to two minutes within one minute.
-const LONG_JUMP: Time = Duration::from_secs(8);
 
 /// Default limit of the memory for all subscribers' queues of a node.
 const QUEUE_BUDGET: usize = 16 << 20;
@@ -119,7 +116,7 @@ impl Plan {
     }
 
     /// The same run without disks.
-    pub fn in_memory(seed: u64, nodes: Option<usize>) -> Self {
+    fn in_memory(seed: u64, nodes: Option<usize>) -> Self {
         let dice = &mut Dice::new(seed ^ 0x5eed_0f91);
         let drawn = match dice.below(10) {
             0..6 => dice.between(2, 5),
@@ -196,9 +193,7 @@ impl Plan {
         if self.nodes <= 20 && !self.tasks.is_small && dice.chance(0.5) {
             self.groups = GroupPlan::draw(dice);
         }
-        // If the clock of a node jumps, the node forgets too early which messages it has delivered.
-        let jumps = self.faults.iter().any(|(it, _)| *it == Fault::ClockJump);
-        if self.nodes <= 20 && !(jumps && self.longest_fault > LONG_JUMP) && dice.chance(0.5) {
+        if self.nodes <= 20 && dice.chance(0.5) {
             self.acked = AckedPlan::draw(dice);
         }
         self.with_limits()
@@ -270,11 +265,7 @@ impl Plan {
     /// Adds acked pushes, long jobs and purges.
     fn with_jobs(mut self) -> Self {
         let dice = &mut Dice::new(self.seed ^ 0x10b5_0000);
-        // A node whose clock jumps forgets ids and ends delays too early.
-        let jumps = self.faults.iter().any(|(it, _)| *it == Fault::ClockJump);
-        let keeps_ids = !jumps || self.longest_fault <= LONG_JUMP;
-        self.tasks.has_jobs = self.tasks.pushers > 0 && keeps_ids && dice.chance(0.6);
-        self.tasks.has_delays = !jumps;
+        self.tasks.has_jobs = self.tasks.pushers > 0 && dice.chance(0.6);
         self
     }
 
@@ -297,18 +288,6 @@ impl Plan {
             }
         }
         self
-    }
-
-    /// Whether all faults are processes and clients that start or end.
-    pub fn has_only_deaths(&self) -> bool {
-        use Fault::{Churn, DrainDuringJoin, Join, Kill, Leave, LoseHost};
-        let mut faults = self.faults.iter();
-        faults.all(|it| {
-            matches!(
-                it.0,
-                Kill | LoseHost | Leave | Join | Churn | DrainDuringJoin
-            )
-        })
     }
 
     /// Whether the run has tasks or acked values.
@@ -351,13 +330,6 @@ impl Plan {
             keys: KeyPlan::none(),
             ..Self::in_memory(seed, Some(nodes))
         }
-    }
-
-    /// Whether anything can prevent a draining node from finishing in time: faults other than
-    /// graceful joins and leaves, clients that may not read, or very small queues.
-    pub fn may_delay_drain(&self) -> bool {
-        let is_late = self.requests.late > 0.0;
-        !self.is_orderly() || self.slow_subscribers > 0.0 || self.tasks.is_small || is_late
     }
 
     /// Whether nodes and clients only join and leave gracefully.

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use super::plan::Plan;
 use super::swarm::{Outcome, run};
 use super::tables::Tables;
-use super::watch::Counts;
+use super::watch::{Counts, Tally};
 
 /// The seeds to run.
 #[derive(Clone, Copy, Debug)]
@@ -33,32 +33,43 @@ pub struct Found {
     pub seeds: u64,
     /// The sum of their statistics.
     pub counts: Counts,
+    /// How often each excuse and each open fault applied.
+    pub tally: Tally,
     /// The longest recovery of a mesh.
     pub slowest: Duration,
     /// For each seed with a violation, the command that repeats the run.
     pub broken: Vec<String>,
 }
 
-/// Runs one seed. A violation is returned as the command that repeats the run, with a description.
-pub fn check(seed: u64, nodes: Option<usize>, tables: &mut Tables) -> Result<Outcome, String> {
+/// Runs one seed.
+pub fn check(seed: u64, nodes: Option<usize>, tables: &mut Tables) -> Found {
     let plan = Plan::of_seed(seed, nodes);
-    let outcome = catch_unwind(AssertUnwindSafe(|| run(plan, tables)));
-    let broken = match outcome {
-        Ok(outcome) if outcome.violations.is_empty() => return Ok(outcome),
+    let mut found = Found {
+        seeds: 1,
+        ..Found::default()
+    };
+    let broken = match catch_unwind(AssertUnwindSafe(|| run(plan, tables))) {
         Ok(outcome) => {
-            let (kind, text) = &outcome.violations[0];
-            let kinds: BTreeSet<_> = outcome.violations.iter().map(|(it, _)| it).collect();
-            format!(
-                "{} of {kinds:?}. {kind:?}: {text}",
-                outcome.violations.len()
-            )
+            let broken = summary(&outcome);
+            (found.counts, found.tally) = (outcome.counts, outcome.tally);
+            found.slowest = outcome.converged_after;
+            broken
         }
-        Err(_) => "panicked".into(),
+        Err(_) => Some("panicked".into()),
     };
     let nodes = nodes.map_or(String::new(), |nodes| format!(" --nodes {nodes}"));
-    Err(format!(
-        "cargo run --release -p chaos-tests -- sim --seed {seed}{nodes}  # {broken}"
-    ))
+    let command = format!("cargo run --release -p chaos-tests -- sim --seed {seed}{nodes}");
+    found
+        .broken
+        .extend(broken.map(|it| format!("{command}  # {it}")));
+    found
+}
+
+fn summary(outcome: &Outcome) -> Option<String> {
+    let (kind, text) = outcome.violations.first()?;
+    let kinds: BTreeSet<_> = outcome.violations.iter().map(|(it, _)| it).collect();
+    let count = outcome.violations.len();
+    Some(format!("{count} of {kinds:?}. {kind:?}: {text}"))
 }
 
 /// Runs seeds until all are done or the time is over. Passes each violation to `report`.
@@ -77,7 +88,7 @@ pub fn search(search: Search, report: impl Fn(&str) + Sync) -> Found {
                         return;
                     }
                     let result = check(seed, search.nodes, &mut tables);
-                    if let Err(line) = &result {
+                    for line in &result.broken {
                         report(line);
                     }
                     if let Ok(mut found) = found.lock() {
@@ -94,15 +105,13 @@ pub fn search(search: Search, report: impl Fn(&str) + Sync) -> Found {
 }
 
 impl Found {
-    fn add(&mut self, result: Result<Outcome, String>) {
-        self.seeds += 1;
-        match result {
-            Ok(outcome) => {
-                self.counts.add(&outcome.counts);
-                self.slowest = self.slowest.max(outcome.converged_after);
-            }
-            Err(line) => self.broken.push(line),
-        }
+    /// Adds the results of other seeds.
+    pub fn add(&mut self, other: Self) {
+        self.seeds += other.seeds;
+        self.counts.add(&other.counts);
+        self.tally.add(&other.tally);
+        self.slowest = self.slowest.max(other.slowest);
+        self.broken.extend(other.broken);
     }
 }
 
@@ -112,24 +121,24 @@ impl std::fmt::Display for Found {
         write!(
             f,
             "{} seeds, {} with violations; {} faults injected, {} messages published, {} \
-             delivered, {} promised, {} of them lost as documented; {} tasks pushed, {} dead \
-             letters, {} lost as documented; {} requests, {} failed; {} false deaths; {} events; \
-             longest recovery {:.1} s",
+             delivered, {} promised; {} tasks pushed, {} dead letters; {} values written, {} gets; \
+             {} requests, {} failed; {} false deaths; {} events; longest recovery {:.1} s\n{}",
             self.seeds,
             self.broken.len(),
-            it.faults,
+            it.faults.values().sum::<u64>(),
             it.published,
             it.delivered,
             it.promised,
-            it.excused,
             it.tasks,
             it.dead_tasks,
-            it.lost_tasks,
+            it.writes,
+            it.gets,
             it.requests,
             it.failed_requests,
             it.false_deaths,
             it.events,
             self.slowest.as_secs_f64(),
+            self.tally,
         )
     }
 }

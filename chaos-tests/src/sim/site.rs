@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zmesh_node::config::{TopicOrder, TopicRule};
+use zmesh_core::settings::{TopicOrder, TopicRule};
 
 use super::Time;
 use super::clients::ORDERED;

@@ -13,7 +13,7 @@ use super::network::HostId;
 use super::plan::Plan;
 use super::process::{Process, ProcessId};
 use super::tables::Tables;
-use super::watch::{Counts, Ended, Kind, Planted};
+use super::watch::{Counts, Ended, Kind, Planted, Tally};
 use super::world::World;
 
 /// Maximum time until nodes that start together have joined each other.
@@ -37,6 +37,8 @@ pub struct Outcome {
     pub trace: u64,
     /// Statistics of the run.
     pub counts: Counts,
+    /// How often each excuse and each open fault applied.
+    pub tally: Tally,
     /// Time that the mesh needed to recover from the faults.
     pub converged_after: Time,
 }
@@ -55,6 +57,7 @@ pub fn run(plan: Plan, tables: &mut Tables) -> Outcome {
     Outcome {
         trace: world.trace_hash(),
         counts: world.watch.counts,
+        tally: world.watch.tally,
         violations: std::mem::take(&mut world.watch.violations),
         converged_after,
     }
@@ -62,7 +65,7 @@ pub fn run(plan: Plan, tables: &mut Tables) -> Outcome {
 
 impl World {
     /// Starts all nodes and their clients. Returns whether they form one mesh in time.
-    fn begin(&mut self) -> bool {
+    pub fn begin(&mut self) -> bool {
         for host in 0..self.plan.nodes as u16 {
             let most = if self.plan.nodes > 20 { 50 } else { 500 };
             let pause = self.dice.time(Time::ZERO, Duration::from_millis(most));

@@ -1,39 +1,52 @@
 //! The checks of a run. They observe members and messages, and report violations of the guarantees.
 
 mod acked;
+mod contacts;
 mod copies;
 mod delivery;
 mod disks;
+mod excuses;
+mod gets;
 mod groups;
 mod health;
 mod jobs;
 mod kinds;
+mod losses;
 mod members;
+mod open_faults;
 mod order;
 mod planted;
 mod requests;
+mod stamp;
 mod state;
+mod task_order;
 mod tasks;
 mod values;
+mod verdict;
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use acked::Acked;
 use bytes::Bytes;
+pub use contacts::{Contacts, Obstacle, Obstacles};
 pub use delivery::Ended;
 use delivery::Reader;
 use disks::Disks;
+pub use excuses::Excuse;
 use groups::Groups;
-pub use health::{Health, Reach, Sight};
+pub use health::{Exit, Health, Reach, Sight};
 pub use kinds::{Counts, Kind, Planted};
-use members::Claim;
+use members::{Claim, Heard};
+pub use open_faults::OpenFault;
 use requests::Requests;
+pub use stamp::Stamp;
 pub use state::Snapshot;
 use state::State;
 pub use tasks::ClientAt;
 use tasks::Tasks;
 use values::Values;
+pub use verdict::{Tally, Verdict};
 pub use writes::{WriteId, Writes};
 use zmesh_core::mesh::{ClientId, Instance, Topology};
 use zmesh_core::wire::pubsub::Message;
@@ -50,39 +63,6 @@ use super::tables::Tables;
 /// The session to a process that has ended can last this long.
 const SESSION: Time = Time::from_secs(25);
 
-/// Identifies a message: its publisher, its topic and its number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Stamp {
-    /// The number of its publisher.
-    pub publisher: u32,
-    /// The index of its topic.
-    pub topic: u16,
-    /// Its number among the messages of this publisher on this topic.
-    pub number: u32,
-}
-
-impl std::fmt::Display for Stamp {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}.{}.{}", self.publisher, self.topic, self.number)
-    }
-}
-
-impl std::str::FromStr for Stamp {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let numbers: Vec<u32> = text.split('.').flat_map(str::parse).collect();
-        match numbers[..] {
-            [publisher, topic, number] => Ok(Self {
-                publisher,
-                topic: topic as u16,
-                number,
-            }),
-            _ => Err("expected three numbers: PUBLISHER.TOPIC.NUMBER".into()),
-        }
-    }
-}
-
 /// The checks, with everything that they have observed.
 #[derive(Debug, Default)]
 pub struct Watch {
@@ -90,14 +70,12 @@ pub struct Watch {
     pub violations: Vec<(Kind, String)>,
     /// Statistics of the run.
     pub counts: Counts,
+    /// How often each excuse and each open fault applied.
+    pub tally: Tally,
     /// The planted bug.
     pub planted: Option<Planted>,
     /// Whether nodes only join and leave gracefully in this run, and no link fails.
     pub is_orderly: bool,
-    /// Whether all faults of this run are processes and clients that start or end.
-    pub has_only_deaths: bool,
-    /// Until then, nodes can hear from each other late.
-    pub delayed_until: Time,
     /// Whether only a publisher's own unacked messages can throttle it in this run.
     pub is_fair: bool,
     /// Whether the mesh has recovered from the last fault.
@@ -113,7 +91,9 @@ pub struct Watch {
     /// Each declared death: its time, the node that declared it, and the dead process. If this is
     /// recorded, the checks do nothing else, to save time in meshes of a thousand nodes.
     pub deaths: Option<Vec<(Time, ProcessId, Instance)>>,
-    /// Which nodes have reached each other.
+    /// What has stood between the nodes.
+    pub contacts: Contacts,
+    /// Which nodes could have replicas.
     pub health: Health,
     /// The acked values and deletions.
     pub writes: Writes,
@@ -124,7 +104,7 @@ pub struct Watch {
     claims: BTreeMap<(ProcessId, NodeId), Claim>,
     /// The incarnation that each instance last announced itself, and whether it left.
     announced: BTreeMap<Instance, (u64, bool)>,
-    heard_at: BTreeMap<ProcessId, Time>,
+    heard: BTreeMap<ProcessId, Heard>,
     suspected_at: BTreeMap<(ProcessId, Instance), Time>,
     now: Time,
     /// Members that each process reports as alive.
@@ -214,7 +194,7 @@ impl Watch {
     pub fn began(&mut self, process: ProcessId, instance: Instance, node: NodeId) {
         self.instances.insert(instance, (process, true));
         self.mine.insert(process, (instance, node));
-        self.heard_at.insert(process, self.now);
+        self.heard(process);
     }
 
     /// Notes the end of a process.
@@ -228,7 +208,7 @@ impl Watch {
         self.ended.insert(process, how);
         self.readers.retain(|(at, _), _| *at != process);
         self.groups.ended(process, self.now);
-        self.acked.ended(process, self.now);
+        self.acked.ended(process);
         self.values_readers_gone(process);
         self.alive.remove(&process);
         self.claims.retain(|(at, _), _| *at != process);
@@ -251,8 +231,12 @@ impl Watch {
         for instance in self.alive.get(&process).into_iter().flatten() {
             self.met.entry((process, *instance)).or_insert(self.now);
         }
-        let knows = |other| self.met.contains_key(&(process, self.mine[&other].0));
-        self.health.note_joined(process, knows, self.now);
+        // They may meet before the next look.
+        for other in self.health.ready() {
+            if !self.has_met(process, other) {
+                self.contacts.note_estranged([process, other], self.now);
+            }
+        }
     }
 
     /// Checks the partition table that a process uses for a view.
@@ -276,6 +260,12 @@ impl Watch {
         let before = self.alive.insert(process, here);
         let (before, here) = (before.unwrap_or_default(), self.alive[&process].clone());
         self.note_view(process, membership.view_hash, before != here);
+        for gone in before.difference(&here) {
+            let has_left = self.announced.get(gone).is_some_and(|(_, left)| *left);
+            if let (Some((other, true)), false) = (self.instances.get(gone), has_left) {
+                self.contacts.note_estranged([process, *other], now);
+            }
+        }
         let known = membership.members.iter().map(|known| known.member.nonce);
         let known: BTreeSet<Instance> = known.map(Instance).collect();
         for instance in known.union(&before) {
@@ -389,10 +379,12 @@ impl Watch {
         let deaths = self.not_alive.get(&(process, peer));
         let is_dead_again = !self.lives(peer)
             && deaths.is_some_and(|it| matches!(it[..], [.., _, (at, _)] if now < at + SESSION));
-        if self.calm && !is_dead_again || self.is_orderly {
-            let text = format!("{process:?} ended its session with {peer:?} without a fault");
-            self.report(Kind::PassedOver, text);
-        }
+        let verdict = Verdict::Violation
+            .unless(!self.is_orderly && !self.calm, Excuse::SessionEnded)
+            .unless(!self.is_orderly && is_dead_again, Excuse::LateRefutation);
+        self.judge(Kind::PassedOver, verdict, |_| {
+            format!("{process:?} ended its session with {peer:?}")
+        });
     }
 
     /// Notes that a process does not run in this period.
@@ -430,11 +422,6 @@ impl Watch {
     /// Whether a node knows of another one. Nodes without a reachable seed form their own mesh.
     fn has_met(&self, one: ProcessId, other: ProcessId) -> bool {
         one == other || self.met.contains_key(&(one, self.mine[&other].0))
-    }
-
-    /// Whether a node may not know the newest subscriptions of another one.
-    fn is_apart(&self, one: ProcessId, other: ProcessId) -> bool {
-        self.may_skip(one, other, Time::MAX)
     }
 
     /// Whether `origin` may send nothing for a subscription at `receiver` that is ready since this

@@ -24,7 +24,7 @@ use super::plan::Plan;
 use super::process::{EPOCH, Fate, Process, ProcessId, Start};
 use super::swarm::unreached;
 use super::tables::Tables;
-use super::watch::{Ended, Kind, Planted, Watch};
+use super::watch::{Ended, Planted, Tally, Watch};
 
 /// Interval between two checks of a condition.
 const CHECK_INTERVAL: Time = Duration::from_millis(50);
@@ -77,7 +77,7 @@ impl World {
         (watch.follow, watch.traces_links) = (plan.follow, plan.traces_links);
         watch.is_traced = plan.is_traced || plan.follow.is_some();
         watch.is_orderly = plan.is_orderly();
-        watch.has_only_deaths = plan.has_only_deaths();
+        watch.tally = Tally::of_seed(plan.seed);
         watch.is_fair = !plan.may_block() && !plan.stops_nodes();
         let net = Network::new(plan.hosts, &plan.path(), plan.window);
         Self {
@@ -206,6 +206,7 @@ impl World {
         let (node, ahead) = (process.node, process.wall_ahead());
         self.processes.insert(id, process);
         self.watch.began(id, Instance(nonce), node);
+        self.watch.contacts.began(id, host);
         self.watch.writes.note_clock(id, ahead);
         if !self.plan.site.topic_rules(host, 1).is_empty() {
             self.watch.keeps_values(id);
@@ -264,6 +265,8 @@ impl World {
         let Some(process) = processes.get_mut(&id) else {
             return;
         };
+        let is_overdue = |it: &Process| it.data.as_ref().is_some_and(|data| data.overdue);
+        let was_overdue = is_overdue(process);
         let fate = process.run(&mut outside);
         let next = process.next_wake();
         let ready = process
@@ -271,7 +274,7 @@ impl World {
             .as_ref()
             .is_some_and(|data| data.phase == Phase::Ready);
         let opens = ready && std::mem::take(&mut process.programs_wait);
-        if fate != Fate::Lives {
+        if is_overdue(process) && !was_overdue {
             self.check_overdue(id);
         }
         match (fate, next) {
@@ -285,22 +288,6 @@ impl World {
             self.open_programs(id);
         }
         self.drain_replaced(id);
-    }
-
-    /// Reports a drain that timed out, unless a fault can have delayed it.
-    fn check_overdue(&mut self, id: ProcessId) {
-        let data = self.processes.get(&id).and_then(|it| it.data.as_ref());
-        let Some(data) = data.filter(|data| data.overdue) else {
-            return;
-        };
-        if !self.plan.may_delay_drain() {
-            let text = format!(
-                "{id:?} could not drain in time, waiting for {}: {:?}",
-                data.waits_for(),
-                data.pending_work()
-            );
-            self.watch.report(Kind::Undrained, text);
-        }
     }
 
     /// Passes an input to a process's data thread, and handles its outputs.
@@ -345,10 +332,9 @@ impl World {
         if let Some(data) = &process.data {
             self.watch.queues_ended(id, data.core.queues());
         }
-        let is_abrupt = how == Ended::Crashed || self.ends_abruptly(&process);
+        let exit = self.exit_of(&process, how);
         let has_disk = self.unmount(&mut process);
-        self.watch
-            .copies_ended((id, process.host), is_abrupt, has_disk);
+        self.watch.copies_ended((id, process.host), exit, has_disk);
         if let Some(data) = process.data.filter(|_| how == Ended::Departed) {
             let stats = data.core.router().stats();
             self.unreached_before += unreached(&stats);

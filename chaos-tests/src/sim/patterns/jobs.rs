@@ -47,7 +47,7 @@ impl AckedPusher {
     fn push(&mut self, node: &mut Node<'_, '_>) {
         let (now, dice) = (node.outside.now, &mut node.outside.dice);
         let queue = dice.below(QUEUES.len());
-        let delay = match self.plan.has_delays && dice.chance(0.3) {
+        let delay = match dice.chance(0.3) {
             true => Time::from_millis(dice.between(1, MAX_DELAY.as_millis() as u64)),
             false => Time::ZERO,
         };
@@ -83,6 +83,7 @@ impl AckedPusher {
         let identity = format!("pusher {} {is_stranger}", self.number);
         let delay = match planted {
             Some(Planted::EarlyTask) => pushed.delay / 2,
+            Some(Planted::LateTask) if tag.is_multiple_of(2) => pushed.delay * 2,
             _ => pushed.delay,
         };
         let (id, delay) = (tag.to_be_bytes(), delay.as_millis().to_string());
@@ -223,7 +224,9 @@ impl LongWorker {
                 node.send(&[b"$zmesh.done", &job.id]);
                 continue;
             }
-            node.outside.watch.job_reported(job.tag, self.time);
+            node.outside
+                .watch
+                .job_reported(node.process, job.tag, self.time);
             if node.outside.watch.planted != Some(Planted::LostProgress) {
                 node.send(&[b"$zmesh.working", &job.id]);
             }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use zmesh_core::services::Limits;
-use zmesh_node::config::ServiceRule;
+use zmesh_core::settings::ServiceRule;
 
 use super::others::SerialWorker;
 use super::{Node, Program, Socket};

@@ -125,6 +125,7 @@ impl Writer {
         let progress = (now - self.trouble.0).div_duration_f64(self.trouble.1);
         let first = (progress.min(1.0) * 0.8 * STATES as f64) as usize;
         let (topic, deletes) = (first + dice.below(STATES - first), dice.chance(0.25));
+        node.outside.watch.counts.writes += 1;
         let id = node.outside.watch.writes.add(topic, deletes, now);
         let sent = Sent {
             id,

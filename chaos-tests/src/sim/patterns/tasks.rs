@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use zmesh_core::core::{ClientMessages, Input};
 use zmesh_core::queues::Limits;
-use zmesh_node::config::WorkQueueRule;
+use zmesh_core::settings::WorkQueueRule;
 
 use super::{Node, Program, Socket, message};
 use crate::sim::Time;
@@ -37,10 +37,8 @@ pub struct TaskPlan {
     pub failures: f64,
     /// Whether queues have so little memory that pushers are throttled.
     pub is_small: bool,
-    /// Whether there are acked pushes, long jobs and purges.
+    /// Whether there are acked and delayed pushes, long jobs and purges.
     pub has_jobs: bool,
-    /// Whether some acked pushes have a delay.
-    pub has_delays: bool,
 }
 
 impl TaskPlan {
@@ -58,7 +56,6 @@ impl TaskPlan {
             failures: dice.pick(&[0.0, 0.0, 0.1]).unwrap_or(0.0),
             is_small: dice.chance(0.2),
             has_jobs: false,
-            has_delays: false,
         }
     }
 
@@ -75,7 +72,6 @@ impl TaskPlan {
             failures: 0.0,
             is_small: false,
             has_jobs: false,
-            has_delays: false,
         }
     }
 

@@ -90,7 +90,7 @@ impl Writer {
         }
         let value = [self.number, self.next[topic]];
         self.next[topic] += 1;
-        node.outside.watch.value_written(topic, value);
+        node.outside.watch.value_written(node.process, topic, value);
         let body = value.map(u32::to_be_bytes).concat();
         node.send(&[VALUES[topic].as_bytes(), &body]);
     }

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use clap::ValueEnum;
+
 use crate::sim::Time;
 use crate::sim::dice::Dice;
 
 /// Kinds of faults. Each run has only some of them, because together they would hide each other's
 /// effects.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, ValueEnum)]
 pub enum Fault {
     /// A process is killed. Its host stays up.
     Kill,
@@ -75,11 +77,6 @@ impl Fault {
         Self::Leave,
         Self::Churn,
     ];
-
-    /// Whether messages between living nodes can arrive late.
-    pub fn delays(self) -> bool {
-        !matches!(self, Self::Kill | Self::LoseHost | Self::LoseZone) && !self.is_orderly()
-    }
 
     /// Whether it only lets nodes or clients join and leave gracefully.
     pub(super) fn is_orderly(self) -> bool {

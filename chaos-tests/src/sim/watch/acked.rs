@@ -13,8 +13,9 @@ use zmesh_core::mesh::ClientId;
 use zmesh_core::names::groups::ABSENCE;
 use zmesh_core::output::PublishError;
 
+use super::Verdict::Violation;
 use super::tasks::ClientAt;
-use super::{Kind, Planted, Stamp, Watch};
+use super::{Excuse, Kind, Planted, Stamp, Watch};
 use crate::sim::Time;
 use crate::sim::clients::TOPICS;
 use crate::sim::patterns::groups::SHARES;
@@ -40,14 +41,13 @@ pub(super) struct Acked {
     /// Whether subscribers have disconnected, so that there may be fewer receivers.
     has_fewer: bool,
     keys: u64,
-    /// When each process ended.
-    ended: BTreeMap<ProcessId, Time>,
+    /// When each message was first sent.
+    pub(super) sent: BTreeMap<Stamp, Time>,
 }
 
 impl Acked {
     /// Notes the end of a process. Its publishers get no more answers.
-    pub(super) fn ended(&mut self, process: ProcessId, now: Time) {
-        self.ended.insert(process, now);
+    pub(super) fn ended(&mut self, process: ProcessId) {
         self.note_unanswered(|(at, _)| at == process);
     }
 
@@ -81,6 +81,7 @@ impl Watch {
         let process = client.0;
         let first = self.acked.open.insert(stamp);
         if first {
+            self.acked.sent.insert(stamp, now);
             self.promise(process, stamp, now);
         } else {
             if self.follow == Some(stamp) {
@@ -102,22 +103,6 @@ impl Watch {
         [u64::from(stamp.publisher), self.acked.keys]
             .map(u64::to_be_bytes)
             .concat()
-    }
-
-    /// Whether a node has reported a live node as dead since this time.
-    pub(super) fn was_apart_since(&self, then: Time) -> bool {
-        self.not_alive.iter().any(|((by, instance), times)| {
-            let process = self.process_of(*instance).filter(|it| it != by);
-            if process.is_none() {
-                // Nodes do not report themselves.
-                return false;
-            }
-            let ended = process.and_then(|it| self.acked.ended.get(&it));
-            let ended = ended.copied().unwrap_or(Time::MAX);
-            times
-                .iter()
-                .any(|(from, until)| *until >= then && *from < ended)
-        })
     }
 
     /// The possible numbers of receivers: nodes with a matching subscriber, plus matching groups. A
@@ -158,13 +143,13 @@ impl Watch {
                     Some(Planted::WrongNumber) => receivers + 1,
                     _ => receivers,
                 };
-                let is_known = !self.acked.has_fewer;
                 let fits = |wanted: &RangeInclusive<u32>| wanted.contains(&receivers);
-                if is_known && !wanted.as_ref().is_none_or(fits) {
+                if !wanted.as_ref().is_none_or(fits) {
                     let text = format!(
                         "{stamp:?} was acked for {receivers} receivers instead of {wanted:?}"
                     );
-                    self.report(Kind::Unpublished, text);
+                    let verdict = Violation.unless(self.acked.has_fewer, Excuse::ReceiverLeft);
+                    self.judge(Kind::Unpublished, verdict, |_| text);
                 }
                 self.acked.open.remove(&stamp);
                 self.note_acked(client.0, stamp);
@@ -173,7 +158,10 @@ impl Watch {
                 let text = format!("{stamp:?} was refused without a fault: {why:?}");
                 self.report(Kind::Unpublished, text);
             }
-            Err(_) => drop(self.acked.late.insert(stamp)),
+            Err(_) => {
+                self.tally.count(Excuse::ErrorDuringFaults);
+                self.acked.late.insert(stamp);
+            }
         }
         if matches!(answer, Err(PublishError::Leaving | PublishError::Full)) {
             // The next node that receives it determines the matching groups again.
@@ -208,7 +196,9 @@ impl Watch {
         self.acked.open.remove(&stamp);
         self.acked.late.insert(stamp);
         for reader in self.readers.values_mut() {
-            reader.expected.remove(&stamp);
+            if reader.expected.remove(&stamp).is_some() {
+                self.tally.count(Excuse::UnackedMessageLost);
+            }
         }
     }
 
@@ -221,18 +211,22 @@ impl Watch {
     /// `may_wait` says for which clients messages are still queued, or were dropped.
     pub fn check_published(&mut self, may_wait: impl Fn(ProcessId, ClientId) -> bool) {
         for stamp in std::mem::take(&mut self.acked.unchecked) {
-            let mut readers = self.readers.iter();
-            let without = readers.find(|((at, client), reader)| {
-                let expected = reader.expected.get(&stamp);
-                let misses = expected.is_some_and(|expected| {
-                    let is_late = self.was_reported_dead(*at, &stamp, expected);
-                    !is_late && !self.is_excused(*at, &stamp, expected)
-                });
-                misses && !may_wait(*at, *client)
+            let without = self.readers.iter().filter_map(|(&(at, client), reader)| {
+                let expected = reader
+                    .expected
+                    .get(&stamp)
+                    .filter(|_| !may_wait(at, client))?;
+                let is_apart = self.was_reported_dead(at, &stamp, expected)
+                    || self.lacked_session(at, &stamp, expected);
+                Some((
+                    Violation.unless(is_apart, Excuse::AckBeforeDelivery),
+                    (at, client),
+                ))
             });
-            if let Some((client, _)) = without {
-                let text = format!("{stamp:?} was acked, but did not reach {client:?}");
-                self.report(Kind::EarlyAck, text);
+            if let Some((verdict, client)) = without.max() {
+                self.judge(Kind::EarlyAck, verdict, |_| {
+                    format!("{stamp:?} was acked, but did not reach {client:?}")
+                });
             }
         }
     }

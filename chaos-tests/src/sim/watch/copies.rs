@@ -8,9 +8,10 @@ use zmesh_core::wire::queues::Message;
 use zmesh_core::wire::{self, Carried};
 use zmesh_node::zmtp::frames::frames;
 
+use super::Verdict::Violation;
 use super::health::Exposure;
 use super::tasks::ClientAt;
-use super::{Kind, Watch};
+use super::{Excuse, Exit, Kind, Obstacle, Watch};
 use crate::sim::Time;
 use crate::sim::clients::{spans, stamps};
 use crate::sim::network::HostId;
@@ -61,7 +62,7 @@ impl Watch {
         processes: &[ProcessId],
     ) {
         let mut parts = frames(bytes, 0..bytes.len()).map(|(_, range)| &bytes[range]);
-        let (Some(head), Some(body)) = (parts.next(), parts.next()) else {
+        let (Some(head), Some(body @ [_, ..])) = (parts.next(), parts.next()) else {
             return;
         };
         let names = |group: &&str| head.windows(group.len()).any(|it| it == group.as_bytes());
@@ -105,8 +106,8 @@ impl Watch {
 
     /// Notes which tasks and values may be lost because a process ends on its host. `has_disk` says
     /// whether a disk survives there.
-    pub fn copies_ended(&mut self, at: (ProcessId, HostId), is_abrupt: bool, has_disk: bool) {
-        let exposure = self.health.ended(at.0, is_abrupt, self.now);
+    pub fn copies_ended(&mut self, at: (ProcessId, HostId), exit: Exit, has_disk: bool) {
+        let exposure = self.health.ended(at.0, exit, self.now);
         self.writes.ended(at.0);
         if let Some(exposure) = &exposure {
             // Only an ack says that disks have a value.
@@ -114,7 +115,7 @@ impl Watch {
         }
         for exposure in self.disks.ended(at, has_disk, exposure) {
             self.trace(|| format!("copies may be lost: {exposure:?}"));
-            self.health.lost_at = Some(self.now);
+            self.health.note_lost(&exposure, self.now);
             self.writes.expose(&exposure, true);
             self.expose_tasks(&exposure);
         }
@@ -160,16 +161,27 @@ impl Watch {
         let task = &self.tasks.tasks[tag as usize];
         let owner = task.holders.first().filter(|it| **it != node);
         owner.is_some_and(|it| self.health.was_isolated_since(*it, task.at))
-            || !self.health.was_split(self.now, self.now)
+            || !self
+                .contacts
+                .between(&task.nodes(), self.now, self.now)
+                .were_apart()
     }
 
     /// Checks that a task which still exists is not finished, unless nodes have yet to meet.
     pub(super) fn check_unfinished(&mut self, tag: u32, place: impl FnOnce() -> String) {
         let task = &self.tasks.tasks[tag as usize];
-        let is_known = |at| !task.is_elsewhere && self.health.lost_at < Some(at);
-        if task.finished_at.is_some_and(is_known) && self.health.was_whole(self.now, self.now) {
-            let text = format!("{} the finished {}", place(), self.name_of(tag));
-            self.report(Kind::TaskReturned, text);
-        }
+        let Some(finished_at) = task.finished_at else {
+            return;
+        };
+        let nodes = task.nodes();
+        let obstacles = self.contacts.between(&nodes, self.now, self.now);
+        let verdict = Violation
+            .unless(obstacles.were_apart(), Excuse::TaskOnBothSides)
+            .unless(self.health.was_lost(&nodes, finished_at), Excuse::IdLost)
+            .unless(obstacles.has(Obstacle::Pause), Excuse::TaskAfterPause)
+            .unless(task.again && self.has_id_expired(task), Excuse::ClockJumped);
+        self.judge(Kind::TaskReturned, verdict, |watch| {
+            format!("{} the finished {}", place(), watch.name_of(tag))
+        });
     }
 }

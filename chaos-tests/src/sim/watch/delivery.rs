@@ -1,27 +1,22 @@
-//! Checks of published messages: none is lost, duplicated or reordered, each topic has one order,
-//! and the counters are correct.
+//! Checks of published messages: none is duplicated or reordered, and the counters are correct.
 //!
 //! A message is promised to a subscriber if the subscription was ready when the message was
-//! published, and if the publisher's node knew the subscriber's node. Three kinds of losses are
-//! permitted: the publisher's node crashed; a node had ended its session with the subscriber's
-//! node, or did not know the subscription because it was cut off; or the message was dropped and
-//! counted.
+//! published, and if the publisher's node knew the subscriber's node.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
-use zmesh_core::mesh::{ClientId, Instance};
+use zmesh_core::mesh::ClientId;
 use zmesh_core::pubsub::{DropReason, Stats};
 
-use super::{Kind, Planted, Stamp, Watch};
+use super::Verdict::Violation;
+use super::tasks::ClientAt;
+use super::{Excuse, Kind, Planted, Stamp, Watch};
 use crate::sim::Time;
 use crate::sim::clients::{ORDERED, TOPICS, stamps};
 use crate::sim::patterns::acked::FIRST;
 use crate::sim::process::ProcessId;
-
-/// Maximum time that a message needs after it was received or sent by a node.
-const MAX_TRANSIT: Time = Time::from_secs(60);
 
 /// How a process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -34,12 +29,12 @@ pub enum Ended {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Expected {
-    at: Time,
-    origin: ProcessId,
+    pub(super) at: Time,
+    pub(super) origin: ProcessId,
     /// Whether it was resent through a node that did not know this subscription.
-    is_excused: bool,
+    pub(super) was_skipped: bool,
     /// Since when a matching subscription is ready.
-    ready_at: Time,
+    pub(super) ready_at: Time,
 }
 
 /// The state of a subscriber.
@@ -50,8 +45,10 @@ pub(super) struct Reader {
     /// Prefixes that it unsubscribed before they were ready.
     retired: BTreeSet<Vec<u8>>,
     pub(super) expected: BTreeMap<Stamp, Expected>,
+    /// Missing messages whose node had no session with this one, or could not know the prefix.
+    pub(super) unpromised: HashSet<Stamp, FixedState>,
     seen: HashSet<Stamp, FixedState>,
-    last: BTreeMap<(u32, u16), u32>,
+    pub(super) last: BTreeMap<(u32, u16), u32>,
     /// The last message of each publisher on topics without a common order, with its position in
     /// the global order.
     latest: BTreeMap<u32, (u64, Stamp)>,
@@ -65,18 +62,6 @@ fn ready_at(prefixes: &BTreeMap<Vec<u8>, Option<Time>>, stamp: &Stamp) -> Option
     let topic = TOPICS[usize::from(stamp.topic)].as_bytes();
     let matching = prefixes.iter().filter(|(it, _)| topic.starts_with(it));
     matching.filter_map(|(_, since)| *since).min()
-}
-
-/// A node that had a message, with the beginning and the earliest possible end of this period.
-type Visit = (ProcessId, Time, Time);
-
-/// Periods of a condition between a node and an instance.
-type Times = BTreeMap<(ProcessId, Instance), Vec<(Time, Time)>>;
-
-/// Whether the condition was true while the message was at this node or in flight.
-fn was(times: &Times, (client, first, last): Visit, instance: Instance) -> bool {
-    let mut times = times.get(&(client, instance)).into_iter().flatten();
-    times.any(|(from, until)| *until >= first && *from <= last + MAX_TRANSIT)
 }
 
 impl Watch {
@@ -168,9 +153,11 @@ impl Watch {
     /// Notes that a publisher is throttled, with this number of unacked bytes.
     pub fn held_back(&mut self, process: ProcessId, client: ClientId, undone: usize) {
         let is_idle = undone == 0 || self.planted == Some(Planted::SharedBudget);
-        if is_idle && self.is_fair {
-            let text = format!("{process:?} {client:?} is throttled without unacked messages");
-            self.report(Kind::HeldBack, text);
+        if is_idle {
+            let verdict = Violation.unless(!self.is_fair, Excuse::BackPressure);
+            self.judge(Kind::HeldBack, verdict, |_| {
+                format!("{process:?} {client:?} is throttled without unacked messages")
+            });
         }
     }
 
@@ -182,25 +169,30 @@ impl Watch {
             self.trace(|| format!("{process:?} receives it from its publisher"));
         }
         for (client, ready_at) in self.promised(process, &stamp) {
+            let reader = self.readers.entry(client).or_default();
+            let Some(ready_at) = ready_at else {
+                reader.unpromised.insert(stamp);
+                continue;
+            };
             let expected = Expected {
                 at: now,
                 origin: process,
-                is_excused: false,
+                was_skipped: false,
                 ready_at,
             };
             self.counts.promised += 1;
-            if let Some(reader) = self.readers.get_mut(&client) {
-                reader.expected.insert(stamp, expected);
-            }
+            reader.expected.insert(stamp, expected);
         }
         self.expect_in_groups(process, stamp);
     }
 
-    /// The subscribers for which a message is promised if this node receives it now.
-    fn promised(&self, process: ProcessId, stamp: &Stamp) -> BTreeMap<(ProcessId, ClientId), Time> {
+    /// The matching subscribers of a message that this node receives now. Those for which it is
+    /// promised have the time since which they are ready.
+    fn promised(&self, process: ProcessId, stamp: &Stamp) -> Vec<(ClientAt, Option<Time>)> {
         let readers = self.readers.iter().filter_map(|(client, reader)| {
             let since = ready_at(&reader.prefixes, stamp)?;
-            (!self.may_skip(process, client.0, since)).then_some((*client, since))
+            let is_known = !self.may_skip(process, client.0, since);
+            Some((*client, is_known.then_some(since)))
         });
         readers.collect()
     }
@@ -211,7 +203,8 @@ impl Watch {
         for (client, reader) in &mut self.readers {
             if let Some(expected) = reader.expected.get_mut(&stamp) {
                 expected.origin = process;
-                expected.is_excused |= !promised.contains_key(client);
+                expected.was_skipped |=
+                    !promised.iter().any(|it| it.0 == *client && it.1.is_some());
             }
         }
         self.expect_in_groups(process, stamp);
@@ -252,11 +245,22 @@ impl Watch {
             return;
         };
         let expected = reader.expected.remove(&stamp);
-        if !reader.seen.insert(stamp) {
-            let text = format!("{process:?} {client:?} got {stamp:?} twice");
-            return self.report(Kind::Duplicated, text);
+        if expected.is_none() {
+            reader.unpromised.remove(&stamp);
         }
+        if !reader.seen.insert(stamp) {
+            let sent = self.acked.sent.get(&stamp);
+            let has_expired =
+                sent.is_some_and(|at| self.contacts.has_id_expired(&[process], *at, self.now));
+            let verdict = Violation.unless(has_expired, Excuse::ClockJumped);
+            let text = format!("{process:?} {client:?} got {stamp:?} twice");
+            return self.judge(Kind::Duplicated, verdict, |_| text);
+        }
+        let stream = (stamp.publisher, stamp.topic);
         if self.acked.may_be_behind(&stamp) {
+            if reader.last.get(&stream) > Some(&stamp.number) {
+                self.tally.count(Excuse::ResentOutOfOrder);
+            }
             return;
         }
         reader.order.entry(stamp.topic).or_default().push(stamp);
@@ -271,7 +275,6 @@ impl Watch {
             }
             *latest = (sequence, stamp);
         }
-        let stream = (stamp.publisher, stamp.topic);
         let last = reader.last.insert(stream, stamp.number);
         if let Some(last) = last.filter(|last| stamp.number < *last) {
             reader.last.insert(stream, last);
@@ -279,183 +282,15 @@ impl Watch {
             // reported dead.
             let is_late = || {
                 expected.is_none_or(|expected| {
-                    let is_excused = self.is_excused(process, &stamp, &expected);
-                    is_excused || self.was_reported_dead(process, &stamp, &expected)
+                    let was_skipped = self.lacked_session(process, &stamp, &expected);
+                    was_skipped || self.was_reported_dead(process, &stamp, &expected)
                 })
             };
-            if stamp.publisher >= FIRST && is_late() {
-                return;
-            }
+            let has_moved = stamp.publisher >= FIRST && is_late();
+            let verdict = Violation.unless(has_moved, Excuse::ResentOutOfOrder);
             let text = format!("{process:?} {client:?} got {stamp:?} after number {last}");
-            self.report(Kind::Reordered, text);
+            self.judge(Kind::Reordered, verdict, |_| text);
         }
-    }
-
-    /// Checks that each promised message that a subscriber missed was dropped and counted.
-    /// `dropped` is the number of drops of each subscriber's queue. `unreached` is the number of
-    /// messages that were dropped because a node was unreachable.
-    pub fn check_losses(&mut self, dropped: &BTreeMap<(ProcessId, ClientId), u64>, unreached: u64) {
-        let mut losses = Vec::new();
-        let mut excused = 0;
-        // If a node missed a message, all its matching subscribers missed it. Some may match fewer
-        // messages.
-        let mut missed: BTreeMap<ProcessId, (u64, Option<Stamp>)> = BTreeMap::new();
-        for ((process, client), reader) in &self.readers {
-            let expected = reader.expected.iter();
-            let lost: Vec<(&Stamp, &Expected)> = expected
-                .filter(|(stamp, expected)| self.must_arrive((*process, reader), stamp, expected))
-                .collect();
-            let (excuses, broken): (Vec<_>, Vec<_>) = lost
-                .into_iter()
-                .partition(|(stamp, expected)| self.is_excused(*process, stamp, expected));
-            excused += excuses.len() as u64;
-            let dropped = dropped.get(&(*process, *client)).copied().unwrap_or(0);
-            let at_node = missed.entry(*process).or_default();
-            let counted = excuses.iter();
-            let counted =
-                counted.filter(|(it, expected)| self.is_countable(*process, it, expected));
-            let here = (counted.count() + broken.len()) as u64;
-            let first = excuses.first().map(|(stamp, _)| **stamp);
-            *at_node = (here.saturating_sub(dropped), first).max(*at_node);
-            if broken.len() as u64 > dropped {
-                for missed in &broken {
-                    self.trace(|| format!("{process:?} {client:?} missed {missed:?}"));
-                }
-                let (stamp, expected) = broken[0];
-                losses.push(format!(
-                    "{process:?} {client:?} missed {} messages (its queue dropped {dropped}), \
-                     such as {stamp:?} of {:?} at {:.3?}, served by {:?}, last seen {:?}",
-                    broken.len(),
-                    expected.origin,
-                    expected.at,
-                    self.served.get(stamp),
-                    reader.last.get(&(stamp.publisher, stamp.topic)),
-                ));
-            }
-        }
-        self.counts.excused += excused;
-        for text in losses {
-            self.report(Kind::Lost, text);
-        }
-        // The counters of a crashed node are lost.
-        let lost = self.planted == Some(Planted::LostCount);
-        let unreached = if lost { 0 } else { unreached };
-        let all_count = !self.ended.values().any(|it| *it == Ended::Crashed);
-        if all_count && missed.values().map(|(count, _)| count).sum::<u64>() > unreached {
-            let text = format!("nodes missed {missed:?}, but {unreached} were counted");
-            self.report(Kind::Uncounted, text);
-        }
-    }
-
-    /// Removes all promises.
-    pub fn forget_promises(&mut self) {
-        for reader in self.readers.values_mut() {
-            reader.expected.clear();
-        }
-    }
-
-    fn must_arrive(
-        &self,
-        (process, reader): (ProcessId, &Reader),
-        stamp: &Stamp,
-        expected: &Expected,
-    ) -> bool {
-        let stream = (stamp.publisher, stamp.topic);
-        // Publishers with higher numbers change their node.
-        let stays = stamp.publisher < FIRST;
-        let overtaken = stays && reader.last.get(&stream) > Some(&stamp.number);
-        let is_published = self.acked.is_published(stamp);
-        let is_with_all = is_published && !self.was_reported_dead(process, stamp, expected);
-        is_with_all || overtaken || self.ended.get(&expected.origin) != Some(&Ended::Crashed)
-    }
-
-    pub(super) fn is_excused(
-        &self,
-        process: ProcessId,
-        stamp: &Stamp,
-        expected: &Expected,
-    ) -> bool {
-        if self.calm && expected.at >= self.calm_at {
-            return false;
-        }
-        if expected.is_excused {
-            return true;
-        }
-        // When two meshes join, the owner of a topic may know fewer nodes than the origin.
-        let instance = self.mine[&process].0;
-        let mut visits = self.visits(stamp, expected);
-        let is_unknown = visits.any(|visit @ (there, first, _)| {
-            let met = self.met.get(&(there, instance));
-            let mut outdated = self.outdated.get(&(there, instance)).into_iter().flatten();
-            let is_outdated = outdated.any(|it| it.0 <= expected.ready_at && first <= it.1);
-            there != process && (is_outdated || met.is_none_or(|met| *met >= first))
-                || was(&self.passed_over, visit, instance)
-        });
-        is_unknown || self.applied_on_route(&[&self.joined_without], process, stamp, expected)
-    }
-
-    /// Whether one of the two nodes reported the other as dead while it had a message. Then the
-    /// message may arrive later than its ack.
-    pub(super) fn was_reported_dead(
-        &self,
-        process: ProcessId,
-        stamp: &Stamp,
-        expected: &Expected,
-    ) -> bool {
-        self.applied_on_route(&[&self.not_alive], process, stamp, expected)
-    }
-
-    /// Whether a node must have counted a missed message: it had ended its session with the
-    /// subscriber's node, or did not know its subscriptions. A node that never knew the other one
-    /// could not count it.
-    fn is_countable(&self, process: ProcessId, stamp: &Stamp, expected: &Expected) -> bool {
-        let here = self.mine[&process].0;
-        let mut visits = self.visits(stamp, expected);
-        let served_without = visits.any(|visit| was(&self.joined_without, visit, here));
-        let is_counted =
-            served_without || self.applied_on_route(&[&self.passed_over], process, stamp, expected);
-        is_counted && !self.was_reported_dead(process, stamp, expected)
-    }
-
-    /// Whether one of these conditions applied, in either direction, between `process` and a node
-    /// that had the message.
-    fn applied_on_route(
-        &self,
-        what: &[&Times],
-        process: ProcessId,
-        stamp: &Stamp,
-        expected: &Expected,
-    ) -> bool {
-        let mut visits = self.visits(stamp, expected);
-        visits.any(|visit| {
-            let (there, first, last) = visit;
-            let back = (process, first, last);
-            let (here, there) = (self.mine[&process].0, self.mine[&there].0);
-            what.iter()
-                .any(|it| was(it, visit, here) || was(it, back, there))
-        })
-    }
-
-    /// The nodes that had a message, as far as this is known.
-    fn visits(&self, stamp: &Stamp, expected: &Expected) -> impl Iterator<Item = Visit> {
-        let served = self.served.get(stamp).into_iter().flatten();
-        let last = self.arrived.get(stamp).copied().unwrap_or(expected.at);
-        let visits = served
-            .copied()
-            .chain([(expected.origin, expected.at, last)]);
-        visits.map(|(process, first, last)| (process, first, self.after_pauses(process, last)))
-    }
-
-    /// A node keeps its unacked messages while it is paused, so they can stay that much longer.
-    fn after_pauses(&self, process: ProcessId, last: Time) -> Time {
-        let pauses = self.pauses.get(&process).into_iter().flatten();
-        let later = pauses.filter(|(_, until)| *until > last);
-        later.fold(last, |end, (from, until)| {
-            match *from <= end + MAX_TRANSIT {
-                true => end + (*until - last.max(*from)),
-                false => end,
-            }
-        })
     }
 
     /// Checks the counters of an idle node: it has delivered, or dropped and counted, all messages

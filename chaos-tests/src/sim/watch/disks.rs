@@ -7,7 +7,7 @@ use foldhash::fast::FixedState;
 use zmesh_core::wire::queues::TaskId;
 
 use super::health::Exposure;
-use super::{Kind, Sight, Watch};
+use super::{Kind, Obstacle, Sight, Watch};
 use crate::sim::data::Phase;
 use crate::sim::network::HostId;
 use crate::sim::process::ProcessId;
@@ -76,9 +76,13 @@ impl Watch {
         }
         self.disks.forget_settled();
         let ended = self.disks.exposures.iter().flat_map(Exposure::processes);
-        let mut hosts = ended.filter_map(|it| self.disks.unmerged.get(&it));
-        if hosts.any(|host| ready().all(|(_, it)| it.host != *host)) {
-            self.health.interrupt(self.now);
+        let hosts = ended.filter_map(|it| self.disks.unmerged.get(&it));
+        for absent in hosts.filter(|host| ready().all(|(_, it)| it.host != **host)) {
+            self.health.interrupt();
+            for sight in sights.values().filter(|it| it.phase != Phase::Joining) {
+                self.contacts
+                    .note([*absent, sight.host], Obstacle::Absence, self.now);
+            }
         }
     }
 

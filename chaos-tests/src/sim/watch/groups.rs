@@ -13,8 +13,9 @@ use zmesh_core::names::groups::parts;
 use zmesh_core::output::Grouped;
 use zmesh_core::wire::queues::TaskId;
 
-use super::tasks::{ClientAt, REBALANCE_TIME};
-use super::{Kind, Planted, SESSION, Stamp, Watch};
+use super::Verdict::Violation;
+use super::tasks::ClientAt;
+use super::{Excuse, Kind, Planted, SESSION, Stamp, Watch};
 use crate::sim::Time;
 use crate::sim::clients::{TOPICS, stamp, stamps};
 use crate::sim::patterns::groups::SHARES;
@@ -161,7 +162,11 @@ impl Watch {
     pub(super) fn excuse_groups(&mut self, process: ProcessId) {
         let mut expected = std::mem::take(&mut self.groups.expected);
         expected.retain(|(stamp, group), taken| {
-            *taken != (process, self.now) || self.is_wanted(process, *stamp, group)
+            let stays = *taken != (process, self.now) || self.is_wanted(process, *stamp, group);
+            if !stays {
+                self.tally.count(Excuse::UnackedMessageApart);
+            }
+            stays
         });
         self.groups.expected = expected;
     }
@@ -184,7 +189,7 @@ impl Watch {
                 self.tasks.pushed.entry(process).or_default().push(tag);
                 let task = &mut self.tasks.tasks[tag as usize];
                 (task.by, task.again, task.uncommitted_at) = (process, true, self.now);
-                task.is_elsewhere |= task.queue != QUEUES.len() + share;
+                task.note_client(process);
             } else {
                 let topic = Some(stamp.topic).filter(|_| SHARES[share].sticky);
                 let queue = QUEUES.len() + share;
@@ -250,6 +255,7 @@ impl Watch {
         if task.given > 0 {
             self.note_given(member, tag, true);
         } else {
+            task.note_client(member.0);
             (task.given, task.last) = (1, Some((member, self.now)));
         }
         Some(tag)
@@ -264,28 +270,28 @@ impl Watch {
             Some(Planted::SplitTopic) if tag % 16 == 3 => (member.0, ClientId(0)),
             _ => member,
         };
-        let tasks = &self.tasks;
-        let settled =
-            |tag: &u32| tasks.tasks[*tag as usize].at > tasks.reordered_at + REBALANCE_TIME;
         let first = (queue, topic, (ProcessId(0), ClientId(0)));
         let last = (queue, topic, (ProcessId(u32::MAX), ClientId(u32::MAX)));
-        let mut apart = None;
+        let mut newest = None;
         for ((.., other), had) in self.groups.in_flight.range_mut(first..=last) {
             if *other != member {
                 // A redelivered task is no longer in flight at its previous member.
                 had.remove(&tag);
-                apart = apart.or_else(|| Some((*other, *had.iter().find(|it| settled(it))?)));
+                newest = newest.max(had.last().map(|it| (*it, *other)));
             }
         }
-        let apart = apart.filter(|_| !is_marked && settled(&tag));
-        if let Some((other, had)) = apart
-            // Nodes that have never met belong to two meshes, and each has an owner.
-            && !self.is_apart(member.0, other.0)
-            && !self.was_apart_since(self.tasks.tasks[had.min(tag) as usize].at)
-        {
-            let topic = TOPICS[usize::from(topic)];
-            let text = format!("{member:?} got task {tag} of {topic:?}, while {other:?} has {had}");
-            self.report(Kind::SplitTopic, text);
+        if let Some((had, other)) = newest.filter(|_| !is_marked) {
+            let [older, newer] =
+                [had.min(tag), had.max(tag)].map(|it| &self.tasks.tasks[it as usize]);
+            let nodes = [older.nodes(), newer.nodes(), vec![member.0]].concat();
+            let obstacles = self.contacts.between(&nodes, older.at, self.now);
+            let verdict = Violation
+                .unless(obstacles.were_apart(), Excuse::TaskOnBothSides)
+                .unless(!self.tasks.order.is_settled(older), Excuse::TaskRerouted);
+            self.judge(Kind::SplitTopic, verdict, |_| {
+                let topic = TOPICS[usize::from(topic)];
+                format!("{member:?} got task {tag} of {topic:?}, while {other:?} has {had}")
+            });
         }
         let in_flight = self.groups.in_flight.entry((queue, topic, member));
         in_flight.or_default().insert(tag);
@@ -308,7 +314,7 @@ impl Watch {
             let tag = self.groups.tags.get(&(stamp, share.group));
             let task = tag.map(|tag| &mut self.tasks.tasks[*tag as usize]);
             if let Some(task) = task.filter(|task| task.by == process) {
-                task.was_uncommitted = false;
+                task.acked_at.get_or_insert(self.now);
             }
         }
     }

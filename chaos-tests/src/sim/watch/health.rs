@@ -1,9 +1,9 @@
-//! What the faults permit: which deaths overlap, when a node is alone, and when the nodes have met.
+//! What the faults permit: which deaths overlap, and when a node is alone.
 //!
 //! This follows from the network and the processes, and not from what the nodes say about their
 //! replicas. Otherwise, a node that fails to replicate would excuse itself.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::sim::Time;
 use crate::sim::data::Phase;
@@ -12,7 +12,7 @@ use crate::sim::process::ProcessId;
 
 /// Nodes that reach each other and agree on the members have merged and replicated everything
 /// within this time.
-const REPAIR: Time = Time::from_secs(3);
+pub(super) const REPAIR: Time = Time::from_secs(3);
 
 /// A node that reaches nobody for this long knows that it is isolated.
 const ISOLATION: Time = Time::from_secs(3);
@@ -22,7 +22,9 @@ const ISOLATION: Time = Time::from_secs(3);
 pub enum Reach {
     /// Both processes run, and both links work.
     Works,
-    /// A fault is in the way, or a link is not up yet.
+    /// The same, but the path is slow or lossy, or a process or its disk is slow.
+    Slow,
+    /// The path is cut, a process is paused, or a link is down or silent.
     Fails,
     /// The member has ended.
     Ended,
@@ -41,10 +43,23 @@ pub struct Sight {
     pub view: u64,
     /// Whether it is paused.
     pub is_paused: bool,
-    /// Whether it is slow, or a path of its host has a fault.
-    pub is_impaired: bool,
+    /// Whether it has announced that it has left.
+    pub has_left: bool,
+    /// The processes to which its path is cut, in either direction.
+    pub cut_from: Vec<ProcessId>,
     /// The members that it considers alive.
     pub peers: BTreeMap<ProcessId, Reach>,
+}
+
+/// What becomes of the copies of a process that ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exit {
+    /// Other nodes must have them.
+    HandedOff,
+    /// It crashes, reports what is left, or leaves them on its disk.
+    Abrupt,
+    /// No node stays, and it has no disk, but it reports no values as left.
+    Silent,
 }
 
 /// Why a process that ends may have had the last copy of something.
@@ -52,6 +67,7 @@ pub struct Sight {
 pub(super) struct Exposure {
     /// The process.
     pub(super) process: ProcessId,
+    pub(super) exit: Exit,
     /// Since when it was alone, if it has not merged since.
     pub(super) alone_since: Option<Time>,
     /// Processes that had ended before, and whose copies it could not replace yet.
@@ -100,26 +116,14 @@ struct Node {
     ways: BTreeMap<ProcessId, (Time, u64)>,
 }
 
-/// A period from a fault until all nodes have met again. Joins, drains and single deaths are none.
-#[derive(Clone, Copy, Debug)]
-struct Disturbance {
-    from: Time,
-    until: Time,
-    /// Whether running nodes may not have known of each other. A pause alone does not cause this.
-    is_split: bool,
-}
-
 /// The history of the mesh's health.
 #[derive(Debug, Default)]
 pub struct Health {
     nodes: BTreeMap<ProcessId, Node>,
-    disturbances: Vec<Disturbance>,
-    /// Processes that were paused in the current disturbance.
-    paused: BTreeSet<ProcessId>,
-    /// The last end of a process that may have had the last copy of something.
-    exposed_at: Option<Time>,
-    /// The last such end for which no disk has survived.
-    pub(super) lost_at: Option<Time>,
+    /// When each process ended that may have had the last copy of something in memory.
+    exposed: BTreeMap<ProcessId, Time>,
+    /// When it turned out that no disk has these copies either.
+    lost: BTreeMap<ProcessId, Time>,
     /// Whether the processes that end now are those of one zone.
     pub loses_zone: bool,
     looks: u64,
@@ -135,37 +139,11 @@ impl Health {
     /// Takes a look at all processes. Returns those that are alone from now on.
     pub fn observe(&mut self, sights: &BTreeMap<ProcessId, Sight>, now: Time) -> Vec<ProcessId> {
         (self.now, self.looks) = (now, self.looks + 1);
-        let paused = sights.iter().filter(|(_, sight)| sight.is_paused);
-        self.paused.extend(paused.map(|(id, _)| *id));
         for id in sights.keys() {
-            self.find_disturbance(*id, sights);
             self.follow_ways(*id, sights);
         }
         let ids = sights.keys().copied();
-        let alone = ids.filter(|id| self.follow_copies(*id, sights)).collect();
-        let is_settled = |node: &Node| node.settled_since.is_some_and(|at| at + REPAIR <= now);
-        let is_met = sights.values().all(|it| it.peers.len() + 1 == sights.len());
-        if is_met && self.nodes.values().all(is_settled) {
-            self.paused.clear();
-            if let Some(last) = self.disturbances.last_mut() {
-                last.until = last.until.min(now);
-            }
-        }
-        alone
-    }
-
-    fn find_disturbance(&mut self, id: ProcessId, sights: &BTreeMap<ProcessId, Sight>) {
-        let sight = &sights[&id];
-        if sight.is_paused || sight.is_impaired {
-            self.disturb(sight.is_impaired, self.now);
-        }
-        let serving = sights.iter().filter(|(_, it)| it.phase == Phase::Ready);
-        for (other, _) in serving.filter(|(it, _)| **it != id && sight.phase != Phase::Joining) {
-            if sight.peers.get(other) != Some(&Reach::Works) {
-                let is_pause = self.paused.contains(&id) || self.paused.contains(other);
-                self.disturb(!is_pause || self.paused.len() > 1, self.now);
-            }
-        }
+        ids.filter(|id| self.follow_copies(*id, sights)).collect()
     }
 
     fn follow_ways(&mut self, id: ProcessId, sights: &BTreeMap<ProcessId, Sight>) {
@@ -176,7 +154,7 @@ impl Health {
         let mut is_steady = !sight.is_paused;
         for (other, reach) in &sight.peers {
             is_steady &= *reach == Reach::Works && sights[other].view == sight.view;
-            if *reach == Reach::Works {
+            if matches!(reach, Reach::Works | Reach::Slow) {
                 // A new member has no fault to recover from.
                 let way = node.ways.entry(*other).or_insert((Time::ZERO, self.looks));
                 let has_failed = way.1 + 1 < self.looks;
@@ -221,47 +199,25 @@ impl Health {
         false
     }
 
-    /// Notes a fault. It lasts until all nodes have met.
-    pub fn disturb(&mut self, is_split: bool, now: Time) {
-        match self.disturbances.last_mut() {
-            Some(last) if last.until == Time::MAX => last.is_split |= is_split,
-            _ => self.disturbances.push(Disturbance {
-                from: now,
-                until: Time::MAX,
-                is_split,
-            }),
-        }
+    /// The nodes that were ready at the last look.
+    pub(super) fn ready(&self) -> impl Iterator<Item = ProcessId> {
+        self.nodes
+            .iter()
+            .filter(|(_, it)| it.is_ready)
+            .map(|(id, _)| *id)
     }
 
-    /// Notes that a node begins to serve. If it lacks a member, they may meet before the next look.
-    pub(super) fn note_joined(
-        &mut self,
-        id: ProcessId,
-        knows: impl Fn(ProcessId) -> bool,
-        now: Time,
-    ) {
-        let mut others = self.nodes.iter().filter(|(other, _)| **other != id);
-        if others.any(|(other, node)| node.is_ready && !knows(*other)) {
-            self.disturb(true, now);
-        }
-    }
-
-    /// Notes a fault that may be over at the next look, such as a reset or a jump of a clock.
-    pub fn interrupt(&mut self, now: Time) {
-        self.disturb(true, now);
+    /// Notes a fault that delays repairs, but may be over at the next look, such as a reset.
+    pub fn interrupt(&mut self) {
         for node in self.nodes.values_mut() {
             (node.steady_since, node.settled_since) = (None, None);
         }
     }
 
     /// Notes the end of a process. Returns why it may have had the last copy of something.
-    pub(super) fn ended(
-        &mut self,
-        process: ProcessId,
-        is_abrupt: bool,
-        now: Time,
-    ) -> Option<Exposure> {
+    pub(super) fn ended(&mut self, process: ProcessId, exit: Exit, now: Time) -> Option<Exposure> {
         let node = self.nodes.remove(&process)?;
+        let is_abrupt = exit != Exit::HandedOff;
         let with_zone = Some(now).filter(|_| self.loses_zone && node.is_spread);
         for other in self.nodes.values_mut() {
             other.gaps.push(Gap {
@@ -281,28 +237,21 @@ impl Health {
         if !is_abrupt || after.is_empty() && node.alone_since.is_none() {
             return None;
         }
-        self.exposed_at = Some(now);
-        self.interrupt(now);
-        Some(Exposure {
+        self.interrupt();
+        let exposure = Exposure {
             process,
+            exit,
             alone_since: node.alone_since,
             after,
-        })
+        };
+        self.exposed
+            .extend(exposure.processes().map(|it| (it, now)));
+        Some(exposure)
     }
 
-    /// Whether all nodes were in touch throughout this period.
-    pub(super) fn was_whole(&self, from: Time, until: Time) -> bool {
-        self.during(from, until).next().is_none()
-    }
-
-    /// Whether running nodes may not have known of each other at some time of this period.
-    pub(super) fn was_split(&self, from: Time, until: Time) -> bool {
-        self.during(from, until).any(|it| it.is_split)
-    }
-
-    fn during(&self, from: Time, until: Time) -> impl Iterator<Item = &Disturbance> {
-        let all = self.disturbances.iter();
-        all.filter(move |it| it.from <= until && it.until >= from)
+    /// Notes that no disk has survived these ends.
+    pub(super) fn note_lost(&mut self, exposure: &Exposure, now: Time) {
+        self.lost.extend(exposure.processes().map(|it| (it, now)));
     }
 
     /// Whether a node was isolated or paused for long, after this time.
@@ -311,9 +260,14 @@ impl Health {
         at.is_some_and(|at| at >= then)
     }
 
-    /// Whether all copies of something in memory may have been lost since this time.
-    pub(super) fn was_exposed_since(&self, then: Time) -> bool {
-        self.exposed_at.is_some_and(|at| at >= then)
+    /// Whether one of these nodes may have ended with the last copy in memory, since this time.
+    pub(super) fn was_exposed(&self, nodes: &[ProcessId], since: Time) -> bool {
+        nodes.iter().any(|it| self.exposed.get(it) >= Some(&since))
+    }
+
+    /// Whether no disk has survived such an end.
+    pub(super) fn was_lost(&self, nodes: &[ProcessId], since: Time) -> bool {
+        nodes.iter().any(|it| self.lost.get(it) >= Some(&since))
     }
 
     /// Whether other nodes have replicas of everything that a node had when it became ready.
@@ -334,24 +288,32 @@ impl Health {
 mod tests {
     use super::*;
 
-    /// Lets these processes reach each other for some seconds. Even and odd ones are two zones.
-    fn run(health: &mut Health, ids: &[u32], seconds: u64) {
-        let sight = |id: &u32| {
-            let others = ids.iter().filter(|it| *it != id);
-            let sight = Sight {
-                host: HostId(0),
-                phase: Phase::Ready,
-                zone: *id as u16 % 2,
-                view: ids.len() as u64,
-                is_paused: false,
-                is_impaired: false,
-                peers: others.map(|it| (ProcessId(*it), Reach::Works)).collect(),
+    impl Sight {
+        /// Processes that reach each other. Even and odd ones are two zones.
+        pub(crate) fn of_healthy(ids: &[u32]) -> BTreeMap<ProcessId, Self> {
+            let sight = |id: &u32| {
+                let others = ids.iter().filter(|it| *it != id);
+                let sight = Sight {
+                    host: HostId(*id as u16),
+                    phase: Phase::Ready,
+                    zone: *id as u16 % 2,
+                    view: ids.len() as u64,
+                    is_paused: false,
+                    has_left: false,
+                    cut_from: Vec::new(),
+                    peers: others.map(|it| (ProcessId(*it), Reach::Works)).collect(),
+                };
+                (ProcessId(*id), sight)
             };
-            (ProcessId(*id), sight)
-        };
+            ids.iter().map(sight).collect()
+        }
+    }
+
+    /// Lets these processes reach each other for some seconds.
+    fn run(health: &mut Health, ids: &[u32], seconds: u64) {
         for _ in 0..seconds {
             let now = health.now + Time::from_secs(1);
-            health.observe(&ids.iter().map(sight).collect(), now);
+            health.observe(&Sight::of_healthy(ids), now);
         }
     }
 
@@ -365,7 +327,7 @@ mod tests {
     }
 
     fn kill(health: &mut Health, id: u32) -> Option<Exposure> {
-        health.ended(ProcessId(id), true, health.now)
+        health.ended(ProcessId(id), Exit::Abrupt, health.now)
     }
 
     #[test]
@@ -381,9 +343,15 @@ mod tests {
     #[test]
     fn a_drain_is_no_death() {
         let mut health = mesh();
-        assert_eq!(health.ended(ProcessId(1), false, health.now), None);
+        assert_eq!(
+            health.ended(ProcessId(1), Exit::HandedOff, health.now),
+            None
+        );
         assert_eq!(kill(&mut health, 2), None);
-        assert_eq!(health.ended(ProcessId(3), false, health.now), None);
+        assert_eq!(
+            health.ended(ProcessId(3), Exit::HandedOff, health.now),
+            None
+        );
     }
 
     #[test]

@@ -5,16 +5,14 @@ use std::collections::BTreeMap;
 
 use zmesh_core::wire::queues::TaskId;
 
+use super::Verdict::Violation;
 use super::tasks::ClientAt;
-use super::{Kind, Watch};
+use super::{Excuse, Kind, Watch};
 use crate::sim::Time;
 use crate::sim::process::ProcessId;
 
 /// Within this time, a report of progress reaches the replica.
 const TRANSIT: Time = Time::from_secs(1);
-
-/// With a shorter `time`, a task can time out before its owner has noticed a death.
-const OUTLASTS_DEATHS: Time = Time::from_secs(5);
 
 /// The tasks whose first worker reports progress, by tag.
 pub(super) type Jobs = BTreeMap<u32, Job>;
@@ -44,18 +42,21 @@ impl Watch {
         let task = &mut self.tasks.tasks[tag as usize];
         (task.by, task.uncommitted_at) = (process, self.now);
         task.again |= is_resent;
+        task.note_client(process);
     }
 
     /// Notes the ack of a push.
     pub fn push_acked(&mut self, tag: u32) {
         if let Some(task) = self.tasks.tasks.get_mut(tag as usize) {
             task.is_acked = Some(true);
+            task.acked_at.get_or_insert(self.now);
         }
     }
 
     /// Notes that a worker reports progress.
-    pub fn job_reported(&mut self, tag: u32, time: Time) {
+    pub fn job_reported(&mut self, node: ProcessId, tag: u32, time: Time) {
         let now = self.now;
+        self.tasks.tasks[tag as usize].note_client(node);
         if self.tasks.tasks[tag as usize].given == 1 {
             let job = Job {
                 time,
@@ -77,6 +78,7 @@ impl Watch {
         if let Some(tag) = self.tag_of(id) {
             self.trace(|| format!("{process:?} purges task {tag}"));
             self.tasks.tasks[tag as usize].is_done = true;
+            self.tasks.tasks[tag as usize].note_client(process);
             self.tasks.acks.push_back((self.now, process, tag));
         }
     }
@@ -85,23 +87,33 @@ impl Watch {
     pub(super) fn check_due(&mut self, worker: ClientAt, tag: u32) {
         let (task, now) = (&self.tasks.tasks[tag as usize], self.now);
         // The clocks of the nodes drift.
-        if now < task.at + task.delay.mul_f64(0.99) {
-            let text = format!("{worker:?} got {} before its time", self.name_of(tag));
-            self.report(Kind::EarlyTask, text);
+        let due = task.at + task.delay.mul_f64(0.99);
+        if now < due {
+            let jumped = self.contacts.jumped(&task.nodes(), task.at);
+            let verdict = Violation.unless(now + jumped >= due, Excuse::ClockJumped);
+            self.judge(Kind::EarlyTask, verdict, |watch| {
+                format!("{worker:?} got {} before its time", watch.name_of(tag))
+            });
         }
-        let Some(job) = self.tasks.jobs.remove(&tag) else {
+        let job = self.tasks.jobs.remove(&tag);
+        let Some(job) = job.filter(|it| now <= it.last_report + it.time / 4) else {
             return;
         };
-        let (health, first) = (&self.health, job.first_report);
-        let is_known = first + TRANSIT <= now && health.was_whole(first - TRANSIT, first + TRANSIT);
-        let is_reporting = now <= job.last_report + job.time / 4;
-        let survives_deaths = self.has_only_deaths && job.time >= OUTLASTS_DEATHS;
-        let is_reachable = health.was_whole(first, now)
-            || survives_deaths && !health.was_split(first, now) && !health.was_exposed_since(first);
-        if is_known && is_reporting && is_reachable {
-            let task = self.name_of(tag);
-            let text = format!("{worker:?} got {task}, although its worker reports progress");
-            self.report(Kind::JobRepeated, text);
-        }
+        let (nodes, since) = (
+            self.tasks.tasks[tag as usize].nodes(),
+            job.first_report - TRANSIT,
+        );
+        let obstacles = self.contacts.between(&nodes, since, now);
+        let is_new = now < job.first_report + TRANSIT;
+        let has_jumped = self.contacts.jumped(&nodes, since) > Time::ZERO;
+        let verdict = Violation
+            .unless(obstacles.were_apart(), Excuse::TaskOnBothSides)
+            .unless(self.health.was_exposed(&nodes, since), Excuse::IdLost)
+            .unless(has_jumped, Excuse::ClockJumped)
+            .unless(is_new || obstacles.any(), Excuse::ReportsDelayed);
+        self.judge(Kind::JobRepeated, verdict, |watch| {
+            let task = watch.name_of(tag);
+            format!("{worker:?} got {task}, although its worker reports progress: {job:?}")
+        });
     }
 }

@@ -1,5 +1,9 @@
 //! Kinds of violations, planted bugs, and statistics.
 
+use std::collections::BTreeMap;
+
+use crate::sim::plan::Fault;
+
 /// The violated guarantee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
@@ -201,6 +205,8 @@ pub enum Planted {
     SecondTask,
     /// Tasks wait for only half their delay.
     EarlyTask,
+    /// Some tasks wait for twice their delay.
+    LateTask,
     /// Reports of progress are lost.
     LostProgress,
     /// A purge removes nothing.
@@ -216,7 +222,7 @@ pub enum Planted {
 }
 
 /// Statistics of a run.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Messages published.
     pub published: u64,
@@ -224,20 +230,20 @@ pub struct Counts {
     pub delivered: u64,
     /// Messages that a subscriber had to get, counted once for each subscriber.
     pub promised: u64,
-    /// Promised messages with a permitted loss: counted drops, and members reported as dead.
-    pub excused: u64,
     /// Running processes that a node declared dead.
     pub false_deaths: u64,
-    /// Faults injected.
-    pub faults: u64,
+    /// Faults injected, by kind.
+    pub faults: BTreeMap<Fault, u64>,
     /// Number of times that a host got other security settings.
     pub key_changes: u64,
     /// Pushed tasks.
     pub tasks: u64,
     /// Tasks that became dead letters.
     pub dead_tasks: u64,
-    /// Tasks with a permitted loss.
-    pub lost_tasks: u64,
+    /// Values and deletions that were sent for an ack.
+    pub writes: u64,
+    /// Gets that ended without an error.
+    pub gets: u64,
     /// Requests.
     pub requests: u64,
     /// Requests that failed.
@@ -252,13 +258,15 @@ impl Counts {
         self.published += other.published;
         self.delivered += other.delivered;
         self.promised += other.promised;
-        self.excused += other.excused;
         self.false_deaths += other.false_deaths;
-        self.faults += other.faults;
+        for (fault, count) in &other.faults {
+            *self.faults.entry(*fault).or_default() += count;
+        }
         self.key_changes += other.key_changes;
         self.tasks += other.tasks;
         self.dead_tasks += other.dead_tasks;
-        self.lost_tasks += other.lost_tasks;
+        self.writes += other.writes;
+        self.gets += other.gets;
         self.requests += other.requests;
         self.failed_requests += other.failed_requests;
         self.events += other.events;

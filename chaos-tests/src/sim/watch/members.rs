@@ -4,7 +4,8 @@
 use zmesh_core::mesh::Instance;
 use zmesh_gossip::{Gossip, Member, State};
 
-use super::{Kind, Planted, Watch};
+use super::Verdict::Violation;
+use super::{Excuse, Kind, Planted, Watch};
 use crate::sim::Time;
 use crate::sim::process::ProcessId;
 
@@ -13,6 +14,14 @@ const REPORTED_DEATH_DELAY: Time = Time::from_millis(2500);
 
 /// Epoch, nonce, incarnation and state of a record, in the order of their precedence.
 pub(super) type Claim = (u64, u64, u64, State);
+
+/// When a process last received a packet.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Heard {
+    at: Time,
+    /// The same, moved by the time in which the process did not run.
+    awake_at: Time,
+}
 
 fn claim(member: &Member) -> Claim {
     (member.epoch, member.nonce, member.incarnation, member.state)
@@ -66,31 +75,35 @@ impl Watch {
         }
         let was_dead = before
             .is_some_and(|(_, nonce, _, state)| nonce == member.nonce && state >= State::Dead);
-        if was_dead && member.is_live() && self.calm && !self.lives(instance) {
+        if was_dead && member.is_live() && !self.lives(instance) {
             let text = format!(
                 "{process:?} reports {} as alive again, although it has ended",
                 member.name
             );
-            self.report(Kind::Resurrected, text);
+            let verdict = Violation.unless(!self.calm, Excuse::LateRefutation);
+            self.judge(Kind::Resurrected, verdict, |_| text);
         }
     }
 
     /// Notes that a process has received a packet of another one.
     pub fn heard(&mut self, process: ProcessId) {
         if self.deaths.is_none() {
-            self.heard_at.insert(process, self.now);
+            let (at, awake_at) = (self.now, self.now);
+            self.heard.insert(process, Heard { at, awake_at });
         }
     }
 
     /// Excuses a process that could not receive anything because it was paused.
     pub fn excuse_silence(&mut self, process: ProcessId, until: Time) {
-        self.heard_at.insert(process, until);
+        self.heard
+            .entry(process)
+            .and_modify(|it| it.awake_at = until);
     }
 
     /// Notes that a slow process did not run for this long. Its deadlines move by the same time.
     pub fn stalled(&mut self, process: ProcessId, gap: Time) {
-        if let Some(heard) = self.heard_at.get_mut(&process) {
-            *heard = self.now.min(*heard + gap);
+        if let Some(heard) = self.heard.get_mut(&process) {
+            heard.awake_at = self.now.min(heard.awake_at + gap);
         }
     }
 
@@ -114,21 +127,23 @@ impl Watch {
             return;
         }
         self.counts.false_deaths += 1;
-        let (Some(heard), Some(config)) = (self.heard_at.get(&process), &self.config) else {
+        let (Some(heard), Some(config)) = (self.heard.get(&process), &self.config) else {
             return;
         };
-        let silence = self.now.saturating_sub(*heard);
-        let held = self.now.saturating_sub(suspected.unwrap_or(*heard));
+        let silence = self.now.saturating_sub(heard.at);
+        let held = self.now.saturating_sub(suspected.unwrap_or(heard.awake_at));
         // Clocks of processes can be slightly ahead.
         let soon = held + Time::from_millis(500) < config.isolation_hold;
         // A node waits for a refutation before it believes a reported death.
-        let deaf = silence > config.isolation_silence.max(REPORTED_DEATH_DELAY);
-        if live > 2 && deaf && soon {
+        let limit = config.isolation_silence.max(REPORTED_DEATH_DELAY);
+        if live > 2 && silence > limit && soon {
+            let was_paused = self.now <= heard.awake_at + limit;
+            let verdict = Violation.unless(was_paused, Excuse::VerdictAfterPause);
             let text = format!(
                 "{process:?} received nothing for {silence:?}, and declared {instance:?} dead \
                  after suspecting it for {held:?}"
             );
-            self.report(Kind::IsolatedVerdict, text);
+            self.judge(Kind::IsolatedVerdict, verdict, |_| text);
         }
     }
 }

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use foldhash::fast::FixedState;
 use zmesh_core::mesh::ClientId;
 
-use super::{Kind, Stamp, Watch};
+use super::{Excuse, Kind, Stamp, Watch};
 use crate::sim::Time;
-use crate::sim::clients::TOPICS;
+use crate::sim::clients::{ORDERED, TOPICS};
 use crate::sim::process::ProcessId;
 
 /// A client of a node.
@@ -102,6 +102,18 @@ impl Watch {
         pairs.iter().any(|it| self.passed_over.contains_key(it))
     }
 
+    /// Whether all subscribers got a topic in the same order, whichever nodes have sent it.
+    fn has_one_order(&self, topic: u16) -> bool {
+        let mut order = Order::default();
+        for (at, reader) in &self.readers {
+            let mut last = None;
+            for stamp in reader.order.get(&topic).into_iter().flatten() {
+                order.add(last.replace(*stamp), *stamp, *at);
+            }
+        }
+        order.contradiction().is_empty()
+    }
+
     /// Checks for each topic that all subscribers got the messages of one sending node in the same
     /// order.
     pub fn check_topic_order(&mut self) {
@@ -117,6 +129,9 @@ impl Watch {
                     let before = last.insert(by, *stamp);
                     orders.entry(by).or_default().add(before, *stamp, *at);
                 }
+            }
+            if TOPICS[usize::from(topic)].starts_with(ORDERED) && !self.has_one_order(topic) {
+                self.tally.count(Excuse::OrderOfTwoOwners);
             }
             for (by, order) in orders {
                 let cycle = order.contradiction();

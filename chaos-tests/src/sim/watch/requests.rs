@@ -9,7 +9,8 @@ use bytes::Bytes;
 use zmesh_core::mesh::ClientId;
 use zmesh_core::wire::services::RequestId;
 
-use super::{Kind, Planted, Watch};
+use super::Verdict::Violation;
+use super::{Excuse, Kind, Planted, Watch};
 use crate::sim::Time;
 use crate::sim::patterns::requests::{MOST_REPORTS, PRICES, REPORTS, RISK};
 use crate::sim::process::ProcessId;
@@ -181,11 +182,14 @@ impl Watch {
             REPORTS => self.has_many_reports(),
             _ => false,
         };
-        let is_excused = code == "busy" && may_be_busy;
-        if self.calm && request.at > self.calm_at && !is_excused {
-            let text = format!("{code:?} {text:?} without a fault: {request:?}");
-            self.report(Kind::Unanswered, text);
-        }
+        let is_old = !self.calm || request.at <= self.calm_at;
+        let verdict = Violation
+            .unless(code == "busy" && may_be_busy, Excuse::ServiceBusy)
+            .unless(is_old, Excuse::ErrorDuringFaults);
+        self.judge(Kind::Unanswered, verdict, |watch| {
+            let request = &watch.requests.requests[tag as usize];
+            format!("{code:?} {text:?} for {request:?}")
+        });
     }
 
     fn has_many_reports(&self) -> bool {

@@ -1,11 +1,12 @@
-//! Checks of the readers of acked values. A get returns what was acked, and each subscriber ends
-//! with the same. No connection gets a message twice, and new readers see no deletion.
+//! Checks of the readers of acked values. Each subscriber ends with what a get returns. No
+//! connection gets a message twice, and new readers see no deletion.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::Verdict::Violation;
 use super::tasks::ClientAt;
-use super::writes::WriteId;
-use super::{Kind, Planted, Watch};
+use super::writes::{Write, WriteId};
+use super::{Excuse, Kind, OpenFault, Planted, Verdict, Watch};
 use crate::sim::Time;
 use crate::sim::patterns::state::{STATES, topic_name};
 use crate::sim::process::ProcessId;
@@ -20,7 +21,9 @@ pub(super) struct State {
     /// Processes whose own rules keep these topics.
     keepers: BTreeSet<ProcessId>,
     /// The results of the gets after the recovery.
-    results: Vec<(ClientAt, Snapshot)>,
+    pub(super) results: Vec<(ClientAt, Snapshot)>,
+    /// The writes that gets have lacked, so that each counts once.
+    pub(super) judged: BTreeSet<(Verdict, WriteId)>,
 }
 
 #[derive(Debug, Default)]
@@ -29,7 +32,10 @@ pub(super) struct Subscriber {
     pub(super) is_new: bool,
     values: Snapshot,
     seen: BTreeSet<WriteId>,
-    deletions: [usize; STATES],
+    /// For each deletion that was not judged yet, the value before it and the time.
+    deletions: [Vec<(Option<WriteId>, Time)>; STATES],
+    /// How many more deletions it got because they were stored twice.
+    doubled: [usize; STATES],
 }
 
 impl Watch {
@@ -60,23 +66,16 @@ impl Watch {
         let Some(subscriber) = self.state.subscribers.get_mut(&reader) else {
             return;
         };
-        // The subscriber may have got a losing value in between: after a network partition, or from
-        // an owner with a slower clock while both copies were out of reach.
-        let both = subscriber.values[topic].into_iter().chain(value);
-        let since = both.map(|id| self.writes.all[id as usize].sent).max();
-        let may_lose = |since| {
-            self.health.was_split(since, self.now)
-                || self.writes.do_clocks_differ() && !self.health.was_whole(since, self.now)
-        };
-        let is_restored = subscriber.values[topic] != value && since.is_some_and(may_lose);
+        let before = subscriber.values[topic];
         if self.planted != Some(Planted::StaleSubscriber) || subscriber.values[topic].is_none() {
             subscriber.values[topic] = value;
         }
         let is_repeated = match value {
             Some(id) => !subscriber.seen.insert(id) || self.planted == Some(Planted::RepeatedValue),
             None => {
-                subscriber.deletions[topic] += usize::from(!is_restored);
-                subscriber.deletions[topic] > self.writes.most_deletions(topic, &self.health)
+                subscriber.deletions[topic].push((before, self.now));
+                let sent = self.writes.of_topic(topic).filter(|(_, it)| it.deletes);
+                subscriber.deletions[topic].len() > sent.count() + subscriber.doubled[topic]
             }
         };
         let name = || topic_name(topic);
@@ -84,31 +83,75 @@ impl Watch {
             let text = format!("the new subscriber {reader:?} got a deletion of {}", name());
             self.report(Kind::ShownDeletion, text);
         }
-        // A resend counts as a new message at an owner that cannot know its id.
-        let is_new = value.is_some_and(|id| self.writes.may_be_stored_twice(id, &self.health));
-        if is_repeated && !is_restored && !is_new {
-            let value = self.writes.describe(value);
-            let text = format!("{reader:?} got {value} on {} twice", name());
-            self.report(Kind::RepeatedValue, text);
+        if !is_repeated {
+            return;
+        }
+        let verdict = match value {
+            Some(id) => self.why_repeated(reader.0, before, id),
+            None => self.explain_deletion(reader, topic),
+        };
+        self.judge(Kind::RepeatedValue, verdict, |watch| {
+            let [value, before] = [value, before].map(|it| watch.writes.describe(it));
+            format!("{reader:?} got {value} on {} again, after {before}", name())
+        });
+    }
+
+    fn why_repeated(&self, reader: ProcessId, before: Option<WriteId>, id: WriteId) -> Verdict {
+        let write = &self.writes.all[id as usize];
+        let restored = self.why_restored(reader, write.topic, [before, Some(id)], self.now);
+        match (restored, self.unrecognized(write).next()) {
+            (Violation, Some((_, cause))) => cause.into(),
+            _ => restored,
         }
     }
 
-    /// Checks the result of a get that was sent at this time. In a network partition, it can only
-    /// have the values of its own side.
-    pub fn got_values(&mut self, reader: ClientAt, sent: Time, values: Snapshot) {
-        if self.calm && sent >= self.calm_at {
-            self.state.results.push((reader, values));
-        } else if !self.health.was_whole(sent, self.now) {
-            return;
+    /// Finds a cause for one deletion too many, and uses it up. Deletions look alike, so any of
+    /// them may be the repeated one.
+    fn explain_deletion(&mut self, reader: ClientAt, topic: usize) -> Verdict {
+        let got = self.state.subscribers[&reader].deletions[topic].iter();
+        let got = got.map(|(before, at)| self.why_restored(reader.0, topic, [*before, None], *at));
+        let restored = got.zip(0..).min().filter(|it| it.0 != Violation);
+        let sent = self.writes.of_topic(topic).filter(|(_, it)| it.deletes);
+        let resends = sent.flat_map(|(_, it)| self.unrecognized(it).take(it.attempts.len() - 1));
+        let causes = Vec::from_iter(resends.map(|(_, cause)| cause));
+        let subscriber = self.state.subscribers.entry(reader).or_default();
+        if let Some(&cause) = causes.get(subscriber.doubled[topic]) {
+            subscriber.doubled[topic] += 1;
+            return cause.into();
         }
-        for (topic, value) in values.into_iter().enumerate() {
-            if let Some(missing) = self.writes.missing((topic, value), sent, &self.health) {
-                let [found, missing] = [value, Some(missing)].map(|it| self.writes.describe(it));
-                let name = topic_name(topic);
-                let text = format!("{reader:?} read {found} on {name}, after {missing}");
-                self.report(Kind::ValueLost, text);
-            }
+        restored.map_or(Violation, |(verdict, index)| {
+            subscriber.deletions[topic].remove(index);
+            verdict
+        })
+    }
+
+    /// Why a subscriber went from one value back to another, at this time.
+    fn why_restored(
+        &self,
+        reader: ProcessId,
+        topic: usize,
+        [from, to]: [Option<WriteId>; 2],
+        at: Time,
+    ) -> Verdict {
+        if from == to {
+            return Violation;
         }
+        let sources = |value| self.sources(topic, value).filter(|it| it.sent <= at);
+        let pairs = sources(from).flat_map(|loser| sources(to).map(move |it| (loser, it)));
+        let verdicts = pairs.map(|(loser, winner)| {
+            let nodes = self.nodes_of_writes(&[loser, winner], Some(reader));
+            let obstacles = self
+                .contacts
+                .between(&nodes, loser.sent.max(winner.sent), at);
+            let is_lost = loser.loss.is_some() || loser.was_ordinary;
+            let undone = self.why_undone(winner, loser);
+            let is_fault = matches!(undone, Verdict::Open(_));
+            Violation
+                .unless(is_lost, Excuse::ValueRestored)
+                .unless(is_fault && winner.precedes(loser), undone)
+                .unless(obstacles.were_apart(), Excuse::ValueRestored)
+        });
+        verdicts.min().unwrap_or(Violation)
     }
 
     /// Checks that all readers have the same values, after this number of final gets.
@@ -121,28 +164,36 @@ impl Watch {
         let Some((_, current)) = results.first() else {
             return;
         };
+        for (topic, value) in current.iter().enumerate() {
+            let is_lost = self.writes.of_topic(topic).last().is_some_and(|(id, it)| {
+                it.acked.is_none() && *value != Some(id).filter(|_| !it.deletes)
+            });
+            if is_lost {
+                self.tally.count(Excuse::UnackedValueLost);
+            }
+        }
         let subscribers = self.state.subscribers.iter();
         let subscribers = subscribers.map(|(at, it)| (*at, it.values, it.is_new));
         let gets = results.iter().map(|(at, values)| (*at, *values, true));
         for (reader, values, is_new) in subscribers.chain(gets).collect::<Vec<_>>() {
             for topic in (0..STATES).filter(|it| values[*it] != current[*it]) {
-                if is_new || !self.may_be_lost(topic, values[topic]) {
+                let is_lost = |it: &Write| it.loss.is_some() || it.was_ordinary;
+                let is_orphan = !is_new && self.sources(topic, values[topic]).any(is_lost);
+                let verdict = Violation.unless(is_orphan, OpenFault::SubscriberKeepsLostValue);
+                self.judge(Kind::StaleValue, verdict, |watch| {
                     let [own, current] =
-                        [&values, current].map(|it| self.writes.describe(it[topic]));
+                        [&values, current].map(|it| watch.writes.describe(it[topic]));
                     let name = topic_name(topic);
-                    let text = format!("{reader:?} has {own} on {name} instead of {current}");
-                    self.report(Kind::StaleValue, text);
-                }
+                    format!("{reader:?} has {own} on {name} instead of {current}")
+                });
             }
         }
     }
 
-    /// Whether a subscriber may have this value although no node has a copy of it.
-    fn may_be_lost(&self, topic: usize, value: Option<WriteId>) -> bool {
-        let mut writes = (0..).zip(&self.writes.all);
-        writes.any(|(id, it)| {
-            let is_it = value.map_or(it.deletes, |value| value == id);
-            it.topic == topic && is_it && (it.may_be_lost || it.was_ordinary)
-        })
+    /// The writes that give a topic this value, or none.
+    fn sources(&self, topic: usize, value: Option<WriteId>) -> impl Iterator<Item = &Write> {
+        let writes = self.writes.of_topic(topic);
+        let writes = writes.filter(move |(id, it)| value.map_or(it.deletes, |value| value == *id));
+        writes.map(|(_, write)| write)
     }
 }

@@ -1,5 +1,5 @@
-//! Checks of work queues. Each task is done or becomes a dead letter in the end, redeliveries have
-//! a mark, and the tasks of one pusher arrive in order.
+//! Checks of work queues. Each task is done or becomes a dead letter in the end, and redeliveries
+//! have a mark.
 //!
 //! A task may be lost if its pusher's node ended before it was committed. After that, two things
 //! must come together: its owner ended without a complete replica on a live node, and the faults
@@ -11,27 +11,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use zmesh_core::mesh::{ClientId, Instance};
 use zmesh_core::queues::Queues;
-use zmesh_core::wire::queues::{FailureKind, Message, TaskId};
+use zmesh_core::wire::queues::TaskId;
 
+use super::Verdict::Violation;
 use super::copies::Acks;
 use super::groups::{is_shared, may_move};
 use super::jobs::Jobs;
-use super::{Kind, Planted, Watch};
+use super::task_order::TaskOrder;
+use super::{Excuse, Kind, Planted, Verdict, Watch};
 use crate::sim::Time;
 use crate::sim::patterns::queue_names;
 use crate::sim::process::ProcessId;
 
-/// For this long after a change of the members, tasks may arrive out of order, because a new owner
-/// waits at most two seconds for the tasks of the old one.
-pub(super) const REBALANCE_TIME: Time = Time::from_secs(5);
-
 /// A client of a node.
 pub type ClientAt = (ProcessId, ClientId);
-
-/// Tasks with a common order: the pusher, the queue and the worker. If the members of a group want
-/// topics to stay together, the topic replaces the worker, because its order holds across all
-/// members.
-type Stream = (u32, usize, Result<ClientAt, u16>);
 
 #[derive(Debug)]
 pub(super) struct Task {
@@ -67,15 +60,44 @@ pub(super) struct Task {
     is_forgotten: bool,
     /// Whether it was sent more than once, so that it may arrive after later tasks.
     pub(super) again: bool,
-    /// Whether the resent message matched another prefix of the group, whose queue does not know
-    /// this task.
-    pub(super) is_elsewhere: bool,
     /// Whether a node sent it back undelivered, so that it may arrive after later tasks.
-    was_returned: bool,
+    pub(super) was_returned: bool,
     /// How long its pusher has delayed it.
     pub(super) delay: Time,
     /// For an acked push, whether the pusher has got the ack.
     pub(super) is_acked: Option<bool>,
+    /// When its pusher or its publisher got the first ack.
+    pub(super) acked_at: Option<Time>,
+    /// The nodes at which it was pushed, delivered or reported.
+    clients: Vec<ProcessId>,
+    /// Whether its loss was judged.
+    is_lost: bool,
+}
+
+impl Task {
+    /// Notes that its pusher or its worker is at this node.
+    pub(super) fn note_client(&mut self, node: ProcessId) {
+        if !self.clients.contains(&node) {
+            self.clients.push(node);
+        }
+    }
+
+    /// The nodes that it concerns.
+    pub(super) fn nodes(&self) -> Vec<ProcessId> {
+        [&self.clients[..], &self.owners, &self.holders].concat()
+    }
+
+    fn why_lost(&self) -> Verdict {
+        let is_uncommitted = self.is_acked.map_or(self.was_uncommitted, |acked| !acked);
+        let (is_acked, has_no_copy) = (
+            self.acked_at.is_some(),
+            self.was_unreplicated && self.is_exposed,
+        );
+        Violation
+            .unless(is_uncommitted && !is_acked, Excuse::UncommittedTaskLost)
+            .unless(has_no_copy && is_acked, Excuse::AckedTaskLost)
+            .unless(has_no_copy, Excuse::UnackedTaskLost)
+    }
 }
 
 /// What the checks know about tasks.
@@ -85,16 +107,11 @@ pub(super) struct Tasks {
     /// The tags of the tasks that each node received from its pushers, in the order of their
     /// numbers there.
     pub(super) pushed: BTreeMap<ProcessId, Vec<u32>>,
-    /// The last task of each pusher that each worker got without a redelivery mark.
-    last: BTreeMap<Stream, u32>,
     /// Messages of groups that were dropped by nodes that have ended. These losses are permitted.
     unclaimed: u64,
     pub(super) acks: Acks,
     pub(super) jobs: Jobs,
-    /// The last view of each node.
-    views: BTreeMap<ProcessId, u64>,
-    /// The time of the last event after which tasks may arrive out of order.
-    pub(super) reordered_at: Time,
+    pub(super) order: TaskOrder,
     /// Replicas of owners that have ended, at nodes that may not know this yet.
     orphans: Vec<(Instance, Instance, usize, Time)>,
 }
@@ -134,10 +151,12 @@ impl Watch {
             finished_at: None,
             is_forgotten: false,
             again: false,
-            is_elsewhere: false,
             was_returned: false,
             delay: Time::ZERO,
             is_acked: None,
+            acked_at: None,
+            clients: vec![process],
+            is_lost: false,
         });
         self.counts.tasks += 1;
         tag
@@ -170,7 +189,6 @@ impl Watch {
             return false;
         };
         let tag = u32::from_be_bytes(*tag);
-        let calm = self.calm.then_some(self.calm_at);
         let task = self.tasks.tasks.get_mut(tag as usize);
         let intact = padding.iter().all(|byte| *byte == tag as u8);
         let Some(task) = task.filter(|_| intact) else {
@@ -179,9 +197,9 @@ impl Watch {
         // PULL sockets get no redelivery mark, so it cannot be checked.
         task.given += 1;
         task.last = Some((worker, self.now));
-        if task.given > 1 && calm.is_some_and(|since| task.at > since) {
-            let text = format!("{worker:?} got task {tag} again, without a fault: {task:?}");
-            self.report(Kind::Redelivered, text);
+        task.note_client(worker.0);
+        if task.given > 1 {
+            self.check_redelivery(worker, tag);
         }
         self.check_unfinished(tag, || format!("{worker:?} got"));
         self.check_due(worker, tag);
@@ -196,6 +214,7 @@ impl Watch {
             let number = self.tasks.pushed[&by].partition_point(|it| *it <= tag);
             format!("{worker:?} gets task {tag}, number {number} of {by:?}; marked: {is_marked}")
         });
+        self.tasks.tasks[tag as usize].note_client(worker.0);
         self.check_unfinished(tag, || format!("{worker:?} got"));
         self.check_due(worker, tag);
         let task = &mut self.tasks.tasks[tag as usize];
@@ -206,28 +225,47 @@ impl Watch {
             _ => is_marked,
         };
         if is_marked && self.planted != Some(Planted::LostMark) {
-            if self.calm && task.at > self.calm_at {
-                let text = format!("{worker:?} got task {tag} again, without a fault: {task:?}");
-                self.report(Kind::Redelivered, text);
-            }
-            return;
+            return self.check_redelivery(worker, tag);
         }
         task.unmarked += 1;
-        let (at, is_elsewhere, is_forgotten) = (task.at, task.is_elsewhere, task.is_forgotten);
-        let again = task.again;
-        // After a network partition, neither side knows the deliveries of the other. And a new
-        // owner waits only a short time for what the old one knows.
-        let is_late = self.delayed_until >= at && self.tasks.reordered_at >= at;
-        let is_apart = self.was_apart_since(at)
-            || earlier.is_some_and(|(other, _)| !self.has_met(worker.0, other.0));
-        let may_be_new = is_elsewhere || again && (is_forgotten || is_late || is_apart);
-        let is_known = earlier.is_some_and(|(worker, _)| self.could_know(tag, worker.0));
-        if (self.tasks.tasks[tag as usize].unmarked > 1 || is_known) && !may_be_new {
-            let task = self.name_of(tag);
-            let text = format!("{worker:?} got {task} again, without a redelivery mark");
-            self.report(Kind::Unmarked, text);
+        if let Some(((node, _), _)) = earlier {
+            self.judge(Kind::Unmarked, self.why_unmarked(tag, node), |watch| {
+                let task = watch.name_of(tag);
+                format!("{worker:?} got {task} again, without a redelivery mark")
+            });
         }
         self.check_task_order(worker, tag);
+    }
+
+    fn check_redelivery(&mut self, worker: ClientAt, tag: u32) {
+        let is_old = !self.calm || self.tasks.tasks[tag as usize].at <= self.calm_at;
+        let verdict = Violation.unless(is_old, Excuse::Redelivery);
+        self.judge(Kind::Redelivered, verdict, |_| {
+            format!("{worker:?} got task {tag} again")
+        });
+    }
+
+    /// Why a task has no mark, although a worker at this node has had it.
+    fn why_unmarked(&self, tag: u32, earlier: ProcessId) -> Verdict {
+        let task = &self.tasks.tasks[tag as usize];
+        let is_unknown = task.unmarked == 1 && !self.could_know(tag, earlier);
+        let verdict = Violation.unless(is_unknown, Excuse::TaskOnBothSides);
+        if !task.again {
+            return verdict;
+        }
+        let nodes = task.nodes();
+        let obstacles = self.contacts.between(&nodes, task.at, self.now);
+        let is_lost = task.is_forgotten && self.health.was_exposed(&nodes, task.at);
+        verdict
+            .unless(obstacles.were_apart(), Excuse::TaskOnBothSides)
+            .unless(is_lost, Excuse::IdLost)
+            .unless(self.has_id_expired(task), Excuse::ClockJumped)
+    }
+
+    /// Whether the nodes of a task may have forgotten its id, because their clocks have jumped.
+    pub(super) fn has_id_expired(&self, task: &Task) -> bool {
+        self.contacts
+            .has_id_expired(&task.nodes(), task.at, self.now)
     }
 
     /// Describes a task, with its message if it belongs to a group.
@@ -235,45 +273,10 @@ impl Watch {
         let stamps = self.groups.tags.iter();
         let mut stamps = stamps.filter(|(_, it)| **it == tag);
         let stamp = stamps.next().map(|((stamp, _), _)| stamp);
-        format!(
-            "task {tag} of {stamp:?}: {:?}",
-            self.tasks.tasks[tag as usize]
-        )
-    }
-
-    fn check_task_order(&mut self, worker: ClientAt, tag: u32) {
         let task = &self.tasks.tasks[tag as usize];
-        let tag = match self.planted {
-            Some(Planted::TaskSwap) => tag ^ 1,
-            _ => tag,
-        };
-        let stream = (task.pusher, task.queue, task.topic.map_or(Ok(worker), Err));
-        let last = self.tasks.last.entry(stream);
-        let last = last.or_insert(tag);
-        let settled = task.at > self.tasks.reordered_at + REBALANCE_TIME;
-        if *last > tag && settled && !task.again && !task.was_returned && task.delay.is_zero() {
-            let text = format!("{worker:?} got task {tag} after {last}: {task:?}");
-            return self.report(Kind::TaskOrder, text);
-        }
-        *last = tag.max(*last);
-    }
-
-    /// Notes the tasks that a node sends back because their worker no longer takes any. If a link
-    /// was cut, this can be long after the worker has left.
-    pub fn note_returned(&mut self, message: &Message) {
-        let Message::Failed {
-            tasks,
-            why: FailureKind::Unseen,
-            ..
-        } = message
-        else {
-            return;
-        };
-        for id in tasks {
-            if let Some(tag) = self.tag_of(*id) {
-                self.tasks.tasks[tag as usize].was_returned = true;
-            }
-        }
+        let [ever, now] =
+            [task.at, self.now].map(|it| self.contacts.between(&task.nodes(), it, self.now));
+        format!("task {tag} of {stamp:?}: {task:?}, with {ever:?}, now {now:?}")
     }
 
     /// Notes that a worker has done a task.
@@ -301,21 +304,6 @@ impl Watch {
             Some(Planted::WrongId) => Some(Bytes::from_static(b"which?")),
             _ => Some(id),
         }
-    }
-
-    /// Notes the view of a node. If it has changed, queues may move to other owners. Graceful joins
-    /// and leaves preserve the order of tasks.
-    pub(super) fn note_view(&mut self, process: ProcessId, view: u64, are_others: bool) {
-        let before = self.tasks.views.insert(process, view);
-        if !self.is_orderly && (before != Some(view) || are_others) {
-            self.note_reordering();
-        }
-    }
-
-    /// Notes an event after which tasks may arrive out of order: the members have changed, or a
-    /// worker has disconnected with unread tasks.
-    pub fn note_reordering(&mut self) {
-        self.tasks.reordered_at = self.now;
     }
 
     /// Reports an error that a client got for a valid message, or an invalid message.
@@ -385,23 +373,26 @@ impl Watch {
         }
         let ended = |(tag, task): &(u32, &Task)| task.is_done || dead.contains(tag);
         let lost = (0..).zip(&self.tasks.tasks).filter(|it| !ended(it));
-        let (mut excused, mut lost): (Vec<_>, Vec<_>) = lost.partition(|(_, task)| {
-            let is_uncommitted = task.is_acked.map_or(task.was_uncommitted, |acked| !acked);
-            is_uncommitted || task.was_unreplicated && task.is_exposed
-        });
-        let may_be_unclaimed = |task: &Task| is_shared(task.queue) && task.at <= self.calm_at;
-        let shared = lost.iter().filter(|(_, task)| may_be_unclaimed(task));
-        if shared.count() as u64 <= unclaimed + self.tasks.unclaimed {
-            excused.extend(lost.extract_if(.., |(_, task)| may_be_unclaimed(task)));
-        }
+        let lost = Vec::from_iter(lost.map(|(tag, task)| {
+            let verdict = task.why_lost();
+            let is_old = is_shared(task.queue) && task.at <= self.calm_at;
+            (tag, verdict, verdict == Violation && is_old)
+        }));
+        let abandoned = lost.iter().filter(|(.., is_abandoned)| *is_abandoned);
+        let are_counted = abandoned.count() as u64 <= unclaimed + self.tasks.unclaimed;
         self.counts.dead_tasks = dead.len() as u64;
-        self.counts.lost_tasks = excused.len() as u64;
-        let lost: Vec<String> = lost
-            .iter()
-            .map(|(tag, _)| format!("{} is lost", self.name_of(*tag)))
-            .collect();
-        for text in lost {
-            self.report(Kind::TaskLost, text);
+        for (tag, verdict, is_abandoned) in lost {
+            let task = &mut self.tasks.tasks[tag as usize];
+            let excuse = match task.acked_at {
+                Some(_) => Excuse::AckedTaskAbandoned,
+                None => Excuse::UnackedTaskAbandoned,
+            };
+            let verdict = verdict.unless(is_abandoned && are_counted, excuse);
+            if !std::mem::replace(&mut task.is_lost, true) {
+                self.judge(Kind::TaskLost, verdict, |it| {
+                    format!("{} is lost", it.name_of(tag))
+                });
+            }
         }
     }
 }

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use super::Verdict::Violation;
 use super::tasks::ClientAt;
-use super::{Kind, Planted, Watch};
+use super::{Excuse, Kind, OpenFault, Planted, Verdict, Watch};
 use crate::sim::Time;
 use crate::sim::patterns::values::VALUES;
 use crate::sim::process::ProcessId;
@@ -16,8 +17,8 @@ type Value = [u32; 2];
 #[derive(Debug, Default)]
 pub(super) struct Values {
     readers: BTreeMap<ClientAt, Topics>,
-    /// When each message was sent.
-    sent: BTreeMap<(usize, Value), Time>,
+    /// When each message was sent, and to which node.
+    sent: BTreeMap<(usize, Value), (Time, ProcessId)>,
     /// Topics that were published on since the mesh has recovered.
     written: [bool; VALUES.len()],
     /// Messages that the subscribers of each process have received.
@@ -55,8 +56,8 @@ impl Watch {
     }
 
     /// A publisher sends a message.
-    pub fn value_written(&mut self, topic: usize, value: Value) {
-        self.values.sent.insert((topic, value), self.now);
+    pub fn value_written(&mut self, origin: ProcessId, topic: usize, value: Value) {
+        self.values.sent.insert((topic, value), (self.now, origin));
         self.values.written[topic] |= self.calm;
     }
 
@@ -70,28 +71,38 @@ impl Watch {
         let (received, [publisher, number]) = (&mut topics[topic], value);
         let last = received.numbers.insert(publisher, number);
         let is_repeated = self.planted == Some(Planted::OldValue) && number % 16 == 3;
-        // Two owners may have published concurrently, so that a losing value came in between. The
-        // winner is an earlier message of its publisher only by the clocks, or if copies were lost.
-        let sent = |it| self.values.sent.get(&(topic, it)).copied();
-        let is_restored = received.last.is_some_and(|loser| {
-            let since = sent(value).max(sent(loser)).unwrap_or(self.now);
-            let may_go_back =
-                self.writes.do_clocks_differ() || self.health.was_exposed_since(since);
-            loser != value
-                && (last == Some(number) || may_go_back)
-                && self.health.was_split(since, self.now)
-        });
-        let is_old = last.is_some_and(|last| last >= number) && !is_restored || is_repeated;
+        let before = received.last;
         if !(self.planted == Some(Planted::MissedValue) && reader.1.0.is_multiple_of(2)) {
             received.last = Some(value);
         }
-        if is_old {
+        if last >= Some(number) || is_repeated {
+            let verdict = before.filter(|it| *it != value).map_or(Violation, |loser| {
+                self.why_old(reader.0, topic, [loser, value], last == Some(number))
+            });
             let text = format!(
                 "{reader:?} got {value:?} on {:?} after number {last:?} of that publisher",
                 VALUES[topic]
             );
-            self.report(Kind::OldValue, text);
+            self.judge(Kind::OldValue, verdict, |_| text);
         }
+    }
+
+    /// Two owners may have published concurrently, so that a losing value came in between. The
+    /// winner is not the latest of its publisher only by the clocks, or if copies were lost.
+    fn why_old(
+        &self,
+        reader: ProcessId,
+        topic: usize,
+        both: [Value; 2],
+        is_latest: bool,
+    ) -> Verdict {
+        let [(one, first), (other, second)] = both.map(|it| self.values.sent[&(topic, it)]);
+        let nodes = self.with_owners(&[reader, first, second], VALUES[topic], one.min(other));
+        let since = one.max(other);
+        let were_apart = self.contacts.between(&nodes, since, self.now).were_apart();
+        let has_won = were_apart && (is_latest || self.writes.do_clocks_differ());
+        let is_lost = self.health.was_exposed(&nodes, since);
+        Violation.unless(has_won || is_lost, Excuse::ValueRestored)
     }
 
     /// A process has ended, with its subscribers.
@@ -109,26 +120,23 @@ impl Watch {
             .unwrap_or_default()
     }
 
-    /// Checks that all subscribers have the same last messages on topics that were published on
-    /// after the recovery. Before that, two nodes may have died at once, or two meshes have joined.
+    /// Checks that all subscribers have the same last messages.
     pub fn check_values(&mut self) {
-        let mut found = Vec::new();
-        for (reader, topics) in &self.values.readers {
-            let earlier = self.values.readers.range(..*reader);
-            // Nodes without a reachable seed form their own mesh.
-            let mut same = earlier.filter(|(other, _)| !self.is_apart(other.0, reader.0));
-            let Some((other, expected)) = same.next() else {
-                continue;
-            };
-            for (topic, (received, expected)) in topics.iter().zip(expected).enumerate() {
-                if self.values.written[topic] && received.last != expected.last {
-                    found.push((topic, (*reader, received.last), (*other, expected.last)));
-                }
+        for (topic, name) in VALUES.iter().enumerate() {
+            let readers = self.values.readers.iter();
+            let lasts = Vec::from_iter(readers.map(|(at, topics)| (*at, topics[topic].last)));
+            for pair in lasts.windows(2).filter(|it| it[0].1 != it[1].1) {
+                let is_lost = pair.iter().filter_map(|it| it.1).any(|value| {
+                    let (sent, origin) = self.values.sent[&(topic, value)];
+                    self.health
+                        .was_exposed(&self.with_owners(&[origin], name, sent), sent)
+                });
+                let is_orphan = is_lost && !self.values.written[topic];
+                let verdict = Violation.unless(is_orphan, OpenFault::SubscriberKeepsLostValue);
+                self.judge(Kind::OtherValue, verdict, |_| {
+                    format!("on {name:?}, these differ: {pair:?}")
+                });
             }
-        }
-        for (topic, one, other) in found {
-            let text = format!("on {:?}, {one:?} differs from {other:?}", VALUES[topic]);
-            self.report(Kind::OtherValue, text);
         }
     }
 }

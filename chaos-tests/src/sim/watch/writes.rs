@@ -1,22 +1,19 @@
-//! The history of acked values and deletions, and which of them a topic may have.
+//! The history of acked values and deletions.
 //!
-//! An acked write stays until a later one replaces it. Of two writes that did not know each other,
-//! the one with the later stamp counts as later. A write may be lost only if two nodes that had it
-//! died at about the same time, or if its node was alone and died before it merged.
+//! A write may be lost only if two nodes that had it died at about the same time, or if its node
+//! was alone and died before it merged.
 
 use std::collections::BTreeMap;
 
-use super::health::{Exposure, Health};
+use super::health::{Exit, Exposure};
 use super::tasks::ClientAt;
+use super::{Excuse, OpenFault, Verdict};
 use crate::sim::Time;
 use crate::sim::patterns::state::{STATE, STATES, topic_index};
 use crate::sim::process::ProcessId;
 
 /// A stamp can differ this much from the wall clock, which a node reads only with its timeouts.
 const STAMP_ERROR: Time = Time::from_millis(500);
-
-/// In a whole mesh, a message without an answer has taken effect within this time, or never does.
-const TRANSIT: Time = Time::from_secs(15);
 
 /// The number of a write, which is also its id and its value.
 pub type WriteId = u32;
@@ -26,32 +23,32 @@ pub(super) struct Write {
     pub(super) topic: usize,
     pub(super) deletes: bool,
     pub(super) sent: Time,
-    acked: Option<Time>,
-    attempts: Vec<Attempt>,
+    pub(super) acked: Option<Time>,
+    pub(super) attempts: Vec<Attempt>,
     /// How far the slowest wall clock was ahead of the world's time while it was written.
     slowest: Time,
-    pub(super) may_be_lost: bool,
+    /// What its loss counts as, if no copy may be left.
+    pub(super) loss: Option<Verdict>,
     /// An attempt went to a node that could not know the rule. It was an ordinary message there.
     pub(super) was_ordinary: bool,
 }
 
 #[derive(Debug)]
-struct Attempt {
-    by: ClientAt,
-    sent: Time,
+pub(super) struct Attempt {
+    pub(super) by: ClientAt,
+    pub(super) sent: Time,
     is_answered: bool,
-    acked: Option<Time>,
+    pub(super) acked: Option<Time>,
 }
 
 impl Write {
-    /// The attempts that may reach an owner which cannot know of the other ones.
-    fn unrecognized(&self, health: &Health) -> impl Iterator<Item = &Attempt> {
-        self.attempts.iter().filter(|it| {
-            let until = it.acked.unwrap_or(it.sent + TRANSIT);
-            let is_late = self.acked.is_some_and(|at| at < it.sent);
-            let from = if is_late { it.sent } else { self.sent };
-            self.attempts.len() > 1 && (self.may_be_lost || health.was_split(from, until))
-        })
+    /// Whether it was acked before another write was first sent.
+    pub(super) fn precedes(&self, other: &Self) -> bool {
+        self.acked.is_some_and(|at| at < other.sent)
+    }
+
+    fn may_be_lost(&mut self, verdict: Verdict) {
+        self.loss = Some(self.loss.map_or(verdict, |it| it.min(verdict)));
     }
 }
 
@@ -94,7 +91,7 @@ impl Writes {
             acked: None,
             attempts: Vec::new(),
             slowest: self.slowest(),
-            may_be_lost: false,
+            loss: None,
             was_ordinary: false,
         });
         self.all.len() as WriteId - 1
@@ -103,7 +100,9 @@ impl Writes {
     /// Notes that a write is sent. `is_kept` says whether its node can know a rule with `keep`.
     pub(super) fn sent(&mut self, id: WriteId, by: ClientAt, is_kept: bool, now: Time) {
         let write = &mut self.all[id as usize];
-        write.may_be_lost |= !is_kept && write.acked.is_none();
+        if !is_kept && write.acked.is_none() {
+            write.may_be_lost(Excuse::AckedValueWithoutRule.into());
+        }
         write.was_ordinary |= !is_kept;
         write.attempts.push(Attempt {
             by,
@@ -159,59 +158,33 @@ impl Writes {
             let is_new = |since| write.acked.is_none_or(|at| at >= since);
             let was_alone = exposure.alone_since.is_some_and(is_new)
                 && (is_origin || is_in(&self.records, process) || is_in(&self.copies, process));
-            write.may_be_lost |= was_alone || exposure.overlaps(|it| is_in(&self.copies, it));
+            if was_alone || exposure.overlaps(|it| is_in(&self.copies, it)) {
+                write.may_be_lost(match exposure.exit {
+                    Exit::Silent => OpenFault::DrainHidesLostValues.into(),
+                    _ => Excuse::AckedValueLost.into(),
+                });
+            }
         }
     }
 
-    /// Whether two owners may each take an attempt of this write for the first one.
-    pub(super) fn may_be_stored_twice(&self, id: WriteId, health: &Health) -> bool {
-        self.all[id as usize].unrecognized(health).next().is_some()
+    /// The writes of a topic, in the order in which they were first sent.
+    pub(super) fn of_topic(&self, topic: usize) -> impl Iterator<Item = (WriteId, &Write)> {
+        (0..)
+            .zip(&self.all)
+            .filter(move |(_, it)| it.topic == topic)
     }
 
-    /// How often the deletions of a topic may be stored.
-    pub(super) fn most_deletions(&self, topic: usize, health: &Health) -> usize {
-        let deletions = self.all.iter().filter(|it| it.topic == topic && it.deletes);
-        let times = |it: &Write| (1 + it.unrecognized(health).count()).min(it.attempts.len());
-        deletions.map(times).sum()
+    /// The processes that have sent or received a copy of a write's topic, since that write.
+    pub(super) fn holders(&self, write: &Write) -> impl Iterator<Item = ProcessId> {
+        let copies = self.copies.iter();
+        copies
+            .filter(|(_, at)| at[write.topic] >= write.sent)
+            .map(|(id, _)| *id)
     }
 
-    /// The last time at which a write may get its stamp. A resend changes nothing, unless it
-    /// reaches a node that cannot know the id.
-    fn settled(&self, write: &Write, health: &Health) -> Time {
-        let unknown = write.unrecognized(health);
-        let ends = unknown.map(|it| it.acked).chain([write.acked]);
-        let ends = ends.map(|at| at.unwrap_or(Time::MAX));
-        ends.max().unwrap_or(Time::MAX)
-    }
-
-    /// Whether `later` must replace `earlier`: its owner knew it, or had a later clock.
-    fn replaces(&self, later: &Write, earlier: &Write, health: &Health) -> bool {
-        let (settled, acked) = (self.settled(earlier, health), later.acked);
-        settled < later.sent
-            && (acked.is_some_and(|at| health.was_whole(earlier.sent, at))
-                || settled + self.fastest + STAMP_ERROR < later.sent + later.slowest)
-    }
-
-    /// A write that was acked before `then`, and that a topic with this value lacks.
-    pub(super) fn missing(
-        &self,
-        (topic, value): (usize, Option<WriteId>),
-        then: Time,
-        health: &Health,
-    ) -> Option<WriteId> {
-        let writes = || (0..).zip(&self.all).filter(|(_, it)| it.topic == topic);
-        let is_safe = |it: &Write| !it.may_be_lost && it.acked.is_some_and(|at| at < then);
-        let safe = || writes().filter(|(_, it)| is_safe(it)).map(|(id, _)| id);
-        let after = |earlier: &Write| {
-            let replaces = |id: &WriteId| self.replaces(&self.all[*id as usize], earlier, health);
-            safe().filter(replaces).last()
-        };
-        if let Some(id) = value {
-            return after(&self.all[id as usize]);
-        }
-        let mut deletions = writes().filter(|(_, it)| it.deletes);
-        let is_deleted = deletions.any(|(_, deletion)| after(deletion).is_none());
-        safe().last().filter(|_| !is_deleted)
+    /// Whether a stamp that was given until this time can be higher than that of a write.
+    pub(super) fn may_outrank(&self, stamped: Time, write: &Write) -> bool {
+        stamped + self.fastest + STAMP_ERROR >= write.sent + write.slowest
     }
 
     /// A write, as text.

@@ -1,0 +1,199 @@
+//! Checks of gets: a value that was acked before another was first sent does not replace it.
+
+use zmesh_partition::Partition;
+
+use super::Verdict::Violation;
+use super::health::REPAIR;
+use super::tasks::ClientAt;
+use super::writes::{Attempt, Write, WriteId};
+use super::{Excuse, Kind, Obstacle, OpenFault, Snapshot, Verdict, Watch};
+use crate::sim::Time;
+use crate::sim::patterns::state::topic_name;
+use crate::sim::process::ProcessId;
+
+/// In a whole mesh, a message without an answer has taken effect within this time, or never does.
+const TRANSIT: Time = Time::from_secs(15);
+
+/// The node of a get, and when it was sent.
+type Get = (ProcessId, Time);
+
+impl Watch {
+    /// Checks the result of a get that was sent at this time.
+    pub fn got_values(&mut self, reader: ClientAt, sent: Time, values: Snapshot) {
+        self.counts.gets += 1;
+        if self.calm && sent >= self.calm_at {
+            self.state.results.push((reader, values));
+        }
+        for (topic, value) in values.into_iter().enumerate() {
+            for (verdict, missing) in self.missing((reader.0, sent), topic, value) {
+                if !self.state.judged.insert((verdict, missing)) {
+                    continue;
+                }
+                self.judge(Kind::ValueLost, verdict, |watch| {
+                    let [found, missing] =
+                        [value, Some(missing)].map(|it| watch.writes.describe(it));
+                    format!(
+                        "{reader:?} read {found} on {}, after {missing}",
+                        topic_name(topic)
+                    )
+                });
+            }
+        }
+    }
+
+    /// The writes that were acked before a get, and sent after the value that it has found.
+    fn missing(&self, get: Get, topic: usize, value: Option<WriteId>) -> Vec<(Verdict, WriteId)> {
+        let acked = self.writes.of_topic(topic);
+        let acked = Vec::from_iter(acked.filter(|(_, it)| it.acked.is_some_and(|at| at < get.1)));
+        // An empty topic can stem from any deletion, or from no write at all.
+        let deletions = self.writes.of_topic(topic).filter(|(_, it)| it.deletes);
+        let sources: Vec<Option<WriteId>> = match value {
+            Some(_) => vec![value],
+            None => deletions.map(|(id, _)| Some(id)).chain([None]).collect(),
+        };
+        if sources
+            .iter()
+            .any(|it| *it >= acked.last().map(|(id, _)| *id))
+        {
+            return Vec::new();
+        }
+        let after = |source: Option<WriteId>| {
+            let found = source.map(|id| &self.writes.all[id as usize]);
+            let later = acked.iter().filter(|(id, _)| Some(*id) > source);
+            Vec::from_iter(later.map(|(id, it)| (self.why_missing(get, found, it), *id)))
+        };
+        let gravity = |all: &Vec<(Verdict, WriteId)>| {
+            let worst = all.iter().map(|(verdict, _)| *verdict).max();
+            (
+                worst.filter(|it| !matches!(it, Verdict::Excused(_))),
+                all.len(),
+            )
+        };
+        sources
+            .into_iter()
+            .map(after)
+            .min_by_key(gravity)
+            .unwrap_or_default()
+    }
+
+    fn why_missing(&self, (reader, sent): Get, found: Option<&Write>, missing: &Write) -> Verdict {
+        let is_concurrent = found.is_some_and(|it| !it.precedes(missing));
+        let nodes = self.nodes_of_writes(&[missing], Some(reader));
+        let obstacles = self.contacts.between(&nodes, sent, self.now);
+        let is_absent =
+            obstacles.has(Obstacle::Absence) && self.health.was_exposed(&nodes, missing.sent);
+        let verdict = missing
+            .loss
+            .unwrap_or(Violation)
+            .unless(is_concurrent, Excuse::ConcurrentValue)
+            .unless(obstacles.has(Obstacle::Split), Excuse::GetWhileApart)
+            .unless(is_absent, OpenFault::GetHidesMissingValues);
+        let verdict = match (verdict, found) {
+            (Violation, Some(found)) => self.why_undone(found, missing),
+            _ => verdict,
+        };
+        verdict.unless(
+            self.has_asked_stranger((reader, sent)),
+            OpenFault::GetHidesMissingValues,
+        )
+    }
+
+    /// Whether a get has gone to a member that has only just met its node. That member answers by
+    /// its own ring, also for partitions whose values it has never had.
+    fn has_asked_stranger(&self, (reader, sent): Get) -> bool {
+        let members = self.alive.get(&reader).into_iter().flatten();
+        let mut new = members
+            .filter(|it| {
+                self.met
+                    .get(&(reader, **it))
+                    .is_none_or(|at| sent < *at + REPAIR)
+            })
+            .filter_map(|it| self.process_of(*it));
+        new.any(|it| {
+            self.contacts
+                .between(&[reader, it], sent, self.now)
+                .were_apart()
+        })
+    }
+
+    /// Why a write has replaced one that was sent after its ack.
+    pub(super) fn why_undone(&self, earlier: &Write, later: &Write) -> Verdict {
+        let nodes = self.nodes_of_writes(&[earlier, later], None);
+        let until_ack = |it: &Write| {
+            self.contacts
+                .between(&nodes, earlier.sent, it.acked.unwrap_or(self.now))
+        };
+        let (first, both) = (until_ack(earlier), until_ack(later));
+        let may_win =
+            |acked: Option<Time>| acked.is_none_or(|at| self.writes.may_outrank(at, later));
+        let is_by_clock =
+            may_win(earlier.acked) && (both.were_apart() || both.has(Obstacle::Pause));
+        let resends = self.unrecognized(earlier);
+        let resends = resends.filter(|(it, _)| it.acked != earlier.acked && may_win(it.acked));
+        let by_resend = resends.map(|(_, cause)| match cause {
+            Excuse::ValueOnBothSides => OpenFault::ResendReplacesLaterValue.into(),
+            forgotten => Verdict::from(forgotten),
+        });
+        let is_fast = is_by_clock && self.writes.do_clocks_differ();
+        let by_clock = Violation
+            .unless(is_by_clock && first.were_apart(), Excuse::ClocksWhileApart)
+            .unless(is_fast, OpenFault::FastClockUndoesValue);
+        by_resend.fold(by_clock, Verdict::min)
+    }
+
+    /// The attempts of a write that may reach an owner which cannot know its id, with the cause.
+    pub(super) fn unrecognized<'a>(
+        &'a self,
+        write: &'a Write,
+    ) -> impl Iterator<Item = (&'a Attempt, Excuse)> {
+        let resent = write.attempts.iter().filter(|_| write.attempts.len() > 1);
+        let nodes = self.nodes_of_writes(&[write], None);
+        resent.filter_map(move |it| {
+            let until = it.acked.unwrap_or(it.sent + TRANSIT);
+            let is_late = write.acked.is_some_and(|at| at < it.sent);
+            let from = if is_late { it.sent } else { write.sent };
+            if write.loss.is_some() {
+                Some((it, Excuse::IdLost))
+            } else if self.contacts.has_id_expired(&nodes, write.sent, until) {
+                Some((it, Excuse::ClockJumped))
+            } else {
+                let were_apart = self.contacts.between(&nodes, from, until).were_apart();
+                were_apart.then_some((it, Excuse::ValueOnBothSides))
+            }
+        })
+    }
+
+    /// The nodes that writes of one topic concern: those of their publishers and their reader, the
+    /// owners that these have turned to, and the nodes that have exchanged copies of the topic.
+    pub(super) fn nodes_of_writes(
+        &self,
+        writes: &[&Write],
+        reader: Option<ProcessId>,
+    ) -> Vec<ProcessId> {
+        let Some(first) = writes.iter().min_by_key(|it| it.sent) else {
+            return Vec::new();
+        };
+        let origins = writes.iter().flat_map(|it| &it.attempts).map(|it| it.by.0);
+        let clients = Vec::from_iter(origins.chain(reader));
+        let mut nodes = self.with_owners(&clients, &topic_name(first.topic), first.sent);
+        nodes.extend(self.writes.holders(first));
+        nodes.sort_unstable();
+        nodes.dedup();
+        nodes
+    }
+
+    /// These nodes, and those that they have taken for the owner of a topic since this time.
+    pub(super) fn with_owners(
+        &self,
+        nodes: &[ProcessId],
+        topic: &str,
+        since: Time,
+    ) -> Vec<ProcessId> {
+        let partition = Partition::of_topic(topic.as_bytes());
+        let owners = nodes
+            .iter()
+            .flat_map(|it| self.contacts.owners(*it, partition, since));
+        let owners = owners.filter_map(|it| self.process_of(it));
+        owners.chain(nodes.iter().copied()).collect()
+    }
+}

@@ -1,0 +1,33 @@
+//! Known faults of the nodes. The checks recognize and count them, so that new ones stand out.
+
+use clap::ValueEnum;
+
+/// A violation that a better design avoids. A test requires that its seed still shows it, so a fix
+/// must remove the entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum OpenFault {
+    /// Another attempt of an acked value replaces a value that was sent after that ack.
+    ResendReplacesLaterValue,
+    /// A value that was acked in a whole mesh replaces a later one, because its clock was ahead.
+    FastClockUndoesValue,
+    /// The last nodes of a mesh stop without disks, lose acked values, and report nothing.
+    DrainHidesLostValues,
+    /// A get ends as if it were complete, while a value is only on the disks of absent nodes, or a
+    /// node that has only just met the others answers in place of its owner.
+    GetHidesMissingValues,
+    /// A subscriber ends with a value or a deletion that no node has.
+    SubscriberKeepsLostValue,
+}
+
+impl OpenFault {
+    /// A seed whose run shows it.
+    pub fn seed(self) -> u64 {
+        match self {
+            Self::ResendReplacesLaterValue => 429,
+            Self::FastClockUndoesValue => 328,
+            Self::DrainHidesLostValues => 431,
+            Self::GetHidesMissingValues => 18,
+            Self::SubscriberKeepsLostValue => 281,
+        }
+    }
+}

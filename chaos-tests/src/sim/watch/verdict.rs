@@ -1,0 +1,122 @@
+//! The verdict on an outcome that a check rejects, and how often each was given.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Debug, Display};
+
+use clap::ValueEnum;
+
+use super::{Excuse, Kind, OpenFault, Watch};
+
+/// What a rejected outcome counts as, from the mildest to the worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Verdict {
+    /// No design could avoid it.
+    Excused(Excuse),
+    /// It is a known fault.
+    Open(OpenFault),
+    /// It fails the run.
+    Violation,
+}
+
+impl Verdict {
+    /// Replaces a violation if the condition holds. So the first one that holds decides.
+    pub fn unless(self, condition: bool, other: impl Into<Self>) -> Self {
+        match self {
+            Self::Violation if condition => other.into(),
+            _ => self,
+        }
+    }
+}
+
+impl From<Excuse> for Verdict {
+    fn from(excuse: Excuse) -> Self {
+        Self::Excused(excuse)
+    }
+}
+
+impl From<OpenFault> for Verdict {
+    fn from(fault: OpenFault) -> Self {
+        Self::Open(fault)
+    }
+}
+
+/// How often each excuse and each open fault applied, in one run or many.
+#[derive(Clone, Debug, Default)]
+pub struct Tally {
+    seed: u64,
+    rows: BTreeMap<Verdict, Row>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Row {
+    times: u64,
+    runs: u64,
+    first_seed: u64,
+}
+
+impl Tally {
+    /// An empty tally for the run of this seed.
+    pub fn of_seed(seed: u64) -> Self {
+        let rows = BTreeMap::new();
+        Self { seed, rows }
+    }
+
+    /// How often an excuse or an open fault applied.
+    pub fn times(&self, verdict: impl Into<Verdict>) -> u64 {
+        self.rows.get(&verdict.into()).map_or(0, |row| row.times)
+    }
+
+    /// Adds other runs.
+    pub fn add(&mut self, other: &Self) {
+        for (verdict, new) in &other.rows {
+            let row = self.rows.entry(*verdict).and_modify(|row| {
+                row.times += new.times;
+                row.runs += new.runs;
+                row.first_seed = row.first_seed.min(new.first_seed);
+            });
+            row.or_insert(*new);
+        }
+    }
+
+    pub(super) fn count(&mut self, verdict: impl Into<Verdict>) {
+        let empty = Row {
+            times: 0,
+            runs: 1,
+            first_seed: self.seed,
+        };
+        self.rows.entry(verdict.into()).or_insert(empty).times += 1;
+    }
+
+    fn table<T>(&self, title: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result
+    where
+        T: ValueEnum + Copy + Debug + Into<Verdict>,
+    {
+        writeln!(f, "\n| {title:26} |     times |  runs | first seed |")?;
+        writeln!(f, "|{:-<28}|----------:|------:|-----------:|", "")?;
+        for entry in T::value_variants() {
+            let (name, row) = (format!("{entry:?}"), self.rows.get(&(*entry).into()));
+            let (times, runs) = row.map_or((0, 0), |it| (it.times, it.runs));
+            let seed = row.map_or(String::new(), |it| it.first_seed.to_string());
+            writeln!(f, "| {name:26} | {times:9} | {runs:5} | {seed:>10} |")?;
+        }
+        Ok(())
+    }
+}
+
+impl Display for Tally {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.table::<Excuse>("excuse", f)?;
+        self.table::<OpenFault>("open fault", f)
+    }
+}
+
+impl Watch {
+    /// Reports or counts an outcome that a check rejects.
+    pub fn judge(&mut self, kind: Kind, verdict: Verdict, text: impl FnOnce(&Self) -> String) {
+        if verdict == Verdict::Violation {
+            return self.report(kind, text(self));
+        }
+        self.tally.count(verdict);
+        self.trace(|| format!("{verdict:?}: {}", text(self)));
+    }
+}
