@@ -8,11 +8,10 @@ use chaos_tests::sim::patterns::groups::GroupPlan;
 use chaos_tests::sim::patterns::state::WritePlan;
 use chaos_tests::sim::patterns::tasks::TaskPlan;
 use chaos_tests::sim::plan::{Fault, Plan};
-use chaos_tests::sim::swarm::run;
 use chaos_tests::sim::tables::Tables;
 use chaos_tests::sim::watch::{Kind, Planted};
 
-use super::{finds, little_traffic, with};
+use super::{finds, holds, little_traffic, with};
 
 /// Checks that a mesh of three nodes has no violations with these seeds.
 #[track_caller]
@@ -22,8 +21,7 @@ pub(super) fn survives(seeds: &[u64], changes: &[&dyn Fn(&mut Plan)]) {
         let mut plan = Plan::calm(*seed, 3);
         little_traffic(&mut plan);
         changes.iter().for_each(|change| change(&mut plan));
-        let violations = run(plan, &mut tables).violations;
-        assert_eq!(violations, [], "seed {seed}");
+        holds(plan, &mut tables);
     }
 }
 

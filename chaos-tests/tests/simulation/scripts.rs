@@ -1,0 +1,269 @@
+//! Situations that random faults rarely reach, step by step.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use chaos_tests::sim::data::{Data, Phase};
+use chaos_tests::sim::disk::DiskPlan;
+use chaos_tests::sim::network::HostId;
+use chaos_tests::sim::patterns::Socket;
+use chaos_tests::sim::plan::Plan;
+use chaos_tests::sim::process::ProcessId;
+use chaos_tests::sim::tables::Tables;
+use chaos_tests::sim::watch::ClientAt;
+use chaos_tests::sim::world::World;
+use zmesh_partition::Partition;
+
+use super::{first_seed, little_traffic};
+
+/// With this many queues or topics, each node owns some.
+const NAMES: usize = 30;
+
+/// The process on the first host.
+const FIRST: ProcessId = ProcessId(1);
+
+struct Mesh(World);
+
+impl Mesh {
+    /// Nodes of which the first ones have disks.
+    fn start(nodes: usize, disks: usize) -> Self {
+        let mut plan = Plan::calm(first_seed(), nodes);
+        little_traffic(&mut plan);
+        (plan.disks, plan.seeds) = (DiskPlan::everywhere(disks), nodes);
+        plan.latency = (Duration::from_millis(1), Duration::from_millis(1));
+        let mut mesh = Self(World::new(plan, Tables::default()));
+        assert!(mesh.0.begin());
+        mesh.run(5.0);
+        mesh
+    }
+
+    fn run(&mut self, seconds: f64) {
+        self.0.run(Duration::from_secs_f64(seconds));
+    }
+
+    fn node(&self, id: ProcessId) -> &Data {
+        self.0.processes[&id].data.as_ref().unwrap()
+    }
+
+    fn connect(&mut self, at: ProcessId, socket: Socket) -> ClientAt {
+        let client = self
+            .0
+            .with_data(at, |data, now, _| data.open_client(socket.kind(), now));
+        (at, client.unwrap())
+    }
+
+    fn send(&mut self, (at, client): ClientAt, frames: &[&[u8]]) {
+        let sent = self.0.with_data(at, |data, now, outside| {
+            data.seen_by(client, now, outside)
+                .send_as(b"script", frames);
+        });
+        sent.unwrap();
+    }
+
+    fn receive(&mut self, (at, client): ClientAt) -> Vec<Vec<Bytes>> {
+        let received = self
+            .0
+            .with_data(at, |data, now, it| data.seen_by(client, now, it).receive());
+        received.unwrap()
+    }
+
+    /// Sends a command from a new client, and waits for half a second.
+    fn command(&mut self, at: ProcessId, frames: &[&[u8]]) -> ClientAt {
+        let client = self.connect(at, Socket::Dealer);
+        self.send(client, frames);
+        self.run(0.5);
+        client
+    }
+
+    /// Pushes or publishes to all names, and awaits the acks. Equal bodies have equal ids.
+    fn send_to_all(&mut self, verb: &str, body: &str) {
+        let client = self.connect(FIRST, Socket::Dealer);
+        for name in names() {
+            let id = format!("{name} {body}");
+            self.send(client, &[verb, &id, &name, body].map(str::as_bytes));
+        }
+        self.run(3.0);
+        let acks = self
+            .receive(client)
+            .into_iter()
+            .filter(|it| it[0] == format!("{verb}ed"));
+        assert_eq!(acks.count(), NAMES);
+    }
+
+    /// The owner of a name, and its replica.
+    fn holders(&self, name: &str) -> [ProcessId; 2] {
+        let partition = Partition::of_topic(name.as_bytes());
+        let process = |it: Option<_>| self.0.watch.process_of(it.unwrap()).unwrap();
+        let owner = process(self.node(FIRST).core.mesh().owner_of(partition));
+        [
+            owner,
+            process(self.node(owner).core.mesh().replica_of(partition)),
+        ]
+    }
+
+    /// Starts more nodes without disks, so that the first node parks some of its copies.
+    fn grow(&mut self) {
+        for host in self.0.free_hosts() {
+            self.0.start(host, false);
+        }
+        self.run(15.0);
+        assert!(names().any(|it| !self.holders(&it).contains(&FIRST)));
+    }
+
+    fn kill_all_but_first(&mut self) {
+        self.0
+            .ids()
+            .into_iter()
+            .skip(1)
+            .for_each(|it| self.0.kill(it));
+        self.run(20.0);
+    }
+
+    fn waiting_tasks(&self) -> usize {
+        let nodes = self.0.ids().into_iter();
+        nodes
+            .map(|it| self.node(it).core.queues().stats().ready)
+            .sum()
+    }
+
+    /// A new worker that has a task of a queue, and the id of that task.
+    fn busy_worker(&mut self, at: ProcessId, queue: &[u8]) -> (ClientAt, Bytes) {
+        self.command(FIRST, &[b"$zmesh.push", queue, queue, b"job"]);
+        let worker = self.command(at, &[b"$zmesh.work", queue, b"1"]);
+        let task = self.receive(worker).remove(0);
+        assert_eq!(task[1], "job");
+        (worker, task[0].clone())
+    }
+}
+
+/// Names of queues, or of topics with `keep`.
+fn names() -> impl Iterator<Item = String> {
+    (0..NAMES).map(|it| format!("v.{it}"))
+}
+
+#[test]
+fn a_parked_value_stays_if_its_successor_is_lost() {
+    let mut mesh = Mesh::start(2, 1);
+    mesh.send_to_all("$zmesh.publish", "old");
+    mesh.grow();
+    mesh.send_to_all("$zmesh.publish", "new");
+    // A node asks once a minute which of its parked values are finished.
+    mesh.run(70.0);
+    mesh.kill_all_but_first();
+    assert_eq!(mesh.node(FIRST).core.kept().stats().topics, NAMES);
+}
+
+#[test]
+fn a_parked_task_keeps_its_id() {
+    let mut mesh = Mesh::start(2, 1);
+    mesh.send_to_all("$zmesh.push", "task");
+    mesh.grow();
+    mesh.kill_all_but_first();
+    assert_eq!(mesh.waiting_tasks(), NAMES);
+    mesh.send_to_all("$zmesh.push", "task");
+    assert_eq!(mesh.waiting_tasks(), NAMES);
+}
+
+#[test]
+fn draining_nodes_keep_on_their_disks_what_only_one_other_disk_has() {
+    let mut mesh = Mesh::start(3, 3);
+    mesh.send_to_all("$zmesh.push", "task");
+    mesh.0.leave(ProcessId(2));
+    mesh.0.leave(ProcessId(3));
+    mesh.run(20.0);
+    assert_eq!((mesh.0.ids(), mesh.waiting_tasks()), (vec![FIRST], NAMES));
+    mesh.0.kill(FIRST);
+    mesh.0.start(HostId(1), false);
+    mesh.0.start(HostId(2), false);
+    mesh.run(30.0);
+    assert_eq!(mesh.waiting_tasks(), NAMES);
+}
+
+#[test]
+fn a_job_stays_with_a_worker_whose_first_report_comes_through_another_node() {
+    for is_at_owner in [false, true] {
+        let mut mesh = Mesh::start(4, 0);
+        let (holders, mut others) = (mesh.holders("jobs"), mesh.0.ids());
+        others.retain(|it| !holders.contains(it));
+        let lost = if is_at_owner { holders[0] } else { others[0] };
+        let (_, id) = mesh.busy_worker(lost, b"jobs");
+        let idle = mesh.command(holders[1], &[b"$zmesh.work", b"jobs", b"1"]);
+        mesh.0.lose_host(lost);
+        mesh.command(others[1], &[b"$zmesh.working", &id]);
+        // Its node cannot repeat the report to a new owner.
+        mesh.0.kill(others[1]);
+        mesh.run(10.0);
+        assert_eq!(mesh.0.is_one_mesh(), None, "the loss is noticed");
+        assert_eq!(mesh.receive(idle).len(), 0, "at the owner: {is_at_owner}");
+        mesh.run(40.0);
+        assert_eq!(
+            mesh.receive(idle).len(),
+            1,
+            "without further reports, it moves"
+        );
+    }
+}
+
+#[test]
+fn no_task_overtakes_one_that_is_held_after_a_pause() {
+    let mut mesh = Mesh::start(2, 0);
+    let [owner, other] = mesh.holders("jobs");
+    let worker = mesh.command(other, &[b"$zmesh.work", b"jobs", b"2"]);
+    mesh.0.stall(owner, Duration::from_millis(1500));
+    mesh.run(1.6);
+    mesh.command(other, &[b"$zmesh.push", b"id", b"jobs", b"first"]);
+    let pusher = mesh.connect(other, Socket::Push);
+    mesh.send(pusher, &[b"jobs", b"second"]);
+    mesh.run(0.2);
+    assert_eq!(mesh.receive(worker).len(), 0, "both are held");
+    mesh.run(4.0);
+    let bodies = Vec::from_iter(mesh.receive(worker).into_iter().map(|it| it[1].clone()));
+    assert_eq!(bodies, ["first", "second"]);
+}
+
+#[test]
+fn a_later_drain_does_not_prolong_an_earlier_one() {
+    let mut mesh = Mesh::start(4, 0);
+    let [early, middle, late] = [2, 3, 4].map(ProcessId);
+    let (worker, id) = mesh.busy_worker(early, b"one");
+    mesh.busy_worker(late, b"other");
+    for node in [early, middle, late] {
+        mesh.0.leave(node);
+        mesh.run(3.0);
+    }
+    assert!(mesh.node(middle).awaits(mesh.node(early)));
+    mesh.send(worker, &[b"$zmesh.done", &id]);
+    mesh.run(5.0);
+    assert_eq!(mesh.0.in_phase(Phase::Leaving), [early, late]);
+}
+
+#[test]
+fn a_stale_disk_delivers_no_task_that_was_finished_meanwhile() {
+    let mut mesh = Mesh::start(3, 3);
+    mesh.send_to_all("$zmesh.push", "task");
+    assert!(mesh.node(ProcessId(3)).core.queues().stats().ready > 0);
+    mesh.0.kill(ProcessId(3));
+    let worker = mesh.connect(FIRST, Socket::Dealer);
+    names().for_each(|it| mesh.send(worker, &[b"$zmesh.work", it.as_bytes(), b"100"]));
+    mesh.run(10.0);
+    let tasks = mesh.receive(worker);
+    assert_eq!(tasks.len(), NAMES);
+    tasks
+        .iter()
+        .for_each(|it| mesh.send(worker, &[b"$zmesh.done", &it[0]]));
+    mesh.run(1.0);
+    // It owns its queues again before the others can ack their hand-off.
+    for id in mesh.0.ids() {
+        mesh.0.with_data(id, |data, now, _| {
+            data.disk.as_mut().unwrap().stalled_until = now + Duration::from_secs(8);
+        });
+    }
+    for (from, to) in [(0, 2), (1, 2), (2, 0), (2, 1)] {
+        mesh.0.net.path(HostId(from), HostId(to)).latency = Duration::from_millis(150);
+    }
+    mesh.0.start(HostId(2), false);
+    mesh.run(6.0);
+    assert_eq!(mesh.0.ready().len(), 3);
+    mesh.run(15.0);
+    assert_eq!(mesh.receive(worker).len(), 0);
+}

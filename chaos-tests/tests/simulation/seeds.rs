@@ -1,0 +1,117 @@
+//! Random runs with fixed seeds: their faults, their excuses, and the open faults.
+
+use chaos_tests::sim::plan::{Fault, Plan};
+use chaos_tests::sim::search::{Found, check};
+use chaos_tests::sim::swarm::run;
+use chaos_tests::sim::tables::Tables;
+use chaos_tests::sim::watch::{Excuse, OpenFault};
+use clap::ValueEnum;
+
+use super::first_seed;
+
+/// This many seeds run in any case. Later ones run if they have a kind of fault that is missing.
+const SEEDS: u64 = 16;
+
+/// Among this many seeds, each kind of fault occurs often.
+const CANDIDATES: u64 = 300;
+
+/// How often an excuse may apply with the seeds from 0. These are two to four times the actual
+/// counts, because each change of the protocol gives other runs.
+fn bound(excuse: Excuse) -> u64 {
+    match excuse {
+        Excuse::UnackedMessageLost => 300,
+        Excuse::UnackedMessageApart => 9_000,
+        Excuse::AckedMessageApart => 30,
+        Excuse::AckedMessageDropped => 80,
+        Excuse::ResentOutOfOrder => 20,
+        Excuse::BackPressure => 1_000,
+        Excuse::ErrorDuringFaults => 10_000,
+        Excuse::ServiceBusy => 400,
+        Excuse::UncommittedTaskLost => 700,
+        Excuse::UnackedTaskLost => 3_000,
+        Excuse::AckedTaskLost => 300,
+        Excuse::UnackedTaskAbandoned => 900,
+        Excuse::Redelivery => 50_000,
+        Excuse::AckedValueLost => 90,
+        Excuse::ConcurrentValue => 20,
+        Excuse::ClockJumped => 20,
+        Excuse::SessionEnded => 400,
+        _ => 10,
+    }
+}
+
+#[test]
+fn fixed_seeds_have_every_kind_of_fault_no_violation_and_few_excuses() {
+    let (first, mut tables, mut found) = (first_seed(), Tables::default(), Found::default());
+    let mut missing = Fault::value_variants().to_vec();
+    for seed in (0..CANDIDATES).map(|it| first.wrapping_add(it)) {
+        let faults = Plan::of_seed(seed, None).faults;
+        if found.seeds < SEEDS || faults.iter().any(|(it, _)| missing.contains(it)) {
+            found.add(check(seed, None, &mut tables));
+            missing.retain(|it| !found.counts.faults.contains_key(it));
+        }
+    }
+    println!("{found}");
+    assert!(found.broken.is_empty(), "\n{}\n", found.broken.join("\n"));
+    assert_eq!(missing, [], "these faults were never injected");
+    let it = &found.counts;
+    assert!(![it.delivered, it.tasks, it.requests, it.writes, it.gets].contains(&0));
+    if first != 0 {
+        return println!("no bounds apply to these seeds: one run can lose thousands of messages");
+    }
+    for &excuse in Excuse::value_variants() {
+        let (times, most) = (found.tally.times(excuse), bound(excuse));
+        assert!(
+            times <= most,
+            "{excuse:?} applied {times} times, above {most}"
+        );
+    }
+}
+
+#[test]
+fn each_open_fault_shows_with_its_seed() {
+    let mut tables = Tables::default();
+    let mut faults = OpenFault::value_variants().to_vec();
+    faults.sort_by_key(|it| it.seed());
+    for faults in faults.chunk_by(|one, other| one.seed() == other.seed()) {
+        let seed = faults[0].seed();
+        let outcome = run(Plan::of_seed(seed, None), &mut tables);
+        assert_eq!(outcome.violations, [], "seed {seed}");
+        for &fault in faults {
+            assert!(
+                outcome.tally.times(fault) > 0,
+                "seed {seed} no longer shows {fault:?}. If it is fixed, remove it. If not, take a \
+                 new seed from the table of `make sim`"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_manual_names_each_excuse_and_each_open_fault() {
+    let page = include_str!("../../../docs/reliability.md");
+    let excuses = Excuse::value_variants()
+        .iter()
+        .map(|it| format!("`{it:?}`"));
+    let faults = OpenFault::value_variants()
+        .iter()
+        .map(|it| format!("`{it:?}` | {} |", it.seed()));
+    for entry in excuses.chain(faults) {
+        assert!(page.contains(&entry), "docs/reliability.md lacks {entry}");
+    }
+}
+
+/// In the runs of these seeds, there are clients of all kinds.
+const VARIED: [u64; 2] = [116, 176];
+
+#[test]
+fn the_same_seed_gives_the_same_run() {
+    let mut tables = Tables::default();
+    let mut trace = |seed| run(Plan::of_seed(seed, None), &mut tables).trace;
+    let [one, other] = VARIED.map(|seed| {
+        let first = trace(seed);
+        assert_eq!(first, trace(seed), "seed {seed}");
+        first
+    });
+    assert_ne!(one, other);
+}
