@@ -387,6 +387,13 @@ impl Watch {
         });
     }
 
+    /// Whether a process has ended its session with a dead peer since this time.
+    pub fn has_passed_over_dead(&self, process: ProcessId, since: Time) -> bool {
+        self.passed_over.iter().any(|((by, peer), times)| {
+            *by == process && !self.lives(*peer) && times.iter().any(|(at, _)| *at >= since)
+        })
+    }
+
     /// Notes that a process does not run in this period.
     pub fn note_paused(&mut self, process: ProcessId, from: Time, until: Time) {
         let pauses = self.pauses.entry(process).or_default();

@@ -17,6 +17,8 @@ pub enum OpenFault {
     GetHidesMissingValues,
     /// A subscriber ends with a value or a deletion that no node has.
     SubscriberKeepsLostValue,
+    /// A drain times out, after it has waited for the session with a dead node to end.
+    DrainWaitsForDeadNode,
 }
 
 impl OpenFault {
@@ -28,6 +30,7 @@ impl OpenFault {
             Self::DrainHidesLostValues => 431,
             Self::GetHidesMissingValues => 18,
             Self::SubscriberKeepsLostValue => 281,
+            Self::DrainWaitsForDeadNode => 553,
         }
     }
 }
