@@ -115,3 +115,31 @@ fn the_same_seed_gives_the_same_run() {
     });
     assert_ne!(one, other);
 }
+
+/// These runs once had faults that no directed test covers. They can only find such a fault while
+/// they take the same path, so replace each by a script when its protocol changes.
+#[test]
+fn runs_whose_faults_have_no_directed_test_have_no_violation() {
+    let mut tables = Tables::default();
+    for (seed, cause) in [
+        (50_000_295, "two owners handed off tasks to each other"),
+        (70_001_163, "a node got messages that it had given up on"),
+        (90_000_406, "an owner took tasks after its replica was gone"),
+        (122_700_055, "a new subscriber got a value twice"),
+        (122_700_376, "catching up repeated earlier messages"),
+        (122_701_997, "a node met another at the end of its drain"),
+        (123_900_744, "an owner's ack was lost in a partition"),
+        (124_000_861, "a paused owner trusted a forgotten replica"),
+        (900_001_224, "a draining node erased what only one disk had"),
+        (900_002_049, "a refusal overtook an ack waiting for disks"),
+        (900_011_106, "a node without a ring delivered from its disk"),
+    ] {
+        // Disks and jobs would change the runs of seeds that failed without them.
+        let mut plan = match seed {
+            900_000_000.. => Plan::of_seed(seed, None),
+            _ => Plan::in_memory(seed, None),
+        };
+        plan.tasks.has_jobs &= seed >= 124_000_000;
+        assert_eq!(run(plan, &mut tables).violations, [], "{seed}: {cause}");
+    }
+}
