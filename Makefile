@@ -84,7 +84,7 @@ lint-windows: ## Check the code for Windows with clippy (installs cross-compiler
 check test live: export RUSTC_WRAPPER ?= $(CURDIR)/.ci/rustc
 
 check: lint ## Format, clippy and the fast tests
-	ZMESH_SEEDS=30 $(CARGO) test --locked -p zmesh-gossip -p zmesh-partition -p zmesh-zmtp -p zmesh-core \
+	$(CARGO) test --locked -p zmesh-gossip -p zmesh-partition -p zmesh-zmtp -p zmesh-core \
 		-p zmesh-node -p zmesh
 
 # Most tests wait for nodes and clients, so four more than there are processors run at a time.
@@ -105,7 +105,7 @@ test: ## Run everything that CI runs, with fixed seeds: TEST_SEED=0
 # A seed that nobody has run, unless one is given.
 NEW_SEED := $(if $(filter file,$(origin TEST_SEED)),$(shell date +%s)000,$(TEST_SEED))
 test-long: ## Run all tests with a new seed, the package check, the search for seeds and the soak
-	$(MAKE) --keep-going TEST_SEED=$(NEW_SEED) test test-packages sim soak
+	$(MAKE) --keep-going TEST_SEED=$(NEW_SEED) TEST_SEEDS=500 test test-packages sim soak
 
 test-packages: ## Compile the crates from their packages
 	$(TESTS) --test package

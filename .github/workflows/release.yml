@@ -1,4 +1,4 @@
-# Publishes the wheels, archives and packages of a version when its tag, such as v0.1.0, is pushed.
+# Publishes the wheels, archives and packages of a version when its tag, such as v0.2.0, is pushed.
 name: Release
 on:
   push:

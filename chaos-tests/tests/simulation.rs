@@ -25,7 +25,7 @@ use chaos_tests::sim::watch::{Excuse, Kind, Planted};
 
 /// The first of the fixed seeds. It is printed, so that a failure can be repeated.
 fn first_seed() -> u64 {
-    let seed = std::env::var("TEST_SEED").map_or(0, |it| it.parse().expect("TEST_SEED is a u64"));
+    let seed = chaos_tests::seed::seed();
     println!("first seed: {seed}");
     seed
 }

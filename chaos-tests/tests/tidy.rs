@@ -39,13 +39,13 @@ const ARROWS: [(&str, &[&str]); 6] = [
 const LAYERS: [(&str, &str); 2] = [
     (
         "node/core/src/",
-        "text memory mesh stats names settings wire session disk output command workers pubsub \
+        "text memory mesh stats names settings wire disk output command workers peers pubsub \
          values queues services rules core lib",
     ),
     (
         "node/src/",
-        "clock keys offload zmtp config report metrics events listen auth gossip disk driver \
-         link clients endpoints drain control node compat lib",
+        "clock keys offload zmtp settings config report metrics events listen auth gossip disk \
+         driver link clients endpoints drain control node compat lib",
     ),
 ];
 

@@ -116,7 +116,7 @@ impl Plan {
     }
 
     /// The same run without disks.
-    fn in_memory(seed: u64, nodes: Option<usize>) -> Self {
+    pub fn in_memory(seed: u64, nodes: Option<usize>) -> Self {
         let dice = &mut Dice::new(seed ^ 0x5eed_0f91);
         let drawn = match dice.below(10) {
             0..6 => dice.between(2, 5),

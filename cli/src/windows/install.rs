@@ -12,7 +12,7 @@ use windows_service::service::{
     ServiceFailureActions, ServiceFailureResetPeriod, ServiceInfo, ServiceStartType, ServiceType,
 };
 use windows_service::service_manager::ServiceManagerAccess;
-use zmesh_node::config::{Endpoint, EndpointAddress, Role};
+use zmesh_node::settings::{Endpoint, EndpointAddress, Role};
 
 use super::{SERVICE, arguments, log, manager, service_name};
 use crate::command::node::NodeArgs;

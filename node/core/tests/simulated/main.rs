@@ -21,14 +21,14 @@ mod work_queues;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// Number of seeds of a normal test. `make check` runs fewer. After a change of a protocol, run
-/// more with `ZMESH_SEEDS` and `TEST_SEED`.
-const SEEDS: u64 = 300;
+/// Number of seeds of each test. After a change of a protocol, run more with `TEST_SEEDS`, as
+/// `make test-long` does.
+const SEEDS: u64 = 40;
 
 fn seeds() -> Range<u64> {
     let number = |name| std::env::var(name).ok()?.parse().ok();
     let first = number("TEST_SEED").unwrap_or(0);
-    first..first + number("ZMESH_SEEDS").unwrap_or(SEEDS)
+    first..first + number("TEST_SEEDS").unwrap_or(SEEDS)
 }
 
 /// Runs each seed. A failure prints the command that repeats the run.
@@ -39,7 +39,7 @@ fn each_seed<T>(run: impl Fn(u64) -> T) -> Vec<T> {
             let thread = std::thread::current();
             let test = thread.name().unwrap_or_default();
             panic!(
-                "TEST_SEED={seed} ZMESH_SEEDS=1 cargo test -p zmesh-core --test simulated \
+                "TEST_SEED={seed} TEST_SEEDS=1 cargo test -p zmesh-core --test simulated \
                  -- {test}"
             )
         })
