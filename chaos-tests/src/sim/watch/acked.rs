@@ -148,7 +148,9 @@ impl Watch {
                     let text = format!(
                         "{stamp:?} was acked for {receivers} receivers instead of {wanted:?}"
                     );
-                    let verdict = Violation.unless(self.acked.has_fewer, Excuse::ReceiverLeft);
+                    let is_fewer = wanted.is_some_and(|it| receivers < *it.start());
+                    let has_left = is_fewer && self.acked.has_fewer;
+                    let verdict = Violation.unless(has_left, Excuse::ReceiverLeft);
                     self.judge(Kind::Unpublished, verdict, |_| text);
                 }
                 self.acked.open.remove(&stamp);

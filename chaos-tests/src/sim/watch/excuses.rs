@@ -163,6 +163,7 @@ pub enum Excuse {
     LateRefutation,
     /// A node declares a death, although it has heard nothing because it did not run.
     ///
-    /// Its own pause says nothing about the network.
+    /// Silence during its own pause is no sign of isolation. If it counted as one, a node that
+    /// pauses often would keep dead members.
     VerdictAfterPause,
 }
