@@ -5,6 +5,10 @@ on:
     - cron: "17 2 * * *"
   workflow_dispatch:
   workflow_call:
+    inputs:
+      variables:
+        description: Variables for make
+        type: string
 permissions:
   contents: read
 
@@ -26,4 +30,7 @@ jobs:
           # The upgrade test builds earlier releases.
           fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD"
-      - run: make setup ${{ matrix.target }}
+      - run: make setup ${{ matrix.target }} ${{ inputs.variables }}
+        env:
+          CARGO_INCREMENTAL: 0
+          CARGO_PROFILE_DEV_DEBUG: 0

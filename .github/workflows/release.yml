@@ -27,6 +27,9 @@ jobs:
   trials:
     needs: version
     uses: ./.github/workflows/nightly.yml
+    with:
+      # A release must not fail at random.
+      variables: TEST_SEED=0 SEEDS=500
 
   build:
     needs: version
