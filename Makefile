@@ -99,7 +99,7 @@ AS_ROOT := $(shell [ "$$(id -u)" = 0 ] || \
 # All commands select the same packages, because other features would compile the nodes again.
 TESTS = $(AS_ROOT) $(CARGO) test --locked --workspace --no-fail-fast
 
-test: ## Run everything that CI runs, with fixed seeds: TEST_SEED=0
+test: ## Run the linters and tests, with fixed seeds: TEST_SEED=0
 	@.ci/test $(TESTS)
 
 # A seed that nobody has run, unless one is given.

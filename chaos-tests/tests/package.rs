@@ -68,7 +68,7 @@ fn unpack(into: &Path) {
 }
 
 /// Lets the packages find each other in this folder instead of crates.io. With the lock file and
-/// profiles of this workspace, clippy has already checked all other crates.
+/// profiles of this workspace, it reuses the other crates that clippy has checked.
 fn stand_in(folder: &Path) {
     let manifest = fs::read_to_string(root().join("Cargo.toml")).expect("a manifest");
     let (_, profiles) = manifest.split_once("[profile.dev]").expect("a profile");

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::NodeConfig;
 
 /// Limits that keep one client from harming the node or its other clients.
+// This type is released and open, so a new limit is a field of `NodeConfig`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Largest message (all frames with their headers) taken from a client or a link, in bytes.

@@ -7,6 +7,7 @@ use crate::names::{MAX_PREFIX_BYTES, RESERVED_RULE, is_reserved};
 pub const MAX_RULES: usize = 256;
 
 /// A subscriber's queue.
+// This type is part of the released API of `zmesh-node`, so it gets no new field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueConfig {
     /// How many bytes may wait for one subscriber. One message always fits, whatever its size.
