@@ -388,7 +388,10 @@ mod tests {
         };
         let second = Time::from_secs;
         assert_eq!(register(&mut queues, second(0)), Some(0));
-        queues.handle_grouped(&[message(&queue)], second(1));
+        queues.handle_grouped(&[message(&queue)], second(0));
+        // A new owner waits for hand-offs before it delivers.
+        pass(&mut queues, 0, 10);
+        assert_eq!(busy(&queues), Some(1));
         // The report that it did not take this task is lost, and that of another one arrives.
         let unseen = Message::Failed {
             queue: queue.clone(),
@@ -397,9 +400,9 @@ mod tests {
             why: FailureKind::Unseen,
             reason: Bytes::new(),
         };
-        queues.handle_message(node, unseen, second(2));
-        assert_eq!(register(&mut queues, second(3)), Some(0));
-        pass(&mut queues, 3, 40);
+        queues.handle_message(node, unseen, second(10));
+        assert_eq!(register(&mut queues, second(10)), Some(0));
+        pass(&mut queues, 10, 50);
         assert_eq!(busy(&queues), Some(1));
     }
 }
