@@ -10,7 +10,7 @@ export TEST_SEED ?= 0
 export PROPTEST_RNG_SEED = $(TEST_SEED)
 
 .PHONY: help setup build fmt lint lint-python lint-js lint-shell lint-windows check test test-long \
-	test-packages live chaos soak test-memory test-power sim detect fuzz console performance \
+	test-nightly live chaos soak test-memory test-power sim detect fuzz console performance \
 	deb test-deb test-chart test-image test-upgrade windows wheels dist test-dist
 
 help: ## Show this list
@@ -81,7 +81,7 @@ lint-shell: setup ## Check shell scripts with shellcheck
 lint-windows: ## Check the code for Windows with clippy (installs cross-compilers from Debian)
 	packaging/windows/lint
 
-check test live: export RUSTC_WRAPPER ?= $(CURDIR)/.ci/rustc
+check test test-nightly live: export RUSTC_WRAPPER ?= $(CURDIR)/.ci/rustc
 
 check: lint ## Format, clippy and the fast tests
 	$(CARGO) test --locked -p zmesh-gossip -p zmesh-partition -p zmesh-zmtp -p zmesh-core \
@@ -105,10 +105,10 @@ test: ## Run the linters and tests, with fixed seeds: TEST_SEED=0
 # A seed that nobody has run, unless one is given.
 NEW_SEED := $(if $(filter file,$(origin TEST_SEED)),$(shell date +%s)000,$(TEST_SEED))
 test-long: ## Run all tests with a new seed, the package check, the search for seeds and the soak
-	$(MAKE) --keep-going TEST_SEED=$(NEW_SEED) TEST_SEEDS=500 test test-packages sim soak
+	$(MAKE) --keep-going TEST_SEED=$(NEW_SEED) TEST_SEEDS=500 test test-nightly sim soak
 
-test-packages: ## Compile the crates from their packages
-	$(TESTS) --test package
+test-nightly: ## Run the tests that `make test` skips: the package check, and old seeds
+	$(TESTS) --tests nightly_
 
 live: setup ## Run only the tests with real processes and real ZeroMQ clients
 	$(TESTS) --test program --test chaos --test live

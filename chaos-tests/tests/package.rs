@@ -98,7 +98,7 @@ impl Drop for Dev {
 }
 
 #[test]
-fn the_packages_contain_all_files_that_their_code_needs() {
+fn nightly_the_packages_contain_all_files_that_their_code_needs() {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("packages");
     // Remove the files of a previous run.
     let _ = fs::remove_dir_all(&folder);

@@ -119,7 +119,7 @@ fn the_same_seed_gives_the_same_run() {
 /// These runs once had faults that no directed test covers. They can only find such a fault while
 /// they take the same path, so replace each by a script when its protocol changes.
 #[test]
-fn runs_whose_faults_have_no_directed_test_have_no_violation() {
+fn nightly_runs_whose_faults_have_no_directed_test_have_no_violation() {
     let mut tables = Tables::default();
     for (seed, cause) in [
         (50_000_295, "two owners handed off tasks to each other"),
@@ -132,7 +132,6 @@ fn runs_whose_faults_have_no_directed_test_have_no_violation() {
         (124_000_861, "a paused owner trusted a forgotten replica"),
         (900_001_224, "a draining node erased what only one disk had"),
         (900_002_049, "a refusal overtook an ack waiting for disks"),
-        (900_011_106, "a node without a ring delivered from its disk"),
     ] {
         // Disks and jobs would change the runs of seeds that failed without them.
         let mut plan = match seed {
@@ -142,4 +141,11 @@ fn runs_whose_faults_have_no_directed_test_have_no_violation() {
         plan.tasks.has_jobs &= seed >= 124_000_000;
         assert_eq!(run(plan, &mut tables).violations, [], "{seed}: {cause}");
     }
+}
+
+/// No script reaches this situation. Like the runs above, this one depends on its path.
+#[test]
+fn a_node_without_a_ring_delivers_nothing_from_its_disk() {
+    let plan = Plan::of_seed(900_011_106, None);
+    assert_eq!(run(plan, &mut Tables::default()).violations, []);
 }
