@@ -48,7 +48,7 @@ pub(crate) fn on_reload(reload: impl Fn() + Send + 'static) -> Result<()> {
 
 /// Reports the node's state to Windows, as the module of the same name does for systemd.
 #[derive(Default)]
-pub(crate) struct ServiceManager;
+pub(crate) struct ServiceManager {}
 
 impl ServiceManager {
     /// The node accepts clients.
