@@ -15,7 +15,7 @@ use zmesh_core::output::PublishError;
 
 use super::Verdict::Violation;
 use super::tasks::ClientAt;
-use super::{Excuse, Kind, Planted, Stamp, Watch};
+use super::{Excuse, Kind, OpenFault, Planted, Stamp, Watch};
 use crate::sim::Time;
 use crate::sim::clients::TOPICS;
 use crate::sim::patterns::groups::SHARES;
@@ -150,7 +150,9 @@ impl Watch {
                     );
                     let is_fewer = wanted.is_some_and(|it| receivers < *it.start());
                     let has_left = is_fewer && self.acked.has_fewer;
-                    let verdict = Violation.unless(has_left, Excuse::ReceiverLeft);
+                    let verdict = Violation
+                        .unless(has_left, Excuse::ReceiverLeft)
+                        .unless(self.acked.has_fewer, OpenFault::AckNamesTooManyReceivers);
                     self.judge(Kind::Unpublished, verdict, |_| text);
                 }
                 self.acked.open.remove(&stamp);

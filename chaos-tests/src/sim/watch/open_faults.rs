@@ -19,6 +19,9 @@ pub enum OpenFault {
     SubscriberKeepsLostValue,
     /// A drain times out, after it has waited for the session with a dead node to end.
     DrainWaitsForDeadNode,
+    /// An ack names more receivers than had a subscriber when its message was sent, after slow
+    /// subscribers were disconnected.
+    AckNamesTooManyReceivers,
 }
 
 impl OpenFault {
@@ -31,6 +34,7 @@ impl OpenFault {
             Self::GetHidesMissingValues => 18,
             Self::SubscriberKeepsLostValue => 281,
             Self::DrainWaitsForDeadNode => 553,
+            Self::AckNamesTooManyReceivers => 151,
         }
     }
 }
