@@ -29,6 +29,17 @@ pub(super) fn send(signal: &str, pid: u32) {
         sent.is_ok_and(|status| status.success()),
         "kill -s {signal} {pid}"
     );
+    // On a busy machine, threads keep running until one of them gets a turn to handle the signal.
+    if signal == "STOP" && cfg!(target_os = "linux") {
+        super::wait::until_true("all threads to stop", || is_stopped(&pid));
+    }
+}
+
+fn is_stopped(pid: &str) -> bool {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("the process exists");
+    let status = |it: std::fs::DirEntry| std::fs::read_to_string(it.path().join("status")).ok();
+    let mut statuses = threads.flatten().filter_map(status);
+    statuses.all(|it| it.contains("State:\tT"))
 }
 
 /// A running program, controlled by lines on its stdin and stdout.
