@@ -40,7 +40,7 @@ const LAYERS: [(&str, &str); 2] = [
     (
         "node/core/src/",
         "text memory mesh stats names settings wire disk output command workers peers pubsub \
-         values queues services rules core lib",
+         values queues services rules core life dialing lib",
     ),
     (
         "node/src/",

@@ -44,6 +44,7 @@ use crate::config::Config;
 use crate::id::NodeId;
 use crate::member::{InvalidMember, Member, State, is_name};
 use crate::output::{Event, Output};
+use crate::role::Role;
 use crate::stats::Stats;
 
 /// How often tombstones are checked. They are kept for hours.
@@ -245,11 +246,24 @@ impl Gossip {
         }
     }
 
+    /// Announces whether this node owns partitions, and if not, why.
+    pub fn set_role(&mut self, role: Role, now: Duration) {
+        self.enter(now);
+        let mut changed = self.me().clone();
+        changed.set_role(role);
+        if changed != *self.me() {
+            self.context.amend(|me| me.set_role(role));
+        }
+    }
+
     /// This node wants to hand its partitions over.
     pub fn set_leaving(&mut self, now: Duration) {
         self.enter(now);
         if !self.me().leaving {
-            self.context.amend(|me| me.leaving = true);
+            // Without `ready`, a standby member would seem to have handed its messages over.
+            let is_ready = self.me().ready || self.me().standby().is_some();
+            self.context
+                .amend(|me| (me.leaving, me.ready) = (true, is_ready));
         }
     }
 

@@ -46,7 +46,6 @@ use crate::driver::{DataHandle, Phase};
 use crate::events::Events;
 use crate::gossip::view::{Membership, View};
 use crate::metrics::Metrics;
-use crate::report::EventKind;
 
 /// State that the handlers of the HTTP API share.
 pub(crate) struct Shared {
@@ -83,12 +82,10 @@ impl Shared {
     }
 }
 
-/// Computes a view for each new membership, until gossip ends. The node is ready when it is on the
-/// ring itself.
+/// Computes a view for each new membership, until gossip ends.
 pub(crate) async fn follow_membership(
     mut memberships: watch::Receiver<Arc<Membership>>,
     views: watch::Sender<Arc<View>>,
-    phase: Arc<watch::Sender<Phase>>,
     me: NodeId,
     events: Events,
 ) {
@@ -102,19 +99,7 @@ pub(crate) async fn follow_membership(
         if changed {
             report_view_change(&events, &old, &view, me);
         }
-        let on_ring = view.membership.view.contains(&me);
         views.send_replace(Arc::new(view));
-        if on_ring {
-            phase.send_if_modified(|phase| {
-                let joined = *phase == Phase::Joining;
-                if joined {
-                    *phase = Phase::Ready;
-                    let (me, text) = (events.node(), "takes messages");
-                    events.emit(EventKind::NodeReady, me, &format!("{me} {text}"), &[]);
-                }
-                joined
-            });
-        }
         if memberships.changed().await.is_err() {
             return;
         }

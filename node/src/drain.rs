@@ -1,42 +1,22 @@
-//! Drains a node before it stops: it hands its messages over to the other nodes and to its clients,
-//! and reports the result.
-//!
-//! Nodes that stop at the same time must not wait for each other for ever, but must also receive
-//! each other's messages. So each announces when it has handed everything over, keeps accepting
-//! messages from the others, and stops when all stopping nodes have made this announcement.
+//! Starts the drain of a node, limits its time, and reports its result. The core takes its steps.
 
 mod account;
-mod linger;
-mod steps;
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{mpsc, watch};
-use zmesh_core::core::Core;
-use zmesh_core::mesh::Time;
+pub use zmesh_core::life::{Act, Facts, Steps};
 use zmesh_core::pubsub::DropReason;
 use zmesh_core::stats::Amount;
-use zmesh_gossip::NodeId;
 
 use self::account::{Remaining, failure_text, log_result, log_waiting};
-use self::linger::Linger;
-pub use self::steps::{Act, Facts, Steps};
-use crate::driver::{DataHandle, Handle, Hub};
-use crate::gossip::GossipCommands;
+use crate::driver::{DataHandle, Hub};
 use crate::gossip::view::View;
 use crate::report::current as report;
 
-/// How often the state of the current step is checked.
-const POLL: Duration = Duration::from_millis(10);
-
 /// How often the log reports what a drain waits for.
 const LOG_EVERY: Duration = Duration::from_secs(5);
-
-/// How long to wait for a client to close after it was sent everything. Its host must have all data
-/// before this process ends: if the client sends anything later, the operating system drops what it
-/// has not delivered.
-const CLOSE_TIMEOUT: Time = Duration::from_secs(2);
 
 /// A program that follows a drain asks again within this time.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
@@ -66,7 +46,6 @@ impl StopHandle {
 struct Progress {
     /// When it began, and how many messages had been dropped by then.
     begun: Option<(Instant, [u64; DropReason::ALL.len()])>,
-    steps: Option<Steps>,
     /// The final report.
     outcome: Option<Arc<report::Drain>>,
     /// The node is about to exit, so nobody needs to wait for a report.
@@ -82,7 +61,6 @@ struct Progress {
 /// Drains the node, and answers programs that follow the drain.
 pub(crate) struct Drain {
     name: String,
-    me: NodeId,
     timeout: Mutex<Duration>,
     stop: StopHandle,
     data: DataHandle,
@@ -90,28 +68,9 @@ pub(crate) struct Drain {
     progress: watch::Sender<Progress>,
 }
 
-/// The facts that determine the next step.
-fn facts(hub: &Hub, view: &View, me: NodeId, awaited: &[u64]) -> Facts {
-    let now = hub.now();
-    let clients = hub.clients.borrow();
-    let sent_away = |handle: &Handle| {
-        let half_closed = handle.half_closed.get();
-        handle.arrived.get() && half_closed.is_some_and(|at| now - at >= CLOSE_TIMEOUT)
-    };
-    Facts {
-        is_in_view: view.counts_on(me),
-        has_publishers: clients.values().any(|it| it.kind.only_sends()),
-        is_drained: hub.read(Core::is_drained),
-        others_have_handed_on: view.have_handed_on(me, awaited),
-        is_interest_known: hub.read(|core| core.router().is_interest_known()),
-        sent_away: clients.values().all(|it| sent_away(&it.handle)),
-    }
-}
-
 impl Drain {
     pub(crate) fn new(
         name: String,
-        me: NodeId,
         timeout: Duration,
         stop: StopHandle,
         data: DataHandle,
@@ -119,7 +78,6 @@ impl Drain {
     ) -> Self {
         Self {
             name,
-            me,
             timeout: Mutex::new(timeout),
             stop,
             data,
@@ -200,7 +158,7 @@ impl Drain {
     }
 
     /// Drains the node. If the time runs out, returns an error that lists what was left.
-    pub(crate) async fn run(&self, gossip: &GossipCommands) -> Result<(), String> {
+    pub(crate) async fn run(&self) -> Result<(), String> {
         let dropped = self
             .data
             .ask(|hub| {
@@ -214,8 +172,7 @@ impl Drain {
             timeout_seconds = self.timeout().as_secs_f64(),
             "draining: disconnecting clients and handing messages over"
         );
-        gossip.set_leaving();
-        let in_time = tokio::time::timeout(self.timeout(), self.take_steps(gossip)).await;
+        let in_time = tokio::time::timeout(self.timeout(), self.wait()).await;
         let is_alone = |hub: &Hub| hub.read(|core| core.mesh().live().is_empty());
         let is_alone = self.data.ask(is_alone).await == Some(true);
         let Some(mut report) = self.report("leaving").await else {
@@ -244,44 +201,16 @@ impl Drain {
         result
     }
 
-    /// Takes all steps in order, until the node can stop.
-    async fn take_steps(&self, gossip: &GossipCommands) {
-        let mut logged_at = Instant::now();
-        let (mut steps, mut awaited) = (None::<Steps>, Vec::new());
-        let mut linger = Linger::default();
-        loop {
-            // The view must be read first: a node that has just left it may have received messages
-            // before the data thread was read.
-            let (view, me) = (Arc::clone(&self.view.borrow()), self.me);
-            let others = awaited.clone();
-            let ask = move |hub: &Hub| (facts(hub, &view, me, &others), hub.now());
-            let asked = self.data.ask(ask);
-            let Some((mut facts, now)) = asked.await else {
-                return;
-            };
-            facts.is_interest_known = linger.is_over(facts.is_interest_known, now);
-            let steps = steps.get_or_insert_with(|| Steps::begin(now));
-            let act = steps.advance(&facts, now);
-            self.progress
-                .send_modify(|progress| progress.steps = Some(*steps));
-            match act {
-                Some(Act::AnnounceHandOff) => {
-                    awaited = self.view.borrow().handing_on(me);
-                    gossip.set_handed_off();
-                }
-                Some(Act::Withdraw) => {
-                    self.data.ask(Hub::withdraw).await;
-                    linger = Linger::default();
-                }
-                Some(Act::Leave) => return,
-                None => {
-                    if logged_at.elapsed() >= LOG_EVERY {
-                        logged_at = Instant::now();
-                        self.log_progress().await;
-                    }
-                    tokio::time::sleep(POLL).await;
-                }
-            }
+    /// Waits until the node can stop.
+    async fn wait(&self) {
+        let Some(drained) = self.data.ask(|hub| Arc::clone(&hub.drained)).await else {
+            return;
+        };
+        while tokio::time::timeout(LOG_EVERY, drained.notified())
+            .await
+            .is_err()
+        {
+            self.log_progress().await;
         }
     }
 
@@ -300,14 +229,15 @@ impl Drain {
     }
 
     async fn report(&self, phase: &str) -> Option<report::Drain> {
-        let remaining = self.data.ask(Remaining::of).await?;
+        let read = |hub: &Hub| (Remaining::of(hub), hub.drain_waits_for());
+        let (remaining, waits_for) = self.data.ask(read).await?;
         let progress = self.progress.borrow().clone();
         let (since, before) = progress.begun.unzip();
         let view = Arc::clone(&self.view.borrow());
         Some(report::Drain {
             node: self.name.clone(),
             state: phase.into(),
-            waits_for: progress.steps.map_or("", |it| it.waits_for()).into(),
+            waits_for: waits_for.into(),
             seconds: since.map_or(0.0, |since| since.elapsed().as_secs_f64()),
             timeout_seconds: self.timeout().as_secs_f64(),
             ..remaining.report(before, &view)

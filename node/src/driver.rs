@@ -13,6 +13,7 @@ mod endpoints;
 mod handle;
 mod http;
 mod incomplete;
+mod life;
 mod outputs;
 pub(crate) mod settings;
 mod turn;
@@ -27,6 +28,7 @@ use std::time::SystemTime;
 
 use tokio::sync::{Notify, Semaphore, watch};
 use zmesh_core::core::{Core, Input};
+use zmesh_core::life::Life;
 use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::output::Hop;
 use zmesh_core::pubsub::{LAST_CLIENT, Stats};
@@ -156,6 +158,7 @@ pub(crate) struct Hub {
     pub(crate) http: HttpSender,
     /// Clients are accepted while the phase is `Ready`.
     pub(crate) phase: watch::Receiver<Phase>,
+    phase_sender: watch::Sender<Phase>,
     pub(crate) arena: RefCell<Arena>,
     /// Bytes that were read ahead from paused clients, and their limit.
     pub(crate) ahead: Cell<usize>,
@@ -173,7 +176,9 @@ pub(crate) struct Hub {
     pub(crate) excess: Pending,
     pub(crate) drain_phase: Cell<DrainPhase>,
     pub(crate) compression: Cell<LinkCompression>,
+    pub(crate) drained: Arc<Notify>,
     core: RefCell<Core>,
+    life: RefCell<Life>,
     storage: Option<Storage>,
     /// The deadline that the timer task waits for. `due` wakes it if there is an earlier one.
     alarm: Cell<Time>,
@@ -200,7 +205,7 @@ pub(crate) struct Handles {
     pub(crate) gossip: GossipCommands,
     pub(crate) guards: Guards,
     pub(crate) http: HttpSender,
-    pub(crate) phase: watch::Receiver<Phase>,
+    pub(crate) phase: watch::Sender<Phase>,
 }
 
 impl Hub {
@@ -210,6 +215,8 @@ impl Hub {
         settings::apply(config, &mut core, Time::ZERO);
         Self {
             core: RefCell::new(core),
+            life: RefCell::new(Life::new(config.weight == 0)),
+            drained: Arc::default(),
             storage,
             alarm: Cell::new(Time::ZERO),
             due: Notify::new(),
@@ -221,7 +228,8 @@ impl Hub {
             gossip: handles.gossip,
             guards: handles.guards,
             http: handles.http,
-            phase: handles.phase,
+            phase: handles.phase.subscribe(),
+            phase_sender: handles.phase,
             arena: RefCell::default(),
             ahead: Cell::default(),
             most_ahead: config.fitted(settings::AHEAD_BYTES, 32),
@@ -268,7 +276,8 @@ impl Hub {
 
     /// The core's next deadline. `due` is notified if an earlier one appears before that.
     pub(crate) fn next_alarm(&self) -> Time {
-        let next = self.read(Core::next_deadline);
+        let next = self.life.borrow().next_deadline();
+        let next = self.read(Core::next_deadline).min(next);
         self.alarm.set(next);
         next
     }
@@ -295,26 +304,6 @@ impl Hub {
             stats.queued_bytes += bytes as usize;
         }
         stats
-    }
-
-    /// Starts to drain: publishers are disconnected.
-    pub(crate) fn leave(&self) {
-        self.handle(Input::Leaving);
-        self.enter(DrainPhase::Leaving);
-    }
-
-    /// Removes the clients' subscriptions. They are disconnected when they have read their
-    /// messages.
-    pub(crate) fn withdraw(&self) {
-        self.handle(Input::Withdrawal);
-        self.enter(DrainPhase::Withdrawn);
-    }
-
-    fn enter(&self, phase: DrainPhase) {
-        self.drain_phase.set(phase.max(self.drain_phase.get()));
-        for client in self.clients.borrow().values() {
-            client.handle.wake.notify_one();
-        }
     }
 
     /// Whether a reason was not logged for a while. A refused client returns ten times a second;

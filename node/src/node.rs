@@ -274,7 +274,7 @@ fn spawn_control(
     let (phase, phases) = watch::channel(Phase::Joining);
     let (views, view) = watch::channel(Arc::new(View::empty(gossip.watch().borrow().clone())));
     let guard = started.guard;
-    let handles = handles(&config, &gossip, &events, &guard, to_http, phases.clone());
+    let handles = handles(&config, &gossip, &events, &guard, to_http, phase.clone());
     let (endpoints, followed) = watch::channel(endpoints::wanted(&config));
     let (web, web_clients) = Web::new(&config.limits);
     let data = DataThread::start(
@@ -301,7 +301,7 @@ fn spawn_control(
         gossip: gossip.address().to_string(),
         link: started.link,
         start: Instant::now(),
-        drain: Drain::new(name, me.id, timeout, stop, data.handle(), view.clone()),
+        drain: Drain::new(name, timeout, stop, data.handle(), view.clone()),
         data: data.handle(),
         view,
         phase: phases,
@@ -315,7 +315,7 @@ fn spawn_control(
         dropped_log_lines: started.dropped_log_lines,
     };
     let channels = Channels {
-        phase: Arc::new(phase),
+        phase,
         views,
         http,
         stopped: started.stopped,
@@ -345,7 +345,7 @@ fn run_control(
 
 /// The channels of the control thread.
 struct Channels {
-    phase: Arc<watch::Sender<Phase>>,
+    phase: watch::Sender<Phase>,
     views: watch::Sender<Arc<View>>,
     http: HttpReceiver,
     stopped: mpsc::Receiver<()>,
@@ -361,9 +361,8 @@ async fn control(
     status: &Arc<Latch>,
 ) -> Result<(), Fatal> {
     let shared = Arc::new(shared);
-    let (watch, phase) = (gossip.watch(), Arc::clone(&channels.phase));
     let (me, events) = (shared.id, shared.events.clone());
-    let follow = control::follow_membership(watch, channels.views, phase, me, events);
+    let follow = control::follow_membership(gossip.watch(), channels.views, me, events);
     let follow = tokio::spawn(follow);
     tokio::spawn(publish_phase(Arc::clone(&shared), Arc::clone(status)));
     tokio::spawn(reload::follow(
@@ -385,7 +384,7 @@ fn handles(
     events: &Events,
     guard: &watch::Sender<Arc<Guard>>,
     http: HttpSender,
-    phase: watch::Receiver<Phase>,
+    phase: watch::Sender<Phase>,
 ) -> Handles {
     let me = gossip.me();
     Handles {
@@ -425,7 +424,7 @@ async fn live(
         shared
             .events
             .emit(EventKind::NodeLeaving, &shared.name, &text, &[]);
-        shared.drain.run(&gossip.commands()).await.map_err(Fatal)
+        shared.drain.run().await.map_err(Fatal)
     };
     let bug = |thread| Fatal(format!("the {thread} thread has ended: this is a bug"));
     let ended = tokio::select! {

@@ -7,13 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use zmesh_core::core::{ClientKind, Core, Input};
+use zmesh_core::life::{Act, Connections, Event, Life};
 use zmesh_core::mesh::{ClientId, Instance};
 use zmesh_core::wire::Hello;
 use zmesh_gossip::{Member, NodeId};
 use zmesh_node::auth::Guard;
-use zmesh_node::drain::{Act, Facts, Steps};
 use zmesh_node::gossip::view::{Membership, View};
-use zmesh_node::link::timing::JOIN_TIMEOUT;
 
 use self::outputs::Dirty;
 use super::Time;
@@ -28,8 +27,6 @@ use super::plan::Plan;
 use super::process::ProcessId;
 use super::watch::Planted;
 
-/// After this time, a node announces again that it is ready, as in the node.
-const READY_TIMEOUT: Time = Time::from_secs(2);
 /// Default of `drain-timeout` in the node.
 pub const DRAIN_TIMEOUT: Time = Time::from_secs(30);
 /// Maximum delay of a new ring, because another thread computes it.
@@ -51,6 +48,8 @@ pub struct Data {
     pub(super) process: ProcessId,
     /// The node's core.
     pub core: Core,
+    /// Joins and drains the core.
+    pub life: Life,
     /// The links.
     pub links: Links,
     /// The disk, if the node has one.
@@ -65,12 +64,8 @@ pub struct Data {
     next_view: Option<(Time, Arc<Membership>)>,
     /// The state of the node.
     pub phase: Phase,
-    join_since: Option<Time>,
-    announce_ready_at: Option<Time>,
-    /// The steps of the drain, and the time at which the node exits in any case.
-    leaving: Option<(Steps, Time)>,
-    /// The other stopping nodes that its drain waits for.
-    awaited: Vec<u64>,
+    /// The time at which a draining node exits in any case.
+    exit_at: Option<Time>,
     /// Whether the node has withdrawn its subscriptions and disconnects its clients.
     pub withdrawn: bool,
     /// Whether it has announced that it leaves.
@@ -110,6 +105,7 @@ impl Data {
         Self {
             process,
             core,
+            life: Life::new(false),
             disk: None,
             started_at: wall,
             id: NodeId(me.id),
@@ -118,10 +114,7 @@ impl Data {
             view: Arc::new(View::empty(Arc::default())),
             next_view: None,
             phase: Phase::Joining,
-            join_since: None,
-            announce_ready_at: None,
-            leaving: None,
-            awaited: Vec::new(),
+            exit_at: None,
             withdrawn: false,
             gone: false,
             has_left_alone: false,
@@ -150,14 +143,13 @@ impl Data {
         if self.phase == Phase::Leaving {
             return;
         }
-        (self.phase, self.announce_ready_at) = (Phase::Leaving, None);
-        self.leaving = Some((Steps::begin(now), now + DRAIN_TIMEOUT));
+        (self.phase, self.exit_at) = (Phase::Leaving, Some(now + DRAIN_TIMEOUT));
         let publishers: Vec<ClientId> = self.publishers.keys().copied().collect();
         for client in publishers {
             self.close_client(client, now, outside);
         }
         self.close_senders(now, outside);
-        self.core.handle(Input::Leaving, now);
+        self.life.leave(&mut self.core, now);
         gossiper.machine.set_leaving(now);
     }
 
@@ -193,20 +185,13 @@ impl Data {
             self.core.handle(Input::Timeout, now);
         }
         self.links.run(&mut self.core, now, outside);
-        self.join(now, gossiper, outside);
         self.clients_due(now, outside);
         self.settle(now, gossiper, outside);
-        if self.leaving.is_some() {
-            let stuck = outside.watch.planted == Some(Planted::StuckDrain);
-            if self.withdrawn {
-                self.close_idle(now, outside);
-            }
-            self.leave_due(now, gossiper, stuck);
-            if self.gone {
-                outside.watch.node_leaves(self.process);
-            }
+        if self.withdrawn {
+            self.close_idle(now, outside);
             self.settle(now, gossiper, outside);
         }
+        self.live(now, gossiper, outside);
     }
 
     /// When [`Data::run`] is to be called.
@@ -223,8 +208,7 @@ impl Data {
             Some(self.links.deadline()),
             self.disk.as_ref().and_then(Disk::deadline),
             self.next_view.as_ref().map(|(at, _)| *at),
-            self.announce_ready_at,
-            self.leaving.map(|(_, until)| until).filter(|_| !self.gone),
+            Some(self.life.next_deadline()).filter(|_| !self.gone),
         ];
         let times = times.into_iter().flatten();
         times
@@ -292,14 +276,9 @@ impl Data {
         outside
             .watch
             .topology(self.process, &topology, &self.view.membership, outside.now);
-        self.core.handle(Input::Topology(topology), now);
+        self.life.handle_topology(&mut self.core, topology, now);
         let targets = self.targets();
         self.links.keep(targets, &mut self.core, now, outside);
-        let on_ring = self.view.membership.view.contains(&self.id);
-        if on_ring && self.phase == Phase::Joining {
-            self.phase = Phase::Ready;
-            self.announce_ready_at = None;
-        }
     }
 
     fn targets(&self) -> Vec<Target> {
@@ -322,53 +301,28 @@ impl Data {
         others.filter_map(target).collect()
     }
 
-    fn join(&mut self, now: Time, gossiper: &mut Gossiper, outside: &mut Outside<'_>) {
-        let is_restoring = self.core.is_restoring();
-        if self.phase != Phase::Joining || !self.view.membership.joined || is_restoring {
-            return;
-        }
-        let since = *self.join_since.get_or_insert(now);
-        let waited = now.saturating_sub(since) >= JOIN_TIMEOUT;
-        if self.announce_ready_at.is_some_and(|at| at <= now) {
-            self.announce_ready_at = None;
-        }
-        if self.announce_ready_at.is_none() && (waited || self.core.router().may_join(now)) {
-            self.core.handle(Input::Joined, now);
-            outside.watch.note_joined(self.process);
-            gossiper.machine.set_ready(now);
-            self.announce_ready_at = Some(now + READY_TIMEOUT);
-        }
-    }
-
-    fn leave_due(&mut self, now: Time, gossiper: &mut Gossiper, stuck: bool) {
-        let Some((mut steps, until)) = self.leaving.filter(|_| !self.gone) else {
-            return;
-        };
-        if now >= until {
-            self.overdue = true;
-            return self.announce_leave(now, gossiper);
-        }
-        let facts = Facts {
-            is_in_view: self.view.counts_on(self.id),
-            has_publishers: !self.publishers.is_empty(),
-            is_drained: !stuck && self.core.is_drained(),
-            others_have_handed_on: self.view.have_handed_on(self.id, &self.awaited),
-            is_interest_known: self.core.router().is_interest_known(),
-            sent_away: self.core.router().stats().queued_bytes == 0 && self.programs.is_empty(),
-        };
-        let act = steps.advance(&facts, now);
-        self.leaving = Some((steps, until));
-        match act {
-            Some(Act::AnnounceHandOff) => {
-                self.awaited = self.view.handing_on(self.id);
-                gossiper.machine.set_handed_off(now);
+    fn live(&mut self, now: Time, gossiper: &mut Gossiper, outside: &mut Outside<'_>) {
+        while !self.gone {
+            self.overdue = self.exit_at.is_some_and(|at| now >= at);
+            let is_stuck = outside.watch.planted == Some(Planted::StuckDrain);
+            let connections = |core: &Core| Connections {
+                has_publishers: is_stuck || !self.publishers.is_empty(),
+                are_flushed: core.router().stats().queued_bytes == 0 && self.programs.is_empty(),
+            };
+            let forced = self.overdue.then_some(Event::Drain(Act::Leave));
+            match forced.or_else(|| self.life.poll(&mut self.core, connections, now)) {
+                Some(Event::Joined { .. }) => outside.watch.note_joined(self.process),
+                Some(Event::Role { new, .. }) => gossiper.machine.set_role(new, now),
+                Some(Event::Ready) => self.phase = Phase::Ready,
+                Some(Event::Drain(Act::AnnounceHandOff)) => gossiper.machine.set_handed_off(now),
+                Some(Event::Drain(Act::Withdraw)) => self.withdrawn = true,
+                Some(Event::Drain(Act::Leave)) => {
+                    self.announce_leave(now, gossiper);
+                    outside.watch.node_leaves(self.process);
+                }
+                _ => return,
             }
-            Some(Act::Withdraw) => {
-                self.core.handle(Input::Withdrawal, now);
-                self.withdrawn = true;
-            }
-            Some(Act::Leave) => self.announce_leave(now, gossiper),
-            None => {}
+            self.settle(now, gossiper, outside);
         }
     }
 
@@ -381,13 +335,12 @@ impl Data {
 
     /// Whether its drain waits for that of another node.
     pub fn awaits(&self, other: &Self) -> bool {
-        self.awaited.contains(&other.me.0)
+        self.life.awaits(other.me)
     }
 
     /// What a draining node waits for, as text.
     pub fn waits_for(&self) -> &'static str {
-        self.leaving
-            .map_or("nothing", |(steps, _)| steps.waits_for())
+        self.life.waits_for()
     }
 
     fn announce_leave(&mut self, now: Time, gossiper: &mut Gossiper) {

@@ -2,6 +2,7 @@
 //! once, and while some wait for nodes, others run.
 
 mod acked;
+mod addresses;
 mod backlogs;
 mod backups;
 mod bad_input;
@@ -16,6 +17,7 @@ mod console;
 mod current_values;
 mod dashboards;
 mod dead_hosts;
+mod dead_nodes;
 mod deaths;
 mod descriptors;
 mod detection;
@@ -33,6 +35,7 @@ mod hung_subscribers;
 mod jobs;
 mod languages;
 mod last_values;
+mod local_requests;
 mod majordomo;
 mod manual;
 mod mistakes;
@@ -50,12 +53,14 @@ mod proxies;
 mod pubsub;
 mod pyzmesh;
 mod queues;
+mod relays;
 mod reload;
 mod requests;
 mod rolling_restart;
 mod security;
 mod service_links;
 mod slow_consumers;
+mod standby;
 mod trading;
 mod two_nodes;
 mod unread_log;

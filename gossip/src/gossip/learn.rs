@@ -1,7 +1,8 @@
 //! Handles a received record: merges it, and informs the mechanisms that it concerns.
 
 use super::Gossip;
-use crate::member::{MAX_EPOCH, Member};
+use super::context::Context;
+use crate::member::{MAX_EPOCH, Member, State};
 
 impl Gossip {
     /// Handles a record from any source.
@@ -39,9 +40,22 @@ impl Gossip {
         } else if record.nonce == context.nonce {
             context.refute(&record);
         } else if !context.announced {
+            inherit_returns(context, &record);
             self.join.found_older(record);
         } else if record.instance() > context.me().instance() {
             self.conflict.contest(context, &record);
         }
+    }
+}
+
+/// A start after a crash is one more return. A process that has left passes on none.
+fn inherit_returns(context: &mut Context, older: &Member) {
+    let mut role = context.me().role();
+    role.returns = match older.leaving || older.state == State::Left {
+        true => 0,
+        false => older.role().returns.saturating_add(1),
+    };
+    if role != context.me().role() {
+        context.amend(|me| me.set_role(role));
     }
 }

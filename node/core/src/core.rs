@@ -292,6 +292,11 @@ impl Core {
         self.disk.missing_members()
     }
 
+    /// Since when the disk has had a batch without syncing it.
+    pub(crate) fn syncing_since(&self) -> Option<Time> {
+        self.disk.syncing_since()
+    }
+
     /// The next batch, after [`Output::Disk`](crate::output::Output::Disk).
     pub fn take_batch(&mut self, now: Time) -> Option<Batch> {
         self.enter(now);

@@ -12,10 +12,13 @@
 //! 3. `peers`: the other processes, and the sessions that carry the messages of all patterns.
 //! 4. The patterns: [`pubsub`], [`values`], [`queues`] and [`services`].
 //! 5. [`rules`] merges the settings of all members, and [`core`] combines everything.
+//! 6. [`life`] joins and drains a core, and [`dialing`] chooses its links.
 
 pub mod command;
 pub mod core;
+pub mod dialing;
 pub mod disk;
+pub mod life;
 pub mod memory;
 pub mod mesh;
 pub mod names;

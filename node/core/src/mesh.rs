@@ -14,7 +14,7 @@ mod topology;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use zmesh_gossip::Member;
+use zmesh_gossip::{Member, Standby};
 use zmesh_partition::{Partition, Table};
 
 use self::contact::{Contact, SILENT_AFTER};
@@ -30,6 +30,9 @@ const WITH_KEPT: u16 = 9;
 /// The next released version. It adds merged copies, shared rules, slow links, acked pushes,
 /// reports of progress, requests to all workers, and disks.
 const WITH_MERGE: u16 = 12;
+
+/// The version with relays, barriers and local requests.
+const WITH_RELAYS: u16 = 13;
 
 /// If an input comes this long after its deadline, this node was paused. Other nodes declare it
 /// dead only after a longer time.
@@ -82,6 +85,7 @@ pub struct Mesh {
     /// The record of this node, and when it last had to refute a suspicion.
     record: Option<Arc<Member>>,
     suspected_at: Option<Time>,
+    received_at: Time,
     /// Until when copies count as out of reach.
     lacks_until: Time,
     has_own_disk: bool,
@@ -103,6 +107,7 @@ impl Mesh {
             pause: None,
             record: None,
             suspected_at: None,
+            received_at: Time::ZERO,
             lacks_until: Time::ZERO,
             has_own_disk: false,
             knows_disks: false,
@@ -130,9 +135,12 @@ impl Mesh {
     /// A node raises its incarnation when it changes its record, and when it refutes a suspicion.
     fn note_record(&mut self, record: &[u8], now: Time) {
         let record = Member::decode(record).ok().map(Arc::new);
+        let changes = |old: &Member, new: &Member| {
+            let role = (new.ready, &new.fields) != (old.ready, &old.fields);
+            u64::from(role) + u64::from(new.leaving != old.leaving)
+        };
         if let Some((old, new)) = self.record.as_ref().zip(record.as_ref())
-            && new.incarnation > old.incarnation
-            && (new.ready, new.leaving) == (old.ready, old.leaving)
+            && new.incarnation > old.incarnation + changes(old, new)
         {
             (self.suspected_at, self.is_changed) = (Some(now), true);
         }
@@ -170,6 +178,9 @@ impl Mesh {
 
     /// Something has happened on a link.
     pub fn handle_link(&mut self, peer: Instance, event: LinkEvent, now: Time) {
+        if matches!(event, LinkEvent::Accepted | LinkEvent::Received) {
+            self.received_at = now;
+        }
         let contact = self.contacts.entry(peer).or_insert(Contact::new(now));
         self.is_changed |= contact.handle(event, now);
         if !contact.is_needed() {
@@ -257,6 +268,17 @@ impl Mesh {
         self.oldest >= WITH_MERGE
     }
 
+    /// Whether a node is known to speak version 13 of the link protocol, or a later one.
+    pub fn speaks_13(&self, node: Instance) -> bool {
+        let contact = self.contacts.get(&node);
+        node == self.me || contact.is_some_and(|it| it.protocol >= WITH_RELAYS)
+    }
+
+    /// Whether all live nodes do.
+    pub fn all_speak_13(&self) -> bool {
+        self.oldest >= WITH_RELAYS
+    }
+
     /// Whether all live nodes support last values.
     pub fn all_keep(&self) -> bool {
         self.oldest >= WITH_KEPT
@@ -267,26 +289,21 @@ impl Mesh {
         self.ring.owner(partition)
     }
 
-    /// The node that stores the replica of this node's copy of a partition: one in another zone if
-    /// there is one, else one on another host, else any. It is `None` only if no other node stays.
-    /// If none is reachable, it is one to wait for, because acked data needs two copies.
-    pub fn replica_of(&self, partition: Partition) -> Option<Instance> {
-        let is_other = |node: Instance| self.live.contains(&node);
-        let is_reachable = |node: Instance| is_other(node) && self.is_reachable(node);
-        let best = |is_usable: &dyn Fn(Instance) -> bool| match self.all_speak_12() {
-            true => self.sites.farthest(&self.ring, partition, is_usable),
-            // Older nodes expect the replica at the next node in the partition's row.
-            false => self.ring.owners(partition).find(|it| is_usable(*it)),
-        };
-        // The ring follows the members with a delay. A node that was alone must not ack alone then.
-        let arriving = || self.sites.staying().filter(|_| self.all_speak_12());
-        let in_ring = best(&is_reachable).or_else(|| best(&is_other));
-        in_ring.or_else(arriving)
+    /// Whether operations wait for a node: it is not reported dead, and has not withdrawn because
+    /// nobody can link to it.
+    pub fn is_awaited(&self, node: Instance) -> bool {
+        let is_dead = self.contacts.get(&node).is_some_and(Contact::is_dead);
+        !is_dead && self.sites.standby(node) != Some(Standby::Unreachable)
     }
 
-    /// Whether another live node stays, so that it can take over from this one.
-    pub fn has_successor(&self) -> bool {
-        self.sites.staying().is_some() || self.ring.members().any(|it| self.live.contains(&it))
+    /// When a link that another node dialed has last carried anything.
+    pub(crate) fn received_at(&self) -> Time {
+        self.received_at
+    }
+
+    /// When this node last had to refute a suspicion.
+    pub(crate) fn suspected_at(&self) -> Option<Time> {
+        self.suspected_at
     }
 
     /// The last time that this node was paused.

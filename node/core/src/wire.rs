@@ -30,7 +30,7 @@ use self::values::Page;
 use crate::mesh::Instance;
 
 /// The newest version of the link protocol. Two nodes use the newest that both support.
-pub const PROTOCOL: u16 = 12;
+pub const PROTOCOL: u16 = 13;
 
 /// The oldest version that this node supports. Versions 10 and 11 were never released, and count
 /// as 9.

@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use zmesh_gossip::Member;
+use zmesh_gossip::{Member, Role};
 
 /// How many commands may wait for the gossip thread. Further refused addresses and member records
 /// are dropped, because they will be reported again.
@@ -51,14 +51,14 @@ struct Marks {
     /// When the links were last examined, and how long before that each peer's link had received
     /// data.
     signs: Mutex<Option<(Instant, BTreeMap<u64, Duration>)>>,
-    ready: AtomicBool,
+    role: Mutex<Option<Role>>,
     leaving: AtomicBool,
     handed_on: AtomicBool,
 }
 
 /// Commands since the last call.
 pub(super) struct Asked {
-    pub(super) ready: bool,
+    pub(super) role: Option<Role>,
     pub(super) leaving: bool,
     pub(super) handed_on: bool,
 }
@@ -91,9 +91,9 @@ impl GossipCommands {
         )
     }
 
-    /// This node can own partitions from now on.
-    pub(crate) fn set_ready(&self) {
-        self.marks.ready.store(true, Ordering::Release);
+    /// Announces whether this node owns partitions.
+    pub(crate) fn set_role(&self, role: Role) {
+        *self.role() = Some(role);
         self.waker.wake();
     }
 
@@ -152,6 +152,11 @@ impl GossipCommands {
         signs.unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn role(&self) -> MutexGuard<'_, Option<Role>> {
+        let role = self.marks.role.lock();
+        role.unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn age_ms(&self) -> u64 {
         u64::try_from(self.born.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
@@ -198,7 +203,7 @@ impl GossipCommands {
     pub(super) fn asked(&self) -> Asked {
         let take = |mark: &AtomicBool| mark.swap(false, Ordering::AcqRel);
         Asked {
-            ready: take(&self.marks.ready),
+            role: self.role().take(),
             leaving: take(&self.marks.leaving),
             handed_on: take(&self.marks.handed_on),
         }

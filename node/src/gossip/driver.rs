@@ -193,8 +193,9 @@ impl Driver {
         let asked = self.commands.asked();
         if asked.leaving {
             self.machine.set_leaving(now);
-        } else if asked.ready {
-            self.machine.set_ready(now);
+        }
+        if let Some(role) = asked.role {
+            self.machine.set_role(role, now);
         }
         if asked.handed_on {
             self.machine.set_handed_off(now);

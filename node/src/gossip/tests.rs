@@ -36,7 +36,9 @@ fn settings(name: &str, seeds: &[&str]) -> Settings {
 
 fn start_ready(settings: Settings) -> Gossip {
     let gossip = start(settings).unwrap();
-    gossip.commands().set_ready();
+    gossip
+        .commands()
+        .set_role(zmesh_gossip::Role::new(true, None, 0));
     gossip
 }
 

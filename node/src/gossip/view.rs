@@ -125,34 +125,6 @@ impl View {
         }
     }
 
-    /// Whether there are other nodes that may still consider this node as an owner of partitions.
-    pub fn counts_on(&self, me: NodeId) -> bool {
-        let mut others = self.others(me).filter(|member| member.is_live());
-        self.membership.view.contains(&me) && others.next().is_some()
-    }
-
-    /// Whether every other stopping member has handed its messages over.
-    pub fn others_have_handed_on(&self, me: NodeId) -> bool {
-        self.handing_on(me).is_empty()
-    }
-
-    /// The nonces of the other stopping members that have not handed their messages over yet.
-    pub fn handing_on(&self, me: NodeId) -> Vec<u64> {
-        let leaving = self.others(me).filter(|it| it.is_live() && it.leaving);
-        Vec::from_iter(leaving.filter(|it| !it.has_handed_off()).map(|it| it.nonce))
-    }
-
-    /// Whether these members have done so by now, or are gone. A drain waits only for those that
-    /// were stopping when it had handed over, or else overlapping drains could prolong it forever.
-    pub fn have_handed_on(&self, me: NodeId, awaited: &[u64]) -> bool {
-        !self.handing_on(me).iter().any(|it| awaited.contains(it))
-    }
-
-    fn others(&self, me: NodeId) -> impl Iterator<Item = &Member> {
-        let members = self.membership.members.iter().map(|known| &known.member);
-        members.filter(move |member| member.id != me)
-    }
-
     /// Names of members by the nonce of their process.
     pub fn names(&self) -> HashMap<u64, &str> {
         let members = self.membership.members.iter().map(|known| &known.member);

@@ -19,11 +19,10 @@ use zmesh_gossip::NodeId;
 
 use crate::disk::{Folder, Writer};
 use crate::driver::web::WebClient;
-use crate::driver::{DataHandle, Handles, Hub, Phase, Query, Storage};
+use crate::driver::{DataHandle, Handles, Hub, Query, Storage};
 use crate::endpoints::Wanted;
 use crate::gossip::view::View;
 use crate::link::Target;
-use crate::link::timing::JOIN_TIMEOUT;
 use crate::listen::Bound;
 use crate::metrics::DATA_LAG;
 use crate::report::current::Event;
@@ -33,14 +32,11 @@ use crate::{clients, driver, endpoints, link};
 /// How many queries may wait for the data thread.
 const QUERIES: usize = 64;
 
-/// How often a joining node checks whether it may join.
-const JOIN_POLL: Duration = Duration::from_millis(10);
+/// How often to check whether the data thread has ended.
+const STOP_POLL: Duration = Duration::from_millis(10);
 
 /// How long to wait for the data thread to end before the process exits without it.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// If the node does not become ready within this time, it repeats the command to the gossip thread.
-const READY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The data thread is busy if it works for this fraction of the time.
 const BUSY: f64 = 0.8;
@@ -104,7 +100,7 @@ impl DataThread {
                 tracing::error!("the data thread hangs, exiting without it: this is a bug");
                 return;
             }
-            thread::sleep(JOIN_POLL);
+            thread::sleep(STOP_POLL);
         }
         if self.thread.join().is_err() {
             tracing::error!("the data thread has panicked");
@@ -134,12 +130,11 @@ async fn run(
         settings.bound,
     ));
     spawn_local(link::listen(Rc::clone(&hub), links));
-    spawn_local(follow_view(Rc::clone(&hub), settings.view.clone()));
+    spawn_local(follow_view(Rc::clone(&hub), settings.view));
     spawn_local(super::trim::trim_after_backlogs(Rc::clone(&hub)));
     spawn_local(keep_time(Rc::clone(&hub)));
     spawn_local(pass_events(Rc::clone(&hub), settings.events));
     spawn_local(driver::report(Rc::clone(&hub)));
-    spawn_local(join(Rc::clone(&hub), settings.view));
     loop {
         tokio::select! {
             _ = &mut stopped => return Ok(()),
@@ -161,7 +156,7 @@ async fn follow_view(hub: Rc<Hub>, mut views: watch::Receiver<Arc<View>>) {
     loop {
         let view = Arc::clone(&views.borrow_and_update());
         let topology = view.topology(NodeId(hub.me.id));
-        hub.handle(Input::Topology(topology));
+        hub.handle_topology(topology);
         let targets = targets(&view, &hub);
         dialing.retain(|instance, (target, task)| {
             let keep = match targets.get(instance) {
@@ -232,6 +227,7 @@ async fn keep_time(hub: Rc<Hub>) {
         }
         hub.handle(Input::Clock(crate::clock::wall()));
         hub.handle(Input::Timeout);
+        hub.poll_life();
     }
 }
 
@@ -241,43 +237,6 @@ async fn pass_events(hub: Rc<Hub>, mut events: mpsc::Receiver<Event>) {
         if let Ok(json) = serde_json::to_vec(&event) {
             let (name, json) = (&event.event, &json);
             hub.handle(Input::Event { name, json });
-        }
-    }
-}
-
-/// Joins the mesh: once the node knows the members and their subscriptions, it can own partitions.
-async fn join(hub: Rc<Hub>, mut views: watch::Receiver<Arc<View>>) {
-    let joined = views.wait_for(|view| view.membership.joined).await;
-    let Ok(view) = joined.map(|view| Arc::clone(&view)) else {
-        return;
-    };
-    // The task that follows views may run later than this one, and a core without members would not
-    // wait for their subscriptions.
-    let topology = view.topology(NodeId(hub.me.id));
-    hub.handle(Input::Topology(topology));
-    while hub.read(Core::is_restoring) {
-        tokio::time::sleep(JOIN_POLL).await;
-    }
-    let waited = Instant::now();
-    while !hub.read(|core| core.router().may_join(hub.now())) {
-        if waited.elapsed() > JOIN_TIMEOUT {
-            tracing::warn!(
-                "joining without the subscriptions of some nodes, because there is no link from \
-                 them"
-            );
-            break;
-        }
-        tokio::time::sleep(JOIN_POLL).await;
-    }
-    hub.handle(Input::Joined);
-    let mut phase = hub.phase.clone();
-    loop {
-        // The gossip thread drops commands if it has too many, so this repeats until it has an
-        // effect.
-        hub.gossip.set_ready();
-        let shown = phase.wait_for(|phase| *phase != Phase::Joining);
-        if tokio::time::timeout(READY_TIMEOUT, shown).await.is_ok() {
-            return;
         }
     }
 }

@@ -54,6 +54,10 @@ impl Disk {
         storage.map_or_else(Vec::new, |it| it.missing_members())
     }
 
+    pub(super) fn syncing_since(&self) -> Option<Time> {
+        self.storage.as_ref()?.syncing_since()
+    }
+
     pub(super) fn is_drained(&self, context: &Context, patterns: &Patterns) -> bool {
         let storage = self.storage.as_ref();
         storage.is_none_or(|it| it.is_drained(context, patterns))

@@ -93,6 +93,10 @@ impl Contact {
         self.is_known || self.is_up || self.is_accepted
     }
 
+    pub(super) fn is_dead(&self) -> bool {
+        self.dead_since.is_some()
+    }
+
     pub(super) fn is_reachable(&self) -> bool {
         !self.is_unreachable
     }

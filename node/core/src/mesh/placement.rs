@@ -1,14 +1,40 @@
 //! Places replicas as far from this node as possible, so that one fault does not take both copies.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use zmesh_gossip::Member;
+use zmesh_gossip::{Member, Standby};
 use zmesh_partition::Partition;
 
+use super::Mesh;
 use super::ids::Instance;
 use super::mix::mix;
 use super::topology::{Ring, Topology};
+
+impl Mesh {
+    /// The node that stores the replica of this node's copy of a partition: one in another zone if
+    /// there is one, else one on another host, else any. It is `None` only if no other node stays.
+    /// If none is reachable, it is one to wait for, because acked data needs two copies.
+    pub fn replica_of(&self, partition: Partition) -> Option<Instance> {
+        let is_other = |node: Instance| self.live.contains(&node) && !self.sites.has_failed(node);
+        let is_reachable = |node: Instance| is_other(node) && self.is_reachable(node);
+        let best = |is_usable: &dyn Fn(Instance) -> bool| match self.all_speak_12() {
+            true => self.sites.farthest(&self.ring, partition, is_usable),
+            // Older nodes expect the replica at the next node in the partition's row.
+            false => self.ring.owners(partition).find(|it| is_usable(*it)),
+        };
+        // The ring follows the members with a delay. A node that was alone must not ack alone then.
+        let arriving = || self.sites.staying.filter(|_| self.all_speak_12());
+        let in_ring = best(&is_reachable).or_else(|| best(&is_other));
+        in_ring.or_else(arriving)
+    }
+
+    /// Whether another live node stays, so that it can take over from this one.
+    pub fn has_successor(&self) -> bool {
+        self.sites.staying.is_some() || self.ring.members().any(|it| self.live.contains(&it))
+    }
+}
 
 /// How much another node has in common with this one, from most to least.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,12 +50,20 @@ enum Distance {
 pub(super) struct Site {
     zone: String,
     host: String,
+    /// It has weight 0 beside two owners, so it has no copies.
+    is_empty: bool,
 }
 
 impl Site {
-    fn of(member: &Member) -> Self {
+    fn of(member: &Member, ring: &Ring) -> Self {
         let (zone, host) = (member.zone.clone(), host(&member.link).into());
-        Self { zone, host }
+        let is_weightless = member.standby() == Some(Standby::Weightless);
+        let is_empty = is_weightless && ring.members().nth(1).is_some();
+        Self {
+            zone,
+            host,
+            is_empty,
+        }
     }
 
     fn distance(&self, other: &Self) -> Distance {
@@ -48,44 +82,55 @@ impl Site {
 pub(super) struct Sites {
     own: Site,
     peers: BTreeMap<Instance, (Arc<Site>, Distance)>,
-    /// The greatest distance of a peer.
+    /// The greatest distance of a peer that is not on standby.
     greatest: Distance,
-    /// The farthest peer that is in the ring or will be in the next one.
+    /// The farthest peer that is in the ring or will be in the next one. Without such a peer, the
+    /// fittest one on standby.
     staying: Option<Instance>,
     leaving: BTreeSet<Instance>,
+    standby: BTreeMap<Instance, Standby>,
 }
 
 impl Sites {
     pub(super) fn of(topology: &Topology) -> Self {
-        let Ok(own) = Member::decode(&topology.record).map(|it| Site::of(&it)) else {
-            return Self::default();
+        let (mut sites, mut staying) = (Self::default(), None);
+        let Ok(own) = Member::decode(&topology.record) else {
+            return sites;
         };
-        let (mut peers, mut staying, mut leaving) = (BTreeMap::new(), None, BTreeSet::new());
+        sites.own = Site::of(&own, &topology.ring);
         for peer in &topology.peers {
-            if let Ok(member) = Member::decode(&peer.record) {
-                let site = Site::of(&member);
-                let distance = own.distance(&site);
-                staying = staying.max(member.in_view().then_some((distance, peer.instance)));
-                leaving.extend(member.leaving.then_some(peer.instance));
-                peers.insert(peer.instance, (Arc::new(site), distance));
+            let Ok(member) = Member::decode(&peer.record) else {
+                continue;
+            };
+            let (node, site) = (peer.instance, Site::of(&member, &topology.ring));
+            let (distance, standby) = (sites.own.distance(&site), member.standby());
+            let is_reserve = !member.leaving && standby.is_some_and(|it| !it.is_failure());
+            if member.in_view() || is_reserve {
+                staying = staying.max(Some((Reverse(standby), distance, node)));
             }
+            if standby.is_none() {
+                sites.greatest = sites.greatest.max(distance);
+            }
+            sites.standby.extend(standby.map(|it| (node, it)));
+            sites.leaving.extend(member.leaving.then_some(node));
+            sites.peers.insert(node, (Arc::new(site), distance));
         }
-        Self {
-            own,
-            greatest: peers.values().map(|it| it.1).max().unwrap_or_default(),
-            peers,
-            staying: staying.map(|(_, node)| node),
-            leaving,
-        }
+        sites.staying = staying.map(|(_, _, node)| node);
+        sites
     }
 
-    /// A node that stays, whether or not the ring has it yet.
-    pub(super) fn staying(&self) -> Option<Instance> {
-        self.staying
+    pub(super) fn standby(&self, peer: Instance) -> Option<Standby> {
+        self.standby.get(&peer).copied()
     }
 
+    /// Whether a peer has withdrawn because it cannot store anything.
+    fn has_failed(&self, peer: Instance) -> bool {
+        self.standby(peer).is_some_and(Standby::is_failure)
+    }
+
+    /// Whether a peer gives up its copies, and will not be a replica.
     pub(super) fn is_leaving(&self, peer: Instance) -> bool {
-        self.leaving.contains(&peer)
+        self.leaving.contains(&peer) || self.has_failed(peer)
     }
 
     pub(super) fn of_peer(&self, peer: Instance) -> Option<Arc<Site>> {
@@ -98,8 +143,10 @@ impl Sites {
         let (Some(one), Some(other)) = (one, other) else {
             return true;
         };
-        let mut live = self.peers.values().map(|it| &*it.0).chain([&self.own]);
-        live.all(|it| one.distance(it) <= one.distance(other))
+        let live = self.peers.iter().filter(|it| self.standby(*it.0).is_none());
+        let own = Some(&self.own).filter(|it| !it.is_empty);
+        let mut live = live.map(|(_, it)| &*it.0).chain(own);
+        !one.is_empty && !other.is_empty && live.all(|it| one.distance(it) <= one.distance(other))
     }
 
     /// The usable member of the ring that is farthest from this node. Among equals, it is the first

@@ -1,10 +1,15 @@
 //! Tests of the cores in memory. Services and work queues have random faults, which a seed
 //! determines. `chaos-tests/src/sim` simulates whole nodes.
 
+mod dead_nodes;
+mod dialing;
 mod disks;
 mod endpoints;
 mod jobs;
+mod life;
+mod local_requests;
 mod many_subscribers;
+mod member_changes;
 mod mesh;
 mod placement;
 mod pubsub;

@@ -102,7 +102,8 @@ impl Start {
         let missing = remembered.filter(|it| is_reboot && !members.is_live(it));
         let missing = Vec::from_iter(missing.cloned());
         let is_heard = |it: &Instance| !mesh.speaks_12(*it) || self.heard.contains_key(it);
-        let has_met = mesh.live().iter().all(is_heard) && missing.is_empty();
+        let mut awaited = mesh.live().iter().filter(|it| mesh.is_awaited(**it));
+        let has_met = awaited.all(is_heard) && missing.is_empty();
         if !has_met && now < until {
             return None;
         }

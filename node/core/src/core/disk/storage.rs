@@ -59,8 +59,8 @@ enum Phase {
     Idle,
     /// The driver knows that a batch is due.
     Notified,
-    /// It has taken the batch.
-    Writing,
+    /// It has taken the batch at this time.
+    Writing(Time),
 }
 
 impl Storage {
@@ -89,14 +89,21 @@ impl Storage {
         self.members.missing()
     }
 
+    pub(super) fn syncing_since(&self) -> Option<Time> {
+        match self.phase {
+            Phase::Writing(since) => Some(since),
+            _ => None,
+        }
+    }
+
     pub(super) fn is_drained(&self, context: &Context, patterns: &Patterns) -> bool {
         match &self.phase {
             Phase::Starting(start) => start.is_waiting(),
             Phase::Idle | Phase::Notified => {
                 !self.groups.is_changed() && patterns.unsynced().is_none()
             }
-            Phase::Writing => {
-                let is_stuck = context.now >= self.lazy_at + STUCK_AFTER;
+            Phase::Writing(since) => {
+                let is_stuck = context.now >= *since + STUCK_AFTER;
                 is_stuck && !context.mesh.stops_on_disk()
             }
         }
@@ -108,7 +115,7 @@ impl Storage {
             Phase::Starting(start) if self.is_leaving && start.is_waiting() => None,
             Phase::Starting(start) => start.next_deadline(),
             Phase::Idle => Some(self.next_batch_at(patterns, now)),
-            Phase::Notified | Phase::Writing => None,
+            Phase::Notified | Phase::Writing(_) => None,
         }
     }
 
@@ -154,7 +161,7 @@ impl Storage {
         patterns.kept.take_changes(&mut rows, &mut recent, now);
         self.recent.add(&mut rows, recent);
         rows.groups = self.groups.take_changed();
-        (self.sequence, self.phase) = (rows.header.sequence, Phase::Writing);
+        (self.sequence, self.phase) = (rows.header.sequence, Phase::Writing(now));
         (self.lazy_at, self.header_at) = (now + LAZY_EVERY, now + HEADER_EVERY);
         let sets_aside = std::mem::take(&mut self.sets_aside);
         let is_replicated = match mesh.live().iter().any(|it| mesh.has_disk(*it)) {
@@ -170,7 +177,7 @@ impl Storage {
     }
 
     pub(super) fn handle_synced(&mut self, patterns: &mut Patterns, now: Time) {
-        if matches!(self.phase, Phase::Writing) {
+        if matches!(self.phase, Phase::Writing(_)) {
             self.phase = Phase::Idle;
             patterns.queues.handle_synced(now);
             patterns.kept.handle_synced(now);

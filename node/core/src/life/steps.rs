@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zmesh_core::mesh::Time;
+use crate::mesh::Time;
 
 /// How long to wait for other nodes to ack that this one's subscriptions are removed. After that,
 /// such a node would only count unwanted messages as dropped.

@@ -1,0 +1,1 @@
+//! Decides which peers this node dials, when, and by which route.

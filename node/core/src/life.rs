@@ -1,0 +1,197 @@
+//! The life of a node: it joins, owns partitions while it works, and drains.
+//!
+//! A driver passes each topology to [`Life::handle_topology`]. After that, and after each timeout,
+//! it calls [`Life::poll`] until that returns nothing.
+
+mod drain;
+mod fitness;
+mod members;
+mod steps;
+
+use zmesh_gossip::{Role, Standby};
+
+pub use self::drain::Connections;
+use self::drain::Drain;
+use self::fitness::Fitness;
+use self::members::Members;
+pub use self::steps::{Act, Facts, Steps};
+use crate::core::{Core, Input};
+use crate::mesh::{Instance, Time, Topology};
+
+/// How long a member that cannot open a link to this node can prevent it from joining.
+pub const JOIN_TIMEOUT: Time = Time::from_secs(10);
+
+/// How often a joining or draining node checks its progress. That is too costly for each input.
+const CHANGING_EVERY: Time = Time::from_millis(10);
+
+/// A running node judges itself at most this often, when the core's timers wake it anyway.
+const RUNNING_EVERY: Time = Time::from_millis(100);
+
+/// What the driver must do or report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Event {
+    /// The node has joined.
+    Joined {
+        /// Whether all members had answered in time.
+        is_complete: bool,
+    },
+    /// Announce this role by gossip.
+    Role {
+        /// The role until now.
+        old: Role,
+        /// The role to announce.
+        new: Role,
+    },
+    /// The node accepts clients from now on.
+    Ready,
+    /// A step of the drain has ended.
+    Drain(Act),
+}
+
+#[derive(Debug)]
+enum Phase {
+    /// It waits for gossip and for its disk.
+    Starting,
+    /// It has waited for the members' subscriptions since then.
+    Greeting(Time),
+    /// It waits for the ring that follows from its role.
+    Joined,
+    Running,
+    Draining(Drain),
+}
+
+/// Decides when a node joins, whether it owns partitions, and when it has drained.
+///
+/// Invariant: the phases only advance, and a node owns nothing before it has joined.
+#[derive(Debug)]
+pub struct Life {
+    phase: Phase,
+    /// `None` until gossip has joined.
+    members: Option<Members>,
+    fitness: Fitness,
+    /// The last role that was announced.
+    role: Role,
+    check_at: Time,
+}
+
+impl Life {
+    /// The life of a node that has just started. A weightless one owns only as a last resort.
+    pub fn new(is_weightless: bool) -> Self {
+        Self {
+            phase: Phase::Starting,
+            members: None,
+            fitness: Fitness::new(is_weightless),
+            role: Role::default(),
+            check_at: Time::ZERO,
+        }
+    }
+
+    /// Gossip has joined, and has a new view. This passes it to the core, too.
+    pub fn handle_topology(&mut self, core: &mut Core, topology: Topology, now: Time) {
+        let members = Members::of(&topology);
+        if self.members.is_none() {
+            self.role = members.own_role();
+            self.fitness.inherit(self.role.returns, now);
+        }
+        (self.members, self.check_at) = (Some(members), now);
+        core.handle(Input::Topology(topology), now);
+    }
+
+    /// Begins to drain. The driver must announce that, and disconnect the publishers.
+    pub fn leave(&mut self, core: &mut Core, now: Time) {
+        if !matches!(self.phase, Phase::Draining(_)) {
+            (self.phase, self.check_at) = (Phase::Draining(Drain::begin(now)), now);
+            core.handle(Input::Leaving, now);
+        }
+    }
+
+    /// When [`Life::poll`] is due, unless the core has a timeout before.
+    pub fn next_deadline(&self) -> Time {
+        match &self.phase {
+            Phase::Starting if self.members.is_none() => Time::MAX,
+            Phase::Running => Time::MAX,
+            _ => self.check_at,
+        }
+    }
+
+    /// The next event. The driver must drain the core's outputs before it calls this again.
+    pub fn poll(
+        &mut self,
+        core: &mut Core,
+        connections: impl FnOnce(&Core) -> Connections,
+        now: Time,
+    ) -> Option<Event> {
+        if now < self.check_at {
+            return None;
+        }
+        let event = self.judge(core, now).or_else(|| match &mut self.phase {
+            Phase::Draining(drain) => {
+                let (members, connections) = (self.members.as_ref(), connections(core));
+                let act = drain.advance(core, members, connections, now);
+                act.map(Event::Drain)
+            }
+            _ => self.join(core, now),
+        });
+        self.check_at = match (&self.phase, event) {
+            (_, Some(_)) => now,
+            (Phase::Running, None) => now + RUNNING_EVERY,
+            (_, None) => now + CHANGING_EVERY,
+        };
+        event
+    }
+
+    /// What a draining node waits for, as text.
+    pub fn waits_for(&self) -> &'static str {
+        match &self.phase {
+            Phase::Draining(drain) => drain.waits_for(),
+            _ => "",
+        }
+    }
+
+    /// Whether its drain waits for that of another node.
+    pub fn awaits(&self, other: Instance) -> bool {
+        matches!(&self.phase, Phase::Draining(drain) if drain.awaits(other))
+    }
+
+    fn judge(&mut self, core: &Core, now: Time) -> Option<Event> {
+        let mut new = self.fitness.judge(core, self.members.as_ref()?, now);
+        new.owns &= matches!(self.phase, Phase::Joined | Phase::Running);
+        if matches!(self.phase, Phase::Starting | Phase::Greeting(_)) {
+            // With a milder reason, others would count on it as a reserve.
+            new.reason = new.reason.filter(|it| *it == Standby::Unreachable);
+        }
+        let old = std::mem::replace(&mut self.role, new);
+        (old != new).then_some(Event::Role { old, new })
+    }
+
+    fn join(&mut self, core: &mut Core, now: Time) -> Option<Event> {
+        let members = self.members.as_ref()?;
+        if matches!(self.phase, Phase::Starting) && !core.is_restoring() {
+            self.phase = Phase::Greeting(now);
+        }
+        match self.phase {
+            Phase::Greeting(since) => {
+                let is_complete = core.router().may_join(now);
+                (is_complete || now >= since + JOIN_TIMEOUT).then(|| {
+                    self.phase = Phase::Joined;
+                    core.handle(Input::Joined, now);
+                    Event::Joined { is_complete }
+                })
+            }
+            Phase::Joined => {
+                let mesh = core.mesh();
+                let is_standby = !self.role.owns && members.own_role() == self.role;
+                let is_ready = mesh
+                    .ring()
+                    .members()
+                    .any(|it| is_standby || it == mesh.me());
+                is_ready.then(|| {
+                    self.phase = Phase::Running;
+                    Event::Ready
+                })
+            }
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! A node judges whether it should own data.
+//!
+//! It withdraws only in favour of a member that is strictly fitter. So the fittest members always
+//! own, and no two members yield to each other.
+
+use zmesh_gossip::{Role, Standby};
+
+use super::members::Members;
+use crate::core::Core;
+use crate::mesh::{Mesh, Time};
+
+/// Each link carries a ping every second, and a relay replaces a broken link within this time.
+const UNREACHABLE_AFTER: Time = Time::from_secs(4);
+
+/// A disk that has not synced a batch for this long fails or hangs. One that is merely slow must
+/// not count, because a hand-off adds to the load.
+const DISK_FAILS_AFTER: Time = Time::from_secs(10);
+
+/// After this much silence, the others may have continued without this node.
+const ABSENT_AFTER: Time = Time::from_secs(2);
+
+/// After an absence, a node learns within this time whether it was missed.
+const NEWS_WITHIN: Time = Time::from_secs(2);
+
+/// Each return after the first adds this much to the wait.
+const WAIT_STEP: Time = Time::from_secs(10);
+const MOST_RETURNS: u8 = 4;
+
+/// A node that has worked for this long forgets its returns.
+const STEADY_AFTER: Time = Time::from_secs(60);
+
+/// Invariant: each failure counts as one return at most.
+#[derive(Debug, Default)]
+pub(super) struct Fitness {
+    is_weightless: bool,
+    /// Since when some member is alive, and so has had the time to dial.
+    in_company_since: Option<Time>,
+    /// When this node was first and last seen absent, until that absence is counted.
+    absence: Option<(Time, Time)>,
+    /// It has withdrawn because of its links or its disk.
+    has_failed: bool,
+    returns: u8,
+    working_since: Time,
+}
+
+impl Fitness {
+    pub(super) fn new(is_weightless: bool) -> Self {
+        Self {
+            is_weightless,
+            ..Self::default()
+        }
+    }
+
+    /// Continues the count of the last process with this name.
+    pub(super) fn inherit(&mut self, returns: u8, now: Time) {
+        (self.returns, self.working_since) = (returns.min(MOST_RETURNS), now);
+    }
+
+    pub(super) fn judge(&mut self, core: &Core, members: &Members, now: Time) -> Role {
+        let mesh = core.mesh();
+        let failure = self.failure(core, members, now);
+        self.count_returns(mesh, failure.is_some(), now);
+        let reason = failure
+            .or(self.is_weightless.then_some(Standby::Weightless))
+            .or(self.must_wait(members, now).then_some(Standby::Flapping));
+        let mut fitter = members.staying().filter(|(_, it)| it.reason < reason);
+        // Nodes without disks would ack what no disk has.
+        let needs_disk = reason == Some(Standby::DiskFailing) && !self.is_weightless;
+        let yields = fitter.any(|(node, _)| !needs_disk || mesh.has_disk(node));
+        Role::new(!yields, reason, self.returns)
+    }
+
+    fn failure(&mut self, core: &Core, members: &Members, now: Time) -> Option<Standby> {
+        let mesh = core.mesh();
+        let company = self.in_company_since.unwrap_or(now);
+        self.in_company_since = members.is_any_alive().then_some(company);
+        let resumed_at = mesh.pause().map_or(Time::ZERO, |it| it.resumed_at);
+        // A pause of this node begins no failure, and ends none.
+        let excused = if self.has_failed {
+            Time::ZERO
+        } else {
+            resumed_at
+        };
+        let lasts =
+            |since: Option<Time>, time| since.is_some_and(|it| now >= it.max(excused) + time);
+        let unlinked_since = self.in_company_since.map(|it| it.max(mesh.received_at()));
+        if lasts(unlinked_since, UNREACHABLE_AFTER) {
+            Some(Standby::Unreachable)
+        } else {
+            lasts(core.syncing_since(), DISK_FAILS_AFTER).then_some(Standby::DiskFailing)
+        }
+    }
+
+    /// A return ends a failure, or an absence during which another member has suspected this node.
+    fn count_returns(&mut self, mesh: &Mesh, has_failed: bool, now: Time) {
+        let had_failed = std::mem::replace(&mut self.has_failed, has_failed);
+        let pause = mesh.pause().filter(|it| it.resumed_at > self.working_since);
+        if has_failed || pause.is_some() || now >= mesh.received_at() + ABSENT_AFTER {
+            let begin = pause.map_or(now, |it| it.resumed_at);
+            let first = self.absence.map_or(begin, |(first, _)| first);
+            (self.absence, self.working_since) = (Some((first, now)), now);
+        } else if let Some((first, last)) = self.absence {
+            let was_missed = had_failed || mesh.suspected_at() >= Some(first);
+            self.returns = MOST_RETURNS.min(self.returns + u8::from(was_missed));
+            self.absence
+                .take_if(|_| was_missed || now >= last + NEWS_WITHIN);
+        } else if now >= self.working_since + STEADY_AFTER {
+            self.returns = 0;
+        }
+    }
+
+    /// Whether it has flapped, and two steadier members can be owner and replica meanwhile. If the
+    /// whole network flaps, no member is steadier.
+    fn must_wait(&self, members: &Members, now: Time) -> bool {
+        let repeats = self.returns.saturating_sub(1);
+        let is_steadier = |role: &Role| role.reason.is_none() && role.returns < repeats;
+        now < self.working_since + WAIT_STEP * repeats.into()
+            && members.staying().filter(|(_, it)| is_steadier(it)).count() >= 2
+    }
+}

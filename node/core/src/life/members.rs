@@ -1,0 +1,46 @@
+//! What the live members have announced about themselves.
+
+use zmesh_gossip::{Member, Role, State};
+
+use crate::mesh::{Instance, Topology};
+
+/// The records of one topology.
+#[derive(Debug)]
+pub(super) struct Members {
+    own_role: Role,
+    others: Vec<(Instance, Member)>,
+}
+
+impl Members {
+    pub(super) fn of(topology: &Topology) -> Self {
+        let own = Member::decode(&topology.record);
+        let peers = topology.peers.iter();
+        let others = peers.filter_map(|it| Some((it.instance, Member::decode(&it.record).ok()?)));
+        Self {
+            own_role: own.map(|it| it.role()).unwrap_or_default(),
+            others: others.collect(),
+        }
+    }
+
+    pub(super) fn own_role(&self) -> Role {
+        self.own_role
+    }
+
+    /// Whether gossip has no doubt about some other member.
+    pub(super) fn is_any_alive(&self) -> bool {
+        self.others.iter().any(|(_, it)| it.state == State::Alive)
+    }
+
+    /// The other members that own partitions, or will if they must.
+    pub(super) fn staying(&self) -> impl Iterator<Item = (Instance, Role)> {
+        let staying = self.others.iter().filter(|(_, it)| !it.leaving);
+        let roles = staying.map(|(instance, it)| (*instance, it.role()));
+        roles.filter(|(_, role)| role.owns || role.reason.is_some())
+    }
+
+    /// The other members that drain, and have not handed their messages over yet.
+    pub(super) fn handing_off(&self) -> impl Iterator<Item = Instance> {
+        let leaving = self.others.iter().filter(|(_, it)| it.leaving);
+        leaving.filter_map(|(instance, it)| (!it.has_handed_off()).then_some(*instance))
+    }
+}
