@@ -1,1 +1,217 @@
-//! Tests of life.
+//! When a node owns data: it judges its links, its disk, its weight and its recent failures.
+
+use std::collections::BTreeSet;
+
+use zmesh_core::core::{Core, Input};
+use zmesh_core::disk::Rows;
+use zmesh_core::life::{Connections, Event, JOIN_TIMEOUT, Life};
+use zmesh_core::mesh::{Instance, Time};
+use zmesh_core::output::Output;
+use zmesh_core::wire::Carried;
+use zmesh_core::wire::pubsub::{DiskStatus, Message};
+use zmesh_gossip::Standby::{self, DiskFailing, Flapping, Unreachable, Weightless};
+use zmesh_gossip::{Member, Role, State};
+
+use crate::support::{member, topology, wide_limits};
+
+/// The first of some members. The others are only records and pings.
+struct Node {
+    core: Core,
+    life: Life,
+    members: Vec<Member>,
+    now: Time,
+    is_ready: bool,
+    hears: bool,
+    syncs: bool,
+}
+
+impl Node {
+    fn new(count: u64) -> Self {
+        let mut members = Vec::from_iter((1..=count).map(member));
+        members[0].ready = false;
+        Self {
+            core: Core::new(Instance(1), wide_limits(), Time::ZERO),
+            life: Life::new(false),
+            members,
+            now: Time::ZERO,
+            is_ready: false,
+            hears: true,
+            syncs: true,
+        }
+    }
+
+    fn join(mut self) -> Self {
+        self.pass(JOIN_TIMEOUT.as_secs() + 1);
+        assert!(self.is_ready);
+        self
+    }
+
+    fn publish(&mut self) {
+        let those = |test: fn(&Member) -> bool| {
+            BTreeSet::from_iter(self.members.iter().filter(|it| test(it)).map(|it| it.nonce))
+        };
+        let mut view = topology(1, &those(Member::is_live), &those(Member::in_view));
+        view.record = self.members[0].encode().into();
+        for peer in &mut view.peers {
+            peer.record = self.members[peer.instance.0 as usize - 1].encode().into();
+        }
+        self.life.handle_topology(&mut self.core, view, self.now);
+    }
+
+    /// Returns why the node is on standby afterwards.
+    fn pass(&mut self, seconds: u64) -> Option<Standby> {
+        for _ in 0..4 * seconds {
+            self.now += Time::from_millis(250);
+            self.publish();
+            self.step(self.now);
+        }
+        let own = &self.members[0];
+        assert!(!self.is_ready || own.in_view() == own.standby().is_none());
+        own.standby()
+    }
+
+    fn step(&mut self, now: Time) {
+        if self.hears {
+            self.core.handle(Input::LinkReceived(Instance(2)), now);
+        }
+        self.core.handle(Input::Timeout, now);
+        while let Some(output) = self.core.poll_output() {
+            if matches!(output, Output::Disk) {
+                self.core.take_batch(now);
+            }
+        }
+        if self.syncs {
+            self.core.handle_synced(now);
+        }
+        let unused = |_: &Core| -> Connections { panic!("it does not drain") };
+        while let Some(event) = self.life.poll(&mut self.core, unused, now) {
+            self.is_ready |= event == Event::Ready;
+            if let Event::Role { new, .. } = event {
+                self.members[0].set_role(new);
+                self.members[0].incarnation += 1;
+            }
+        }
+    }
+
+    /// It is paused, and then refutes its death.
+    fn flap(&mut self) -> Option<Standby> {
+        self.now += Time::from_secs(5);
+        self.members[0].incarnation += 1;
+        self.pass(1)
+    }
+}
+
+#[test]
+fn a_node_owns_nothing_while_nobody_can_link_to_it() {
+    let mut node = Node::new(3);
+    node.hears = false;
+    assert_eq!((node.pass(5), node.is_ready), (Some(Unreachable), false));
+    assert_eq!((node.pass(60), node.is_ready), (Some(Unreachable), true));
+    node.hears = true;
+    assert_eq!(node.pass(1), None);
+    node.hears = false;
+    assert_eq!([node.pass(3), node.pass(2)], [None, Some(Unreachable)]);
+    node.hears = true;
+    assert_eq!([node.pass(9), node.pass(2)], [Some(Flapping), None]);
+}
+
+#[test]
+fn an_unreachable_node_owns_if_no_other_is_fitter() {
+    let changes: [fn(&mut Member); 5] = [
+        |it| it.state = State::Suspect,
+        |it| it.state = State::Dead,
+        |it| it.leaving = true,
+        |it| it.ready = false,
+        |it| it.set_role(Role::new(false, Some(Unreachable), 0)),
+    ];
+    for change in changes {
+        let mut node = Node::new(2).join();
+        node.hears = false;
+        assert_eq!(node.pass(5), Some(Unreachable));
+        change(&mut node.members[1]);
+        assert_eq!(node.pass(1), None);
+    }
+}
+
+#[test]
+fn a_node_with_weight_0_owns_only_as_a_last_resort() {
+    let mut node = Node::new(2);
+    node.life = Life::new(true);
+    let mut node = node.join();
+    for (other, expected) in [
+        (None, Some(Weightless)),
+        (Some(Weightless), None),
+        (Some(Flapping), Some(Weightless)),
+        (Some(DiskFailing), None),
+    ] {
+        node.members[1].set_role(Role::new(true, other, 0));
+        assert_eq!(node.pass(1), expected, "beside {other:?}");
+    }
+}
+
+#[test]
+fn a_failing_disk_yields_only_to_another_disk() {
+    for (has_disk, expected) in [(true, Some(DiskFailing)), (false, None)] {
+        let (mut node, peer) = (Node::new(2), Instance(2));
+        node.core.open_disk(Rows::default(), node.now);
+        node.publish();
+        node.core.handle(Input::LinkAccepted(peer), node.now);
+        let status = Message::Disk(DiskStatus {
+            has_disk,
+            is_restoring: false,
+            mesh_ms: 0,
+            forgotten_ms: 0,
+            keeps_groups_ms: 0,
+        });
+        for message in [Message::Begin { epoch: 1, next: 1 }, status] {
+            let taken = node
+                .core
+                .handle_message(peer, Carried::Core(message), node.now);
+            taken.unwrap();
+        }
+        let mut node = node.join();
+        // The next batch is the header, a minute after the start.
+        node.syncs = false;
+        assert_eq!([node.pass(55), node.pass(10)], [None, expected]);
+        node.syncs = true;
+        assert_eq!(node.pass(1), None);
+    }
+}
+
+#[test]
+fn each_return_after_the_first_waits_longer_up_to_30_s() {
+    let mut node = Node::new(3).join();
+    assert_eq!(node.flap(), None);
+    for wait in [10, 20, 30, 30] {
+        assert_eq!(node.flap(), Some(Flapping));
+        assert_eq!([node.pass(wait - 2), node.pass(2)], [Some(Flapping), None]);
+    }
+    node.pass(40);
+    assert_eq!(node.flap(), None, "it was steady for a minute");
+}
+
+#[test]
+fn pauses_that_nobody_noticed_and_suspicions_without_an_absence_are_no_flapping() {
+    let mut node = Node::new(3).join();
+    for _ in 0..3 {
+        node.now += Time::from_secs(5);
+        assert_eq!(node.pass(4), None);
+        node.members[0].incarnation += 1;
+        assert_eq!(node.pass(1), None);
+    }
+}
+
+#[test]
+fn a_flapping_node_does_not_wait_while_data_lacks_a_steady_replica() {
+    let changes: [fn(&mut Member); 3] = [
+        |it| it.state = State::Dead,
+        |it| it.leaving = true,
+        |it| it.set_role(Role::new(true, None, 1)),
+    ];
+    for change in changes {
+        let mut node = Node::new(3).join();
+        assert_eq!([node.flap(), node.flap()], [None, Some(Flapping)]);
+        change(&mut node.members[2]);
+        assert_eq!(node.pass(1), None);
+    }
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use zmesh_core::mesh::{Instance, LinkEvent, Mesh, Time};
 use zmesh_core::wire::PROTOCOL;
-use zmesh_gossip::Member;
+use zmesh_gossip::{Member, Role, Standby};
 use zmesh_partition::Partition;
 
 use crate::support::{member, topology};
@@ -93,4 +93,18 @@ fn a_node_that_was_alone_replicates_before_its_ring_has_the_others() {
     assert_eq!(replicas(&with_ring(&SITES[..4], PROTOCOL, 1, |_| {})), [4]);
     let leaving = with_ring(&SITES[..4], PROTOCOL, 1, |it| it.leaving = true);
     assert_eq!(replicas(&leaving), [0; 0]);
+}
+
+#[test]
+fn a_node_on_standby_is_the_replica_only_if_it_works_and_no_other_can_be() {
+    fn withdraw(member: &mut Member, first: u64, reason: Standby) {
+        if member.nonce >= first {
+            member.set_role(Role::new(false, Some(reason), 0));
+        }
+    }
+    let of = |ring, change| replicas(&with_ring(&SITES[..6], PROTOCOL, ring, change));
+    assert_eq!(of(2, |it| withdraw(it, 3, Standby::Weightless)), [2]);
+    assert_eq!(of(1, |it| withdraw(it, 2, Standby::Weightless)), [6]);
+    assert_eq!(of(1, |it| withdraw(it, 2, Standby::DiskFailing)), [0; 0]);
+    assert_eq!(of(1, |it| withdraw(it, 2, Standby::Unreachable)), [0; 0]);
 }
