@@ -91,10 +91,13 @@ fn a_node_waits_after_its_second_crash_but_not_after_a_clean_restart() {
         let node = &mut mesh.nodes[2];
         node.signal(signal);
         node.wait_end();
+        let start = node.log().len();
         node.restart();
-        let ready = node.logged("takes messages");
-        let has_waited = node.log().contains("failed and returned several times");
-        assert_eq!(has_waited, waits, "after {signal}: {ready}");
+        let log = wait::until("the log of its start", || {
+            Some(node.log().split_off(start)).filter(|it| it.contains("takes messages"))
+        });
+        let has_waited = log.contains("failed and returned several times");
+        assert_eq!(has_waited, waits, "after {signal}");
         wait_for_owners(&Vec::from_iter(&mesh.nodes), 3 - usize::from(waits));
     }
 }

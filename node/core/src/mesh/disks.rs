@@ -42,7 +42,11 @@ impl Mesh {
     pub(crate) fn parks(&self) -> bool {
         let lacks_disks = || {
             let staying = self.ring.members().filter(|it| self.stays(*it));
-            staying.count() < 2 || !self.live.iter().all(|it| self.has_disk(*it))
+            let mut storing = self
+                .live
+                .iter()
+                .filter(|it| self.sites.standby(**it).is_none());
+            staying.count() < 2 || !storing.all(|it| self.has_disk(*it))
         };
         self.has_own_disk && self.all_speak_12() && lacks_disks()
     }
