@@ -2,7 +2,7 @@
 //!
 //! A simulated process runs the node's own membership, partition tables, core and wire formats.
 //! Only sockets, clocks and disks are models. The seed determines the parameters of a run
-//! ([`plan`]), [`world`] executes it, and [`watch`] checks it.
+//! ([`plan`]), [`world`] executes it, and [`watch`] checks it. A [`trial`] follows.
 
 pub mod agenda;
 pub mod clients;
@@ -22,11 +22,13 @@ pub mod outside;
 pub mod patterns;
 pub mod plan;
 pub mod process;
+pub mod scripted;
 pub mod search;
 pub mod site;
 pub mod stream;
 pub mod swarm;
 pub mod tables;
+pub mod trial;
 pub mod watch;
 pub mod world;
 

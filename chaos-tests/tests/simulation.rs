@@ -21,6 +21,7 @@ use chaos_tests::sim::patterns::values::ValuePlan;
 use chaos_tests::sim::plan::{Fault, Plan};
 use chaos_tests::sim::swarm::run;
 use chaos_tests::sim::tables::Tables;
+use chaos_tests::sim::trial::{self, Defect, Operation};
 use chaos_tests::sim::watch::{Excuse, Kind, Planted};
 
 /// The first of the fixed seeds. It is printed, so that a failure can be repeated.
@@ -247,6 +248,31 @@ fn uncounted_losses_are_found() {
         plan.trouble = Duration::from_secs(120);
         plan.longest_fault = Duration::from_secs(60);
     });
+}
+
+#[test]
+fn a_fault_that_is_not_detected_or_harms_other_nodes_is_found() {
+    let violations = |planted| {
+        let plan = Plan {
+            planted,
+            latency: Default::default(),
+            ..Plan::calm(0, 3)
+        };
+        trial::run(&plan, Defect::LostHost, &mut Tables::default()).violations
+    };
+    assert_eq!(violations(None), []);
+    assert_eq!(
+        violations(Some(Planted::UnnoticedFault))[0].0,
+        Kind::Undetected
+    );
+    let harmed = violations(Some(Planted::IgnoredFault));
+    for operation in Operation::ALL {
+        let text = format!("{operation:?} has failed");
+        assert!(
+            harmed.iter().any(|it| it.1.contains(&text)),
+            "{operation:?}"
+        );
+    }
 }
 
 #[test]

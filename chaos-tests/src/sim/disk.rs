@@ -14,7 +14,7 @@ use super::faults::Undo;
 use super::network::HostId;
 use super::outside::Outside;
 use super::plan::Fault;
-use super::process::Process;
+use super::process::{Process, ProcessId};
 use super::watch::{Ended, Kind, Planted, Watch};
 use super::world::World;
 
@@ -199,13 +199,21 @@ impl World {
         }
     }
 
+    /// Lets no sync of a process succeed for this time. The node repeats a failed one.
+    pub fn stall_disk(&mut self, id: ProcessId, time: Time) -> Option<()> {
+        let process = self.processes.get_mut(&id)?;
+        let until = process.clock(self.now) + time;
+        process.data.as_mut()?.disk.as_mut()?.stalled_until = until;
+        self.watch
+            .trace(|| format!("the disk of {id:?} stalls for {time:.3?}"));
+        Some(())
+    }
+
     pub(super) fn inject_disk_fault(&mut self, fault: Fault) -> Option<()> {
         let (some, longest) = (self.some_process()?, self.plan.longest_fault);
         if fault == Fault::StallDisk {
-            let process = self.processes.get_mut(&some)?;
-            let until = process.clock(self.now) + self.dice.time(Time::ZERO, longest);
-            process.data.as_mut()?.disk.as_mut()?.stalled_until = until;
-            return Some(());
+            let time = self.dice.time(Time::ZERO, longest);
+            return self.stall_disk(some, time);
         }
         for id in self.ids() {
             let host = self.processes[&id].host;

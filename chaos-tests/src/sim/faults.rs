@@ -1,9 +1,12 @@
 //! The faults, and how they end.
 
+mod bad_nodes;
+
 use std::time::Duration;
 
 use zmesh_gossip::{Member, State};
 
+pub use self::bad_nodes::Absence;
 use super::Time;
 use super::agenda::Event;
 use super::data::Phase;
@@ -28,6 +31,10 @@ pub enum Undo {
     Drain(ProcessId),
     /// The process is killed.
     Kill(ProcessId),
+    /// The link port of this host is open again.
+    OpenPort(HostId),
+    /// The node of this host is away again, this many times.
+    Flap(HostId, Absence, u64),
 }
 
 impl World {
@@ -42,7 +49,8 @@ impl World {
         self.enter_script();
     }
 
-    fn enter_script(&mut self) {
+    /// Puts the next beginning or end of a fault on the agenda.
+    pub fn enter_script(&mut self) {
         let undo = self.undo.keys().next().map(|(at, _)| *at);
         let faults = self.next_faults.iter().min().copied();
         if let Some(at) = undo.into_iter().chain(faults).min() {
@@ -78,7 +86,7 @@ impl World {
             let comes_back = self.dice.chance(0.5);
             match undo {
                 Undo::Restart(host, _) if !comes_back && !self.plan.site.needs(host) => {}
-                Undo::Drain(_) | Undo::Kill(_) => {}
+                Undo::Drain(_) | Undo::Kill(_) | Undo::Flap(..) => {}
                 undo => self.undo(undo),
             }
         }
@@ -159,6 +167,8 @@ impl World {
                 }
             }
             Undo::Kill(id) => drop(self.crash(id, Fault::Kill)),
+            Undo::OpenPort(host) => self.net.open_port(host),
+            Undo::Flap(host, how, times) => self.flap(host, how, times),
         }
         self.observe();
     }
@@ -172,7 +182,7 @@ impl World {
     pub fn restart(&mut self, host: HostId, lost_clock: bool) -> ProcessId {
         let id = self.start(host, lost_clock);
         if let Some(process) = self.processes.get_mut(&id) {
-            process.programs_wait = true;
+            process.programs_wait = self.has_programs;
         }
         id
     }
@@ -246,6 +256,9 @@ impl World {
             Fault::PowerFailure | Fault::StopAll | Fault::StallDisk => {
                 self.inject_disk_fault(fault)
             }
+            Fault::FailDisk | Fault::ClosePort | Fault::Star | Fault::Flap | Fault::NewAddress => {
+                self.inject_bad_node(fault)
+            }
             Fault::Reset => {
                 let open = self.net.open_connections();
                 let conn = self.dice.pick(&open)?;
@@ -262,9 +275,7 @@ impl World {
             }
             Fault::Isolate => {
                 let host = self.some_host()?;
-                let mut pairs = self.pairs();
-                pairs.retain(|(from, to)| *from == host || *to == host);
-                self.cut(pairs)
+                self.cut(self.paths_of(host))
             }
             Fault::Split | Fault::Bridge => self.split(fault == Fault::Bridge),
             Fault::Lossy | Fault::FarAway => self.degrade_paths(fault),

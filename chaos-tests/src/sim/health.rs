@@ -52,8 +52,8 @@ impl World {
         for other in self.processes.values().filter(|it| it.id != id) {
             let (mut is_open, mut is_heard, mut is_normal) = (true, true, true);
             for (from, to) in [(process, other), (other, process)] {
-                let path = self.net.path(from.host, to.host);
-                is_open &= path.open;
+                let path = self.net.path(from.host, to.host).clone();
+                is_open &= path.open && self.net.firewall(to.host).is_none();
                 is_heard &= hears(from, to, self.now);
                 is_normal &= path.loss == normal.loss && path.latency == normal.latency;
                 is_normal &= !is_slow(from, self.now);
@@ -71,6 +71,7 @@ impl World {
             phase: data.phase,
             host: process.host,
             zone: self.plan.site.zone_of(process.host),
+            is_owner: process.gossiper.machine.me().in_view(),
             view: data.view.ring_hash,
             is_paused: process.frozen_until > self.now,
             has_left: !process.gossiper.machine.me().is_live(),

@@ -9,9 +9,9 @@
 //! connections, and resets them if the peer still writes. A lost host does nothing until it is
 //! back.
 
-mod quiet;
-
+mod hosts;
 mod parts;
+mod quiet;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -19,6 +19,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
+pub use self::hosts::Firewall;
+use self::hosts::Interface;
 use self::parts::{Conn, EndState, Item};
 pub use self::parts::{End, HostId, NetEvent, Path, Service, Status};
 use super::Time;
@@ -41,6 +43,7 @@ pub struct Network {
     hosts: usize,
     paths: Vec<Path>,
     up: Vec<bool>,
+    interfaces: Vec<Interface>,
     listeners: BTreeMap<(HostId, Service), ProcessId>,
     conns: Hashed<u64, Conn>,
     opened: u64,
@@ -64,6 +67,7 @@ impl Network {
             hosts,
             paths: vec![path.clone(); hosts * hosts],
             up: vec![true; hosts],
+            interfaces: vec![Interface::default(); hosts],
             listeners: BTreeMap::new(),
             conns: Hashed::default(),
             opened: 0,
@@ -82,11 +86,6 @@ impl Network {
 
     fn path_between(&self, from: HostId, to: HostId) -> &Path {
         &self.paths[usize::from(from.0) * self.hosts + usize::from(to.0)]
-    }
-
-    fn carries(&self, from: HostId, to: HostId) -> bool {
-        let path = self.path_between(from, to);
-        path.open && self.up[usize::from(from.0)] && self.up[usize::from(to.0)]
     }
 
     /// Lets a process accept connections, on a host that is up.
@@ -109,6 +108,7 @@ impl Network {
         let conn = Conn {
             hosts,
             service,
+            is_misaddressed: false,
             ends: Default::default(),
         };
         self.conns.insert(self.opened, conn);
@@ -324,7 +324,8 @@ impl Network {
             return;
         }
         let ([from, to], service) = (conn.hosts, conn.service);
-        let there = self.carries(from, to) && self.carries(to, from);
+        let there = self.carries(conn, 0) && self.carries(conn, 1);
+        let is_open = self.filter(conn).is_none();
         let path = self.path(from, to);
         let lost = dice.chance(path.loss);
         let trip = path.latency + dice.time(Duration::ZERO, path.jitter);
@@ -333,7 +334,11 @@ impl Network {
             agenda.add(later, Event::Net(NetEvent::Syn(id, attempt + 1)));
             return;
         }
-        let listener = self.listeners.get(&(to, service)).copied();
+        let listener = self
+            .listeners
+            .get(&(to, service))
+            .copied()
+            .filter(|_| is_open);
         let answered = now + trip + trip;
         agenda.add(
             answered,
@@ -397,7 +402,7 @@ impl Network {
             return;
         };
         let (from, to) = conn.ways(1 - side);
-        let (carried, answered) = (self.carries(from, to), self.carries(to, from));
+        let (carried, answered) = (self.carries(conn, 1 - side), self.carries(conn, side));
         let (sender, receiver) = (
             End {
                 conn: id,
@@ -441,8 +446,10 @@ impl Network {
         let Some(conn) = self.conns.get(&id) else {
             return;
         };
-        let (here, there) = conn.ways(side);
-        if !self.carries(there, here) {
+        if conn.is_misaddressed {
+            return;
+        }
+        if !self.carries(conn, 1 - side) {
             agenda.add(now + RETRY, Event::Net(NetEvent::Credit(id, side)));
             return;
         }

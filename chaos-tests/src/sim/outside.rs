@@ -43,6 +43,19 @@ impl Outside<'_> {
             .connect(process, hosts, service, self.now, self.agenda)
     }
 
+    /// Opens a connection to an address. It stays silent if no host has that address now.
+    pub fn connect_to(
+        &mut self,
+        process: ProcessId,
+        from: HostId,
+        to: &str,
+        service: Service,
+    ) -> End {
+        let end = self.connect(process, [from, host_of(to).unwrap_or(from)], service);
+        self.net.note_dialed(end, to);
+        end
+    }
+
     /// Simulates a request and its reply without events. Returns `false` if the conditions of
     /// [`Network::exchange`] are not met.
     pub fn exchange(&mut self, end: End, bytes: [u64; 2], always: bool) -> bool {
@@ -55,14 +68,19 @@ impl Outside<'_> {
     }
 }
 
-/// The address of a service on a host, as nodes announce it.
+/// The first address of a service on a host, as nodes announce it.
 pub fn address(host: HostId, service: Service) -> String {
+    leased_address(host, 0, service)
+}
+
+/// The address of a service on a host that has changed its address this often.
+pub fn leased_address(host: HostId, lease: u8, service: Service) -> String {
     let [high, low] = host.0.to_be_bytes();
     let port = match service {
         Service::Gossip => 5556,
         Service::Link => 5557,
     };
-    format!("10.0.{high}.{low}:{port}")
+    format!("10.{lease}.{high}.{low}:{port}")
 }
 
 /// The host of an address that [`address`] returned.

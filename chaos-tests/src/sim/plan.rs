@@ -25,6 +25,7 @@ use super::patterns::state::WritePlan;
 use super::patterns::tasks::TaskPlan;
 use super::patterns::values::ValuePlan;
 use super::site::Site;
+use super::trial::Defect;
 use super::watch::{Kind, Planted, Stamp};
 
 /// Default limit of the memory for all subscribers' queues of a node.
@@ -97,6 +98,8 @@ pub struct Plan {
     pub disks: DiskPlan,
     /// The operator's changes of keys.
     pub keys: KeyPlan,
+    /// The fault of the trial that follows the run.
+    pub trial: Option<Defect>,
     /// A planted bug, to test the checks.
     pub planted: Option<Planted>,
     /// The run ends early, at the first violation of this kind.
@@ -112,10 +115,10 @@ pub struct Plan {
 impl Plan {
     /// A random run. Without a given number, it has 2 to 16 nodes.
     pub fn of_seed(seed: u64, nodes: Option<usize>) -> Self {
-        Self::in_memory(seed, nodes).with_disks()
+        Self::in_memory(seed, nodes).with_disks().with_bad_nodes()
     }
 
-    /// The same run without disks.
+    /// The same run without disks, bad nodes and a trial.
     pub fn in_memory(seed: u64, nodes: Option<usize>) -> Self {
         let dice = &mut Dice::new(seed ^ 0x5eed_0f91);
         let drawn = match dice.below(10) {
@@ -177,6 +180,7 @@ impl Plan {
             site: Site::default(),
             disks: DiskPlan::default(),
             keys: KeyPlan::draw(&mut Dice::new(seed ^ 0x0bad_cafe)),
+            trial: None,
             planted: None,
             stop_at: None,
             follow: None,
@@ -270,7 +274,7 @@ impl Plan {
     }
 
     /// Adds disks and their faults to most runs with tasks or values.
-    fn with_disks(mut self) -> Self {
+    pub fn with_disks(mut self) -> Self {
         let dice = &mut Dice::new(self.seed ^ 0xd15c_0000);
         if !self.has_state() || dice.chance(0.4) {
             return self;
@@ -288,6 +292,35 @@ impl Plan {
             }
         }
         self
+    }
+
+    /// Adds the trial, nodes with weight 0, and faults that a node survives.
+    fn with_bad_nodes(mut self) -> Self {
+        let dice = &mut Dice::new(self.seed ^ 0x0bad_40de);
+        self.trial = Some(Defect::of_seed(self.seed));
+        let share = dice.pick(&[0.0, 0.0, 0.0, 0.0, 0.3, 0.7]).unwrap_or(0.0);
+        let hosts = (0..self.hosts as u16).map(HostId);
+        self.site.weightless = hosts.filter(|_| dice.chance(share)).collect();
+        let may_fail = !self.is_orderly() && self.nodes <= 20;
+        for (fault, share, is_possible) in [
+            (Fault::FailDisk, 0.3, !self.disks.hosts.is_empty()),
+            (Fault::ClosePort, 0.2, true),
+            (Fault::Star, 0.1, true),
+            (Fault::Flap, 0.15, true),
+            (Fault::NewAddress, 0.0, true),
+        ] {
+            let mean = dice.time(Duration::from_secs(15), Duration::from_secs(60));
+            if dice.chance(share) && is_possible && may_fail {
+                self.faults.push((fault, mean));
+            }
+        }
+        self
+    }
+
+    /// The longest time that a packet needs on a path without faults.
+    pub fn longest_trip(&self) -> Time {
+        let path = self.path();
+        path.latency + path.jitter
     }
 
     /// Whether the run has tasks or acked values.
@@ -340,8 +373,8 @@ impl Plan {
     /// Whether faults can pause a node. Then other nodes stop reading from their publishers until
     /// it acks.
     pub fn stops_nodes(&self) -> bool {
-        use Fault::{ClockJump, PauseThenKill, Slow, Stall};
-        let stops = |fault| matches!(fault, Stall | Slow | ClockJump | PauseThenKill);
+        use Fault::{ClockJump, Flap, PauseThenKill, Slow, Stall};
+        let stops = |fault| matches!(fault, Stall | Slow | ClockJump | PauseThenKill | Flap);
         self.faults.iter().any(|(fault, _)| stops(*fault))
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use zmesh_core::life::Life;
 use zmesh_core::mesh::Instance;
 use zmesh_core::wire::{Hello, PROTOCOL};
 use zmesh_gossip::{Config, Gossip, Me, NodeId};
@@ -11,7 +12,7 @@ use super::Time;
 use super::data::Data;
 use super::gossiper::Gossiper;
 use super::network::{HostId, Service};
-use super::outside::{Outside, address};
+use super::outside::Outside;
 use super::plan::Plan;
 use super::watch::Planted;
 
@@ -113,8 +114,8 @@ impl Process {
             epoch: start.epoch,
             nonce: start.nonce,
             client: "10.9.9.9:5555".into(),
-            gossip: address(host, Service::Gossip),
-            link: address(host, Service::Link),
+            gossip: outside.net.address(host, Service::Gossip),
+            link: outside.net.address(host, Service::Link),
             zone: zone.unwrap_or_default(),
             weight: 1,
             versions: (PROTOCOL, PROTOCOL),
@@ -129,7 +130,9 @@ impl Process {
             let instance = Instance(start.nonce);
             let hello = Hello::new(CLUSTER.into(), name.clone(), node.0, instance);
             let wall = Time::from_millis(EPOCH) + outside.now + skew;
-            Data::new((id, host), hello, Arc::clone(&start.guard), &plan, wall)
+            let mut data = Data::new((id, host), hello, Arc::clone(&start.guard), &plan, wall);
+            data.life = Life::new(plan.site.weightless.contains(&host));
+            data
         });
         let mut gossiper = Gossiper::new(machine, id, host, start.guard, now);
         gossiper.publishes = data.is_some();

@@ -122,7 +122,8 @@ impl std::fmt::Display for Found {
             f,
             "{} seeds, {} with violations; {} faults injected, {} messages published, {} \
              delivered, {} promised; {} tasks pushed, {} dead letters; {} values written, {} gets; \
-             {} requests, {} failed; {} false deaths; {} events; longest recovery {:.1} s\n{}",
+             {} requests, {} failed; {} false deaths; {} events; longest recovery {:.1} s\n\
+             {} operations judged beside a bad node or link: {:?}\n{}",
             self.seeds,
             self.broken.len(),
             it.faults.values().sum::<u64>(),
@@ -138,6 +139,8 @@ impl std::fmt::Display for Found {
             it.false_deaths,
             it.events,
             self.slowest.as_secs_f64(),
+            it.judged.values().sum::<u64>(),
+            it.judged,
             self.tally,
         )
     }

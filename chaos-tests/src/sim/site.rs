@@ -1,4 +1,4 @@
-//! How the hosts of a run differ: in their zones, their wall clocks and their `[[topic]]` rules.
+//! How the hosts of a run differ: in their zones, weights, wall clocks and `[[topic]]` rules.
 
 use std::time::Duration;
 
@@ -20,6 +20,8 @@ pub struct Site {
     /// The `keep` of hosts whose rule differs, or `None` for those without any rule. The first host
     /// is never among them, and its node always restarts.
     pub rules: Vec<(HostId, Option<u32>)>,
+    /// The hosts whose nodes have weight 0.
+    pub weightless: Vec<HostId>,
 }
 
 impl Site {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use zmesh_core::mesh::ClientId;
 use zmesh_core::pubsub::{DropReason, Stats};
-use zmesh_gossip::{Member, NodeId, State};
+use zmesh_gossip::{Member, NodeId, Standby, State};
 
 use super::Time;
 use super::clients::TOPICS;
@@ -13,6 +13,7 @@ use super::network::HostId;
 use super::plan::Plan;
 use super::process::{Process, ProcessId};
 use super::tables::Tables;
+use super::trial;
 use super::watch::{Counts, Ended, Kind, Planted, Tally};
 use super::world::World;
 
@@ -53,19 +54,32 @@ pub fn run(plan: Plan, tables: &mut Tables) -> Outcome {
         world.run(trouble);
         converged_after = world.recover();
     }
-    *tables = std::mem::take(&mut world.tables);
-    Outcome {
-        trace: world.trace_hash(),
-        counts: world.watch.counts,
-        tally: world.watch.tally,
-        violations: std::mem::take(&mut world.watch.violations),
-        converged_after,
+    let plan = world.plan.clone();
+    let mut outcome = world.outcome(converged_after, tables);
+    if let Some(defect) = plan.trial {
+        let trial = trial::run(&plan, defect, tables);
+        outcome.violations.extend(trial.violations);
+        outcome.counts.judged = trial.counts.judged;
+        outcome.trace ^= trial.trace;
     }
+    outcome
 }
 
 impl World {
-    /// Starts all nodes and their clients. Returns whether they form one mesh in time.
-    pub fn begin(&mut self) -> bool {
+    /// Ends the run, and returns the cache of tables to its owner.
+    pub(super) fn outcome(mut self, converged_after: Time, tables: &mut Tables) -> Outcome {
+        *tables = std::mem::take(&mut self.tables);
+        Outcome {
+            trace: self.trace_hash(),
+            counts: self.watch.counts,
+            tally: self.watch.tally,
+            violations: self.watch.violations,
+            converged_after,
+        }
+    }
+
+    /// Starts all nodes. Returns whether they form one mesh in time.
+    pub fn start_mesh(&mut self) -> bool {
         for host in 0..self.plan.nodes as u16 {
             let most = if self.plan.nodes > 20 { 50 } else { 500 };
             let pause = self.dice.time(Time::ZERO, Duration::from_millis(most));
@@ -78,6 +92,14 @@ impl World {
             let why = self.is_one_mesh().unwrap_or_default();
             self.watch
                 .report(Kind::NotConverged, format!("at the start: {why}"));
+            return false;
+        }
+        true
+    }
+
+    /// Starts all nodes and their clients. Returns whether they form one mesh in time.
+    pub fn begin(&mut self) -> bool {
+        if !self.start_mesh() {
             return false;
         }
         for id in self.ids() {
@@ -123,7 +145,7 @@ impl World {
     fn final_round(&mut self) {
         self.watch.forget_promises();
         if self.plan.planted == Some(Planted::LateCut) {
-            for (from, to) in [(HostId(0), HostId(1)), (HostId(1), HostId(0))] {
+            for (from, to) in self.paths_of(HostId(0)) {
                 self.net.path(from, to).open = false;
             }
         }
@@ -231,8 +253,8 @@ impl World {
             if nonces.insert(process.node, me.nonce).is_some() {
                 return Some(format!("two processes of {}", process.name));
             }
-            if !me.in_view() {
-                return Some(format!("{} has not joined", process.name));
+            if !me.in_view() && (me.leaving || me.standby() != Some(Standby::Weightless)) {
+                return Some(format!("{} is no owner: {:?}", process.name, me.role()));
             }
         }
         let mut hashes = self.processes.values().map(|it| {

@@ -60,6 +60,8 @@ pub struct World {
     pub reconnecting: Vec<Box<dyn Program>>,
     /// Whether clients have stopped publishing by themselves, and read at once.
     pub quiet: bool,
+    /// Whether random clients connect to a node that restarts.
+    pub has_programs: bool,
     /// The operator's progress with the keys.
     pub key_rotation: Rotation,
     started: u32,
@@ -94,6 +96,7 @@ impl World {
             unreached_before: 0,
             reconnecting: Vec::new(),
             quiet: false,
+            has_programs: true,
             key_rotation: Rotation::new(plan.hosts),
             started: 0,
             publishers: 0,

@@ -46,25 +46,16 @@ impl Mesh {
     }
 
     fn connect(&mut self, at: ProcessId, socket: Socket) -> ClientAt {
-        let client = self
-            .0
-            .with_data(at, |data, now, _| data.open_client(socket.kind(), now));
-        (at, client.unwrap())
+        self.0.connect(at, socket)
     }
 
-    fn send(&mut self, (at, client): ClientAt, frames: &[&[u8]]) {
-        let sent = self.0.with_data(at, |data, now, outside| {
-            data.seen_by(client, now, outside)
-                .send_as(b"script", frames);
-        });
-        sent.unwrap();
+    fn send(&mut self, client: ClientAt, frames: &[&[u8]]) {
+        self.0.send(client, frames);
     }
 
-    fn receive(&mut self, (at, client): ClientAt) -> Vec<Vec<Bytes>> {
-        let received = self
-            .0
-            .with_data(at, |data, now, it| data.seen_by(client, now, it).receive());
-        received.unwrap()
+    fn receive(&mut self, client: ClientAt) -> Vec<Vec<Bytes>> {
+        assert!(self.0.processes.contains_key(&client.0));
+        self.0.receive(client)
     }
 
     /// Sends a command from a new client, and waits for half a second.

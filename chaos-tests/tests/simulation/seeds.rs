@@ -4,13 +4,15 @@ use chaos_tests::sim::plan::{Fault, Plan};
 use chaos_tests::sim::search::{Found, check};
 use chaos_tests::sim::swarm::run;
 use chaos_tests::sim::tables::Tables;
+use chaos_tests::sim::trial::{Defect, Operation};
 use chaos_tests::sim::watch::{Excuse, OpenFault};
 use clap::ValueEnum;
 
 use super::first_seed;
 
-/// This many seeds run in any case. Later ones run if they have a kind of fault that is missing.
-const SEEDS: u64 = 16;
+/// This many seeds run in any case, one for each trial. Later ones run if they have a kind of fault
+/// that is missing.
+const SEEDS: u64 = Defect::ALL.len() as u64;
 
 /// Among this many seeds, each kind of fault occurs often.
 const CANDIDATES: u64 = 300;
@@ -56,6 +58,7 @@ fn fixed_seeds_have_every_kind_of_fault_no_violation_and_few_excuses() {
     assert_eq!(missing, [], "these faults were never injected");
     let it = &found.counts;
     assert!(![it.delivered, it.tasks, it.requests, it.writes, it.gets].contains(&0));
+    assert!(it.judged.keys().eq(&Operation::ALL), "{:?}", it.judged);
     if first != 0 {
         return println!("no bounds apply to these seeds: one run can lose thousands of messages");
     }
@@ -135,7 +138,7 @@ fn nightly_runs_whose_faults_have_no_directed_test_have_no_violation() {
     ] {
         // Disks and jobs would change the runs of seeds that failed without them.
         let mut plan = match seed {
-            900_000_000.. => Plan::of_seed(seed, None),
+            900_000_000.. => Plan::in_memory(seed, None).with_disks(),
             _ => Plan::in_memory(seed, None),
         };
         plan.tasks.has_jobs &= seed >= 124_000_000;
@@ -146,6 +149,6 @@ fn nightly_runs_whose_faults_have_no_directed_test_have_no_violation() {
 /// No script reaches this situation. Like the runs above, this one depends on its path.
 #[test]
 fn a_node_without_a_ring_delivers_nothing_from_its_disk() {
-    let plan = Plan::of_seed(900_011_106, None);
+    let plan = Plan::in_memory(900_011_106, None).with_disks();
     assert_eq!(run(plan, &mut Tables::default()).violations, []);
 }

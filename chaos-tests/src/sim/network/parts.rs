@@ -108,6 +108,8 @@ pub(super) struct EndState {
 pub(super) struct Conn {
     pub(super) hosts: [HostId; 2],
     pub(super) service: Service,
+    /// One of its addresses belongs to no host any more.
+    pub(super) is_misaddressed: bool,
     pub(super) ends: [EndState; 2],
 }
 

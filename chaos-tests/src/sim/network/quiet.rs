@@ -41,8 +41,7 @@ impl Network {
         }
         let (from, to) = conn.ways(end.side);
         let loses = |one, other| !always && self.path_between(one, other).loss > 0.0;
-        if !self.carries(from, to) || !self.carries(to, from) || loses(from, to) || loses(to, from)
-        {
+        if !self.carries(conn, 0) || !self.carries(conn, 1) || loses(from, to) || loses(to, from) {
             return false;
         }
         self.written[usize::from(from.0)].0 += question;

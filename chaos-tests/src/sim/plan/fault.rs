@@ -55,10 +55,20 @@ pub enum Fault {
     StopAll,
     /// The syncs of a disk take very long, or fail and are repeated.
     StallDisk,
+    /// A disk fails for so long that its node withdraws.
+    FailDisk,
+    /// A firewall closes the link port of a running or a new node.
+    ClosePort,
+    /// Only one host reaches the others.
+    Star,
+    /// A node is paused, cut off or killed several times in a row.
+    Flap,
+    /// A host gets another address.
+    NewAddress,
 }
 
 impl Fault {
-    /// All kinds that consist of one step.
+    /// The basic kinds, which any run can have.
     pub const ALL: [Self; 16] = [
         Self::Kill,
         Self::LoseHost,

@@ -16,11 +16,11 @@ use zmesh_core::wire::queues::TaskId;
 use super::Verdict::Violation;
 use super::tasks::ClientAt;
 use super::{Excuse, Kind, Planted, SESSION, Stamp, Watch};
-use crate::sim::Time;
 use crate::sim::clients::{TOPICS, stamp, stamps};
 use crate::sim::patterns::groups::SHARES;
 use crate::sim::patterns::tasks::QUEUES;
 use crate::sim::process::ProcessId;
+use crate::sim::{Time, trial};
 
 /// What the checks know about groups.
 #[derive(Debug, Default)]
@@ -173,7 +173,9 @@ impl Watch {
 
     /// Notes that a node has put messages into the queues of groups, in this order.
     pub fn grouped(&mut self, process: ProcessId, messages: &[Grouped]) {
-        for message in messages {
+        // A trial checks its own group.
+        let is_probe = |it: &Grouped| it.queue.ends_with(trial::GROUP.as_bytes());
+        for message in messages.iter().filter(|it| !is_probe(it)) {
             let (Some(share), Some(stamp)) =
                 (share_of(&message.queue), stamps(&message.body).next())
             else {

@@ -39,6 +39,8 @@ pub struct Sight {
     pub host: HostId,
     /// Its zone.
     pub zone: u16,
+    /// Whether it is in the ring. If not, it has replicas only as a last resort.
+    pub is_owner: bool,
     /// The hash of its ring.
     pub view: u64,
     /// Whether it is paused.
@@ -184,10 +186,12 @@ impl Health {
         let usable = ways.filter(|(_, way)| way.1 == self.looks && way.0 + REPAIR <= now);
         let usable = usable.map(|(other, _)| &sights[other]);
         let staying = usable.filter(|it| it.phase == Phase::Ready);
-        let zones: Vec<u16> = staying.map(|it| it.zone).collect();
-        let has_other_zone = zones.iter().any(|zone| *zone != sight.zone);
+        let staying = Vec::from_iter(staying);
+        let has_other_zone = staying
+            .iter()
+            .any(|it| it.is_owner && it.zone != sight.zone);
         node.is_spread &= has_other_zone;
-        if zones.is_empty() {
+        if staying.is_empty() {
             let begins = node.alone_since.is_none() && sight.phase != Phase::Joining;
             node.alone_since = node.alone_since.or(begins.then_some(now));
             return begins;
@@ -298,6 +302,7 @@ mod tests {
                     phase: Phase::Ready,
                     zone: *id as u16 % 2,
                     view: ids.len() as u64,
+                    is_owner: true,
                     is_paused: false,
                     has_left: false,
                     cut_from: Vec::new(),

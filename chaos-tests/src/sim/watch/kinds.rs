@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::sim::plan::Fault;
+use crate::sim::trial::Operation;
 
 /// The violated guarantee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,12 +97,16 @@ pub enum Kind {
     JobRepeated,
     /// The last disk with an acked task erased it, although it was not finished.
     Erased,
+    /// The healthy nodes did not detect a single fault in time.
+    Undetected,
+    /// After a single fault was detected, an operation among the other nodes failed or was late.
+    Harmed,
 }
 
 /// A planted bug, which a check must find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Planted {
-    /// Two nodes lose their connection after the recovery.
+    /// A node loses its connections after the recovery.
     LateCut,
     /// Drops for unreachable nodes are not counted.
     LostCount,
@@ -219,6 +224,10 @@ pub enum Planted {
     LostEnds,
     /// Nodes without a disk claim to have one.
     FakeDisk,
+    /// No node notices the fault of a trial.
+    UnnoticedFault,
+    /// The fault of a trial counts as detected while the nodes still wait for the bad one.
+    IgnoredFault,
 }
 
 /// Statistics of a run.
@@ -248,6 +257,8 @@ pub struct Counts {
     pub requests: u64,
     /// Requests that failed.
     pub failed_requests: u64,
+    /// Operations that had to succeed in their usual time beside a fault, by kind.
+    pub judged: BTreeMap<Operation, u64>,
     /// Events of the simulation.
     pub events: u64,
 }
@@ -261,6 +272,9 @@ impl Counts {
         self.false_deaths += other.false_deaths;
         for (fault, count) in &other.faults {
             *self.faults.entry(*fault).or_default() += count;
+        }
+        for (operation, count) in &other.judged {
+            *self.judged.entry(*operation).or_default() += count;
         }
         self.key_changes += other.key_changes;
         self.tasks += other.tasks;

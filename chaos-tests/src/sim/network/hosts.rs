@@ -1,0 +1,77 @@
+//! The addresses of the hosts, and the firewalls in front of their link ports.
+
+use super::{Agenda, Conn, End, HostId, Network, Service, Time};
+use crate::sim::outside::leased_address;
+
+/// What a firewall does with packets for the link port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Firewall {
+    /// It drops them, so connections are silent.
+    Drop,
+    /// It answers with a reset, as if no process listened.
+    Reject,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Interface {
+    firewall: Option<Firewall>,
+    /// How often the address has changed.
+    lease: u8,
+}
+
+impl Network {
+    /// The current address of a service on a host.
+    pub fn address(&self, host: HostId, service: Service) -> String {
+        leased_address(host, self.interfaces[usize::from(host.0)].lease, service)
+    }
+
+    /// Gives a host another address. Its connections stay silent from now on.
+    pub fn change_address(&mut self, host: HostId) {
+        let lease = &mut self.interfaces[usize::from(host.0)].lease;
+        *lease = lease.wrapping_add(1);
+        for conn in self.conns.values_mut() {
+            conn.is_misaddressed |= conn.hosts.contains(&host);
+        }
+    }
+
+    /// Notes the address that a new connection has dialed.
+    pub fn note_dialed(&mut self, end: End, address: &str) {
+        let conn = &self.conns[&end.conn];
+        let is_old = address != self.address(conn.hosts[1], conn.service);
+        let conn = self.conns.entry(end.conn);
+        conn.and_modify(|it| it.is_misaddressed = is_old);
+    }
+
+    /// How the link port of a host is closed, if it is.
+    pub fn firewall(&self, host: HostId) -> Option<Firewall> {
+        self.interfaces[usize::from(host.0)].firewall
+    }
+
+    /// Closes the link port of a host, also for established connections.
+    pub fn close_port(&mut self, host: HostId, how: Firewall, now: Time, agenda: &mut Agenda) {
+        self.interfaces[usize::from(host.0)].firewall = Some(how);
+        for id in self.open_connections() {
+            if self.filter(&self.conns[&id]) == Some(Firewall::Reject) {
+                self.reset(id, now, agenda);
+            }
+        }
+    }
+
+    /// Opens the link port of a host.
+    pub fn open_port(&mut self, host: HostId) {
+        self.interfaces[usize::from(host.0)].firewall = None;
+    }
+
+    pub(super) fn filter(&self, conn: &Conn) -> Option<Firewall> {
+        self.firewall(conn.hosts[1])
+            .filter(|_| conn.service == Service::Link)
+    }
+
+    /// Whether the packets of this side of a connection arrive.
+    pub(super) fn carries(&self, conn: &Conn, side: u8) -> bool {
+        let (from, to) = conn.ways(side);
+        let is_dropped = side == 0 && self.filter(conn) == Some(Firewall::Drop);
+        let are_up = self.up[usize::from(from.0)] && self.up[usize::from(to.0)];
+        self.path_between(from, to).open && are_up && !is_dropped && !conn.is_misaddressed
+    }
+}
