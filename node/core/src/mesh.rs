@@ -144,7 +144,9 @@ impl Mesh {
         {
             (self.suspected_at, self.is_changed) = (Some(now), true);
         }
+        let before = self.own_standby();
         self.record = record;
+        self.is_changed |= before != self.own_standby();
     }
 
     fn set_members(
@@ -154,7 +156,10 @@ impl Mesh {
         ring: Arc<Ring>,
         now: Time,
     ) {
-        let live: HashSet<Instance> = protocols.keys().copied().collect();
+        // A member that nobody can link to is of as little use as a dead one.
+        let is_live = |it: &Instance| self.sites.standby(*it) != Some(Standby::Unreachable);
+        let (live, unreachable): (HashSet<_>, _) = protocols.keys().copied().partition(is_live);
+        let dead = dead | &unreachable;
         self.is_changed |= live != self.live || !Arc::ptr_eq(&ring, &self.ring);
         for (peer, protocol) in protocols {
             let contact = self.contacts.entry(peer).or_insert(Contact::new(now));
@@ -228,7 +233,7 @@ impl Mesh {
         &self.ring
     }
 
-    /// The other nodes that are alive according to gossip.
+    /// The other nodes that are alive according to gossip, except those that nobody can link to.
     pub fn live(&self) -> &HashSet<Instance> {
         &self.live
     }
@@ -292,8 +297,12 @@ impl Mesh {
     /// Whether operations wait for a node: it is not reported dead, and has not withdrawn because
     /// nobody can link to it.
     pub fn is_awaited(&self, node: Instance) -> bool {
-        let is_dead = self.contacts.get(&node).is_some_and(Contact::is_dead);
-        !is_dead && self.sites.standby(node) != Some(Standby::Unreachable)
+        !self.contacts.get(&node).is_some_and(Contact::is_dead)
+    }
+
+    /// Why this node has withdrawn as owner and replica, if it has.
+    pub(crate) fn own_standby(&self) -> Option<Standby> {
+        self.record.as_ref()?.standby()
     }
 
     /// When a link that another node dialed has last carried anything.
