@@ -313,7 +313,8 @@ impl World {
             let queues = if self.plan.may_block() {
                 usize::MAX
             } else {
-                queue * (data.subscribers.len() + data.programs.len())
+                // The clients of a script are not listed, and hardly fill one queue together.
+                queue * (data.subscribers.len() + data.programs.len()).max(1)
             };
             let limits = [
                 ("undone bytes", stats.undone_bytes, budget),

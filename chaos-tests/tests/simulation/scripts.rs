@@ -17,31 +17,42 @@ use zmesh_partition::Partition;
 use super::{first_seed, little_traffic};
 
 /// With this many queues or topics, each node owns some.
-const NAMES: usize = 30;
+pub(super) const NAMES: usize = 30;
 
 /// The process on the first host.
-const FIRST: ProcessId = ProcessId(1);
+pub(super) const FIRST: ProcessId = ProcessId(1);
 
-struct Mesh(World);
+pub(super) struct Mesh(pub(super) World);
 
 impl Mesh {
     /// Nodes of which the first ones have disks.
-    fn start(nodes: usize, disks: usize) -> Self {
+    pub(super) fn start(nodes: usize, disks: usize) -> Self {
+        let mut mesh = Self::start_with(nodes, |plan| plan.disks = DiskPlan::everywhere(disks));
+        for id in mesh.0.ids() {
+            mesh.0.open_programs(id);
+        }
+        mesh.run(1.0);
+        mesh
+    }
+
+    /// Nodes without any clients.
+    pub(super) fn start_with(nodes: usize, change: impl FnOnce(&mut Plan)) -> Self {
         let mut plan = Plan::calm(first_seed(), nodes);
         little_traffic(&mut plan);
-        (plan.disks, plan.seeds) = (DiskPlan::everywhere(disks), nodes);
+        plan.seeds = nodes;
         plan.latency = (Duration::from_millis(1), Duration::from_millis(1));
+        change(&mut plan);
         let mut mesh = Self(World::new(plan, Tables::default()));
-        assert!(mesh.0.begin());
+        assert!(mesh.0.start_mesh());
         mesh.run(5.0);
         mesh
     }
 
-    fn run(&mut self, seconds: f64) {
+    pub(super) fn run(&mut self, seconds: f64) {
         self.0.run(Duration::from_secs_f64(seconds));
     }
 
-    fn node(&self, id: ProcessId) -> &Data {
+    pub(super) fn node(&self, id: ProcessId) -> &Data {
         self.0.processes[&id].data.as_ref().unwrap()
     }
 
@@ -59,7 +70,7 @@ impl Mesh {
     }
 
     /// Sends a command from a new client, and waits for half a second.
-    fn command(&mut self, at: ProcessId, frames: &[&[u8]]) -> ClientAt {
+    pub(super) fn command(&mut self, at: ProcessId, frames: &[&[u8]]) -> ClientAt {
         let client = self.connect(at, Socket::Dealer);
         self.send(client, frames);
         self.run(0.5);
@@ -67,7 +78,7 @@ impl Mesh {
     }
 
     /// Pushes or publishes to all names, and awaits the acks. Equal bodies have equal ids.
-    fn send_to_all(&mut self, verb: &str, body: &str) {
+    pub(super) fn send_to_all(&mut self, verb: &str, body: &str) {
         let client = self.connect(FIRST, Socket::Dealer);
         for name in names() {
             let id = format!("{name} {body}");
@@ -101,7 +112,7 @@ impl Mesh {
         assert!(names().any(|it| !self.holders(&it).contains(&FIRST)));
     }
 
-    fn kill_all_but_first(&mut self) {
+    pub(super) fn kill_all_but_first(&mut self) {
         self.0
             .ids()
             .into_iter()

@@ -1,4 +1,4 @@
-//! Random runs with fixed seeds: their faults, their excuses, and the open faults.
+//! Random runs with fixed seeds: their faults and their excuses.
 
 use chaos_tests::sim::plan::{Fault, Plan};
 use chaos_tests::sim::search::{Found, check};
@@ -72,25 +72,6 @@ fn fixed_seeds_have_every_kind_of_fault_no_violation_and_few_excuses() {
 }
 
 #[test]
-fn each_open_fault_shows_with_its_seed() {
-    let mut tables = Tables::default();
-    let mut faults = OpenFault::value_variants().to_vec();
-    faults.sort_by_key(|it| it.seed());
-    for faults in faults.chunk_by(|one, other| one.seed() == other.seed()) {
-        let seed = faults[0].seed();
-        let outcome = run(Plan::of_seed(seed, None), &mut tables);
-        assert_eq!(outcome.violations, [], "seed {seed}");
-        for &fault in faults {
-            assert!(
-                outcome.tally.times(fault) > 0,
-                "seed {seed} no longer shows {fault:?}. If it is fixed, remove it. If not, take a \
-                 new seed from the table of `make sim`"
-            );
-        }
-    }
-}
-
-#[test]
 fn the_manual_names_each_excuse_and_each_open_fault() {
     let page = include_str!("../../../docs/reliability.md");
     let excuses = Excuse::value_variants()
@@ -98,7 +79,7 @@ fn the_manual_names_each_excuse_and_each_open_fault() {
         .map(|it| format!("`{it:?}`"));
     let faults = OpenFault::value_variants()
         .iter()
-        .map(|it| format!("`{it:?}` | {} |", it.seed()));
+        .map(|it| format!("`{it:?}`"));
     for entry in excuses.chain(faults) {
         assert!(page.contains(&entry), "docs/reliability.md lacks {entry}");
     }

@@ -2,7 +2,7 @@
 
 use clap::ValueEnum;
 
-/// A violation that a better design avoids. A test requires that its seed still shows it, so a fix
+/// A violation that a better design avoids. A test requires that a script still shows it, so a fix
 /// must remove the entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum OpenFault {
@@ -22,19 +22,4 @@ pub enum OpenFault {
     /// An ack names more receivers than had a subscriber when its message was sent, after slow
     /// subscribers were disconnected.
     AckNamesTooManyReceivers,
-}
-
-impl OpenFault {
-    /// A seed whose run shows it.
-    pub fn seed(self) -> u64 {
-        match self {
-            Self::ResendReplacesLaterValue => 429,
-            Self::FastClockUndoesValue => 328,
-            Self::DrainHidesLostValues => 431,
-            Self::GetHidesMissingValues => 18,
-            Self::SubscriberKeepsLostValue => 281,
-            Self::DrainWaitsForDeadNode => 553,
-            Self::AckNamesTooManyReceivers => 151,
-        }
-    }
 }

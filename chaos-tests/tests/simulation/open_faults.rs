@@ -1,0 +1,116 @@
+//! A script for each open fault. It shows the fault as a client or an operator meets it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chaos_tests::sim::faults::Absence;
+use chaos_tests::sim::network::HostId;
+use chaos_tests::sim::process::ProcessId;
+use chaos_tests::sim::watch::OpenFault;
+use clap::ValueEnum;
+use zmesh_core::core::Input;
+
+use super::scripts::{FIRST, Mesh, NAMES};
+
+const PUBLISH: &str = "$zmesh.publish";
+
+#[test]
+fn each_open_fault_shows_in_its_script() {
+    let mut fixed = OpenFault::value_variants().to_vec();
+    fixed.retain(|fault| !match fault {
+        OpenFault::ResendReplacesLaterValue => resend_replaces_later_value(),
+        OpenFault::FastClockUndoesValue => fast_clock_undoes_value(),
+        OpenFault::DrainHidesLostValues => drain_hides_lost_values(),
+        OpenFault::GetHidesMissingValues => get_hides_missing_values(),
+        OpenFault::SubscriberKeepsLostValue => subscriber_keeps_lost_value(),
+        OpenFault::DrainWaitsForDeadNode => drain_waits_for_dead_node(),
+        OpenFault::AckNamesTooManyReceivers => ack_names_too_many_receivers(),
+    });
+    assert_eq!(fixed, [], "remove these, and turn their scripts into tests");
+}
+
+/// All values, unless the get fails.
+fn get(mesh: &mut Mesh) -> Option<Vec<Bytes>> {
+    let client = mesh.command(FIRST, &[b"$zmesh.get", b"v."]);
+    let mut messages = mesh.0.receive(client);
+    messages.pop().filter(|it| it[0] == "$zmesh.end")?;
+    Some(messages.into_iter().map(|it| it[2].clone()).collect())
+}
+
+/// Whether a value is "old" after the first node has written this one while it was cut off.
+fn is_old_after_isolated_write(mut mesh: Mesh, value: &str) -> bool {
+    (mesh.0).take_away(HostId(0), Absence::Cut, Duration::from_secs(40));
+    mesh.0.enter_script();
+    mesh.run(35.0);
+    mesh.send_to_all(PUBLISH, value);
+    mesh.run(30.0);
+    get(&mut mesh).is_some_and(|it| it.contains(&"old".into()))
+}
+
+fn resend_replaces_later_value() -> bool {
+    let mut mesh = Mesh::start(4, 0);
+    mesh.send_to_all(PUBLISH, "old");
+    mesh.send_to_all(PUBLISH, "new");
+    is_old_after_isolated_write(mesh, "old")
+}
+
+fn fast_clock_undoes_value() -> bool {
+    let skews = [0, 3600, 3600, 3600].map(Duration::from_secs);
+    let mut mesh = Mesh::start_with(4, |plan| plan.site.skews = skews.into());
+    mesh.send_to_all(PUBLISH, "old");
+    is_old_after_isolated_write(mesh, "new")
+}
+
+fn drain_hides_lost_values() -> bool {
+    let mut mesh = Mesh::start(3, 0);
+    mesh.send_to_all(PUBLISH, "value");
+    for id in mesh.0.ids() {
+        mesh.0.leave(id);
+    }
+    let (end, mut reported) = (mesh.0.now + Duration::from_secs(40), BTreeMap::new());
+    while mesh.0.step(end) {
+        for id in mesh.0.ids() {
+            reported.insert(id, mesh.node(id).core.kept().topics_left());
+        }
+    }
+    reported.values().sum::<usize>() < NAMES
+}
+
+fn get_hides_missing_values() -> bool {
+    let mut mesh = Mesh::start(4, 4);
+    mesh.send_to_all(PUBLISH, "value");
+    mesh.kill_all_but_first();
+    get(&mut mesh).is_some_and(|it| it.len() < NAMES)
+}
+
+fn subscriber_keeps_lost_value() -> bool {
+    let mut mesh = Mesh::start(4, 0);
+    let subscriber = mesh.0.connect_subscriber(FIRST, &["v."]);
+    mesh.send_to_all(PUBLISH, "value");
+    assert_eq!(mesh.0.receive(subscriber).len(), NAMES);
+    mesh.kill_all_but_first();
+    mesh.node(FIRST).core.kept().stats().topics < NAMES && mesh.0.receive(subscriber).is_empty()
+}
+
+/// Two such waits in a row exceed the drain's time limit.
+fn drain_waits_for_dead_node() -> bool {
+    let mut mesh = Mesh::start(4, 0);
+    mesh.0.connect_subscriber(ProcessId(4), &["x"]);
+    mesh.run(1.0);
+    mesh.0.lose_host(ProcessId(4));
+    mesh.command(FIRST, &[PUBLISH, "id", "x", "body"].map(str::as_bytes));
+    mesh.0.leave(FIRST);
+    mesh.run(15.0);
+    mesh.0.ids().contains(&FIRST)
+}
+
+fn ack_names_too_many_receivers() -> bool {
+    let mut mesh = Mesh::start_with(2, |_| ());
+    let (at, client) = mesh.0.connect_subscriber(ProcessId(2), &["x"]);
+    mesh.run(1.0);
+    let closed = Input::ClientClosed(client);
+    (mesh.0).with_data(at, |data, now, _| data.core.handle(closed, now));
+    let publisher = mesh.command(FIRST, &[PUBLISH, "id", "x", "body"].map(str::as_bytes));
+    mesh.0.receive(publisher)[0][2] == "1"
+}
