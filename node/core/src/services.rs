@@ -12,7 +12,8 @@
 //! - `Workers`: the worker's node passes the request to the worker, and sends the reply directly to
 //!   the requester's node.
 //!
-//! They share a `Context`, and only communicate with messages, also within one node.
+//! They share a `Context`, and communicate with messages, also within one node. The exception is a
+//! request for a worker of its own node, which needs no owner (`asks/routes.rs`).
 
 mod asks;
 mod client;
@@ -121,7 +122,7 @@ impl Services {
     /// The deadline has passed.
     pub fn handle_timeout(&mut self, now: Time) {
         self.context.now = now;
-        self.asks.handle_timeout(&mut self.context);
+        self.asks.handle_timeout(&mut self.context, &self.workers);
         self.majordomo
             .handle_timeout(&mut self.context, &mut self.workers);
         self.pools.handle_timeout(&mut self.context);
@@ -132,8 +133,10 @@ impl Services {
     /// The knowledge of the other nodes has changed.
     pub fn handle_mesh(&mut self, mesh: &Mesh, now: Time) {
         self.context.now = now;
-        let Some(gone) = self.context.set_mesh(mesh) else {
-            return;
+        let gone = self.context.set_mesh(mesh);
+        self.asks.reroute(&mut self.context, &self.workers);
+        let Some(gone) = gone else {
+            return self.dispatch_local();
         };
         // First the messages that were never sent, because their requests are not lost.
         for node in &gone {
@@ -194,7 +197,14 @@ impl Services {
 
     /// Handles the messages between the roles of this node.
     fn dispatch_local(&mut self) {
-        while let Some(message) = self.context.inbox.pop_front() {
+        loop {
+            // A request must not overtake the registrations that wait here.
+            if self.context.inbox.is_empty() {
+                self.asks.route(&mut self.context, &mut self.workers);
+            }
+            let Some(message) = self.context.inbox.pop_front() else {
+                return;
+            };
             self.dispatch(self.context.me, message);
         }
     }
@@ -245,6 +255,12 @@ impl Services {
                 asks.handle_workers(context, from, number, &workers);
             }
             Message::WorkFor { .. } => self.workers.handle_work_for(context, message),
+            Message::Overbooked { service, worker } => {
+                pools.handle_overbooked(context, (from, worker), &service);
+            }
+            Message::Recall { service, worker } => {
+                self.workers.handle_recall(context, worker, service);
+            }
         }
     }
 

@@ -6,6 +6,7 @@ mod breaker;
 mod lost;
 mod patient;
 mod retries;
+mod routes;
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -20,11 +21,12 @@ pub use self::asked::AskedStats;
 use self::breaker::{Breakers, Verdict};
 use self::patient::{ENDLESS, Parked, Patient};
 use self::retries::Retries;
+use self::routes::Routes;
+use super::Step;
 use super::context::Context;
 use super::reply::{Form, Reply};
 use super::shares::Shares;
 use super::verbs::Request;
-use super::{Step, management};
 use crate::command::Version;
 use crate::memory::Shrink;
 use crate::memory::compact;
@@ -32,7 +34,7 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
 use crate::settings::{ClientRule, Scope};
 use crate::stats::Times;
-use crate::wire::services::{Code, Message, Patience, RequestId};
+use crate::wire::services::{Code, RequestId};
 
 /// How many deadlines of finished requests may remain, in addition to the number of open requests.
 const SPARE_DEADLINES: usize = 1000;
@@ -56,7 +58,7 @@ pub(super) struct Ask {
     patient: Option<Patient>,
     /// The request to send instead if the service has no worker.
     otherwise: Option<Box<Request>>,
-    /// The owner that this attempt was sent to. `None` while it waits for a retry.
+    /// The owner that this attempt was sent to. `None` while it waits at this node.
     owner: Option<Instance>,
     /// When this attempt was sent.
     sent: Time,
@@ -82,6 +84,7 @@ pub(super) struct Asks {
     retry_bytes: usize,
     shares: Shares,
     parked: Parked,
+    routes: Routes,
     surveys: Surveys,
     pub(super) breakers: Breakers,
     pub(super) retries: Retries,
@@ -117,7 +120,7 @@ impl Asks {
                 false => self.send_patient(context, number, body),
             }
         } else if self.admit(context, number, is_greedy, true) {
-            self.send(context, number, body);
+            self.send(number, body);
         }
     }
 
@@ -229,25 +232,6 @@ impl Asks {
             }
             Verdict::Pass => None,
         }
-    }
-
-    /// Sends an attempt to the owner of its service.
-    fn send(&mut self, context: &mut Context, number: u64, body: Bytes) {
-        let Some(ask) = self.open.get_mut(&number) else {
-            return;
-        };
-        let owner = context.cached_owner_of(management::subject(&ask.service, &body));
-        ask.owner = Some(owner);
-        ask.sent = context.now;
-        context.note(ask.id, Step::Asked(owner));
-        let message = Message::Ask {
-            id: ask.id,
-            passed_on: false,
-            patience: Patience(ask.until.saturating_sub(context.now)),
-            service: ask.service.clone(),
-            body: body.into(),
-        };
-        context.send(owner, message);
     }
 
     /// An attempt was given to a worker of this node, or to none (`None`), because it did not get
@@ -420,6 +404,7 @@ impl Asks {
 
     /// Frees what a request that is no longer open counted against the limits.
     fn release(&mut self, ask: &Ask) {
+        self.routes.forget(ask);
         self.parked.bytes -= ask.patient.as_ref().map_or(0, |it| it.body.len());
         if let Some((client, bytes)) = &ask.share {
             self.shares.remove(&client.name, (&ask.service, *bytes));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
+use zmesh_gossip::Standby;
 use zmesh_partition::Partition;
 use zmesh_zmtp::address::Address;
 
@@ -130,6 +131,19 @@ impl Context {
                 owner
             }
         }
+    }
+
+    /// Whether a node is likely to get a message now, and to be able to answer.
+    pub(super) fn reaches(&self, node: Instance) -> bool {
+        let mesh = &self.mesh;
+        let is_heard =
+            !mesh.is_cut_off_from(node) && mesh.own_standby() != Some(Standby::Unreachable);
+        is_heard && mesh.is_linked(node) && mesh.is_reachable(node)
+    }
+
+    /// Whether a service sets `in-flight`, which only its owner can count.
+    pub(super) fn needs_owner(&self, service: &[u8]) -> bool {
+        self.rule(service).in_flight != ServiceRule::named("").in_flight
     }
 
     /// Sends a message to a node, which may be this one. Messages to dead nodes are dropped: each

@@ -79,8 +79,12 @@ impl Links {
         waiting
     }
 
-    /// Removes messages that a newer one is about to replace.
-    pub(super) fn remove(&mut self, peer: Instance, is_old: impl Fn(&Message) -> bool) {
+    pub(super) fn peers(&self) -> impl Iterator<Item = Instance> {
+        self.links.keys().copied()
+    }
+
+    /// Removes messages that are replaced, or take another way.
+    pub(super) fn remove(&mut self, peer: Instance, mut is_old: impl FnMut(&Message) -> bool) {
         if let Some(link) = self.links.get_mut(&peer) {
             link.waiting.retain(|(_, message)| !is_old(message));
             link.bytes = link.waiting.iter().map(|(_, it)| it.cost()).sum();

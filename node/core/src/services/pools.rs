@@ -274,7 +274,8 @@ impl Pools {
             credit,
             room,
         } = registration;
-        if credit > 0 {
+        // A dead node can still send. It registers its workers again when it returns.
+        if credit > 0 && context.mesh.is_awaited(node) {
             let pool = self.pools.entry(service.clone()).or_default();
             pool.workers.insert((node, worker), credit, room);
             return self.serve_waiting(context, &service);
@@ -300,6 +301,29 @@ impl Pools {
         if let Some(pool) = self.pools.get_mut(service) {
             pool.workers.free_credit(worker, count);
             self.serve_waiting(context, service);
+        }
+    }
+
+    /// Requests wait at a worker's node, because others have used its credit.
+    pub(super) fn handle_overbooked(
+        &mut self,
+        context: &Context,
+        worker: WorkerId,
+        service: &Bytes,
+    ) {
+        if let Some(pool) = self.pools.get_mut(service) {
+            pool.workers.note_overbooked(worker);
+            self.next_tick.get_or_insert(context.now + TICK);
+        }
+    }
+
+    /// Recalls such requests if another worker is free at a tick. Right after a reply, a local
+    /// request is likely to take that worker, too, so they could move back and forth for ever.
+    fn recall(&mut self, context: &mut Context, service: &Bytes) {
+        let pool = self.pools.get_mut(service);
+        for (node, worker) in pool.into_iter().flat_map(|it| it.workers.take_overbooked()) {
+            let service = service.clone();
+            context.send(node, Message::Recall { service, worker });
         }
     }
 
@@ -366,12 +390,13 @@ impl Pools {
         let mut services: Vec<Bytes> = self.pools.keys().cloned().collect();
         services.sort_unstable();
         for service in services {
+            self.recall(context, &service);
             self.tidy(context, &service);
         }
         self.pass_on_questions(context);
         self.answer_questions(context);
-        let deserted = self.pools.values().any(|it| it.deserted.is_some());
-        let waits = deserted || self.waiting() > 0;
+        let needs_tick = |it: &Pool| it.deserted.is_some() || it.workers.is_overbooked();
+        let waits = self.pools.values().any(needs_tick) || self.waiting() > 0;
         self.next_tick = waits.then(|| context.now + TICK);
     }
 

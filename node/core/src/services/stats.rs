@@ -23,7 +23,7 @@ pub struct Stats {
     pub breakers_open: usize,
     /// Services that this node owns.
     pub services: usize,
-    /// Requests that wait here, at the owner, for a worker.
+    /// Requests that wait here for a worker.
     pub waiting: usize,
     /// Clients of this node that are workers.
     pub workers: usize,
@@ -56,7 +56,7 @@ pub struct WorkerStats {
 /// Something that happened to a request at this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The requester's node sent it to the owner of its service.
+    /// The requester's node sent it to the owner of its service, or picks a worker itself.
     Asked(Instance),
     /// The owner has no free worker for it.
     Waits,
@@ -95,7 +95,7 @@ impl Services {
             retries: self.asks.retries.count,
             breakers_open: self.asks.breakers.open(),
             services: self.pools.len(),
-            waiting: self.pools.waiting(),
+            waiting: self.pools.waiting() + self.asks.held(),
             workers: self.workers.len(),
         }
     }

@@ -4,6 +4,7 @@
 mod all;
 mod answers;
 mod credit;
+mod local;
 mod relayed;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -12,6 +13,7 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 
 use self::credit::FreeCredit;
+use self::local::LocalPools;
 use super::Step;
 use super::context::Context;
 use super::links::Links;
@@ -31,10 +33,11 @@ pub(super) type Answer = Result<Bytes, String>;
 #[derive(Debug)]
 struct Queued {
     id: RequestId,
-    patience: Patience,
+    /// Its deadline.
+    until: Time,
     body: Body,
-    /// Its deadline, if it is for this worker only.
-    only_until: Option<Time>,
+    /// Whether it is for this worker only.
+    is_pinned: bool,
 }
 
 /// A service that a worker offers.
@@ -49,6 +52,8 @@ struct Service {
     refused: u32,
     /// The owner that has the registration.
     owner: Instance,
+    /// Whether [`LocalPools`] lists the worker as idle.
+    is_listed: bool,
 }
 
 /// A request that a worker has not answered.
@@ -69,6 +74,7 @@ struct Worker {
 #[derive(Debug, Default)]
 pub(super) struct Workers {
     workers: BTreeMap<ClientId, Worker>,
+    pools: LocalPools,
     free: FreeCredit,
     /// The last requests whose replies were reported to other nodes.
     answered: Recent<RequestId>,
@@ -76,10 +82,21 @@ pub(super) struct Workers {
     pub(super) is_leaving: bool,
 }
 
+impl Queued {
+    fn send_back(self, context: &mut Context, owner: Instance, service: &Bytes) {
+        let patience = Patience(self.until.saturating_sub(context.now));
+        let message = Message::passed_on(self.id, patience, service.clone(), self.body);
+        context.send(owner, message);
+    }
+}
+
 impl Service {
+    fn load(&self) -> u32 {
+        self.in_flight + self.refused + self.queue.len() as u32
+    }
+
     fn free_credit(&self) -> u32 {
-        let used = self.in_flight + self.refused + self.queue.len() as u32;
-        self.credit.saturating_sub(used)
+        self.credit.saturating_sub(self.load())
     }
 
     fn registration(&self, worker: ClientId, service: &Bytes) -> Registration {
@@ -154,6 +171,7 @@ impl Workers {
         }
         let entry = worker.services.entry(service.clone());
         let served = entry.or_insert_with(|| {
+            self.pools.insert(&service, client);
             // It may still have requests from an earlier registration.
             let in_flight = worker.in_flight.values().filter(|it| it.service == service);
             Service {
@@ -162,13 +180,14 @@ impl Workers {
                 queue: VecDeque::new(),
                 refused: 0,
                 owner: context.owner_of(&service),
+                is_listed: false,
             }
         });
         served.credit = credit;
         if before != Some(credit) && !self.is_leaving {
             let registration = served.registration(client, &service);
             // The registration includes the free credit.
-            self.free.0.remove(&(served.owner, service.clone(), client));
+            self.free.remove(&(served.owner, service.clone(), client));
             context.send(served.owner, Message::Registration(registration));
         }
         self.hand_over(context, client, &service);
@@ -198,6 +217,8 @@ impl Workers {
         let Some(served) = worker.and_then(|worker| worker.services.remove(service)) else {
             return false;
         };
+        self.pools.remove(service, client);
+        self.free.remove(&(served.owner, service.clone(), client));
         give_up(context, client, service, served);
         self.forget_idle(client);
         true
@@ -219,11 +240,14 @@ impl Workers {
             Some(served) => {
                 served.queue.push_back(Queued {
                     id,
-                    patience,
+                    until: context.now + patience.0,
                     body,
-                    only_until: None,
+                    is_pinned: false,
                 });
-                self.hand_over(context, worker, &service);
+                match served.in_flight < served.credit {
+                    true => self.hand_over(context, worker, &service),
+                    false => served.report_overbooked(context, worker, service),
+                }
             }
             // The worker has gone. The owner learns this before it gets the request back.
             None => context.send(from, Message::passed_on(id, patience, service, body)),
@@ -232,22 +256,24 @@ impl Workers {
 
     /// Gives a worker as many waiting requests as its credit allows.
     fn hand_over(&mut self, context: &mut Context, client: ClientId, service: &Bytes) {
-        while let is_slow = context.is_slow(client)
-            && let Some(worker) = self.workers.get_mut(&client)
-            && let Some(served) = worker.services.get_mut(service)
-            && served.in_flight < served.credit
-            && let Some(queued) = served.queue.pop_front()
+        let Some(worker) = self.workers.get_mut(&client) else {
+            return;
+        };
+        let Some(served) = worker.services.get_mut(service) else {
+            return;
+        };
+        while served.in_flight < served.credit
+            && let Some(Queued {
+                id, until, body, ..
+            }) = served.queue.pop_front()
         {
-            let Queued { id, body, .. } = &queued;
-            let left = queued.only_until.map(|at| at.saturating_sub(context.now));
-            let (id, patience) = (*id, left.map_or(queued.patience, Patience));
-            if patience.0 == Time::ZERO {
-                // Its client got an error while the link from the owner was down.
+            if until <= context.now {
+                // Its client got an error while the request waited here or for a link.
                 let free = (served.owner, service.clone(), client);
                 self.free.add(context, free);
                 continue;
             }
-            if is_slow {
+            if context.is_slow(client) {
                 // With more unread bytes, the worker would be disconnected.
                 served.refused += 1;
                 let text = "its worker has too many unread bytes: ask later".into();
@@ -257,12 +283,13 @@ impl Workers {
             served.in_flight += 1;
             let in_flight = InFlight {
                 service: service.clone(),
-                until: context.now + patience.0,
+                until,
             };
             worker.in_flight.insert(id, in_flight);
             context.note(id, Step::Handed(client));
-            write_request(context, client, id, body);
+            write_request(context, client, id, &body);
         }
+        self.pools.note_load(service, client, served);
     }
 
     /// A client has read some of its waiting messages.
@@ -276,6 +303,7 @@ impl Workers {
                 let free = (served.owner, service.clone(), client);
                 self.free.add(context, free);
             }
+            self.pools.note_load(service, client, served);
         }
     }
 
@@ -320,8 +348,9 @@ impl Workers {
         let Some(worker) = self.workers.remove(&client) else {
             return;
         };
-        self.free.0.retain(|(.., worker), _| *worker != client);
+        self.free.retain(|(.., worker)| *worker != client);
         for (service, served) in worker.services {
+            self.pools.remove(&service, client);
             give_up(context, client, &service, served);
         }
         let lost: BTreeSet<RequestId> = worker.in_flight.into_keys().collect();
@@ -334,7 +363,7 @@ impl Workers {
     /// Nodes have gone, or services have other owners. Registers the workers with the new owners.
     pub(super) fn handle_topology(&mut self, context: &mut Context) {
         let live = context.mesh.live();
-        self.free.0.retain(|(owner, ..), _| live.contains(owner));
+        self.free.retain(|(owner, ..)| live.contains(owner));
         for (client, worker) in &mut self.workers {
             for (service, served) in &mut worker.services {
                 let owner = context.owner_of(service);
@@ -342,6 +371,7 @@ impl Workers {
                     continue;
                 }
                 let before = std::mem::replace(&mut served.owner, owner);
+                self.free.remove(&(before, service.clone(), *client));
                 context.send(before, deregistration(*client, service));
                 if !self.is_leaving {
                     let registration = served.registration(*client, service);
@@ -354,6 +384,7 @@ impl Workers {
     /// The node is about to stop. Removes the registrations of its workers at all owners.
     pub(super) fn handle_leaving(&mut self, context: &mut Context) {
         self.is_leaving = true;
+        self.free = FreeCredit::default();
         for (client, worker) in &self.workers {
             for (service, served) in &worker.services {
                 context.send(served.owner, deregistration(*client, service));
@@ -378,7 +409,7 @@ impl Workers {
     /// about to stop.
     fn registrations(&mut self, owner: Instance) -> Message {
         // The registrations include the free credit.
-        self.free.0.retain(|(of, ..), _| *of != owner);
+        self.free.retain(|(of, ..)| *of != owner);
         let mut registrations = Vec::new();
         for (client, worker) in self.workers.iter().filter(|_| !self.is_leaving) {
             let served = worker.services.iter().filter(|(_, it)| it.owner == owner);
@@ -391,7 +422,11 @@ impl Workers {
     pub(super) fn take_message(&mut self, links: &mut Links, owner: Instance) -> Option<Message> {
         match links.take_due_registrations(owner) {
             true => Some(self.registrations(owner)),
-            false => self.free.take(owner),
+            false => self.free.take(owner).or_else(|| {
+                let (_, service, client) = self.free.take_used(owner)?;
+                let served = self.service(client, &service)?;
+                Some(Message::Registration(served.registration(client, &service)))
+            }),
         }
     }
 }
@@ -400,19 +435,11 @@ impl Workers {
 /// workers.
 fn give_up(context: &mut Context, client: ClientId, service: &Bytes, served: Service) {
     context.send(served.owner, deregistration(client, service));
-    for Queued {
-        id,
-        patience,
-        body,
-        only_until,
-    } in served.queue
-    {
-        if only_until.is_some() {
-            all::fail_gone(context, id);
-            continue;
+    for queued in served.queue {
+        match queued.is_pinned {
+            true => all::fail_gone(context, queued.id),
+            false => queued.send_back(context, served.owner, service),
         }
-        let message = Message::passed_on(id, patience, service.clone(), body);
-        context.send(served.owner, message);
     }
 }
 

@@ -256,6 +256,22 @@ pub enum Message {
         /// Its frames behind the name of the service.
         body: Body,
     },
+    /// Worker's node → owner: requests wait for a worker, because others have used its credit.
+    Overbooked {
+        /// The service.
+        #[bincode(with_serde)]
+        service: Bytes,
+        /// The worker.
+        worker: ClientId,
+    },
+    /// Owner → worker's node: asks for one of these requests, because another worker is free.
+    Recall {
+        /// The service.
+        #[bincode(with_serde)]
+        service: Bytes,
+        /// The overbooked worker.
+        worker: ClientId,
+    },
 }
 
 impl Message {

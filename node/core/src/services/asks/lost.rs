@@ -6,11 +6,12 @@ use std::collections::BTreeSet;
 use super::{Ask, Asks};
 use crate::mesh::Instance;
 use crate::services::context::Context;
+use crate::services::workers::Workers;
 use crate::wire::services::{Code, RequestId};
 
 impl Asks {
     /// Ends requests that have reached their deadline, and sends the retries that are due.
-    pub(in crate::services) fn handle_timeout(&mut self, context: &mut Context) {
+    pub(in crate::services) fn handle_timeout(&mut self, context: &mut Context, workers: &Workers) {
         while let Some(Reverse((at, number))) = self.deadlines.peek().copied()
             && at <= context.now
         {
@@ -37,7 +38,7 @@ impl Asks {
         }
         self.drop_old_deadlines();
         self.send_retries(context);
-        self.ask_for_workers(context);
+        self.ask_for_workers(context, workers);
     }
 
     /// Nodes have gone. Their workers may have had requests, or requests were waiting there.

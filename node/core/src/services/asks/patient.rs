@@ -15,6 +15,7 @@ use crate::mesh::Time;
 use crate::output::Output;
 use crate::services::context::Context;
 use crate::services::management::IS_SERVED;
+use crate::services::workers::Workers;
 use crate::settings::MAX_DEADLINE;
 use crate::wire::services::{Code, Message, Patience, RequestId};
 
@@ -100,7 +101,7 @@ impl Asks {
     }
 
     /// Asks the owners whether the services of parked requests have a worker.
-    pub(super) fn ask_for_workers(&mut self, context: &mut Context) {
+    pub(super) fn ask_for_workers(&mut self, context: &mut Context, workers: &Workers) {
         if self.parked.next_tick.is_none_or(|at| context.now < at) {
             return;
         }
@@ -125,7 +126,10 @@ impl Asks {
                 service: Bytes::from_static(IS_SERVED),
                 body: last_frame(service).into(),
             };
-            if waits {
+            if waits && workers.serves(service) && !context.needs_owner(service) {
+                let body = last_frame(b"200").into();
+                context.send(context.me, Message::Answer { number, body });
+            } else if waits {
                 context.send(context.owner_of(service), question);
             }
             waits
@@ -185,7 +189,7 @@ impl Asks {
             self.deadlines
                 .push(Reverse((context.now + deadline, number)));
         }
-        self.send(context, number, body);
+        self.send(number, body);
     }
 
     /// A node has gone. Any request that no worker has got may have waited there, because owners

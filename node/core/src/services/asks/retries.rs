@@ -51,7 +51,7 @@ impl Asks {
     }
 
     /// Sends the attempts that are due.
-    pub(super) fn send_retries(&mut self, context: &mut Context) {
+    pub(super) fn send_retries(&mut self, context: &Context) {
         while let Some(Reverse((at, number))) = self.retries.due.peek().copied()
             && at <= context.now
         {
@@ -63,7 +63,7 @@ impl Asks {
                 && let Some(body) = ask.retry_body.clone()
             {
                 self.retries.count += 1;
-                self.send(context, number, body);
+                self.send(number, body);
             }
         }
     }

@@ -25,6 +25,8 @@ pub(super) struct WorkerPool {
     workers: BTreeMap<WorkerId, PooledWorker>,
     /// Workers with free credit, by node: less busy ones first, then those that have waited longer.
     free: BTreeMap<Instance, BTreeSet<(u32, u64, ClientId)>>,
+    /// Workers for which requests may wait at their nodes.
+    overbooked: BTreeSet<WorkerId>,
     outstanding: usize,
     picked: u64,
 }
@@ -63,6 +65,7 @@ impl WorkerPool {
     /// Removes a worker. Returns whether it was there.
     pub(super) fn remove(&mut self, worker: WorkerId) -> bool {
         self.change(worker, |state| *state = PooledWorker::default());
+        self.overbooked.remove(&worker);
         self.workers.remove(&worker).is_some()
     }
 
@@ -73,6 +76,27 @@ impl WorkerPool {
         for worker in gone {
             self.remove(worker);
         }
+    }
+
+    /// A worker has more requests than credit.
+    pub(super) fn note_overbooked(&mut self, worker: WorkerId) {
+        if self.workers.contains_key(&worker) {
+            self.change(worker, |state| state.free = 0);
+            self.overbooked.insert(worker);
+        }
+    }
+
+    /// The overbooked workers, once another one is free. A single worker keeps its requests, and so
+    /// their order.
+    pub(super) fn take_overbooked(&mut self) -> BTreeSet<WorkerId> {
+        let taken = self
+            .has_room()
+            .then(|| std::mem::take(&mut self.overbooked));
+        taken.filter(|_| self.workers.len() > 1).unwrap_or_default()
+    }
+
+    pub(super) fn is_overbooked(&self) -> bool {
+        !self.overbooked.is_empty()
     }
 
     /// Frees some of a worker's credit.

@@ -1,11 +1,8 @@
 //! Requests to all workers of a service, at a worker's node. They come from the requester's node,
 //! so they wait here until the worker has free credit.
 
-use bytes::Bytes;
-
 use super::{Queued, Workers};
 use crate::memory::compact;
-use crate::mesh::ClientId;
 use crate::services::context::Context;
 use crate::wire::services::{Code, Message, RequestId};
 
@@ -13,13 +10,6 @@ use crate::wire::services::{Code, Message, RequestId};
 const MAX_WAITING: usize = 1000;
 
 impl Workers {
-    /// The workers that take requests of a service.
-    pub(in crate::services) fn list(&self, service: &Bytes) -> Vec<ClientId> {
-        let workers = self.workers.iter().filter(|_| !self.is_leaving);
-        let workers = workers.filter(|(_, it)| it.services.contains_key(service));
-        workers.map(|(client, _)| *client).collect()
-    }
-
     /// A requester's node sends a request to one worker.
     pub(in crate::services) fn handle_work_for(&mut self, context: &mut Context, message: Message) {
         let Message::WorkFor {
@@ -36,7 +26,7 @@ impl Workers {
             return fail_gone(context, id);
         };
         let (queue, now) = (&mut served.queue, context.now);
-        queue.retain(|it| it.only_until.is_none_or(|until| now < until));
+        queue.retain(|it| !it.is_pinned || now < it.until);
         let bytes: usize = queue.iter().map(|it| it.body.len()).sum();
         if queue.len() >= MAX_WAITING || bytes >= context.limits.bytes {
             let text = "too many requests wait for this worker: ask later".into();
@@ -44,9 +34,9 @@ impl Workers {
         }
         queue.push_back(Queued {
             id,
-            patience,
+            until: now + patience.0,
             body: compact(&body).into(),
-            only_until: Some(now + patience.0),
+            is_pinned: true,
         });
         self.hand_over(context, worker, &service);
     }

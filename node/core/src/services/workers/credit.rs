@@ -1,6 +1,6 @@
 //! Free credit of this node's workers that the owners of their services do not know about yet.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -14,7 +14,12 @@ type Served = (Instance, Bytes, ClientId);
 /// The number of requests that each worker has done. This message is sent after all others, so that
 /// one can report many requests.
 #[derive(Debug, Default)]
-pub(super) struct FreeCredit(pub(super) BTreeMap<Served, u32>);
+pub(super) struct FreeCredit {
+    done: BTreeMap<Served, u32>,
+    /// Workers whose credit local requests have used. The owner gets their registrations after
+    /// `done`. So it sees each free credit, and local requests cannot starve those that wait there.
+    used: BTreeSet<Served>,
+}
 
 impl FreeCredit {
     /// A worker has done a request.
@@ -23,17 +28,58 @@ impl FreeCredit {
         if owner == context.me {
             context.send(owner, message(served, 1));
         } else if context.mesh.live().contains(&owner) {
-            *self.0.entry(served).or_default() += 1;
+            *self.done.entry(served).or_default() += 1;
             context.wake_link(owner);
         }
+    }
+
+    /// A worker has got a request without the owner.
+    pub(super) fn note_used(&mut self, context: &mut Context, served: Served) {
+        context.wake_link(served.0);
+        self.used.insert(served);
+    }
+
+    /// The next such worker of an owner.
+    pub(super) fn take_used(&mut self, owner: Instance) -> Option<Served> {
+        let next = self.used.range((owner, Bytes::new(), ClientId(0))..).next();
+        let served = next.filter(|it| it.0 == owner)?.clone();
+        self.used.take(&served)
+    }
+
+    /// The next such worker of a service. This sends its done requests first.
+    pub(super) fn take_used_of(
+        &mut self,
+        context: &mut Context,
+        owner: Instance,
+        service: &Bytes,
+    ) -> Option<ClientId> {
+        let next = self
+            .used
+            .range((owner, service.clone(), ClientId(0))..)
+            .next();
+        let served = next.filter(|it| it.0 == owner && it.1 == service)?.clone();
+        if let Some(count) = self.done.remove(&served) {
+            context.send(owner, message(served.clone(), count));
+        }
+        self.used.take(&served).map(|it| it.2)
+    }
+
+    pub(super) fn remove(&mut self, served: &Served) {
+        self.done.remove(served);
+        self.used.remove(served);
+    }
+
+    pub(super) fn retain(&mut self, stays: impl Fn(&Served) -> bool) {
+        self.done.retain(|it, _| stays(it));
+        self.used.retain(stays);
     }
 
     /// The next message to an owner.
     pub(super) fn take(&mut self, owner: Instance) -> Option<Message> {
         let first = (owner, Bytes::new(), ClientId(0));
-        let (served, _) = self.0.range(first..).next()?;
+        let (served, _) = self.done.range(first..).next()?;
         let served = (served.0 == owner).then(|| served.clone())?;
-        let count = self.0.remove(&served)?;
+        let count = self.done.remove(&served)?;
         Some(message(served, count))
     }
 }

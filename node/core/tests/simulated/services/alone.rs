@@ -148,11 +148,11 @@ fn a_request_that_timed_out_is_not_executed_when_its_owner_is_declared_dead() {
     let mut node = Alone::beside(&[1], Limits::default());
     let worker = ClientId(8);
     node.services.handle_client_opened(worker);
-    node.send_from(worker, &[b"$zmesh.serve", b"risk", b"2"]);
     node.send(&[b"risk", b"late"]);
     node.pass(Duration::from_secs(3));
     node.send(&[b"risk", b"new"]);
     node.pass(Duration::from_secs(4));
+    node.send_from(worker, &[b"$zmesh.serve", b"risk", b"2"]);
     let own = ring(&BTreeSet::from([ME.0]));
     node.services.handle_members(HashSet::new(), own, node.now);
     let given = node.received(worker).into_iter().map(|it| it[1].clone());
