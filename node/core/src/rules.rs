@@ -25,6 +25,10 @@ pub const REMEMBERED: Time = Time::from_secs(3600);
 /// The maximum number of absent members whose rules are remembered. Each session repeats them.
 const MOST_ABSENT: usize = 64;
 
+/// How many of the oldest members relay the rules of one that has gone, if they equal their own. If
+/// all did, the messages would grow with the square of the members.
+const RELAYING: usize = 3;
+
 /// A message takes no further member beyond this size. The rules of one can take about as much.
 const MESSAGE_BYTES: usize = 1 << 20;
 
@@ -207,12 +211,21 @@ impl MeshRules {
             }
         }
         // A node that has just joined may not have heard from them.
+        gone.retain(|id| self.is_among_oldest() || self.others[id].differs_from(&self.own));
         gone.into_iter().for_each(|id| self.relay(id));
         let count = self.others.len();
         let counts = |known: &Known| known.until.is_none_or(|until| now < until);
         self.others.retain(|_, known| counts(known));
         self.limit_absent();
         self.others.len() < count && self.merge()
+    }
+
+    fn is_among_oldest(&self) -> bool {
+        let present = self.others.values().filter(|it| it.until.is_none());
+        present
+            .filter(|it| it.rules.version < self.own.version)
+            .count()
+            < RELAYING
     }
 
     fn relay(&mut self, id: Id) {

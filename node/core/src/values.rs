@@ -27,6 +27,7 @@ mod ownership;
 mod pages;
 mod parked;
 mod pieces;
+mod polls;
 mod refusals;
 mod replicas;
 mod replication;
@@ -38,6 +39,7 @@ mod topic;
 use std::collections::{BTreeSet, HashSet};
 
 use bytes::Bytes;
+use zmesh_gossip::Standby;
 
 use self::claims::Claims;
 use self::context::Context;
@@ -46,6 +48,7 @@ use self::offers::{GRACE, Offers};
 use self::owner::Owner;
 use self::pages::Fetches;
 use self::pieces::Incoming;
+use self::polls::Polls;
 use self::replicas::Replicas;
 use crate::mesh::{Instance, Mesh, Time};
 use crate::output::Output;
@@ -66,6 +69,7 @@ pub struct Kept {
     context: Context,
     copies: Copies,
     claims: Claims,
+    polls: Polls,
     owner: Owner,
     replicas: Replicas,
     offers: Offers,
@@ -100,6 +104,7 @@ impl Kept {
             context: Context::new(me),
             copies: Copies::default(),
             claims: Claims::default(),
+            polls: Polls::default(),
             owner: Owner::default(),
             replicas: Replicas::default(),
             offers: Offers::default(),
@@ -137,14 +142,17 @@ impl Kept {
 
     /// The next output, oldest first. The driver must drain all outputs after each input.
     pub fn poll_output(&mut self) -> Option<Output> {
+        while let Some(message) = self.context.take_posted() {
+            self.handle_polling(self.context.me, message);
+        }
         self.owner.flush(&mut self.context, &self.copies);
         self.context.poll_output()
     }
 
     /// When to call [`Kept::handle_timeout`], if ever.
     pub fn next_deadline(&self) -> Option<Time> {
-        let retry_at = self.claims.next_deadline();
-        self.next_tick.into_iter().chain(retry_at).min()
+        let (claims, polls) = (self.claims.next_deadline(), self.polls.next_deadline());
+        [self.next_tick, claims, polls].into_iter().flatten().min()
     }
 
     /// The next message for the link to a node.
@@ -192,8 +200,15 @@ impl Kept {
     pub fn handle_mesh(&mut self, mesh: &Mesh, now: Time) {
         self.context.now = now;
         let before = self.context.live.clone();
+        let has_failed = |it: &Mesh| it.own_standby().is_some_and(Standby::is_failure);
+        if has_failed(&self.context.mesh) && !has_failed(mesh) {
+            self.offers.handle_recovery(&self.copies, now);
+        }
         if self.context.set_mesh(mesh) {
             self.handle_members(&before);
+        }
+        if self.context.is_unreachable() {
+            self.copies.yield_unassigned(&self.context);
         }
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
         self.owner.move_replicas(context, copies, replicas);
@@ -207,6 +222,7 @@ impl Kept {
         self.owner.retain_live(&self.context);
         self.replicas.retain_live(&mut self.context);
         self.offers.retain_live(&self.context);
+        self.polls.advance(&mut self.context);
         self.incoming.forget_gone(&mut self.context);
         let at = self.context.now + GRACE;
         self.offers.check_all_at(self.copies.partitions(), at);
@@ -302,6 +318,7 @@ impl Kept {
     /// The deadline has passed.
     pub fn handle_timeout(&mut self, now: Time) {
         self.enter(now);
+        self.polls.advance(&mut self.context);
         if self.claims.take_retry(now) {
             self.review();
         }

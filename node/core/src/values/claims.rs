@@ -1,11 +1,13 @@
 //! A new owner of partitions asks all other nodes for what they know about them, before it accepts
 //! messages. So it does not matter whether the former owner has died, left or lost its role.
+//! In a large mesh, a coordinator answers for the nodes that know nothing (`polls`).
 
 use std::collections::BTreeSet;
 
 use super::context::Context;
 use super::copies::Copies;
 use super::offers::Offers;
+use super::polls;
 use crate::mesh::{Instance, Time};
 use crate::wire::PartitionSet;
 use crate::wire::values::Message;
@@ -40,6 +42,8 @@ pub(super) struct Claims {
     partitions: PartitionSet,
     /// Nodes that have not answered.
     waiting: BTreeSet<Instance>,
+    /// The node that finds out which of them must be asked. Without its answer, all are.
+    coordinator: Option<Instance>,
     asked_at: Time,
     /// When the last piece of an answer arrived.
     received_at: Time,
@@ -84,12 +88,34 @@ impl Claims {
         self.refused = PartitionSet::default();
         self.waiting = context.live.iter().copied().collect();
         (self.received_at, self.patience) = (context.now, PATIENCE);
+        (self.coordinator, self.asked_at) = (polls::coordinator(context), context.now);
+        let (term, partitions) = (self.current, self.partitions.clone());
+        match self.coordinator {
+            Some(node) => context.post(node, Message::Locate { term, partitions }),
+            None => self.ask(context),
+        }
+    }
+
+    /// The coordinator has answered. That only counts if it has polled this node's members.
+    pub(super) fn handle_located(
+        &mut self,
+        context: &mut Context,
+        term: u64,
+        polled: u64,
+        holders: &[Instance],
+    ) {
+        if term != self.current || self.coordinator.is_none() {
+            return;
+        }
+        if polled == polls::digest(context.live.iter().chain([&context.me])) {
+            self.waiting.retain(|it| holders.contains(it));
+        }
         self.ask(context);
     }
 
     /// Asks all nodes that have not answered.
     fn ask(&mut self, context: &mut Context) {
-        self.asked_at = context.now;
+        (self.coordinator, self.asked_at) = (None, context.now);
         for node in self.waiting.clone() {
             self.ask_one(context, node);
         }
@@ -106,7 +132,8 @@ impl Claims {
     /// Repeats questions that were not answered.
     pub(super) fn ask_again(&mut self, context: &mut Context) {
         let last = self.asked_at.max(self.received_at);
-        if context.now.saturating_sub(last) >= RETRY_AFTER {
+        let is_lost = self.coordinator.is_some_and(|it| !context.mesh.is_live(it));
+        if is_lost || context.now.saturating_sub(last) >= RETRY_AFTER {
             self.ask(context);
         } else if context.now.saturating_sub(self.asked_at) >= self.patience {
             self.patience = self.patience.saturating_mul(2);
@@ -116,7 +143,7 @@ impl Claims {
 
     /// A node has sent a piece of its copy.
     pub(super) fn note_piece(&mut self, from: Instance, now: Time) {
-        if self.waiting.contains(&from) {
+        if self.coordinator.is_none() && self.waiting.contains(&from) {
             self.received_at = now;
         }
     }
@@ -193,10 +220,8 @@ impl Claims {
         let is_live = context.live.contains(&from);
         for partition in claimed.iter() {
             let has_copy = copies.log(partition).is_some();
-            let is_here = has_copy || copies.owns(partition);
-            let is_concerned = is_here || context.mine.contains(partition);
             let is_owner = context.owner_of(partition) == Some(from);
-            if is_concerned && !(is_owner && is_live) {
+            if holds(context, copies, partition) && !(is_owner && is_live) {
                 refused.insert(partition);
                 continue;
             }
@@ -207,4 +232,9 @@ impl Claims {
         }
         context.reply(from, Message::Claimed { term, refused });
     }
+}
+
+/// Whether this node has anything to answer to a claim of a partition.
+pub(super) fn holds(context: &Context, copies: &Copies, partition: u16) -> bool {
+    copies.log(partition).is_some() || copies.owns(partition) || context.mine.contains(partition)
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
+use zmesh_gossip::Standby;
 use zmesh_partition::Partition;
 
 use crate::mesh::{Instance, Mesh, Time};
@@ -38,6 +39,8 @@ pub(super) struct Context {
     urgent: BTreeMap<Instance, VecDeque<Message>>,
     /// Bytes of the records in the last message for each node.
     open: BTreeMap<Instance, usize>,
+    /// Messages from this node to itself.
+    inbox: VecDeque<Message>,
     outputs: VecDeque<Output>,
 }
 
@@ -55,6 +58,7 @@ impl Context {
             messages: BTreeMap::new(),
             urgent: BTreeMap::new(),
             open: BTreeMap::new(),
+            inbox: VecDeque::new(),
             outputs: VecDeque::new(),
         }
     }
@@ -90,6 +94,11 @@ impl Context {
         true
     }
 
+    /// Whether this node has withdrawn because nobody can link to it. It gets no answers then.
+    pub(super) fn is_unreachable(&self) -> bool {
+        self.mesh.own_standby() == Some(Standby::Unreachable)
+    }
+
     /// Whether the network may be split, so that other nodes own the same partitions.
     pub(super) fn may_be_split(&self) -> bool {
         !self.lost.is_empty()
@@ -103,7 +112,7 @@ impl Context {
 
     /// Whether a node has been gone for so long that it will not send its messages again.
     pub(super) fn has_gone(&mut self, node: Instance) -> bool {
-        if node == self.me || self.live.contains(&node) {
+        if node == self.me || self.live.contains(&node) || self.mesh.is_answering(node) {
             return false;
         }
         let since = *self.gone.entry(node).or_insert(self.now);
@@ -168,8 +177,24 @@ impl Context {
         }
     }
 
+    /// The same for a node that can be this one.
+    pub(super) fn post(&mut self, to: Instance, message: Message) {
+        match to == self.me {
+            true => self.inbox.push_back(message),
+            false => self.send(to, message),
+        }
+    }
+
+    /// The next message from this node to itself.
+    pub(super) fn take_posted(&mut self) -> Option<Message> {
+        self.inbox.pop_front()
+    }
+
     /// Sends a message to a node that has sent one, even if it is considered dead.
-    pub(super) fn reply(&mut self, to: Instance, message: Message) {
+    pub(super) fn reply(&mut self, to: Instance, mut message: Message) {
+        if let Some(partitions) = message.partitions_mut() {
+            partitions.allow_list(self.mesh.speaks_13(to));
+        }
         let all = match message.is_urgent() {
             true => &mut self.urgent,
             false => {

@@ -111,6 +111,16 @@ impl Copies {
         }
     }
 
+    /// Gives up the partitions that the ring assigns to other nodes, whose claims cannot arrive.
+    pub(super) fn yield_unassigned(&mut self, context: &Context) {
+        for partition in self.ownership.owned().clone().iter() {
+            let owner = context.owner_of(partition).filter(|it| *it != context.me);
+            if let Some((owner, term)) = owner.zip(self.term(partition)) {
+                self.yield_to(partition, owner, term);
+            }
+        }
+    }
+
     /// Gives up the partitions of which this node has nothing.
     pub(super) fn release_empty(&mut self) {
         self.ownership.retain(&self.partitions().collect());

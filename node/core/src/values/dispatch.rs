@@ -1,7 +1,7 @@
 //! Passes the messages of other nodes to the parts of [`Kept`].
 
 use super::offers::GRACE;
-use super::{Kept, older, parked};
+use super::{Kept, claims, older, parked};
 use crate::mesh::{Instance, Time};
 use crate::output::Inner;
 use crate::wire::PartitionSet;
@@ -67,7 +67,41 @@ impl Kept {
                 parked.handle_finished(copies.values_mut(), partition, ids, now);
             }
             Message::Park => offers.require_parking(),
+            Message::Locate { .. }
+            | Message::Located { .. }
+            | Message::Poll { .. }
+            | Message::Held { .. } => self.handle_polling(from, message),
         }
+    }
+
+    /// A message to or from a coordinator, which can be this node.
+    pub(super) fn handle_polling(&mut self, from: Instance, message: Message) {
+        let (context, polls) = (&mut self.context, &mut self.polls);
+        match message {
+            Message::Locate { term, partitions } => polls.handle_locate(from, term, partitions),
+            Message::Held { number, partitions } => polls.handle_held(from, number, partitions),
+            Message::Poll {
+                number,
+                term,
+                partitions,
+            } => {
+                self.claims.note_term(term);
+                let holds =
+                    |it: &u16| self.is_restoring || claims::holds(context, &self.copies, *it);
+                let partitions = partitions.iter().filter(holds).collect();
+                context.post(from, Message::Held { number, partitions });
+            }
+            Message::Located {
+                term,
+                polled,
+                holders,
+            } => {
+                self.claims.handle_located(context, term, polled, &holders);
+                self.check_claims();
+            }
+            _ => {}
+        }
+        self.polls.advance(&mut self.context);
     }
 
     /// An older node sends a piece of a partition's state.

@@ -21,6 +21,9 @@ pub(super) const GRACE: Time = Time::from_millis(500);
 /// An offer without a receipt is repeated after this time.
 const RETRY_AFTER: Time = Time::from_secs(2);
 
+/// The same while no receipt can arrive. An offer still helps if it has the only copy.
+const RETRY_UNREACHABLE_AFTER: Time = Time::from_secs(60);
+
 /// The offers of this node.
 ///
 /// Invariant: a copy is forgotten or parked only for a receipt from the owner in the ring, and only
@@ -52,7 +55,13 @@ impl Offers {
 
     /// An owner asks this node to park its copies.
     pub(super) fn require_parking(&mut self) {
-        self.parked.require();
+        self.parked.set_required(true);
+    }
+
+    /// The links or the disk of this node work again.
+    pub(super) fn handle_recovery(&mut self, copies: &Copies, now: Time) {
+        self.parked.set_required(false);
+        self.check_all_at(copies.partitions(), now + GRACE);
     }
 
     /// Checks at this time whether a copy must be offered.
@@ -106,7 +115,7 @@ impl Offers {
     }
 
     /// The number for an offer. A repeated one keeps its number, so that a late receipt counts.
-    fn number(&mut self, partition: u16, node: Instance, now: Time) -> u64 {
+    fn number(&mut self, partition: u16, node: Instance) -> u64 {
         let known = self.covered.get(&partition).filter(|it| it.node == node);
         let number = known.and_then(|it| it.offer).unwrap_or_else(|| {
             self.last += 1;
@@ -114,7 +123,6 @@ impl Offers {
         });
         let offer = Some(number);
         self.covered.insert(partition, Cover { node, offer });
-        self.due.insert(partition, now + RETRY_AFTER);
         number
     }
 
@@ -128,7 +136,12 @@ impl Offers {
     ) {
         assert!(!copies.owns(partition), "an owner keeps its copy");
         self.parked.remove(partition);
-        let number = self.number(partition, to, context.now);
+        let number = self.number(partition, to);
+        let wait = match context.is_unreachable() {
+            true => RETRY_UNREACHABLE_AFTER,
+            false => RETRY_AFTER,
+        };
+        self.due.insert(partition, context.now + wait);
         copies.send(context, partition, to, Some(number));
     }
 

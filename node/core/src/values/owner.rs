@@ -306,7 +306,9 @@ impl Owner {
             return;
         }
         let merged = &mut self.merged;
-        let is_new = !whole.is_converted && merged.insert((partition, from), offer) != Some(offer);
+        // A dead node gets no receipt, so its repeated offers need not cost a copy each.
+        let needs_receipt = !whole.is_converted && context.mesh.is_awaited(from);
+        let is_new = needs_receipt && merged.insert((partition, from), offer) != Some(offer);
         let is_first = copies.log(partition).is_none();
         let takes_log = !is_owned && copies.is_outranked_by(&whole);
         let is_changed = copies.merge(context, whole, takes_log);

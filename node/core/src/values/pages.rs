@@ -84,7 +84,8 @@ impl Fetches {
         if is_unsure {
             wanted = PartitionSet::default();
         }
-        let (read, builder) = read_page(context, copies, fetch, &wanted);
+        let (mut read, builder) = read_page(context, copies, fetch, &wanted);
+        read.allow_list(context.mesh.speaks_13(from));
         let Builder {
             headers,
             heard,

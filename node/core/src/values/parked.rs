@@ -21,7 +21,8 @@ const SETTLED: Time = Time::from_secs(600);
 
 /// The partitions whose copies are parked.
 ///
-/// Invariant: once an owner has required parking, it stays required.
+/// Invariant: once an owner has required parking, it stays required until this node recovers from
+/// a failure.
 #[derive(Debug, Default)]
 pub(super) struct Parked {
     partitions: PartitionSet,
@@ -35,8 +36,8 @@ impl Parked {
         self.partitions.contains(partition)
     }
 
-    pub(super) fn require(&mut self) {
-        self.is_required = true;
+    pub(super) fn set_required(&mut self, is_required: bool) {
+        self.is_required = is_required;
     }
 
     fn is_needed(&self, context: &Context) -> bool {

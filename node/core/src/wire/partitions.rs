@@ -1,24 +1,52 @@
 //! A set of partitions.
 
+use std::fmt;
+
+use bincode::de::Decoder;
+use bincode::enc::Encoder;
+use bincode::error::{DecodeError, EncodeError};
 use bincode::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use zmesh_partition::PARTITIONS;
 
 const WORDS: usize = PARTITIONS as usize / 64;
 
-/// A set of partitions, as one bit for each. Words after the last partition can be missing.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
-pub struct PartitionSet(Vec<u64>);
+/// Set in the length on a link if partitions follow instead of words.
+const LIST: u64 = 1 << 63;
+
+/// A set of partitions, as one bit for each.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct PartitionSet {
+    /// Words after the last partition can be zero or missing.
+    words: Vec<u64>,
+    /// Whether it is encoded as a list.
+    #[serde(skip)]
+    is_list: bool,
+}
 
 impl PartitionSet {
+    fn of_words(words: Vec<u64>) -> Self {
+        let is_list = false;
+        Self { words, is_list }
+    }
+
+    /// Chooses the shortest encoding that the receiver understands. Lists need link version 13.
+    pub(crate) fn allow_list(&mut self, is_allowed: bool) {
+        self.is_list = is_allowed && self.len() * size_of::<u16>() < size_of_val(&self.words[..]);
+    }
+
     /// All partitions.
     pub fn all() -> Self {
-        Self(vec![u64::MAX; WORDS])
+        Self::of_words(vec![u64::MAX; WORDS])
     }
 
     /// The bits as bytes, for a client.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
-        self.0.iter().flat_map(|word| word.to_le_bytes()).collect()
+        self.words
+            .iter()
+            .flat_map(|word| word.to_le_bytes())
+            .collect()
     }
 
     /// Reads the result of [`PartitionSet::to_bytes`].
@@ -26,7 +54,7 @@ impl PartitionSet {
         let (words, rest) = bytes.as_chunks::<8>();
         let is_set = words.len() <= WORDS && rest.is_empty();
         let words = words.iter().map(|word| u64::from_le_bytes(*word));
-        is_set.then(|| Self(words.collect()))
+        is_set.then(|| Self::of_words(words.collect()))
     }
 
     /// Adds a partition. Returns whether it is new.
@@ -35,8 +63,8 @@ impl PartitionSet {
         if at >= WORDS {
             return false;
         }
-        self.0.resize(self.0.len().max(at + 1), 0);
-        let word = &mut self.0[at];
+        self.words.resize(self.words.len().max(at + 1), 0);
+        let word = &mut self.words[at];
         let bit = 1 << (partition % 64);
         let is_new = *word & bit == 0;
         *word |= bit;
@@ -47,30 +75,33 @@ impl PartitionSet {
     pub(crate) fn remove(&mut self, partition: u16) -> bool {
         let had = self.contains(partition);
         if had {
-            self.0[usize::from(partition) / 64] &= !(1 << (partition % 64));
+            self.words[usize::from(partition) / 64] &= !(1 << (partition % 64));
         }
         had
     }
 
     pub(crate) fn contains(&self, partition: u16) -> bool {
-        let word = self.0.get(usize::from(partition) / 64).copied();
+        let word = self.words.get(usize::from(partition) / 64).copied();
         word.unwrap_or_default() & (1 << (partition % 64)) != 0
     }
 
     /// Whether it has no partition.
     pub fn is_empty(&self) -> bool {
-        self.0.iter().all(|word| *word == 0)
+        self.words.iter().all(|word| *word == 0)
     }
 
     /// The number of partitions.
     pub fn len(&self) -> usize {
-        self.0.iter().map(|word| word.count_ones() as usize).sum()
+        self.words
+            .iter()
+            .map(|word| word.count_ones() as usize)
+            .sum()
     }
 
     /// The partitions that are in both sets.
     pub(crate) fn and(&self, other: &Self) -> Self {
-        let words = self.0.iter().zip(&other.0);
-        Self(words.map(|(one, other)| one & other).collect())
+        let words = self.words.iter().zip(&other.words);
+        Self::of_words(words.map(|(one, other)| one & other).collect())
     }
 
     /// Whether another set has all partitions of this one.
@@ -82,14 +113,14 @@ impl PartitionSet {
 
     /// Removes all partitions of another set.
     pub fn subtract(&mut self, other: &Self) {
-        for (word, other) in self.0.iter_mut().zip(&other.0) {
+        for (word, other) in self.words.iter_mut().zip(&other.words) {
             *word &= !other;
         }
     }
 
     /// The partitions in ascending order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = u16> {
-        let words = self.0.iter().take(WORDS).enumerate();
+        let words = self.words.iter().take(WORDS).enumerate();
         words.flat_map(|(index, word)| {
             let mut rest = *word;
             let next = move || {
@@ -103,6 +134,48 @@ impl PartitionSet {
         })
     }
 }
+
+impl PartialEq for PartitionSet {
+    fn eq(&self, other: &Self) -> bool {
+        self.is_subset(other) && other.is_subset(self)
+    }
+}
+
+impl Eq for PartitionSet {}
+
+impl fmt::Debug for PartitionSet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("PartitionSet").field(&self.words).finish()
+    }
+}
+
+impl Encode for PartitionSet {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        if !self.is_list {
+            return self.words.encode(encoder);
+        }
+        (LIST | self.iter().count() as u64).encode(encoder)?;
+        self.iter().try_for_each(|it| it.encode(encoder))
+    }
+}
+
+impl<Context> Decode<Context> for PartitionSet {
+    fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let length = u64::decode(decoder)?;
+        let (mut words, is_list) = (Vec::new(), length & LIST != 0);
+        if is_list {
+            let partitions = (0..length & !LIST).map(|_| u16::decode(decoder));
+            words = partitions.collect::<Result<Self, _>>()?.words;
+        } else {
+            for _ in 0..length {
+                words.push(u64::decode(decoder)?);
+            }
+        }
+        Ok(Self { words, is_list })
+    }
+}
+
+bincode::impl_borrow_decode!(PartitionSet);
 
 impl Extend<u16> for PartitionSet {
     fn extend<I: IntoIterator<Item = u16>>(&mut self, partitions: I) {

@@ -200,6 +200,38 @@ pub enum Message {
     FinishedIds(u16, Vec<FinishedIds>),
     /// Owner → draining node with a disk: there is no replica, so it must park what it releases.
     Park,
+    /// New owner → coordinator: asks which nodes must get its claim.
+    Locate {
+        /// The term of the claim.
+        term: u64,
+        /// Its partitions.
+        partitions: PartitionSet,
+    },
+    /// The answer.
+    Located {
+        /// The term.
+        term: u64,
+        /// A digest of all nodes that were polled.
+        polled: u64,
+        /// Those that hold some of the partitions, or have not answered.
+        holders: Vec<Instance>,
+    },
+    /// Coordinator → all nodes: asks which of these partitions they hold.
+    Poll {
+        /// Identifies the answer.
+        number: u64,
+        /// The highest term of the claims.
+        term: u64,
+        /// The partitions of the claims.
+        partitions: PartitionSet,
+    },
+    /// The answer.
+    Held {
+        /// The number of the poll.
+        number: u64,
+        /// Those that the sender owns, has a copy of, or is assigned by its ring.
+        partitions: PartitionSet,
+    },
 }
 
 /// A request for the kept messages of topics with a prefix.
@@ -221,6 +253,10 @@ impl Message {
             Self::Incomplete(_)
             | Self::Superseded(_)
             | Self::Claim { .. }
+            | Self::Locate { .. }
+            | Self::Located { .. }
+            | Self::Poll { .. }
+            | Self::Held { .. }
             | Self::Elsewhere(_)
             | Self::Fetch(_) => true,
             Self::Begin { .. }
@@ -238,6 +274,21 @@ impl Message {
             | Self::AskFinished(_)
             | Self::FinishedIds(..)
             | Self::Park => false,
+        }
+    }
+
+    /// Its set of partitions, if it has one.
+    pub(crate) fn partitions_mut(&mut self) -> Option<&mut PartitionSet> {
+        match self {
+            Self::Claim { partitions, .. }
+            | Self::Locate { partitions, .. }
+            | Self::Poll { partitions, .. }
+            | Self::Held { partitions, .. }
+            | Self::Fetch(Fetch { partitions, .. })
+            | Self::Dismissed(partitions)
+            | Self::AskFinished(partitions) => Some(partitions),
+            Self::Claimed { refused, .. } => Some(refused),
+            _ => None,
         }
     }
 

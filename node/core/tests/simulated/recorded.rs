@@ -6,7 +6,7 @@ use bytes::Bytes;
 use zmesh_core::wire::{Carried, decode, decode_head, encode_carried};
 use zmesh_zmtp::frames::{FrameLimits, Item, Span, item_at};
 
-const RECORDED: [&str; 8] = [
+const RECORDED: &[&str] = &[
     include_str!("recorded/links-8.txt"),
     include_str!("recorded/links-9.txt"),
     include_str!("recorded/links-12-rules.txt"),
@@ -15,6 +15,7 @@ const RECORDED: [&str; 8] = [
     include_str!("recorded/links-12-subscribers.txt"),
     include_str!("recorded/links-12-local-faults.txt"),
     include_str!("recorded/links-12-jobs-and-disks.txt"),
+    include_str!("recorded/links-13-requests-and-polls.txt"),
 ];
 
 const LIMITS: FrameLimits = FrameLimits {
@@ -24,7 +25,7 @@ const LIMITS: FrameLimits = FrameLimits {
 
 /// The recorded messages in hexadecimal, each with its meaning.
 fn recorded() -> impl Iterator<Item = (Bytes, &'static str)> {
-    let lines = RECORDED.into_iter().flat_map(str::lines);
+    let lines = RECORDED.iter().copied().flat_map(str::lines);
     let mut lines = lines.filter(|line| !line.starts_with('#'));
     std::iter::from_fn(move || Some((unhex(lines.next()?), lines.next()?)))
 }

@@ -1,0 +1,115 @@
+//! The values of a node that leaves the ring and returns, without draining.
+
+use std::collections::BTreeSet;
+
+use zmesh_core::core::{Core, Input};
+use zmesh_core::disk::Rows;
+use zmesh_gossip::{Role, Standby};
+
+use super::{CLIENT, SECOND, TOPICS, costs, expect_acks, expect_values, joined, keeping, publish};
+use crate::mesh::{Mesh, START};
+use crate::support::{member, topology};
+
+/// The node that withdraws, and one that stays.
+const WEAK: u64 = 1;
+const FIT: u64 = 2;
+
+fn announce(mesh: &mut Mesh<Core>, reason: Option<Standby>) {
+    let record = |node| {
+        let (mut member, reason) = (member(node), reason.filter(|_| node == WEAK));
+        member.set_role(Role::new(reason.is_none(), reason, 0));
+        member
+    };
+    let owners = BTreeSet::from_iter(mesh.ids().into_iter().filter(|it| record(*it).ready));
+    for node in mesh.ids() {
+        let mut view = topology(node, &mesh.ids(), &owners);
+        view.record = record(node).encode().into();
+        for peer in &mut view.peers {
+            peer.record = record(peer.instance.0).encode().into();
+        }
+        mesh.input(node, Input::Topology(view));
+    }
+}
+
+fn set(mesh: &mut Mesh<Core>, node: u64, value: &str) {
+    publish(mesh, node, value);
+    mesh.pass(SECOND);
+    expect_acks(mesh, node);
+}
+
+fn topics_at(mesh: &Mesh<Core>, node: u64) -> usize {
+    mesh.nodes[&node].kept().stats().topics
+}
+
+#[test]
+fn a_node_on_standby_keeps_copies_only_as_the_last_replica_and_delays_no_backup() {
+    for (count, copies) in [(3, 0), (2, TOPICS)] {
+        let mut mesh = joined(0, count);
+        set(&mut mesh, FIT, "old");
+        announce(&mut mesh, Some(Standby::Weightless));
+        set(&mut mesh, WEAK, "new");
+        expect_values(&mut mesh, WEAK, "new", SECOND);
+        assert_eq!(topics_at(&mesh, WEAK), copies);
+        assert_eq!(mesh.at(WEAK, |it, now| it.backup_size(now)), Some(0));
+        announce(&mut mesh, None);
+        expect_values(&mut mesh, FIT, "new", SECOND);
+    }
+}
+
+#[test]
+fn nobody_waits_for_an_unreachable_node_and_it_does_not_keep_sending_its_copies() {
+    let mut mesh = joined(0, 3);
+    set(&mut mesh, FIT, "old");
+    mesh.separated.extend([(2, WEAK), (3, WEAK)]);
+    announce(&mut mesh, Some(Standby::Unreachable));
+    expect_values(&mut mesh, FIT, "old", SECOND / 2);
+    set(&mut mesh, FIT, "new");
+    mesh.send_frames(FIT, CLIENT, &[b"$zmesh.request-all", b"1", b"echo"]);
+    mesh.carry_all();
+    assert_eq!(mesh.read(FIT, CLIENT)[0][0], b"$zmesh.replied");
+    assert!(mesh.at(FIT, |it, now| it.backup_size(now)).is_some());
+    let costs = costs(&mut mesh, |it| it.pass(8 * SECOND));
+    assert!(costs.is_empty(), "{costs:?}");
+    mesh.separated.clear();
+    announce(&mut mesh, Some(Standby::Flapping));
+    expect_values(&mut mesh, WEAK, "new", 4 * SECOND);
+    assert_eq!(topics_at(&mesh, WEAK), 0);
+    announce(&mut mesh, None);
+    expect_values(&mut mesh, FIT, "new", SECOND);
+}
+
+#[test]
+fn a_node_hands_its_values_off_without_its_failing_disk() {
+    let pass = |mesh: &mut Mesh<Core>| {
+        for _ in 0..30 {
+            mesh.pass(SECOND / 10);
+            for node in mesh.ids() {
+                if mesh.at(node, |it, now| it.take_batch(now)).is_some() && node != WEAK {
+                    mesh.at(node, |it, now| it.handle_synced(now));
+                }
+            }
+        }
+    };
+    for count in [2, 3] {
+        let mut mesh = Mesh::of_seed(0, count, |me| {
+            let mut core = keeping(me);
+            core.open_disk(Rows::default(), START);
+            core
+        });
+        mesh.accept_links();
+        pass(&mut mesh);
+        (1..=count).for_each(|node| mesh.input(node, Input::Joined));
+        publish(&mut mesh, FIT, "x");
+        pass(&mut mesh);
+        assert!(
+            !mesh.nodes[&FIT].kept().is_drained(),
+            "acks wait for the disk"
+        );
+        announce(&mut mesh, Some(Standby::DiskFailing));
+        pass(&mut mesh);
+        expect_acks(&mut mesh, FIT);
+        expect_values(&mut mesh, WEAK, "x", SECOND);
+        // Beside a single other disk, it parks them.
+        assert_eq!(topics_at(&mesh, WEAK), if count == 2 { TOPICS } else { 0 });
+    }
+}
