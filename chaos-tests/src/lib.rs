@@ -4,6 +4,7 @@
 pub mod boards;
 pub mod console;
 pub mod fuzz;
+pub mod growth;
 pub mod live;
 pub mod live_chaos;
 pub mod overload;
