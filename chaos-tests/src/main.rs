@@ -47,6 +47,8 @@ enum Verb {
     Console(Console),
     /// Compare the throughput and latency with ZeroMQ and NATS, for docs/results-performance.md
     Performance(PerformanceArgs),
+    /// Measure the idle cost, a join, a drain and a death in meshes of real nodes
+    Growth(chaos_tests::growth::GrowthArgs),
     /// Print docs/metrics.md: all metrics, and the boards that show them
     Metrics,
 }
@@ -96,6 +98,7 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Verb::Performance(args) => ended(performance::run(&args)),
+        Verb::Growth(args) => ended(chaos_tests::growth::run(&args)),
         Verb::Metrics => ended(read_all().map(|boards| print!("{}", metrics_page::page(&boards)))),
     }
 }
