@@ -1,6 +1,9 @@
 //! The constants of the membership protocol, and their trade-offs.
 
+use alloc::string::String;
 use core::time::Duration;
+
+use crate::member::{InvalidMember, is_address};
 
 /// The constants of the protocol. [`Config::local`] is the preset for nodes in one place.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,6 +106,12 @@ pub struct Config {
 }
 
 impl Config {
+    /// Checks the number of seeds, and that each is a `host:port`.
+    pub fn check_seeds(&self, seeds: &[String]) -> Result<(), InvalidMember> {
+        let are_valid = seeds.len() <= self.max_seeds && seeds.iter().all(|it| is_address(it));
+        are_valid.then_some(()).ok_or(InvalidMember("seeds"))
+    }
+
     /// The preset for nodes in one place or a few nearby ones. A silent host is found in about two
     /// seconds.
     pub fn local() -> Self {

@@ -1,9 +1,11 @@
 //! The state machine: its inputs, timers and outputs. Each mechanism of the protocol is a type with
 //! its own state and file. They share the [`Context`].
 
+mod address;
 mod admission;
 mod context;
 mod dissemination;
+mod helpers;
 mod indirect;
 mod join;
 mod learn;
@@ -27,6 +29,7 @@ use core::cell::Cell;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use self::address::AddressTrials;
 use self::admission::Admission;
 use self::context::Context;
 use self::dissemination::Dissemination;
@@ -122,6 +125,7 @@ pub struct Gossip {
     context: Context,
     clock: Clock,
     join: Join,
+    trials: AddressTrials,
     admission: Admission,
     strangers: Strangers,
     conflict: NameConflict,
@@ -153,6 +157,7 @@ impl Gossip {
         Ok(Self {
             clock: Clock::new(now),
             join: Join::new(&context, seeds)?,
+            trials: AddressTrials::default(),
             admission: Admission::default(),
             strangers: Strangers::default(),
             conflict: NameConflict::default(),
@@ -236,6 +241,12 @@ impl Gossip {
     pub fn handle_resolved(&mut self, seed: &str, addresses: &[SocketAddr], now: Duration) {
         self.enter(now);
         self.join.seed_resolved(&mut self.context, seed, addresses);
+    }
+
+    /// Replaces the seeds. New ones are asked at once, and the members stay.
+    pub fn set_seeds(&mut self, seeds: Vec<String>, now: Duration) -> Result<(), InvalidMember> {
+        self.enter(now);
+        self.join.set_seeds(&self.context, seeds)
     }
 
     /// This node can own partitions from now on.

@@ -26,6 +26,7 @@ mod lateness;
 mod member;
 mod output;
 mod packet;
+mod path;
 mod role;
 mod rtt;
 mod rumors;

@@ -8,6 +8,7 @@ use crate::config::Config;
 use crate::gossip::suspicion::Suspicion;
 use crate::id::{NodeId, first_eight};
 use crate::member::{Member, State};
+use crate::path::Path;
 use crate::rtt::Rtt;
 
 /// The number of parts of the id space that a sync compares separately.
@@ -26,6 +27,7 @@ pub(crate) struct Entry {
     /// Whether the digests contain it: everything but old tombstones.
     counted: bool,
     pub(crate) rtt: Rtt,
+    pub(crate) path: Path,
     pub(crate) suspicion: Option<Suspicion>,
     /// Whether its address has refused a connection since its last packet.
     pub(crate) refuses: bool,
@@ -183,8 +185,12 @@ impl Table {
         let old_hash = if entry.counted { entry.hash } else { 0 };
         entry.member.age = entry.age(now);
         entry.stamped = now;
+        let has_moved = entry.member.gossip != record.gossip;
         if !entry.member.merge(record) {
             return Merge::Nothing;
+        }
+        if has_moved {
+            (entry.path, entry.refuses) = (Path::default(), false);
         }
         if entry.member.nonce != before.nonce {
             let member = entry.member.clone();
@@ -193,7 +199,7 @@ impl Table {
             before.refuted = entry.update_suspicion(before, now);
         }
         if entry.member.is_live() && before.state == State::Dead {
-            entry.recovered_at = Some(now);
+            (entry.recovered_at, entry.path) = (Some(now), Path::default());
         }
         entry.counted = true;
         entry.hash = hash(&entry.member);
@@ -301,6 +307,7 @@ impl Entry {
             stamped: now,
             counted: true,
             rtt: Rtt::default(),
+            path: Path::default(),
             refuses: false,
             heard_at: Duration::ZERO,
             spared_at: None,

@@ -1,5 +1,6 @@
 //! State that the mechanisms share: this node's identity, the member table, and the outputs.
 
+mod paths;
 mod records;
 mod send;
 mod timeouts;
@@ -53,6 +54,10 @@ pub(super) struct Context {
     heard_at: Duration,
     /// When this node was last isolated.
     isolated_until: Duration,
+    /// The helper that last got through to any member.
+    last_helper: Option<NodeId>,
+    /// Each search for a helper adds to this time, which limits their rate.
+    searched_until: Duration,
     pub(super) stats: Stats,
     last_seq: u32,
     outputs: VecDeque<Output>,
@@ -90,6 +95,8 @@ impl Context {
             lateness: Lateness::default(),
             heard_at: now,
             isolated_until: now,
+            last_helper: None,
+            searched_until: now,
             stats: Stats::default(),
             last_seq: 0,
             outputs: VecDeque::new(),

@@ -41,7 +41,11 @@ impl Dissemination {
             probed.filter(|&id| table.is_live(id)).collect()
         };
         let (chosen, _) = others.partial_shuffle(&mut context.rng, context.config.gossip_fanout);
-        for &mut id in chosen {
+        // A helper passes the updates on to a member that this node does not reach.
+        let cut_off = chosen.iter().filter(|&&id| !context.reaches(id));
+        let mut helpers = cut_off.flat_map(|&id| context.proven_helpers(id));
+        let helper = helpers.find(|id| !chosen.contains(id));
+        for id in helper.into_iter().chain(chosen.iter().copied()) {
             if context.rumors.is_empty() {
                 break;
             }

@@ -11,7 +11,7 @@ use core::time::Duration;
 use super::context::Context;
 use super::name_conflict;
 use crate::id::NodeId;
-use crate::member::{InvalidMember, Member, is_address};
+use crate::member::{InvalidMember, Member};
 use crate::output::Output;
 use crate::packet::{Body, Header, Refusal};
 
@@ -25,6 +25,8 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a node whose only seed is itself waits for others to contact it.
 const OWN_SEED_PATIENCE: Duration = Duration::from_secs(2);
+/// How long a node waits after an answer at an address that it has on trial.
+const TRIAL_PATIENCE: Duration = Duration::from_secs(2);
 /// Time between two questions to an older process with this node's name.
 const OLDER_RETRY: Duration = Duration::from_millis(200);
 
@@ -36,6 +38,8 @@ struct Seed {
     is_one: bool,
     /// Whether it is a name whose first look-up has not ended.
     is_unresolved: bool,
+    /// Its address, or the last ones that its name had.
+    resolved: Vec<SocketAddr>,
     next_try: Duration,
     /// The member that answered there, and its address. While it is alive, it is not asked again.
     host: Option<(NodeId, String)>,
@@ -78,14 +82,8 @@ pub(super) struct Join {
 impl Join {
     pub(super) fn new(context: &Context, seeds: Vec<String>) -> Result<Self, InvalidMember> {
         let (config, now) = (&context.config, context.now);
-        if seeds.len() > config.max_seeds || !seeds.iter().all(|seed| is_address(seed)) {
-            return Err(InvalidMember("seeds"));
-        }
-        let seeds = seeds.into_iter().map(|address| {
-            let is_one = address.parse::<SocketAddr>().is_ok();
-            Seed::new(address, is_one, now)
-        });
-        let seeds: Vec<Seed> = seeds.collect();
+        config.check_seeds(&seeds)?;
+        let seeds = Vec::from_iter(seeds.into_iter().map(|it| Seed::given(it, now)));
         let patience = if seeds.is_empty() {
             Duration::ZERO
         } else if seeds.iter().any(|seed| seed.is_unresolved) {
@@ -101,6 +99,48 @@ impl Join {
             },
             older: None,
         })
+    }
+
+    pub(super) fn set_seeds(
+        &mut self,
+        context: &Context,
+        seeds: Vec<String>,
+    ) -> Result<(), InvalidMember> {
+        context.config.check_seeds(&seeds)?;
+        let mut old = core::mem::take(&mut self.seeds);
+        for address in seeds {
+            self.seeds
+                .push(match old.iter().position(|it| it.address == address) {
+                    Some(index) => old.swap_remove(index),
+                    None => Seed::given(address, context.now),
+                });
+        }
+        self.given = self.seeds.len();
+        Ok(())
+    }
+
+    /// The known addresses of the seeds.
+    pub(super) fn addresses(&self) -> Vec<SocketAddr> {
+        self.seeds
+            .iter()
+            .flat_map(|it| &it.resolved)
+            .copied()
+            .collect()
+    }
+
+    /// A peer answers at another address of this host, so the node need not start alone.
+    pub(super) fn keep_waiting(&mut self, context: &Context) {
+        if let Phase::Asking { until } = &mut self.phase {
+            let latest = context.started_at + LOOKUP_TIMEOUT;
+            *until = (context.now + TRIAL_PATIENCE).min(latest).max(*until);
+        }
+    }
+
+    /// This node has a new address, at which the answers of the seeds may arrive.
+    pub(super) fn ask_again(&mut self, context: &Context) {
+        self.seeds
+            .iter_mut()
+            .for_each(|it| it.next_try = context.now);
     }
 
     pub(super) fn deadline(&self, context: &Context) -> Duration {
@@ -147,12 +187,16 @@ impl Join {
         seed: &str,
         addresses: &[SocketAddr],
     ) {
+        let was_waiting = self.seeds.iter().any(|seed| seed.is_unresolved);
         // The same name can be given twice.
         let same = self.seeds.iter_mut().filter(|it| it.address == seed);
         same.for_each(|it| it.is_unresolved = false);
         let Some(found) = self.seed(seed) else {
             return;
         };
+        if !addresses.is_empty() {
+            found.resolved = addresses.to_vec();
+        }
         let has_host = found.has_host(context);
         for address in addresses.iter().map(SocketAddr::to_string) {
             let is_known = !context.table.at_address(&address).is_empty();
@@ -161,6 +205,7 @@ impl Join {
             }
         }
         if let Phase::Asking { until } = &mut self.phase
+            && was_waiting
             && !self.seeds.iter().any(|seed| seed.is_unresolved)
         {
             *until = (*until).min(context.now + context.config.join_patience);
@@ -315,8 +360,14 @@ impl Join {
 }
 
 impl Seed {
+    fn given(address: String, now: Duration) -> Self {
+        let is_one = address.parse::<SocketAddr>().is_ok();
+        Self::new(address, is_one, now)
+    }
+
     fn new(address: String, is_one: bool, now: Duration) -> Self {
         Self {
+            resolved: address.parse().into_iter().collect(),
             address,
             is_one,
             is_unresolved: !is_one,

@@ -36,7 +36,7 @@ impl Leave {
             next: context.now,
         };
         if context.announced && !silent {
-            leave.waiting.extend(context.pick(WITNESSES, None));
+            leave.waiting.extend(context.pick(WITNESSES, &[]));
         }
         leave.due(context);
         leave

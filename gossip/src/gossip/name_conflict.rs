@@ -1,9 +1,11 @@
 //! Resolves conflicts between two live processes with the same name: the one that has run for less
-//! time stops.
+//! time stops. It first challenges the other one, because its packets may be recorded ones.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
+
+use rand::RngExt;
 
 use super::context::Context;
 use crate::member::Member;
@@ -15,6 +17,8 @@ const ANSWER_INTERVAL: Duration = Duration::from_millis(100);
 /// The shortest time between two increases of the epoch against the other process. Two processes
 /// that cannot reach each other must not flood the mesh with their conflict.
 const CONTEST_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the answer to a challenge may take, including a new connection in each direction.
+const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Default)]
 pub(super) struct NameConflict {
@@ -22,6 +26,15 @@ pub(super) struct NameConflict {
     pub(super) lost: bool,
     next_answer: Duration,
     next_contest: Duration,
+    challenge: Option<Challenge>,
+}
+
+/// A random nonce, which the process `rival` can only repeat if it runs now.
+#[derive(Clone, Copy, Debug)]
+struct Challenge {
+    rival: u64,
+    nonce: u64,
+    until: Duration,
 }
 
 impl NameConflict {
@@ -34,17 +47,23 @@ impl NameConflict {
         if header.nonce == context.nonce {
             return;
         }
+        let open = self.open_challenge(context, header);
         match body {
-            Body::Stop { nonce, client } if *nonce == context.nonce => {
+            Body::Stop { nonce, client } if open.is_some_and(|it| it.nonce == *nonce) => {
                 self.lose(context, header, client);
             }
+            // The nonce of a process that is just starting is as new as a challenge.
+            Body::Stop { nonce, client } if *nonce == context.nonce => match context.announced {
+                true => self.challenge(context, header),
+                false => self.lose(context, header, client),
+            },
             Body::Twin {
                 uptime_ms,
                 established,
-                client,
+                ..
             } if context.nonce < header.nonce => {
                 if (is_established(context), uptime(context)) < (*established, *uptime_ms) {
-                    self.lose(context, header, client);
+                    self.challenge(context, header);
                 } else {
                     let (nonce, client) = (header.nonce, context.me().client.clone());
                     context.emit(&header.address, Body::Stop { nonce, client }, Vec::new());
@@ -78,6 +97,36 @@ impl NameConflict {
         }
     }
 
+    fn open_challenge(&self, context: &Context, other: &Header) -> Option<Challenge> {
+        self.challenge
+            .filter(|it| it.rival == other.nonce && context.now < it.until)
+    }
+
+    /// Asks in the name of a process that has just started, with a greater nonce than the other
+    /// one's. So the other one decides, wins, and repeats the nonce, whichever version it has.
+    fn challenge(&mut self, context: &mut Context, other: &Header) {
+        let challenge = self
+            .open_challenge(context, other)
+            .unwrap_or_else(|| Challenge {
+                rival: other.nonce,
+                nonce: context
+                    .rng
+                    .random_range(other.nonce.saturating_add(1)..=u64::MAX),
+                until: context.now + CHALLENGE_TIMEOUT,
+            });
+        self.challenge = Some(challenge);
+        let header = Header {
+            nonce: challenge.nonce,
+            ..context.header()
+        };
+        let body = Body::Twin {
+            uptime_ms: 0,
+            established: false,
+            client: context.me().client.clone(),
+        };
+        context.emit_as(header, &other.address, body, Vec::new());
+    }
+
     fn lose(&mut self, context: &mut Context, other: &Header, client: &str) {
         self.lost = true;
         context.output(Output::NameConflict {
@@ -91,7 +140,9 @@ impl NameConflict {
 /// announced itself.
 pub(super) fn rival_in<'a>(context: &Context, records: &'a [Member]) -> Option<&'a Member> {
     let me = context.me();
-    let own = records.iter().find(|it| it.id == me.id);
+    let own = records
+        .iter()
+        .find(|it| it.id == me.id && it.nonce != me.nonce);
     own.filter(|it| context.announced && it.is_live() && it.gossip != me.gossip)
 }
 

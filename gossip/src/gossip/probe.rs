@@ -1,17 +1,17 @@
 //! Probing: one member per tick, first directly, then through helpers (SWIM, section 3.1).
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use rand::RngExt;
 
 use super::context::{Context, LATEST};
+use super::helpers::Helpers;
 use super::targets::Targets;
 use super::{links, suspicion};
 use crate::id::NodeId;
 use crate::packet::{Body, Outcome};
-use crate::table::Table;
 
 /// A probe that waits for its answer.
 #[derive(Debug)]
@@ -21,16 +21,14 @@ struct Probe {
     sent: Duration,
     /// When helpers are asked; `None` once they were.
     direct_until: Option<Duration>,
+    /// When the search for a helper begins; `None` once it has.
+    search_at: Option<Duration>,
     until: Duration,
     /// Started because a connection broke, not because it was the member's turn.
     urgent: bool,
-    helpers: Vec<NodeId>,
-    /// Helpers that have answered, with any result.
-    answers: BTreeSet<NodeId>,
-    /// Helpers whose result makes them accusers.
-    confirmed: BTreeSet<NodeId>,
-    /// Whether a helper found that the address refuses connections.
-    refused: bool,
+    helpers: Helpers,
+    /// When the helpers confirmed that the address refuses connections.
+    refused_at: Option<Duration>,
 }
 
 impl Probe {
@@ -39,31 +37,28 @@ impl Probe {
         context.send_member(target, Body::Ping { seq, target, nonce });
     }
 
-    fn ask_helpers(&mut self, context: &mut Context, seq: u32) {
-        let (target, nonce) = (self.target, self.nonce);
-        let Some(entry) = context.table.get(target) else {
-            return;
-        };
-        let to = entry.member.gossip.clone();
-        self.helpers = context.pick(context.config.helpers, Some(target));
-        context.stats.probes_indirect += 1;
-        for &helper in &self.helpers {
-            let address = to.clone();
-            let body = Body::PingReq {
-                seq,
-                target,
-                nonce,
-                address,
-            };
-            context.send_member(helper, body);
+    fn deadline(&self) -> Duration {
+        let step = self.direct_until.or(self.search_at);
+        step.map_or(self.until, |at| at.min(self.until))
+    }
+
+    fn search(&mut self, context: &mut Context) {
+        if self.search_at.take().is_some() {
+            self.helpers.search(context);
         }
     }
 
-    /// Whether this node and a helper see that the address refuses connections, or this node alone
-    /// if there is no helper to ask.
-    fn is_refused(&self, table: &Table) -> bool {
-        let by_all = || self.helpers.iter().all(|&id| table.refuses(id));
-        table.refuses(self.target) && (self.refused || by_all())
+    /// Whether the process is gone, because its address refuses all members. A firewall may refuse
+    /// only some, so the others get the first half of the suspicion's time to reach it.
+    fn check_refusal(&mut self, context: &mut Context) -> bool {
+        let is_due = self.direct_until.is_none() || self.helpers.any_was_refused();
+        if !is_due || !self.helpers.confirm_refusal(context) {
+            return false;
+        }
+        let since = *self.refused_at.get_or_insert(context.now);
+        self.until = self.until.min(since + context.config.refused_suspicion / 2);
+        self.search(context);
+        self.helpers.all_were_refused(context)
     }
 }
 
@@ -92,8 +87,7 @@ impl Probes {
     }
 
     pub(super) fn deadline(&self) -> Duration {
-        let probes = self.waiting.values();
-        let next = probes.map(|probe| probe.direct_until.unwrap_or(probe.until).min(probe.until));
+        let next = self.waiting.values().map(Probe::deadline);
         next.min().unwrap_or(Duration::MAX).min(self.next_tick)
     }
 
@@ -117,6 +111,11 @@ impl Probes {
         for seq in late {
             self.direct_is_late(context, seq);
         }
+        for probe in self.waiting.values_mut() {
+            if due(probe.deadline()) {
+                probe.search(context);
+            }
+        }
     }
 
     /// A member has answered a ping. Returns whether it was one of this node's own probes.
@@ -124,13 +123,13 @@ impl Probes {
         let waiting = self.waiting.get(&seq);
         let Some(probe) = waiting.filter(|probe| probe.target == from) else {
             let sent = self.unanswered_since(from, seq);
-            sent.inspect(|&sent| context.note_lateness(from, sent));
+            sent.inspect(|&sent| note_delay(context, from, sent));
             return sent.is_some();
         };
         let (sent, once) = (probe.sent, probe.direct_until.is_some());
         self.waiting.remove(&seq);
         context.health.better();
-        context.note_lateness(from, sent);
+        note_delay(context, from, sent);
         // After a second ping, it is unknown which of the two was answered (Karn's rule).
         if once && let Some(entry) = context.table.get_mut(from) {
             let rtt = context.now.saturating_sub(sent);
@@ -148,30 +147,35 @@ impl Probes {
         outcome: Outcome,
     ) {
         let Some(probe) = self.waiting.get_mut(&seq) else {
+            // A late helper is still the best one for the next probe.
+            if outcome == Outcome::Ack
+                && let Some(&(_, target, _)) = self.unanswered.iter().find(|it| it.0 == seq)
+                && context.helper_for(target).is_none()
+            {
+                self.got_through(context, helper, target);
+            }
             return;
         };
-        if !probe.helpers.contains(&helper) {
+        if !probe.helpers.answered(helper, outcome) {
             return;
         }
-        probe.answers.insert(helper);
-        let target = probe.target;
+        let (target, sent) = (probe.target, probe.sent);
         match outcome {
             Outcome::Ack => {
-                let sent = probe.sent;
                 self.waiting.remove(&seq);
                 self.await_late_answer(context, (seq, target, sent));
+                self.got_through(context, helper, target);
                 context.health.better();
             }
-            Outcome::Nack { healthy } => {
-                if healthy {
-                    probe.confirmed.insert(helper);
-                }
-            }
-            Outcome::Refused | Outcome::WrongTarget => {
-                probe.confirmed.insert(helper);
-                probe.refused = true;
-                self.fail_refused(context, target);
-            }
+            Outcome::Nack { .. } => {}
+            Outcome::Refused | Outcome::WrongTarget => self.fail_refused(context, target),
+        }
+    }
+
+    fn got_through(&mut self, context: &mut Context, helper: NodeId, target: NodeId) {
+        context.got_through(helper, target);
+        for probe in self.waiting.values_mut() {
+            probe.helpers.ask_also(context, helper);
         }
     }
 
@@ -200,6 +204,10 @@ impl Probes {
     pub(super) fn address_refused(&mut self, context: &mut Context, address: &str) {
         for id in context.table.at_address(address) {
             context.stats.refused_connections += 1;
+            if context.table.refuses(id) && context.helper_for(id).is_some() {
+                // A firewall refuses each new attempt.
+                continue;
+            }
             context.table.note_refusal(id);
             self.probe(context, id, true);
             self.fail_refused(context, id);
@@ -214,7 +222,7 @@ impl Probes {
         }
     }
 
-    /// Probes a member directly, and at once through helpers if this is urgent.
+    /// Probes a member directly, and at once through helpers if this is urgent or was needed before.
     fn probe(&mut self, context: &mut Context, target: NodeId, urgent: bool) {
         let Some(entry) = context.table.get(target) else {
             return;
@@ -228,23 +236,22 @@ impl Probes {
             return;
         }
         let direct = context.health.stretch(context.ping_timeout(target));
+        let (seq, window) = (context.next_seq(), context.probe_timeout(target));
         let mut probe = Probe {
             target,
             nonce,
             sent: context.now,
             direct_until: Some(context.now + direct),
-            until: context.now + context.probe_timeout(target),
+            search_at: Some(context.now + context.path(target).patience(window / 2)),
+            until: context.now + window,
             urgent,
-            helpers: Vec::new(),
-            answers: BTreeSet::new(),
-            confirmed: BTreeSet::new(),
-            refused: false,
+            helpers: Helpers::new(seq, target, nonce),
+            refused_at: None,
         };
-        let seq = context.next_seq();
         context.stats.probes += 1;
         probe.ping(context, seq);
-        if urgent {
-            probe.ask_helpers(context, seq);
+        if urgent || context.helper_for(target).is_some() {
+            probe.helpers.ask_first(context);
         }
         self.waiting.insert(seq, probe);
     }
@@ -255,9 +262,7 @@ impl Probes {
         };
         let target = probe.target;
         if probe.direct_until.take().is_some() {
-            if !probe.urgent {
-                probe.ask_helpers(context, seq);
-            }
+            probe.helpers.ask_first(context);
             // Ping directly once more. On a bad path, this helps as much as a helper.
             probe.ping(context, seq);
         }
@@ -267,19 +272,22 @@ impl Probes {
     /// Ends the probes of a member at once if its address refuses connections, because its process
     /// is gone and will not answer.
     fn fail_refused(&mut self, context: &mut Context, target: NodeId) {
-        let conclusive = |probe: &Probe| {
-            let helpers_asked = probe.refused || probe.direct_until.is_none();
-            probe.target == target && helpers_asked && probe.is_refused(&context.table)
-        };
-        for seq in self.find(conclusive) {
-            self.fail(context, seq);
+        for seq in self.find(|probe| probe.target == target) {
+            let probe = self.waiting.get_mut(&seq);
+            if probe.is_some_and(|probe| probe.check_refusal(context)) {
+                self.fail(context, seq);
+            }
         }
     }
 
     fn fail(&mut self, context: &mut Context, seq: u32) {
-        let Some(probe) = self.waiting.remove(&seq) else {
+        let Some(mut probe) = self.waiting.remove(&seq) else {
             return;
         };
+        let is_refused = probe.helpers.confirm_refusal(context);
+        // The next probe can use the result.
+        probe.search(context);
+        context.change_path(probe.target, |path| path.set_helper(None));
         let member = (probe.target, probe.nonce);
         context.stats.probes_failed += 1;
         self.await_late_answer(context, (seq, probe.target, probe.sent));
@@ -287,14 +295,13 @@ impl Probes {
             context.stats.probes_spared += 1;
             return;
         }
-        if !context.table.refuses(probe.target) && probe.answers.len() < probe.helpers.len() {
+        if !context.table.refuses(probe.target) && probe.helpers.lacks_answer() {
             // The helpers are silent, too, so the fault may be on this node's side (Lifeguard).
             context.health.worse();
         }
-        let refused = probe.is_refused(&context.table);
-        let mut accusers = probe.confirmed;
-        accusers.insert(context.id);
-        suspicion::suspect(context, member, accusers, probe.sent, refused);
+        let refused_at = is_refused.then(|| probe.refused_at.unwrap_or(context.now));
+        let accusers = probe.helpers.accusers().chain([context.id]).collect();
+        suspicion::suspect(context, member, accusers, probe.sent, refused_at);
     }
 
     fn find(&self, which: impl Fn(&Probe) -> bool) -> Vec<u32> {
@@ -318,4 +325,11 @@ impl Probes {
         let index = self.unanswered.iter().position(is_it)?;
         self.unanswered.remove(index).map(|(_, _, sent)| sent)
     }
+}
+
+/// A member has answered a probe directly.
+fn note_delay(context: &mut Context, id: NodeId, sent: Duration) {
+    let delay = context.now.saturating_sub(sent);
+    context.change_path(id, |path| path.set_delay(delay));
+    context.note_lateness(id, sent);
 }

@@ -13,6 +13,7 @@ use crate::id::NodeId;
 use crate::member::{Claim, Member, State};
 use crate::output::Event;
 use crate::packet::{Body, Header, Outcome, PROTOCOL_VERSION, Packet, Verdict};
+use crate::path::Path;
 
 /// From this lag of a data thread, an event is reported.
 const REPORTED_LAG: Duration = Duration::from_secs(1);
@@ -56,6 +57,7 @@ impl Gossip {
                     admission::accept(context, &header.address, &via);
                     self.strangers.introduce(context, header.nonce);
                     self.join.contacted(context, &header.address);
+                    self.trials.note_joiner(&header.address);
                 }
             }
             Body::JoinAck {
@@ -76,6 +78,9 @@ impl Gossip {
     /// Handles a packet of another node with the same cluster name.
     fn receive_other(&mut self, packet: Packet) {
         let (header, context) = (&packet.header, &mut self.context);
+        if self.trials.receive(context, header, &packet.body) {
+            return self.join.keep_waiting(context);
+        }
         if let Body::JoinAck { via, .. } = &packet.body
             && self.join.is_seed(via)
         {
@@ -125,6 +130,9 @@ impl Gossip {
                 self.learn(record);
             }
         }
+        if matches!(body, Body::Ack { .. } | Body::PingRes { .. }) {
+            self.context.change_path(header.from, Path::answered);
+        }
         self.heard(header);
         // Before it has announced itself, a node only handles answers to its joins.
         if self.context.announced || matches!(body, Body::JoinAck { .. }) {
@@ -155,7 +163,7 @@ impl Gossip {
         if header.digest == context.table.digest() {
             let limit = context.retransmit_limit();
             context.rumors.note_matching_digest(limit);
-        } else {
+        } else if context.helper_for(header.from).is_none() {
             self.sync.consider(context, &header.address);
         }
     }

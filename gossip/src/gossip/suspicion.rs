@@ -53,13 +53,13 @@ impl Suspicion {
 }
 
 /// Makes this node, and helpers with the same result, accusers of a member that has not answered a
-/// probe.
+/// probe. `refused_at` is when its address was found to refuse connections.
 pub(super) fn suspect(
     context: &mut Context,
     (id, nonce): (NodeId, u64),
     accusers: BTreeSet<NodeId>,
     probed_at: Duration,
-    refused: bool,
+    refused_at: Option<Duration>,
 ) {
     let Some(entry) = context.table.get(id) else {
         return;
@@ -72,11 +72,11 @@ pub(super) fn suspect(
     record.accusers = accusers.into_iter().take(MAX_ACCUSERS).collect();
     // This change concerns no other mechanism.
     context.merge(&record);
-    let until = context.now + context.config.refused_suspicion;
+    let until = refused_at.map(|at| at + context.config.refused_suspicion);
     let entry = context.table.get_mut(id);
     if let Some(suspicion) = entry.and_then(|entry| entry.suspicion.as_mut()) {
         suspicion.probed_at.get_or_insert(probed_at);
-        if refused {
+        if let Some(until) = until {
             suspicion.refused_until.get_or_insert(until);
         }
     }

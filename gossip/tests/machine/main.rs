@@ -1,5 +1,7 @@
 //! Tests of the membership with many nodes on a simulated network.
 
+mod addresses;
+mod cuts;
 mod faults;
 mod joining;
 mod lateness;
@@ -7,3 +9,4 @@ mod link_activity;
 mod network;
 mod reconnects;
 mod records;
+mod replays;

@@ -61,6 +61,12 @@ pub(crate) struct Network {
     loss_percent: u32,
     damage_percent: u32,
     drops: Option<Filter>,
+    /// Whether a cut refuses connections, instead of only losing packets.
+    pub(crate) rejects: bool,
+    /// All packets since this was set.
+    pub(crate) recorded: Option<Vec<Vec<u8>>>,
+    /// Further addresses of processes.
+    pub(crate) aliases: BTreeMap<String, String>,
     pub(crate) config: Config,
     pub(crate) names: BTreeMap<String, Vec<String>>,
     /// The process that gets the packets from one address to a load balancer.
@@ -81,6 +87,9 @@ impl Network {
             loss_percent: 0,
             damage_percent: 0,
             drops: None,
+            rejects: false,
+            recorded: None,
+            aliases: BTreeMap::new(),
             config: Config::local(),
             names: BTreeMap::new(),
             balanced: BTreeMap::new(),
@@ -351,7 +360,12 @@ impl Network {
         assert!(packet.len() <= zmesh_gossip::MAX_PACKET_OUT);
         let behind = self.balanced.get(&(from.into(), to.clone()));
         let to = behind.cloned().unwrap_or(to);
-        if self.refusing.contains(&to) {
+        if let Some(recorded) = &mut self.recorded {
+            recorded.push(packet.clone());
+        }
+        let drops = self.drops.as_ref();
+        let cut = drops.is_some_and(|drops| drops(from, &to, &decoded.body));
+        if self.refusing.contains(&to) || cut && self.rejects {
             let now = self.now;
             // The node is notified in the next step, like by a socket.
             let node = self.nodes.get_mut(from).unwrap();
@@ -359,10 +373,7 @@ impl Network {
             self.drain(from);
             return;
         }
-        let cut = self
-            .drops
-            .as_ref()
-            .is_some_and(|drops| drops(from, &to, &decoded.body));
+        let to = self.aliases.get(&to).cloned().unwrap_or(to);
         if cut || self.rng.random_range(0..100) < self.loss_percent {
             return;
         }

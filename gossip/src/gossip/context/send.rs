@@ -3,8 +3,6 @@
 use alloc::borrow::ToOwned;
 use alloc::vec::Vec;
 
-use rand::seq::SliceRandom;
-
 use super::Context;
 use crate::codec::encode;
 use crate::id::NodeId;
@@ -35,6 +33,10 @@ impl Context {
         };
         let to = entry.member.gossip.clone();
         let claim = (entry.member.state != State::Alive).then(|| entry.aged(self.now));
+        if matches!(body, Body::Ping { .. } | Body::PingReq { .. }) {
+            let now = self.now;
+            self.change_path(id, |path| path.asked(now));
+        }
         let mut records = self.news(load);
         records.extend(claim);
         self.emit(&to, body, records);
@@ -65,8 +67,12 @@ impl Context {
 
     /// Sends exactly these records.
     pub(crate) fn emit(&mut self, to: &str, body: Body, records: Vec<Member>) {
+        self.emit_as(self.header(), to, body, records);
+    }
+
+    pub(crate) fn header(&self) -> Header {
         let me = self.me();
-        let header = Header {
+        Header {
             cluster: self.cluster_hash,
             from: self.id,
             epoch: me.epoch,
@@ -75,7 +81,10 @@ impl Context {
             address: me.gossip.clone(),
             digest: self.table.digest(),
             view: self.view.hash(),
-        };
+        }
+    }
+
+    pub(crate) fn emit_as(&mut self, header: Header, to: &str, body: Body, records: Vec<Member>) {
         let kind = body.kind() as usize;
         let packet = encode(&Packet {
             version: PROTOCOL_VERSION,
@@ -88,14 +97,6 @@ impl Context {
         self.stats.sent_bytes_by[kind] += packet.len() as u64;
         let to = to.to_owned();
         self.output(Output::Send { to, packet });
-    }
-
-    /// Picks up to `count` random members that are alive and not suspect, without `except`.
-    pub(crate) fn pick(&mut self, count: usize, except: Option<NodeId>) -> Vec<NodeId> {
-        let unfit = |id: &NodeId| except == Some(*id) || self.table.suspects().contains(id);
-        let mut fit: Vec<NodeId> = self.table.others().filter(|id| !unfit(id)).collect();
-        let (chosen, _) = fit.partial_shuffle(&mut self.rng, count);
-        chosen.to_vec()
     }
 
     /// 3 × ceil(log2(N + 1)): how often each update is sent.

@@ -1,0 +1,81 @@
+//! Chooses members that this node can reach, and helpers for those that it cannot. In a large mesh,
+//! a random choice would miss the only member that reaches both sides of a cut.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use rand::seq::SliceRandom;
+
+use super::Context;
+use crate::id::NodeId;
+use crate::path::Path;
+
+/// How many members a search for a helper asks: half of the connections that a driver keeps.
+const SEARCH_WIDTH: usize = 64;
+/// The average time between two searches, and how much of it a node can save up.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
+const SEARCH_BURST: Duration = Duration::from_secs(2);
+
+impl Context {
+    pub(crate) fn path(&self, id: NodeId) -> Path {
+        self.table.get(id).map(|it| it.path).unwrap_or_default()
+    }
+
+    pub(crate) fn change_path(&mut self, id: NodeId, change: impl FnOnce(&mut Path)) {
+        if let Some(entry) = self.table.get_mut(id) {
+            change(&mut entry.path);
+        }
+    }
+
+    /// Whether a member answers this node directly, as far as is known.
+    pub(crate) fn reaches(&self, id: NodeId) -> bool {
+        let (entry, least) = (self.table.get(id), self.config.probe_window);
+        entry.is_some_and(|it| !it.refuses && !it.path.is_silent(least, self.now))
+    }
+
+    /// A helper has reached a member before this node did.
+    pub(crate) fn got_through(&mut self, helper: NodeId, target: NodeId) {
+        self.last_helper = Some(helper);
+        self.change_path(target, |path| path.set_helper(Some(helper)));
+    }
+
+    /// The helper that last got through to a member, unless it is gone.
+    pub(crate) fn helper_for(&self, id: NodeId) -> Option<NodeId> {
+        let helper = self.path(id).helper();
+        helper.filter(|&it| self.table.is_live(it) && !self.table.refuses(it))
+    }
+
+    /// The helpers that last got through to this member, and to any.
+    pub(crate) fn proven_helpers(&self, id: NodeId) -> Vec<NodeId> {
+        let own = self.helper_for(id);
+        let is_other = |&it: &NodeId| it != id && Some(it) != own && self.table.is_live(it);
+        let any = self.last_helper.filter(is_other);
+        own.into_iter().chain(any).collect()
+    }
+
+    /// Picks up to `count` random members that are alive and not suspect, without `except`. Those
+    /// that this node reaches come first.
+    pub(crate) fn pick(&mut self, count: usize, except: &[NodeId]) -> Vec<NodeId> {
+        let unfit = |id: &NodeId| except.contains(id) || self.table.suspects().contains(id);
+        let fit = self.table.others().filter(|id| !unfit(id));
+        let (reached, silent): (Vec<_>, Vec<_>) = fit.partition(|&id| self.reaches(id));
+        let mut chosen = Vec::new();
+        for mut group in [reached, silent] {
+            let (more, _) = group.partial_shuffle(&mut self.rng, count - chosen.len());
+            chosen.extend_from_slice(more);
+        }
+        chosen
+    }
+
+    /// Picks the members for a search, or `None` if there were too many searches recently.
+    pub(crate) fn pick_for_search(&mut self, except: &[NodeId]) -> Option<Vec<NodeId>> {
+        let chosen = self.pick(SEARCH_WIDTH, except);
+        if !chosen.is_empty() {
+            if self.searched_until > self.now + SEARCH_BURST {
+                return None;
+            }
+            self.searched_until = self.searched_until.max(self.now) + SEARCH_INTERVAL;
+        }
+        Some(chosen)
+    }
+}

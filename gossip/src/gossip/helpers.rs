@@ -1,0 +1,131 @@
+//! The helpers of one probe, and their results.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use super::context::Context;
+use crate::id::NodeId;
+use crate::packet::{Body, Outcome};
+
+/// A few helpers are asked first. If none gets through, a search asks the other members. Each is
+/// asked once, and only the results of those that were asked count.
+#[derive(Debug)]
+pub(super) struct Helpers {
+    seq: u32,
+    target: NodeId,
+    nonce: u64,
+    results: BTreeMap<NodeId, Option<Outcome>>,
+    first: Vec<NodeId>,
+    has_searched: bool,
+}
+
+impl Helpers {
+    pub(super) fn new(seq: u32, target: NodeId, nonce: u64) -> Self {
+        Self {
+            seq,
+            target,
+            nonce,
+            results: BTreeMap::new(),
+            first: Vec::new(),
+            has_searched: false,
+        }
+    }
+
+    /// Asks the helpers that got through before, and random ones.
+    pub(super) fn ask_first(&mut self, context: &mut Context) {
+        if !self.results.is_empty() {
+            return;
+        }
+        context.stats.probes_indirect += 1;
+        let (mut first, count) = (context.proven_helpers(self.target), context.config.helpers);
+        first.truncate(count);
+        let except = [&first[..], &[self.target]].concat();
+        first.extend(context.pick(count - first.len(), &except));
+        for &helper in &first {
+            self.ask(context, helper, context.config.piggyback_bytes);
+        }
+        self.first = first;
+    }
+
+    /// Asks a helper that has just got through to another member, if this probe needs one, too.
+    pub(super) fn ask_also(&mut self, context: &mut Context, helper: NodeId) {
+        if !self.results.is_empty() && helper != self.target {
+            self.ask(context, helper, 0);
+        }
+    }
+
+    /// Asks the other members. These packets carry no news, because most may be lost.
+    pub(super) fn search(&mut self, context: &mut Context) {
+        let except = Vec::from_iter(self.results.keys().copied().chain([self.target]));
+        // A member that has handed everything off is expected to stop.
+        let target = context.table.get(self.target).map(|entry| &entry.member);
+        let is_needed = target.is_some_and(|it| it.is_live() && !it.has_handed_off());
+        let chosen = match is_needed && !self.first.is_empty() {
+            true => context.pick_for_search(&except),
+            false => Some(Vec::new()),
+        };
+        self.has_searched = chosen.is_some();
+        for helper in chosen.into_iter().flatten() {
+            self.ask(context, helper, 0);
+        }
+    }
+
+    /// Notes a result. Returns `false` if the helper was not asked.
+    pub(super) fn answered(&mut self, helper: NodeId, outcome: Outcome) -> bool {
+        let result = self.results.get_mut(&helper);
+        result.map(|result| *result = Some(outcome)).is_some()
+    }
+
+    /// Whether one of the first helpers has not answered.
+    pub(super) fn lacks_answer(&self) -> bool {
+        self.first.iter().any(|id| self.results[id].is_none())
+    }
+
+    /// The helpers whose result confirms a suspicion.
+    pub(super) fn accusers(&self) -> impl Iterator<Item = NodeId> {
+        let confirms = |it: Outcome| it != Outcome::Nack { healthy: false };
+        let results = self.results.iter();
+        results.filter_map(move |(&id, result)| result.is_some_and(confirms).then_some(id))
+    }
+
+    pub(super) fn any_was_refused(&self) -> bool {
+        self.results.keys().any(|&id| self.was_refused(id))
+    }
+
+    /// Whether the target refuses this node and a helper, or this node alone if there is no helper
+    /// to ask. If a helper got through before, only its result counts.
+    pub(super) fn confirm_refusal(&self, context: &Context) -> bool {
+        let refuses = |&id: &NodeId| context.table.refuses(id);
+        refuses(&self.target)
+            && match context.helper_for(self.target) {
+                Some(helper) => self.was_refused(helper),
+                None => self.any_was_refused() || self.results.keys().all(refuses),
+            }
+    }
+
+    /// Whether no member is left that could get through.
+    pub(super) fn all_were_refused(&self, context: &Context) -> bool {
+        let is_over = |&id: &NodeId| self.was_refused(id) || !context.reaches(id);
+        self.has_searched && self.results.keys().all(is_over)
+    }
+
+    fn was_refused(&self, helper: NodeId) -> bool {
+        let result = self.results.get(&helper);
+        matches!(result, Some(Some(Outcome::Refused | Outcome::WrongTarget)))
+    }
+
+    fn ask(&mut self, context: &mut Context, helper: NodeId, load: usize) {
+        let entry = context.table.get(self.target);
+        let Some(entry) = entry.filter(|_| !self.results.contains_key(&helper)) else {
+            return;
+        };
+        let body = Body::PingReq {
+            seq: self.seq,
+            target: self.target,
+            nonce: self.nonce,
+            address: entry.member.gossip.clone(),
+        };
+        self.results.insert(helper, None);
+        context.send_member_load(helper, body, load);
+    }
+}
