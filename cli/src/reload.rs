@@ -10,7 +10,8 @@ use crate::settings::catalogue::SETTINGS;
 use crate::settings::{Settings, Sources, print};
 
 /// Settings that a running node can change. All others need a restart.
-pub(crate) const RELOADED: [&str; 22] = [
+pub(crate) const RELOADED: [&str; 23] = [
+    "seed",
     "queue-size",
     "queue-budget",
     "queue-policy",

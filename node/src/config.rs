@@ -51,7 +51,8 @@ pub struct Config {
     /// How long the node waits for its seeds before it starts alone. A node that is alone serves
     /// clients, but their messages do not reach the mesh.
     pub join_timeout: Duration,
-    /// The weight on the ring: the share of the topics relative to other members, 1 to 16.
+    /// The weight on the ring: the share of the topics relative to other members, 0 to 16. With
+    /// 0, the node is neither owner nor replica while another one can be.
     pub weight: u8,
     /// A label for nodes that can fail together. Replicas go to another zone.
     pub zone: String,

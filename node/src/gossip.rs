@@ -1,5 +1,6 @@
 //! Gossip: runs the membership protocol on its own thread.
 
+mod address;
 mod commands;
 mod driver;
 mod inbox;
@@ -10,7 +11,7 @@ mod socket;
 pub mod view;
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -18,6 +19,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use zmesh_gossip::{Config, Gossip as Machine, InvalidMember, Me, NodeId};
 
+use self::address::OwnAddress;
 use self::commands::Command;
 pub(crate) use self::commands::GossipCommands;
 use self::driver::Driver;
@@ -42,6 +44,8 @@ pub(crate) struct Settings {
     pub(crate) port: u16,
     /// The host that others connect to, with IPv6 addresses in brackets.
     pub(crate) host: String,
+    /// Whether the node has chosen `host` itself, and may change it.
+    pub(crate) is_host_automatic: bool,
     /// The port that they connect to, if it is not the bound one.
     pub(crate) advertised_port: Option<u16>,
     /// Gossip addresses to join through, and how long to wait for them.
@@ -113,12 +117,7 @@ pub(crate) struct Identity {
 
 /// Binds the gossip socket and starts the thread. The socket is listening when this returns.
 pub(crate) fn start(settings: Settings) -> Result<Gossip, StartError> {
-    let wanted = SocketAddr::new(settings.bind, settings.port);
-    let listener = listen(wanted).map_err(|reason| StartError::Bind {
-        address: settings.bind,
-        port: settings.port,
-        reason,
-    })?;
+    let listener = bind(settings.bind, settings.port)?;
     let (host, port) = (settings.host, listener.local_addr()?.port());
     let address = format!("{host}:{}", settings.advertised_port.unwrap_or(port));
     let me = Me {
@@ -132,7 +131,8 @@ pub(crate) fn start(settings: Settings) -> Result<Gossip, StartError> {
         gossip: address.clone(),
         link: settings.link,
         zone: settings.zone,
-        weight: settings.weight,
+        // Older nodes reject 0. Such a node stays off the ring through its role.
+        weight: settings.weight.max(1),
         versions: settings.versions,
     };
     let identity = Identity {
@@ -140,7 +140,7 @@ pub(crate) fn start(settings: Settings) -> Result<Gossip, StartError> {
         epoch: me.epoch,
         nonce: me.nonce,
     };
-    let seeds = settings.seeds.join(",");
+    let seeds = settings.seeds.clone();
     let config = Config {
         partitions: settings.partitions,
         join_patience: settings.join_timeout,
@@ -163,6 +163,7 @@ pub(crate) fn start(settings: Settings) -> Result<Gossip, StartError> {
         wake: wake_out,
         received,
         guards: settings.guards,
+        address: OwnAddress::new(settings.bind, settings.is_host_automatic),
     };
     let outputs = driver::Outputs {
         events: settings.events,
@@ -183,8 +184,16 @@ pub(crate) fn start(settings: Settings) -> Result<Gossip, StartError> {
     })
 }
 
+fn bind(address: IpAddr, port: u16) -> Result<TcpListener, StartError> {
+    listen(SocketAddr::new(address, port)).map_err(|reason| StartError::Bind {
+        address,
+        port,
+        reason,
+    })
+}
+
 impl Gossip {
-    /// The advertised `host:port` of the gossip socket.
+    /// The advertised `host:port` of the gossip socket at the start.
     pub(crate) fn address(&self) -> &str {
         &self.address
     }

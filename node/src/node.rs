@@ -1,5 +1,6 @@
 //! Starts and stops a node: its listeners, its threads, and the channels between them.
 
+mod addresses;
 mod data;
 mod latch;
 mod memory;
@@ -21,6 +22,7 @@ use zmesh_core::mesh::Instance;
 use zmesh_core::wire;
 use zmesh_partition::PARTITIONS;
 
+use self::addresses::Addresses;
 use self::data::DataThread;
 use self::latch::Latch;
 use self::memory::log_memory;
@@ -86,10 +88,8 @@ pub struct Fatal(String);
 /// A running node. It keeps running if this is dropped; see [`Node::stop_handle`].
 pub struct Node {
     name: String,
-    client: String,
+    addresses: Addresses,
     client_port: u16,
-    gossip: String,
-    link: String,
     status: Arc<Latch>,
     stop: StopHandle,
     reload: ReloadHandle,
@@ -132,6 +132,7 @@ impl Node {
             bind: config.bind,
             port: config.gossip_port.or(config.port_after(1)).unwrap_or(0),
             host,
+            is_host_automatic: config.advertise.is_none() && config.bind.is_unspecified(),
             advertised_port: ports.map(|it| it[1]),
             seeds: config.seeds.clone(),
             join_timeout: config.join_timeout,
@@ -164,10 +165,8 @@ impl Node {
         };
         Ok(Self {
             name: started.config.name.clone(),
-            client: started.client.clone(),
+            addresses: Addresses::new(&started.client, &started.gossip, &started.link),
             client_port,
-            gossip: started.gossip.address().to_string(),
-            link: started.link.clone(),
             control: spawn_control(started, Arc::clone(&status), stop.clone())?,
             status,
             stop,
@@ -180,9 +179,10 @@ impl Node {
         &self.name
     }
 
-    /// The advertised `host:port` for clients and HTTP.
+    /// The advertised `host:port` for clients and HTTP. Like the other addresses, it is that of
+    /// the start, or of the first return from [`Self::wait_ready`].
     pub fn client(&self) -> &str {
-        &self.client
+        self.addresses.client()
     }
 
     /// The bound port for clients and HTTP.
@@ -192,22 +192,24 @@ impl Node {
 
     /// The advertised `host:port` of the gossip socket.
     pub fn gossip(&self) -> &str {
-        &self.gossip
+        self.addresses.gossip()
     }
 
     /// The advertised `host:port` for links.
     pub fn link(&self) -> &str {
-        &self.link
+        self.addresses.link()
     }
 
     /// Waits until the node accepts messages. Returns `false` if it was stopped before.
     pub fn wait_ready(&self) -> Result<bool, Fatal> {
-        self.status.wait(|status| match &status.ended {
+        let is_ready = self.status.wait(|status| match &status.ended {
             Some(Err(fatal)) => Some(Err(fatal.clone())),
             Some(Ok(())) => Some(Ok(false)),
             None if status.ready => Some(Ok(true)),
             None => status.draining.map(|_| Ok(false)),
-        })
+        });
+        self.addresses.note_ready();
+        is_ready
     }
 
     /// Waits until the node drains, and gives the longest time that this may take; `None` if the

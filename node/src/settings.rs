@@ -7,10 +7,11 @@ mod checks;
 mod endpoints;
 mod limits;
 mod links;
+pub(crate) mod route;
 mod security;
 mod tls;
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ pub use zmesh_core::settings::{
 };
 
 pub(crate) use self::checks::bracketed;
-use self::checks::{NAME_RULE, check_table, is_host_and_port, is_name, own_address, require};
+use self::checks::{NAME_RULE, check_table, is_host_and_port, is_name, require};
 use self::endpoints::check_endpoints;
 pub use self::endpoints::{
     Endpoint, EndpointAddress, MAX_ENDPOINT_CREDIT, MAX_ENDPOINTS, Role, SocketType,
@@ -52,7 +53,8 @@ pub struct NodeConfig {
     pub gossip_port: Option<u16>,
     /// Port for links from other nodes; `port + 2` if unset (a free one if `port` is 0).
     pub link_port: Option<u16>,
-    /// The host that other nodes connect to; the bound address if unset.
+    /// The host that other nodes connect to; the bound address if unset. If that is a wildcard,
+    /// the node chooses an address at which its peers reach it.
     pub advertise: Option<String>,
     /// The ports for clients, gossip and links that others connect to, if a port mapping leads from
     /// them to the bound ones.
@@ -65,7 +67,8 @@ pub struct NodeConfig {
     /// How long the node waits for its seeds before it starts alone. A node that is alone serves
     /// clients, but their messages do not reach the mesh.
     pub join_timeout: Duration,
-    /// The weight on the ring: the share of the topics relative to other members, 1 to 16.
+    /// The weight on the ring: the share of the topics relative to other members, 0 to 16. With
+    /// 0, the node is neither owner nor replica while another one can be.
     pub weight: u8,
     /// A label for nodes that can fail together. Replicas go to another zone.
     pub zone: String,
@@ -183,11 +186,17 @@ impl NodeConfig {
         let limits = &self.limits;
         require("name", is_name(&self.name), NAME_RULE)?;
         require("cluster", is_name(&self.cluster), NAME_RULE)?;
-        require("weight", (1..=16).contains(&self.weight), "1 to 16")?;
+        require("weight", self.weight <= 16, "0 to 16")?;
         let zone = self.zone.len() <= 64 && !self.zone.contains(char::is_control);
         require("zone", zone, "at most 64 bytes, without control characters")?;
         let seeds = self.seeds.iter().all(|seed| is_host_and_port(seed));
         require("seed", seeds, "HOST:PORT of another node's gossip address")?;
+        let seeds = zmesh_gossip::Config::local().check_seeds(&self.seeds);
+        require(
+            "seed",
+            seeds.is_ok(),
+            "at most 64 addresses, each as HOST:PORT",
+        )?;
         let advertise = self
             .advertise
             .as_deref()
@@ -261,7 +270,7 @@ impl NodeConfig {
         (self.port != 0).then(|| self.port.saturating_add(offset))
     }
 
-    /// The host that others connect to, with IPv6 addresses in brackets.
+    /// The host that others connect to at first, with IPv6 addresses in brackets.
     pub(crate) fn advertised_host(&self) -> Result<String, ConfigError> {
         if let Some(host) = &self.advertise {
             return Ok(bracketed(host));
@@ -269,7 +278,15 @@ impl NodeConfig {
         if !self.bind.is_unspecified() {
             return Ok(bracketed(&self.bind.to_string()));
         }
-        let address = own_address(self.bind).map_err(|_| ConfigError {
+        let to_seed = || {
+            let seeds = self.seeds.iter().filter_map(|it| it.to_socket_addrs().ok());
+            let mut sources = seeds
+                .flatten()
+                .filter_map(|it| route::source(self.bind, Some(it)));
+            sources.find(|ip| !ip.is_loopback())
+        };
+        let address = route::source(self.bind, None).or_else(to_seed);
+        let address = address.ok_or_else(|| ConfigError {
             setting: "advertise",
             problem: format!(
                 "binding to {} does not give an address that others can reach: name the host",

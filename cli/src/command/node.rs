@@ -31,7 +31,7 @@ Examples:
   zmesh node --print-config > zmesh.toml            writes all settings to a file
 
 Every flag is also a key of the file and a variable: --queue-size, queue-size, ZMESH_QUEUE_SIZE.
-Flags override variables, and variables override the file. After a SIGHUP, the node reloads
+Flags override variables, and variables override the file. After a SIGHUP, the node reloads seed,
 queue-size, queue-budget, queue-policy, queue, topic, kept-size, service, work-queue, drain-timeout,
 link-compression, http-host, endpoint, log and all settings under Security, with the files of keys
 and clients. If another setting has changed, it changes nothing, and logs the reason.

@@ -110,13 +110,13 @@ pub(crate) const SETTINGS: [Setting; 44] = [
     },
     Setting {
         name: "weight",
-        value_name: "1..16",
+        value_name: "0..16",
         help: "Share of services, work queues and topics with one order relative to other nodes",
         heading: IDENTITY,
         repeated: false,
         apply: |s, given| {
             given
-                .number(1..=16)
+                .number(0..=16)
                 .map(|weight| s.node.weight = weight as u8)
         },
         show: |s| number(s.node.weight),

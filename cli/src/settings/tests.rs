@@ -124,7 +124,7 @@ fn a_wrong_value_of_the_file_is_refused_with_its_line_and_what_is_allowed() {
     for (file, expected) in [
         (
             "weight = 99",
-            "1: weight = 99: must be a whole number from 1 to 16",
+            "1: weight = 99: must be a whole number from 0 to 16",
         ),
         (
             "\nport = \"http\"",
@@ -179,8 +179,8 @@ fn an_unknown_variable_is_refused_with_the_nearest_name() {
 #[test]
 fn a_wrong_variable_or_flag_is_named_in_the_error() {
     assert_eq!(
-        complaint("", &[("ZMESH_WEIGHT", "0")], &[]),
-        "ZMESH_WEIGHT=0: must be a whole number from 1 to 16"
+        complaint("", &[("ZMESH_WEIGHT", "17")], &[]),
+        "ZMESH_WEIGHT=17: must be a whole number from 0 to 16"
     );
     assert_eq!(
         complaint("", &[], &[("max-frames", "many")]),

@@ -19,7 +19,7 @@ fn a_wrong_value_ends_with_exit_code_2_and_what_is_allowed() {
     assert_eq!(run.code, Some(2));
     assert_eq!(
         run.stderr,
-        "error: --weight 99: must be a whole number from 1 to 16\n"
+        "error: --weight 99: must be a whole number from 0 to 16\n"
     );
 }
 

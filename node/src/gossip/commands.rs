@@ -52,6 +52,7 @@ struct Marks {
     /// data.
     signs: Mutex<Option<(Instant, BTreeMap<u64, Duration>)>>,
     role: Mutex<Option<Role>>,
+    seeds: Mutex<Option<Vec<String>>>,
     leaving: AtomicBool,
     handed_on: AtomicBool,
 }
@@ -59,6 +60,7 @@ struct Marks {
 /// Commands since the last call.
 pub(super) struct Asked {
     pub(super) role: Option<Role>,
+    pub(super) seeds: Option<Vec<String>>,
     pub(super) leaving: bool,
     pub(super) handed_on: bool,
 }
@@ -93,7 +95,13 @@ impl GossipCommands {
 
     /// Announces whether this node owns partitions.
     pub(crate) fn set_role(&self, role: Role) {
-        *self.role() = Some(role);
+        *lock(&self.marks.role) = Some(role);
+        self.waker.wake();
+    }
+
+    /// Replaces the seeds.
+    pub(crate) fn set_seeds(&self, seeds: Vec<String>) {
+        *lock(&self.marks.seeds) = Some(seeds);
         self.waker.wake();
     }
 
@@ -135,26 +143,16 @@ impl GossipCommands {
     /// does not wake the thread, which reads it before any decision that depends on it.
     pub(crate) fn link_activity(&self, ago: BTreeMap<u64, Duration>) {
         // The old value is freed after the lock is released.
-        let before = self.signs().replace((Instant::now(), ago));
+        let before = lock(&self.marks.signs).replace((Instant::now(), ago));
         drop(before);
     }
 
     /// The signs of life since the last call.
     pub(super) fn latest_signs(&self) -> Option<BTreeMap<u64, Duration>> {
-        let (at, mut ago) = self.signs().take()?;
+        let (at, mut ago) = lock(&self.marks.signs).take()?;
         let since = at.elapsed();
         ago.values_mut().for_each(|ago| *ago += since);
         Some(ago)
-    }
-
-    fn signs(&self) -> MutexGuard<'_, Option<(Instant, BTreeMap<u64, Duration>)>> {
-        let signs = self.marks.signs.lock();
-        signs.unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn role(&self) -> MutexGuard<'_, Option<Role>> {
-        let role = self.marks.role.lock();
-        role.unwrap_or_else(PoisonError::into_inner)
     }
 
     fn age_ms(&self) -> u64 {
@@ -203,7 +201,8 @@ impl GossipCommands {
     pub(super) fn asked(&self) -> Asked {
         let take = |mark: &AtomicBool| mark.swap(false, Ordering::AcqRel);
         Asked {
-            role: self.role().take(),
+            role: lock(&self.marks.role).take(),
+            seeds: lock(&self.marks.seeds).take(),
             leaving: take(&self.marks.leaving),
             handed_on: take(&self.marks.handed_on),
         }
@@ -215,9 +214,13 @@ impl Waker {
         if self.awake.swap(true, Ordering::AcqRel) {
             return;
         }
-        let socket = self.socket.lock().unwrap_or_else(PoisonError::into_inner);
+        let socket = lock(&self.socket);
         if let Err(error) = socket.send(zmq::Message::new(), zmq::DONTWAIT) {
             tracing::debug!(%error, "cannot wake the gossip thread");
         }
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -11,6 +11,7 @@ use zmesh_gossip::{Gossip, NodeId, Output, Refusal};
 use zmq::{Context, Socket};
 
 use super::StartError;
+use super::address::OwnAddress;
 use super::commands::{Command, GossipCommands};
 use super::inbox::Inbox;
 use super::log::{emit_event, log_refused, log_refused_other};
@@ -37,6 +38,7 @@ pub(super) struct Inputs {
     pub(super) wake: Socket,
     pub(super) received: Receiver<Command>,
     pub(super) guards: Guards,
+    pub(super) address: OwnAddress,
 }
 
 /// The outputs of the thread.
@@ -71,7 +73,7 @@ pub(super) struct Driver {
     /// A seed has refused this node.
     refused: bool,
     /// As given, for the log.
-    seeds: String,
+    seeds: Vec<String>,
     /// Packets were left for the next turn.
     more: bool,
 }
@@ -102,7 +104,7 @@ impl Driver {
         inputs: Inputs,
         commands: GossipCommands,
         outputs: Outputs,
-        seeds: String,
+        seeds: Vec<String>,
     ) -> Result<Self, StartError> {
         let lookup = Lookup::start(&commands)?;
         let Outputs {
@@ -148,6 +150,9 @@ impl Driver {
                     .observe(&GOSSIP_LAG, self.turn.late(now));
                 self.machine.handle_timeout(now);
             }
+            if self.inputs.address.check_if_due(&mut self.machine, now) {
+                self.peers.close_all();
+            }
             self.turn = Turn::planned(self.machine.next_deadline(), now);
             self.take_outputs();
             let now = self.now();
@@ -170,6 +175,7 @@ impl Driver {
 
     fn sleep(&mut self) {
         let until = self.machine.next_deadline().min(self.next_publish);
+        let until = until.min(self.inputs.address.deadline());
         let until = self.stop_at.map_or(until, |at| until.min(at));
         // Rounded up, or the thread would spin through the last part of a millisecond.
         let wait = until.saturating_sub(self.now()).as_micros().div_ceil(1000);
@@ -191,6 +197,9 @@ impl Driver {
             self.machine.handle_link_activity(ago, now);
         }
         let asked = self.commands.asked();
+        if let Some(seeds) = asked.seeds.filter(|seeds| *seeds != self.seeds) {
+            self.set_seeds(seeds, now);
+        }
         if asked.leaving {
             self.machine.set_leaving(now);
         }
@@ -203,6 +212,16 @@ impl Driver {
         while let Ok(command) = self.inputs.received.try_recv() {
             self.take_command(command);
         }
+    }
+
+    fn set_seeds(&mut self, seeds: Vec<String>, now: Duration) {
+        if self.machine.set_seeds(seeds.clone(), now).is_err() {
+            return tracing::warn!("the old seeds stay: give at most 64, each as HOST:PORT");
+        }
+        self.inputs
+            .address
+            .warn_of_loopback(&self.machine.silent_seeds());
+        self.seeds = seeds;
     }
 
     fn take_command(&mut self, command: Command) {
@@ -274,22 +293,7 @@ impl Driver {
                     self.publish_soon(Duration::ZERO);
                 }
                 Output::Joined { alone } => {
-                    match (alone, self.seeds.as_str()) {
-                        (false, _) => tracing::info!("joined"),
-                        (true, seeds) if self.refused => tracing::warn!(
-                            seeds,
-                            "alone: no seed lets this node in. They are tried for ever"
-                        ),
-                        (true, "") => {
-                            tracing::info!("no seeds given: alone until other nodes join")
-                        }
-                        (true, seeds) => tracing::warn!(
-                            seeds,
-                            "alone: no seed answers. A seed is another node's gossip address, \
-                             its client port + 1. If its mesh has a key, this node needs it, too: \
-                             --key. They are tried for ever"
-                        ),
-                    }
+                    self.log_joined(alone);
                     self.joined = true;
                     self.publish_soon(Duration::ZERO);
                 }
@@ -310,6 +314,30 @@ impl Driver {
                 Output::Departed => self.departed = true,
                 Output::Event(event) => emit_event(&self.events, &event),
             }
+        }
+    }
+
+    fn log_joined(&self, alone: bool) {
+        let seeds = self.seeds.join(",");
+        if !alone {
+            tracing::info!("joined");
+        } else if self.refused {
+            tracing::warn!(
+                seeds,
+                "alone: no seed lets this node in. They are tried for ever"
+            );
+        } else if seeds.is_empty() {
+            tracing::info!("no seeds given: alone until other nodes join");
+        } else {
+            tracing::warn!(
+                seeds,
+                "alone: no seed answers. A seed is another node's gossip address, its client port \
+                 + 1. On another host, it needs --bind. If its mesh has a key, this node needs \
+                 it, too: --key. They are tried for ever"
+            );
+            self.inputs
+                .address
+                .warn_of_loopback(&self.machine.silent_seeds());
         }
     }
 

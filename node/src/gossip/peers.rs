@@ -160,6 +160,11 @@ impl Peers {
         });
     }
 
+    /// Closes all connections, because they may use an address that this host no longer has.
+    pub(super) fn close_all(&mut self) {
+        self.peers.clear();
+    }
+
     /// Sockets to poll: all monitors, and connections with waiting packets.
     pub(super) fn poll_items(&self) -> impl Iterator<Item = zmq::PollItem<'_>> {
         self.peers.values().flat_map(|peer| {

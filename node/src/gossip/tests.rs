@@ -23,6 +23,7 @@ fn settings(name: &str, seeds: &[&str]) -> Settings {
         host: "127.0.0.1".into(),
         seeds: seeds.iter().map(|seed| (*seed).to_owned()).collect(),
         advertised_port: None,
+        is_host_automatic: false,
         join_timeout: Duration::from_secs(2),
         weight: 1,
         versions: (1, 1),

@@ -21,7 +21,7 @@ const WAITING: usize = 8;
 pub enum Reload {
     /// The settings have changed. The node applies `queue`, `queue_rules`, `topic_rules`,
     /// `service_rules`, `work_queue_rules`, `endpoints`, `security`, `drain_timeout`, `http_hosts`,
-    /// `link_compression` and the budget of queues.
+    /// `link_compression`, `seeds` and the budget of queues.
     Changed {
         /// All settings.
         config: Box<Config>,
@@ -126,6 +126,7 @@ async fn take_over(shared: &Shared, config: NodeConfig, changes: String) {
             hub.input(|core, now| settings::apply(&config, core, now));
             hub.compression.set(config.link_compression);
             hub.check_connections();
+            hub.gossip.set_seeds(config.seeds);
         })
         .await;
     let text = format!("{} has new settings: {changes}", shared.name);

@@ -1,7 +1,5 @@
 //! Checks for settings, and the notation of addresses.
 
-use std::net::{IpAddr, UdpSocket};
-
 use super::{ConfigError, MAX_RULES};
 
 /// Checks a list of rules, given by the name and the error of each. No two may have the same name.
@@ -20,19 +18,6 @@ pub(super) fn check_table(
         wrong.or_else(|| rules.iter().enumerate().find_map(twice))
     };
     problem.map_or(Ok(()), |problem| Err(ConfigError { setting, problem }))
-}
-
-/// The address that this host sends from, in the same family as `bind`. Nothing is sent: connecting
-/// a UDP socket only asks the routing table. The destinations are reserved for documentation.
-pub(super) fn own_address(bind: IpAddr) -> std::io::Result<IpAddr> {
-    let socket = UdpSocket::bind((bind, 0))?;
-    let outside = if bind.is_ipv4() {
-        "192.0.2.1:9"
-    } else {
-        "[2001:db8::1]:9"
-    };
-    socket.connect(outside)?;
-    Ok(socket.local_addr()?.ip())
 }
 
 pub(super) const NAME_RULE: &str = "1 to 64 bytes, without spaces or control characters";
