@@ -7,6 +7,7 @@
 mod admission;
 mod client_info;
 mod crossing;
+mod dialing;
 mod differing;
 mod disk;
 mod endpoints;
@@ -21,21 +22,24 @@ pub(crate) mod web;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use tokio::sync::{Notify, Semaphore, watch};
 use zmesh_core::core::{Core, Input};
+use zmesh_core::dialing::Dialing;
 use zmesh_core::life::Life;
 use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::output::Hop;
 use zmesh_core::pubsub::{LAST_CLIENT, Stats};
 use zmesh_core::stats::Amount;
+use zmesh_gossip::NodeId;
 
 pub(crate) use self::client_info::ClientInfo;
 pub(crate) use self::crossing::{Crossing, Direction};
+pub(crate) use self::dialing::Access;
 pub(crate) use self::differing::report;
 pub(crate) use self::disk::{Storage, store};
 pub(crate) use self::endpoints::{EndpointState, State};
@@ -86,6 +90,8 @@ pub(crate) struct Handle {
     pub(crate) received_at: Cell<Time>,
     /// The round-trip time of a link's last ping.
     pub(crate) rtt: Cell<Option<Time>>,
+    /// The address of the peer, if this node has dialed it directly.
+    pub(crate) address: Cell<Option<SocketAddr>>,
     /// Set if the connection must be closed.
     pub(crate) closing: Cell<bool>,
     /// Number of messages that a client has sent, of any kind.
@@ -179,6 +185,11 @@ pub(crate) struct Hub {
     pub(crate) drained: Arc<Notify>,
     core: RefCell<Core>,
     life: RefCell<Life>,
+    dialing: RefCell<Dialing>,
+    pub(crate) dialing_due: Notify,
+    /// The connections that this node relays now, and the bytes that it has relayed.
+    pub(crate) relaying: Cell<usize>,
+    pub(crate) relayed_bytes: Cell<u64>,
     storage: Option<Storage>,
     /// The deadline that the timer task waits for. `due` wakes it if there is an earlier one.
     alarm: Cell<Time>,
@@ -216,6 +227,10 @@ impl Hub {
         Self {
             core: RefCell::new(core),
             life: RefCell::new(Life::new(config.weight == 0)),
+            dialing: RefCell::new(Dialing::new(NodeId(handles.me.id))),
+            dialing_due: Notify::new(),
+            relaying: Cell::default(),
+            relayed_bytes: Cell::default(),
             drained: Arc::default(),
             storage,
             alarm: Cell::new(Time::ZERO),

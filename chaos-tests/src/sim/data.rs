@@ -10,7 +10,7 @@ use zmesh_core::core::{ClientKind, Core, Input};
 use zmesh_core::life::{Act, Connections, Event, Life};
 use zmesh_core::mesh::{ClientId, Instance};
 use zmesh_core::wire::Hello;
-use zmesh_gossip::{Member, NodeId};
+use zmesh_gossip::NodeId;
 use zmesh_node::auth::Guard;
 use zmesh_node::gossip::view::{Membership, View};
 
@@ -19,9 +19,9 @@ use super::Time;
 use super::clients::{Publisher, Subscriber};
 use super::disk::Disk;
 use super::gossiper::Gossiper;
-use super::links::{Links, Target};
+use super::links::Links;
 use super::network::{End, HostId};
-use super::outside::{Outside, host_of};
+use super::outside::Outside;
 use super::patterns::Program;
 use super::plan::Plan;
 use super::process::ProcessId;
@@ -237,7 +237,7 @@ impl Data {
             return Some(format!("undone, unacked, moving: {undone:?}"));
         }
         let tasks = self.core.queues().stats();
-        let is_alone = self.targets().is_empty();
+        let is_alone = self.links.is_alone();
         let open = tasks.ready + tasks.delayed + tasks.given + tasks.uncommitted;
         if open > 0 || tasks.unreplicated > 0 && !is_alone {
             return Some("tasks are not done, or not committed".into());
@@ -277,28 +277,7 @@ impl Data {
             .watch
             .topology(self.process, &topology, &self.view.membership, outside.now);
         self.life.handle_topology(&mut self.core, topology, now);
-        let targets = self.targets();
-        self.links.keep(targets, &mut self.core, now, outside);
-    }
-
-    fn targets(&self) -> Vec<Target> {
-        let members = self
-            .view
-            .membership
-            .members
-            .iter()
-            .map(|known| &known.member);
-        let counts = |member: &Member| self.core.router().has_member(Instance(member.nonce));
-        let is_target = |member: &&Member| member.is_live() || counts(member);
-        let others = members.filter(|member| member.id != self.id && is_target(member));
-        let target = |member: &Member| {
-            Some(Target {
-                instance: Instance(member.nonce),
-                host: host_of(&member.link)?,
-                address: member.link.clone(),
-            })
-        };
-        others.filter_map(target).collect()
+        self.links.keep(&self.view, &mut self.core, now, outside);
     }
 
     fn live(&mut self, now: Time, gossiper: &mut Gossiper, outside: &mut Outside<'_>) {

@@ -1,7 +1,9 @@
 //! The links of a simulated process, with the wire format and the rules of the node's `link/`.
 
+mod attempt;
 mod carrying;
 mod dial;
+mod relay;
 mod secure;
 
 use std::collections::{BTreeMap, HashMap};
@@ -10,17 +12,22 @@ use std::sync::Arc;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use zmesh_core::core::{Core, Input};
+use zmesh_core::dialing::{Attempt, Dialing, Failure, Route};
 use zmesh_core::mesh::Instance;
 use zmesh_core::wire::{self, Carried, Head, Hello, pubsub::Message};
+use zmesh_gossip::NodeId;
 use zmesh_node::auth::Guard;
-use zmesh_node::link::timing::{FIRST_PAUSE, PING_EVERY, REPLY_DELAY, SILENCE};
+use zmesh_node::gossip::view::View;
+use zmesh_node::link::timing::{HELLO_TIMEOUT, REPLY_DELAY, SILENCE};
 use zmesh_node::zmtp::frames::{FrameLimits, Span};
 
+use self::attempt::Connecting;
 use self::carrying::Carrying;
-use self::dial::{Dial, Wire};
-use self::secure::Accepting;
+use self::dial::Dialed;
+use self::relay::Relayed;
+use self::secure::{Accepting, command};
 use super::Time;
-use super::network::{End, HostId, Service, Status};
+use super::network::{End, HostId, Status};
 use super::outside::Outside;
 use super::process::ProcessId;
 use super::stream::{Incoming, Stream};
@@ -33,6 +40,9 @@ const LIMITS: FrameLimits = FrameLimits {
 /// After this many received bytes, acks are sent immediately, as in the node.
 const REPLY_BYTES: usize = 128 << 10;
 
+/// Stands for the signature of ZMTP, with which a node speaks first.
+const SIGNATURE: &[u8] = b"\x04ZMTP";
+
 /// Connection errors that the membership needs to know.
 #[derive(Debug, PartialEq, Eq)]
 pub enum DialError {
@@ -42,23 +52,14 @@ pub enum DialError {
     Reset(String),
 }
 
-/// A node that this process keeps a link to.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Target {
-    /// The process.
-    pub instance: Instance,
-    /// Its host.
-    pub host: HostId,
-    /// `host:port` of its link port.
-    pub address: String,
-}
-
 #[derive(Debug)]
 struct Accepted {
     carrying: Carrying,
     /// The peer, once it has sent its hello.
     peer: Option<Instance>,
     security: Accepting,
+    /// The process to which the peer wants to be relayed.
+    relay_to: Option<Instance>,
     since: Time,
 }
 
@@ -69,12 +70,15 @@ pub struct Links {
     host: HostId,
     me: Hello,
     guard: Arc<Guard>,
-    dials: BTreeMap<Instance, Dial>,
+    dialing: Dialing,
+    connecting: BTreeMap<Attempt, Connecting>,
+    dialed: BTreeMap<Instance, Dialed>,
+    relayed: Relayed,
     accepted: BTreeMap<End, Accepted>,
     /// The current accepted connection of each peer.
     current: BTreeMap<Instance, End>,
-    /// The peer of each dialed connection, including closed ones.
-    made_to: HashMap<End, Instance, FixedState>,
+    /// The attempt of each dialed connection.
+    attempts: HashMap<End, Attempt, FixedState>,
     /// The earliest time at which something can be due.
     due_at: Time,
     /// Whether pings that cannot fail are skipped.
@@ -89,47 +93,27 @@ impl Links {
         Self {
             process,
             host,
+            dialing: Dialing::new(NodeId(me.id)),
             me,
             guard,
-            dials: BTreeMap::new(),
+            connecting: BTreeMap::new(),
+            dialed: BTreeMap::new(),
+            relayed: Relayed::default(),
             accepted: BTreeMap::new(),
             current: BTreeMap::new(),
-            made_to: HashMap::default(),
+            attempts: HashMap::default(),
             due_at: Time::MAX,
             quiet: false,
             errors: Vec::new(),
         }
     }
 
-    /// Keeps links to exactly these nodes.
-    pub fn keep(
-        &mut self,
-        targets: Vec<Target>,
-        core: &mut Core,
-        now: Time,
-        outside: &mut Outside<'_>,
-    ) {
-        let old: Vec<Instance> = self.dials.keys().copied().collect();
-        for instance in old {
-            let new = targets.iter().find(|it| it.instance == instance);
-            let keep = match new {
-                Some(new) => *new == self.dials[&instance].target,
-                None => core.router().has_member(instance),
-            };
-            if !keep && let Some(mut dial) = self.dials.remove(&instance) {
-                dial.hang_up(core, now, outside);
-            }
-        }
-        for target in targets {
-            self.dials.entry(target.instance).or_insert_with(|| Dial {
-                target,
-                wire: Wire::Pause(now),
-                pause: FIRST_PAUSE,
-                key: None,
-                plain: false,
-            });
-        }
-        self.due_at = now;
+    /// Keeps links to the members of a view.
+    pub fn keep(&mut self, view: &View, core: &mut Core, now: Time, outside: &mut Outside<'_>) {
+        let members = view.membership.members.iter().map(|it| &it.member);
+        let has_session = |peer| core.router().has_member(peer);
+        self.dialing.handle_members(members, has_session, now);
+        self.dial(core, now, outside);
     }
 
     /// Changes the security settings. Links that they no longer permit are closed and dialed again.
@@ -140,10 +124,12 @@ impl Links {
         now: Time,
         outside: &mut Outside<'_>,
     ) {
-        for dial in self.dials.values_mut() {
-            if matches!(dial.wire, Wire::Up(_)) && !guard.keeps_link(dial.key.as_ref()) {
-                dial.fail(core, now, outside);
-            }
+        let dialed = self
+            .dialed
+            .values()
+            .filter(|it| !guard.keeps_link(it.key.as_ref()));
+        for attempt in dialed.map(|it| it.attempt).collect::<Vec<_>>() {
+            self.fail(attempt, Failure::Other, core, now, outside);
         }
         let accepted = self.accepted.iter().filter(|(_, it)| match &it.security {
             Accepting::Done(key) => !guard.keeps_link(key.as_ref()),
@@ -158,14 +144,13 @@ impl Links {
 
     /// Accepts the connection of another node.
     pub fn accept(&mut self, end: End, now: Time) {
-        let stream = Stream::new(end, LIMITS);
+        let mut stream = Stream::new(end, LIMITS);
+        stream.queue(command(SIGNATURE));
         let accepted = Accepted {
-            carrying: Carrying::new(stream, self.quiet, Input::LinkReceived, now),
+            carrying: Carrying::new(stream, Input::LinkReceived, now),
             peer: None,
-            security: match self.guard.is_closed() {
-                true => Accepting::Nothing,
-                false => Accepting::Done(None),
-            },
+            security: Accepting::Nothing,
+            relay_to: None,
             since: now,
         };
         self.due_at = self.due_at.min(accepted.deadline());
@@ -182,24 +167,21 @@ impl Links {
     ) -> bool {
         if self.accepted.contains_key(&end) {
             self.accepted_ready(end, core, now, outside);
-            return true;
-        }
-        let Some(instance) = self.made_to.get(&end).copied() else {
-            return false;
-        };
-        if self.dials.get(&instance).and_then(Dial::end) == Some(end) {
-            self.dial_ready(instance, core, now, outside);
+        } else if let Some(attempt) = self.attempts.get(&end).copied() {
+            if let Err(failure) = self.dialed_ready(attempt, end, core, now, outside) {
+                self.fail(attempt, failure, core, now, outside);
+            }
         } else {
-            self.made_to.remove(&end);
+            return self.relayed.ready(end, outside);
         }
+        self.dial(core, now, outside);
         true
     }
 
     /// Sends the messages of the core that wait for a dialed link.
     pub fn write(&mut self, peer: Instance, core: &mut Core, now: Time, outside: &mut Outside<'_>) {
-        let dial = self.dials.get_mut(&peer);
-        if let Some(Wire::Up(carrying)) = dial.map(|dial| &mut dial.wire) {
-            carrying.write(peer, core, now, outside);
+        if let Some(dialed) = self.dialed.get_mut(&peer) {
+            dialed.carrying.write(peer, core, now, outside);
         }
     }
 
@@ -218,38 +200,32 @@ impl Links {
 
     /// When [`Links::run`] is to be called.
     pub fn deadline(&self) -> Time {
-        self.due_at
+        self.due_at.min(self.dialing.next_deadline())
     }
 
     /// Handles everything that is due.
     pub fn run(&mut self, core: &mut Core, now: Time, outside: &mut Outside<'_>) {
-        if now < self.due_at {
+        if now < self.deadline() {
             return;
         }
-        let due = self.dials.iter().filter(|(_, dial)| dial.deadline() <= now);
-        let due: Vec<Instance> = due.map(|(instance, _)| *instance).collect();
-        for instance in due {
-            self.dial_due(instance, core, now, outside);
-        }
+        self.dialed_due(core, now, outside);
         let due = self.accepted.iter().filter(|(_, it)| it.deadline() <= now);
         let due: Vec<End> = due.map(|(end, _)| *end).collect();
         for end in due {
             self.accepted_due(end, core, now, outside);
         }
-        let dials = self.dials.values().map(Dial::deadline);
+        self.dialing.handle_timeout(now);
+        self.dial(core, now, outside);
+        let dials = self.dialed.values().map(|it| it.carrying.next_ping);
+        let dials = dials.chain(self.connecting.values().map(|it| it.deadline));
         let accepted = self.accepted.values().map(Accepted::deadline);
         self.due_at = dials.chain(accepted).min().unwrap_or(Time::MAX);
     }
 
     /// For each peer, by its nonce: the time since an open link last delivered something.
     pub fn link_activity(&self, now: Time) -> BTreeMap<u64, Time> {
-        let dialed = self
-            .dials
-            .iter()
-            .filter_map(|(peer, dial)| match &dial.wire {
-                Wire::Up(carrying) => Some((peer.0, carrying.received_at)),
-                _ => None,
-            });
+        let dialed = self.dialed.iter();
+        let dialed = dialed.map(|(peer, it)| (peer.0, it.carrying.received_at));
         let accepted = self.accepted.values();
         let accepted = accepted.filter_map(|it| Some((it.peer?.0, it.carrying.received_at)));
         let mut activity = BTreeMap::new();
@@ -263,79 +239,10 @@ impl Links {
 
     /// Whether all links are up and have nothing to write.
     pub fn is_idle(&self) -> bool {
-        let dials = self.dials.values().map(|dial| match &dial.wire {
-            Wire::Up(carrying) => carrying.stream.unwritten(),
-            _ => 1,
-        });
-        dials.sum::<usize>() == 0
-    }
-
-    fn dial_due(
-        &mut self,
-        instance: Instance,
-        core: &mut Core,
-        now: Time,
-        outside: &mut Outside<'_>,
-    ) {
-        let Some(dial) = self.dials.get_mut(&instance) else {
-            return;
-        };
-        match &mut dial.wire {
-            Wire::Pause(_) => {
-                let hosts = [self.host, dial.target.host];
-                let end = outside.connect(self.process, hosts, Service::Link);
-                self.made_to.insert(end, instance);
-                dial.wire = Wire::Connecting(end, now);
-            }
-            Wire::Connecting(..) | Wire::Securing(..) | Wire::Greeting(..) => {
-                dial.fail(core, now, outside)
-            }
-            Wire::Up(carrying) => {
-                if now - carrying.heard >= SILENCE {
-                    dial.fail(core, now, outside);
-                } else {
-                    if now - carrying.heard <= PING_EVERY {
-                        core.handle(Input::LinkAlive(instance), now);
-                    }
-                    carrying.ping(instance, core, now, outside);
-                    carrying.write(instance, core, now, outside);
-                }
-            }
-        }
-    }
-
-    fn dial_ready(
-        &mut self,
-        instance: Instance,
-        core: &mut Core,
-        now: Time,
-        outside: &mut Outside<'_>,
-    ) {
-        let me = self.me.clone();
-        let Some(dial) = self.dials.get_mut(&instance) else {
-            return;
-        };
-        let Some(end) = dial.end() else { return };
-        let address = dial.target.address.clone();
-        match outside.net.status(end) {
-            Status::Connecting => {}
-            Status::Open => {
-                let advanced = dial.advance((me, self.quiet), &self.guard, core, now, outside);
-                if advanced.is_none() {
-                    dial.fail(core, now, outside);
-                }
-            }
-            Status::Refused => {
-                self.errors.push(DialError::Refused(address));
-                core.handle(Input::LinkRefused(instance), now);
-                dial.fail(core, now, outside);
-            }
-            Status::Reset | Status::Ended => {
-                self.errors.push(DialError::Reset(address));
-                dial.fail(core, now, outside);
-            }
-        }
-        self.due_at = self.due_at.min(dial.deadline());
+        let is_idle = |it: &Dialed| it.carrying.stream.unwritten() == 0;
+        self.dialing
+            .peers()
+            .all(|it| self.dialed.get(&it).is_some_and(is_idle))
     }
 
     fn accepted_due(&mut self, end: End, core: &mut Core, now: Time, outside: &mut Outside<'_>) {
@@ -343,6 +250,9 @@ impl Links {
             return;
         };
         let Some(peer) = accepted.peer else {
+            if accepted.carrying.stream.flush(outside) > 0 {
+                return;
+            }
             return self.drop_accepted(end, core, now, outside);
         };
         let carrying = &mut accepted.carrying;
@@ -378,15 +288,18 @@ impl Links {
     ) -> Option<()> {
         let accepted = self.accepted.get_mut(&end)?;
         accepted.carrying.stream.flush(outside);
-        let items = match accepted.security {
-            Accepting::Done(_) => accepted.carrying.read(accepted.peer, core, now, outside)?,
-            _ => accepted.secure(&self.guard, outside)?,
+        let items = match accepted.peer {
+            Some(peer) => accepted.carrying.read(peer, core, now, outside)?,
+            None => accepted.secure(&self.guard, outside)?,
         };
+        if let Some(target) = accepted.relay_to {
+            return self.relay(end, target, now, outside);
+        }
         for (chunk, span) in items {
             let accepted = self.accepted.get_mut(&end)?;
             match accepted.peer {
                 None => {
-                    let peer = self.greet(end, &chunk, &span, outside)?;
+                    let peer = self.greet(end, &chunk, &span, now, outside)?;
                     core.handle(Input::LinkAccepted(peer), now);
                 }
                 Some(peer) => {
@@ -425,6 +338,24 @@ impl Links {
         (outside.net.status(end) == Status::Open).then_some(())
     }
 
+    /// Relays an accepted connection, or declines and returns `None`.
+    fn relay(
+        &mut self,
+        end: End,
+        target: Instance,
+        now: Time,
+        outside: &mut Outside<'_>,
+    ) -> Option<()> {
+        if !self.dialing.relays_to(target, now) {
+            outside.write(end, &command(relay::DECLINED));
+            return None;
+        }
+        let other = self.connect(target, outside)?;
+        self.accepted.remove(&end);
+        self.relayed.join(end, other);
+        Some(())
+    }
+
     /// Handles the hello on an accepted connection. It replaces the previous connection of this
     /// peer.
     fn greet(
@@ -432,6 +363,7 @@ impl Links {
         end: End,
         chunk: &Bytes,
         span: &Span,
+        now: Time,
         outside: &mut Outside<'_>,
     ) -> Option<Instance> {
         let Ok(Head::Hello(hello)) = wire::decode_head(chunk, span) else {
@@ -445,6 +377,10 @@ impl Links {
         }
         let accepted = self.accepted.get_mut(&end)?;
         accepted.peer = Some(peer);
+        let (route, carrying) = (Route::of(&hello), &mut accepted.carrying);
+        carrying.quiet = self.quiet && route == Route::Direct;
+        (carrying.heard, carrying.received_at) = (now, now);
+        self.dialing.handle_accepted(peer, route, now);
         let own = wire::encode_head(&Head::Hello(self.me.clone()), false);
         accepted.carrying.stream.queue(own);
         accepted.carrying.stream.flush(outside);
@@ -466,8 +402,7 @@ impl Links {
 }
 
 impl Accepted {
-    /// Continues the CURVE handshake. Returns the messages of a peer without encryption, if this is
-    /// permitted.
+    /// Continues the handshake. Returns the messages after it, or without it if that is permitted.
     fn secure(&mut self, guard: &Guard, outside: &mut Outside<'_>) -> Option<Vec<(Bytes, Span)>> {
         let stream = &mut self.carrying.stream;
         let mut messages = Vec::new();
@@ -475,9 +410,17 @@ impl Accepted {
             let security = std::mem::replace(&mut self.security, Accepting::Done(None));
             match item {
                 Incoming::Command(body) => {
+                    self.relay_to = relay::target_of(&body);
+                    if self.relay_to.is_some() {
+                        break;
+                    }
                     let (next, answer) = security.take(&body, guard)?;
                     self.security = next;
                     answer.into_iter().for_each(|it| stream.queue(it));
+                }
+                Incoming::Message(chunk, span) if matches!(security, Accepting::Done(_)) => {
+                    self.security = security;
+                    messages.push((chunk, span));
                 }
                 Incoming::Message(..) if !guard.takes_plain_nodes() => return None,
                 Incoming::Message(chunk, span) => messages.push((chunk, span)),
@@ -489,8 +432,11 @@ impl Accepted {
 
     fn deadline(&self) -> Time {
         if self.peer.is_none() {
-            // The time that the node waits for a hello.
-            return self.since + Time::from_secs(5);
+            // The signature is due at once. Then the node waits for a hello.
+            return match self.carrying.stream.unwritten() {
+                0 => self.since + HELLO_TIMEOUT,
+                _ => self.since,
+            };
         }
         let carrying = &self.carrying;
         carrying

@@ -1,1 +1,242 @@
 //! Decides which peers this node dials, when, and by which route.
+//!
+//! An attempt has three steps. It *reaches* the peer when the peer's first bytes arrive. That
+//! disturbs no link, so several attempts can race. The winner is *opened* with handshake and hello,
+//! which replaces the old link at the peer. Then it *carries* the session.
+//!
+//! The driver passes one input, drains the outputs, and waits for the deadline or the next input.
+
+mod attempts;
+mod dial;
+mod probation;
+mod refusal;
+mod search;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use zmesh_gossip::{Member, NodeId, State};
+
+use self::attempts::Outputs;
+pub use self::attempts::{Attempt, Failure, Output, Route};
+use self::dial::Dial;
+pub use self::dial::{FIRST_PAUSE, LAST_PAUSE};
+use self::search::Relays;
+use crate::mesh::{Instance, Mesh, Time};
+
+/// A process to keep a link to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Target {
+    /// The name of its node.
+    pub name: String,
+    /// `host:port` of its link port.
+    pub address: String,
+    /// `host:port` for clients and HTTP.
+    pub client: String,
+    /// The newest version of the link protocol that it supports.
+    pub protocol: u16,
+}
+
+/// Keeps a link to every live member, and to every process whose session has not ended, because a
+/// reported death may be wrong.
+///
+/// Invariant: a relay is only asked, and only agrees, if its own leg is a direct link that works.
+/// So no route has more than one hop.
+#[derive(Debug)]
+pub struct Dialing {
+    me: NodeId,
+    /// The link address of this node.
+    address: String,
+    dials: BTreeMap<Instance, Dial>,
+    /// The last relay that has reached any peer.
+    proven: Option<Instance>,
+    outputs: Outputs,
+    due_at: Time,
+}
+
+impl Dialing {
+    /// Dials nobody yet.
+    pub fn new(me: NodeId) -> Self {
+        Self {
+            me,
+            address: String::new(),
+            dials: BTreeMap::new(),
+            proven: None,
+            outputs: Outputs::default(),
+            due_at: Time::MAX,
+        }
+    }
+
+    /// Gossip has a new view, which the core already has.
+    pub fn handle_members<'a>(
+        &mut self,
+        members: impl Iterator<Item = &'a Member> + Clone,
+        has_session: impl Fn(Instance) -> bool,
+        now: Time,
+    ) {
+        let own = members.clone().find(|it| it.id == self.me);
+        if let Some(own) = own.filter(|it| it.link != self.address) {
+            // Connections from the old address get no more answers.
+            self.address.clone_from(&own.link);
+            for dial in self.dials.values_mut() {
+                dial.restart(dial.target().clone(), &mut self.outputs, now);
+            }
+        }
+        let mut listed = BTreeSet::new();
+        for member in members.filter(|it| it.id != self.me) {
+            let peer = Instance(member.nonce);
+            if !member.is_live() && !has_session(peer) {
+                continue;
+            }
+            listed.insert(peer);
+            let new = || Dial::new(peer, Target::of(member), now);
+            let dial = self.dials.entry(peer).or_insert_with(new);
+            if dial.target().address != member.link {
+                dial.restart(Target::of(member), &mut self.outputs, now);
+            }
+            dial.set_state(member.state, now);
+        }
+        self.dials.retain(|peer, dial| {
+            match (listed.contains(peer), has_session(*peer)) {
+                (true, _) => {}
+                // Gossip knows a newer process. The link shows whether this one is gone.
+                (false, true) => dial.set_state(State::Dead, now),
+                (false, false) => {
+                    dial.close(&mut self.outputs);
+                    return false;
+                }
+            }
+            true
+        });
+        self.due_at = now;
+        self.handle_timeout(now);
+    }
+
+    /// The peer's first bytes have arrived.
+    pub fn handle_reached(&mut self, attempt: Attempt, now: Time) {
+        self.change(attempt.peer(), now, |dial, outputs| {
+            dial.handle_reached(attempt, outputs, now);
+        });
+    }
+
+    /// The expected process has answered the hello.
+    pub fn handle_opened(&mut self, attempt: Attempt, now: Time) {
+        self.change(attempt.peer(), now, |dial, outputs| {
+            dial.handle_opened(attempt, outputs, now);
+        });
+        match attempt.route() {
+            Route::Through(relay) => self.proven = Some(relay),
+            // This peer may reach those that no other relay does.
+            Route::Direct => {
+                for dial in self.dials.values_mut() {
+                    dial.hurry(now);
+                    self.due_at = self.due_at.min(dial.deadline());
+                }
+            }
+        }
+    }
+
+    /// An attempt has ended, in any of its steps.
+    pub fn handle_failed(&mut self, attempt: Attempt, failure: Failure, now: Time) {
+        self.change(attempt.peer(), now, |dial, outputs| {
+            dial.handle_failed(attempt, failure, outputs, now);
+        });
+    }
+
+    /// An ack or a PONG has arrived on the dialed link, so it works in both directions. Returns
+    /// whether there can be outputs or an earlier deadline, which is rare.
+    pub fn handle_answer(&mut self, peer: Instance, now: Time) -> bool {
+        let was_overdue = self
+            .dials
+            .get_mut(&peer)
+            .is_some_and(|it| it.note_answer(now));
+        if was_overdue {
+            self.change(peer, now, Dial::end_search);
+        }
+        was_overdue
+    }
+
+    /// The peer's own link has arrived by this route, which probably works both ways.
+    pub fn handle_accepted(&mut self, peer: Instance, route: Route, now: Time) {
+        if let Route::Through(relay) = route {
+            self.change(peer, now, |dial, _| dial.prefer(relay, now));
+        }
+    }
+
+    /// Does what is due.
+    pub fn handle_timeout(&mut self, now: Time) {
+        if now < self.due_at {
+            return;
+        }
+        let due = self.dials.iter().filter(|(_, it)| it.deadline() <= now);
+        for peer in due.map(|(peer, _)| *peer).collect::<Vec<_>>() {
+            self.change(peer, now, |_, _| {});
+        }
+        let deadlines = self.dials.values().map(Dial::deadline);
+        self.due_at = deadlines.min().unwrap_or(Time::MAX);
+    }
+
+    /// When [`Dialing::handle_timeout`] is due.
+    pub fn next_deadline(&self) -> Time {
+        self.due_at
+    }
+
+    /// The next output. The driver must finish each before it takes the next.
+    pub fn poll_output(&mut self, mesh: &Mesh) -> Option<Output> {
+        // A process that sends has not ended, whatever its address does.
+        std::iter::from_fn(|| self.outputs.pop())
+            .find(|it| !matches!(it, Output::Gone(peer) if mesh.is_answering(*peer)))
+    }
+
+    /// A peer that is dialed.
+    pub fn target(&self, peer: Instance) -> Option<&Target> {
+        self.dials.get(&peer).map(Dial::target)
+    }
+
+    /// All peers that are dialed.
+    pub fn peers(&self) -> impl Iterator<Item = Instance> {
+        self.dials.keys().copied()
+    }
+
+    /// The member that relays the link to a peer, if one does.
+    pub fn relay_of(&self, peer: Instance) -> Option<Instance> {
+        self.dials.get(&peer)?.route()?.relay()
+    }
+
+    /// Whether this node relays connections to a peer.
+    pub fn relays_to(&self, peer: Instance, now: Time) -> bool {
+        self.dials
+            .get(&peer)
+            .is_some_and(|it| it.works_directly(now))
+    }
+
+    fn change(&mut self, peer: Instance, now: Time, change: impl FnOnce(&mut Dial, &mut Outputs)) {
+        let Some(mut dial) = self.dials.remove(&peer) else {
+            return;
+        };
+        change(&mut dial, &mut self.outputs);
+        let usable = || {
+            let usable = self.dials.iter().filter(|(_, it)| it.can_relay(now));
+            usable.map(|(relay, _)| *relay).collect()
+        };
+        let relays = Relays {
+            usable: &usable,
+            proven: self.proven,
+            offset: usize::from(self.me.0[0] ^ peer.0 as u8),
+        };
+        dial.advance(relays, &mut self.outputs, now);
+        self.due_at = self.due_at.min(dial.deadline());
+        self.dials.insert(peer, dial);
+    }
+}
+
+impl Target {
+    fn of(member: &Member) -> Self {
+        Self {
+            name: member.name.clone(),
+            address: member.link.clone(),
+            client: member.client.clone(),
+            protocol: member.versions.1,
+        }
+    }
+}

@@ -32,7 +32,7 @@ const WITH_KEPT: u16 = 9;
 const WITH_MERGE: u16 = 12;
 
 /// The version with relays, barriers and local requests.
-const WITH_RELAYS: u16 = 13;
+pub(crate) const WITH_RELAYS: u16 = 13;
 
 /// If an input comes this long after its deadline, this node was paused. Other nodes declare it
 /// dead only after a longer time.

@@ -15,11 +15,15 @@ use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
+use zmesh_core::mesh::Instance;
+use zmesh_gossip::Standby;
 
 use super::Shared;
 use super::api::Asked;
 use super::backup::MAX_BYTES;
+use crate::driver::{DataHandle, Hub};
 use crate::gossip::view::Known;
+use crate::link::relay::{self, Port};
 use crate::zmtp::handshake::{self, HandshakeError, Keys};
 use crate::zmtp::tunnel;
 
@@ -44,7 +48,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 const AT_A_TIME: usize = 32;
 
 /// Another living member.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct Other {
     pub(super) name: String,
     /// `host:port` of its client address.
@@ -52,11 +56,15 @@ pub(super) struct Other {
     /// How to send an encrypted request, if the mesh has a key.
     secret: Option<Secret>,
     timeout: Duration,
+    instance: Instance,
+    is_unreachable: bool,
+    /// Knows the route of the link to it.
+    data: DataHandle,
 }
 
 /// Address and secrets for encrypted requests to another node.
 #[derive(Clone, Debug)]
-pub(super) struct Secret {
+struct Secret {
     /// `host:port` of its link port, where everything is encrypted.
     link: String,
     keys: Keys,
@@ -65,8 +73,16 @@ pub(super) struct Secret {
 }
 
 impl Shared {
-    /// The other living members, sorted by name.
+    /// The other members that take part in operations, sorted by name. One that nobody can link to
+    /// owns nothing, and nobody waits for it.
     pub(super) fn others(&self) -> Vec<Other> {
+        let mut others = self.living_others();
+        others.retain(|it| !it.is_unreachable);
+        others
+    }
+
+    /// The other living members, sorted by name.
+    pub(super) fn living_others(&self) -> Vec<Other> {
         let view = Arc::clone(&self.view.borrow());
         let members = view.membership.members.iter().map(|it| (it, &it.member));
         let others = members.filter(|(_, member)| member.is_live() && member.id != self.id);
@@ -75,6 +91,9 @@ impl Shared {
         let mut others: Vec<Other> = others
             .map(|(observed, member)| Other {
                 timeout: TIMEOUT + travel_time(observed),
+                instance: Instance(member.nonce),
+                is_unreachable: member.standby() == Some(Standby::Unreachable),
+                data: self.data.clone(),
                 name: member.name.clone(),
                 client: member.client.clone(),
                 secret: known.clone().map(|(token, keys)| Secret {
@@ -117,11 +136,35 @@ async fn ask_for<T: DeserializeOwned>(
     path: &str,
 ) -> Result<T, String> {
     let address = &other.client;
-    let answer = ask(address, other.secret.as_ref(), method, path, other.timeout).await?;
+    let answer = ask(address, Some(other), method, path, other.timeout).await?;
     parse(address, answer)
 }
 
 impl Other {
+    /// Connects to its HTTP API, by the same route as the link.
+    async fn connect(&self) -> Result<TcpStream, Failure> {
+        let (address, port) = match &self.secret {
+            Some(secret) => (&secret.link, Port::Link),
+            None => (&self.client, Port::Client),
+        };
+        let peer = self.instance;
+        let relay = move |hub: &Hub| hub.access(hub.read_dialing(|it| it.relay_of(peer))?);
+        let mut stream = match self.data.ask(relay).await.flatten() {
+            Some(relay) => relay::connect(relay, peer, port).await?,
+            None => TcpStream::connect(address).await?,
+        };
+        let Some(Secret { keys, .. }) = &self.secret else {
+            return Ok(stream);
+        };
+        stream.set_nodelay(true)?;
+        let keys = Some(keys.clone());
+        let (_, cipher) = handshake::connect(&mut stream, tunnel::HTTP, keys).await?;
+        let cipher = cipher.ok_or(HandshakeError::Encryption)?;
+        let (own, other) = tunnel::pair()?;
+        tokio::spawn(tunnel::carry_bytes(own, stream, cipher));
+        Ok(TcpStream::from_std(other)?)
+    }
+
     /// One request with a large body or answer.
     pub(super) async fn transfer<T: DeserializeOwned>(
         &self,
@@ -130,7 +173,7 @@ impl Other {
         body: Bytes,
     ) -> Result<T, String> {
         let (address, request) = (&self.client, (method, path, body));
-        let answer = exchange(address, self.secret.as_ref(), request, MAX_BYTES);
+        let answer = exchange(address, Some(self), request, MAX_BYTES);
         parse(address, within(TRANSFER_TIMEOUT, address, answer).await?)
     }
 }
@@ -143,15 +186,15 @@ fn parse<T: DeserializeOwned>(address: &str, (status, body): Reply) -> Result<T,
         .map_err(|error| format!("{address} answers otherwise than expected: {error}"))
 }
 
-/// One request to another node.
+/// One request to another node. Without `other`, it goes straight to the address, unencrypted.
 pub(super) async fn ask(
     address: &str,
-    secret: Option<&Secret>,
+    other: Option<&Other>,
     method: Method,
     path: &str,
     timeout: Duration,
 ) -> Result<Reply, String> {
-    let answer = exchange(address, secret, (method, path, Bytes::new()), ANSWER_BYTES);
+    let answer = exchange(address, other, (method, path, Bytes::new()), ANSWER_BYTES);
     within(timeout, address, answer).await
 }
 
@@ -173,28 +216,16 @@ async fn within(
 type Reply = (StatusCode, Vec<u8>);
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Connects to the HTTP API of another node.
-async fn connect(address: &str, secret: Option<&Secret>) -> Result<TcpStream, Failure> {
-    let Some(Secret { link, keys, .. }) = secret else {
-        return Ok(TcpStream::connect(address).await?);
-    };
-    let mut stream = TcpStream::connect(link).await?;
-    stream.set_nodelay(true)?;
-    let keys = Some(keys.clone());
-    let (_, cipher) = handshake::connect(&mut stream, tunnel::HTTP, keys).await?;
-    let cipher = cipher.ok_or(HandshakeError::Encryption)?;
-    let (own, other) = tunnel::pair()?;
-    tokio::spawn(tunnel::carry_bytes(own, stream, cipher));
-    Ok(TcpStream::from_std(other)?)
-}
-
 async fn exchange(
     address: &str,
-    secret: Option<&Secret>,
+    other: Option<&Other>,
     (method, path, body): (Method, &str, Bytes),
     max_bytes: usize,
 ) -> Result<Reply, Failure> {
-    let stream = connect(address, secret).await?;
+    let stream = match other {
+        Some(other) => other.connect().await?,
+        None => TcpStream::connect(address).await?,
+    };
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     // The connection is closed after the answer.
@@ -204,7 +235,7 @@ async fn exchange(
         .uri(path)
         .header(header::HOST, address)
         .header(header::CONNECTION, "close");
-    if let Some(Secret { token, .. }) = secret {
+    if let Some(Secret { token, .. }) = other.and_then(|it| it.secret.as_ref()) {
         request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
     }
     let request = request.body(Body::from(body))?;
@@ -226,12 +257,16 @@ pub(super) async fn pass_on(State(shared): Asked, request: Request, next: Next) 
     let Some(name) = name.filter(|name| *name != shared.name) else {
         return next.run(request).await;
     };
-    let Some(other) = shared.others().into_iter().find(|it| it.name == name) else {
+    let Some(other) = shared
+        .living_others()
+        .into_iter()
+        .find(|it| it.name == name)
+    else {
         let text = format!("no living member of this name: {name}\n");
         return (StatusCode::NOT_FOUND, text).into_response();
     };
-    let (secret, method) = (other.secret.as_ref(), request.method().clone());
-    match ask(&other.client, secret, method, &rest, other.timeout).await {
+    let method = request.method().clone();
+    match ask(&other.client, Some(&other), method, &rest, other.timeout).await {
         Ok((status, body)) => {
             let kind = if body.starts_with(b"{") {
                 "application/json"

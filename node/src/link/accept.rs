@@ -4,16 +4,18 @@ use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::spawn_local;
 use zmesh_core::core::Input;
+use zmesh_core::dialing::Route;
 use zmesh_core::mesh::Instance;
-use zmesh_core::wire::Head;
+use zmesh_core::wire::{Head, Hello};
 
 use super::error::LinkError;
+use super::relay::{self, RELAY};
 use super::session::Link;
+use super::timing::HELLO_TIMEOUT;
 use crate::driver::{HttpConnection, HttpPermit, Hub, Side};
 use crate::keys::PublicKey;
 use crate::listen;
@@ -23,10 +25,7 @@ use crate::zmtp::greeting::GreetingError;
 use crate::zmtp::handshake::{self, HandshakeError};
 use crate::zmtp::{CloseReason, tunnel};
 
-/// How long a peer may take to send its hello. With a key, that is four round trips of 2 s.
-const HELLO_TIMEOUT: Duration = Duration::from_secs(12);
-
-/// The maximum number of connections to the link port: two for each member of a large mesh.
+/// The maximum number of connections to the link port: links, HTTP and relayed ones.
 const MAX_CONNECTIONS: usize = 4096;
 
 /// How many of these may be without a hello. If more connect, the oldest of them is closed, so that
@@ -56,9 +55,11 @@ pub(crate) async fn listen(hub: Rc<Hub>, listener: TcpListener) {
 /// The purpose of a connection.
 enum Opened<'a> {
     /// A link from another node.
-    Link(Box<Link<'a>>, Instance, String, Option<PublicKey>),
+    Link(Box<Link<'a>>, Hello, Option<PublicKey>),
     /// An encrypted HTTP request of another node.
     Http(TcpStream, Box<Cipher>),
+    /// A connection to relay to this address.
+    Relay(TcpStream, SocketAddr),
 }
 
 async fn serve(hub: &Hub, unknown: &Pending, stream: TcpStream, peer: SocketAddr) {
@@ -67,8 +68,14 @@ async fn serve(hub: &Hub, unknown: &Pending, stream: TcpStream, peer: SocketAddr
         Ok(opened) => opened,
         Err(_) => return refuse_excess(hub, peer),
     };
-    let (mut link, instance, name, key) = match opened {
-        Ok(Ok(Opened::Link(link, instance, name, key))) => (link, instance, name, key),
+    let (mut link, hello, key) = match opened {
+        Ok(Ok(Opened::Link(link, hello, key))) => (link, hello, key),
+        Ok(Ok(Opened::Relay(stream, to))) => {
+            if let Err(error) = relay::serve(hub, stream, to).await {
+                tracing::debug!(%peer, %to, %error, "a relayed connection ended");
+            }
+            return;
+        }
         Ok(Ok(Opened::Http(stream, cipher))) => {
             if let Err(error) = serve_http(hub, stream, *cipher).await {
                 tracing::debug!(%peer, %error, "an HTTP request of another node ended early");
@@ -82,6 +89,8 @@ async fn serve(hub: &Hub, unknown: &Pending, stream: TcpStream, peer: SocketAddr
             return refuse(hub, peer, &LinkError::Io(error), reason);
         }
     };
+    let (instance, name) = (Instance(hello.instance), &hello.name);
+    hub.dial(|it, now| it.handle_accepted(instance, Route::of(&hello), now));
     let handle = hub.add_link(instance, Side::Accepted, key);
     hub.handle(Input::LinkAccepted(instance));
     tracing::debug!(peer = name, "link accepted");
@@ -159,13 +168,23 @@ async fn open(hub: &Hub, mut stream: TcpStream) -> Result<Opened<'_>, LinkError>
     let accepts = |key: &PublicKey| guard.accepts_node(key);
     let answer = |socket_type: &str, _: Option<&[u8]>| match socket_type {
         "DEALER" => Ok("ROUTER"),
+        RELAY => Ok(RELAY),
         tunnel::HTTP => Ok(tunnel::HTTP),
         _ => Err("this is the port for links between zmesh nodes".into()),
     };
     let terms = guard.for_nodes(&accepts);
     let pending = handshake::Pending::receive_after_signature(&mut stream, &terms).await?;
+    let is_relay = pending.property("Socket-Type").as_deref() == Some(RELAY.as_bytes());
+    let destination = is_relay.then(|| relay::destination(hub, &pending));
+    if let Some(Err(why)) = destination {
+        pending.refuse(&mut stream, why).await?;
+        return Err(LinkError::Declined(why.into()));
+    }
     let (remote, cipher) = pending.accept(&mut stream, None, &[], answer).await?;
     guard.note_use(remote.server_key.as_ref());
+    if let Some(Ok(to)) = destination {
+        return Ok(Opened::Relay(stream, to));
+    }
     if remote.socket_type == tunnel::HTTP {
         let cipher = cipher.ok_or(HandshakeError::Encryption)?;
         return Ok(Opened::Http(stream, Box::new(cipher)));
@@ -179,12 +198,12 @@ async fn greet(mut link: Link<'_>, key: Option<PublicKey>) -> Result<Opened<'_>,
         return Err(LinkError::NoHello);
     };
     match link.check(&hello) {
-        Ok(instance) => {
+        Ok(_) => {
             link.trust();
-            let own = link.hello();
+            let own = Head::Hello(link.hello());
             link.send_head(&own).await?;
             let link = Box::new(link);
-            Ok(Opened::Link(link, instance, hello.name, key))
+            Ok(Opened::Link(link, hello, key))
         }
         Err(reason) => {
             link.send_head(&Head::Refused {

@@ -1,230 +1,92 @@
-//! Keeps a link to one other node, as long as the core needs it.
+//! Acts on the outputs of [`Dialing`](zmesh_core::dialing::Dialing), with a task for each attempt.
 
-use std::io;
-use std::net::SocketAddr;
+use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::{TcpStream, lookup_host};
-use tokio::time::Instant;
+use tokio::task::{JoinHandle, spawn_local};
 use zmesh_core::core::Input;
+use zmesh_core::dialing::{Attempt, Dialing, Output};
 use zmesh_core::mesh::Instance;
-use zmesh_core::wire::Head;
 
-use super::WITH_TLS;
-use super::error::LinkError;
-use super::session::Link;
-use super::timing::{CONNECT_TIMEOUT, FIRST_PAUSE, LAST_PAUSE, OPEN_TIMEOUT};
-use crate::driver::{Hub, Side};
-use crate::keys::PublicKey;
-use crate::metrics::shortage;
-use crate::report::EventKind;
-use crate::zmtp::greeting::SIGNATURE_BYTES;
-use crate::zmtp::handshake::{self, Keys};
+use super::attempt::{self, Peer, Signal};
+use crate::driver::Hub;
 
-/// A node to keep a link to.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Target {
-    pub(crate) instance: Instance,
-    pub(crate) name: String,
-    /// `host:port` of its links.
-    pub(crate) address: String,
-    /// The newest version of the link protocol that it supports.
-    pub(crate) protocol: u16,
-}
+/// Timers cannot wait for ever.
+const LONGEST_WAIT: Duration = Duration::from_secs(60);
 
-/// The round trips of handshake and hello with a key.
-const ROUND_TRIPS: u32 = 4;
-
-/// The last address at which the target has answered, so that a new link needs no DNS.
-#[derive(Debug, Default)]
-struct Route {
-    last: Option<SocketAddr>,
-    /// The last attempt has failed, so the name is looked up again.
-    is_doubted: bool,
-}
-
-impl Route {
-    async fn addresses(&mut self, name: &str) -> io::Result<Vec<SocketAddr>> {
-        let was_doubted = std::mem::replace(&mut self.is_doubted, true);
-        let look_up = async { Ok(lookup_host(name).await?.collect()) };
-        match self.last {
-            None => look_up.await,
-            Some(last) if was_doubted => within(OPEN_TIMEOUT, look_up).await.or(Ok(vec![last])),
-            Some(last) => Ok(vec![last]),
-        }
-    }
-}
-
-async fn within<T, E: From<io::Error>>(
-    limit: Duration,
-    step: impl Future<Output = Result<T, E>>,
-) -> Result<T, E> {
-    let late = |_| Err(io::Error::from(io::ErrorKind::TimedOut).into());
-    tokio::time::timeout(limit, step).await.unwrap_or_else(late)
-}
-
-/// Dials, and dials again whenever the link ends.
-pub(crate) async fn dial(hub: Rc<Hub>, target: Target) {
-    let mut pause = FIRST_PAUSE;
-    let mut is_logged = false;
-    let mut plain = false;
-    let mut route = Route::default();
+/// Keeps the links that this node dials, until it stops.
+pub(crate) async fn dial(hub: Rc<Hub>) {
+    let mut tasks = Tasks::default();
     loop {
-        let keys = hub.guards.borrow().next_keys(&mut plain);
-        let error = match open(&hub, &target, &mut route, keys).await {
-            Ok((link, key)) => {
-                (pause, is_logged, plain) = (FIRST_PAUSE, false, false);
-                route.is_doubted = false;
-                carry(&hub, &target, link, key).await
+        hub.read_dialing(|it| tasks.forget_ended(it));
+        while let Some(output) = hub.poll_dialing() {
+            tasks.act_on(&hub, output).await;
+        }
+        let wait = hub
+            .read_dialing(Dialing::next_deadline)
+            .saturating_sub(hub.now());
+        tokio::select! {
+            () = tokio::time::sleep(wait.min(LONGEST_WAIT)) => {}
+            () = hub.dialing_due.notified() => {}
+        }
+    }
+}
+
+#[derive(Default)]
+struct Tasks {
+    attempts: BTreeMap<Attempt, (JoinHandle<()>, Rc<Signal>)>,
+    peers: BTreeMap<Instance, Rc<Peer>>,
+}
+
+impl Tasks {
+    async fn act_on(&mut self, hub: &Rc<Hub>, output: Output) {
+        match output {
+            Output::Connect(attempt) => self.start(hub, attempt),
+            Output::Open {
+                attempt,
+                tries_plain,
+            } => {
+                if let Some((_, signal)) = self.attempts.get(&attempt) {
+                    signal.tries_plain.set(tries_plain);
+                    signal.next_step.notify_one();
+                }
             }
-            Err(error) => error,
+            Output::Carry(attempt) => {
+                if let Some((_, signal)) = self.attempts.get(&attempt) {
+                    signal.next_step.notify_one();
+                }
+            }
+            Output::Close(attempt) => {
+                if let Some((task, _)) = self.attempts.remove(&attempt) {
+                    task.abort();
+                    // A link must be down before the next one takes messages from the core.
+                    let _ = task.await;
+                }
+            }
+            Output::Gone(peer) => hub.handle(Input::LinkRefused(peer)),
+            Output::Refused(address) => hub.gossip.refused(address),
+            Output::Reset(address) => hub.gossip.reset(address),
+        }
+    }
+
+    fn start(&mut self, hub: &Rc<Hub>, attempt: Attempt) {
+        let Some(target) = hub.read_dialing(|it| it.target(attempt.peer()).cloned()) else {
+            return;
         };
-        report_to_gossip(&hub, &target, &error);
-        if let LinkError::Io(error) = &error
-            && shortage::is_shortage(error)
-        {
-            shortage::report(&hub.metrics, "dial", error);
-        } else if !std::mem::replace(&mut is_logged, true) {
-            tracing::info!(
-                peer = target.name, address = target.address, %error, "link down, trying again"
-            );
-        }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(LAST_PAUSE);
+        let known = self
+            .peers
+            .remove(&attempt.peer())
+            .filter(|it| it.is(&target));
+        let peer = known.unwrap_or_else(|| Rc::new(Peer::new(target)));
+        self.peers.insert(attempt.peer(), Rc::clone(&peer));
+        let signal = Rc::new(Signal::default());
+        let task = attempt::run(Rc::clone(hub), attempt, peer, Rc::clone(&signal));
+        self.attempts.insert(attempt, (spawn_local(task), signal));
     }
-}
 
-/// If the process at the other end has probably ended, gossip probes it at once.
-fn report_to_gossip(hub: &Hub, target: &Target, error: &LinkError) {
-    use std::io::ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset};
-    let kind = match error {
-        LinkError::Closed => ConnectionReset,
-        LinkError::Io(error) => error.kind(),
-        _ => return,
-    };
-    match kind {
-        ConnectionRefused => {
-            hub.handle(Input::LinkRefused(target.instance));
-            hub.gossip.refused(target.address.clone());
-        }
-        ConnectionReset | BrokenPipe => hub.gossip.reset(target.address.clone()),
-        _ => {}
-    }
-}
-
-async fn open<'a>(
-    hub: &'a Hub,
-    target: &Target,
-    route: &mut Route,
-    keys: Option<Keys>,
-) -> Result<(Link<'a>, Option<PublicKey>), LinkError> {
-    let addresses = route.addresses(&target.address).await?;
-    let start = Instant::now();
-    // A node speaks first, so this measures the way to it, also through a proxy.
-    let connect = async {
-        let stream = TcpStream::connect(&addresses[..]).await?;
-        stream.set_nodelay(true)?;
-        stream.readable().await.map(|()| stream)
-    };
-    let stream = within(CONNECT_TIMEOUT, connect).await?;
-    let address = stream.peer_addr().ok();
-    let limit = OPEN_TIMEOUT + start.elapsed() * ROUND_TRIPS;
-    let link = within(limit, shake_hands(hub, target, stream, keys)).await?;
-    route.last = address;
-    Ok(link)
-}
-
-async fn shake_hands<'a>(
-    hub: &'a Hub,
-    target: &Target,
-    mut stream: TcpStream,
-    keys: Option<Keys>,
-) -> Result<(Link<'a>, Option<PublicKey>), LinkError> {
-    let guard = Arc::clone(&hub.guards.borrow());
-    let is_new = target.protocol >= WITH_TLS;
-    let (mut link, key) = match guard.link_tls().filter(|_| is_new && keys.is_some()) {
-        Some(tls) => {
-            handshake::read_signature(&mut stream, &mut [0; SIGNATURE_BYTES]).await?;
-            let secured = tls.connect(stream).await.map_err(explain_tls)?;
-            let key = Some(secured.key);
-            (Link::over_tls(hub, secured), key)
-        }
-        None => {
-            let key = keys.as_ref().map(|keys| keys.own.public);
-            let (_, cipher) = handshake::connect(&mut stream, "DEALER", keys).await?;
-            (Link::new(hub, stream, cipher), key)
-        }
-    };
-    // The peer's hello may arrive together with further messages.
-    link.trust();
-    let own = link.hello();
-    link.send_head(&own).await?;
-    let hello = match link.read_head().await? {
-        Head::Hello(hello) => hello,
-        Head::Refused { reason } => return Err(LinkError::Refused(reason)),
-        _ => return Err(LinkError::NoHello),
-    };
-    let instance = link.check(&hello).map_err(LinkError::Refused)?;
-    if instance != target.instance {
-        hub.handle(Input::LinkRefused(target.instance));
-        let reason = format!("{} is now another process", target.name);
-        return Err(LinkError::Refused(reason));
-    }
-    if is_new {
-        link.allow_compression(instance);
-    }
-    Ok((link, key))
-}
-
-/// A node without a key closes the connection. That is no sign of its death.
-fn explain_tls(error: io::Error) -> LinkError {
-    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
-    match error.kind() {
-        BrokenPipe | ConnectionReset | UnexpectedEof => {
-            handshake::HandshakeError::Closed("it uses no key").into()
-        }
-        _ => LinkError::of_tls(error),
-    }
-}
-
-async fn carry(
-    hub: &Hub,
-    target: &Target,
-    mut link: Link<'_>,
-    key: Option<PublicKey>,
-) -> LinkError {
-    let handle = hub.add_link(target.instance, Side::Dialed, key);
-    hub.handle(Input::LinkUp(target.instance));
-    let text = format!("link to {} at {} is up", target.name, target.address);
-    hub.events.emit(EventKind::LinkUp, &target.name, &text, &[]);
-    let mut down = Down {
-        hub,
-        target,
-        why: "the peer has left or is dead".into(),
-    };
-    let ended = link.run(target.instance, Side::Dialed, &handle).await;
-    down.why = ended.to_string();
-    ended
-}
-
-/// Reports the end of a link when it is dropped, so that this also happens if its task is aborted.
-struct Down<'a> {
-    hub: &'a Hub,
-    target: &'a Target,
-    why: String,
-}
-
-impl Drop for Down<'_> {
-    fn drop(&mut self) {
-        let instance = self.target.instance;
-        self.hub.forget_link(instance, Side::Dialed);
-        self.hub.handle(Input::LinkDown(instance));
-        let Target { name, address, .. } = self.target;
-        let text = format!("link to {name} at {address} is down: {}", self.why);
-        let fields = [("why", self.why.clone())];
-        let events = &self.hub.events;
-        events.emit(EventKind::LinkDown, name, &text, &fields);
+    fn forget_ended(&mut self, dialing: &Dialing) {
+        self.attempts.retain(|_, (task, _)| !task.is_finished());
+        self.peers.retain(|it, _| dialing.target(*it).is_some());
     }
 }

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use zmesh_core::dialing::Failure;
 use zmesh_core::wire::{BadMessage, WireError};
 
 use super::timing::SILENCE;
@@ -20,6 +21,10 @@ pub(super) enum LinkError {
     Replaced,
     #[error("{0}")]
     Refused(String),
+    #[error("{0} is now another process")]
+    OtherProcess(String),
+    #[error("{0}")]
+    Declined(String),
     #[error("the first message is not a hello")]
     NoHello,
     #[error("TLS has failed, probably because one node lacks the first key of the other: {0}")]
@@ -45,14 +50,27 @@ impl LinkError {
         }
     }
 
+    /// What it means for dialing.
+    pub(super) fn failure(&self) -> Failure {
+        use io::ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset};
+        match self {
+            Self::Io(it) if it.kind() == ConnectionRefused => Failure::Refused,
+            Self::Io(it) if matches!(it.kind(), BrokenPipe | ConnectionReset) => Failure::Broken,
+            Self::Closed => Failure::Broken,
+            Self::Declined(_) => Failure::Declined,
+            Self::OtherProcess(_) => Failure::OtherProcess,
+            _ => Failure::Other,
+        }
+    }
+
     /// The reason in metrics and logs, which all ports share; `None` for a link that a newer one
-    /// has replaced.
+    /// has replaced, and for a request that a relay has declined.
     pub(super) fn reason(&self) -> Option<CloseReason> {
         Some(match self {
             Self::Closed => CloseReason::PeerClosed,
             Self::Silent => CloseReason::HeartbeatTimeout,
-            Self::Replaced => return None,
-            Self::Refused(_) => CloseReason::Mismatch,
+            Self::Replaced | Self::Declined(_) => return None,
+            Self::Refused(_) | Self::OtherProcess(_) => CloseReason::Mismatch,
             Self::NoHello | Self::Wire(_) | Self::Message(_) => CloseReason::BadMessage,
             Self::Tls(_) => CloseReason::ServerKey,
             Self::Handshake(error) => error.into(),

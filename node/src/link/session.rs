@@ -87,10 +87,10 @@ impl<'a> Link<'a> {
     }
 
     /// The hello of this node.
-    pub(super) fn hello(&self) -> Head {
+    pub(super) fn hello(&self) -> Hello {
         let me = &self.hub.me;
         let (cluster, name) = (me.cluster.clone(), me.name.clone());
-        Head::Hello(Hello::new(cluster, name, me.id, me.instance))
+        Hello::new(cluster, name, me.id, me.instance)
     }
 
     /// Sends a message that does not come from the core, such as the hello.
@@ -278,7 +278,9 @@ impl<'a> Link<'a> {
                 Read::Data(data) => {
                     self.note_received(peer, side, handle);
                     self.unreplied += data.len();
-                    self.scan(data)?;
+                    if self.scan(data)? && side == Side::Dialed {
+                        self.hub.note_answer(peer, handle.received_at.get());
+                    }
                     handle.rtt.set(self.ponged);
                     self.hand_over(peer, side)?;
                 }
@@ -303,8 +305,9 @@ impl<'a> Link<'a> {
         });
     }
 
-    fn scan(&mut self, data: BytesMut) -> Result<(), LinkError> {
-        let mut pongs = Vec::new();
+    /// Finds messages, and answers PINGs. Returns whether there was a message or a PONG.
+    fn scan(&mut self, data: BytesMut) -> Result<bool, LinkError> {
+        let (mut pongs, mut has_pong) = (Vec::new(), false);
         let Self {
             pipe,
             scanned,
@@ -316,6 +319,7 @@ impl<'a> Link<'a> {
             ..
         } = self;
         pipe.scan::<FrameError>(data, *limits, scanned, |body| {
+            has_pong |= matches!(command_parts(body), Some((b"PONG", _)));
             if let Some((it, number)) = compressor.as_mut().zip(heartbeat::pong_number(body)) {
                 it.bottleneck.handle_pong(number, hub.now());
                 return ControlFlow::Continue(());
@@ -330,7 +334,7 @@ impl<'a> Link<'a> {
         if self.pipe.has_room() {
             self.pipe.queue(Bytes::from(pongs));
         }
-        Ok(())
+        Ok(has_pong || !self.scanned.spans.is_empty())
     }
 
     fn hand_over(&mut self, peer: Instance, side: Side) -> Result<(), LinkError> {

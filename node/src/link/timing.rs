@@ -1,6 +1,10 @@
 //! The timing of links. The simulation of whole nodes uses the same values.
 
+use std::io;
 use std::time::Duration;
+
+pub use zmesh_core::dialing::{FIRST_PAUSE, LAST_PAUSE};
+pub use zmesh_core::life::JOIN_TIMEOUT;
 
 /// How often each side sends a PING.
 pub const PING_EVERY: Duration = Duration::from_secs(1);
@@ -19,10 +23,21 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum time for handshake and hello, in addition to their round trips.
 pub const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The pause before the second attempt. It is short, because most failures end at once.
-pub const FIRST_PAUSE: Duration = Duration::from_millis(50);
-/// The longest pause between attempts. Pauses double up to it.
-pub const LAST_PAUSE: Duration = Duration::from_secs(1);
+/// How long a peer may take to send its hello. With a key, that is four round trips of 2 s.
+pub const HELLO_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// How long a member that cannot open a link to this node can prevent it from joining.
-pub const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// The round trips of handshake and hello with a key.
+const ROUND_TRIPS: u32 = 4;
+
+/// The maximum time for handshake and hello, if the peer's first byte took this long.
+pub fn open_timeout(first_byte: Duration) -> Duration {
+    OPEN_TIMEOUT + first_byte * ROUND_TRIPS
+}
+
+pub(super) async fn within<T, E: From<io::Error>>(
+    limit: Duration,
+    step: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
+    let late = |_| Err(io::Error::from(io::ErrorKind::TimedOut).into());
+    tokio::time::timeout(limit, step).await.unwrap_or_else(late)
+}

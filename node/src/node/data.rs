@@ -1,7 +1,6 @@
 //! The data thread: serves clients and links, and runs the core, on a single-threaded tokio
 //! runtime.
 
-use std::collections::HashMap;
 use std::net::TcpListener as StdListener;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -10,11 +9,10 @@ use std::{io, thread};
 
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::{JoinHandle, LocalSet, spawn_local};
+use tokio::task::{LocalSet, spawn_local};
 use tokio::time::Instant;
-use zmesh_core::core::{Core, Input};
+use zmesh_core::core::Input;
 use zmesh_core::disk::Rows;
-use zmesh_core::mesh::Instance;
 use zmesh_gossip::NodeId;
 
 use crate::disk::{Folder, Writer};
@@ -22,7 +20,6 @@ use crate::driver::web::WebClient;
 use crate::driver::{DataHandle, Handles, Hub, Query, Storage};
 use crate::endpoints::Wanted;
 use crate::gossip::view::View;
-use crate::link::Target;
 use crate::listen::Bound;
 use crate::metrics::DATA_LAG;
 use crate::report::current::Event;
@@ -130,6 +127,7 @@ async fn run(
         settings.bound,
     ));
     spawn_local(link::listen(Rc::clone(&hub), links));
+    spawn_local(link::dial(Rc::clone(&hub)));
     spawn_local(follow_view(Rc::clone(&hub), settings.view));
     spawn_local(super::trim::trim_after_backlogs(Rc::clone(&hub)));
     spawn_local(keep_time(Rc::clone(&hub)));
@@ -148,7 +146,6 @@ async fn run(
 
 /// Passes each view to the core, and keeps a link to every live member.
 async fn follow_view(hub: Rc<Hub>, mut views: watch::Receiver<Arc<View>>) {
-    let mut dialing: HashMap<Instance, (Target, JoinHandle<()>)> = HashMap::new();
     // A link carries this node's record, which would replace a running node with the same name.
     if views.wait_for(|it| it.membership.joined).await.is_err() {
         return;
@@ -157,51 +154,11 @@ async fn follow_view(hub: Rc<Hub>, mut views: watch::Receiver<Arc<View>>) {
         let view = Arc::clone(&views.borrow_and_update());
         let topology = view.topology(NodeId(hub.me.id));
         hub.handle_topology(topology);
-        let targets = targets(&view, &hub);
-        dialing.retain(|instance, (target, task)| {
-            let keep = match targets.get(instance) {
-                Some(now) => now == target,
-                // Gossip knows a newer process of this node. The link shows whether this one is
-                // gone.
-                None => hub.read(|core| core.router().has_member(*instance)),
-            };
-            if !keep {
-                task.abort();
-            }
-            keep
-        });
-        for (instance, target) in targets {
-            dialing.entry(instance).or_insert_with(|| {
-                (
-                    target.clone(),
-                    spawn_local(link::dial(Rc::clone(&hub), target)),
-                )
-            });
-        }
+        hub.dial_members(&view);
         if views.changed().await.is_err() {
             return;
         }
     }
-}
-
-/// The members to keep a link to: all live ones, and those whose session has not ended, because a
-/// reported death may be wrong.
-fn targets(view: &View, hub: &Hub) -> HashMap<Instance, Target> {
-    let members = view.membership.members.iter().map(|known| &known.member);
-    let is_target = |member: &&zmesh_gossip::Member| {
-        let counts = |core: &Core| core.router().has_member(Instance(member.nonce));
-        member.id.0 != hub.me.id && (member.is_live() || hub.read(counts))
-    };
-    let target = |member: &zmesh_gossip::Member| Target {
-        instance: Instance(member.nonce),
-        name: member.name.clone(),
-        address: member.link.clone(),
-        protocol: member.versions.1,
-    };
-    members
-        .filter(is_target)
-        .map(|member| (Instance(member.nonce), target(member)))
-        .collect()
 }
 
 /// Triggers the core's timeouts. The delay of this task is the lag of the data thread. Gossip

@@ -25,7 +25,9 @@ pub(super) struct Carrying {
     /// When the last reply was sent.
     pub(super) replied_at: Time,
     /// Whether pings that cannot fail are skipped.
-    quiet: bool,
+    pub(super) quiet: bool,
+    /// Whether a message or a PONG has arrived since this was last asked.
+    is_answered: bool,
     /// What the core is told when bytes arrive.
     input: Arrival,
 }
@@ -33,9 +35,10 @@ pub(super) struct Carrying {
 type Arrival = fn(Instance) -> Input<'static>;
 
 impl Carrying {
-    pub(super) fn new(stream: Stream, quiet: bool, input: Arrival, now: Time) -> Self {
+    pub(super) fn new(stream: Stream, input: Arrival, now: Time) -> Self {
         Self {
-            quiet,
+            quiet: false,
+            is_answered: false,
             input,
             stream,
             heard: now,
@@ -47,23 +50,25 @@ impl Carrying {
         }
     }
 
-    /// Reads what has arrived. The peer is unknown until its hello has been read.
+    pub(super) fn take_answered(&mut self) -> bool {
+        std::mem::take(&mut self.is_answered)
+    }
+
+    /// Reads what has arrived.
     pub(super) fn read(
         &mut self,
-        peer: Option<Instance>,
+        peer: Instance,
         core: &mut Core,
         now: Time,
         outside: &mut Outside<'_>,
     ) -> Option<Vec<(Bytes, Span)>> {
         let before = self.stream.taken;
-        let items = messages(&mut self.stream, outside)?;
+        let items = self.messages(outside)?;
         let taken = self.stream.taken - before;
         if taken > 0 {
             (self.heard, self.received_at) = (now, now);
             self.unreplied += taken;
-            if let Some(peer) = peer {
-                core.handle((self.input)(peer), now);
-            }
+            core.handle((self.input)(peer), now);
         }
         Some(items)
     }
@@ -122,6 +127,7 @@ impl Carrying {
             && outside.exchange(self.stream.end, bytes, false)
         {
             (self.heard, self.received_at) = (now, now);
+            self.is_answered = true;
             return core.handle((self.input)(peer), now);
         }
         if self.stream.has_room() {
@@ -129,26 +135,24 @@ impl Carrying {
         }
         self.stream.flush(outside);
     }
-}
 
-/// Returns all complete messages and answers pings, or `None` if the input is not valid ZMTP.
-pub(super) fn messages(
-    stream: &mut Stream,
-    outside: &mut Outside<'_>,
-) -> Option<Vec<(Bytes, Span)>> {
-    let mut found = Vec::new();
-    for item in stream.read(outside).ok()? {
-        match item {
-            Incoming::Message(chunk, span) => found.push((chunk, span)),
-            Incoming::Command(body) => {
-                if let Some((b"PING", data)) = command_parts(&body)
-                    && stream.has_room()
-                {
-                    stream.queue(heartbeat::pong(data));
-                }
+    /// Returns all complete messages and answers pings, or `None` if the input is not valid ZMTP.
+    fn messages(&mut self, outside: &mut Outside<'_>) -> Option<Vec<(Bytes, Span)>> {
+        let (stream, mut found) = (&mut self.stream, Vec::new());
+        for item in stream.read(outside).ok()? {
+            match item {
+                Incoming::Message(chunk, span) => found.push((chunk, span)),
+                Incoming::Command(body) => match command_parts(&body) {
+                    Some((b"PING", data)) if stream.has_room() => {
+                        stream.queue(heartbeat::pong(data))
+                    }
+                    Some((b"PONG", _)) => self.is_answered = true,
+                    _ => {}
+                },
             }
         }
+        stream.flush(outside);
+        self.is_answered |= !found.is_empty();
+        Some(found)
     }
-    stream.flush(outside);
-    Some(found)
 }

@@ -1,174 +1,222 @@
-//! A link that this process dials, and dials again after a failure.
+//! The links that this process dials, as the core's `Dialing` decides.
 
 use zmesh_core::core::{Core, Input};
+use zmesh_core::dialing::{Attempt, Failure, Output, Route};
 use zmesh_core::mesh::Instance;
-use zmesh_core::wire::{self, Head, Hello};
-use zmesh_node::auth::Guard;
+use zmesh_core::wire;
 use zmesh_node::keys::PublicKey;
-use zmesh_node::link::timing::{FIRST_PAUSE, LAST_PAUSE, OPEN_TIMEOUT, PING_EVERY};
+use zmesh_node::link::timing::{PING_EVERY, SILENCE};
 
-use super::carrying::{Carrying, messages};
-use super::secure::Dialing;
-use super::{LIMITS, Target};
+use super::attempt::{Connecting, Step};
+use super::carrying::Carrying;
+use super::{DialError, Links};
 use crate::sim::Time;
-use crate::sim::network::End;
+use crate::sim::network::{End, Service, Status};
 use crate::sim::outside::Outside;
-use crate::sim::stream::{Incoming, Stream};
 
+/// A dialed link that is up.
 #[derive(Debug)]
-pub(super) enum Wire {
-    Pause(Time),
-    Connecting(End, Time),
-    Securing(Stream, Time, Dialing),
-    Greeting(Stream, Time),
-    Up(Carrying),
-}
-
-#[derive(Debug)]
-pub(super) struct Dial {
-    pub(super) target: Target,
-    pub(super) wire: Wire,
-    pub(super) pause: Time,
-    /// The key of the current connection, and whether the next connection is unencrypted. While an
-    /// operator secures the mesh, nodes try both in turn.
+pub(super) struct Dialed {
+    pub(super) attempt: Attempt,
+    pub(super) carrying: Carrying,
     pub(super) key: Option<PublicKey>,
-    pub(super) plain: bool,
 }
 
-impl Dial {
-    pub(super) fn end(&self) -> Option<End> {
-        match &self.wire {
-            Wire::Pause(_) => None,
-            Wire::Connecting(end, _) => Some(*end),
-            Wire::Securing(stream, ..) | Wire::Greeting(stream, _) => Some(stream.end),
-            Wire::Up(carrying) => Some(carrying.stream.end),
-        }
-    }
-
-    pub(super) fn deadline(&self) -> Time {
-        match &self.wire {
-            Wire::Pause(until) => *until,
-            Wire::Connecting(_, since) | Wire::Securing(_, since, _) | Wire::Greeting(_, since) => {
-                *since + OPEN_TIMEOUT
-            }
-            Wire::Up(carrying) => carrying.next_ping,
-        }
-    }
-
-    pub(super) fn hang_up(&mut self, core: &mut Core, now: Time, outside: &mut Outside<'_>) {
-        if let Some(end) = self.end() {
-            outside.close(end);
-        }
-        if matches!(self.wire, Wire::Up(_)) {
-            core.handle(Input::LinkDown(self.target.instance), now);
-        }
-    }
-
-    pub(super) fn fail(&mut self, core: &mut Core, now: Time, outside: &mut Outside<'_>) {
-        self.hang_up(core, now, outside);
-        self.wire = Wire::Pause(now + self.pause);
-        self.pause = (self.pause * 2).min(LAST_PAUSE);
-    }
-
-    /// Continues with the next step of the connection. Returns `None` if it has to be closed.
-    pub(super) fn advance(
-        &mut self,
-        (me, quiet): (Hello, bool),
-        guard: &Guard,
-        core: &mut Core,
-        now: Time,
-        outside: &mut Outside<'_>,
-    ) -> Option<()> {
-        if let Wire::Connecting(end, since) = self.wire {
-            let mut stream = Stream::new(end, LIMITS);
-            let keys = guard.next_keys(&mut self.plain);
-            self.key = keys.as_ref().map(|keys| keys.server);
-            let dialing = match keys {
-                Some(keys) => {
-                    let (dialing, hello) = Dialing::begin(keys)?;
-                    stream.queue(hello);
-                    stream.flush(outside);
-                    dialing
-                }
-                None => Dialing::Done,
-            };
-            self.wire = Wire::Securing(stream, since, dialing);
-        }
-        self.secure(me, outside)?;
-        let instance = self.target.instance;
-        let mut items = Vec::new();
-        if let Wire::Greeting(stream, _) = &mut self.wire {
-            items = messages(stream, outside)?;
-            if items.is_empty() {
-                return Some(());
-            }
-            let (chunk, span) = items.remove(0);
-            let hello = wire::decode_head(&chunk, &span).ok()?;
-            if !matches!(hello, Head::Hello(hello) if hello.instance == instance.0) {
-                core.handle(Input::LinkRefused(instance), now);
-                return None;
-            }
-            (self.pause, self.plain) = (FIRST_PAUSE, false);
-            self.wire = match std::mem::replace(&mut self.wire, Wire::Pause(now)) {
-                Wire::Greeting(stream, _) => {
-                    Wire::Up(Carrying::new(stream, quiet, Input::LinkHeard, now))
-                }
-                other => other,
-            };
-            core.handle(Input::LinkUp(instance), now);
-        }
-        let Wire::Up(carrying) = &mut self.wire else {
-            return Some(());
-        };
-        items.extend(carrying.read(Some(instance), core, now, outside)?);
-        for (chunk, span) in items {
-            let message = wire::decode(&chunk, &span).ok()?;
-            if !outside.watch.drops_silently(&message)
-                && let Err(error) = core.handle_reply(instance, message, now)
-            {
-                outside.watch.rejected_message(instance, error);
-                return None;
-            }
-        }
-        carrying.write(instance, core, now, outside);
-        Some(())
-    }
-
-    /// Continues the CURVE handshake, and then sends this node's hello.
-    fn secure(&mut self, me: Hello, outside: &mut Outside<'_>) -> Option<()> {
-        let Wire::Securing(stream, since, dialing) = &mut self.wire else {
-            return Some(());
-        };
-        if !matches!(dialing, Dialing::Done) {
-            for item in stream.read(outside).ok()? {
-                let Incoming::Command(body) = item else {
-                    return None;
-                };
-                let (next, answer) = std::mem::replace(dialing, Dialing::Done).take(&body)?;
-                *dialing = next;
-                answer.into_iter().for_each(|it| stream.queue(it));
-            }
-            stream.flush(outside);
-        }
-        if matches!(dialing, Dialing::Done) {
-            stream.queue(wire::encode_head(&Head::Hello(me), false));
-            stream.flush(outside);
-            let (end, since) = (stream.end, *since);
-            let stream = std::mem::replace(stream, Stream::new(end, LIMITS));
-            self.wire = Wire::Greeting(stream, since);
-        }
-        Some(())
-    }
-}
-
-impl super::Links {
+impl Links {
     /// Whether both links to a peer are up, and have carried its last ping. After packet loss, one
     /// direction of a connection can stall for seconds.
     pub fn works(&self, peer: Instance, now: Time) -> bool {
         let is_recent = |it: &Carrying| now <= it.received_at + PING_EVERY * 3 / 2;
-        let dialed = self.dials.get(&peer).map(|dial| &dial.wire);
         let accepted = self.current.get(&peer).and_then(|it| self.accepted.get(it));
-        matches!(dialed, Some(Wire::Up(carrying)) if is_recent(carrying))
+        self.dialed
+            .get(&peer)
+            .is_some_and(|it| is_recent(&it.carrying))
             && accepted.is_some_and(|it| is_recent(&it.carrying))
+    }
+
+    /// Whether the link to a peer goes through a relay.
+    pub fn is_relayed(&self, peer: Instance) -> bool {
+        self.dialing.relay_of(peer).is_some()
+    }
+
+    /// Whether there is nobody to dial.
+    pub fn is_alone(&self) -> bool {
+        self.dialing.peers().next().is_none()
+    }
+
+    /// Acts on all decisions.
+    pub(super) fn dial(&mut self, core: &mut Core, now: Time, outside: &mut Outside<'_>) {
+        while let Some(output) = self.dialing.poll_output(core.mesh()) {
+            match output {
+                Output::Connect(attempt) => self.start(attempt, now, outside),
+                Output::Open {
+                    attempt,
+                    tries_plain,
+                } => {
+                    let keys = self
+                        .guard
+                        .next_keys(&mut (tries_plain && self.guard.takes_plain_nodes()));
+                    if let Some(it) = self.connecting.get_mut(&attempt) {
+                        it.open(self.me.clone(), keys, outside);
+                    }
+                }
+                Output::Carry(attempt) => self.carry(attempt, core, now),
+                Output::Close(attempt) => self.hang_up(attempt, core, now, outside),
+                Output::Gone(peer) => core.handle(Input::LinkRefused(peer), now),
+                Output::Refused(address) => self.errors.push(DialError::Refused(address)),
+                Output::Reset(address) => self.errors.push(DialError::Reset(address)),
+            }
+        }
+    }
+
+    /// Connects to the link port of a peer.
+    pub(super) fn connect(&self, peer: Instance, outside: &mut Outside<'_>) -> Option<End> {
+        let address = &self.dialing.target(peer)?.address;
+        Some(outside.connect_to(self.process, self.host, address, Service::Link))
+    }
+
+    fn start(&mut self, attempt: Attempt, now: Time, outside: &mut Outside<'_>) {
+        let first = attempt.route().relay().unwrap_or(attempt.peer());
+        let Some(end) = self.connect(first, outside) else {
+            return self.dialing.handle_failed(attempt, Failure::Other, now);
+        };
+        let connecting = Connecting::new(attempt, end, now);
+        self.due_at = self.due_at.min(connecting.deadline);
+        self.attempts.insert(end, attempt);
+        self.connecting.insert(attempt, connecting);
+    }
+
+    fn carry(&mut self, attempt: Attempt, core: &mut Core, now: Time) {
+        let Some(Connecting { stream, key, .. }) = self.connecting.remove(&attempt) else {
+            return;
+        };
+        let mut carrying = Carrying::new(stream, Input::LinkHeard, now);
+        carrying.quiet = self.quiet && attempt.route() == Route::Direct;
+        self.dialed.insert(
+            attempt.peer(),
+            Dialed {
+                attempt,
+                carrying,
+                key,
+            },
+        );
+        self.due_at = now;
+        core.handle(Input::LinkUp(attempt.peer()), now);
+    }
+
+    fn hang_up(&mut self, attempt: Attempt, core: &mut Core, now: Time, outside: &mut Outside<'_>) {
+        let peer = attempt.peer();
+        let stream = if self
+            .dialed
+            .get(&peer)
+            .is_some_and(|it| it.attempt == attempt)
+        {
+            core.handle(Input::LinkDown(peer), now);
+            self.dialed.remove(&peer).map(|it| it.carrying.stream)
+        } else {
+            self.connecting.remove(&attempt).map(|it| it.stream)
+        };
+        if let Some(stream) = stream {
+            self.attempts.remove(&stream.end);
+            outside.close(stream.end);
+        }
+    }
+
+    pub(super) fn fail(
+        &mut self,
+        attempt: Attempt,
+        failure: Failure,
+        core: &mut Core,
+        now: Time,
+        outside: &mut Outside<'_>,
+    ) {
+        self.hang_up(attempt, core, now, outside);
+        self.dialing.handle_failed(attempt, failure, now);
+    }
+
+    /// Sends pings, and ends what has taken too long.
+    pub(super) fn dialed_due(&mut self, core: &mut Core, now: Time, outside: &mut Outside<'_>) {
+        let late = self.connecting.values().filter(|it| it.deadline <= now);
+        let mut late: Vec<Attempt> = late.map(|it| it.attempt).collect();
+        let due = self
+            .dialed
+            .values_mut()
+            .filter(|it| it.carrying.next_ping <= now);
+        for Dialed {
+            attempt, carrying, ..
+        } in due
+        {
+            let (peer, silence) = (attempt.peer(), now - carrying.heard);
+            if silence >= SILENCE {
+                late.push(*attempt);
+                continue;
+            }
+            if silence <= PING_EVERY {
+                core.handle(Input::LinkAlive(peer), now);
+            }
+            carrying.ping(peer, core, now, outside);
+            carrying.write(peer, core, now, outside);
+            if carrying.take_answered() {
+                self.dialing.handle_answer(peer, now);
+            }
+        }
+        for attempt in late {
+            self.fail(attempt, Failure::Other, core, now, outside);
+        }
+    }
+
+    /// Handles a change of a dialed connection.
+    pub(super) fn dialed_ready(
+        &mut self,
+        attempt: Attempt,
+        end: End,
+        core: &mut Core,
+        now: Time,
+        outside: &mut Outside<'_>,
+    ) -> Result<(), Failure> {
+        if outside.net.status(end) == Status::Connecting {
+            return Ok(());
+        }
+        if let Some(connecting) = self.connecting.get_mut(&attempt) {
+            match connecting.read(now, outside)? {
+                Some(Step::Reached) => self.dialing.handle_reached(attempt, now),
+                Some(Step::Opened) => self.dialing.handle_opened(attempt, now),
+                None => {}
+            }
+            self.due_at = self.due_at.min(connecting.deadline);
+        } else if outside.net.status(end) == Status::Open {
+            self.read_dialed(attempt.peer(), core, now, outside)
+                .ok_or(Failure::Other)?;
+        }
+        match outside.net.status(end) {
+            Status::Connecting | Status::Open => Ok(()),
+            Status::Refused => Err(Failure::Refused),
+            Status::Reset | Status::Ended => Err(Failure::Broken),
+        }
+    }
+
+    /// Returns `None` if the link has to be closed.
+    fn read_dialed(
+        &mut self,
+        peer: Instance,
+        core: &mut Core,
+        now: Time,
+        outside: &mut Outside<'_>,
+    ) -> Option<()> {
+        let carrying = &mut self.dialed.get_mut(&peer)?.carrying;
+        for (chunk, span) in carrying.read(peer, core, now, outside)? {
+            let message = wire::decode(&chunk, &span).ok()?;
+            if !outside.watch.drops_silently(&message)
+                && let Err(error) = core.handle_reply(peer, message, now)
+            {
+                outside.watch.rejected_message(peer, error);
+                return None;
+            }
+        }
+        if carrying.take_answered() {
+            self.dialing.handle_answer(peer, now);
+        }
+        carrying.write(peer, core, now, outside);
+        Some(())
     }
 }

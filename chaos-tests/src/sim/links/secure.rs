@@ -73,7 +73,7 @@ impl Accepting {
     }
 }
 
-fn command(body: &[u8]) -> Bytes {
+pub(super) fn command(body: &[u8]) -> Bytes {
     let mut out = Vec::new();
     put_command_body(&mut out, body);
     out.into()

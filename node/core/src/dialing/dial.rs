@@ -1,0 +1,336 @@
+//! The link to one peer, and the attempts that race to become it.
+
+use zmesh_gossip::State;
+
+use super::Target;
+use super::attempts::{Attempt, Failure, Output, Outputs, Route};
+use super::probation::Probation;
+use super::refusal::Refusal;
+use super::search::{Relays, Search};
+use crate::mesh::{Instance, Time, WITH_RELAYS};
+
+/// The pause before the second attempt. It is short, because most failures end at once.
+pub const FIRST_PAUSE: Time = Time::from_millis(50);
+/// The longest pause between attempts. Pauses double up to it.
+pub const LAST_PAUSE: Time = Time::from_secs(1);
+
+/// A link gets a PONG every second. After this time without an answer, other routes are tried. So a
+/// relay takes over before 2 s of silence make the two nodes doubt each other.
+const OVERDUE: Time = Time::from_millis(1300);
+
+/// A relay that has got through waits this long for a new attempt on the usual route. The peer or
+/// the network may just have returned.
+const GRACE: Time = Time::from_millis(100);
+
+#[derive(Clone, Copy, Debug)]
+struct Link {
+    attempt: Attempt,
+    overdue_at: Time,
+}
+
+#[derive(Debug)]
+enum Phase {
+    /// The link works, or the pause after a failure lasts.
+    Resting,
+    /// The link is missing or overdue.
+    Searching(Search),
+    /// This attempt has reached the peer through a relay, and wins at this time.
+    Found(Attempt, Time),
+    Opening(Attempt),
+}
+
+/// Invariant: one attempt is opened at a time, and a link is only given up for an opened one.
+#[derive(Debug)]
+pub(super) struct Dial {
+    peer: Instance,
+    target: Target,
+    state: State,
+    link: Option<Link>,
+    phase: Phase,
+    /// The attempts that have not reached the peer yet.
+    racing: Vec<Attempt>,
+    /// The end of the pause after a failure, and the length of the next one.
+    retry_at: Time,
+    pause: Time,
+    tries_plain: bool,
+    /// The last relay between the two nodes, in either direction.
+    preferred: Option<Instance>,
+    probation: Probation,
+    refusal: Refusal,
+}
+
+impl Dial {
+    pub(super) fn new(peer: Instance, target: Target, now: Time) -> Self {
+        Self {
+            peer,
+            target,
+            state: State::Alive,
+            link: None,
+            phase: Phase::Resting,
+            racing: Vec::new(),
+            retry_at: now,
+            pause: FIRST_PAUSE,
+            tries_plain: false,
+            preferred: None,
+            probation: Probation::default(),
+            refusal: Refusal::default(),
+        }
+    }
+
+    pub(super) fn target(&self) -> &Target {
+        &self.target
+    }
+
+    pub(super) fn route(&self) -> Option<Route> {
+        self.link.map(|it| it.attempt.route())
+    }
+
+    pub(super) fn works_directly(&self, now: Time) -> bool {
+        self.route() == Some(Route::Direct) && now < self.search_at()
+    }
+
+    pub(super) fn can_relay(&self, now: Time) -> bool {
+        self.target.protocol >= WITH_RELAYS && self.works_directly(now)
+    }
+
+    pub(super) fn set_state(&mut self, state: State, now: Time) {
+        if std::mem::replace(&mut self.state, state) == State::Dead && state != State::Dead {
+            self.hurry(now);
+        }
+    }
+
+    pub(super) fn prefer(&mut self, relay: Instance, now: Time) {
+        self.preferred = Some(relay);
+        self.hurry(now);
+    }
+
+    pub(super) fn hurry(&mut self, now: Time) {
+        if let Phase::Searching(search) = &mut self.phase {
+            search.hurry(now);
+        }
+    }
+
+    /// The link's route works. Returns whether that makes a search needless.
+    pub(super) fn note_answer(&mut self, now: Time) -> bool {
+        let Some(link) = &mut self.link else {
+            return false;
+        };
+        link.overdue_at = now + OVERDUE;
+        matches!(self.phase, Phase::Searching(_) | Phase::Found(..))
+    }
+
+    pub(super) fn end_search(&mut self, outputs: &mut Outputs) {
+        outputs.close(self.racing.drain(..));
+        outputs.close(self.chosen());
+        self.phase = Phase::Resting;
+    }
+
+    pub(super) fn restart(&mut self, target: Target, outputs: &mut Outputs, now: Time) {
+        self.close(outputs);
+        *self = Self::new(self.peer, target, now);
+    }
+
+    pub(super) fn close(&mut self, outputs: &mut Outputs) {
+        self.end_search(outputs);
+        outputs.close(self.link.take().map(|it| it.attempt));
+    }
+
+    pub(super) fn handle_reached(&mut self, attempt: Attempt, outputs: &mut Outputs, now: Time) {
+        if !self.take_racing(attempt) {
+            return;
+        }
+        match (attempt.route(), &self.phase) {
+            // The link is only slow. A new one would have to resend all that is on its way.
+            (route, _) if Some(route) == self.route() => {
+                outputs.close([attempt]);
+                self.note_answer(now);
+                self.end_search(outputs);
+            }
+            (Route::Direct, Phase::Resting) if self.link.is_some() => {
+                self.retry_at = now + LAST_PAUSE;
+                match self.probation.note_answer(now) {
+                    true => self.open(attempt, outputs),
+                    false => outputs.close([attempt]),
+                }
+            }
+            (Route::Direct, _) => self.open(attempt, outputs),
+            (Route::Through(_), Phase::Searching(_)) => {
+                self.phase = Phase::Found(attempt, now + GRACE);
+                self.connect(self.usual_route(), outputs);
+            }
+            (Route::Through(_), _) => outputs.close([attempt]),
+        }
+    }
+
+    pub(super) fn handle_opened(&mut self, attempt: Attempt, outputs: &mut Outputs, now: Time) {
+        if self.chosen() != Some(attempt) {
+            return;
+        }
+        let (route, overdue_at) = (attempt.route(), now + OVERDUE);
+        let old = self.link.replace(Link {
+            attempt,
+            overdue_at,
+        });
+        outputs.close(old.map(|it| it.attempt));
+        outputs.push(Output::Carry(attempt));
+        match (self.refusal.was_relayed(), route) {
+            (false, Route::Through(_)) => self.probation.begin(now),
+            (true, Route::Direct) => self.probation.end(now),
+            _ => {}
+        }
+        (self.phase, self.refusal) = (Phase::Resting, Refusal::after_link(route));
+        (self.retry_at, self.pause) = (now + LAST_PAUSE, LAST_PAUSE);
+        (self.preferred, self.tries_plain) = (route.relay(), false);
+    }
+
+    pub(super) fn handle_failed(
+        &mut self,
+        attempt: Attempt,
+        failure: Failure,
+        outputs: &mut Outputs,
+        now: Time,
+    ) {
+        let route = attempt.route();
+        if self.link.take_if(|it| it.attempt == attempt).is_some() {
+            self.refusal.note_end_of_link(failure);
+            self.pause = FIRST_PAUSE;
+            self.back_off(now);
+            if matches!(self.phase, Phase::Searching(_)) {
+                self.end_search(outputs);
+            }
+        } else if self.chosen() == Some(attempt) {
+            (self.phase, self.tries_plain) = (Phase::Resting, !self.tries_plain);
+            self.back_off(now);
+        } else if !self.take_racing(attempt) {
+            return;
+        } else if route == Route::Direct {
+            self.back_off(now);
+            if let Phase::Searching(search) = &mut self.phase {
+                search.end_head_start(now);
+            }
+        }
+        if route == Route::Direct {
+            self.probation.note_failure();
+        }
+        if self.link.is_none() && self.chosen().is_none() {
+            self.report(route, failure, outputs);
+        }
+    }
+
+    /// Gossip learns of a failure at once, because it asks other members before it judges.
+    fn report(&mut self, route: Route, failure: Failure, outputs: &mut Outputs) {
+        self.refusal.note_failure(route, failure);
+        let address = || self.target.address.clone();
+        match failure {
+            _ if route != Route::Direct => {}
+            Failure::Refused if self.refusal.counts() => outputs.push(Output::Refused(address())),
+            Failure::Broken => outputs.push(Output::Reset(address())),
+            Failure::OtherProcess => outputs.push(Output::Gone(self.peer)),
+            _ => {}
+        }
+    }
+
+    /// Does what is due.
+    pub(super) fn advance(&mut self, relays: Relays<'_>, outputs: &mut Outputs, now: Time) {
+        match self.phase {
+            Phase::Resting if now >= self.search_at() => {
+                self.phase = Phase::Searching(Search::new(now));
+                self.race(self.usual_route(), outputs);
+            }
+            Phase::Searching(_) => self.search(relays, outputs, now),
+            Phase::Found(attempt, at) if now >= at || !self.is_racing(self.usual_route()) => {
+                self.phase = Phase::Resting;
+                self.open(attempt, outputs);
+            }
+            _ => {}
+        }
+        if now >= self.direct_at() {
+            self.connect(Route::Direct, outputs);
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Time {
+        self.direct_at().min(match &self.phase {
+            Phase::Resting => self.search_at(),
+            Phase::Searching(search) => search.deadline(self.state),
+            Phase::Found(_, at) => *at,
+            Phase::Opening(_) => Time::MAX,
+        })
+    }
+
+    fn search(&mut self, mut relays: Relays<'_>, outputs: &mut Outputs, now: Time) {
+        let Phase::Searching(search) = &mut self.phase else {
+            return;
+        };
+        relays.proven = self.preferred.or(relays.proven);
+        let (round, has_asked) = (
+            search.take_round(self.state, relays, now),
+            search.has_asked(),
+        );
+        for relay in round {
+            self.race(Route::Through(relay), outputs);
+        }
+        let is_asked = |relay: &Instance| self.is_racing(Route::Through(*relay));
+        if self.refusal.counts() && has_asked && !(relays.usable)().iter().any(is_asked) {
+            self.refusal.note_reported();
+            outputs.push(Output::Gone(self.peer));
+        }
+    }
+
+    fn search_at(&self) -> Time {
+        self.link.map_or(self.retry_at, |it| it.overdue_at)
+    }
+
+    /// When to try the direct route, while the link is missing or relayed.
+    fn direct_at(&self) -> Time {
+        let is_used = self.route() == Some(Route::Direct) || self.is_racing(Route::Direct);
+        match is_used || self.chosen().is_some() {
+            true => Time::MAX,
+            false => self.retry_at,
+        }
+    }
+
+    fn usual_route(&self) -> Route {
+        self.route().unwrap_or(Route::Direct)
+    }
+
+    fn chosen(&self) -> Option<Attempt> {
+        match self.phase {
+            Phase::Found(attempt, _) | Phase::Opening(attempt) => Some(attempt),
+            Phase::Resting | Phase::Searching(_) => None,
+        }
+    }
+
+    fn is_racing(&self, route: Route) -> bool {
+        self.racing.iter().any(|it| it.route() == route)
+    }
+
+    fn take_racing(&mut self, attempt: Attempt) -> bool {
+        let at = self.racing.iter().position(|it| *it == attempt);
+        at.map(|at| self.racing.remove(at)).is_some()
+    }
+
+    fn race(&mut self, route: Route, outputs: &mut Outputs) {
+        if !self.is_racing(route) {
+            self.connect(route, outputs);
+        }
+    }
+
+    fn connect(&mut self, route: Route, outputs: &mut Outputs) {
+        self.racing.push(outputs.connect(self.peer, route));
+    }
+
+    fn open(&mut self, attempt: Attempt, outputs: &mut Outputs) {
+        self.end_search(outputs);
+        self.phase = Phase::Opening(attempt);
+        let tries_plain = self.tries_plain;
+        outputs.push(Output::Open {
+            attempt,
+            tries_plain,
+        });
+    }
+
+    fn back_off(&mut self, now: Time) {
+        (self.retry_at, self.pause) = (now + self.pause, LAST_PAUSE.min(2 * self.pause));
+    }
+}

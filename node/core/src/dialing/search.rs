@@ -1,0 +1,94 @@
+//! The search for a relay: which members are asked, and when.
+
+use zmesh_gossip::State;
+
+use crate::mesh::{Instance, Time};
+
+/// The head start of the usual route, and the first pause between two rounds. Pauses double.
+const FIRST_PAUSE: Time = Time::from_millis(200);
+const LAST_PAUSE: Time = Time::from_secs(2);
+
+/// How many members a round asks. The fastest becomes the relay.
+const ROUND: usize = 3;
+
+/// The rounds for a peer that is reported dead. If the report is wrong, the peer refutes it through
+/// any member that could be its relay.
+const ROUNDS_IF_DEAD: u32 = 2;
+
+/// The members to choose from.
+#[derive(Clone, Copy)]
+pub(super) struct Relays<'a> {
+    /// Lists those that can be asked.
+    pub(super) usable: &'a dyn Fn() -> Vec<Instance>,
+    /// One that has worked before. Every round asks it.
+    pub(super) proven: Option<Instance>,
+    /// Where to begin in the list, so that different pairs use different relays.
+    pub(super) offset: usize,
+}
+
+/// Invariant: the members are asked in turn, so a single one that gets through is found.
+#[derive(Debug)]
+pub(super) struct Search {
+    next_at: Time,
+    pause: Time,
+    rounds: u32,
+    asked: usize,
+}
+
+impl Search {
+    pub(super) fn new(now: Time) -> Self {
+        Self {
+            next_at: now + FIRST_PAUSE,
+            pause: FIRST_PAUSE,
+            rounds: 0,
+            asked: 0,
+        }
+    }
+
+    pub(super) fn has_asked(&self) -> bool {
+        self.rounds > 0
+    }
+
+    pub(super) fn end_head_start(&mut self, now: Time) {
+        if !self.has_asked() {
+            self.next_at = now;
+        }
+    }
+
+    /// Something has changed that may let a relay through.
+    pub(super) fn hurry(&mut self, now: Time) {
+        (self.next_at, self.pause) = (self.next_at.min(now + FIRST_PAUSE), FIRST_PAUSE);
+    }
+
+    pub(super) fn deadline(&self, peer: State) -> Time {
+        match peer {
+            State::Dead | State::Left if self.rounds >= ROUNDS_IF_DEAD => Time::MAX,
+            _ => self.next_at,
+        }
+    }
+
+    /// The members to ask now.
+    pub(super) fn take_round(
+        &mut self,
+        peer: State,
+        relays: Relays<'_>,
+        now: Time,
+    ) -> Vec<Instance> {
+        if now < self.deadline(peer) {
+            return Vec::new();
+        }
+        let usable = (relays.usable)();
+        // Somebody reaches a peer that nobody suspects, so rounds grow until all were asked.
+        let size = match peer == State::Alive && self.asked < usable.len() {
+            true => ROUND.max(self.asked),
+            false => ROUND,
+        };
+        let size = size.min(usable.len());
+        let first = relays.offset + self.asked;
+        let turns = (first..first + size).map(|it| usable[it % usable.len()]);
+        (self.asked, self.rounds) = (self.asked + size, self.rounds.saturating_add(1));
+        (self.next_at, self.pause) = (now + self.pause, LAST_PAUSE.min(2 * self.pause));
+        let proven = relays.proven.filter(|it| usable.contains(it));
+        proven.into_iter().chain(turns).collect()
+    }
+}

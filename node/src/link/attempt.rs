@@ -1,0 +1,250 @@
+//! One attempt to link to a peer: reaches it, opens the link, and carries the session.
+
+use std::cell::Cell;
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use tokio::net::{TcpStream, lookup_host};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use zmesh_core::core::Input;
+use zmesh_core::dialing::{Attempt, Route, Target};
+use zmesh_core::mesh::Instance;
+use zmesh_core::wire::Head;
+
+use super::WITH_TLS;
+use super::error::LinkError;
+use super::relay::{self, Port};
+use super::session::Link;
+use super::timing::{CONNECT_TIMEOUT, OPEN_TIMEOUT, open_timeout, within};
+use crate::driver::{Handle, Hub, Side};
+use crate::keys::PublicKey;
+use crate::metrics::shortage;
+use crate::report::EventKind;
+use crate::zmtp::greeting::SIGNATURE_BYTES;
+use crate::zmtp::handshake::{self, HandshakeError};
+
+/// Lets an attempt take its next step.
+#[derive(Default)]
+pub(super) struct Signal {
+    pub(super) next_step: Notify,
+    pub(super) tries_plain: Cell<bool>,
+}
+
+/// What the attempts for one peer share.
+pub(super) struct Peer {
+    target: Target,
+    /// The last address at which it has answered, so that a new link needs no DNS.
+    last: Cell<Option<SocketAddr>>,
+    /// The last attempt has failed, so the name is looked up again.
+    is_doubted: Cell<bool>,
+    /// Whether a failure was logged since the last link came up.
+    is_logged: Cell<bool>,
+}
+
+impl Peer {
+    pub(super) fn new(target: Target) -> Self {
+        Self {
+            target,
+            last: Cell::default(),
+            is_doubted: Cell::default(),
+            is_logged: Cell::default(),
+        }
+    }
+
+    pub(super) fn is(&self, target: &Target) -> bool {
+        self.target == *target
+    }
+
+    async fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
+        let look_up = async { Ok(lookup_host(&self.target.address).await?.collect()) };
+        match (self.last.get(), self.is_doubted.get()) {
+            (None, _) => look_up.await,
+            (Some(last), true) => within(OPEN_TIMEOUT, look_up).await.or(Ok(vec![last])),
+            (Some(last), false) => Ok(vec![last]),
+        }
+    }
+}
+
+/// Runs an attempt, and reports the outcome of each step.
+pub(super) async fn run(hub: Rc<Hub>, attempt: Attempt, peer: Rc<Peer>, signal: Rc<Signal>) {
+    let is_direct = attempt.route() == Route::Direct;
+    let error = match open(&hub, attempt, &peer, &signal).await {
+        Ok((link, handle)) => carry(&hub, attempt, &peer.target, link, &handle).await,
+        Err(error) => {
+            peer.is_doubted.set(peer.is_doubted.get() || is_direct);
+            error
+        }
+    };
+    hub.dial(|it, now| it.handle_failed(attempt, error.failure(), now));
+    let Target { name, address, .. } = &peer.target;
+    if let LinkError::Io(error) = &error
+        && shortage::is_shortage(error)
+    {
+        shortage::report(&hub.metrics, "dial", error);
+    } else if !is_direct {
+        tracing::debug!(peer = name, %error, "no link through a relay");
+    } else if !peer.is_logged.replace(true) {
+        tracing::info!(peer = name, address, %error, "direct link down, trying again");
+    }
+}
+
+async fn open<'a>(
+    hub: &'a Hub,
+    attempt: Attempt,
+    peer: &Peer,
+    signal: &Signal,
+) -> Result<(Link<'a>, Rc<Handle>), LinkError> {
+    let is_direct = attempt.route() == Route::Direct;
+    let addresses = match is_direct {
+        true => peer.addresses().await?,
+        false => Vec::new(),
+    };
+    let start = Instant::now();
+    let stream = within(CONNECT_TIMEOUT, reach(hub, attempt, &addresses)).await?;
+    let limit = open_timeout(start.elapsed());
+    let address = stream.peer_addr().ok().filter(|_| is_direct);
+    hub.dial(|it, now| it.handle_reached(attempt, now));
+    signal.next_step.notified().await;
+
+    let opened = shake_hands(hub, attempt, &peer.target, stream, signal.tries_plain.get());
+    let (link, key) = within(limit, opened).await?;
+    hub.dial(|it, now| it.handle_opened(attempt, now));
+    signal.next_step.notified().await;
+
+    if is_direct {
+        peer.last.set(address);
+        peer.is_doubted.set(false);
+        peer.is_logged.set(false);
+    }
+    let handle = hub.add_link(attempt.peer(), Side::Dialed, key);
+    handle.address.set(address);
+    Ok((link, handle))
+}
+
+/// A node speaks first, so this tests the whole way to it, also through a proxy or a relay.
+async fn reach(hub: &Hub, attempt: Attempt, direct: &[SocketAddr]) -> Result<TcpStream, LinkError> {
+    let stream = match attempt.route() {
+        Route::Direct => TcpStream::connect(direct).await?,
+        Route::Through(relay) => {
+            let relay = hub.access(relay).ok_or(LinkError::Closed)?;
+            let connected = relay::connect(relay, attempt.peer(), Port::Link).await;
+            connected.map_err(|error| match error {
+                HandshakeError::Refused(why) => LinkError::Declined(why),
+                HandshakeError::Io(error) => error.into(),
+                error => error.into(),
+            })?
+        }
+    };
+    stream.set_nodelay(true)?;
+    match stream.peek(&mut [0]).await? {
+        0 => Err(HandshakeError::Closed("it is full, or a proxy cannot reach it").into()),
+        _ => Ok(stream),
+    }
+}
+
+async fn shake_hands<'a>(
+    hub: &'a Hub,
+    attempt: Attempt,
+    target: &Target,
+    mut stream: TcpStream,
+    tries_plain: bool,
+) -> Result<(Link<'a>, Option<PublicKey>), LinkError> {
+    let guard = Arc::clone(&hub.guards.borrow());
+    let keys = guard.next_keys(&mut (tries_plain && guard.takes_plain_nodes()));
+    let is_new = target.protocol >= WITH_TLS;
+    let (mut link, key) = match guard.link_tls().filter(|_| is_new && keys.is_some()) {
+        Some(tls) => {
+            handshake::read_signature(&mut stream, &mut [0; SIGNATURE_BYTES]).await?;
+            let secured = tls.connect(stream).await.map_err(explain_tls)?;
+            let key = Some(secured.key);
+            (Link::over_tls(hub, secured), key)
+        }
+        None => {
+            let key = keys.as_ref().map(|keys| keys.own.public);
+            let (_, cipher) = handshake::connect(&mut stream, "DEALER", keys).await?;
+            (Link::new(hub, stream, cipher), key)
+        }
+    };
+    // The peer's hello may arrive together with further messages.
+    link.trust();
+    let own = Head::Hello(attempt.route().announce(link.hello()));
+    link.send_head(&own).await?;
+    let hello = match link.read_head().await? {
+        Head::Hello(hello) => hello,
+        Head::Refused { reason } => return Err(LinkError::Refused(reason)),
+        _ => return Err(LinkError::NoHello),
+    };
+    let instance = link.check(&hello).map_err(LinkError::Refused)?;
+    if instance != attempt.peer() {
+        return Err(LinkError::OtherProcess(target.name.clone()));
+    }
+    if is_new {
+        link.allow_compression(instance);
+    }
+    Ok((link, key))
+}
+
+/// A node without a key closes the connection. That is no sign of its death.
+fn explain_tls(error: io::Error) -> LinkError {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    match error.kind() {
+        BrokenPipe | ConnectionReset | UnexpectedEof => {
+            HandshakeError::Closed("it uses no key").into()
+        }
+        _ => LinkError::of_tls(error),
+    }
+}
+
+async fn carry(
+    hub: &Hub,
+    attempt: Attempt,
+    target: &Target,
+    mut link: Link<'_>,
+    handle: &Rc<Handle>,
+) -> LinkError {
+    let peer = attempt.peer();
+    hub.handle(Input::LinkUp(peer));
+    let mut text = format!("link to {} at {} is up", target.name, target.address);
+    let relay = hub.read_dialing(|it| Some(it.target(attempt.route().relay()?)?.name.clone()));
+    text.extend(relay.iter().map(|it| format!(", relayed by {it}")));
+    let field = relay.map(|it| ("relay", it));
+    hub.events
+        .emit(EventKind::LinkUp, &target.name, &text, field.as_slice());
+    let mut down = Down {
+        hub,
+        peer,
+        target,
+        why: None,
+    };
+    let ended = link.run(peer, Side::Dialed, handle).await;
+    down.why = Some(ended.to_string());
+    ended
+}
+
+/// Reports the end of a link when it is dropped, so that this also happens if its task is aborted.
+struct Down<'a> {
+    hub: &'a Hub,
+    peer: Instance,
+    target: &'a Target,
+    why: Option<String>,
+}
+
+impl Drop for Down<'_> {
+    fn drop(&mut self) {
+        self.hub.forget_link(self.peer, Side::Dialed);
+        self.hub.handle(Input::LinkDown(self.peer));
+        let otherwise = match self.hub.read_dialing(|it| it.target(self.peer).is_some()) {
+            true => "this node has closed it",
+            false => "the peer has left or is dead",
+        };
+        let why = self.why.take().unwrap_or_else(|| otherwise.into());
+        let Target { name, address, .. } = self.target;
+        let text = format!("link to {name} at {address} is down: {why}");
+        let fields = [("why", why)];
+        let events = &self.hub.events;
+        events.emit(EventKind::LinkDown, name, &text, &fields);
+    }
+}
