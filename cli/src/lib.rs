@@ -25,6 +25,7 @@ mod service_manager;
 mod settings;
 mod shell;
 mod signals;
+mod standby;
 mod stderr;
 mod target;
 mod text;

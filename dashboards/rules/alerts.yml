@@ -23,12 +23,12 @@ groups:
           description: "Either all nodes of all clusters are down, or Prometheus has no targets: see Status > Targets in Prometheus. No other alert of zmesh can fire now."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshnonodes'
       # DNS no longer lists a node that has died. Then Prometheus has no target for it, and no `up` is 0. If more
-      # nodes are ready than any of them sees, the network between them is interrupted: ZmeshViewsDisagree.
+      # nodes own data than any of them sees, the network between them is interrupted: ZmeshViewsDisagree.
       - alert: ZmeshNodeLost
         expr: |
           zmesh:members_missing > 0 and on (cluster) max by (cluster) (zmesh_members{state="dead"}) > 0
           unless on (cluster) (last_over_time(zmesh_ready[1h]) and on (instance) up{job=~"zmesh.*"} == 0)
-          unless on (cluster) count by (cluster) (zmesh_ready == 1) > max by (cluster) (zmesh_view_members)
+          unless on (cluster) count by (cluster) (zmesh_ready == 1 unless zmesh_partitions_owned == 0) > max by (cluster) (zmesh_view_members)
         for: 30s
         labels: { severity: page }
         annotations:
@@ -43,6 +43,14 @@ groups:
           summary: "{{ $labels.node }} has been joining for 2 minutes"
           description: "It carries no messages yet, and its clients wait. Joining takes less than 30 s, even if no seed responds, so the process probably hangs or gets no processor time."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshnotready'
+      - alert: ZmeshStandby
+        expr: zmesh_standby{reason!="weight_0"} == 1
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.node }} is unfit to own data: {{ $labels.reason }}"
+          description: "The other members take its data if they can. `zmesh members` names the remedy."
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshstandby'
       - alert: ZmeshJoinsRefused
         expr: sum by (cluster, node, reason) (increase(zmesh_joins_refused_total[5m])) > 0
         labels: { severity: ticket }
@@ -149,6 +157,14 @@ groups:
           summary: "{{ $labels.node }}: links down for a minute: {{ $value }}"
           description: "It has no link to{{ range printf `zmesh_link_up{cluster='%s',node='%s'} == 0` $labels.cluster $labels.node | query | sortByLabel `peer` }} {{ .Labels.peer }}{{ end }}, although gossip reports every one of them as alive. Messages for a node without a link are dropped after 20 s. `zmesh doctor` tests the addresses."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshlinkdown'
+      - alert: ZmeshLinkRelayed
+        expr: count by (cluster, node) (zmesh_link_relayed)
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.node }}: links relayed for 2 minutes: {{ $value }}"
+          description: "It cannot reach{{ range printf `zmesh_link_relayed{cluster='%s',node='%s'}` $labels.cluster $labels.node | query | sortByLabel `peer` }} {{ .Labels.peer }}{{ end }} directly. Nothing is lost, but the relay carries the traffic. `zmesh doctor` tests the addresses."
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshlinkrelayed'
       # The program behind an endpoint may take a while to restart.
       - alert: ZmeshEndpointDown
         expr: zmesh_endpoints{state="down"} > 0

@@ -47,6 +47,10 @@ tests:
       - { series: 'zmesh_ready{cluster="other", node="x", instance="x"}', values: "1x10 stale" }
       - { series: 'zmesh_ready{cluster="m", node="a", instance="a"}', values: "1x40" }
       - { series: 'zmesh_ready{cluster="m", node="b", instance="b"}', values: "1x4 stale" }
+      # A node on standby is in no view.
+      - { series: 'zmesh_ready{cluster="m", node="c", instance="c"}', values: "1x40" }
+      - { series: 'zmesh_ready{cluster="m", node="s", instance="s"}', values: "1x40" }
+      - { series: 'zmesh_partitions_owned{cluster="m", node="s", instance="s"}', values: "0x40" }
       - { series: 'zmesh_view_members{cluster="m", node="a", instance="a"}', values: "3x4 2x40" }
       - { series: 'zmesh_members{cluster="m", node="a", instance="a", state="alive"}', values: "3x4 2x40" }
       - { series: 'zmesh_gossip_leaves_total{cluster="m", node="a", instance="a"}', values: "0x44" }
@@ -93,6 +97,33 @@ tests:
     alert_rule_test:
       - { eval_time: 2m, alertname: ZmeshNodeLost, exp_alerts: [] }
       - { eval_time: 5m, alertname: ZmeshNodeLost, exp_alerts: [] }
+
+  - interval: 15s
+    name: a link changes its relay, and two nodes are on standby
+    input_series:
+      - { series: 'zmesh_link_relayed{cluster="m", node="a", instance="a", peer="b", relay="c"}', values: "1x6 stale" }
+      - { series: 'zmesh_link_relayed{cluster="m", node="a", instance="a", peer="b", relay="d"}', values: "_x7 1x30" }
+      - { series: 'zmesh_standby{cluster="m", node="c", instance="c", reason="disk_failing"}', values: "1x40" }
+      - { series: 'zmesh_standby{cluster="m", node="d", instance="d", reason="weight_0"}', values: "1x40" }
+    alert_rule_test:
+      - { eval_time: 45s, alertname: ZmeshLinkRelayed, exp_alerts: [] }
+      - eval_time: 3m
+        alertname: ZmeshLinkRelayed
+        exp_alerts:
+          - exp_labels: { severity: ticket, cluster: m, node: a }
+            exp_annotations:
+              summary: "a: links relayed for 2 minutes: 1"
+              description: "It cannot reach b directly. Nothing is lost, but the relay carries the traffic. `zmesh doctor` tests the addresses."
+              runbook_url: "docs/runbook.md#zmeshlinkrelayed"
+      - { eval_time: 45s, alertname: ZmeshStandby, exp_alerts: [] }
+      - eval_time: 3m
+        alertname: ZmeshStandby
+        exp_alerts:
+          - exp_labels: { severity: ticket, cluster: m, node: c, instance: c, reason: disk_failing }
+            exp_annotations:
+              summary: "c is unfit to own data: disk_failing"
+              description: "The other members take its data if they can. `zmesh members` names the remedy."
+              runbook_url: "docs/runbook.md#zmeshstandby"
 
   - interval: 15s
     name: a node cannot join

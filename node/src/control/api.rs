@@ -171,6 +171,8 @@ pub(super) fn describe_node(
         .into_iter()
         .map(|(name, reason)| (name.to_string(), stats.dropped[reason as usize]));
     let closed = shared.metrics.closed_connections();
+    // The addresses can change while the node runs.
+    let own = view.member(shared.id.0);
     report::Node {
         name: shared.name.clone(),
         cluster: shared.cluster.clone(),
@@ -178,9 +180,9 @@ pub(super) fn describe_node(
         state: shared.phase.borrow().name().into(),
         encryption: shared.guard.borrow().encryption().into(),
         uptime_seconds: shared.uptime().as_secs_f64(),
-        client: shared.client.clone(),
-        gossip: shared.gossip.clone(),
-        link: shared.link.clone(),
+        client: own.map_or(&shared.client, |it| &it.client).clone(),
+        gossip: own.map_or(&shared.gossip, |it| &it.gossip).clone(),
+        link: own.map_or(&shared.link, |it| &it.link).clone(),
         view_hash: hash_text(view.membership.view_hash),
         view_size: view.membership.view.len() as u32,
         partitions: view.ring.table().partitions_of(shared.id.0),
@@ -217,10 +219,12 @@ pub(super) fn list_members(shared: &Shared, view: &View) -> Vec<report::Member> 
         .iter()
         .map(|known| {
             let member = &known.member;
+            let standby = member.role().reason.filter(|_| member.is_live());
             report::Member {
                 name: member.name.clone(),
                 state: state_name(member.state).into(),
                 in_view: view.membership.view.contains(&member.id),
+                standby: standby.map(|it| it.name().into()),
                 me: member.id == shared.id,
                 id: member.id.to_string(),
                 epoch: member.epoch,
@@ -296,9 +300,9 @@ async fn owner(State(shared): Asked, Query(query): Query<OwnerQuery>) -> Respons
 async fn links(State(shared): Asked) -> Answer {
     let asked = shared.data.ask(|hub| {
         let peers = hub.read(|core| core.router().peer_stats().collect::<Vec<_>>());
-        (peers, hub.link_rtts())
+        (peers, hub.link_rtts(), hub.relayed_links())
     });
-    let (peers, rtts) = asked.await.ok_or(Stopping)?;
+    let (peers, rtts, relays) = asked.await.ok_or(Stopping)?;
     let view = Arc::clone(&shared.view.borrow());
     let names = view.names();
     let mut links: Vec<report::Link> = peers
@@ -310,6 +314,9 @@ async fn links(State(shared): Asked) -> Answer {
                 .unwrap_or_default()
                 .into(),
             state: if peer.up { "up" } else { "down" }.into(),
+            relay: names
+                .get(&peer.instance.0)
+                .and_then(|it| relays.get(*it).cloned()),
             messages: peer.messages,
             bytes: peer.bytes,
             pending_bytes: peer.pending_bytes as u64,

@@ -16,6 +16,7 @@ use foldhash::fast::FixedState;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use zmesh_core::disk::{Restored, Rows};
+use zmesh_gossip::{Member, Standby};
 
 use super::Shared;
 use super::api::{Answer, Asked, Stopping, hash_text};
@@ -91,15 +92,18 @@ pub(super) async fn plan_here(State(shared): Asked) -> Answer {
 async fn own_plan(shared: &Shared) -> Result<Option<report::BackupNode>, Stopping> {
     let view = Arc::clone(&shared.view.borrow());
     let members = view.membership.members.iter().map(|it| &it.member);
+    let is_unreachable = |it: &Member| it.is_live() && it.standby() == Some(Standby::Unreachable);
     let dead = members
         .clone()
-        .filter(|it| it.state == zmesh_gossip::State::Dead);
+        .filter(|it| it.state == zmesh_gossip::State::Dead || is_unreachable(it));
     let mut missing = Vec::from_iter(dead.map(|it| it.name.clone()));
-    let live = members.filter(|it| it.is_live());
+    let live = members.filter(|it| it.is_live() && !is_unreachable(it));
+    let is_steady = live
+        .clone()
+        .all(|it| it.in_view() || it.standby().is_some() && !it.leaving);
     // A member that was found dead in between has a new incarnation.
     let mut live = Vec::from_iter(live.map(|it| (it.nonce, it.incarnation, it.in_view())));
     live.sort_unstable();
-    let is_steady = live.iter().all(|it| it.2);
     let ask = |hub: &Hub| hub.input(|core, now| (core.backup_size(now), core.missing_members()));
     let (size, not_returned) = shared.data.ask(ask).await.ok_or(Stopping)?;
     missing.extend(not_returned.clone());

@@ -1,5 +1,6 @@
 //! The state of the whole mesh, as one answer and as a stream of answers.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -61,6 +62,7 @@ struct Snapshot {
     stats: Stats,
     connections: usize,
     peers: Vec<PeerStats>,
+    relayed: BTreeMap<String, String>,
     slow: Vec<report::Connection>,
     topics: Vec<TopicStats>,
     work: WorkSnapshot,
@@ -77,6 +79,7 @@ impl Snapshot {
             stats: hub.stats(),
             connections: hub.clients.borrow().len(),
             peers,
+            relayed: hub.relayed_links(),
             slow: slow_connections(hub),
             topics,
             work: WorkSnapshot::at(hub),
@@ -122,6 +125,7 @@ async fn own_overview(shared: &Shared) -> Option<report::Overview> {
         node: describe_node(shared, &view, &snapshot.stats, snapshot.connections),
         links_up: snapshot.peers.iter().filter(|peer| peer.up).count() as u32,
         links_down,
+        links_relayed: snapshot.relayed,
         link_pending_bytes: pending.sum(),
         queued_bytes: snapshot.stats.queued_bytes as u64,
         publishers_throttled: snapshot.stats.throttled as u32,
@@ -178,7 +182,11 @@ async fn mesh_json(shared: &Shared) -> Option<Bytes> {
 }
 
 async fn gather(shared: &Shared) -> Option<report::Mesh> {
-    let others = ask_all(shared.others(), Method::GET, "/api/v1/overview".into());
+    let others = ask_all(
+        shared.living_others(),
+        Method::GET,
+        "/api/v1/overview".into(),
+    );
     let (own, others) = tokio::join!(own_overview(shared), others);
     let mut answers = vec![(shared.name.clone(), Ok(own?))];
     answers.extend(others);

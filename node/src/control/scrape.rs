@@ -13,7 +13,7 @@ use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::pubsub::{DropReason, PeerStats, Stats, TopicStats};
 use zmesh_core::stats::Times;
 use zmesh_core::{queues, services, text, values, wire};
-use zmesh_gossip::Kind;
+use zmesh_gossip::{Kind, Standby};
 use zmesh_partition::PARTITIONS;
 
 use super::Shared;
@@ -48,6 +48,9 @@ struct Snapshot {
     connections: BTreeMap<String, usize>,
     endpoints: Vec<Endpoint>,
     rtts: BTreeMap<Instance, Time>,
+    relayed: BTreeMap<String, String>,
+    relaying: usize,
+    relayed_bytes: u64,
 }
 
 impl Snapshot {
@@ -71,6 +74,9 @@ impl Snapshot {
             connections,
             endpoints: hub.endpoint_reports(),
             rtts: hub.link_rtts(),
+            relayed: hub.relayed_links(),
+            relaying: hub.relaying.get(),
+            relayed_bytes: hub.relayed_bytes.get(),
         })
     }
 }
@@ -157,6 +163,10 @@ fn copy_view(metrics: &Metrics, view: &View, shared: &Shared) {
     metrics.set(&catalogue::PARTITIONS_OWNED, &[], owned);
     let share = owned / f64::from(PARTITIONS);
     metrics.set(&catalogue::RING_SHARE, &[], share);
+    let reason = view.member(shared.id.0).and_then(|it| it.role().reason);
+    for it in Standby::ALL {
+        metrics.set(&catalogue::STANDBY, &[it.name()], flag(reason == Some(*it)));
+    }
     for state in ["alive", "suspect", "dead", "left"] {
         let members = view.membership.members.iter();
         let those = members.filter(|it| state_name(it.member.state) == state);
@@ -357,6 +367,7 @@ fn copy_links(shared: &Shared, snapshot: &Snapshot, view: &View) {
     metrics.set(&catalogue::LINKS, &["down"], down as f64);
     for gauge in [
         &catalogue::LINK_UP,
+        &catalogue::LINK_RELAYED,
         &catalogue::LINK_PENDING,
         &catalogue::LINK_RTT,
         &catalogue::LINK_MESSAGES,
@@ -365,6 +376,11 @@ fn copy_links(shared: &Shared, snapshot: &Snapshot, view: &View) {
     ] {
         metrics.clear(gauge);
     }
+    for (peer, relay) in &snapshot.relayed {
+        metrics.set(&catalogue::LINK_RELAYED, &[peer, relay], 1.0);
+    }
+    metrics.set(&catalogue::RELAY_CONNECTIONS, &[], snapshot.relaying as f64);
+    metrics.raise(&catalogue::RELAY_BYTES, &[], snapshot.relayed_bytes as f64);
     let names = view.names();
     let totals = shared.link_totals.lock();
     let mut totals = totals.unwrap_or_else(PoisonError::into_inner);

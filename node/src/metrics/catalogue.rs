@@ -8,6 +8,7 @@ mod gossip;
 mod kept;
 mod process;
 mod queues;
+mod relays;
 mod requests;
 
 use zmesh_core::stats::Times;
@@ -17,6 +18,7 @@ pub(crate) use self::gossip::*;
 pub(crate) use self::kept::*;
 pub(crate) use self::process::*;
 pub(crate) use self::queues::*;
+pub(crate) use self::relays::*;
 pub(crate) use self::requests::*;
 use super::metric::{Metric, counter, gauge, histogram};
 
@@ -25,6 +27,7 @@ pub const METRICS: &[Metric] = &[
     BUILD_INFO,
     READY,
     STATE,
+    STANDBY,
     DRAIN_SECONDS,
     DRAIN_TIMEOUT,
     CONFIG_HASH,
@@ -71,6 +74,9 @@ pub const METRICS: &[Metric] = &[
     LINK_PENDING,
     LINK_RTT,
     LINK_SESSIONS,
+    LINK_RELAYED,
+    RELAY_CONNECTIONS,
+    RELAY_BYTES,
     LINKS_REFUSED,
     COMPRESSION_INPUT,
     COMPRESSION_OUTPUT,

@@ -3,6 +3,8 @@
 //! A released open type gets no new field. Instead, a type of the same name here hides it, and so
 //! does one for each type that contains it. The JSON converts between the two.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 pub use super::*;
@@ -33,4 +35,155 @@ pub struct Mesh {
     /// The settings that differ between members; at most 32, those of topics first.
     #[serde(default)]
     pub differences: Vec<Difference>,
+}
+
+/// The overview of one node.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct MeshNode {
+    /// Its name.
+    pub name: String,
+    /// Why it did not answer. The rest is empty then.
+    pub error: Option<String>,
+    /// Its overview.
+    pub overview: Option<Overview>,
+}
+
+/// `GET /api/v1/overview`: the state of one node, short enough to be requested from all nodes every
+/// second.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Overview {
+    /// A summary of the node.
+    pub node: Node,
+    /// Links that are up.
+    pub links_up: u32,
+    /// Names of the live members to which this node's link is down.
+    pub links_down: Vec<String>,
+    /// Bytes that wait for links.
+    pub link_pending_bytes: u64,
+    /// Bytes in subscribers' queues.
+    pub queued_bytes: u64,
+    /// Publishers that are paused now (back-pressure).
+    pub publishers_throttled: u32,
+    /// Subscribers whose queue is full, or dropped messages within the last minute; at most 10,
+    /// those with the most bytes first.
+    pub slow: Vec<Connection>,
+    /// The topics of this node's publishers, the busiest first; at most 20.
+    pub topics: Vec<Topic>,
+    /// How long messages took from the publisher until all interested nodes had acked them, since
+    /// start.
+    pub done: Latency,
+    /// Requests at this node.
+    #[serde(default)]
+    pub requests: Requests,
+    /// Tasks at this node.
+    #[serde(default)]
+    pub tasks: Tasks,
+    /// Last values at this node.
+    #[serde(default)]
+    pub kept: Kept,
+    /// Its disk, if it has a `data-dir`.
+    #[serde(default)]
+    pub disk: Option<Disk>,
+    /// Its endpoints, those that are down first; at most 100.
+    #[serde(default)]
+    pub endpoints: Vec<Endpoint>,
+    /// How many more endpoints it has.
+    #[serde(default)]
+    pub unlisted_endpoints: u32,
+    /// Services that this node owns, the 50 with the most requests in flight. This field and the
+    /// next two are left out in `/api/v1/mesh`, which has them for all nodes together.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub services: Vec<Service>,
+    /// The outcomes of its clients' requests, for the 50 services that they use most.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub asked: Vec<Asked>,
+    /// Work queues that this node owns, the 50 busiest ones.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub queues: Vec<Queue>,
+    /// The latest events of this node, oldest first; at most 50.
+    pub events: Vec<Event>,
+    /// For each peer whose link is relayed, the name of the relay.
+    #[serde(default)]
+    pub links_relayed: BTreeMap<String, String>,
+}
+
+/// `GET /api/v1/members`: all members that the answering node knows.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Members {
+    /// Sorted by name.
+    pub members: Vec<Member>,
+    /// The view hash of the answering node, as 16 hexadecimal digits.
+    pub view_hash: String,
+}
+
+/// One member as the answering node knows it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Member {
+    /// The member's name.
+    pub name: String,
+    /// `alive`, `suspect`, `dead` or `left`.
+    pub state: String,
+    /// Whether it owns partitions in the answering node's view.
+    pub in_view: bool,
+    /// Whether it is the answering node itself.
+    pub me: bool,
+    /// NodeId in hexadecimal digits.
+    pub id: String,
+    /// Boot time in milliseconds since 1970.
+    pub epoch: u64,
+    /// How often the member refuted or changed its data since it started.
+    pub incarnation: u64,
+    /// `host:port` for clients and HTTP.
+    pub client: String,
+    /// `host:port` of its gossip socket.
+    pub gossip: String,
+    /// `host:port` for links.
+    pub link: String,
+    /// Its zone label.
+    pub zone: String,
+    /// Its weight on the ring.
+    pub weight: u8,
+    /// Smoothed round-trip time of probes in microseconds, once one was answered.
+    pub rtt_us: Option<u64>,
+    /// How far its data thread was behind when it last answered, in milliseconds.
+    #[serde(default)]
+    pub lag_ms: u64,
+    /// Partitions it owns in the answering node's view.
+    pub partitions: u32,
+    /// Why a live member should own no data: `unreachable`, `disk_failing`, `flapping` or
+    /// `weight_0`. With `in_view`, it owns data only because no other member can.
+    #[serde(default)]
+    pub standby: Option<String>,
+}
+
+/// `GET /api/v1/links`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Links {
+    /// Sorted by peer name.
+    pub links: Vec<Link>,
+}
+
+/// The link from the answering node to one peer.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Link {
+    /// Name of the peer.
+    pub peer: String,
+    /// `up` or `down`.
+    pub state: String,
+    /// Clients' messages sent over it since start: published messages, requests, replies and tasks.
+    pub messages: u64,
+    /// Bytes of those, including messages between the nodes about requests and tasks.
+    pub bytes: u64,
+    /// Bytes that wait to be sent.
+    pub pending_bytes: u64,
+    /// Prefixes that the peer's clients subscribe to.
+    pub prefixes: u32,
+    /// How often the link came up.
+    pub sessions: u64,
+    /// Round-trip time of the last ping over the link, in microseconds.
+    #[serde(default)]
+    pub rtt_us: Option<u64>,
+    /// Name of the member that relays the link, unless it is direct.
+    #[serde(default)]
+    pub relay: Option<String>,
 }

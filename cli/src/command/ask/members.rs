@@ -6,7 +6,8 @@ use zmesh_node::report::current::Members;
 use super::{AskArgs, answer};
 use crate::exit::Outcome;
 use crate::output::Align::*;
-use crate::output::{Table, age, thousands};
+use crate::output::{Table, age, printable, thousands};
+use crate::standby::{self, Severity};
 
 pub(crate) fn run(args: &AskArgs) -> Result<Outcome> {
     answer(args, "members", &[], table)
@@ -33,6 +34,8 @@ fn table(report: &Members) -> String {
             member.gossip.clone(),
             if member.in_view {
                 thousands(member.partitions.into())
+            } else if member.standby.is_some() {
+                "standby".into()
             } else {
                 String::new()
             },
@@ -46,10 +49,17 @@ fn table(report: &Members) -> String {
         .iter()
         .filter(|member| member.in_view)
         .count();
-    format!(
+    let mut text = format!(
         "{table}\n{in_view} in view {} (* answers)",
         report.view_hash
-    )
+    );
+    for it in report.members.iter().filter_map(standby::explain) {
+        text += &format!("\n{}", printable(&it.text));
+        if it.severity != Severity::Intended {
+            text += &format!(" ({})", it.remedy);
+        }
+    }
+    text
 }
 
 /// How long ago a member started, by this machine's clock.

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use zmesh_node::report::current::{Difference, Drain, Mesh, Node, Overview};
 
-use super::{Level, disks, endpoints, queues};
+use super::{Level, disks, endpoints, members, queues};
 use crate::output::{bytes, counted, thousands};
+use crate::standby;
 
 /// All checks, in the order of the output.
 pub(super) const CHECKS: [&str; 14] = [
@@ -95,11 +96,12 @@ fn now(snapshot: &Snapshot, members: Option<u32>) -> Vec<Finding> {
         found.push(Finding::new("answers", Level::Critical, &node.name, text));
     }
     for overview in overviews(mesh) {
-        found.extend(alone(&overview.node));
+        found.extend(alone(mesh, &overview.node));
         found.extend(links(overview));
         found.extend(slow(overview));
         found.extend(endpoints::problems_of(overview));
     }
+    found.extend(members::problems_of(mesh));
     found.extend(disks::problems_of(mesh));
     found.extend(mesh.queues.iter().flat_map(queues::problems_of));
     found.extend(snapshot.drains.iter().filter_map(hanging));
@@ -187,9 +189,12 @@ fn views(mesh: &Mesh) -> Option<Finding> {
     Some(Finding::new("views", Level::Critical, "", text))
 }
 
-fn alone(node: &Node) -> Option<Finding> {
+fn alone(mesh: &Mesh, node: &Node) -> Option<Finding> {
     let seeds: Vec<&str> = node.silent_seeds.iter().map(String::as_str).collect();
-    let (name, is_alone) = (&node.name, node.view_size <= 1 && !seeds.is_empty());
+    let (name, is_alone) = (
+        &node.name,
+        standby::is_alone(mesh, node) && !seeds.is_empty(),
+    );
     let text = format!(
         "{name} is alone: no seed has let it in ({})",
         some_of(&seeds)
@@ -281,7 +286,7 @@ fn drops(first: &Mesh, second: &Mesh) -> Vec<Finding> {
 }
 
 /// A list of names, shortened to fit on a line.
-fn some_of(names: &[&str]) -> String {
+pub(super) fn some_of(names: &[&str]) -> String {
     const SHOWN: usize = 5;
     let shown = names[..names.len().min(SHOWN)].join(" ");
     match names.len().saturating_sub(SHOWN) {

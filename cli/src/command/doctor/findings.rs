@@ -1,11 +1,13 @@
 //! Compares the members: views, links, versions, settings, clocks.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use zmesh_node::report::current::Difference;
 
 use super::survey::Survey;
 use super::{Diagnosis, Finding};
+use crate::standby::{self, Severity};
 
 /// Seconds between two clocks that are reported. HTTP dates have whole seconds.
 const APART: i64 = 3;
@@ -21,9 +23,17 @@ pub(super) fn judge(survey: &Survey, diagnosis: &mut Diagnosis) {
             "check that its process runs and is not paused, and that its client port is open",
         ));
     }
-    nodes(survey).for_each(|node| judge_seeds(node, diagnosis));
+    nodes(survey).for_each(|node| judge_seeds(survey, node, diagnosis));
     diagnosis.problems.extend(views(survey));
     diagnosis.problems.extend(links(survey));
+    diagnosis.problems.extend(relayed(survey));
+    for it in survey.mesh.members.iter().filter_map(standby::explain) {
+        let list = match it.severity {
+            Severity::Intended => &mut diagnosis.notes,
+            Severity::Passing | Severity::Failure => &mut diagnosis.problems,
+        };
+        list.push(Finding::new(it.text, it.remedy));
+    }
     diagnosis.notes.extend(members(survey));
     diagnosis.notes.extend(versions(survey));
     for difference in &survey.mesh.differences {
@@ -57,24 +67,36 @@ fn nodes(survey: &Survey) -> impl Iterator<Item = &zmesh_node::report::current::
 }
 
 /// Other members may have found a node whose own seeds are silent.
-fn judge_seeds(node: &zmesh_node::report::current::Node, diagnosis: &mut Diagnosis) {
+fn judge_seeds(
+    survey: &Survey,
+    node: &zmesh_node::report::current::Node,
+    diagnosis: &mut Diagnosis,
+) {
     if node.silent_seeds.is_empty() {
         return;
     }
     let (name, seeds) = (&node.name, node.silent_seeds.join(" "));
-    let (list, state) = match node.view_size {
-        0 | 1 => (&mut diagnosis.problems, "is alone"),
-        _ => (&mut diagnosis.notes, "may be in the wrong mesh"),
+    let (list, state) = match standby::is_alone(&survey.mesh, node) {
+        true => (&mut diagnosis.problems, "is alone"),
+        false => (&mut diagnosis.notes, "may be in the wrong mesh"),
     };
-    list.push(Finding::new(
-        format!("{name} {state}: no seed has let it in ({seeds})"),
-        format!(
+    let is_local = |address: &String| {
+        address.starts_with("localhost:")
+            || address
+                .parse()
+                .is_ok_and(|it: SocketAddr| it.ip().is_loopback())
+    };
+    let remedy = match is_local(&node.gossip) && !node.silent_seeds.iter().all(is_local) {
+        true => format!("{name} listens only on its own host: start it with --bind 0.0.0.0"),
+        false => format!(
             "a --seed is the gossip address of a running node, by default its client port + 1. \
-             That node must reach {}, and have the same --key and --cluster: check firewalls, port \
-             mappings and --advertise",
+             That node must reach {}, and have the same --key and --cluster: check its --bind, \
+             firewalls, port mappings and --advertise",
             node.gossip
         ),
-    ));
+    };
+    let text = format!("{name} {state}: no seed has let it in ({seeds})");
+    list.push(Finding::new(text, remedy));
 }
 
 fn views(survey: &Survey) -> Option<Finding> {
@@ -98,6 +120,25 @@ fn links(survey: &Survey) -> Vec<Finding> {
         )
     });
     findings.collect()
+}
+
+fn relayed(survey: &Survey) -> impl Iterator<Item = Finding> {
+    let overviews = survey
+        .mesh
+        .nodes
+        .iter()
+        .filter_map(|it| it.overview.as_ref());
+    overviews
+        .filter(|it| !it.links_relayed.is_empty())
+        .map(|overview| {
+            let links = overview.links_relayed.iter();
+            let links = Vec::from_iter(links.map(|(to, by)| format!("to {to} is relayed by {by}")));
+            Finding::new(
+                format!("link from {} {}", overview.node.name, links.join(", ")),
+                "nothing is lost; repair the firewall or route between them, and the direct link \
+                 returns by itself",
+            )
+        })
 }
 
 fn members(survey: &Survey) -> Vec<Finding> {

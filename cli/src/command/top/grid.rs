@@ -287,7 +287,7 @@ fn links(history: &History) -> Vec<Vec<Cell>> {
             |counter: fn(&Link) -> u64| history.rate(earlier(&link.peer, counter), counter(link));
         vec![
             Cell::text(&link.peer),
-            Cell::text(&link.state),
+            Cell::text(link.relay.as_ref().map_or(&*link.state, |_| "relayed")),
             Cell::rate(rate(|link| link.messages)),
             Cell::byte_rate(rate(|link| link.bytes)),
             Cell::bytes(link.pending_bytes),

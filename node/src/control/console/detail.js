@@ -119,7 +119,7 @@ export class Detail {
     ]);
     rows(parts.links.body, links, (it) => it.peer, (it) => [
       { text: it.peer, make: () => nodeLink(it.peer) },
-      it.state === "up" ? "✓ up" : { text: `✕ ${it.state}`, class: "bad" },
+      it.state === "up" && !it.relay ? "✓ up" : { text: it.relay ? `! via ${it.relay}` : `✕ ${it.state}`, class: "bad" },
       right(micros(it.rtt_us)),
       right(count(it.messages)),
       right(bytes(it.bytes)),

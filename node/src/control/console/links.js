@@ -10,6 +10,9 @@ const EVERY_MS = 3000;
 
 const LISTED = 50;
 
+/// The relayed links of a node, as pairs of peer and relay.
+const relaysOf = (overview) => Object.entries(overview.links_relayed ?? {});
+
 export class Links {
   constructor() {
     this.drawn = null;
@@ -17,18 +20,19 @@ export class Links {
     this.asked = 0;
   }
 
-  /// The number of missing links, and a summary as text.
+  /// The number of links that are down or relayed, and a summary as text.
   say({ nodes }) {
-    let [up, missing, waiting] = [0, 0, 0];
+    let [up, missing, relayed, waiting] = [0, 0, 0, 0];
     for (const { overview } of nodes) {
       if (!overview) continue;
       up += overview.links_up;
       missing += overview.links_down.length;
+      relayed += relaysOf(overview).length;
       waiting += overview.link_pending_bytes;
     }
     const wait = waiting ? `, ${bytes(waiting)} waiting` : "";
     const text = missing ? `${missing} of ${up + missing} links down` : `${plural(up, "link", "links")} up`;
-    return { missing, text: `${text}${wait}` };
+    return { faulty: missing + relayed, text: `${text}${relayed ? `, ${relayed} relayed` : ""}${wait}` };
   }
 
   show(mesh) {
@@ -37,16 +41,16 @@ export class Links {
     const kind = JSON.stringify(small ? names : "list");
     if (kind !== this.drawn) {
       this.drawn = kind;
-      const heads = small ? ["from \\ to", ...names] : ["From", "No link to", ">Waiting"];
+      const heads = small ? ["from \\ to", ...names] : ["From", "No link to", "Relayed to", ">Waiting"];
       const { frame, body } = table("Links", heads);
       byId("links").replaceChildren(frame);
       this.body = body;
     }
-    const { missing, text } = this.say(mesh);
-    const more = missing || small ? "" : ". Select a node to see its links.";
+    const { faulty, text } = this.say(mesh);
+    const more = faulty || small ? "" : ". Select a node to see its links.";
     byId("links").hidden = false;
-    setText(byId("links-say"), `${missing ? "! " : "✓ "}${text}${more}`);
-    byId("links-say").className = missing ? "bad" : "";
+    setText(byId("links-say"), `${faulty ? "! " : "✓ "}${text}${more}`);
+    byId("links-say").className = faulty ? "bad" : "";
     if (small) this.matrix(mesh, names);
     else this.list(mesh);
   }
@@ -63,6 +67,8 @@ export class Links {
     if (name === peer) return { text: "·", class: "off" };
     if (!overview) return { text: "?", title: "no response" };
     if (overview.links_down.includes(peer)) return { text: "✕ down", class: "bad" };
+    const relay = new Map(relaysOf(overview)).get(peer);
+    if (relay) return { text: `! via ${relay}`, class: "bad", title: "the direct link fails: see zmesh doctor" };
     const link = this.known.get(name)?.find((it) => it.peer === peer);
     if (!link) return "✓";
     const wait = link.pending_bytes ? `, ${bytes(link.pending_bytes)}` : "";
@@ -72,16 +78,17 @@ export class Links {
 
   list(mesh) {
     const some = (names) => (names.length > 8 ? `${names.slice(0, 8).join(", ")} and ${names.length - 8} more` : names.join(", "));
-    const wrong = mesh.nodes.filter(
-      ({ overview }) => overview && (overview.links_down.length || overview.link_pending_bytes),
-    );
-    const missing = ({ overview }) => overview.links_down.length;
-    wrong.sort((one, other) => missing(other) - missing(one));
+    const faulty = ({ overview }) => overview.links_down.length + relaysOf(overview).length;
+    const wrong = mesh.nodes.filter((it) => it.overview && (faulty(it) || it.overview.link_pending_bytes));
+    wrong.sort((one, other) => faulty(other) - faulty(one));
     byId("links").hidden = !wrong.length;
     rows(this.body, wrong.slice(0, LISTED), (it) => it.name, ({ name, overview }) => [
       { text: name, make: () => nodeLink(name) },
       overview.links_down.length
         ? { text: `✕ ${some(overview.links_down)}`, class: "bad" }
+        : "–",
+      relaysOf(overview).length
+        ? { text: `! ${some(relaysOf(overview).map(([peer, relay]) => `${peer} via ${relay}`))}`, class: "bad" }
         : "–",
       { text: bytes(overview.link_pending_bytes), class: "number" },
     ]);

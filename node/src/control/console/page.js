@@ -18,6 +18,15 @@ const FILTER_FROM = 13;
 
 const STATES = { alive: "●", suspect: "◐", dead: "✕", left: "○" };
 
+/// The reasons for standby that are faults, each with its remedy.
+const STANDBY_FAULTS = new Map([
+  ["unreachable", "open the link port"],
+  ["disk_failing", "free space or repair the disk"],
+  ["flapping", "check host and network"],
+]);
+
+const spaced = (name) => name.replaceAll("_", " ");
+
 const CHARTS = [
   ["taken", "Published", (value) => `${count(value)}/s`],
   ["delivered", "Delivered", (value) => `${count(value)}/s`],
@@ -163,8 +172,8 @@ export class Page {
       const apart = this.views.map(([hash, names]) => `${hash.slice(0, 6)} at ${some(names)}`);
       facts.push([false, "views", link(`${apart.length} different views: ${apart.join("; ")}`, "#members-title")]);
     }
-    const { missing, text } = this.links.say(this.mesh);
-    facts.push([!missing, "links", missing ? link(text, "#links-title") : text]);
+    const { faulty, text } = this.links.say(this.mesh);
+    facts.push([!faulty, "links", faulty ? link(text, "#links-title") : text]);
     const many = (number, what) => `${number || "no"} ${what}${number === 1 ? "" : "s"}`;
     const slowText = many(slow, "slow subscriber");
     const slowAt = slow === 1 ? href("client", slowOnes[0]) : "#slow-title";
@@ -173,6 +182,11 @@ export class Page {
     if (paused) facts.push([false, "paused", [`${many(paused, "publisher")} throttled at `, ...throttling]]);
     const failing = those((it) => it.disk?.error);
     if (failing.length) facts.push([false, "disks", ["the disk fails at ", ...failing]]);
+    for (const [reason, remedy] of STANDBY_FAULTS) {
+      const names = members.filter((it) => it.standby === reason).map((it) => it.name);
+      const said = `${spaced(reason)}: ${some(names)} (${remedy})`;
+      if (names.length) facts.push([false, reason, link(said, "/runbook#zmeshstandby")]);
+    }
     facts.push(...this.endpoints.facts(this.mesh));
     facts.push(...this.work.facts(this.mesh), ...this.keptFacts(), ...this.settingsFacts());
     for (const [good, name, said] of facts) this.fact(name, good, said);
@@ -252,8 +266,10 @@ export class Page {
     if (error) return { text: `${mark} ${member.state}, no response`, bad: true, title: error };
     const phase = overview?.node.state ?? "ready";
     const more = member.state === "alive" && phase !== "ready" ? `, ${phase}` : "";
-    const bad = member.state === "dead" || member.state === "suspect";
-    return { text: `${mark} ${member.state}${more}`, bad };
+    const standby = member.standby ? `, ${member.in_view ? "" : "standby: "}${spaced(member.standby)}` : "";
+    const remedy = STANDBY_FAULTS.get(member.standby);
+    const bad = member.state === "dead" || member.state === "suspect" || Boolean(remedy);
+    return { text: `${mark} ${member.state}${more}${standby}`, bad, title: remedy };
   }
 
   member(member, share) {

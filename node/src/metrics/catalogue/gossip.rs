@@ -109,3 +109,9 @@ pub(crate) const GOSSIP_LAG: Metric = histogram(
     &Times::BOUNDS,
     "Delay of the gossip thread. If it grows, the thread gets too little processor time.",
 );
+pub(crate) const STANDBY: Metric = gauge(
+    "zmesh_standby",
+    &["reason"],
+    "1 for the reason why this node should own no data (unreachable, disk_failing, flapping, \
+     weight_0), 0 for the others.",
+);
