@@ -20,6 +20,8 @@ use crate::id::NodeId;
 use crate::member::State;
 use crate::packet::{Body, Header};
 
+/// The target of the pings.
+pub(super) const NOBODY: NodeId = NodeId([0; 16]);
 /// After this time without an answer, other addresses are tried.
 const SILENCE: Duration = Duration::from_secs(2);
 /// For how long only another address must get answers. A peer may need this time to connect to the
@@ -73,8 +75,10 @@ impl Gossip {
         }
         let current = ip_of(&context.me().gossip);
         let other = |to| route(to).filter(|ip| Some(*ip) != current && !ip.is_loopback());
-        let peers = trials.peers(context, self.join.addresses()).into_iter();
-        let routes = peers.filter_map(|peer| Some((peer, other(Some(peer))?)));
+        let peers = trials.peers(context, self.join.addresses());
+        let routes = peers
+            .iter()
+            .filter_map(|&peer| Some((peer, other(Some(peer))?)));
         // A peer on this host reaches all its addresses.
         let mut routes = routes.filter(|(peer, ip)| peer.ip() != *ip);
         let next = match is_assigned {
@@ -86,7 +90,7 @@ impl Gossip {
             return false;
         };
         trials.candidates.clear();
-        move_to(context, ip);
+        move_to(context, ip, &peers);
         self.join.ask_again(context);
         true
     }
@@ -165,7 +169,7 @@ impl AddressTrials {
         });
         let current = context.me().gossip.clone();
         for (address, seq) in [(at(ip, &current), candidate.seq), (current, !candidate.seq)] {
-            let (target, nonce) = (NodeId([0; 16]), 0);
+            let (target, nonce) = (NOBODY, 0);
             let body = Body::Ping { seq, target, nonce };
             let header = Header {
                 address,
@@ -176,12 +180,18 @@ impl AddressTrials {
     }
 }
 
-fn move_to(context: &mut Context, ip: IpAddr) {
+fn move_to(context: &mut Context, ip: IpAddr, peers: &[SocketAddr]) {
     context.amend(|me| {
         for address in [&mut me.client, &mut me.gossip, &mut me.link] {
             *address = at(ip, address);
         }
     });
+    // Rounds of gossip would miss peers that are dead or unknown by now.
+    if context.announced {
+        for peer in peers {
+            context.emit_me(&peer.to_string(), Body::Gossip);
+        }
+    }
 }
 
 fn ip_of(address: &str) -> Option<IpAddr> {

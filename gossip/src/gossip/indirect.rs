@@ -12,8 +12,8 @@ use crate::packet::{Body, Header, Outcome};
 
 #[derive(Debug)]
 struct Probe {
-    /// The member that asked, and its sequence number.
-    requester: NodeId,
+    /// The node that asked, and its sequence number. Its record may not have arrived yet.
+    requester: Header,
     requester_seq: u32,
     target: NodeId,
     nonce: u64,
@@ -59,7 +59,7 @@ impl IndirectProbes {
         let timeout = context.ping_timeout(target);
         context.send(address, Body::Ping { seq, target, nonce });
         let probe = Probe {
-            requester: header.from,
+            requester: header.clone(),
             requester_seq,
             target,
             nonce,
@@ -130,6 +130,6 @@ impl IndirectProbes {
 impl Probe {
     fn reply(&self, context: &mut Context, outcome: Outcome) {
         let seq = self.requester_seq;
-        context.send_member(self.requester, Body::PingRes { seq, outcome });
+        context.reply(&self.requester, Body::PingRes { seq, outcome });
     }
 }

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::time::Duration;
 
+use super::address::NOBODY;
 use super::context::Context;
 use super::{Gossip, admission, name_conflict, suspicion, sync, unconfirmed};
 use crate::codec::{DecodeError, decode};
@@ -78,6 +79,15 @@ impl Gossip {
     /// Handles a packet of another node with the same cluster name.
     fn receive_other(&mut self, packet: Packet) {
         let (header, context) = (&packet.header, &mut self.context);
+        if let Body::Ping {
+            seq,
+            target: NOBODY,
+            ..
+        } = packet.body
+        {
+            // An accusation would only revive the sender at an address that does not work.
+            return context.emit(&header.address, Body::WrongTarget { seq }, Vec::new());
+        }
         if self.trials.receive(context, header, &packet.body) {
             return self.join.keep_waiting(context);
         }

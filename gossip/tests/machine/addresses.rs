@@ -49,7 +49,7 @@ fn a_first_node_moves_to_where_joining_nodes_reach_it() {
     let mut net = Network::started(2, 1);
     net.cut(|_, to, _| to == host(0));
     net.start(1, &[OTHER]);
-    assert_eq!(run_with_route(&mut net, 0, true, 15), 1);
+    assert_eq!(run_with_route(&mut net, 0, true, 8), 1);
     assert_moved(&net, "n0");
 }
 
