@@ -120,15 +120,16 @@ impl Run {
             2 if link.dialed => self.hang_up(peer, false),
             3 | 4 if !link.accepted => {
                 link.accepted = true;
-                router.handle_accepted(peer, now);
                 let (epoch, next) = (1, link.last_sent + 1);
+                self.feed_mesh(|it, now| it.handle_link(peer, LinkEvent::Accepted, now));
+                self.router.handle_accepted(peer, now);
                 self.receive(peer, true, Message::Begin { epoch, next });
             }
-            5 if link.accepted => {
-                link.accepted = false;
-                router.handle_accepted_closed(peer);
+            5 if link.accepted => self.hang_up(peer, true),
+            6 if script.flag() => {
+                self.feed_mesh(|it, now| it.handle_link(peer, LinkEvent::Refused, now));
+                self.router.handle_refused(peer, now);
             }
-            6 if script.flag() => router.handle_refused(peer, now),
             6 => router.handle_link_alive(peer, now),
             _ => self.take_messages(peer, 255),
         }
@@ -214,9 +215,9 @@ impl Run {
             return;
         };
         if dialer && std::mem::take(&mut link.accepted) {
+            self.feed_mesh(|it, now| it.handle_link(peer, LinkEvent::Closed, now));
             self.router.handle_accepted_closed(peer);
-        }
-        if !dialer && std::mem::take(&mut link.dialed) {
+        } else if !dialer && std::mem::take(&mut link.dialed) {
             self.feed_mesh(|it, now| it.handle_link(peer, LinkEvent::Down, now));
             self.router.handle_link_down(peer, self.now);
         }

@@ -9,6 +9,7 @@ mod disks;
 mod ids;
 mod mix;
 mod placement;
+mod state;
 mod topology;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -22,6 +23,7 @@ pub(crate) use self::ids::WorkerId;
 pub use self::ids::{ClientId, Instance, Time};
 pub(crate) use self::mix::mix;
 use self::placement::Sites;
+pub(crate) use self::state::{PeerState, Standing};
 pub use self::topology::{Peer, Ring, Topology};
 
 /// The first version of the link protocol with last values.
@@ -79,6 +81,8 @@ pub struct Mesh {
     /// The oldest link protocol among the live nodes.
     oldest: u16,
     sites: Arc<Sites>,
+    /// Includes dead processes that this node has never met.
+    standings: Arc<BTreeMap<Instance, Standing>>,
     /// Live nodes, nodes that are reported dead, and nodes with a link.
     contacts: BTreeMap<Instance, Contact>,
     pause: Option<Pause>,
@@ -103,6 +107,7 @@ impl Mesh {
             live: HashSet::new(),
             oldest: u16::MAX,
             sites: Arc::default(),
+            standings: Arc::default(),
             contacts: BTreeMap::new(),
             pause: None,
             record: None,
@@ -125,8 +130,11 @@ impl Mesh {
         if oldest != self.oldest || sites != *self.sites {
             (self.oldest, self.sites, self.is_changed) = (oldest, Arc::new(sites), true);
         }
-        let live = peers.map(|it| (it.instance, it.protocol)).collect();
-        self.set_members(live, &topology.dead, Arc::clone(&topology.ring), now);
+        for peer in peers {
+            let contact = self.contacts.entry(peer.instance);
+            contact.or_insert(Contact::new(now)).protocol = peer.protocol;
+        }
+        self.set_members(topology, now);
         for (peer, contact) in &mut self.contacts {
             contact.site = self.sites.of_peer(*peer).or(contact.site.take());
         }
@@ -149,24 +157,14 @@ impl Mesh {
         self.is_changed |= before != self.own_standby();
     }
 
-    fn set_members(
-        &mut self,
-        protocols: BTreeMap<Instance, u16>,
-        dead: &HashSet<Instance>,
-        ring: Arc<Ring>,
-        now: Time,
-    ) {
-        // A member that nobody can link to is of as little use as a dead one.
-        let is_live = |it: &Instance| self.sites.standby(*it) != Some(Standby::Unreachable);
-        let (live, unreachable): (HashSet<_>, _) = protocols.keys().copied().partition(is_live);
-        let dead = dead | &unreachable;
-        self.is_changed |= live != self.live || !Arc::ptr_eq(&ring, &self.ring);
-        for (peer, protocol) in protocols {
-            let contact = self.contacts.entry(peer).or_insert(Contact::new(now));
-            contact.protocol = protocol;
-        }
+    fn set_members(&mut self, topology: &Topology, now: Time) {
+        let (standings, ring) = (Standing::of_all(topology, &self.sites), &topology.ring);
+        let standing = |peer: &Instance| standings.get(peer).copied().unwrap_or_default();
+        let live = standings.iter().filter(|it| *it.1 == Standing::Alive);
+        let live: HashSet<Instance> = live.map(|it| *it.0).collect();
+        self.is_changed |= live != self.live || !Arc::ptr_eq(ring, &self.ring);
         let replaced = self.contacts.iter();
-        let replaced = replaced.filter(|(it, _)| !live.contains(it) && !dead.contains(it));
+        let replaced = replaced.filter(|(it, _)| !standing(it).is_current());
         for gone in replaced.map(|it| it.1.clone()).collect::<Vec<Contact>>() {
             for it in self.contacts.values_mut() {
                 it.has_last_copies |=
@@ -174,23 +172,35 @@ impl Mesh {
             }
         }
         for (peer, contact) in &mut self.contacts {
-            let is_known = live.contains(peer) || dead.contains(peer);
-            self.is_changed |= contact.set_standing(is_known, dead.contains(peer), now);
+            self.is_changed |= contact.set_standing(standing(peer), now);
         }
         self.contacts.retain(|_, it| it.is_needed());
-        (self.live, self.ring) = (live, ring);
+        (self.live, self.ring, self.standings) = (live, Arc::clone(ring), Arc::new(standings));
     }
 
     /// Something has happened on a link.
     pub fn handle_link(&mut self, peer: Instance, event: LinkEvent, now: Time) {
+        self.change_link(peer, event, now);
+    }
+
+    /// The same. Returns whether the state of the peer has changed.
+    pub(crate) fn change_link(&mut self, peer: Instance, event: LinkEvent, now: Time) -> bool {
         if matches!(event, LinkEvent::Accepted | LinkEvent::Received) {
             self.received_at = now;
         }
-        let contact = self.contacts.entry(peer).or_insert(Contact::new(now));
+        let contact = self.contacts.entry(peer).or_insert_with(|| {
+            let mut contact = Contact::new(now);
+            contact.set_standing(self.standings.get(&peer).copied().unwrap_or_default(), now);
+            contact
+        });
+        let before = contact.state();
         self.is_changed |= contact.handle(event, now);
-        if !contact.is_needed() {
+        let is_changed = contact.state() != before;
+        // The refusal of an unknown process ends its session, so it stays until the next view.
+        if !contact.is_needed() && event != LinkEvent::Refused {
             self.contacts.remove(&peer);
         }
+        is_changed
     }
 
     /// Notices a pause. `deadline` is when this node wanted to run. Call it before each input.
@@ -238,6 +248,21 @@ impl Mesh {
         &self.live
     }
 
+    /// The state of another process.
+    pub(crate) fn state_of(&self, peer: Instance) -> PeerState {
+        let unmet = || {
+            let standing = self.standings.get(&peer).copied();
+            PeerState::default().with_standing(standing.unwrap_or_default())
+        };
+        self.contacts.get(&peer).map_or_else(unmet, Contact::state)
+    }
+
+    /// The other processes that may be running.
+    pub(crate) fn current(&self) -> impl Iterator<Item = Instance> {
+        let current = self.standings.iter().filter(|it| it.1.is_current());
+        current.map(|it| *it.0)
+    }
+
     /// Whether a node is alive, or is this one.
     pub fn is_live(&self, node: Instance) -> bool {
         node == self.me || self.live.contains(&node)
@@ -245,14 +270,13 @@ impl Mesh {
 
     /// Whether a node is alive, and none of the links to it has been down for long.
     pub fn is_reachable(&self, node: Instance) -> bool {
-        let contact = self.contacts.get(&node);
-        self.is_live(node) && contact.is_none_or(Contact::is_reachable)
+        node == self.me || self.state_of(node).is_reachable()
     }
 
     /// Whether a node can get published messages: it is not reported dead, and the link to it has
     /// not been down for long.
     pub fn is_linked(&self, node: Instance) -> bool {
-        node == self.me || self.contacts.get(&node).is_some_and(Contact::is_linked)
+        node == self.me || self.state_of(node).is_linked()
     }
 
     /// The first live node in a partition's row, or else this one. A death is known a little before
@@ -284,6 +308,12 @@ impl Mesh {
         self.oldest >= WITH_RELAYS
     }
 
+    /// Whether a node is known to speak only earlier versions than 13.
+    pub(crate) fn is_before_13(&self, node: Instance) -> bool {
+        let contact = self.contacts.get(&node);
+        contact.is_some_and(|it| (1..WITH_RELAYS).contains(&it.protocol))
+    }
+
     /// Whether all live nodes support last values.
     pub fn all_keep(&self) -> bool {
         self.oldest >= WITH_KEPT
@@ -297,7 +327,7 @@ impl Mesh {
     /// Whether operations wait for a node: it is not reported dead, and has not withdrawn because
     /// nobody can link to it.
     pub fn is_awaited(&self, node: Instance) -> bool {
-        !self.contacts.get(&node).is_some_and(Contact::is_dead)
+        self.state_of(node).is_awaited()
     }
 
     /// Why this node has withdrawn as owner and replica, if it has.
@@ -323,17 +353,17 @@ impl Mesh {
     /// Whether a node may be running without contact to this one: it is silent or reported dead,
     /// and not known to have ended. It may then consider this node dead, too.
     pub fn is_cut_off_from(&self, node: Instance) -> bool {
-        self.contacts.get(&node).is_some_and(Contact::is_cut_off)
+        self.contacts.contains_key(&node) && self.state_of(node).is_cut_off()
     }
 
     /// Whether a node is connected and sends something, whatever gossip reports.
     pub fn is_answering(&self, node: Instance) -> bool {
-        self.contacts.get(&node).is_some_and(Contact::is_answering)
+        self.state_of(node).is_answering()
     }
 
     /// Whether this node is cut off from any other.
     pub fn is_split(&self) -> bool {
-        self.contacts.values().any(Contact::is_cut_off)
+        self.contacts.values().any(|it| it.state().is_cut_off())
     }
 
     /// Whether this node was paused so recently that others may have taken over from it.

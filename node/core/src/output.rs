@@ -122,6 +122,8 @@ pub enum Inner {
     /// All interested nodes have messages of this origin that this node published as their owner:
     /// the partition, the last number, and the number of nodes.
     Kept(Instance, (u16, u64, u32)),
+    /// The same, except for dead nodes. [`Inner::Kept`] follows.
+    Reached(Instance, (u16, u64, u32)),
     /// Notifies the origin that a record is done: its partition, its last number there, and how
     /// many nodes have it.
     Done(Instance, (u16, u64, u32)),

@@ -1,5 +1,4 @@
-//! The other processes: the links to each, whether it is alive, and the sessions in both
-//! directions, which carry the messages of all patterns.
+//! The other processes: the sessions to and from each, which carry the messages of all patterns.
 //!
 //! There are two links between two nodes. Each node sends its session over the one that it dialed,
 //! and acks the peer's session over the other.
@@ -8,7 +7,6 @@
 //! death by mistake, and then no message may be lost.
 
 mod incoming;
-mod links;
 mod liveness;
 mod parts;
 mod peer;
@@ -16,13 +14,14 @@ mod session;
 
 use std::collections::HashMap;
 
+use bytes::Bytes;
 use foldhash::fast::FixedState;
 
 use self::incoming::Incoming;
-pub(crate) use self::liveness::{RETURN_AFTER, STALL, Standing};
+pub(crate) use self::liveness::{RETURN_AFTER, STALL};
 pub(crate) use self::parts::{PART_BYTES, cut};
 pub(crate) use self::peer::Peer;
-use crate::mesh::{Instance, Mesh, Time, Topology};
+use crate::mesh::{Instance, Mesh, Time};
 use crate::wire::pubsub::{KnownMember, Message};
 use crate::wire::{BadMessage, Carried};
 
@@ -40,7 +39,7 @@ pub(crate) struct Peers<T, A> {
     by_instance: HashMap<Instance, Slot, FixedState>,
     /// These outlive the slots, so that a process which returns causes no duplicates.
     incoming: HashMap<Instance, Incoming, FixedState>,
-    topology: Topology,
+    own_record: Bytes,
     /// The epoch of the last session that began.
     epoch: u64,
 }
@@ -62,19 +61,25 @@ pub(crate) enum Arrival {
 
 impl<T: Default, A> Peers<T, A> {
     /// Creates an empty table, whose slot 0 stays unused, because it stands for this node.
-    pub(crate) fn new(topology: Topology) -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             slots: vec![None],
             by_instance: HashMap::default(),
             incoming: HashMap::default(),
-            topology,
+            own_record: Bytes::new(),
             epoch: 0,
         }
     }
 
     /// Makes a slot for an unknown or forgotten instance. `renew` returns what stays of the `T` of
     /// a forgotten one.
-    pub(crate) fn add(&mut self, instance: Instance, renew: fn(T) -> T, now: Time) -> Slot {
+    pub(crate) fn add(
+        &mut self,
+        instance: Instance,
+        renew: fn(T) -> T,
+        mesh: &Mesh,
+        now: Time,
+    ) -> Slot {
         let mut others = self.slots[1..].iter();
         let free = others.clone().position(Option::is_none);
         let before = others.position(|it| it.as_ref().is_some_and(|it| it.instance() == instance));
@@ -87,6 +92,7 @@ impl<T: Default, A> Peers<T, A> {
             None => Peer::new(instance, T::default(), now),
         });
         let slot = slot as Slot;
+        self.get_mut(slot).set_state(mesh.state_of(instance));
         self.by_instance.insert(instance, slot);
         slot
     }
@@ -134,6 +140,11 @@ impl<T: Default, A> Peers<T, A> {
         self.iter().filter(|peer| peer.is_member())
     }
 
+    /// The members that operations wait for.
+    pub(crate) fn awaited(&self) -> impl Iterator<Item = &Peer<T, A>> {
+        self.members().filter(|peer| peer.state().is_awaited())
+    }
+
     pub(crate) fn members_mut(&mut self) -> impl Iterator<Item = &mut Peer<T, A>> {
         self.iter_mut().filter(|peer| peer.is_member())
     }
@@ -145,7 +156,7 @@ impl<T: Default, A> Peers<T, A> {
         let peer = &mut self.slots[slot as usize];
         if let Some(forgotten) = peer {
             self.by_instance.remove(&forgotten.instance());
-            peer.take_if(|it| it.liveness().standing() == Standing::Gone);
+            peer.take_if(|it| !it.may_return());
         }
     }
 
@@ -163,26 +174,20 @@ impl<T: Default, A> Peers<T, A> {
         mesh.is_linked(instance) && self.by_instance(instance).is_some_and(Peer::is_member)
     }
 
-    /// Gossip has a new view. [`Peers::update_standing`] applies it to a peer.
-    pub(crate) fn set_topology(&mut self, topology: Topology) {
-        self.topology = topology;
-    }
-
-    pub(crate) fn update_standing(&mut self, slot: Slot, now: Time) {
-        if let Some(peer) = &mut self.slots[slot as usize] {
-            peer.handle_topology(&self.topology, now);
+    /// The states of peers may have changed.
+    pub(crate) fn handle_mesh(&mut self, mesh: &Mesh) {
+        for peer in self.iter_mut() {
+            peer.set_state(mesh.state_of(peer.instance()));
         }
     }
 
-    /// The standing of a process that another member has listed, unless it is known or gone.
-    pub(crate) fn standing_of_new(&self, instance: Instance, now: Time) -> Option<Standing> {
-        let standing = Standing::Unknown(now).after(&self.topology, instance, now);
-        (self.find(instance).is_none() && standing != Standing::Gone).then_some(standing)
+    pub(crate) fn set_own_record(&mut self, record: Bytes) {
+        self.own_record = record;
     }
 
     /// The gossip record of this node.
     pub(crate) fn own_record(&self) -> &[u8] {
-        &self.topology.record
+        &self.own_record
     }
 
     /// The other members, for one that has asked.
@@ -201,7 +206,8 @@ impl<T: Default, A> Peers<T, A> {
     /// The link that a peer dialed is up.
     pub(crate) fn handle_accepted(&mut self, slot: Slot) {
         let peer = self.get_mut(slot);
-        peer.handle_accepted();
+        // The next message must wake the new link.
+        peer.take_ack_due();
         let instance = peer.instance();
         self.incoming.entry(instance).or_default().link_up();
     }

@@ -44,6 +44,7 @@ use zmesh_gossip::Standby;
 use self::claims::Claims;
 use self::context::Context;
 use self::copies::Copies;
+use self::log::Log;
 use self::offers::{GRACE, Offers};
 use self::owner::Owner;
 use self::pages::Fetches;
@@ -272,7 +273,16 @@ impl Kept {
     /// many nodes these are.
     pub fn handle_finished(&mut self, origin: Instance, record: (u16, u64, u32)) {
         let (context, copies) = (&mut self.context, &mut self.copies);
-        self.owner.handle_finished(context, copies, origin, record);
+        self.owner
+            .handle_finished(context, copies, origin, record, Log::finish);
+    }
+
+    /// Only dead nodes lack a record, so it is acked. It stays in the log, because the next owner
+    /// must send it to them before newer ones.
+    pub(crate) fn handle_reached(&mut self, origin: Instance, record: (u16, u64, u32)) {
+        let (context, copies) = (&mut self.context, &mut self.copies);
+        self.owner
+            .handle_finished(context, copies, origin, record, Log::reach);
     }
 
     /// Asks a node, which can be this one, for kept messages.

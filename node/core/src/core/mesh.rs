@@ -16,7 +16,10 @@ impl Core {
     }
 
     pub(super) fn take_link_event(&mut self, peer: Instance, event: LinkEvent) {
-        self.context.mesh.handle_link(peer, event, self.context.now);
+        // Sessions follow each change of a link, and the other patterns only lasting ones.
+        if self.context.mesh.change_link(peer, event, self.context.now) {
+            self.patterns.router.handle_mesh(&self.context.mesh);
+        }
         self.patterns.share_mesh(&mut self.context);
     }
 

@@ -64,6 +64,7 @@ impl Core {
                 body,
             } => router.handle_replicated(origin, header, &body, now),
             Inner::Kept(origin, record) => kept.handle_finished(origin, record),
+            Inner::Reached(origin, record) => kept.handle_reached(origin, record),
             Inner::Done(origin, record) => router.report_done(origin, record, now),
             Inner::Elsewhere(partition) => router.handle_elsewhere(partition, now),
             Inner::Merged(partition) => router.handle_merged(partition),

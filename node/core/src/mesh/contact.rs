@@ -1,9 +1,10 @@
-//! The contact to one other node: its links, and whether it answers.
+//! The contact to one other node: its state, and the timers that change it.
 
 use std::sync::Arc;
 
 use super::ids::Time;
 use super::placement::Site;
+use super::state::{Health, Hearing, PeerState, Standing};
 use super::{DOUBT, LinkEvent};
 
 /// A node is unreachable when one of its links has been down for this long, or both silent.
@@ -35,25 +36,16 @@ pub(super) struct Contact {
     /// Where it runs, if it has said so.
     pub(super) site: Option<Arc<Site>>,
     pub(super) has_disk: bool,
-    /// Whether the link that this node dials is up, and the one that the peer dials.
-    is_up: bool,
-    is_accepted: bool,
-    /// Since when one of them is down.
+    state: PeerState,
+    /// Since when one of the two links is down.
     down_since: Option<Time>,
-    is_unreachable: bool,
     /// Since when the link that this node dials is down.
     dialing_since: Option<Time>,
-    is_unlinked: bool,
     /// When its last bytes arrived.
     heard_at: Option<Time>,
-    is_silent: bool,
-    /// Gossip reports it as alive or dead. Otherwise it has left, or was replaced.
-    is_known: bool,
     dead_since: Option<Time>,
     /// A node that could have its replicas died with it, and has restarted without them.
     pub(super) has_last_copies: bool,
-    /// Its address refuses connections.
-    is_refused: bool,
     /// When the last cut ended.
     returned_at: Option<Time>,
     /// When the last bytes arrived on the link that it dials, and the end and the length of
@@ -70,18 +62,12 @@ impl Contact {
             protocol: 0,
             site: None,
             has_disk: false,
-            is_up: false,
-            is_accepted: false,
+            state: PeerState::default(),
             down_since: Some(now),
-            is_unreachable: false,
             dialing_since: Some(now),
-            is_unlinked: false,
             heard_at: None,
-            is_silent: false,
-            is_known: false,
             dead_since: None,
             has_last_copies: false,
-            is_refused: false,
             returned_at: None,
             received_at: None,
             stall: None,
@@ -90,32 +76,16 @@ impl Contact {
     }
 
     pub(super) fn is_needed(&self) -> bool {
-        self.is_known || self.is_up || self.is_accepted
+        self.state.standing().is_current() || self.state.is_any_up()
     }
 
-    pub(super) fn is_dead(&self) -> bool {
-        self.dead_since.is_some()
-    }
-
-    pub(super) fn is_reachable(&self) -> bool {
-        !self.is_unreachable
-    }
-
-    pub(super) fn is_linked(&self) -> bool {
-        self.dead_since.is_none() && !self.is_unlinked
-    }
-
-    pub(super) fn is_answering(&self) -> bool {
-        self.is_accepted && self.heard_at.is_some() && !self.is_silent
-    }
-
-    pub(super) fn is_cut_off(&self) -> bool {
-        self.is_known && !self.is_refused && self.is_lost()
+    pub(super) fn state(&self) -> PeerState {
+        self.state
     }
 
     /// Whether it does not answer, or has only just returned.
     pub(super) fn was_cut_off(&self, now: Time) -> bool {
-        self.is_lost() || self.returned_at.is_some_and(|at| now < at + DOUBT)
+        self.state.is_lost() || self.returned_at.is_some_and(|at| now < at + DOUBT)
     }
 
     /// The length of a stall that has just ended.
@@ -139,7 +109,7 @@ impl Contact {
 
     /// Whether it is reported dead, but may be running with its copies.
     pub(super) fn may_return(&self, now: Time) -> bool {
-        self.is_cut_off() && self.dead_since.is_some_and(|at| now < at + LOST_AFTER)
+        self.state.is_cut_off() && self.dead_since.is_some_and(|at| now < at + LOST_AFTER)
     }
 
     /// Whether both are reported dead, and neither could replace the copies of the other.
@@ -151,24 +121,17 @@ impl Contact {
         is_soon(self, other) && is_soon(other, self)
     }
 
-    fn is_lost(&self) -> bool {
-        self.is_silent || self.dead_since.is_some()
-    }
-
     /// Notes what gossip reports. Returns whether an answer has changed, as the next methods do.
-    pub(super) fn set_standing(&mut self, is_known: bool, is_dead: bool, now: Time) -> bool {
+    pub(super) fn set_standing(&mut self, standing: Standing, now: Time) -> bool {
+        let state = self.state.with_standing(standing);
+        let is_dead = !state.is_awaited();
         self.has_last_copies &= is_dead;
         let since = is_dead.then(|| self.dead_since.unwrap_or(now));
-        self.change(now, |it| (it.is_known, it.dead_since) = (is_known, since))
+        self.change(now, |it| (it.state, it.dead_since) = (state, since))
     }
 
     pub(super) fn handle(&mut self, event: LinkEvent, now: Time) -> bool {
         self.change(now, |it| match event {
-            LinkEvent::Up => (it.is_up, it.is_refused) = (true, false),
-            LinkEvent::Down => it.is_up = false,
-            LinkEvent::Refused => it.is_refused = true,
-            LinkEvent::Accepted => it.is_accepted = true,
-            LinkEvent::Closed => it.is_accepted = false,
             LinkEvent::Heard => it.heard_at = Some(now),
             LinkEvent::Received => {
                 it.heard_at = Some(now);
@@ -181,6 +144,7 @@ impl Contact {
                     it.backlog = Some((until.max(before), length.max(age)));
                 }
             }
+            other => it.state.handle(other),
         })
     }
 
@@ -204,32 +168,27 @@ impl Contact {
     }
 
     fn change(&mut self, now: Time, change: impl FnOnce(&mut Self)) -> bool {
-        let answers = |it: &Self| {
-            (
-                it.is_lost(),
-                it.is_cut_off(),
-                it.is_answering(),
-                it.is_unreachable,
-                it.is_unlinked,
-                it.stall,
-                it.dead_since,
-            )
-        };
-        let (before, was_lost) = (answers(self), self.is_lost());
+        let (before, stall) = (self.state, self.stall);
         change(self);
-        let is_down = !self.is_up || !self.is_accepted;
+        let is_down = !self.state.is_up() || !self.state.is_accepted();
         self.down_since = is_down.then(|| self.down_since.unwrap_or(now));
         let has_lasted = |since: Option<Time>, time| since.is_some_and(|it| now >= it + time);
         let bad_since = [self.down_since, self.heard_at];
-        self.is_unreachable = bad_since
-            .iter()
-            .any(|it| has_lasted(*it, UNREACHABLE_AFTER));
-        self.dialing_since = (!self.is_up).then(|| self.dialing_since.unwrap_or(now));
-        self.is_unlinked = has_lasted(self.dialing_since, UNLINKED_AFTER);
-        self.is_silent = has_lasted(self.heard_at, SILENT_AFTER);
-        if was_lost && !self.is_lost() {
+        self.dialing_since = (!self.state.is_up()).then(|| self.dialing_since.unwrap_or(now));
+        self.state.set_health(Health {
+            hearing: match self.heard_at {
+                None => Hearing::Never,
+                at if has_lasted(at, SILENT_AFTER) => Hearing::Silent,
+                Some(_) => Hearing::Recent,
+            },
+            is_unlinked: has_lasted(self.dialing_since, UNLINKED_AFTER),
+            is_broken: bad_since
+                .iter()
+                .any(|it| has_lasted(*it, UNREACHABLE_AFTER)),
+        });
+        if before.is_lost() && !self.state.is_lost() {
             self.returned_at = Some(now);
         }
-        answers(self) != before
+        self.stall != stall || self.state != before && self.state.answers() != before.answers()
     }
 }

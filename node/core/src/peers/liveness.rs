@@ -1,6 +1,6 @@
-//! What gossip reports about a peer, and when the peer last showed that it runs.
+//! When a peer last took part in its sessions.
 
-use crate::mesh::{Instance, Time, Topology};
+use crate::mesh::Time;
 
 /// A session ends when its peer has accepted nothing for this long. A silent link is closed after 4
 /// s, and dialing again takes up to 3 s. On a bad network there must be time for several attempts.
@@ -10,52 +10,14 @@ const SILENCE: Time = Time::from_secs(20);
 /// long as there is memory for its messages.
 pub(crate) const STALL: Time = Time::from_millis(500);
 
-/// If another member names a node that gossip does not know, gossip is notified at once and
-/// publishes a view every second. If no view contains the node by then, a newer process has
-/// replaced it. Until then it counts as a member, and no subscription becomes ready.
-const UNKNOWN_MEMBER_TIMEOUT: Time = Time::from_secs(6);
-
 /// A peer that sends something after this silence has returned.
 pub(crate) const RETURN_AFTER: Time = Time::from_secs(1);
-
-/// The state of a process according to gossip.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
-    /// Unknown to gossip: another node has listed it, or it has dialed this node.
-    Unknown(Time),
-    Alive,
-    /// It does not answer. The report may be wrong.
-    Dead,
-    /// It has left, or a newer process has replaced it.
-    Gone,
-}
-
-impl Standing {
-    /// The standing of a process in a new view.
-    pub(super) fn after(self, topology: &Topology, instance: Instance, now: Time) -> Self {
-        if topology.peers.iter().any(|peer| peer.instance == instance) {
-            Self::Alive
-        } else if topology.dead.contains(&instance) {
-            Self::Dead
-        } else if topology.left.contains(&instance) {
-            Self::Gone
-        } else {
-            match self {
-                // Another process has replaced it. When two meshes meet, this may be an older one
-                // for a moment.
-                Self::Alive | Self::Dead => Self::Unknown(now),
-                other => other,
-            }
-        }
-    }
-}
 
 /// The signs of life of a peer.
 ///
 /// Invariant: a pause of this node, once excused, does not count as silence of the peer.
 #[derive(Debug)]
 pub(crate) struct Liveness {
-    standing: Standing,
     /// When it last accepted anything.
     progress_at: Time,
     received_at: Time,
@@ -67,17 +29,12 @@ pub(crate) struct Liveness {
 impl Liveness {
     pub(super) fn new(now: Time) -> Self {
         Self {
-            standing: Standing::Unknown(now),
             progress_at: now,
             received_at: now,
             returned_at: now,
             taken_at: now,
             is_stalled: false,
         }
-    }
-
-    pub(crate) fn standing(&self) -> Standing {
-        self.standing
     }
 
     /// When it last sent anything.
@@ -107,10 +64,6 @@ impl Liveness {
 
     pub(super) fn silence(&self, now: Time) -> Time {
         now.saturating_sub(self.progress_at)
-    }
-
-    pub(super) fn set_standing(&mut self, standing: Standing) {
-        self.standing = standing;
     }
 
     pub(super) fn note_progress(&mut self, at: Time) {
@@ -144,15 +97,6 @@ impl Liveness {
             &mut self.taken_at,
         ] {
             *since = (*since + late).min(now);
-        }
-    }
-
-    /// A process that gossip does not learn of is gone.
-    pub(super) fn check_standing(&mut self, now: Time) {
-        if let Standing::Unknown(since) = self.standing
-            && now.saturating_sub(since) >= UNKNOWN_MEMBER_TIMEOUT
-        {
-            self.standing = Standing::Gone;
         }
     }
 

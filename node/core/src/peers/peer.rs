@@ -1,17 +1,22 @@
-//! One other process: its links, its signs of life, and the session to it.
+//! One other process: its state, its signs of life, and the session to it.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
 
 use bytes::Bytes;
 
-use super::links::Links;
-use super::liveness::{Liveness, Standing};
+use super::liveness::Liveness;
 use super::parts::Joined;
 use super::session::{Session, Unacked};
-use crate::mesh::{Instance, Time, Topology};
+use crate::mesh::{Instance, PeerState, Standing, Time};
+use crate::stats::Amount;
 use crate::wire::pubsub::KnownMember;
 use crate::wire::{BadMessage, Carried};
+
+/// If another member names a node that gossip does not know, gossip is notified at once and
+/// publishes a view every second. If no view contains the node by then, a newer process has
+/// replaced it. Until then it counts as a member, and no subscription becomes ready.
+const UNKNOWN_MEMBER_TIMEOUT: Time = Time::from_secs(6);
 
 /// One peer. `A` says what to update when a message is acked or lost.
 ///
@@ -21,7 +26,15 @@ pub(crate) struct Peer<T, A> {
     instance: Instance,
     /// Its gossip record, if that is known.
     record: Bytes,
-    links: Links,
+    /// A copy from the mesh, so that messages need no lookup there.
+    state: PeerState,
+    /// Since when gossip has not known it.
+    unknown_since: Option<Time>,
+    /// It has left, or has been unknown for too long.
+    has_left: bool,
+    is_ack_due: bool,
+    times_up: u64,
+    given: Amount,
     liveness: Liveness,
     is_member: bool,
     session: Session<A>,
@@ -36,7 +49,12 @@ impl<T, A> Peer<T, A> {
         Self {
             instance,
             record: Bytes::new(),
-            links: Links::default(),
+            state: PeerState::default(),
+            unknown_since: Some(now),
+            has_left: false,
+            is_ack_due: false,
+            times_up: 0,
+            given: Amount::default(),
             liveness: Liveness::new(now),
             is_member: false,
             session: Session::new(0),
@@ -57,8 +75,18 @@ impl<T, A> Peer<T, A> {
         self.instance
     }
 
-    pub(crate) fn links(&self) -> &Links {
-        &self.links
+    pub(crate) fn state(&self) -> PeerState {
+        self.state
+    }
+
+    /// How often the dialed link came up.
+    pub(crate) fn times_up(&self) -> u64 {
+        self.times_up
+    }
+
+    /// The clients' messages that were given to the dialed link.
+    pub(crate) fn given(&self) -> Amount {
+        self.given
     }
 
     pub(crate) fn liveness(&self) -> &Liveness {
@@ -77,52 +105,50 @@ impl<T, A> Peer<T, A> {
 
     /// Whether there is a session, and a link for it.
     pub(crate) fn is_linked(&self) -> bool {
-        self.links.is_up() && self.is_member
+        self.state.is_up() && self.is_member
     }
 
     /// Whether to show it to users: it is alive, or may be.
     pub(crate) fn is_listed(&self) -> bool {
-        matches!(
-            self.liveness.standing(),
-            Standing::Alive | Standing::Unknown(_)
-        )
+        !self.has_left && self.state.standing() != Standing::Dead
     }
 
-    /// Whether it has a session or a link, or gossip considers it alive.
+    /// Whether it has a session or a link, or gossip reports that it runs.
     pub(crate) fn is_needed(&self) -> bool {
-        self.is_member || self.links.is_any_up() || self.liveness.standing() == Standing::Alive
+        let runs = matches!(
+            self.state.standing(),
+            Standing::Alive | Standing::Unreachable
+        );
+        self.is_member || self.state.is_any_up() || runs
     }
 
     /// Whether a sign of life begins a new session.
     pub(crate) fn may_return(&self) -> bool {
-        !self.is_member && self.liveness.standing() != Standing::Gone
+        !self.is_member && !self.has_left
     }
 
     /// Whether its process has probably ended: there is no session, or no link and its address
     /// refuses connections.
     pub(crate) fn has_gone(&self) -> bool {
-        !self.is_member || self.links.is_refused() && !self.links.is_any_up()
+        !self.is_member || self.state.has_ended() && !self.state.is_any_up()
     }
 
     /// Whether its process has ended. A reported death may be wrong, so it only counts if the
     /// process's address refuses connections.
     pub(crate) fn is_gone(&self) -> bool {
-        match self.liveness.standing() {
-            Standing::Alive => false,
-            Standing::Dead | Standing::Unknown(_) => self.links.is_refused(),
-            Standing::Gone => true,
-        }
+        self.has_left || self.state.has_ended() && self.state.standing() != Standing::Alive
     }
 
     /// Gossip, another member or the peer itself has described it.
-    pub(crate) fn handle_record(&mut self, record: Bytes, standing: Standing) {
+    pub(crate) fn handle_record(&mut self, record: Bytes) {
         self.record = record;
-        self.liveness.set_standing(standing);
     }
 
-    pub(super) fn handle_topology(&mut self, topology: &Topology, now: Time) {
-        let standing = self.liveness.standing().after(topology, self.instance, now);
-        self.liveness.set_standing(standing);
+    pub(super) fn set_state(&mut self, state: PeerState) {
+        self.state = state;
+        if state.standing() != Standing::Unknown {
+            (self.unknown_since, self.has_left) = (None, state.standing() == Standing::Left);
+        }
     }
 
     /// Describes it to another member, if its record is known.
@@ -136,27 +162,9 @@ impl<T, A> Peer<T, A> {
 
     /// The link that this node dialed is up.
     pub(crate) fn handle_link_up(&mut self, now: Time) {
-        self.links.handle_up();
+        self.times_up += 1;
         self.liveness.restart(now);
         self.session.link_up();
-    }
-
-    pub(crate) fn handle_link_down(&mut self) {
-        self.links.handle_down();
-    }
-
-    /// Its address refuses connections.
-    pub(crate) fn handle_refused(&mut self) {
-        self.links.handle_refused();
-    }
-
-    pub(super) fn handle_accepted(&mut self) {
-        self.links.set_accepted(true);
-    }
-
-    /// The link that it dialed is down.
-    pub(crate) fn handle_closed(&mut self) {
-        self.links.set_accepted(false);
     }
 
     /// It has accepted bytes at this time.
@@ -176,9 +184,12 @@ impl<T, A> Peer<T, A> {
 
     /// Notices that it is gone or stalled. `is_idle` says that nothing waits to enter the session.
     pub(crate) fn check(&mut self, is_idle: bool, now: Time) {
-        self.liveness.check_standing(now);
+        if self.state.standing() == Standing::Unknown {
+            let since = *self.unknown_since.get_or_insert(now);
+            self.has_left |= now >= since + UNKNOWN_MEMBER_TIMEOUT;
+        }
         if self.is_member {
-            let (is_up, has_acked_all) = (self.links.is_up(), is_idle && self.session.is_empty());
+            let (is_up, has_acked_all) = (self.state.is_up(), is_idle && self.session.is_empty());
             self.liveness.check_stall(is_up, has_acked_all, now);
         }
     }
@@ -238,16 +249,21 @@ impl<T, A> Peer<T, A> {
 
     /// Counts clients' messages that were given to its link.
     pub(crate) fn count_given(&mut self, messages: u64, bytes: u64) {
-        self.links.count_given(messages, bytes);
+        self.given.add(messages, bytes as usize);
     }
 
     /// Schedules an ack for its session. Returns whether its link must be woken.
     pub(crate) fn schedule_ack(&mut self) -> bool {
-        self.links.schedule_ack()
+        self.state.is_accepted() && !std::mem::replace(&mut self.is_ack_due, true)
+    }
+
+    /// Whether an ack for its session waits for the link.
+    pub(crate) fn is_ack_due(&self) -> bool {
+        self.is_ack_due && self.state.is_accepted()
     }
 
     pub(super) fn take_ack_due(&mut self) -> bool {
-        self.links.take_ack_due()
+        std::mem::take(&mut self.is_ack_due) && self.state.is_accepted()
     }
 
     /// Returns a message once all its parts have arrived.

@@ -18,6 +18,7 @@ use super::publish::flight::Tally;
 use super::publish::orders::Orders;
 use super::publish::owner::for_each_message;
 use super::publish::partitions::Partitions;
+use super::remote::absences::Absences;
 use super::remote::batches::Addition;
 use super::remote::slow_links::SlowLinks;
 use super::remote::{Peer, Peers};
@@ -27,16 +28,13 @@ use super::subscribers::lane::LaneId;
 use super::subscribers::queue::Segment;
 use super::system::subject;
 use super::{DropReason, Stats};
-use crate::mesh::{ClientId, Instance, Mesh, Ring, Time, Topology};
+use crate::mesh::{ClientId, Instance, Mesh, Ring, Time};
 use crate::output::Output;
 use crate::peers::Slot;
 use crate::wire::values::KEPT;
 
 /// How often time-outs are checked; all of them are seconds long.
 pub(super) const TICK: Time = Time::from_millis(250);
-
-/// After a pause of this length, this node greets all members before it reads publishers.
-pub(super) const GREET_AFTER: Time = Time::from_secs(2);
 
 /// The slot of this node itself in `Context::nodes`.
 pub(super) const SELF: Slot = 0;
@@ -67,6 +65,7 @@ pub(super) struct Context {
     pub(super) refresh: Refresh,
     pub(super) slow_links: SlowLinks,
     pub(super) mesh: Mesh,
+    pub(super) absences: Absences,
     /// Peers whose last batch still refers to the buffer that is being processed.
     open_batches: Vec<Slot>,
     pub(super) partitions: Partitions,
@@ -77,19 +76,20 @@ pub(super) struct Context {
 }
 
 impl Context {
-    pub(super) fn new(me: Instance, limits: Limits, topology: Topology, now: Time) -> Self {
+    pub(super) fn new(me: Instance, limits: Limits, now: Time) -> Self {
         let budgets = Budgets {
             connection: limits.connection_budget,
             node: limits.node_budget,
         };
+        let mesh = Mesh::new(me);
         Self {
             me,
             limits,
             now,
             next_tick: now + TICK,
             has_joined: false,
-            ring: Arc::clone(&topology.ring),
-            peers: Peers::new(topology),
+            ring: Arc::clone(mesh.ring()),
+            peers: Peers::new(),
             nodes: PrefixIndex::default(),
             clients: Clients::new(limits.queue),
             publishers: Publishers::new(budgets),
@@ -97,7 +97,8 @@ impl Context {
             catching_up: CatchingUp::default(),
             refresh: Refresh::default(),
             slow_links: SlowLinks::default(),
-            mesh: Mesh::new(me),
+            mesh,
+            absences: Absences::default(),
             open_batches: Vec::new(),
             partitions: Partitions::default(),
             drops: HashMap::default(),
@@ -115,7 +116,7 @@ impl Context {
     /// Whether this node did not run for a while, as after a suspend, and has not reacted yet.
     #[inline]
     pub(super) fn has_stood_still(&self) -> bool {
-        self.pause().is_some_and(|length| length >= GREET_AFTER)
+        self.pause().is_some()
     }
 
     /// The length of a pause of this node since time-outs were last checked.

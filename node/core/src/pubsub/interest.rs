@@ -89,7 +89,8 @@ impl Interest {
 
     /// Every member has acked `version`. Returns the subscriptions that are now ready.
     pub(crate) fn acked(&mut self, version: u64) -> Vec<Waiting> {
-        self.ready = version;
+        // A member that returns has acked less, but takes no confirmation back.
+        self.ready = self.ready.max(version);
         let mut ready = Vec::new();
         while let Some(first) = self.waiting.first_entry()
             && *first.key() <= version
@@ -142,6 +143,11 @@ impl Interest {
     pub(crate) fn renew(&mut self) -> u64 {
         self.version += 1;
         self.version
+    }
+
+    /// The version up to which subscriptions are ready.
+    pub(crate) fn ready(&self) -> u64 {
+        self.ready
     }
 
     /// The current version.

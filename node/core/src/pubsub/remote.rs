@@ -1,6 +1,8 @@
 //! What publish/subscribe keeps for each peer: its subscriptions, and the published messages that
 //! wait for it.
 
+pub(super) mod absences;
+mod barrier;
 pub(super) mod batches;
 mod due;
 mod gap;
@@ -11,11 +13,13 @@ pub(super) mod outgoing;
 mod pace;
 pub(super) mod slow_links;
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
 
+use self::barrier::{Barrier, LINGER};
 use self::batches::Addition;
 use self::due::Due;
 use self::interest::{PeerInterest, Prefixes};
@@ -25,8 +29,8 @@ use self::pace::Told;
 use self::slow_links::Speed;
 use super::publish::flight::{Flight, Tally};
 use super::{DropReason, PeerStats};
-use crate::mesh::Time;
-use crate::peers::{self, Standing};
+use crate::mesh::{ClientId, Mesh, Standing, Time};
+use crate::peers;
 use crate::stats::Amount;
 use crate::wire::Carried;
 use crate::wire::pubsub::Message;
@@ -44,6 +48,11 @@ pub(crate) struct Traffic {
     pub(crate) due: Due,
     pub(crate) outgoing: Outgoing,
     pub(crate) told: Told,
+    pub(crate) barrier: Barrier,
+    /// Its last [`Message::Pause`], which has no effect while it is absent.
+    pause: (BTreeSet<ClientId>, bool),
+    /// What had been published here when it last added a subscription.
+    published_before: Amount,
     parked_bytes: usize,
     speed: Speed,
 }
@@ -59,7 +68,7 @@ impl Traffic {
 
     /// A new session begins with a greeting.
     fn begin(&mut self) {
-        self.due = Due::for_new_session();
+        self.due = self.due.for_new_session();
         self.told.repeat();
     }
 
@@ -99,13 +108,27 @@ impl Peer {
         let traffic = &mut self.traffic;
         (traffic.due, traffic.answers) = (Due::default(), Answers::default());
         (traffic.parked_bytes, traffic.speed) = (0, Speed::Fast);
+        (traffic.barrier, traffic.pause) = Default::default();
         lost.extend(traffic.outgoing.end());
         lost
     }
 
+    /// Whether it has this version of the subscriptions, and its messages for earlier ones have
+    /// arrived and are acked.
+    pub(crate) fn is_flushed(&self, version: u64, mesh: &Mesh, now: Time) -> bool {
+        let Traffic {
+            answers, barrier, ..
+        } = &self.traffic;
+        let has_arrived = match mesh.speaks_13(self.instance()) {
+            true => barrier.is_confirmed(version),
+            false => answers.acked() >= Some(version) && now >= answers.acked_at() + LINGER,
+        };
+        has_arrived && !self.is_ack_due()
+    }
+
     /// The reason for dropped messages when there is no session.
     pub(crate) fn loss(&self) -> DropReason {
-        match self.liveness().standing() {
+        match self.state().standing() {
             Standing::Alive => DropReason::PassedOver,
             _ => DropReason::Unreachable,
         }
@@ -124,7 +147,7 @@ impl Peer {
         let parked = may_park && addition.flight.is_some() && !is_droppable;
         addition.tally = Tally {
             parked: parked || is_droppable,
-            excused: parked && self.liveness().standing() == Standing::Dead,
+            excused: !self.state().is_awaited(),
             is_droppable,
             ..Tally::default()
         };
@@ -182,15 +205,14 @@ impl Peer {
     }
 
     pub(crate) fn stats(&self) -> PeerStats {
-        let links = self.links();
         PeerStats {
             instance: self.instance(),
-            up: links.is_up(),
-            messages: links.given().messages,
-            bytes: links.given().bytes,
+            up: self.state().is_up(),
+            messages: self.given().messages,
+            bytes: self.given().bytes,
             pending_bytes: self.traffic.outgoing.bytes(),
             prefixes: self.traffic.interest.prefixes().len(),
-            sessions: links.times_up(),
+            sessions: self.times_up(),
         }
     }
 

@@ -7,11 +7,9 @@ mod last_values;
 mod links;
 mod queries;
 
-use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use zmesh_partition::Table;
 use zmesh_zmtp::frames::Span;
 
 pub use self::explain::Explained;
@@ -30,7 +28,7 @@ use super::subscribers::queue::Segment;
 use super::subscribers::receiver::Receiver;
 use super::system::EVENT_TOPIC;
 use super::{DropReason, SubscribeError, system};
-use crate::mesh::{ClientId, Instance, Mesh, Ring, Time, Topology};
+use crate::mesh::{ClientId, Instance, Mesh, Time, Topology};
 use crate::names;
 use crate::output::{Output, Receipt};
 use crate::settings::{QueueConfig, QueueRule, TopicRule};
@@ -50,16 +48,8 @@ pub struct Router {
 impl Router {
     /// Creates a core that knows no other node.
     pub fn new(me: Instance, limits: Limits, now: Time) -> Self {
-        let ring = Arc::new(Ring::new(Table::empty(), HashMap::new()));
-        let topology = Topology {
-            record: Bytes::new(),
-            peers: Vec::new(),
-            dead: HashSet::new(),
-            left: HashSet::new(),
-            ring,
-        };
         Self {
-            context: Context::new(me, limits, topology, now),
+            context: Context::new(me, limits, now),
             members: Members::default(),
             subscriptions: Subscriptions::default(),
             origin: Origin::default(),
@@ -117,8 +107,9 @@ impl Router {
         } = self;
         let in_flight = &mut origin.in_flight;
         let late = now.saturating_sub(context.next_tick);
-        let (was_paused, must_greet) =
-            (context.at(now).pause().is_some(), context.has_stood_still());
+        let was_paused = context.at(now).has_stood_still();
+        let ran_until = if was_paused { context.next_tick } else { now };
+        context.absences.handle_tick(&context.stats, ran_until);
         context.next_tick = now + TICK;
         for peer in context.peers.iter_mut() {
             peer.excuse(late, now);
@@ -133,7 +124,7 @@ impl Router {
         in_flight.acked.give_up_late(context);
         members.check_sessions(context, in_flight);
         slow_links::handle_tick(context, in_flight);
-        if must_greet {
+        if was_paused {
             members.joining.greet_again(context, subscriptions);
             context.refresh.doubt_all();
         }
@@ -192,6 +183,7 @@ impl Router {
     /// The knowledge of the other nodes has changed.
     pub fn handle_mesh(&mut self, mesh: &Mesh) {
         self.context.mesh.clone_from(mesh);
+        self.context.peers.handle_mesh(mesh);
     }
 
     /// Membership has changed.
@@ -204,6 +196,7 @@ impl Router {
             context.refresh.handle_ring(&before, &context.ring);
             catching_up::handle_ring(context);
         }
+        self.subscriptions.check_ready(context);
         self.propagate();
     }
 
@@ -306,6 +299,11 @@ impl Router {
     /// The node is about to stop. Removes its clients' subscriptions at all nodes, but keeps the
     /// messages in their queues.
     pub fn handle_withdrawal(&mut self) {
+        for peer in self.context.peers.members() {
+            self.context
+                .outputs
+                .push_back(Output::Link(peer.instance()));
+        }
         self.subscriptions.withdraw(&mut self.context);
         self.named.withdraw();
         self.propagate();

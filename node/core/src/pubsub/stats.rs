@@ -18,8 +18,8 @@ pub enum DropReason {
     Unreachable,
     /// An interested node had acked nothing for too long.
     PassedOver,
-    /// A living node had not sent its subscriptions, so it may have wanted the message. Counted
-    /// once for each such node.
+    /// The subscriptions of a node were unknown or outdated, so it may have wanted the message.
+    /// Counted once for each such node.
     InterestUnknown,
     /// The topic begins with `$zmesh.`, which only nodes may use.
     Reserved,

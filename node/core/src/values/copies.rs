@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use foldhash::fast::FixedState;
 
 use super::context::Context;
-use super::log::{Added, Log};
+use super::log::{Added, Log, Mark};
 use super::older;
 use super::ownership::Ownership;
 use super::pieces::{Splitter, Whole};
@@ -187,9 +187,9 @@ impl Copies {
     }
 
     /// See [`Log::finish`].
-    pub(super) fn finish(&mut self, partition: u16, record: LastRecord) -> bool {
+    pub(super) fn finish(&mut self, partition: u16, record: LastRecord, mark: Mark) -> bool {
         let log = self.logs.get_mut(&partition);
-        log.is_some_and(|log| log.finish(record.origin, record.number, record.receivers))
+        log.is_some_and(|log| mark(log, record.origin, record.number, record.receivers))
     }
 
     /// The skipped records of a partition that are done.

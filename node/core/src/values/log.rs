@@ -12,6 +12,9 @@ use crate::mesh::Instance;
 use crate::pubsub::MISSED;
 use crate::wire::values::{End, LastRecord, Logged, Record, Stamped};
 
+/// [`Log::finish`] or [`Log::reach`].
+pub(super) type Mark = fn(&mut Log, Instance, u64, u32) -> bool;
+
 /// The records of a partition, and who sent them.
 #[derive(Debug, Default)]
 pub(super) struct Log {
@@ -23,6 +26,8 @@ pub(super) struct Log {
     pub(super) unfinished: VecDeque<Entry>,
     /// How many of `unfinished`, from the front, are published, or only stored in a replica.
     published: usize,
+    /// How many of `unfinished`, from the front, are acked.
+    acked: usize,
     /// The position in `unfinished` after the record that finished last. The next one is probably
     /// there, even if a slow subscriber has not received the first one.
     after_finished: usize,
@@ -61,8 +66,10 @@ pub(super) struct Entry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Progress {
     Unfinished,
+    /// Only dead nodes lack it.
+    Reached,
     Finished,
-    /// No subscriber gets it. It is done when all earlier records are finished.
+    /// No subscriber gets it. It is done when all earlier records are.
     Skipped,
 }
 
@@ -108,6 +115,18 @@ impl Entry {
         self.progress = Progress::Skipped;
     }
 
+    /// Returns its ack, if it was skipped.
+    fn finish_skipped(&mut self, receivers: u32) -> Option<LastRecord> {
+        (self.progress == Progress::Skipped).then(|| {
+            self.progress = Progress::Finished;
+            LastRecord {
+                origin: self.logged.record.origin,
+                number: self.logged.record.header.last(),
+                receivers,
+            }
+        })
+    }
+
     /// The number of its last message in the log.
     pub(super) fn last(&self) -> u64 {
         self.logged.first + u64::from(self.logged.record.header.count) - 1
@@ -134,7 +153,10 @@ impl Log {
         if let Some(latest) = self.last_records.get(&origin)
             && number <= latest.number
         {
-            let mut waiting = self.unfinished.iter().map(|entry| &entry.logged.record);
+            let mut waiting = self
+                .unfinished
+                .range(self.acked..)
+                .map(|entry| &entry.logged.record);
             let waits = waiting.any(|it| it.origin == origin && it.header.last() == number);
             return match waits {
                 true => Added::Unfinished,
@@ -188,7 +210,7 @@ impl Log {
 
     /// A new owner publishes all unfinished records again.
     pub(super) fn rewind(&mut self) {
-        self.published = 0;
+        (self.published, self.acked) = (0, 0);
         for entry in &mut self.unfinished {
             entry.progress = Progress::Unfinished;
         }
@@ -255,6 +277,15 @@ impl Log {
     /// All subscribers have the record of an origin that ends with this number. Returns whether
     /// it is known to have no acked message.
     pub(super) fn finish(&mut self, origin: Instance, number: u64, receivers: u32) -> bool {
+        self.mark(origin, number, receivers, Progress::Finished)
+    }
+
+    /// The same for the subscribers at living nodes.
+    pub(super) fn reach(&mut self, origin: Instance, number: u64, receivers: u32) -> bool {
+        self.mark(origin, number, receivers, Progress::Reached)
+    }
+
+    fn mark(&mut self, origin: Instance, number: u64, receivers: u32, to: Progress) -> bool {
         let is_it = |entry: &Entry| {
             let record = &entry.logged.record;
             record.origin == origin && record.header.last() == number
@@ -265,7 +296,7 @@ impl Log {
         let found = found.or_else(|| self.unfinished.range(..start).position(is_it));
         let Some(at) = found else { return false };
         let is_plain = !is_acked(&self.unfinished[at].logged.record);
-        self.unfinished[at].progress = Progress::Finished;
+        self.unfinished[at].progress = to;
         self.receivers = if receivers == MISSED { 0 } else { receivers };
         self.after_finished = at + 1;
         if let Some(latest) = self.last_records.get_mut(&origin) {
@@ -275,23 +306,24 @@ impl Log {
         is_plain
     }
 
-    /// Removes the finished and the skipped records from the front.
+    /// Acks the skipped records that are done, and removes the finished ones from the front.
     pub(super) fn drop_finished(&mut self) {
-        self.drop_while(|it| it.progress != Progress::Unfinished);
+        while let Some(entry) = self.unfinished.get_mut(self.acked)
+            && entry.progress != Progress::Unfinished
+        {
+            self.done.extend(entry.finish_skipped(self.receivers));
+            self.acked += 1;
+        }
+        self.drop_while(|it| it.progress == Progress::Finished);
     }
 
     /// Removes records from the front.
     fn drop_while(&mut self, is_done: impl Fn(&Entry) -> bool) {
         while self.unfinished.front().is_some_and(&is_done)
-            && let Some(entry) = self.unfinished.pop_front()
+            && let Some(mut entry) = self.unfinished.pop_front()
         {
-            if entry.progress == Progress::Skipped {
-                self.done.push(LastRecord {
-                    origin: entry.logged.record.origin,
-                    number: entry.logged.record.header.last(),
-                    receivers: self.receivers,
-                });
-            }
+            self.done.extend(entry.finish_skipped(self.receivers));
+            self.acked = self.acked.saturating_sub(1);
             self.published = self.published.saturating_sub(1);
             self.after_finished = self.after_finished.saturating_sub(1);
         }

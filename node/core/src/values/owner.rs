@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::context::Context;
 use super::copies::Copies;
-use super::log::{Added, Log};
+use super::log::{Added, Log, Mark};
 use super::offers::Offers;
 use super::pieces::Whole;
 use super::refusals::Refusals;
@@ -164,13 +164,14 @@ impl Owner {
         }
     }
 
-    /// All interested nodes have a record.
+    /// All interested nodes have a record, or all living ones.
     pub(super) fn handle_finished(
         &mut self,
         context: &mut Context,
         copies: &mut Copies,
         origin: Instance,
         record: (u16, u64, u32),
+        mark: Mark,
     ) {
         let (partition, number, receivers) = (record.0 & !KEPT, record.1, record.2);
         let finished = LastRecord {
@@ -178,7 +179,7 @@ impl Owner {
             number,
             receivers,
         };
-        let is_plain = copies.finish(partition, finished);
+        let is_plain = copies.finish(partition, finished, mark);
         // Without disks, the router has notified the origin already.
         if context.mesh.knows_disks() {
             let ack = Ack::Done(origin, number, receivers);

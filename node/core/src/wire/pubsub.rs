@@ -100,6 +100,26 @@ pub enum Message {
     Gap(Gap),
     /// What the sender knows about disks.
     Disk(DiskStatus),
+    /// Reports to an origin that only dead nodes lack messages. [`Message::Done`] follows.
+    Reached {
+        /// The partition of each record, its last sequence number, and how many nodes got it.
+        records: Vec<(u16, u64, u32)>,
+    },
+    /// Subscriptions of the sender became ready before the receiver had them.
+    Missed {
+        /// How long ago the first one did.
+        ago_ms: u64,
+    },
+    /// The sender is about to stop, and asks for [`Message::Flushed`].
+    Barrier {
+        /// The version of its subscriptions.
+        version: u64,
+    },
+    /// Follows all messages that the sender had matched when it got a barrier.
+    Flushed {
+        /// The version that the barrier had.
+        version: u64,
+    },
 }
 
 /// What nodes tell each other once one of them has a disk.

@@ -13,6 +13,7 @@ use crate::output::{Inner, Output};
 use crate::pubsub::context::{Context, SELF};
 use crate::pubsub::last_values::{catching_up, refresh};
 use crate::pubsub::limits::Limits;
+use crate::pubsub::remote::Peer;
 use crate::pubsub::system;
 use crate::wire::PartitionSet;
 
@@ -258,17 +259,23 @@ impl Subscriptions {
         }
     }
 
-    /// Finds the subscriptions that every member has acked, and notifies the clients.
+    /// Finds the subscriptions that every living member has acked, and notifies the clients.
     pub(crate) fn check_ready(&mut self, context: &mut Context) {
         if !context.has_joined {
             return;
         }
         let mut level = self.interest.version();
-        for peer in context.peers.members() {
+        // An older node could not count what the subscribers miss if it is only cut off.
+        let counts =
+            |it: &&Peer| it.state().is_awaited() || context.mesh.is_before_13(it.instance());
+        for peer in context.peers.members().filter(counts) {
             match peer.traffic.answers.acked() {
                 Some(acked) => level = level.min(acked),
                 None => return,
             }
+        }
+        if level > self.interest.ready() {
+            note_unaware(context, level);
         }
         for ready in self.interest.acked(level) {
             let took = context.now.saturating_sub(ready.since);
@@ -305,6 +312,16 @@ impl Subscriptions {
         ready.sort_unstable();
         for prefix in ready {
             context.notify_client(client, system::ready(&prefix));
+        }
+    }
+}
+
+/// Notes the processes without which a version of the subscriptions has become ready.
+fn note_unaware(context: &mut Context, version: u64) {
+    for node in context.mesh.current() {
+        let peer = context.peers.by_instance(node);
+        if peer.and_then(|it| it.traffic.answers.acked()) < Some(version) {
+            context.absences.note_unaware(node, version, context.now);
         }
     }
 }

@@ -19,10 +19,9 @@ use foldhash::fast::FixedState;
 pub(crate) use self::arrival::handle_page;
 use super::reader::Reader;
 use super::refresh::Topic;
-use crate::mesh::{ClientId, Instance};
+use crate::mesh::{ClientId, Instance, Standing};
 use crate::names::MAX_PREFIX_BYTES;
 use crate::output::{Inner, Output};
-use crate::peers::Standing;
 use crate::pubsub::context::Context;
 use crate::pubsub::named::progress::Progress;
 use crate::pubsub::subscribers::received::Received;
@@ -259,7 +258,7 @@ pub(crate) fn ask(context: &mut Context, client: ClientId, only: Option<&[u8]>) 
     if !has_room(context, client) {
         return;
     }
-    let nodes = context.peers.members().map(|it| it.instance());
+    let nodes = context.peers.awaited().map(|it| it.instance());
     let nodes: Vec<Instance> = nodes.chain([context.me]).collect();
     let catching_up = &mut context.catching_up;
     let Some(readings) = catching_up.clients.get_mut(&client) else {
@@ -281,7 +280,7 @@ pub(crate) fn ask(context: &mut Context, client: ClientId, only: Option<&[u8]>) 
 /// Partitions have new owners. Asks them at once for what the former ones did not send.
 pub(crate) fn handle_ring(context: &mut Context) {
     let members = context.peers.members();
-    let live = members.filter(|it| it.liveness().standing() == Standing::Alive);
+    let live = members.filter(|it| it.state().standing() == Standing::Alive);
     let live = live.map(|it| it.instance()).chain([context.me]).collect();
     let readings = context.catching_up.clients.values_mut().flatten();
     readings.for_each(|(_, it)| it.reader.handle_ring(&live));

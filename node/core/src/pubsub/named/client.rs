@@ -304,7 +304,7 @@ impl NamedClient {
         if must_recheck {
             return self.recheck(now);
         }
-        let has_gone = |node| context.peers.by_instance(node).is_none_or(Peer::has_gone);
+        let has_gone = |node| context.peers.by_instance(node).is_none_or(is_out);
         let mut others = self.others.iter();
         let is_clear = others.all(|(node, other)| other.has_answered || has_gone(*node));
         let has_waited = |since: Time| now.saturating_sub(since) >= ANSWER_TIMEOUT;
@@ -402,9 +402,18 @@ impl NamedClient {
     }
 }
 
+/// Whether a node has ended, or counts as dead and can only send. Then it gets nothing to deliver.
+/// One that has just returned gets the time for its second link.
+fn is_out(peer: &Peer) -> bool {
+    let (state, liveness) = (peer.state(), peer.liveness());
+    let keeps_sending = liveness.received_at() >= liveness.returned_at() + SILENCE;
+    let is_one_way = state.is_answering() && !state.is_up() && keeps_sending;
+    peer.has_gone() || !state.is_awaited() && is_one_way
+}
+
 /// Whether a node can take part in a decision.
 fn is_reachable(context: &Context, node: Instance) -> bool {
     context.peers.by_instance(node).is_some_and(|peer| {
-        !peer.has_gone() && context.now.saturating_sub(peer.liveness().received_at()) < SILENCE
+        !is_out(peer) && context.now.saturating_sub(peer.liveness().received_at()) < SILENCE
     })
 }

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use super::acked::MISSED;
 use super::budgets::Publishers;
 use crate::mesh::{ClientId, Instance, Time};
+use crate::pubsub::DropReason;
 use crate::wire::Header;
 
 /// Messages that were read together. Each batch that carries some of them holds a reference, until
@@ -28,13 +29,23 @@ pub(crate) struct Flight {
     /// have to because they are considered dead.
     open: Cell<u32>,
     dead: Cell<u32>,
-    answered: Cell<bool>,
+    answered: Cell<Stage>,
     /// Number of nodes that went away without the messages.
     lost: Cell<u32>,
     /// An interested node is alive but does not get the messages.
     missed: Cell<bool>,
     /// The publisher must not wait for slow links.
     pub(crate) is_droppable: bool,
+}
+
+/// How far messages have come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    Sent,
+    /// Only nodes that are considered dead lack them.
+    Reached,
+    /// All nodes have them, or never will.
+    Done,
 }
 
 /// Who gets the answer when all nodes have the messages.
@@ -82,21 +93,19 @@ impl Flight {
             charged: Cell::new(false),
             open: Cell::new(0),
             dead: Cell::new(0),
-            answered: Cell::new(false),
+            answered: Cell::new(Stage::Sent),
             lost: Cell::new(0),
             missed: Cell::new(false),
             is_droppable: false,
         }
     }
 
-    /// Notes that an interested node is alive but does not get the messages.
-    pub(crate) fn miss(&self) {
-        self.missed.set(true);
-    }
-
-    /// Notes that a node went away before it acked the messages.
-    pub(crate) fn lose(&self) {
-        self.lost.set(self.lost.get() + 1);
+    /// Notes that an interested node does not get the messages.
+    pub(crate) fn lose(&self, reason: DropReason) {
+        match reason {
+            DropReason::PassedOver => self.missed.set(true),
+            _ => self.lost.set(self.lost.get() + 1),
+        }
     }
 
     /// Answers no longer wait for one node, because it is considered dead. It still gets the
@@ -115,23 +124,26 @@ impl Flight {
         count.set(count.get() - 1);
     }
 
-    /// Returns the number of nodes that have the messages, or [`MISSED`], as soon as all living
-    /// interested nodes have acked them. Returns it only once.
-    pub(crate) fn take_answer(&self) -> Option<u32> {
-        // When these messages are done, the next ones of the stream can go to another owner. They
-        // would overtake messages that wait for nodes considered dead.
-        let is_stream = matches!(self.source, Source::Stream { .. });
-        let has_dead = is_stream && self.dead.get() > 0;
-        if self.open.get() > 0 || has_dead || self.answered.replace(true) {
-            return None;
-        }
-        Some(match self.missed.get() || self.receivers == MISSED {
+    /// Returns the last stage and the current one, if they differ.
+    pub(crate) fn advance(&self) -> Option<(Stage, Stage)> {
+        let stage = match (self.open.get(), self.dead.get()) {
+            (0, 0) => Stage::Done,
+            (0, _) => Stage::Reached,
+            _ => return None,
+        };
+        let last = self.answered.replace(stage);
+        (last != stage).then_some((last, stage))
+    }
+
+    /// The number of nodes that have the messages, or [`MISSED`].
+    pub(crate) fn receivers(&self) -> u32 {
+        match self.missed.get() || self.receivers == MISSED {
             true => MISSED,
             false => {
                 let without = self.dead.get() + self.lost.get();
                 self.receivers.saturating_sub(without)
             }
-        })
+        }
     }
 
     /// One node less counts towards the publisher's budget. After the last one, the publisher may

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 use super::acked::AckedPublishing;
-use super::flight::{Flight, Source, Tally};
+use super::flight::{Flight, Source, Stage, Tally};
 use super::outbox::{Assigned, New, Outbox, Undone};
 use super::trace::trace_of;
 use crate::mesh::{ClientId, Instance, Time};
@@ -39,7 +39,7 @@ struct Direct {
     /// Taken from clients of this node.
     messages: u64,
     bytes: usize,
-    /// Number of flights without acked messages.
+    /// Number of flights without acked messages that a living node has yet to ack.
     unasked: u64,
 }
 
@@ -73,15 +73,7 @@ impl InFlight {
             if let Some(id) = trace_of(&record, context.limits.frames) {
                 context.outputs.push_back(Output::Hop(id, Hop::Done));
             }
-            if let Some(of_topic) = record.acked_on {
-                self.acked.discharge(of_topic, record.body.len());
-                self.acked
-                    .handle_published(context, (partition, last), receivers);
-            }
-            if !record.parked {
-                let client = ClientId(record.header.publisher);
-                discharge(context, [(client, record.body.len())]);
-            }
+            self.release_publisher(context, &record, receivers);
         }
         if is_free {
             self.revise(context, partition);
@@ -114,7 +106,10 @@ impl InFlight {
     fn revise(&mut self, context: &mut Context, partition: u16) {
         let desired = context.owner_of(partition);
         let (me, now, peers, mesh) = (context.me, context.now, &context.peers, &context.mesh);
-        let gone = |target| target != me && !peers.is_usable(target, mesh);
+        // Once the dead have returned, the old owner finishes soon, and they get its order.
+        let is_stuck =
+            self.outbox.is_reached(partition) && peers.members().any(|it| !it.state().is_awaited());
+        let gone = |target| is_stuck || target != me && !peers.is_usable(target, mesh);
         let waited = &mut context.stats.move_times;
         let moved = self
             .outbox
@@ -145,19 +140,17 @@ impl InFlight {
 
     /// All batches for a flight are queued: it stays in flight until the last one is acked.
     pub(crate) fn begin_flight(&mut self, context: &mut Context, flight: Rc<Flight>) {
+        self.direct.unasked += u64::from(!flight.is_acked_publish());
         self.answer_if_due(context, &flight);
         if Rc::strong_count(&flight) > 1 {
             if let Source::Client { client, .. } = flight.source {
                 self.direct.messages += flight.messages;
                 self.direct.bytes += flight.bytes;
-                self.direct.unasked += u64::from(!flight.is_acked_publish());
                 context.publishers.count_taken(client, flight.messages);
                 if flight.awaited.get() > 0 {
                     context.publishers.charge(client, flight.bytes);
                     flight.charged.set(true);
                 }
-            } else {
-                self.direct.unasked += 1;
             }
             return;
         }
@@ -180,7 +173,6 @@ impl InFlight {
             self.answer_if_due(context, &flight);
             if let Some(flight) = Rc::into_inner(flight) {
                 let is_clients = matches!(flight.source, Source::Client { .. });
-                self.direct.unasked -= u64::from(!flight.is_acked_publish());
                 if is_clients {
                     self.direct.messages -= flight.messages;
                     self.direct.bytes -= flight.bytes;
@@ -201,31 +193,76 @@ impl InFlight {
 
     /// Answers the source if all living interested nodes have the messages.
     fn answer_if_due(&mut self, context: &mut Context, flight: &Flight) {
-        let Some(receivers) = flight.take_answer() else {
+        let Some((last, stage)) = flight.advance() else {
             return;
         };
+        let (is_first, receivers) = (last == Stage::Sent, flight.receivers());
+        self.direct.unasked -= u64::from(is_first && !flight.is_acked_publish());
         match flight.source {
             Source::Client {
                 acked_on: Some(of_topic),
                 ..
-            } => {
+            } if is_first => {
                 self.acked.discharge(of_topic, flight.bytes);
                 let receipt = (DIRECT, flight.number);
                 self.acked.handle_published(context, receipt, receivers);
             }
             Source::Client { .. } => {}
-            Source::Stream { origin, partition } => {
+            // The log protects the order of values, so their origin can forget them. If it sent
+            // one again after its ack, that could replace a later value.
+            Source::Stream { origin, partition } if is_kept(partition) => {
                 let record = (partition, flight.number, receivers);
-                if is_kept(partition) {
-                    context
-                        .outputs
-                        .push_back(Output::Inner(Inner::Kept(origin, record)));
-                }
+                context.outputs.push_back(Output::Inner(match stage {
+                    Stage::Done => Inner::Kept(origin, record),
+                    _ => Inner::Reached(origin, record),
+                }));
                 // With disks, an ack may have to wait for them.
-                if !is_kept(partition) || !context.mesh.knows_disks() {
+                if is_first && !context.mesh.knows_disks() {
                     self.report_done(context, origin, record);
                 }
             }
+            Source::Stream { origin, partition } => {
+                let record = (partition, flight.number, receivers);
+                match stage {
+                    Stage::Done => self.report_done(context, origin, record),
+                    _ => self.report_reached(context, origin, record),
+                }
+            }
+        }
+    }
+
+    fn report_reached(&mut self, context: &mut Context, origin: Instance, record: (u16, u64, u32)) {
+        if origin == context.me {
+            self.handle_reached(context, record);
+        } else if let Some(peer) = context.peers.by_instance_mut(origin)
+            && peer.is_member()
+            && context.mesh.speaks_13(origin)
+        {
+            peer.traffic.due.queue_reached(record);
+            context.outputs.push_back(Output::Link(origin));
+        }
+    }
+
+    /// An owner reports that only dead nodes lack a record, so its publisher waits no longer. It
+    /// stays here if there is room, because the next owner must send it to them before newer ones.
+    pub(crate) fn handle_reached(&mut self, context: &mut Context, record: (u16, u64, u32)) {
+        let (partition, last, receivers) = record;
+        let max_bytes = context.limits.node_budget / PARKED;
+        match self.outbox.reach(partition, last, max_bytes) {
+            Some(record) => self.release_publisher(context, &record, receivers),
+            None => self.finish(context, partition, last, receivers),
+        }
+    }
+
+    fn release_publisher(&mut self, context: &mut Context, record: &Undone, receivers: u32) {
+        let (header, bytes) = (record.header, record.body.len());
+        if let Some(of_topic) = record.acked_on {
+            self.acked.discharge(of_topic, bytes);
+            let receipt = (header.partition, header.last());
+            self.acked.handle_published(context, receipt, receivers);
+        }
+        if !record.parked {
+            discharge(context, [(ClientId(header.publisher), bytes)]);
         }
     }
 
@@ -262,10 +299,11 @@ impl InFlight {
         self.outbox.undone_messages() + self.direct.messages
     }
 
-    /// The same messages, by the node that matches them.
+    /// The same messages, by the node that matches them, except those that an owner keeps for
+    /// dead nodes.
     pub(crate) fn undone_by_owner(&self, me: Instance) -> BTreeMap<Instance, Amount> {
         let mut undone = BTreeMap::<Instance, Amount>::new();
-        for (target, record) in self.outbox.undone() {
+        for (target, record) in self.outbox.undone().filter(|it| !it.1.is_reached) {
             let amount = undone.entry(target).or_default();
             amount.add(record.header.count.into(), record.body.len());
         }
@@ -291,7 +329,7 @@ impl InFlight {
 
     /// Whether nothing is in flight, except acked messages if they are ignored.
     pub(crate) fn is_drained(&self, ignores_acked: bool) -> bool {
-        let mut undone = self.outbox.undone();
+        let mut undone = self.outbox.undone().filter(|it| !it.1.is_reached);
         self.direct.unasked == 0
             && (ignores_acked || self.direct.messages == 0)
             && undone.all(|(_, record)| ignores_acked && record.acked_on.is_some())

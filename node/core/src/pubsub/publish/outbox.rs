@@ -2,8 +2,8 @@
 //! reports that all interested nodes have it. So no message is lost with an owner.
 //!
 //! A partition's stream moves to another owner only when the old one has finished all its records.
-//! Until then, new records wait in order. If the old owner is gone, the new one gets all unfinished
-//! records again, in order, and receivers skip duplicates.
+//! Until then, new records wait in order. If the old owner is gone, or waits only for dead nodes,
+//! the new one gets all unfinished records again, in order, and receivers skip duplicates.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -30,6 +30,8 @@ pub(crate) struct Undone {
     pub(crate) acked_on: Option<u16>,
     /// It waits for a stalled node, and does not count towards its publisher's budget.
     pub(crate) parked: bool,
+    /// Only dead nodes lack it.
+    pub(crate) is_reached: bool,
 }
 
 /// All streams of this node, by partition.
@@ -128,6 +130,7 @@ impl Outbox {
             taken_at,
             acked_on,
             parked: false,
+            is_reached: false,
         });
         if stream.moving.is_some() {
             return Assigned { header, to: None };
@@ -158,6 +161,31 @@ impl Outbox {
         let parked = record.iter().filter(|record| record.parked);
         self.parked_bytes -= parked.map(Undone::cost).sum::<usize>();
         (record, stream.moving.is_some() && stream.assigned == 0)
+    }
+
+    /// Parks a record that only dead nodes lack, if all parked ones take at most `max_bytes`.
+    /// Returns it as it was.
+    pub(crate) fn reach(&mut self, partition: u16, last: u64, max_bytes: usize) -> Option<Undone> {
+        let undone = &mut self.streams.get_mut(&partition)?.undone;
+        let index = undone.binary_search_by_key(&last, |it| it.header.last());
+        let record = &mut undone[index.ok()?];
+        let bytes = self.parked_bytes + if record.parked { 0 } else { record.cost() };
+        let before = (bytes <= max_bytes).then(|| record.clone())?;
+        self.parked_bytes = bytes;
+        (record.parked, record.is_reached, record.acked_on) = (true, true, None);
+        Some(before)
+    }
+
+    /// Whether the owner of a stream waits only for dead nodes.
+    pub(crate) fn is_reached(&self, partition: u16) -> bool {
+        let stream = self.streams.get(&partition);
+        stream.is_some_and(|it| {
+            it.undone
+                .iter()
+                .take(it.assigned)
+                .rev()
+                .all(|it| it.is_reached)
+        })
     }
 
     /// Parks records that have waited since this time, if all parked ones take at most

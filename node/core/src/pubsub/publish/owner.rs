@@ -313,9 +313,7 @@ fn route(
         context.stats.drop(reason, messages, bytes);
         let lost = ranges.iter().map(|range| &chunk[range.clone()]);
         lost.for_each(|it| context.note_drop(it, reason));
-        if reason == DropReason::PassedOver {
-            flight.miss();
-        }
+        flight.lose(reason);
         return;
     }
     let verdict = match flight.is_droppable {
@@ -351,11 +349,11 @@ fn count_for_the_unknown(context: &mut Context, header: &Header) {
     }
 }
 
-/// How many nodes get a message, or [`MISSED`] if a node with unknown subscriptions may miss it.
+/// How many nodes get a message, or [`MISSED`] if a living node's subscriptions are unknown.
 fn count_receivers(context: &Context, set: SetId) -> u32 {
     match context
         .peers
-        .members()
+        .awaited()
         .any(|peer| peer.traffic.answers.is_missing())
     {
         true => MISSED,

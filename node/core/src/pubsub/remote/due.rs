@@ -25,6 +25,7 @@ pub(crate) struct Due {
     changes: VecDeque<(bool, Prefix)>,
     /// The version of its greeting that needs an answer.
     answer: Option<u64>,
+    reached: Vec<(u16, u64, u32)>,
     done: Vec<(u16, u64, u32)>,
     /// Whether to send the list of publishers that have to wait.
     pause: bool,
@@ -33,8 +34,10 @@ pub(crate) struct Due {
 }
 
 impl Due {
-    pub(super) fn for_new_session() -> Self {
+    /// The peer may have greeted before the session began.
+    pub(super) fn for_new_session(&self) -> Self {
         Self {
+            answer: self.answer,
             greeting: true,
             pause: true,
             ..Self::default()
@@ -51,6 +54,10 @@ impl Due {
 
     pub(crate) fn queue_done(&mut self, record: (u16, u64, u32)) {
         self.done.push(record);
+    }
+
+    pub(crate) fn queue_reached(&mut self, record: (u16, u64, u32)) {
+        self.reached.push(record);
     }
 
     pub(crate) fn queue_pause(&mut self) {
@@ -104,6 +111,11 @@ impl Due {
 
     pub(super) fn take_answer(&mut self) -> Option<u64> {
         self.answer.take()
+    }
+
+    pub(super) fn take_reached(&mut self) -> Option<Vec<(u16, u64, u32)>> {
+        let count = self.reached.len().min(MOST_DONE);
+        (count > 0).then(|| self.reached.drain(..count).collect())
     }
 
     pub(super) fn take_done(&mut self) -> Option<Vec<(u16, u64, u32)>> {

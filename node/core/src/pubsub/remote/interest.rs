@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound::{Included, Unbounded};
 
 use crate::names::groups::GROUP;
-use crate::names::{CLIENT, MAX_PREFIX_BYTES};
+use crate::names::{CLIENT, MAX_PREFIX_BYTES, is_reserved};
 use crate::peers::Slot;
 use crate::pubsub::interest::prefixes::{Prefix, PrefixIndex};
 use crate::wire::pubsub::Change;
@@ -41,6 +41,11 @@ impl PeerInterest {
     /// may overtake another on its way to such a node.
     pub(super) fn has_named_clients(&self) -> bool {
         self.beginning_with(CLIENT).next().is_some()
+    }
+
+    /// Whether messages are matched for subscribers at the peer.
+    pub(super) fn is_matched(&self) -> bool {
+        self.is_indexed && self.prefixes.iter().any(|it| !is_reserved(it))
     }
 
     /// Adds the prefixes to the index.

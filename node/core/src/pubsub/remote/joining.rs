@@ -1,5 +1,5 @@
-//! Decides when this node may join the mesh and when it reads publishers: once all members have
-//! answered its greeting, which contains its subscriptions.
+//! Decides when this node may join the mesh and when it reads publishers: once all living members
+//! have answered its greeting, which contains its subscriptions.
 
 use super::Peer;
 use crate::mesh::Time;
@@ -32,7 +32,7 @@ pub(crate) struct Joining {
 impl Joining {
     /// Whether all members have answered, so that this node may join.
     pub(crate) fn may_join(&self, context: &Context, now: Time) -> bool {
-        let mut members = context.peers.members().peekable();
+        let mut members = context.peers.awaited().peekable();
         let is_alone = members.peek().is_none();
         is_alone
             || self.answered_since.is_some_and(|since| {
@@ -67,7 +67,7 @@ impl Joining {
             let answers = &peer.traffic.answers;
             answers.answered >= version || answers.is_missing
         };
-        if !context.peers.members().all(has_answered) {
+        if !context.peers.awaited().all(has_answered) {
             self.answered_since = None;
             return;
         }
@@ -119,6 +119,7 @@ pub(crate) struct Answers {
     /// The version of this node's greeting that it last answered.
     answered: Option<u64>,
     acked: Option<u64>,
+    acked_at: Time,
     has_joined: bool,
     is_missing: bool,
 }
@@ -129,12 +130,17 @@ impl Answers {
         self.acked
     }
 
+    pub(super) fn acked_at(&self) -> Time {
+        self.acked_at
+    }
+
     /// Whether this node has joined without the peer's subscriptions, and still lacks them.
     pub(crate) fn is_missing(&self) -> bool {
         self.is_missing
     }
 
-    pub(crate) fn handle_acked(&mut self, version: u64) {
+    pub(crate) fn handle_acked(&mut self, version: u64, now: Time) {
+        self.acked_at = now;
         self.acked = self.acked.max(Some(version));
     }
 

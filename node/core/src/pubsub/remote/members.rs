@@ -11,18 +11,21 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Traffic;
+use super::absences::published;
 use super::joining::Joining;
 use super::outgoing::OnAck;
-use crate::mesh::{Instance, Time, Topology};
+use crate::mesh::{ClientId, Instance, Standing, Time, Topology};
 use crate::output::{Inner, Output};
-use crate::peers::{STALL, Slot, Standing};
-use crate::pubsub::DropReason;
+use crate::peers::{STALL, Slot};
 use crate::pubsub::context::Context;
 use crate::pubsub::interest::subscriptions::Subscriptions;
 use crate::pubsub::publish::in_flight::InFlight;
 use crate::pubsub::subscribers::blocked::Blocked;
 use crate::wire::BadMessage;
 use crate::wire::pubsub::{KnownMember, Message};
+
+/// The time that a [`Message::Missed`] is assumed to take, so that the count is not too low.
+const TRANSIT: Time = Time::from_millis(500);
 
 /// Starts and ends the sessions to other nodes, and exchanges subscriptions with them.
 ///
@@ -48,15 +51,17 @@ impl Members {
         for alive in &topology.peers {
             let slot = self.meet(context, in_flight, alive.instance);
             let known = context.peers.get_mut(slot);
-            known.handle_record(alive.record.clone(), Standing::Alive);
+            known.handle_record(alive.record.clone());
         }
         context.ring = Arc::clone(&topology.ring);
-        context.peers.set_topology(topology);
+        context.peers.set_own_record(topology.record);
+        context.absences.retain_current(&context.mesh);
         for slot in context.peers.slots() {
-            context.peers.update_standing(slot, context.now);
+            Self::continue_without_dead(context, in_flight, slot);
             self.review(context, in_flight, slot);
         }
         in_flight.revise_all(context);
+        self.joining.check_answers(context);
     }
 
     /// The slot of a process. A new process becomes a member and is greeted.
@@ -67,7 +72,9 @@ impl Members {
         instance: Instance,
     ) -> Slot {
         context.peers.find(instance).unwrap_or_else(|| {
-            let slot = context.peers.add(instance, Traffic::renew, context.now);
+            let slot = context
+                .peers
+                .add(instance, Traffic::renew, &context.mesh, context.now);
             self.begin_session(context, in_flight, slot);
             slot
         })
@@ -82,11 +89,14 @@ impl Members {
 
     fn begin_session(&mut self, context: &mut Context, in_flight: &mut InFlight, slot: Slot) {
         context.peers.begin_session(slot, context.now);
-        self.joining.handle_member();
         let peer = context.peers.get_mut(slot);
+        if peer.state().is_awaited() {
+            self.joining.handle_member();
+        }
         peer.traffic.begin();
         let instance = peer.instance();
         peer.traffic.interest.index(slot, &mut context.nodes);
+        context.absences.note_matched(instance, &mut context.stats);
         context
             .outputs
             .push_back(Output::Inner(Inner::Began(instance)));
@@ -114,8 +124,13 @@ impl Members {
     }
 
     fn unindex(&mut self, context: &mut Context, slot: Slot) {
-        let interest = &mut context.peers.get_mut(slot).traffic.interest;
-        let groups = interest.unindex(slot, &mut context.nodes);
+        let peer = context.peers.get_mut(slot);
+        if peer.traffic.interest.is_matched() {
+            context
+                .absences
+                .note_unmatched(peer.instance(), &context.stats);
+        }
+        let groups = peer.traffic.interest.unindex(slot, &mut context.nodes);
         self.orphaned_groups.extend(groups);
     }
 
@@ -137,12 +152,7 @@ impl Members {
         }
         for (body, tally) in lost {
             context.count_lost(&body, &tally, reason);
-            for flight in &tally.flights {
-                match reason {
-                    DropReason::PassedOver => flight.miss(),
-                    _ => flight.lose(),
-                }
-            }
+            tally.flights.iter().for_each(|it| it.lose(reason));
             in_flight.release_batch(context, tally);
         }
         context.hold_publishers(slot, BTreeSet::new(), false);
@@ -176,15 +186,42 @@ impl Members {
             return;
         }
         let is_silent = peer.liveness().is_silent(now);
-        let is_dead = peer.liveness().standing() == Standing::Dead;
-        let is_parked = !peer.liveness().is_stalled() || context.park(slot);
-        // A node that is probably dead must not slow publishers down.
-        if is_silent || is_dead && !is_parked {
+        let (is_dead, is_stalled) = (!peer.state().is_awaited(), peer.liveness().is_stalled());
+        let delays_drain = context.clients.is_withdrawn() && peer.unacked_amount().messages > 0;
+        let is_in_the_way = is_stalled && (!context.park(slot) || delays_drain);
+        // A node that is probably dead must delay neither publishers nor a drain.
+        if is_silent || is_dead && is_in_the_way {
             self.end_session(context, in_flight, slot);
-        } else if is_dead {
-            let flights = context.peers.get_mut(slot).excuse_batches();
+        } else {
+            Self::apply_pause(context, slot);
+        }
+    }
+
+    /// If a peer counts as dead, neither acks nor publishers wait for it.
+    fn continue_without_dead(context: &mut Context, in_flight: &mut InFlight, slot: Slot) {
+        let peer = context.peers.get_mut(slot);
+        if !peer.state().is_awaited() {
+            let flights = peer.excuse_batches();
             in_flight.excuse(context, flights);
         }
+        Self::apply_pause(context, slot);
+    }
+
+    /// A peer says which publishers have to wait for its subscribers.
+    pub(crate) fn handle_pause(context: &mut Context, slot: Slot, ids: Vec<u32>, is_full: bool) {
+        let peer = context.peers.get_mut(slot);
+        // No publisher waits for a process that has left.
+        if peer.is_member() {
+            peer.traffic.pause = (ids.into_iter().map(ClientId).collect(), is_full);
+            Self::apply_pause(context, slot);
+        }
+    }
+
+    fn apply_pause(context: &mut Context, slot: Slot) {
+        let peer = context.peers.get_mut(slot);
+        let pause = (!peer.state().is_absent()).then(|| peer.traffic.pause.clone());
+        let (publishers, is_full) = pause.unwrap_or_default();
+        context.hold_publishers(slot, publishers, is_full);
     }
 
     /// The next message about members and subscriptions for a peer. These go before published
@@ -211,18 +248,34 @@ impl Members {
             let message = Message::Interest { version, changes };
             return Some((message, OnAck::Interest(version)));
         }
+        let (acked, mesh) = (peer.traffic.answers.acked(), &context.mesh);
         let message = if let Some(version) = due.take_answer() {
             Message::Answer {
                 version,
                 joined: context.has_joined,
                 members: context.peers.list_for(instance, context.next_tick),
             }
+        } else if let Some(since) = context.absences.aware_again(instance, acked)
+            && mesh.speaks_13(instance)
+        {
+            context.absences.note_reported(instance);
+            let ago_ms = context.now.saturating_sub(since).as_millis() as u64;
+            Message::Missed { ago_ms }
+        } else if let Some(records) = due.take_reached() {
+            Message::Reached { records }
         } else if let Some(records) = due.take_done() {
             Message::Done { records }
-        } else if let Some(partitions) = due.take_merged(|| context.mesh.speaks_12(instance)) {
+        } else if let Some(mut partitions) = due.take_merged(|| mesh.speaks_12(instance)) {
+            partitions.allow_list(mesh.speaks_13(instance));
             Message::Merged(partitions)
         } else if due.take_pause() {
             blocked.pause_for(instance)
+        } else if let Some(it) = peer
+            .traffic
+            .barrier
+            .take_confirmation(&peer.traffic.outgoing)
+        {
+            it
         } else {
             let rules = context.clients.matcher.rules();
             peer.traffic.told.take_due(rules)?
@@ -238,6 +291,8 @@ impl Members {
         slot: Slot,
         message: Message,
     ) -> Result<(), BadMessage> {
+        let peer = context.peers.get_mut(slot);
+        let (instance, traffic) = (peer.instance(), &mut peer.traffic);
         match message {
             Message::Greeting {
                 record,
@@ -246,9 +301,25 @@ impl Members {
                 prefixes,
             } => Self::take_greeting(context, slot, record, version, knows, &prefixes),
             Message::Interest { changes, .. } => {
-                let interest = &mut context.peers.get_mut(slot).traffic.interest;
-                interest.change(slot, changes, &mut context.nodes);
+                if changes.iter().any(|(is_added, _)| *is_added) {
+                    traffic.published_before = published(&context.stats);
+                }
+                traffic.interest.change(slot, changes, &mut context.nodes);
             }
+            Message::Missed { ago_ms } => {
+                let since = context
+                    .now
+                    .saturating_sub(Time::from_millis(ago_ms) + TRANSIT);
+                let until = traffic.published_before;
+                context
+                    .absences
+                    .count_missed(since, until, &mut context.stats);
+            }
+            Message::Barrier { version } => {
+                traffic.barrier.handle_request(version, &traffic.outgoing);
+                context.outputs.push_back(Output::Link(instance));
+            }
+            Message::Flushed { version } => traffic.barrier.handle_confirmation(version),
             Message::Answer {
                 version,
                 joined,
@@ -273,13 +344,13 @@ impl Members {
         peer.traffic.answers.handle_answer(version, joined);
         for member in members {
             let instance = member.instance;
-            let standing = context.peers.standing_of_new(instance, now);
-            let Some(standing) = standing.filter(|_| instance != context.me) else {
+            let has_left = context.mesh.state_of(instance).standing() == Standing::Left;
+            if has_left || instance == context.me || context.peers.find(instance).is_some() {
                 continue;
-            };
+            }
             let slot = self.meet(context, in_flight, instance);
             let (peer, record) = (context.peers.get_mut(slot), Bytes::from(member.record));
-            peer.handle_record(record.clone(), standing);
+            peer.handle_record(record.clone());
             let silent = Time::from_millis(member.silent_ms.into());
             peer.note_progress(now.saturating_sub(silent));
             context.outputs.push_back(Output::Learned(record));
@@ -297,13 +368,17 @@ impl Members {
         prefixes: &[Vec<u8>],
     ) {
         let peer = context.peers.get_mut(slot);
-        let (instance, standing) = (peer.instance(), peer.liveness().standing());
-        if matches!(standing, Standing::Unknown(_)) && !record.is_empty() {
+        let (instance, standing) = (peer.instance(), peer.state().standing());
+        if standing == Standing::Unknown && peer.is_listed() && !record.is_empty() {
             let record = Bytes::from(record);
-            peer.handle_record(record.clone(), standing);
+            peer.handle_record(record.clone());
             context.outputs.push_back(Output::Learned(record));
         }
         let traffic = &mut peer.traffic;
+        let known = traffic.interest.prefixes();
+        if prefixes.iter().any(|it| !known.contains(&it[..])) {
+            traffic.published_before = published(&context.stats);
+        }
         traffic.interest.replace(slot, prefixes, &mut context.nodes);
         traffic.answers.handle_greeting();
         traffic.due.queue_answer(version);

@@ -39,6 +39,10 @@ pub(crate) struct Outgoing {
     recent: usize,
 }
 
+/// The numbers of the last batches in both queues.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Tail(u64, u64);
+
 /// What to update when a message is acked or lost.
 #[derive(Debug)]
 pub(crate) enum OnAck {
@@ -171,6 +175,16 @@ impl Outgoing {
     /// The tallies of batches for the peer's clients.
     pub(crate) fn tallies_mut(&mut self) -> impl Iterator<Item = &mut Tally> {
         self.main.tallies_mut().chain(self.backlog.tallies_mut())
+    }
+
+    pub(super) fn tail(&self) -> Tail {
+        Tail(self.main.last(), self.backlog.last())
+    }
+
+    /// Whether the link has taken all batches up to these.
+    pub(super) fn has_sent(&self, Tail(main, backlog): Tail) -> bool {
+        let is_past = |queue: &Batches, last| queue.first().is_none_or(|it| it > last);
+        is_past(&self.main, main) && is_past(&self.backlog, backlog)
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -12,9 +12,9 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 
 use super::Peer;
-use crate::mesh::{ClientId, Instance, Time};
+use crate::mesh::{ClientId, Instance, Standing, Time};
 use crate::output::Output;
-use crate::peers::{Slot, Standing};
+use crate::peers::Slot;
 use crate::pubsub::DropReason;
 use crate::pubsub::context::{Context, PARKED, SELF, TICK};
 use crate::pubsub::interest::prefixes::SetId;
@@ -179,7 +179,7 @@ fn speed_of(context: &Context, slot: Slot) -> Speed {
     let Some(peer) = context.peers.get(slot) else {
         return Speed::Fast;
     };
-    let is_there = peer.links().is_up() && peer.liveness().standing() == Standing::Alive;
+    let is_there = peer.state().is_up() && peer.state().standing() == Standing::Alive;
     let is_idle = peer.traffic.told.theirs().is_some_and(|it| !it.is_busy);
     if !is_there || !is_idle || context.mesh.is_cut_off_from(peer.instance()) {
         return Speed::Fast;

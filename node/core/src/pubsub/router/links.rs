@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::Router;
-use crate::mesh::{ClientId, Instance, Time};
+use crate::mesh::{Instance, Standing, Time};
 use crate::output::Output;
 use crate::peers::{Arrival, Slot};
 use crate::pubsub::publish::origin::Waiting;
@@ -30,7 +30,6 @@ impl Router {
     pub fn handle_link_down(&mut self, peer: Instance, now: Time) {
         let context = self.context.at(now);
         if let Some(slot) = context.peers.find(peer) {
-            context.peers.get_mut(slot).handle_link_down();
             self.members.forget_if_unused(context, slot);
         }
     }
@@ -39,7 +38,6 @@ impl Router {
     pub fn handle_refused(&mut self, peer: Instance, now: Time) {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         if let Some(slot) = context.peers.find(peer) {
-            context.peers.get_mut(slot).handle_refused();
             self.named.touch();
             self.members.review(context, in_flight, slot);
             self.propagate();
@@ -50,7 +48,9 @@ impl Router {
     pub fn handle_accepted(&mut self, peer: Instance, now: Time) {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         let slot = self.members.meet(context, in_flight, peer);
-        self.members.revive(context, in_flight, slot);
+        if context.peers.get_mut(slot).state().standing() != Standing::Unreachable {
+            self.members.revive(context, in_flight, slot);
+        }
         context.peers.handle_accepted(slot);
         self.receiver.remember(peer);
         self.propagate();
@@ -60,7 +60,6 @@ impl Router {
     pub fn handle_accepted_closed(&mut self, peer: Instance) {
         let context = &mut self.context;
         if let Some(slot) = context.peers.find(peer) {
-            context.peers.get_mut(slot).handle_closed();
             self.members.forget_if_unused(context, slot);
         }
     }
@@ -121,7 +120,12 @@ impl Router {
         let mut clients = || self.named.next_due(context, peer);
         let next = next.or_else(|| Some((clients()?, OnAck::Other)));
         let (state, now) = (self.context.peers.get_mut(slot), self.context.now);
-        let (message, on_ack) = next.or_else(|| state.traffic.outgoing.take(now))?;
+        let next = next.or_else(|| state.traffic.outgoing.take(now));
+        let (message, on_ack) = next.or_else(|| {
+            let asks = self.context.clients.is_withdrawn() && self.context.mesh.speaks_13(peer);
+            let version = asks.then(|| self.subscriptions.interest().version())?;
+            Some((state.traffic.barrier.take_request(version)?, OnAck::Other))
+        })?;
         state.number(Carried::Core(message), on_ack)
     }
 
@@ -152,7 +156,10 @@ impl Router {
                 OnAck::Other => {}
                 OnAck::Interest(version) => {
                     if let Some(peer) = context.peers.by_instance_mut(from) {
-                        peer.traffic.answers.handle_acked(version);
+                        peer.traffic.answers.handle_acked(version, now);
+                    }
+                    if context.absences.aware_again(from, Some(version)).is_some() {
+                        context.outputs.push_back(Output::Link(from));
                     }
                     self.subscriptions.check_ready(context);
                 }
@@ -184,7 +191,10 @@ impl Router {
         let Some(slot) = context.peers.find(from) else {
             return Ok(None);
         };
-        self.members.revive(context, in_flight, slot);
+        // A peer that can only dial out would get one session after the other, and ack none.
+        if context.peers.get_mut(slot).state().is_up() {
+            self.members.revive(context, in_flight, slot);
+        }
         let peer = context.peers.get_mut(slot);
         if peer.schedule_ack() {
             context.outputs.push_back(Output::Accepted(from));
@@ -229,16 +239,15 @@ impl Router {
                     in_flight.finish(context, partition, last, receivers);
                 }
             }
+            Message::Reached { records } => {
+                for record in records {
+                    in_flight.handle_reached(context, record);
+                }
+            }
             Message::Pause {
                 publishers,
                 is_full,
-            } => {
-                // No publisher waits for a process that has left.
-                if context.peers.get_mut(slot).is_member() {
-                    let publishers = publishers.into_iter().map(ClientId).collect();
-                    context.hold_publishers(slot, publishers, is_full);
-                }
-            }
+            } => Members::handle_pause(context, slot, publishers, is_full),
             Message::Pace { pace, policies } => {
                 let peer = context.peers.get_mut(slot);
                 peer.traffic.told.handle(pace, policies);
@@ -258,6 +267,7 @@ impl Router {
         // It has resumed its publishers when it ended the last session.
         peer.traffic.due.queue_pause();
         peer.traffic.told.repeat();
+        peer.traffic.barrier.repeat();
         self.context.outputs.push_back(Output::Link(from));
         self.origin.in_flight.give_again(from);
     }

@@ -26,7 +26,7 @@ impl Router {
         self.context.next_tick
     }
 
-    /// Whether all members have answered, so that this node may join.
+    /// Whether all living members have answered, so that this node may join.
     pub fn may_join(&self, now: Time) -> bool {
         self.members.joining.may_join(&self.context, now)
     }
@@ -148,7 +148,7 @@ impl Router {
 
     /// The unacked messages on the links that are up.
     pub(crate) fn in_transit(&self) -> impl Iterator<Item = &Carried> {
-        let linked = self.context.peers.iter().filter(|it| it.links().is_up());
+        let linked = self.context.peers.iter().filter(|it| it.state().is_up());
         linked.flat_map(|it| it.unacked())
     }
 
@@ -180,8 +180,17 @@ impl Router {
             .context
             .peers
             .members()
-            .filter(|peer| peer.links().is_up());
+            .filter(|peer| peer.state().is_up());
         linked.all(|peer| peer.traffic.answers.acked() >= Some(version))
+    }
+
+    /// Whether this node has removed its subscriptions, and has received and acked the last
+    /// messages for them from every living, linked member.
+    pub fn is_withdrawn(&self, now: Time) -> bool {
+        let (context, version) = (&self.context, self.subscriptions.interest().version());
+        let mut linked = context.peers.awaited().filter(|it| it.is_linked());
+        context.clients.is_withdrawn()
+            && linked.all(|it| it.is_flushed(version, &context.mesh, now))
     }
 
     /// The epoch of a peer's session, and the number of its last message that was accepted.
@@ -221,9 +230,11 @@ impl Router {
 
     /// Whether everything from this node's clients is done and other nodes have acked everything.
     /// Acked messages do not count until clients are disconnected: their publishers continue until
-    /// then, so there might never be a moment without one.
+    /// then, so there might never be a moment without one. Nor do messages for dead nodes, which
+    /// are dropped only then.
     pub fn is_drained(&self) -> bool {
         let ignores_acked = !self.context.clients.is_withdrawn();
-        self.origin.in_flight.is_drained(ignores_acked)
+        let is_acked = ignores_acked || self.context.stats.unacked_messages == 0;
+        is_acked && self.origin.in_flight.is_drained(ignores_acked)
     }
 }

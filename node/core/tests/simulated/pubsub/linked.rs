@@ -27,6 +27,7 @@ pub(crate) fn linked() -> Driven<Router> {
     let mut router = Driven::new(ME, Router::new(ME, limits, Time::ZERO));
     router.set_topology(topology(), Time::ZERO);
     router.link_up(Time::ZERO);
+    router.note_link(LinkEvent::Accepted, Time::ZERO);
     router.handle_accepted(PEER, Time::ZERO);
     router.handle_client_opened(CLIENT);
     router
@@ -45,17 +46,31 @@ impl Part for Router {
 /// The inputs that a core passes to both its mesh and its router.
 impl Driven<Router> {
     pub(crate) fn set_topology(&mut self, topology: Topology, now: Time) {
-        self.feed(now, |it| it.handle_topology(&topology, now));
+        self.share(now, |it| it.handle_topology(&topology, now));
         self.handle_topology(topology, now);
     }
 
+    pub(crate) fn note_link(&mut self, event: LinkEvent, now: Time) {
+        self.share(now, |it| it.handle_link(PEER, event, now));
+    }
+
+    /// The router gets each change of the mesh.
+    fn share(&mut self, now: Time, input: impl FnOnce(&mut Mesh)) {
+        let mut mesh = Mesh::new(ME);
+        self.feed(now, |it| {
+            input(it);
+            mesh.clone_from(it);
+        });
+        self.handle_mesh(&mesh);
+    }
+
     pub(crate) fn link_up(&mut self, now: Time) {
-        self.handle_link(PEER, LinkEvent::Up, now);
+        self.note_link(LinkEvent::Up, now);
         self.handle_link_up(PEER, now);
     }
 
     pub(crate) fn link_down(&mut self, now: Time) {
-        self.handle_link(PEER, LinkEvent::Down, now);
+        self.note_link(LinkEvent::Down, now);
         self.handle_link_down(PEER, now);
     }
 

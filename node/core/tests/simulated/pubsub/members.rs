@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use zmesh_core::mesh::{ClientId, Time, Topology};
+use zmesh_core::mesh::{ClientId, LinkEvent, Time, Topology};
 use zmesh_core::pubsub::{DropReason, Router};
 use zmesh_core::settings::{QueueConfig, QueuePolicy, TopicOrder, TopicRule};
 use zmesh_core::wire::pubsub::{Message, Part};
@@ -117,6 +117,7 @@ fn messages_of_a_pause_follow_those_that_a_dead_owner_had() {
     router.feed(now, |_| {});
     publish_on(&mut router, &topic, now);
     assert!(!router.may_read(CLIENT), "the peer has yet to answer");
+    router.note_link(LinkEvent::Refused, now);
     router.handle_refused(PEER, now);
     router.set_topology(without_peer(), now);
     let segments = std::iter::from_fn(|| router.take_segment(SUBSCRIBER, now));
@@ -151,6 +152,7 @@ fn a_forgotten_member_can_continue_its_session() {
     );
     router.handle_joined(Time::ZERO);
     router.link_down(Time::ZERO);
+    router.note_link(LinkEvent::Closed, Time::ZERO);
     router.handle_accepted_closed(PEER);
     router.set_topology(without_peer(), Time::ZERO);
     let mut now = Time::ZERO;
@@ -159,6 +161,7 @@ fn a_forgotten_member_can_continue_its_session() {
         router.tick(now);
     }
     assert!(!router.has_member(PEER));
+    router.note_link(LinkEvent::Accepted, now);
     router.handle_accepted(PEER, now);
     take(
         &mut router,

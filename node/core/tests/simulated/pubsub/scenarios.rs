@@ -329,12 +329,11 @@ fn a_link_begins_with_the_number_of_the_next_message() {
 }
 
 #[test]
-fn a_subscription_is_not_ready_until_all_possibly_live_members_know_it() {
+fn a_subscription_is_not_ready_until_all_live_members_know_it() {
     let mut world = World::new(&Plan::ordered());
     let index = world.open_subscriber(B);
     let until = world.mesh.now + Duration::from_secs(10);
     world.mesh.cut_off(B, &[C], until);
-    world.mesh.misreport_until(B, C, until);
     world.subscribe(index, "");
     world.seconds_later(8);
     assert!(!world.subscribers[index].prefixes[""]);

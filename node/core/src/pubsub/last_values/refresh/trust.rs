@@ -19,7 +19,7 @@ const LOST_DURING_CUT: Time = Time::from_secs(600);
 /// What is known about cuts, and about owners that are behind.
 #[derive(Debug, Default)]
 pub(super) struct Trust {
-    /// Since when a member has been cut off, or has only just returned.
+    /// Since when a living member has been silent, or has only just returned.
     unsettled_since: Option<Time>,
     is_unsettled: bool,
     /// When any node was last cut off.
@@ -30,7 +30,7 @@ pub(super) struct Trust {
 
 impl Trust {
     pub(super) fn handle_tick(&mut self, mesh: &Mesh, peers: &Peers, now: Time) {
-        let mut members = peers.members();
+        let mut members = peers.awaited();
         let is_in_doubt = members.any(|it| mesh.is_in_doubt(it.instance(), now));
         self.unsettled_since = is_in_doubt.then(|| self.unsettled_since.unwrap_or(now));
         let since = self.unsettled_since;

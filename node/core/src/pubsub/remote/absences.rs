@@ -1,0 +1,96 @@
+//! Counts what subscribers miss because one node has continued without another.
+//!
+//! Nobody has matched those messages against the subscriptions, and they are gone when the nodes
+//! meet again. So the count is an upper bound: all that this node's clients published meanwhile.
+
+use std::collections::BTreeMap;
+
+use crate::mesh::{Instance, Mesh, Time};
+use crate::pubsub::{DropReason, Stats};
+use crate::stats::Amount;
+
+/// With this many samples, every second one is dropped. That can only raise a count.
+const MOST_SAMPLES: usize = 1024;
+
+/// What must be counted if a process returns.
+///
+/// Invariant: the samples ascend, and a process is remembered no longer than gossip does so.
+#[derive(Debug, Default)]
+pub(crate) struct Absences {
+    /// How much had been published here by each time.
+    samples: Vec<(Time, Amount)>,
+    /// Processes whose subscriptions are no longer matched, and what was published until then.
+    unmatched: BTreeMap<Instance, Amount>,
+    /// Processes that lack ready subscriptions of this node: since when, and up to which version.
+    unaware: BTreeMap<Instance, (Time, u64)>,
+}
+
+/// All that this node's clients have published.
+pub(super) fn published(stats: &Stats) -> Amount {
+    Amount {
+        messages: stats.taken_messages,
+        bytes: stats.taken_bytes,
+    }
+}
+
+impl Absences {
+    pub(crate) fn handle_tick(&mut self, stats: &Stats, now: Time) {
+        if self.samples.len() >= MOST_SAMPLES {
+            self.samples = self.samples.iter().copied().skip(1).step_by(2).collect();
+        }
+        if self.published_by(Time::MAX) != published(stats) {
+            self.samples.push((now, published(stats)));
+        }
+    }
+
+    /// Forgets the processes that cannot return.
+    pub(super) fn retain_current(&mut self, mesh: &Mesh) {
+        let is_current = |it: &Instance| mesh.state_of(*it).standing().is_current();
+        self.unmatched.retain(|it, _| is_current(it));
+        self.unaware.retain(|it, _| is_current(it));
+    }
+
+    /// Messages are no longer matched against the subscriptions of a process.
+    pub(super) fn note_unmatched(&mut self, peer: Instance, stats: &Stats) {
+        self.unmatched.entry(peer).or_insert(published(stats));
+    }
+
+    /// They are matched again.
+    pub(super) fn note_matched(&mut self, peer: Instance, stats: &mut Stats) {
+        if let Some(from) = self.unmatched.remove(&peer) {
+            count(from, published(stats), stats);
+        }
+    }
+
+    /// The subscriptions up to this version are ready, although a process has not acked them.
+    pub(crate) fn note_unaware(&mut self, peer: Instance, version: u64, now: Time) {
+        self.unaware.entry(peer).or_insert((now, version)).1 = version;
+    }
+
+    /// Since when a process had lacked ready subscriptions, if it has acked them all by now.
+    pub(crate) fn aware_again(&self, peer: Instance, acked: Option<u64>) -> Option<Time> {
+        let (since, version) = *self.unaware.get(&peer)?;
+        (acked >= Some(version)).then_some(since)
+    }
+
+    /// The process gets a report of that.
+    pub(super) fn note_reported(&mut self, peer: Instance) {
+        self.unaware.remove(&peer);
+    }
+
+    /// This node has lacked ready subscriptions from a time until this much had been published.
+    pub(super) fn count_missed(&self, since: Time, until: Amount, stats: &mut Stats) {
+        count(self.published_by(since), until, stats);
+    }
+
+    fn published_by(&self, time: Time) -> Amount {
+        let earlier = self.samples.iter().rfind(|(at, _)| *at <= time);
+        earlier.map_or_else(Amount::default, |(_, amount)| *amount)
+    }
+}
+
+fn count(from: Amount, until: Amount, stats: &mut Stats) {
+    let messages = until.messages.saturating_sub(from.messages);
+    let bytes = until.bytes.saturating_sub(from.bytes);
+    stats.drop(DropReason::InterestUnknown, messages, bytes as usize);
+}

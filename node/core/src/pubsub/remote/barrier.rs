@@ -1,0 +1,51 @@
+//! The barrier at the end of a drain.
+//!
+//! A peer acks the removal of subscriptions on one link, while its last messages are still on the
+//! other. So the draining node asks for a confirmation that follows those messages.
+
+use super::outgoing::{Outgoing, Tail};
+use crate::mesh::Time;
+use crate::wire::pubsub::Message;
+
+/// Older nodes send no confirmation. Their last messages get this long after their ack.
+pub(super) const LINGER: Time = Time::from_millis(100);
+
+/// The barriers between this node and a peer, by the version of the subscriptions.
+///
+/// Invariant: a confirmation leaves after all batches that were queued when it was asked for.
+#[derive(Debug, Default)]
+pub(crate) struct Barrier {
+    asked: Option<u64>,
+    confirmed: Option<u64>,
+    /// The peer's barrier, and the last batches before it.
+    theirs: Option<(u64, Tail)>,
+}
+
+impl Barrier {
+    /// This node's barrier, unless it was sent for this version.
+    pub(crate) fn take_request(&mut self, version: u64) -> Option<Message> {
+        (self.asked.replace(version) != Some(version)).then_some(Message::Barrier { version })
+    }
+
+    /// The confirmation may be lost with the peer's last session.
+    pub(crate) fn repeat(&mut self) {
+        self.asked = None;
+    }
+
+    pub(super) fn handle_request(&mut self, version: u64, outgoing: &Outgoing) {
+        self.theirs = Some((version, outgoing.tail()));
+    }
+
+    pub(super) fn take_confirmation(&mut self, outgoing: &Outgoing) -> Option<Message> {
+        let (version, _) = self.theirs.take_if(|(_, tail)| outgoing.has_sent(*tail))?;
+        Some(Message::Flushed { version })
+    }
+
+    pub(super) fn handle_confirmation(&mut self, version: u64) {
+        self.confirmed = Some(version);
+    }
+
+    pub(super) fn is_confirmed(&self, version: u64) -> bool {
+        self.confirmed == Some(version)
+    }
+}
