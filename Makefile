@@ -116,6 +116,7 @@ live: setup ## Run only the tests with real processes and real ZeroMQ clients
 chaos: setup ## Every fault against real nodes in network namespaces, under load (minutes; needs root)
 	$(CARGO) build --locked --release -p zmesh -p chaos-tests
 	target/release/chaos-tests live
+	target/release/chaos-tests live --isolation --out docs
 
 MINUTES ?= 30
 soak: ## 200 clients of all kinds on three nodes that are paused in turn, for MINUTES=30

@@ -16,6 +16,7 @@ pub mod named;
 pub mod namespace;
 pub mod network;
 pub mod options;
+pub mod patterns;
 pub mod payloads;
 pub mod process;
 pub mod prometheus;

@@ -2,6 +2,7 @@
 
 pub mod cases;
 pub mod detection;
+mod isolation;
 pub mod limits;
 pub mod plans;
 pub mod report;
@@ -24,14 +25,17 @@ pub struct LiveArgs {
     /// Run only this fault or measurement (repeatable)
     #[arg(long = "fault", value_name = "NAME")]
     pub faults: Vec<String>,
+    /// Run the broken links and bad nodes of docs/results-isolation.md instead of the other faults
+    #[arg(long, conflicts_with = "faults")]
+    pub isolation: bool,
     /// Number of runs of each fault, each with a new mesh
     #[arg(long, default_value_t = 1)]
     pub runs: u32,
     /// Messages per second of all publishers together
     #[arg(long, default_value_t = RATE)]
     pub rate: u32,
-    /// Ignore time limits, for a machine that is busy with other work. Debug builds always ignore
-    /// them
+    /// Ignore time limits, for a machine that is busy with other work. Debug builds ignore them
+    /// unless `ZMESH_PROGRAM` names the program
     #[arg(long)]
     pub untimed: bool,
     /// Replace the pages with the results in this folder
@@ -51,6 +55,7 @@ pub struct LiveArgs {
 impl LiveArgs {
     /// Whether time limits apply.
     fn timed(&self) -> bool {
-        !self.untimed && !cfg!(debug_assertions)
+        let is_debug = cfg!(debug_assertions) && std::env::var_os("ZMESH_PROGRAM").is_none();
+        !self.untimed && !is_debug
     }
 }

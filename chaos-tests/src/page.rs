@@ -50,6 +50,13 @@ impl Page {
         method: "reliability.md#tasks-groups-and-last-values",
     };
 
+    /// Operations of real nodes beside broken links and bad nodes.
+    pub const ISOLATION: Self = Self {
+        file: "results-isolation.md",
+        title: "broken links and bad nodes",
+        method: "#method",
+    };
+
     /// Replaces this page in a folder.
     ///
     /// # Errors

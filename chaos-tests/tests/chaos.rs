@@ -49,6 +49,11 @@ fn a_short_partition_between_two_nodes_causes_no_loss() {
 }
 
 #[test]
+fn every_pattern_survives_a_cut_pair_and_the_death_of_its_relay() {
+    keeps_its_promises_through("pair-1-2");
+}
+
+#[test]
 fn the_loss_of_a_zone_loses_no_task_and_no_value() {
     keeps_its_promises_through("kill-zone");
 }

@@ -107,7 +107,23 @@ impl Network {
 
     /// Drops all packets from one host to another. The other direction still works.
     pub fn cut_one_way(&mut self, from: usize, to: usize) {
-        self.add_rules(&[(from, to)], 100);
+        self.cut_each(&[(from, to)]);
+    }
+
+    /// Begins several one-way cuts at the same moment.
+    pub fn cut_each(&mut self, pairs: &[(usize, usize)]) {
+        self.add_rules(pairs, 100);
+    }
+
+    /// Closes a TCP port for good in the host's own firewall, also for established connections.
+    /// The verdict is one of nftables, such as `drop`.
+    pub fn close_port(&self, host: usize, port: u16, verdict: &str) {
+        let rules = format!(
+            "add table ip faults\n\
+             add chain ip faults input {{ type filter hook input priority 0; }}\n\
+             add rule ip faults input iifname eth0 tcp dport {port} {verdict}\n"
+        );
+        self.hosts[host].namespace.run("nft", &["-f", "-"], &rules);
     }
 
     /// Drops all packets between these hosts and the others.
@@ -173,7 +189,7 @@ impl Network {
         namespace.run("ss", &["-K", "state", "established", &to_others], "");
     }
 
-    /// Ends all faults.
+    /// Ends all faults, except closed ports.
     pub fn heal(&mut self) {
         self.rules.clear();
         self.apply();

@@ -108,3 +108,21 @@ pub fn refuses_all(socket: &zmq::Socket, wrong: &[&[&str]]) {
         assert!(!answer[2].is_empty());
     }
 }
+
+/// Sends a message of text frames.
+pub(crate) fn send(socket: &zmq::Socket, frames: &[&str]) {
+    let sent = socket.send_multipart(frames.iter().map(|it| it.as_bytes()), 0);
+    sent.expect("the socket has no limit");
+}
+
+/// The messages that have arrived at a socket.
+pub(super) fn unread(socket: &zmq::Socket) -> impl Iterator<Item = Vec<String>> {
+    std::iter::from_fn(|| socket.recv_multipart(zmq::DONTWAIT).ok()).map(|it| text(&it))
+}
+
+pub(super) fn text(message: &Message) -> Vec<String> {
+    let frames = message.iter();
+    frames
+        .map(|it| String::from_utf8_lossy(it).into())
+        .collect()
+}

@@ -4,6 +4,7 @@
 use super::LiveArgs;
 use super::cases::{CASES, Case, SOME};
 use super::detection::FIGURES;
+use super::isolation;
 use super::limits::exceeded;
 use super::report::report;
 use super::state;
@@ -18,7 +19,11 @@ use serde::de::DeserializeOwned;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::thread;
 use zmesh_node::report::Owner;
+
+/// Runs with a light load mostly wait, so this many share the machine.
+const LIGHT_RUNS: usize = 2;
 
 /// Runs the selected faults, and prints the results.
 ///
@@ -30,6 +35,9 @@ pub fn run(args: &LiveArgs) -> Result<()> {
     }
     if args.list {
         for (name, what) in all_names() {
+            println!("{name:20} {what}");
+        }
+        for isolation::Case { name, what, .. } in isolation::cases() {
             println!("{name:20} {what}");
         }
         return Ok(());
@@ -48,9 +56,20 @@ pub fn run(args: &LiveArgs) -> Result<()> {
         print!("{text}");
         write(args, Page::STATE, &text)?;
     }
+    let isolation_cases = isolation_cases(args);
+    let isolation_rows = run_isolation_cases(&isolation_cases, args);
+    if !isolation_rows.is_empty() {
+        let text = isolation::table::tables(&isolation_rows, args.timed());
+        print!("{text}");
+        write(args, Page::ISOLATION, &(text + isolation::table::METHOD))?;
+    }
     let bad = rows.iter().filter(|row| !row.is_good()).count()
-        + state_rows.iter().filter(|row| !row.is_good()).count();
-    let all = rows.len() + state_rows.len();
+        + state_rows.iter().filter(|row| !row.is_good()).count()
+        + isolation_rows
+            .iter()
+            .filter(|row| !row.complaints().is_empty())
+            .count();
+    let all = rows.len() + state_rows.len() + isolation_rows.len();
     ensure!(bad == 0, "{bad} of {all} runs have violations");
     Ok(())
 }
@@ -87,6 +106,38 @@ fn run_state_cases(cases: &[&'static state::Case], args: &LiveArgs) -> Vec<state
     rows
 }
 
+fn run_isolation_cases<'a>(
+    cases: &'a [isolation::Case],
+    args: &LiveArgs,
+) -> Vec<isolation::table::Row<'a>> {
+    let run = |case: &'a isolation::Case, number| {
+        eprintln!("{}, {number} of {}: {}", case.name, args.runs, case.what);
+        let outcome = run_apart(&case.name, args, |it: &mut isolation::Outcome| {
+            &it.complaints
+        });
+        let outcome = outcome.map_err(|error| format!("{error:#}"));
+        isolation::table::Row { case, outcome }
+    };
+    let repeat = |case| Vec::from_iter((1..=args.runs).map(|number| run(case, number)));
+    let mut rows = Vec::new();
+    for cases in cases.chunks(LIGHT_RUNS) {
+        thread::scope(|scope| {
+            let threads = Vec::from_iter(cases.iter().map(|it| scope.spawn(move || repeat(it))));
+            for thread in threads {
+                rows.extend(thread.join().expect("a run panics in its own process"));
+            }
+        });
+    }
+    rows
+}
+
+/// The selected broken links and bad nodes.
+fn isolation_cases(args: &LiveArgs) -> Vec<isolation::Case> {
+    let mut cases = isolation::cases();
+    cases.retain(|it| args.isolation || args.faults.contains(&it.name));
+    cases
+}
+
 /// Replaces a page with results, if `--out` asks for it.
 fn write(args: &LiveArgs, page: Page, text: &str) -> Result<()> {
     let Some(folder) = &args.out else {
@@ -108,13 +159,14 @@ fn what(name: &str) -> &'static str {
 
 /// The selected cases with a load of messages, and those with tasks and values.
 fn asked_for(args: &LiveArgs) -> Result<(Vec<&'static Case>, Vec<&'static state::Case>)> {
-    if args.faults.is_empty() {
+    if args.faults.is_empty() && !args.isolation {
         return Ok((CASES.iter().collect(), state::CASES.iter().collect()));
     }
     let (mut cases, mut state_cases) = (Vec::new(), Vec::new());
     for name in &args.faults {
         ensure!(
-            all_names().any(|it| it.0 == name),
+            all_names().any(|it| it.0 == name)
+                || isolation::cases().iter().any(|it| it.name == *name),
             "there is no fault {name:?}: `--list` names them"
         );
         cases.extend(CASES.iter().chain(&FIGURES).filter(|it| it.name == name));
@@ -138,6 +190,7 @@ fn run_apart<T: DeserializeOwned>(
     let mut command = Command::new(&program);
     command.args(["live", "--fault", name, "--rate", &args.rate.to_string()]);
     command
+        .args(args.untimed.then_some("--untimed"))
         .arg("--run-into")
         .arg(&folder)
         .stderr(Stdio::piped());
@@ -175,6 +228,10 @@ fn outcome_of<T: DeserializeOwned>(output: &std::process::Output) -> Result<T> {
 /// Runs a fault in this process, and prints the result.
 fn run_alone(args: &LiveArgs, folder: &Path) -> Result<()> {
     let (cases, state_cases) = asked_for(args)?;
+    for case in isolation_cases(args) {
+        let outcome = case.run(folder, args.timed());
+        println!("{}", serde_json::to_string(&outcome)?);
+    }
     for case in state_cases {
         println!("{}", serde_json::to_string(&case.run(folder))?);
     }

@@ -5,7 +5,7 @@ use super::Outcome;
 use super::publisher::{Publisher, Purpose};
 use super::tasks::{BACKLOG, Phase, Queue, Reply, Role, Tasks};
 use super::values::{self, Values};
-use crate::live::socket;
+use crate::live::socket::{self, send, text, unread};
 use std::time::{Duration, Instant};
 
 /// The time between two steps of the load. Each step changes a topic, and sends some tasks.
@@ -211,21 +211,4 @@ pub(super) fn get(context: &zmq::Context, endpoint: &str) -> Result<Vec<[String;
             other => return Err(other.join(" ")),
         }
     }
-}
-
-pub(super) fn send(socket: &zmq::Socket, frames: &[&str]) {
-    let sent = socket.send_multipart(frames.iter().map(|it| it.as_bytes()), 0);
-    sent.expect("the socket has no limit");
-}
-
-/// The messages that have arrived at a socket.
-pub(super) fn unread(socket: &zmq::Socket) -> impl Iterator<Item = Vec<String>> {
-    std::iter::from_fn(|| socket.recv_multipart(zmq::DONTWAIT).ok()).map(|it| text(&it))
-}
-
-fn text(message: &socket::Message) -> Vec<String> {
-    let frames = message.iter();
-    frames
-        .map(|it| String::from_utf8_lossy(it).into())
-        .collect()
 }

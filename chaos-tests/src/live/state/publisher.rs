@@ -64,18 +64,14 @@ impl Publisher {
 
     /// Sends the messages that are due, and returns those that were acked.
     pub(super) fn turn(&mut self, now: Instant) -> Vec<Purpose> {
-        let answers: Vec<_> = self
-            .sockets
-            .iter()
-            .flat_map(super::clients::unread)
-            .collect();
+        let answers: Vec<_> = self.sockets.iter().flat_map(socket::unread).collect();
         let acked = answers.iter().filter_map(|it| self.handle_answer(it, now));
         let acked = acked.collect();
         for (id, message) in &mut self.unacked {
             if message.due.is_some_and(|due| due <= now) {
                 let socket = &self.sockets[(id + message.attempts) % self.sockets.len()];
                 let (topic, body) = (&message.topic, &message.body);
-                super::clients::send(socket, &["$zmesh.publish", &id.to_string(), topic, body]);
+                socket::send(socket, &["$zmesh.publish", &id.to_string(), topic, body]);
                 message.attempts += 1;
                 // A single node is alive, so it answers in the end.
                 message.due = (self.sockets.len() > 1).then_some(now + RESEND_AFTER);

@@ -1,0 +1,121 @@
+//! The text of docs/results-isolation.md.
+
+use super::run::Phase;
+use super::{Case, Outcome};
+use std::fmt::Write;
+use std::process::Command;
+
+const LINKS: &str = "## Broken links\n\n| fault | relays | relayed after ";
+const NODES: &str = "## A bad sixth node\n\n| fault | owned, state | detected after ";
+const COLUMNS: &str = "| failed earlier | operations | failed | lost | slowest |
+|---|---|---|---|---|---|---|---|";
+
+/// The last section of the page.
+pub(crate) const METHOD: &str = "\
+## Method
+
+Each run has five new nodes with a key and disks, each in a network namespace. Two runs share the
+machine at a time. `make chaos` writes this page, and `chaos-tests live --fault NAME` repeats a run.
+
+About twice a second, libzmq clients at each node begin nine operations: a plain, an ordered
+and an acked message, a value, a get, a new subscription, a request, an acked push and a message to
+a group. They use no encryption, and never retry. Every node owns names of each kind.
+
+A cut drops all packets, also those of gossip. The sixth node has one subscriber of all topics,
+which is not checked. Its fault continues for 25 s after the detection. No fault is repaired before
+the check.
+
+- **Relays** carry the broken links, according to `/api/v1/links`. The first one is then killed with
+  SIGKILL, and only the survivors continue.
+- **Owned** counts the services, queues and groups that the sixth node had served as their owner.
+  **State** is what the others then report in `/api/v1/members`.
+- A fault is **detected** when all five have taken the node out of their rings. A flapping node must
+  also be reported as such, which takes two returns.
+- **Operations** began at least 5 s after the cut or the kill, or after the detection.
+  **Failed earlier** counts failures before that, which are permitted.
+- An operation has **failed** if it ends with an error, or takes more than 5 s. It lasts until its
+  answer has arrived, and all subscribers or one worker have its message. A get or a new subscriber
+  must also receive every value that was acked before it began.
+- **Lost** counts the plain, ordered and acked messages and tasks that never arrived, also the
+  earlier ones. A message that a subscriber receives twice or out of order fails the run, too.
+";
+
+/// The result of a run, or why it ended early.
+pub(crate) struct Row<'a> {
+    pub(crate) case: &'a Case,
+    pub(crate) outcome: Result<Outcome, String>,
+}
+
+impl Row<'_> {
+    pub(crate) fn complaints(&self) -> &[String] {
+        let outcome = self.outcome.as_ref();
+        outcome.map_or_else(std::slice::from_ref, |it| &it.complaints)
+    }
+
+    fn lines(&self) -> impl Iterator<Item = String> {
+        let first = format!("`{}`: {}", self.case.name, self.case.what);
+        let phases = self.outcome.iter().flat_map(|it| &it.phases);
+        let faults = phases.zip([first, "… relay killed".into()]);
+        faults.map(|(phase, fault)| line(&fault, phase))
+    }
+}
+
+/// Both tables with their origin, and all violations.
+pub(crate) fn tables(rows: &[Row], is_timed: bool) -> String {
+    let mut text = origin(is_timed);
+    for (head, has_bad_node) in [(LINKS, false), (NODES, true)] {
+        let rows = rows
+            .iter()
+            .filter(|it| it.case.has_bad_node() == has_bad_node);
+        let lines: String = rows.flat_map(Row::lines).collect();
+        if !lines.is_empty() {
+            let _ = writeln!(text, "{head}{COLUMNS}\n{lines}");
+        }
+    }
+    for row in rows.iter().filter(|it| !it.complaints().is_empty()) {
+        let (name, complaints) = (row.case.name.as_str(), row.complaints().join("; "));
+        let _ = writeln!(text, "**Not as promised:** `{name}`: {complaints}.\n");
+    }
+    text
+}
+
+fn line(fault: &str, phase: &Phase) -> String {
+    let Phase {
+        evidence,
+        detected,
+        summary,
+    } = phase;
+    let detected = detected.map_or("–".into(), |it| format!("{:.1} s", it.as_secs_f64()));
+    let (time, kind) = &summary.slowest;
+    format!(
+        "| {fault} | {evidence} | {detected} | {} | {} | {} | {} | {} ms ({kind}) |\n",
+        summary.failed_earlier.len(),
+        summary.checked,
+        summary.failed.len(),
+        summary.lost.len(),
+        time.as_millis(),
+    )
+}
+
+fn origin(is_timed: bool) -> String {
+    let command = Vec::from_iter(std::env::args()).join(" ");
+    let program = std::env::var("ZMESH_PROGRAM").ok().or_else(commit);
+    let program = program.unwrap_or_else(|| "an unknown commit".into());
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let limits = if is_timed {
+        ""
+    } else {
+        ", without time limits"
+    };
+    format!("`{command}`, with {program} on {cores} cores{limits}.\n\n")
+}
+
+fn commit() -> Option<String> {
+    let mut git = Command::new("git");
+    git.args(["describe", "--always", "--dirty", "--exclude=*"]);
+    let output = git.output().ok().filter(|it| it.status.success())?;
+    Some(format!(
+        "commit {}",
+        String::from_utf8_lossy(&output.stdout).trim()
+    ))
+}
