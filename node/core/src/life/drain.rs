@@ -46,7 +46,7 @@ impl Drain {
             has_publishers: connections.has_publishers,
             is_drained: core.is_drained(),
             others_have_handed_on: !others().any(|it| self.awaits(it) && mesh.is_awaited(it)),
-            is_interest_known: core.router().is_interest_known(),
+            is_interest_known: core.router().is_withdrawn(now),
             sent_away: connections.are_flushed,
         };
         let act = self.steps.advance(&facts, now)?;

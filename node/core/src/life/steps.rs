@@ -19,7 +19,7 @@ pub struct Facts {
     pub is_drained: bool,
     /// The nodes that were stopping when this one had handed its messages over have done so, too.
     pub others_have_handed_on: bool,
-    /// Every linked node knows this node's current subscriptions.
+    /// Every linked node knows that this one has no subscriptions, and has sent its last messages.
     pub is_interest_known: bool,
     /// Every client has disconnected, or has been sent everything and had the time to close.
     pub sent_away: bool,
