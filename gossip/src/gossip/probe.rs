@@ -222,7 +222,7 @@ impl Probes {
         }
     }
 
-    /// Probes a member directly, and at once through helpers if this is urgent or was needed before.
+    /// Probes a member directly. Helpers are asked at once if it is urgent, or one was needed.
     fn probe(&mut self, context: &mut Context, target: NodeId, urgent: bool) {
         let Some(entry) = context.table.get(target) else {
             return;
