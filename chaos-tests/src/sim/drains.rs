@@ -4,7 +4,7 @@ use super::Time;
 use super::data::{DRAIN_TIMEOUT, Data, Phase};
 use super::process::{Process, ProcessId};
 use super::watch::Verdict::Violation;
-use super::watch::{Ended, Excuse, Exit, Kind, OpenFault};
+use super::watch::{Ended, Excuse, Exit, Kind};
 use super::world::World;
 
 impl World {
@@ -16,7 +16,6 @@ impl World {
         let (contacts, now) = (&self.watch.contacts, self.now);
         let has_jumped = contacts.jumped(&[id], now - DRAIN_TIMEOUT) > Time::ZERO;
         let is_hindered = contacts.around(id, now - DRAIN_TIMEOUT / 2, now).any();
-        let has_awaited_dead = self.watch.has_passed_over_dead(id, now - DRAIN_TIMEOUT / 2);
         let verdict = Violation
             .unless(self.ready().is_empty(), Excuse::DrainWithoutSuccessor)
             .unless(self.waits_for_clients(data), Excuse::DrainWaitsForClients)
@@ -24,8 +23,7 @@ impl World {
             .unless(
                 is_hindered && !self.plan.is_orderly(),
                 Excuse::DrainHindered,
-            )
-            .unless(has_awaited_dead, OpenFault::DrainWaitsForDeadNode);
+            );
         let (step, work) = (data.waits_for(), data.pending_work());
         let text = format!("{id:?} could not drain in time, waiting for {step}: {work:?}");
         self.watch.judge(Kind::Undrained, verdict, |_| text);

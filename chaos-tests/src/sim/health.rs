@@ -21,9 +21,9 @@ impl World {
         }
     }
 
-    /// Looks at the mesh. Only the checks of tasks, values and drains need this.
+    /// Looks at the mesh. That takes long in a large one, where only drains need it.
     pub(super) fn observe(&mut self) {
-        if !self.plan.has_state() && self.in_phase(Phase::Leaving).is_empty() {
+        if self.plan.nodes > 20 && self.in_phase(Phase::Leaving).is_empty() {
             return;
         }
         let ids = self.ids().into_iter();

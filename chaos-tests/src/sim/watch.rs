@@ -21,6 +21,7 @@ mod stamp;
 mod state;
 mod task_order;
 mod tasks;
+mod unawaited;
 mod values;
 mod verdict;
 mod writes;
@@ -45,13 +46,14 @@ pub use state::Snapshot;
 use state::State;
 pub use tasks::ClientAt;
 use tasks::Tasks;
+use unawaited::Unawaited;
 use values::Values;
 pub use verdict::{Tally, Verdict};
 pub use writes::{WriteId, Writes};
 use zmesh_core::mesh::{ClientId, Instance, Topology};
 use zmesh_core::wire::pubsub::Message;
 use zmesh_core::wire::{BadMessage, Carried};
-use zmesh_gossip::{Config, Gossip, NodeId};
+use zmesh_gossip::{Config, Gossip, NodeId, Standby};
 use zmesh_node::gossip::view::Membership;
 
 use super::Time;
@@ -136,6 +138,7 @@ pub struct Watch {
     /// the owner may have resent them to nodes that had missed them.
     given: HashMap<Stamp, bool, foldhash::fast::FixedState>,
     ended: BTreeMap<ProcessId, Ended>,
+unawaited: Unawaited,
     tasks: Tasks,
     groups: Groups,
     acked: Acked,
@@ -248,7 +251,7 @@ impl Watch {
         }
     }
 
-    /// Notes which members the core of a process considers alive.
+    /// Notes which members the core of a process considers alive. An unreachable one counts as dead.
     pub fn topology(
         &mut self,
         process: ProcessId,
@@ -256,7 +259,10 @@ impl Watch {
         membership: &Membership,
         now: Time,
     ) {
-        let here: BTreeSet<Instance> = topology.peers.iter().map(|peer| peer.instance).collect();
+        let mut here = BTreeSet::from_iter(topology.peers.iter().map(|peer| peer.instance));
+for member in membership.members.iter().map(|known| &known.member) {
+if member.standby() == Some(Standby::Unreachable) { here.remove(&Instance(member.nonce)); }
+}
         let before = self.alive.insert(process, here);
         let (before, here) = (before.unwrap_or_default(), self.alive[&process].clone());
         self.note_view(process, membership.view_hash, before != here);
@@ -385,13 +391,6 @@ impl Watch {
         self.judge(Kind::PassedOver, verdict, |_| {
             format!("{process:?} ended its session with {peer:?}")
         });
-    }
-
-    /// Whether a process has ended its session with a dead peer since this time.
-    pub fn has_passed_over_dead(&self, process: ProcessId, since: Time) -> bool {
-        self.passed_over.iter().any(|((by, peer), times)| {
-            *by == process && !self.lives(*peer) && times.iter().any(|(at, _)| *at >= since)
-        })
     }
 
     /// Notes that a process does not run in this period.

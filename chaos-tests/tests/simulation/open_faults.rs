@@ -24,7 +24,6 @@ fn each_open_fault_shows_in_its_script() {
         OpenFault::DrainHidesLostValues => drain_hides_lost_values(),
         OpenFault::GetHidesMissingValues => get_hides_missing_values(),
         OpenFault::SubscriberKeepsLostValue => subscriber_keeps_lost_value(),
-        OpenFault::DrainWaitsForDeadNode => drain_waits_for_dead_node(),
         OpenFault::AckNamesTooManyReceivers => ack_names_too_many_receivers(),
     });
     assert_eq!(fixed, [], "remove these, and turn their scripts into tests");
@@ -38,28 +37,38 @@ fn get(mesh: &mut Mesh) -> Option<Vec<Bytes>> {
     Some(messages.into_iter().map(|it| it[2].clone()).collect())
 }
 
-/// Whether a value is "old" after the first node has written this one while it was cut off.
-fn is_old_after_isolated_write(mut mesh: Mesh, value: &str) -> bool {
-    (mesh.0).take_away(HostId(0), Absence::Cut, Duration::from_secs(40));
+fn isolate(mesh: &mut Mesh, host: u16, seconds: u64) {
+    let time = Duration::from_secs(seconds);
+    mesh.0.take_away(HostId(host), Absence::Cut, time);
     mesh.0.enter_script();
-    mesh.run(35.0);
-    mesh.send_to_all(PUBLISH, value);
-    mesh.run(30.0);
-    get(&mut mesh).is_some_and(|it| it.contains(&"old".into()))
 }
 
+/// The first attempt waits at a node that is cut off, and the second is acked on a third side.
 fn resend_replaces_later_value() -> bool {
-    let mut mesh = Mesh::start(4, 0);
-    mesh.send_to_all(PUBLISH, "old");
-    mesh.send_to_all(PUBLISH, "new");
-    is_old_after_isolated_write(mesh, "old")
+    let mut mesh = Mesh::start_with(3, |_| ());
+    isolate(&mut mesh, 2, 90);
+    mesh.run(35.0);
+    isolate(&mut mesh, 1, 35);
+    mesh.send_without_acks(ProcessId(2), PUBLISH, "old");
+    let resender = mesh.send_without_acks(ProcessId(3), PUBLISH, "old");
+    mesh.run(0.5);
+    assert_eq!(mesh.0.receive(resender).len(), NAMES);
+    let writer = mesh.send_without_acks(FIRST, PUBLISH, "new");
+    mesh.run(80.0);
+    let acks = mesh.0.receive(writer).into_iter();
+    assert_eq!(acks.filter(|it| it[0] == "$zmesh.published").count(), NAMES);
+    get(&mut mesh).is_some_and(|it| it.contains(&"old".into()))
 }
 
 fn fast_clock_undoes_value() -> bool {
     let skews = [0, 3600, 3600, 3600].map(Duration::from_secs);
     let mut mesh = Mesh::start_with(4, |plan| plan.site.skews = skews.into());
     mesh.send_to_all(PUBLISH, "old");
-    is_old_after_isolated_write(mesh, "new")
+    isolate(&mut mesh, 0, 40);
+    mesh.run(35.0);
+    mesh.send_to_all(PUBLISH, "new");
+    mesh.run(30.0);
+    get(&mut mesh).is_some_and(|it| it.contains(&"old".into()))
 }
 
 fn drain_hides_lost_values() -> bool {
@@ -91,18 +100,6 @@ fn subscriber_keeps_lost_value() -> bool {
     assert_eq!(mesh.0.receive(subscriber).len(), NAMES);
     mesh.kill_all_but_first();
     mesh.node(FIRST).core.kept().stats().topics < NAMES && mesh.0.receive(subscriber).is_empty()
-}
-
-/// Two such waits in a row exceed the drain's time limit.
-fn drain_waits_for_dead_node() -> bool {
-    let mut mesh = Mesh::start(4, 0);
-    mesh.0.connect_subscriber(ProcessId(4), &["x"]);
-    mesh.run(1.0);
-    mesh.0.lose_host(ProcessId(4));
-    mesh.command(FIRST, &[PUBLISH, "id", "x", "body"].map(str::as_bytes));
-    mesh.0.leave(FIRST);
-    mesh.run(15.0);
-    mesh.0.ids().contains(&FIRST)
 }
 
 fn ack_names_too_many_receivers() -> bool {

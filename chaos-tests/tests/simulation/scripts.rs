@@ -77,13 +77,19 @@ impl Mesh {
         client
     }
 
-    /// Pushes or publishes to all names, and awaits the acks. Equal bodies have equal ids.
-    pub(super) fn send_to_all(&mut self, verb: &str, body: &str) {
-        let client = self.connect(FIRST, Socket::Dealer);
+    /// Pushes or publishes to all names. Equal bodies have equal ids.
+    pub(super) fn send_without_acks(&mut self, at: ProcessId, verb: &str, body: &str) -> ClientAt {
+        let client = self.connect(at, Socket::Dealer);
         for name in names() {
             let id = format!("{name} {body}");
             self.send(client, &[verb, &id, &name, body].map(str::as_bytes));
         }
+client
+}
+
+/// Does that at the first node, and awaits the acks.
+pub(super) fn send_to_all(&mut self, verb: &str, body: &str) {
+let client = self.send_without_acks(FIRST, verb, body);
         self.run(3.0);
         let acks = self
             .receive(client)
@@ -269,3 +275,16 @@ fn a_stale_disk_delivers_no_task_that_was_finished_meanwhile() {
     mesh.run(15.0);
     assert_eq!(mesh.receive(worker).len(), 0);
 }
+
+#[test]
+fn a_drain_does_not_wait_for_the_session_with_a_dead_node() {
+    let mut mesh = Mesh::start(4, 0);
+    mesh.0.connect_subscriber(ProcessId(4), &["x"]);
+    mesh.run(1.0);
+    mesh.0.lose_host(ProcessId(4));
+    mesh.command(FIRST, &["$zmesh.publish", "id", "x", "body"].map(str::as_bytes));
+    mesh.0.leave(FIRST);
+    mesh.run(15.0);
+    assert!(!mesh.0.ids().contains(&FIRST));
+}
+

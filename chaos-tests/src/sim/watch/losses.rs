@@ -125,7 +125,7 @@ impl Watch {
         if self.calm && expected.at >= self.calm_at {
             return false;
         }
-        if expected.was_skipped {
+        if expected.was_skipped || self.unaware_nodes(process, stamp, expected).count() > 0 {
             return true;
         }
         // When two meshes join, the owner of a topic may know fewer nodes than the origin.
@@ -161,7 +161,16 @@ impl Watch {
         let served_without = visits.any(|visit| was(&self.joined_without, visit, here));
         let is_counted =
             served_without || self.applied_on_route(&[&self.passed_over], process, stamp, expected);
-        is_counted && !self.was_reported_dead(process, stamp, expected)
+        // A node that the subscription has not waited for counts when it returns.
+let mut unaware = self.unaware_nodes(process, stamp, expected).peekable();
+let has_returned = unaware.peek().is_some() && unaware.all(|it| !self.ended.contains_key(&it));
+        has_returned || is_counted && !self.was_reported_dead(process, stamp, expected)
+    }
+
+    /// The nodes that had a message before they knew a subscription which had not waited for them.
+    fn unaware_nodes(&self, process: ProcessId, stamp: &Stamp, expected: &Expected) -> impl Iterator<Item = ProcessId> {
+let is_unaware = move |it: &Visit| self.was_unawaited([it.0, process], expected.ready_at, it.1);
+self.visits(stamp, expected).filter(is_unaware).map(|it| it.0)
     }
 
     /// Whether one of these conditions applied, in either direction, between `process` and a node

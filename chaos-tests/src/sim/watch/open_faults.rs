@@ -17,8 +17,6 @@ pub enum OpenFault {
     GetHidesMissingValues,
     /// A subscriber ends with a value or a deletion that no node has.
     SubscriberKeepsLostValue,
-    /// A drain times out, after it has waited for the session with a dead node to end.
-    DrainWaitsForDeadNode,
     /// An ack names more receivers than had a subscriber when its message was sent, after slow
     /// subscribers were disconnected.
     AckNamesTooManyReceivers,
