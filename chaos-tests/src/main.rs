@@ -11,10 +11,10 @@ use chaos_tests::overload::{self, OverloadArgs};
 use chaos_tests::performance::{self, PerformanceArgs};
 use chaos_tests::power::{self, PowerArgs};
 use chaos_tests::sim::plan::Plan;
-use chaos_tests::sim::search::{Search, search};
-use chaos_tests::sim::swarm;
+use chaos_tests::sim::search::{Runner, Search, search};
 use chaos_tests::sim::tables::Tables;
 use chaos_tests::sim::watch::Stamp;
+use chaos_tests::sim::{swarm, trial};
 use chaos_tests::soak::{self, SoakArgs};
 use chaos_tests::upgrade::{self, UpgradeArgs};
 use clap::{Args, Parser, Subcommand};
@@ -67,6 +67,9 @@ struct Sim {
     /// Also print the messages about queues and last values that arrive on links
     #[arg(long, requires = "trace")]
     links: bool,
+    /// Run only the trial of each seed: a mesh with one bad node or link
+    #[arg(long)]
+    trial: bool,
     /// Number of nodes at the start [default: depends on the seed]
     #[arg(long)]
     nodes: Option<usize>,
@@ -121,12 +124,16 @@ impl Sim {
         }
     }
 
+    fn runner(&self) -> Runner {
+        if self.trial { trial::run } else { swarm::run }
+    }
+
     fn replay(&self, seed: u64) -> ExitCode {
         let mut plan = Plan::of_seed(seed, self.nodes);
         (plan.follow, plan.is_traced) = (self.follow, self.trace);
         plan.traces_links = self.links;
         println!("{plan:#?}");
-        let outcome = swarm::run(plan, &mut Tables::default());
+        let outcome = self.runner()(plan, &mut Tables::default());
         println!("{:#?}\n{}", outcome.counts, outcome.tally);
         println!("recovery: {:.3?}", outcome.converged_after);
         println!("trace: {}", outcome.trace);
@@ -153,6 +160,7 @@ impl Sim {
                 .map(|minutes| Duration::from_secs(60 * minutes)),
             nodes: self.nodes,
             threads: self.threads,
+            runner: self.runner(),
         };
         println!("first seed: {first}");
         let found = search(what, |line| println!("{line}"));

@@ -257,10 +257,11 @@ fn a_fault_that_is_not_detected_or_harms_other_nodes_is_found() {
     let violations = |planted| {
         let plan = Plan {
             planted,
+            trial: Some(Defect::LostHost),
             latency: Default::default(),
             ..Plan::calm(0, 3)
         };
-        trial::run(&plan, Defect::LostHost, &mut Tables::default()).violations
+        trial::run(plan, &mut Tables::default()).violations
     };
     assert_eq!(violations(None), []);
     assert_eq!(

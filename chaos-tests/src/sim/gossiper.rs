@@ -18,7 +18,7 @@ use zmesh_node::zmtp::heartbeat;
 use self::peers::{Due, Peers, Slot};
 use super::Time;
 use super::network::{End, HostId, Service, Status};
-use super::outside::{Outside, address, host_of};
+use super::outside::Outside;
 use super::process::ProcessId;
 use super::stream::{Incoming, Stream};
 
@@ -80,6 +80,7 @@ pub struct Gossiper {
     publish_at: Time,
     published_at: Time,
     sweep_at: Time,
+    address_check_at: Time,
     /// The latest snapshot, until the data thread takes it.
     pub membership: Option<Arc<Membership>>,
     /// Whether the other nodes know that this one has left.
@@ -114,6 +115,7 @@ impl Gossiper {
             publish_at: now,
             published_at: now,
             sweep_at: now + SWEEP,
+            address_check_at: now,
             membership: None,
             departed: false,
             conflict: false,
@@ -157,9 +159,10 @@ impl Gossiper {
             && *at <= now
             && let Some((_, seed)) = self.lookups.pop_front()
         {
-            let addresses: Vec<SocketAddr> = resolve(&seed).into_iter().collect();
+            let addresses: Vec<SocketAddr> = resolve(&seed, outside).into_iter().collect();
             self.machine.handle_resolved(&seed, &addresses, now);
         }
+        self.check_address(now, outside);
         if now >= self.machine.next_deadline() {
             self.machine.handle_timeout(now);
         }
@@ -185,6 +188,19 @@ impl Gossiper {
             self.peers.deadline(),
         ];
         times.into_iter().flatten().min().unwrap_or(Time::MAX)
+    }
+
+    /// With a single interface, there is nothing to decide while the host keeps its address.
+    fn check_address(&mut self, now: Time, outside: &mut Outside<'_>) {
+        if now < self.address_check_at {
+            return;
+        }
+        self.address_check_at = now + Gossip::ADDRESS_CHECK;
+        let current = outside.net.address(self.host, Service::Gossip);
+        let route = |_| current.parse().ok().map(|it: SocketAddr| it.ip());
+        if current != self.machine.me().gossip && self.machine.check_address(false, &route, now) {
+            self.peers.keep(outside, |_| false);
+        }
     }
 
     fn read_inbound(&mut self, end: End, now: Time, outside: &mut Outside<'_>) {
@@ -235,11 +251,11 @@ impl Gossiper {
                     peer.lose(now);
                 }
             }
-            Some((status, Arc::clone(&peer.to), peer.host))
+            Some((status, Arc::clone(&peer.to)))
         });
         match change.flatten() {
-            Some((Status::Refused, to, _)) => self.machine.handle_refused(&to, now),
-            Some((_, to, host)) => self.lost(&to, host, now, outside),
+            Some((Status::Refused, to)) => self.machine.handle_refused(&to, now),
+            Some((_, to)) => self.lost(&to, now, outside),
             None => {}
         }
     }
@@ -258,15 +274,15 @@ impl Gossiper {
             self.peers
                 .with(slot, |peer| match peer.run(now, quiet, outside) {
                     Due::Connect => {
-                        let end = outside.connect(process, [from, peer.host], Service::Gossip);
+                        let end = connect(process, from, &peer.to, outside);
                         peer.connecting(end, now);
                     }
-                    Due::Lost => lost.push((Arc::clone(&peer.to), peer.host)),
+                    Due::Lost => lost.push(Arc::clone(&peer.to)),
                     Due::Done => {}
                 });
         }
-        for (to, host) in lost {
-            self.lost(&to, host, now, outside);
+        for to in lost {
+            self.lost(&to, now, outside);
         }
         while let Some((&end, _)) = self.checks.iter().find(|(_, (until, _))| *until <= now) {
             self.checks.remove(&end);
@@ -278,9 +294,9 @@ impl Gossiper {
     }
 
     /// Handles a lost connection, and tests whether the address refuses a new one.
-    fn lost(&mut self, to: &Arc<str>, host: HostId, now: Time, outside: &mut Outside<'_>) {
+    fn lost(&mut self, to: &Arc<str>, now: Time, outside: &mut Outside<'_>) {
         self.machine.handle_reset(to, now);
-        let end = outside.connect(self.process, [self.host, host], Service::Gossip);
+        let end = connect(self.process, self.host, to, outside);
         self.checks
             .insert(end, (now + CHECK_TIMEOUT, Arc::clone(to)));
     }
@@ -347,18 +363,13 @@ impl Gossiper {
     }
 
     fn send(&mut self, to: &str, packet: Vec<u8>, now: Time, outside: &mut Outside<'_>) {
-        let Some(host) =
-            host_of(to).or_else(|| resolve(to).and_then(|it| host_of(&it.to_string())))
-        else {
-            return;
-        };
         let packet = self.sealing.seal(&self.guard, to, packet);
         let slot = self.peers.at_address(to).unwrap_or_else(|| {
             if self.peers.len() >= MAX_PEERS {
                 self.peers.close_oldest(outside);
             }
-            let end = outside.connect(self.process, [self.host, host], Service::Gossip);
-            self.peers.add(to, host, end, now)
+            let end = connect(self.process, self.host, to, outside);
+            self.peers.add(to, end, now)
         });
         self.peers
             .with(slot, |peer| peer.send(packet, now, outside));
@@ -390,10 +401,20 @@ impl Gossiper {
     }
 }
 
+/// Connects to an address or a host name.
+fn connect(process: ProcessId, from: HostId, to: &str, outside: &mut Outside<'_>) -> End {
+    let to = resolve(to, outside).map_or(to.into(), |it| it.to_string());
+    outside.connect_to(process, from, &to, Service::Gossip)
+}
+
 /// Resolves a host name such as `h7.test:5556`.
-fn resolve(name: &str) -> Option<SocketAddr> {
+fn resolve(name: &str, outside: &Outside<'_>) -> Option<SocketAddr> {
     let number = name.strip_prefix('h')?.split_once('.')?.0.parse().ok()?;
-    address(HostId(number), Service::Gossip).parse().ok()
+    outside
+        .net
+        .address(HostId(number), Service::Gossip)
+        .parse()
+        .ok()
 }
 
 /// The gossip address of a host, with its name.

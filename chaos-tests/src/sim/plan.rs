@@ -307,7 +307,7 @@ impl Plan {
             (Fault::ClosePort, 0.2, true),
             (Fault::Star, 0.1, true),
             (Fault::Flap, 0.15, true),
-            (Fault::NewAddress, 0.0, true),
+            (Fault::NewAddress, 0.15, true),
         ] {
             let mean = dice.time(Duration::from_secs(15), Duration::from_secs(60));
             if dice.chance(share) && is_possible && may_fail {

@@ -7,9 +7,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use super::plan::Plan;
-use super::swarm::{Outcome, run};
+use super::swarm::Outcome;
 use super::tables::Tables;
 use super::watch::{Counts, Tally};
+
+/// Executes a plan, or only its trial.
+pub type Runner = fn(Plan, &mut Tables) -> Outcome;
 
 /// The seeds to run.
 #[derive(Clone, Copy, Debug)]
@@ -24,6 +27,8 @@ pub struct Search {
     pub nodes: Option<usize>,
     /// Number of parallel runs.
     pub threads: usize,
+    /// What runs for each seed.
+    pub runner: Runner,
 }
 
 /// The results of many seeds.
@@ -42,7 +47,7 @@ pub struct Found {
 }
 
 /// Runs one seed.
-pub fn check(seed: u64, nodes: Option<usize>, tables: &mut Tables) -> Found {
+pub fn check(run: Runner, seed: u64, nodes: Option<usize>, tables: &mut Tables) -> Found {
     let plan = Plan::of_seed(seed, nodes);
     let mut found = Found {
         seeds: 1,
@@ -87,7 +92,7 @@ pub fn search(search: Search, report: impl Fn(&str) + Sync) -> Found {
                     if seed >= search.first.saturating_add(search.seeds) {
                         return;
                     }
-                    let result = check(seed, search.nodes, &mut tables);
+                    let result = check(search.runner, seed, search.nodes, &mut tables);
                     for line in &result.broken {
                         report(line);
                     }

@@ -30,7 +30,7 @@ const AFTERMATH: Time = Duration::from_secs(30);
 const BURST_BYTES: usize = 1600;
 
 /// The result of a run.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Outcome {
     /// All violations, with their descriptions.
     pub violations: Vec<(Kind, String)>,
@@ -56,12 +56,10 @@ pub fn run(plan: Plan, tables: &mut Tables) -> Outcome {
     }
     let plan = world.plan.clone();
     let mut outcome = world.outcome(converged_after, tables);
-    if let Some(defect) = plan.trial {
-        let trial = trial::run(&plan, defect, tables);
-        outcome.violations.extend(trial.violations);
-        outcome.counts.judged = trial.counts.judged;
-        outcome.trace ^= trial.trace;
-    }
+    let trial = trial::run(plan, tables);
+    outcome.violations.extend(trial.violations);
+    outcome.counts.judged = trial.counts.judged;
+    outcome.trace ^= trial.trace;
     outcome
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Among overlapping faults, hardly any node is certain to be healthy. So each seed also has a
 //! trial: a new mesh with a single fault. The mesh must detect it within [`Defect::bound`]. From
-//! then on, each operation among the other nodes must succeed in its usual time. Nothing is excused.
+//! then on, each operation among the other nodes must succeed in its usual time.
 
 mod defect;
 mod probes;
@@ -35,7 +35,7 @@ const LONGEST: Time = Time::from_secs(28);
 fn plan_of(run: &Plan, defect: Defect) -> Plan {
     let dice = &mut Dice::new(run.seed ^ 0x0071_21a1);
     let least = if defect == Defect::LostRelay { 4 } else { 3 };
-    let mut plan = Plan::calm(run.seed, run.nodes.clamp(least, 8));
+    let mut plan = Plan::calm(run.seed, run.nodes.clamp(least, 10));
     (plan.latency, plan.window, plan.seeds) = (run.latency, run.window, SEEDS);
     (plan.connection_budget, plan.node_budget) = (1 << 22, 1 << 24);
     (plan.is_traced, plan.traces_links) = (run.is_traced, run.traces_links);
@@ -53,9 +53,12 @@ fn plan_of(run: &Plan, defect: Defect) -> Plan {
     plan
 }
 
-/// Executes the trial of a run.
-pub fn run(run: &Plan, defect: Defect, tables: &mut Tables) -> Outcome {
-    let mut world = World::new(plan_of(run, defect), std::mem::take(tables));
+/// Executes the trial of a run, if it has one.
+pub fn run(run: Plan, tables: &mut Tables) -> Outcome {
+    let Some(defect) = run.trial else {
+        return Outcome::default();
+    };
+    let mut world = World::new(plan_of(&run, defect), std::mem::take(tables));
     (world.watch.is_orderly, world.has_programs) = (false, false);
     world.watch.trace(|| format!("trial: {defect:?}"));
     if world.start_mesh() {

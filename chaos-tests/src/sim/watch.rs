@@ -138,7 +138,7 @@ pub struct Watch {
     /// the owner may have resent them to nodes that had missed them.
     given: HashMap<Stamp, bool, foldhash::fast::FixedState>,
     ended: BTreeMap<ProcessId, Ended>,
-unawaited: Unawaited,
+    unawaited: Unawaited,
     tasks: Tasks,
     groups: Groups,
     acked: Acked,
@@ -260,9 +260,11 @@ impl Watch {
         now: Time,
     ) {
         let mut here = BTreeSet::from_iter(topology.peers.iter().map(|peer| peer.instance));
-for member in membership.members.iter().map(|known| &known.member) {
-if member.standby() == Some(Standby::Unreachable) { here.remove(&Instance(member.nonce)); }
-}
+        for member in membership.members.iter().map(|known| &known.member) {
+            if member.standby() == Some(Standby::Unreachable) {
+                here.remove(&Instance(member.nonce));
+            }
+        }
         let before = self.alive.insert(process, here);
         let (before, here) = (before.unwrap_or_default(), self.alive[&process].clone());
         self.note_view(process, membership.view_hash, before != here);

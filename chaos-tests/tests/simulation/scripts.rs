@@ -84,12 +84,12 @@ impl Mesh {
             let id = format!("{name} {body}");
             self.send(client, &[verb, &id, &name, body].map(str::as_bytes));
         }
-client
-}
+        client
+    }
 
-/// Does that at the first node, and awaits the acks.
-pub(super) fn send_to_all(&mut self, verb: &str, body: &str) {
-let client = self.send_without_acks(FIRST, verb, body);
+    /// Does that at the first node, and awaits the acks.
+    pub(super) fn send_to_all(&mut self, verb: &str, body: &str) {
+        let client = self.send_without_acks(FIRST, verb, body);
         self.run(3.0);
         let acks = self
             .receive(client)
@@ -282,9 +282,11 @@ fn a_drain_does_not_wait_for_the_session_with_a_dead_node() {
     mesh.0.connect_subscriber(ProcessId(4), &["x"]);
     mesh.run(1.0);
     mesh.0.lose_host(ProcessId(4));
-    mesh.command(FIRST, &["$zmesh.publish", "id", "x", "body"].map(str::as_bytes));
+    mesh.command(
+        FIRST,
+        &["$zmesh.publish", "id", "x", "body"].map(str::as_bytes),
+    );
     mesh.0.leave(FIRST);
     mesh.run(15.0);
     assert!(!mesh.0.ids().contains(&FIRST));
 }
-

@@ -49,7 +49,7 @@ fn fixed_seeds_have_every_kind_of_fault_no_violation_and_few_excuses() {
     for seed in (0..CANDIDATES).map(|it| first.wrapping_add(it)) {
         let faults = Plan::of_seed(seed, None).faults;
         if found.seeds < SEEDS || faults.iter().any(|(it, _)| missing.contains(it)) {
-            found.add(check(seed, None, &mut tables));
+            found.add(check(run, seed, None, &mut tables));
             missing.retain(|it| !found.counts.faults.contains_key(it));
         }
     }

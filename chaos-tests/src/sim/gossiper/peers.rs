@@ -9,7 +9,7 @@ use zmesh_node::zmtp::frames::put_header;
 use zmesh_node::zmtp::heartbeat;
 
 use super::{LIMITS, Quiet, Time};
-use crate::sim::network::{End, HostId};
+use crate::sim::network::End;
 use crate::sim::outside::Outside;
 use crate::sim::stream::Stream;
 
@@ -55,7 +55,6 @@ pub(super) struct Slot(usize);
 #[derive(Debug)]
 pub(super) struct Peer {
     pub(super) to: Arc<str>,
-    pub(super) host: HostId,
     wire: Wire,
     pause: Time,
     waiting: VecDeque<(Time, Vec<u8>)>,
@@ -99,7 +98,7 @@ impl Peers {
     }
 
     /// Adds a connection that is being established.
-    pub(super) fn add(&mut self, to: &str, host: HostId, end: End, now: Time) -> Slot {
+    pub(super) fn add(&mut self, to: &str, end: End, now: Time) -> Slot {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
             Slot(self.slots.len() - 1)
@@ -108,7 +107,6 @@ impl Peers {
         self.by_address.insert(Arc::clone(&to), slot);
         self.slots[slot.0] = Some(Peer {
             to,
-            host,
             wire: Wire::Connecting(end, now),
             pause: FIRST_PAUSE,
             waiting: VecDeque::new(),

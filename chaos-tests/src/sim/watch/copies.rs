@@ -43,7 +43,7 @@ impl Watch {
                 if has_writes && matches!(message, wire::pubsub::Message::Publish(_)) {
                     self.writes.note_records(at, bytes, self.now);
                 }
-self.unawaited.note([at, from], message, self.now);
+                self.unawaited.note([at, from], message, self.now);
                 self.message(at, peer, message);
             }
             Carried::Kept(_) if has_writes => self.writes.note_copies([from, at], bytes, self.now),

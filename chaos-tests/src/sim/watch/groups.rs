@@ -100,7 +100,7 @@ impl Watch {
 
     /// Notes that all live nodes know the subscription of a member.
     pub fn joined(&mut self, process: ProcessId, client: ClientId, name: &[u8]) {
-self.note_unawaited(process, name);
+        self.note_unawaited(process, name);
         let shares = self.groups.members.get_mut(&(process, client));
         if let Some(share) = share_of(name)
             && let Some(in_force) = shares.and_then(|it| it.get_mut(&share))
@@ -153,7 +153,11 @@ self.note_unawaited(process, name);
             shares.iter().any(|(share, since)| {
                 let share = &SHARES[*share];
                 let matches = share.group == group && topic.starts_with(share.prefix);
-                matches && since.is_some_and(|since| !self.may_skip(process, *at, since) && !self.was_unawaited([process, *at], since, self.now))
+                matches
+                    && since.is_some_and(|since| {
+                        !self.may_skip(process, *at, since)
+                            && !self.was_unawaited([process, *at], since, self.now)
+                    })
             })
         })
     }

@@ -162,15 +162,24 @@ impl Watch {
         let is_counted =
             served_without || self.applied_on_route(&[&self.passed_over], process, stamp, expected);
         // A node that the subscription has not waited for counts when it returns.
-let mut unaware = self.unaware_nodes(process, stamp, expected).peekable();
-let has_returned = unaware.peek().is_some() && unaware.all(|it| !self.ended.contains_key(&it));
+        let mut unaware = self.unaware_nodes(process, stamp, expected).peekable();
+        let has_returned =
+            unaware.peek().is_some() && unaware.all(|it| !self.ended.contains_key(&it));
         has_returned || is_counted && !self.was_reported_dead(process, stamp, expected)
     }
 
     /// The nodes that had a message before they knew a subscription which had not waited for them.
-    fn unaware_nodes(&self, process: ProcessId, stamp: &Stamp, expected: &Expected) -> impl Iterator<Item = ProcessId> {
-let is_unaware = move |it: &Visit| self.was_unawaited([it.0, process], expected.ready_at, it.1);
-self.visits(stamp, expected).filter(is_unaware).map(|it| it.0)
+    fn unaware_nodes(
+        &self,
+        process: ProcessId,
+        stamp: &Stamp,
+        expected: &Expected,
+    ) -> impl Iterator<Item = ProcessId> {
+        let is_unaware =
+            move |it: &Visit| self.was_unawaited([it.0, process], expected.ready_at, it.1);
+        self.visits(stamp, expected)
+            .filter(is_unaware)
+            .map(|it| it.0)
     }
 
     /// Whether one of these conditions applied, in either direction, between `process` and a node

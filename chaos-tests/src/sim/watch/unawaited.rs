@@ -65,7 +65,13 @@ impl Watch {
         let since = |prefix| self.unawaited.known.get(&pair)?.get(prefix);
         let mut pauses = self.pauses.get(&pair[0]).into_iter().flatten();
         let was_only_paused = pauses.any(|it| (it.0..it.1).contains(&ready_at))
-            && !self.contacts.between(&pair, ready_at, self.now).were_apart();
-        !was_only_paused && prefixes.iter().any(|it| since(it).is_none_or(|it| *it >= at))
+            && !self
+                .contacts
+                .between(&pair, ready_at, self.now)
+                .were_apart();
+        !was_only_paused
+            && prefixes
+                .iter()
+                .any(|it| since(it).is_none_or(|it| *it >= at))
     }
 }
