@@ -51,14 +51,18 @@ impl World {
         let (mut ways, mut cut_from) = (BTreeMap::new(), Vec::new());
         for other in self.processes.values().filter(|it| it.id != id) {
             let (mut is_open, mut is_heard, mut is_normal) = (true, true, true);
+            let (mut is_listening, mut is_relayed) = (true, true);
             for (from, to) in [(process, other), (other, process)] {
                 let path = self.net.path(from.host, to.host).clone();
-                is_open &= path.open && self.net.firewall(to.host).is_none();
+                is_open &= path.open;
+                is_listening &= self.net.firewall(to.host).is_none();
+                is_relayed &= relays(from, to);
                 is_heard &= hears(from, to, self.now);
                 is_normal &= path.loss == normal.loss && path.latency == normal.latency;
                 is_normal &= !is_slow(from, self.now);
             }
-            let reach = match (is_open && is_heard, is_normal) {
+            let is_open = is_listening && (is_open || is_relayed && is_heard);
+            let reach = match (is_open && is_heard, is_normal && !is_relayed) {
                 (true, true) => Reach::Works,
                 (true, false) => Reach::Slow,
                 (false, _) => Reach::Fails,
@@ -85,6 +89,12 @@ impl World {
 fn is_slow(process: &Process, now: Time) -> bool {
     let disk = process.data.as_ref().and_then(|it| it.disk.as_ref());
     process.slowness > Time::ZERO || disk.is_some_and(|it| it.stalled_until > process.clock(now))
+}
+
+/// Whether the link of a process to another one goes through a relay.
+fn relays(process: &Process, other: &Process) -> bool {
+    let both = process.data.as_ref().zip(other.data.as_ref());
+    both.is_some_and(|(data, other)| data.links.is_relayed(other.me))
 }
 
 /// Whether a process runs, and its link to another one works.

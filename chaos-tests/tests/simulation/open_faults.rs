@@ -9,7 +9,6 @@ use chaos_tests::sim::network::HostId;
 use chaos_tests::sim::process::ProcessId;
 use chaos_tests::sim::watch::OpenFault;
 use clap::ValueEnum;
-use zmesh_core::core::Input;
 
 use super::scripts::{FIRST, Mesh, NAMES};
 
@@ -24,7 +23,6 @@ fn each_open_fault_shows_in_its_script() {
         OpenFault::DrainHidesLostValues => drain_hides_lost_values(),
         OpenFault::GetHidesMissingValues => get_hides_missing_values(),
         OpenFault::SubscriberKeepsLostValue => subscriber_keeps_lost_value(),
-        OpenFault::AckNamesTooManyReceivers => ack_names_too_many_receivers(),
     });
     assert_eq!(fixed, [], "remove these, and turn their scripts into tests");
 }
@@ -100,14 +98,4 @@ fn subscriber_keeps_lost_value() -> bool {
     assert_eq!(mesh.0.receive(subscriber).len(), NAMES);
     mesh.kill_all_but_first();
     mesh.node(FIRST).core.kept().stats().topics < NAMES && mesh.0.receive(subscriber).is_empty()
-}
-
-fn ack_names_too_many_receivers() -> bool {
-    let mut mesh = Mesh::start_with(2, |_| ());
-    let (at, client) = mesh.0.connect_subscriber(ProcessId(2), &["x"]);
-    mesh.run(1.0);
-    let closed = Input::ClientClosed(client);
-    (mesh.0).with_data(at, |data, now, _| data.core.handle(closed, now));
-    let publisher = mesh.command(FIRST, &[PUBLISH, "id", "x", "body"].map(str::as_bytes));
-    mesh.0.receive(publisher)[0][2] == "1"
 }

@@ -15,11 +15,14 @@ use zmesh_core::output::PublishError;
 
 use super::Verdict::Violation;
 use super::tasks::ClientAt;
-use super::{Excuse, Kind, OpenFault, Planted, Stamp, Watch};
+use super::{Excuse, Kind, Planted, Stamp, Watch};
 use crate::sim::Time;
 use crate::sim::clients::TOPICS;
 use crate::sim::patterns::groups::SHARES;
 use crate::sim::process::ProcessId;
+
+/// Without faults, all nodes know within this time that a subscription has ended.
+const CANCELLING: Time = Time::from_secs(1);
 
 /// What the checks know about acked publishing.
 #[derive(Debug, Default)]
@@ -38,8 +41,8 @@ pub(super) struct Acked {
     /// Expected number of receivers (nodes and groups) of a message that was published without
     /// faults.
     receivers: BTreeMap<Stamp, RangeInclusive<u32>>,
-    /// Whether subscribers have disconnected, so that there may be fewer receivers.
-    has_fewer: bool,
+    /// The prefixes of subscribers that have disconnected after the recovery, with time and node.
+    cancelled: Vec<(Time, ProcessId, Vec<u8>)>,
     keys: u64,
     /// When each message was first sent.
     pub(super) sent: BTreeMap<Stamp, Time>,
@@ -65,8 +68,8 @@ impl Acked {
     }
 
     /// Notes that a subscriber has disconnected after the recovery, because it was too slow.
-    pub(super) fn note_fewer(&mut self) {
-        self.has_fewer = true;
+    pub(super) fn note_cancelled(&mut self, process: ProcessId, prefix: Vec<u8>, now: Time) {
+        self.cancelled.push((now, process, prefix));
     }
 
     /// Whether a message was acked.
@@ -106,22 +109,29 @@ impl Watch {
     }
 
     /// The possible numbers of receivers: nodes with a matching subscriber, plus matching groups. A
-    /// group whose last member disconnected recently may still count.
+    /// node or group whose last client disconnected recently may still count.
     fn receivers_of(&self, stamp: Stamp) -> RangeInclusive<u32> {
         let topic = TOPICS[usize::from(stamp.topic)];
         let wants = |prefix: &Vec<u8>| topic.as_bytes().starts_with(prefix);
         let readers = self.readers.iter();
         let readers = readers.filter(|(_, reader)| reader.prefixes.keys().any(wants));
-        let nodes: BTreeSet<ProcessId> = readers.map(|((at, _), _)| *at).collect();
+        let mut nodes: BTreeSet<ProcessId> = readers.map(|((at, _), _)| *at).collect();
+        let subscribed = nodes.len();
+        let cancelled = self
+            .acked
+            .cancelled
+            .iter()
+            .filter(|it| self.now <= it.0 + CANCELLING);
+        nodes.extend(cancelled.filter(|it| wants(&it.2)).map(|it| it.1));
         let wants = |share: &usize| {
             let share = &SHARES[*share];
             topic.starts_with(share.prefix).then_some(share.group)
         };
         let shares = self.groups.members.values().flat_map(BTreeMap::keys);
         let mut groups: BTreeSet<&str> = shares.filter_map(wants).collect();
-        let least = (nodes.len() + groups.len()) as u32;
+        let least = (subscribed + groups.len()) as u32;
         let gone = self.groups.gone.iter();
-        let lately = gone.filter(|(at, _)| self.now <= *at + ABSENCE + Time::from_secs(1));
+        let lately = gone.filter(|(at, _)| self.now <= *at + ABSENCE + CANCELLING);
         groups.extend(lately.filter_map(|(_, share)| wants(share)));
         least..=(nodes.len() + groups.len()) as u32
     }
@@ -149,10 +159,8 @@ impl Watch {
                         "{stamp:?} was acked for {receivers} receivers instead of {wanted:?}"
                     );
                     let is_fewer = wanted.is_some_and(|it| receivers < *it.start());
-                    let has_left = is_fewer && self.acked.has_fewer;
-                    let verdict = Violation
-                        .unless(has_left, Excuse::ReceiverLeft)
-                        .unless(self.acked.has_fewer, OpenFault::AckNamesTooManyReceivers);
+                    let has_left = is_fewer && !self.acked.cancelled.is_empty();
+                    let verdict = Violation.unless(has_left, Excuse::ReceiverLeft);
                     self.judge(Kind::Unpublished, verdict, |_| text);
                 }
                 self.acked.open.remove(&stamp);

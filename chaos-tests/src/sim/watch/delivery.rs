@@ -115,9 +115,12 @@ impl Watch {
 
     /// Notes that a client has disconnected.
     pub fn client_closed(&mut self, process: ProcessId, client: ClientId) {
-        self.readers.remove(&(process, client));
-        if self.calm {
-            self.acked.note_fewer();
+        let reader = self
+            .readers
+            .remove(&(process, client))
+            .filter(|_| self.calm);
+        for prefix in reader.into_iter().flat_map(|it| it.prefixes.into_keys()) {
+            self.acked.note_cancelled(process, prefix, self.now);
         }
     }
 

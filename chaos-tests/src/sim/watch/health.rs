@@ -22,7 +22,7 @@ const ISOLATION: Time = Time::from_secs(3);
 pub enum Reach {
     /// Both processes run, and both links work.
     Works,
-    /// The same, but the path is slow or lossy, or a process or its disk is slow.
+    /// The same, but the path is slow, lossy or relayed, or a process or its disk is slow.
     Slow,
     /// The path is cut, a process is paused, or a link is down or silent.
     Fails,
@@ -47,7 +47,7 @@ pub struct Sight {
     pub is_paused: bool,
     /// Whether it has announced that it has left.
     pub has_left: bool,
-    /// The processes to which its path is cut, in either direction.
+    /// The processes to which its path is cut, in either direction, and not relayed.
     pub cut_from: Vec<ProcessId>,
     /// The members that it considers alive.
     pub peers: BTreeMap<ProcessId, Reach>,

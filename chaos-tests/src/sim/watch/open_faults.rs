@@ -17,7 +17,4 @@ pub enum OpenFault {
     GetHidesMissingValues,
     /// A subscriber ends with a value or a deletion that no node has.
     SubscriberKeepsLostValue,
-    /// An ack names more receivers than had a subscriber when its message was sent, after slow
-    /// subscribers were disconnected.
-    AckNamesTooManyReceivers,
 }
