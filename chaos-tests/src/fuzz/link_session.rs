@@ -230,6 +230,7 @@ impl Run {
                 version: script.number(),
                 knows: script.flag(),
                 prefixes: Rc::new(changes(script).into_iter().map(|it| it.1).collect()),
+                digest: Default::default(),
             },
             1 if script.byte() < 192 => Message::Interest {
                 version: script.number(),

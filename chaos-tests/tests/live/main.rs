@@ -17,7 +17,6 @@ mod console;
 mod current_values;
 mod dashboards;
 mod dead_hosts;
-mod dead_nodes;
 mod deaths;
 mod descriptors;
 mod detection;

@@ -21,7 +21,7 @@ use self::incoming::Incoming;
 pub(crate) use self::liveness::{RETURN_AFTER, STALL};
 pub(crate) use self::parts::{PART_BYTES, cut};
 pub(crate) use self::peer::Peer;
-use crate::mesh::{Instance, Mesh, Time};
+use crate::mesh::{Instance, Mesh, Time, mix};
 use crate::wire::pubsub::{KnownMember, Message};
 use crate::wire::{BadMessage, Carried};
 
@@ -188,6 +188,12 @@ impl<T: Default, A> Peers<T, A> {
     /// The gossip record of this node.
     pub(crate) fn own_record(&self) -> &[u8] {
         &self.own_record
+    }
+
+    /// Equal for two nodes that have the same members, counting themselves.
+    pub(crate) fn digest(&self, me: Instance) -> u64 {
+        let all = self.members().map(Peer::instance).chain([me]);
+        all.fold(0, |sum, it| sum.wrapping_add(mix(it.0)))
     }
 
     /// The other members, for one that has asked.

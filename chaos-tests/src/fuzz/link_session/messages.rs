@@ -110,6 +110,7 @@ pub(crate) fn messages() -> Vec<Message> {
             version: 3,
             knows: true,
             prefixes: vec![b"STOCK.".to_vec()].into(),
+            digest: Default::default(),
         },
         Message::Answer {
             version: 3,

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use super::batch::Batch;
 use super::partitions::PartitionSet;
 use super::rules::MemberRules;
+use super::trailing::Trailing;
 use super::values::Page;
 use crate::mesh::Instance;
 use crate::settings::QueuePolicy;
@@ -44,6 +45,8 @@ pub enum Message {
         knows: bool,
         /// The subscriptions. The greetings of all peers share one list.
         prefixes: Rc<Vec<Vec<u8>>>,
+        /// The digest of the sender's members, so that the answer need not list them.
+        digest: Trailing<u64>,
     },
     /// The answer to a greeting.
     Answer {

@@ -138,6 +138,11 @@ fn a_change_costs_in_proportion_to_the_members() {
         println!("15 members: {few:?}\n30 members: {many:?}");
         assert!(total(many) < total(few) * 5 / 2);
     }
+    let [few, answers] = [few[0]["Answer"] / 14, many[0]["Answer"] / 29];
+    assert!(
+        answers < few * 5 / 4,
+        "answers list no members: {few}, {answers}"
+    );
     // The rest of 0.5 MB is for gossip.
     assert!(total(&many[1]) < 300_000);
 }

@@ -25,6 +25,8 @@ pub(crate) struct Due {
     changes: VecDeque<(bool, Prefix)>,
     /// The version of its greeting that needs an answer.
     answer: Option<u64>,
+    /// The digest of its members in that greeting.
+    digest: Option<u64>,
     reached: Vec<(u16, u64, u32)>,
     done: Vec<(u16, u64, u32)>,
     /// Whether to send the list of publishers that have to wait.
@@ -109,8 +111,12 @@ impl Due {
         (count > 0).then(|| (version - self.changes.len() as u64, changes))
     }
 
-    pub(super) fn take_answer(&mut self) -> Option<u64> {
-        self.answer.take()
+    pub(super) fn note_digest(&mut self, digest: Option<u64>) {
+        self.digest = digest;
+    }
+
+    pub(super) fn take_answer(&mut self) -> Option<(u64, Option<u64>)> {
+        self.answer.take().map(|version| (version, self.digest))
     }
 
     pub(super) fn take_reached(&mut self) -> Option<Vec<(u16, u64, u32)>> {

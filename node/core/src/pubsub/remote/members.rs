@@ -21,8 +21,8 @@ use crate::pubsub::context::Context;
 use crate::pubsub::interest::subscriptions::Subscriptions;
 use crate::pubsub::publish::in_flight::InFlight;
 use crate::pubsub::subscribers::blocked::Blocked;
-use crate::wire::BadMessage;
 use crate::wire::pubsub::{KnownMember, Message};
+use crate::wire::{BadMessage, Trailing};
 
 /// The time that a [`Message::Missed`] is assumed to take, so that the count is not too low.
 const TRANSIT: Time = Time::from_millis(500);
@@ -241,6 +241,7 @@ impl Members {
                 record: context.peers.own_record().to_vec(),
                 version,
                 prefixes: own.snapshot(),
+                digest: Trailing(vec![context.peers.digest(context.me)]),
             };
             return Some((message, OnAck::Interest(version)));
         }
@@ -249,11 +250,14 @@ impl Members {
             return Some((message, OnAck::Interest(version)));
         }
         let (acked, mesh) = (peer.traffic.answers.acked(), &context.mesh);
-        let message = if let Some(version) = due.take_answer() {
+        let message = if let Some((version, digest)) = due.take_answer() {
             Message::Answer {
                 version,
                 joined: context.has_joined,
-                members: context.peers.list_for(instance, context.next_tick),
+                members: match digest == Some(context.peers.digest(context.me)) {
+                    true => Vec::new(),
+                    false => context.peers.list_for(instance, context.next_tick),
+                },
             }
         } else if let Some(since) = context.absences.aware_again(instance, acked)
             && mesh.speaks_13(instance)
@@ -299,7 +303,11 @@ impl Members {
                 version,
                 knows,
                 prefixes,
-            } => Self::take_greeting(context, slot, record, version, knows, &prefixes),
+                digest,
+            } => {
+                traffic.due.note_digest(digest.first().copied());
+                Self::take_greeting(context, slot, record, version, knows, &prefixes);
+            }
             Message::Interest { changes, .. } => {
                 if changes.iter().any(|(is_added, _)| *is_added) {
                     traffic.published_before = published(&context.stats);

@@ -20,6 +20,7 @@ fn greet(router: &mut Router, now: Time) {
         version: 1,
         knows: true,
         prefixes: Rc::new(vec![Vec::new()]),
+        digest: Default::default(),
     };
     take(
         router,
@@ -133,6 +134,7 @@ fn a_forgotten_member_can_continue_its_session() {
         version: 1,
         knows: true,
         prefixes: Rc::default(),
+        digest: Default::default(),
     };
     let change = Message::Interest {
         version: 2,
