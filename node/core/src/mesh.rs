@@ -366,6 +366,17 @@ impl Mesh {
         self.contacts.values().any(|it| it.state().is_cut_off())
     }
 
+    /// Whether this node has withdrawn because nobody can link to it, so that it counts as dead.
+    pub(crate) fn is_unreachable(&self) -> bool {
+        self.own_standby() == Some(Standby::Unreachable)
+    }
+
+    /// Whether clients may be at work behind a cut. Those of an unreachable node get nothing.
+    pub(crate) fn may_hide_clients(&self) -> bool {
+        let mut states = self.contacts.values().map(Contact::state);
+        states.any(|it| it.is_cut_off() && it.standing() != Standing::Unreachable)
+    }
+
     /// Whether this node was paused so recently that others may have taken over from it.
     pub fn was_paused(&self, now: Time) -> bool {
         !self.doubt_after_pause(now).is_zero()

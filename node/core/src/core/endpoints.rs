@@ -130,6 +130,8 @@ impl Candidacies {
             .known_at
             .is_some_and(|at| now >= at + SETTLED_AFTER);
         let holds = match (candidacy.holds, best(holder(address))) {
+            // Another candidate takes over, and cannot say so.
+            (holds, _) if mesh.is_unreachable() => holds && best(candidate(address)).is_none(),
             (true, other) => own > other,
             (false, Some(_)) => false,
             // A node that was away does not know yet who has taken over.

@@ -41,6 +41,8 @@ pub(super) struct Fitness {
     has_failed: bool,
     returns: u8,
     working_since: Time,
+    /// Whether the wait for its last return is still running. An absence then restarts it.
+    is_waiting: bool,
 }
 
 impl Fitness {
@@ -54,6 +56,7 @@ impl Fitness {
     /// Continues the count of the last process with this name.
     pub(super) fn inherit(&mut self, returns: u8, now: Time) {
         (self.returns, self.working_since) = (returns.min(MOST_RETURNS), now);
+        self.is_waiting = true;
     }
 
     pub(super) fn judge(&mut self, core: &Core, members: &Members, now: Time) -> Role {
@@ -63,10 +66,17 @@ impl Fitness {
         let reason = failure
             .or(self.is_weightless.then_some(Standby::Weightless))
             .or(self.must_wait(members, now).then_some(Standby::Flapping));
-        let mut fitter = members.staying().filter(|(_, it)| it.reason < reason);
-        // Nodes without disks would ack what no disk has.
-        let needs_disk = reason == Some(Standby::DiskFailing) && !self.is_weightless;
-        let yields = fitter.any(|(node, _)| !needs_disk || mesh.has_disk(node));
+        let fitter = members.staying().filter(|(_, it)| it.reason < reason);
+        let mut fitter = fitter.map(|(node, _)| node);
+        let yields = match reason {
+            // Nodes without disks would ack what no disk has.
+            Some(Standby::DiskFailing) if !self.is_weightless => fitter.any(|it| mesh.has_disk(it)),
+            // If a single peer does not answer either, it may be the one that has failed.
+            Some(Standby::Unreachable) => fitter.next().is_some_and(|it| {
+                fitter.next().is_some() || mesh.is_linked(it) && !mesh.is_cut_off_from(it)
+            }),
+            _ => fitter.next().is_some(),
+        };
         Role::new(!yields, reason, self.returns)
     }
 
@@ -102,6 +112,7 @@ impl Fitness {
         } else if let Some((first, last)) = self.absence {
             let was_missed = had_failed || mesh.suspected_at() >= Some(first);
             self.returns = MOST_RETURNS.min(self.returns + u8::from(was_missed));
+            self.is_waiting |= was_missed;
             self.absence
                 .take_if(|_| was_missed || now >= last + NEWS_WITHIN);
         } else if now >= self.working_since + STEADY_AFTER {
@@ -111,10 +122,10 @@ impl Fitness {
 
     /// Whether it has flapped, and two steadier members can be owner and replica meanwhile. If the
     /// whole network flaps, no member is steadier.
-    fn must_wait(&self, members: &Members, now: Time) -> bool {
+    fn must_wait(&mut self, members: &Members, now: Time) -> bool {
         let repeats = self.returns.saturating_sub(1);
         let is_steadier = |role: &Role| role.reason.is_none() && role.returns < repeats;
-        now < self.working_since + WAIT_STEP * repeats.into()
-            && members.staying().filter(|(_, it)| is_steadier(it)).count() >= 2
+        self.is_waiting &= now < self.working_since + WAIT_STEP * repeats.into();
+        self.is_waiting && members.staying().filter(|(_, it)| is_steadier(it)).count() >= 2
     }
 }

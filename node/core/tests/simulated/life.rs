@@ -22,6 +22,8 @@ struct Node {
     now: Time,
     is_ready: bool,
     hears: bool,
+    /// Whether the link that it dials works.
+    reaches: bool,
     syncs: bool,
 }
 
@@ -36,6 +38,7 @@ impl Node {
             now: Time::ZERO,
             is_ready: false,
             hears: true,
+            reaches: true,
             syncs: true,
         }
     }
@@ -71,6 +74,11 @@ impl Node {
     }
 
     fn step(&mut self, now: Time) {
+        if self.reaches {
+            for input in [Input::LinkUp, Input::LinkHeard] {
+                self.core.handle(input(Instance(2)), now);
+            }
+        }
         if self.hears {
             self.core.handle(Input::LinkReceived(Instance(2)), now);
         }
@@ -134,6 +142,15 @@ fn an_unreachable_node_owns_if_no_other_is_fitter() {
 }
 
 #[test]
+fn a_node_does_not_yield_to_a_single_peer_that_may_hang() {
+    for (count, expected) in [(2, None), (3, Some(Unreachable))] {
+        let mut node = Node::new(count).join();
+        (node.hears, node.reaches) = (false, false);
+        assert_eq!(node.pass(5), expected);
+    }
+}
+
+#[test]
 fn a_node_with_weight_0_owns_only_as_a_last_resort() {
     let mut node = Node::new(2);
     node.life = Life::new(true);
@@ -186,7 +203,9 @@ fn each_return_after_the_first_waits_longer_up_to_30_s() {
         assert_eq!(node.flap(), Some(Flapping));
         assert_eq!([node.pass(wait - 2), node.pass(2)], [Some(Flapping), None]);
     }
-    node.pass(40);
+    node.now += Time::from_secs(2);
+    assert_eq!(node.pass(1), None, "nobody has noticed this pause");
+    node.pass(65);
     assert_eq!(node.flap(), None, "it was steady for a minute");
 }
 

@@ -56,7 +56,7 @@ impl Groups {
 
     /// Notes whether this node is cut off from another one now.
     pub(super) fn observe(&mut self, context: &Context) {
-        if context.mesh.is_split() {
+        if context.mesh.may_hide_clients() {
             self.split_at = Some(context.now);
         }
     }

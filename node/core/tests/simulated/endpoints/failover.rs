@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand::seq::IteratorRandom;
-use zmesh_core::core::Core;
+use zmesh_core::core::{Core, Input};
+use zmesh_gossip::{Role, Standby};
 
 use super::joined;
 use crate::each_seed;
 use crate::mesh::Mesh;
+use crate::support::{member, topology};
 
 const FEED: &str = "tcp://feed:5000";
 
@@ -75,4 +77,20 @@ fn one_of_two_holders_gives_way_after_a_network_partition() {
     mesh.update_views();
     mesh.pass(Duration::from_millis(100));
     assert_eq!(holders(&mut mesh).len(), 1);
+}
+
+#[test]
+fn an_unreachable_holder_leaves_the_address_to_another_candidate() {
+    for candidates in [1, 2] {
+        let mut mesh = joined(0, 2, 10);
+        for node in 1..=candidates {
+            mesh.at(node, |it, now| it.endpoints(now).stand(FEED));
+            assert_eq!(settle(&mut mesh), Some(1));
+        }
+        let (mut view, mut own) = (topology(1, &mesh.ids(), &[2].into()), member(1));
+        own.set_role(Role::new(false, Some(Standby::Unreachable), 0));
+        view.record = own.encode().into();
+        mesh.input(1, Input::Topology(view));
+        assert_eq!(holders(&mut mesh).contains(&1), candidates == 1);
+    }
 }

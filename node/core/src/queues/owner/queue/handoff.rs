@@ -82,7 +82,8 @@ impl Handoff {
         let (to, now, mut patience) = (context.owner_of(copy.name()), context.now, REPEAT_AFTER);
         match &mut self.phase {
             Phase::Moving(transfer) if transfer.to == to => {
-                if context.outbox.is_handing_off(to) {
+                // No ack can reach an unreachable node, so a repetition would gain nothing.
+                if context.outbox.is_handing_off(to) || context.mesh.is_unreachable() {
                     transfer.progress_at = now;
                 }
                 if now < transfer.progress_at + transfer.patience {
