@@ -1,5 +1,6 @@
 //! What operators remove stays removed.
 
+use zmesh_core::mesh::Time;
 use zmesh_core::queues::{Operated, Operation};
 
 use super::{Jobs, QUEUE};
@@ -107,4 +108,35 @@ fn single_dead_letters_are_retried_or_discarded() {
         (jobs.counts().iter().sum::<usize>(), jobs.counts()[3]),
         (5, 0)
     );
+}
+
+#[test]
+fn a_retried_task_that_is_rejected_again_stays_dead_when_an_older_copy_returns() {
+    let mut jobs = Jobs::new();
+    let reject = |jobs: &mut Jobs, why| {
+        let worker = jobs.worker(jobs.third, "1");
+        jobs.pass(3);
+        let id = jobs.ids(worker).remove(0);
+        jobs.send(worker, &["$zmesh.reject", &id, why]);
+        jobs.close(worker);
+    };
+    jobs.push(QUEUE, &["bad"]);
+    reject(&mut jobs, "first");
+    let owner = jobs.owner;
+    jobs.mesh
+        .at(owner, |it, now| it.retry_dead(&QUEUE.into(), now));
+    jobs.mesh.carry_all();
+    for other in [jobs.replica, jobs.third] {
+        jobs.mesh.separated.extend([(owner, other), (other, owner)]);
+        jobs.mesh.misreport_until(other, owner, Time::MAX);
+    }
+    reject(&mut jobs, "second");
+    jobs.mesh.separated.clear();
+    jobs.mesh.correct();
+    jobs.pass(5);
+    let dead = jobs.mesh.nodes[&owner]
+        .queues()
+        .dead_tasks(QUEUE.as_bytes(), 9);
+    assert_eq!(jobs.counts(), [0, 0, 0, 1]);
+    assert!(format!("{dead:?}").contains("second"), "{dead:?}");
 }

@@ -47,6 +47,11 @@ pub(super) fn merge_piece(
         }
         arrived.push(task);
     }
+    let reasons = piece.notes.iter().filter(|(id, note)| {
+        matches!(note, Note::Reason(_))
+            && copy.store().state(*id).is_some_and(|it| it != State::Dead)
+    });
+    let reasons = Vec::from_iter(reasons.cloned());
     // This copy knows more about the tasks that it has, but not which marks the other has used.
     let store = copy.store();
     piece.notes.retain(|(id, note)| match note {
@@ -64,6 +69,11 @@ pub(super) fn merge_piece(
             task,
             holders.get(&task.id).copied(),
         );
+    }
+    for (id, reason) in reasons {
+        if copy.store().state(id) == Some(State::Dead) {
+            copy.note(context, id, reason);
+        }
     }
     keys.extend(copy.content().keys_of(arrived.iter().map(|it| it.id)));
     deduplicate(context, copy, keys);
@@ -130,11 +140,12 @@ fn take_over(
         copy.note_progress(context, id, None);
     }
     let reserved = reservation(copy.store(), id, FailureKind::Unlucky, context.now);
+    // Both copies have the same retries by now. Older nodes count none, so beside them, a task with
+    // a failure may be a dead letter that was retried.
+    let may_be_retried = failures(attempt) > 0 && !context.mesh.all_speak_12();
+    let is_running = matches!(state, State::Given(..) | State::Reserved(..));
     let next = match (state, theirs.standing) {
-        // With a failure, it may be a dead letter that was put back into the queue.
-        (State::Uncommitted | State::Ready, Standing::Dead) if failures(attempt) == 0 => {
-            State::Dead
-        }
+        (_, Standing::Dead) if !is_running && !may_be_retried => State::Dead,
         (State::Uncommitted, _) if holder.is_some() => State::Given(holder, context.now),
         (State::Uncommitted, Standing::Given) if !has_failed => {
             reserved.unwrap_or(State::Given(None, context.now))
