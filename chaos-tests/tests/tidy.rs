@@ -39,8 +39,8 @@ const ARROWS: [(&str, &[&str]); 6] = [
 const LAYERS: [(&str, &str); 2] = [
     (
         "node/core/src/",
-        "text memory mesh stats names settings wire disk output command workers peers pubsub \
-         values queues services rules core life dialing lib",
+        "text memory mesh stats names settings wire disk output command workers peers copies \
+         pubsub values queues services rules core life dialing lib",
     ),
     (
         "node/src/",

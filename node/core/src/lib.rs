@@ -10,11 +10,13 @@
 //! 2. What enters and leaves: [`wire`] for other nodes, [`disk`] and [`output`] for
 //!    the driver, [`command`] and [`workers`] for clients.
 //! 3. `peers`: the other processes, and the sessions that carry the messages of all patterns.
+//!    `copies`: what the copies of queues and values share.
 //! 4. The patterns: [`pubsub`], [`values`], [`queues`] and [`services`].
 //! 5. [`rules`] merges the settings of all members, and [`core`] combines everything.
 //! 6. [`life`] joins and drains a core, and [`dialing`] chooses its links.
 
 pub mod command;
+mod copies;
 pub mod core;
 pub mod dialing;
 pub mod disk;

@@ -51,6 +51,12 @@ impl Mesh {
         self.has_own_disk && self.all_speak_12() && lacks_disks()
     }
 
+    /// Whether this node is in the ring, and has not announced that it goes.
+    pub(crate) fn stays_owner(&self) -> bool {
+        let is_ready = self.record.as_ref().is_some_and(|it| it.in_view());
+        is_ready && !self.is_leaving && self.ring.members().any(|it| it == self.me)
+    }
+
     fn stays(&self, node: Instance) -> bool {
         match node == self.me {
             true => !self.is_leaving,

@@ -20,6 +20,7 @@ pub(super) use self::notes::{TaskNotes, millis_until};
 pub(super) use self::store::Store;
 pub(super) use self::task::{OVERHEAD_BYTES, Order, State, Task};
 use super::context::Context;
+use crate::copies::MOST_KEYS;
 use crate::mesh::Time;
 use crate::wire::queues::{
     Change, Entry, MessageId, Note, Piece, ReportedTask, Standing, TaskId, batches,
@@ -27,9 +28,6 @@ use crate::wire::queues::{
 
 /// How many ranges of finished ids all copies of a node keep. Each takes about 32 bytes.
 const MAX_RANGES: usize = 1_000_000;
-
-/// How many message ids they keep.
-const MAX_MESSAGE_IDS: usize = 1_000_000;
 
 /// Estimated memory of a message id.
 const MESSAGE_ID_BYTES: usize = 100;
@@ -213,7 +211,7 @@ pub(super) fn forget_old(context: &mut Context, mut copies: Vec<(&Bytes, Ids<'_>
     }
     let ranges = fair_share(copies.iter().map(|it| it.1.finished.len()), MAX_RANGES);
     let ids = copies.iter().map(|it| it.1.messages.len());
-    let ids = fair_share(ids, MAX_MESSAGE_IDS);
+    let ids = fair_share(ids, MOST_KEYS);
     for (queue, copy) in copies {
         if let Some(excess @ 1..) = copy.finished.len().checked_sub(ranges) {
             context.note_forgotten(queue, copy.finished.forget_oldest(excess, now));
@@ -264,7 +262,7 @@ mod tests {
         forget_old(&mut context, all.map(|it| (&name, it.ids())).collect());
         let sizes = copies.each_ref();
         let sizes = sizes.map(|it| (it.finished.len(), it.deduplication.len()));
-        assert_eq!(sizes, [(10, 10), (MAX_RANGES - 10, MAX_MESSAGE_IDS - 10)]);
+        assert_eq!(sizes, [(10, 10), (MAX_RANGES - 10, MOST_KEYS - 10)]);
         assert!(!copies[1].has_message(10, task(1)) && copies[1].has_message(11, task(1)));
     }
 }

@@ -3,18 +3,14 @@
 //! Each node remembers what it delivered itself. So deduplication does not depend on the other
 //! nodes on a message's way, which can die.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::HashSet;
 
 use foldhash::fast::FixedState;
 
+pub(crate) use crate::copies::REMEMBERED;
+use crate::copies::{KeyOrder, MOST_KEYS};
 use crate::memory::Shrink;
 use crate::mesh::Time;
-
-/// How long a delivered message is remembered.
-pub(crate) const REMEMBERED: Time = Time::from_secs(120);
-
-/// How many messages are remembered at most.
-const MOST_REMEMBERED: usize = 1_000_000;
 
 /// The keys of restricted clients end with these bits.
 pub(crate) const RESTRICTED_KEY: u128 = 0xffff;
@@ -23,36 +19,35 @@ pub(crate) const RESTRICTED_KEY: u128 = 0xffff;
 #[derive(Debug, Default)]
 pub(crate) struct Delivered {
     keys: HashSet<u128, FixedState>,
-    /// The keys in the order of their arrival: of other clients, and of restricted ones.
-    order: [VecDeque<(Time, u128)>; 2],
+    /// The keys in the order of their expiry: of other clients, and of restricted ones.
+    order: [KeyOrder<u128>; 2],
 }
 
 impl Delivered {
     /// Whether a message was not delivered before. Remembers it.
     pub(crate) fn is_new(&mut self, key: u128, now: Time) -> bool {
         for class in 0..2 {
-            let is_old = |it: &(Time, u128)| now.saturating_sub(it.0) >= REMEMBERED;
-            while self.order[class].front().is_some_and(is_old) {
-                self.forget_oldest(class);
-            }
+            while self.forget_oldest(class, now) {}
         }
-        if self.keys.len() >= MOST_REMEMBERED {
-            self.forget_oldest(usize::from(self.order[1].len() > MOST_REMEMBERED / 2));
+        if self.keys.len() >= MOST_KEYS {
+            self.forget_oldest(usize::from(self.order[1].len() > MOST_KEYS / 2), Time::MAX);
         }
         let new = self.keys.insert(key);
         if new {
             let is_restricted = key & RESTRICTED_KEY == RESTRICTED_KEY;
-            self.order[usize::from(is_restricted)].push_back((now, key));
+            self.order[usize::from(is_restricted)].push(now + REMEMBERED, key);
         }
         new
     }
 
-    fn forget_oldest(&mut self, class: usize) {
-        if let Some((_, oldest)) = self.order[class].pop_front() {
-            self.keys.remove(&oldest);
-            self.order[class].shrink();
-            self.keys.shrink();
-        }
+    /// Returns `false` if no key expires by this time.
+    fn forget_oldest(&mut self, class: usize, until: Time) -> bool {
+        let Some((_, oldest)) = self.order[class].pop(until) else {
+            return false;
+        };
+        self.keys.remove(&oldest);
+        self.keys.shrink();
+        true
     }
 }
 
@@ -73,7 +68,7 @@ mod tests {
     fn restricted_clients_do_not_displace_the_ids_of_others() {
         let mut delivered = Delivered::default();
         assert!(delivered.is_new(1, Time::ZERO));
-        for number in 0..=MOST_REMEMBERED as u128 {
+        for number in 0..=MOST_KEYS as u128 {
             assert!(delivered.is_new(number << 16 | RESTRICTED_KEY, Time::ZERO));
         }
         assert!(!delivered.is_new(1, Time::ZERO));
@@ -82,7 +77,7 @@ mod tests {
     #[test]
     fn only_the_newest_million_messages_are_remembered() {
         let mut delivered = Delivered::default();
-        let all = 0..=MOST_REMEMBERED as u128;
+        let all = 0..=MOST_KEYS as u128;
         all.clone()
             .for_each(|key| assert!(delivered.is_new(key, Time::ZERO)));
         assert!(!delivered.is_new(*all.end(), Time::ZERO));

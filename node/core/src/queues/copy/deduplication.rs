@@ -2,17 +2,20 @@
 //! created count as one entry: a copy keeps one of them, and all are finished when any is done.
 //!
 //! A task belongs to an id only if it is listed here, not because its body has this id. After two
-//! minutes, a publisher may use the id for another message.
+//! minutes, a publisher may use the id for another message. Unlike those of values, these ids also
+//! expire during a network partition: a forgotten id causes a marked duplicate, but an old one that
+//! is taken for a new one would lose a task.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
 use foldhash::fast::FixedState;
 use smallvec::SmallVec;
 use zmesh_zmtp::frames::frames;
 
+use crate::copies::{KeyOrder, REMEMBERED};
 use crate::memory::Shrink;
 use crate::mesh::Time;
-use crate::pubsub::{Mark, REMEMBERED, marked};
+use crate::pubsub::{Mark, marked};
 use crate::wire::queues::{MessageId, TaskId};
 
 /// How many tasks one id lists. It gets another one only if the queue lacks the first, as on the
@@ -24,7 +27,7 @@ const MAX_TASKS: usize = 64;
 pub(in crate::queues) struct Deduplication {
     ids: HashMap<u128, Tasks, FixedState>,
     keys: HashMap<TaskId, u128, FixedState>,
-    by_expiry: BTreeSet<(Time, u128)>,
+    by_expiry: KeyOrder<u128>,
 }
 
 #[derive(Debug, Default)]
@@ -92,7 +95,7 @@ impl Deduplication {
             return;
         }
         let id = self.ids.entry(other.key).or_insert_with(|| {
-            self.by_expiry.insert((now + left, other.key));
+            self.by_expiry.push(now + left, other.key);
             Tasks {
                 expires_at: now + left,
                 ..Tasks::default()
@@ -117,10 +120,10 @@ impl Deduplication {
         })
     }
 
-    /// All ids, oldest first.
+    /// All ids.
     pub(super) fn export(&self, now: Time) -> impl Iterator<Item = MessageId> {
         let keys = self.by_expiry.iter();
-        keys.filter_map(move |(_, key)| self.get(*key, now))
+        keys.filter_map(move |key| self.get(key, now))
     }
 
     /// The message id of a task that moves to another queue, where it is the task `new`.
@@ -139,14 +142,16 @@ impl Deduplication {
 
     /// Forgets the ids whose time is over.
     pub(in crate::queues) fn expire(&mut self, now: Time) {
-        while self.by_expiry.first().is_some_and(|(at, _)| *at <= now) {
-            self.forget_oldest(1);
-        }
+        self.forget(usize::MAX, now);
     }
 
     /// Forgets this many ids.
     pub(super) fn forget_oldest(&mut self, count: usize) {
-        for (_, key) in std::iter::from_fn(|| self.by_expiry.pop_first()).take(count) {
+        self.forget(count, Time::MAX);
+    }
+
+    fn forget(&mut self, count: usize, until: Time) {
+        for (_, key) in std::iter::from_fn(|| self.by_expiry.pop(until)).take(count) {
             for task in self.ids.remove(&key).unwrap_or_default().tasks {
                 self.keys.remove(&task);
             }

@@ -3,9 +3,8 @@
 //! Only tasks that are not finished separate the ranges, so there are few. Forgetting ids can cause
 //! a duplicate, but never a loss.
 
-use std::collections::BTreeMap;
-
-use crate::mesh::Time;
+use crate::copies::Ids;
+use crate::mesh::{Instance, Time};
 use crate::wire::queues::{FinishedIds, TaskId};
 
 /// The ids of an origin are remembered for this long after its last task was done.
@@ -14,76 +13,56 @@ const REMEMBERED: Time = Time::from_secs(7 * 24 * 3600);
 /// How many ranges one message to another node contains at most.
 const BATCH: usize = 16_384;
 
-/// Finished ids, as ranges for each origin.
+/// Finished ids. Their times are those of their expiry, because they can be older than this process.
 #[derive(Debug, Default)]
-pub(in crate::queues) struct Finished {
-    origins: BTreeMap<u64, Numbers>,
-}
-
-#[derive(Debug, Default)]
-struct Numbers {
-    /// The first and the last number of each range. No two ranges touch.
-    ranges: BTreeMap<u64, u64>,
-    expires_at: Time,
-}
+pub(in crate::queues) struct Finished(Ids);
 
 impl Finished {
     pub(in crate::queues) fn is_empty(&self) -> bool {
-        self.origins.is_empty()
+        self.0.len() == 0
     }
 
     /// The number of ranges.
     pub(in crate::queues) fn len(&self) -> usize {
-        self.origins.values().map(|it| it.ranges.len()).sum()
+        self.0.len()
     }
 
     pub(in crate::queues) fn contains(&self, id: TaskId) -> bool {
-        let numbers = self.origins.get(&id.origin);
-        let range = numbers.and_then(|it| it.ranges.range(..=id.number).next_back());
-        range.is_some_and(|(_, last)| id.number <= *last)
+        self.0.contains((Instance(id.origin), id.number))
     }
 
     /// A task is done now. It stands for the numbers from `first` to its own.
     pub(in crate::queues) fn insert(&mut self, first: u64, id: TaskId, now: Time) {
-        let numbers = self.origins.entry(id.origin).or_default();
-        numbers.expires_at = now + REMEMBERED;
-        numbers.insert(first, id.number);
+        let origin = Instance(id.origin);
+        self.0.insert(origin, first..=id.number, now + REMEMBERED);
     }
 
     /// Adds the ids from another copy. Moving does not make them younger.
     pub(in crate::queues) fn merge(&mut self, other: &FinishedIds, now: Time) {
         let expires_at = now + REMEMBERED.saturating_sub(Time::from_millis(other.age_ms));
-        for (first, last) in other.ranges.iter().filter(|(first, last)| first <= last) {
-            let numbers = self.origins.entry(other.origin).or_default();
-            numbers.expires_at = numbers.expires_at.max(expires_at);
-            numbers.insert(*first, *last);
+        for (first, last) in &other.ranges {
+            self.0
+                .insert(Instance(other.origin), *first..=*last, expires_at);
         }
     }
 
     /// How long ago the last task was done.
     pub(in crate::queues) fn age(&self, now: Time) -> Option<Time> {
-        self.origins.values().map(|it| it.age(now)).min()
+        self.0.newest().map(|it| age(it, now))
     }
 
     /// All ids, in lists of moderate size.
     pub(in crate::queues) fn export(&self, now: Time) -> Vec<Vec<FinishedIds>> {
-        let (mut lists, mut count) = (Vec::<Vec<FinishedIds>>::new(), BATCH);
-        for (origin, numbers) in &self.origins {
-            let ranges: Vec<(u64, u64)> = numbers.ranges.clone().into_iter().collect();
-            for ranges in ranges.chunks(BATCH) {
-                let ids = FinishedIds {
-                    origin: *origin,
-                    age_ms: numbers.age(now).as_millis() as u64,
-                    ranges: ranges.to_vec(),
-                };
-                count += ranges.len();
-                match lists.last_mut() {
-                    Some(list) if count <= BATCH => list.push(ids),
-                    _ => {
-                        lists.push(vec![ids]);
-                        count = ranges.len();
-                    }
-                }
+        let mut lists = vec![Vec::<FinishedIds>::new(); self.len().div_ceil(BATCH)];
+        for (index, (Instance(origin), range, expires_at)) in self.0.iter().enumerate() {
+            let (list, range) = (&mut lists[index / BATCH], range.into_inner());
+            match list.last_mut() {
+                Some(ids) if ids.origin == origin => ids.ranges.push(range),
+                _ => list.push(FinishedIds {
+                    origin,
+                    age_ms: age(expires_at, now).as_millis() as u64,
+                    ranges: vec![range],
+                }),
             }
         }
         lists
@@ -91,47 +70,19 @@ impl Finished {
 
     /// Forgets the origins whose time is over. Returns their age, if there are any.
     pub(super) fn expire(&mut self, now: Time) -> Option<Time> {
-        let before = self.origins.len();
-        self.origins.retain(|_, it| now < it.expires_at);
-        (self.origins.len() < before).then_some(REMEMBERED)
+        let before = self.len();
+        self.0.forget_until(now);
+        (self.len() < before).then_some(REMEMBERED)
     }
 
-    /// Forgets this many ranges: the lowest ones of the origins that have been idle longest.
-    /// Returns the least age of these origins.
-    pub(super) fn forget_oldest(&mut self, mut count: usize, now: Time) -> Time {
-        let mut age = REMEMBERED;
-        let mut origins: Vec<&mut Numbers> = self.origins.values_mut().collect();
-        origins.sort_by_key(|it| it.expires_at);
-        for numbers in origins {
-            while count > 0 && numbers.ranges.pop_first().is_some() {
-                (count, age) = (count - 1, numbers.age(now));
-            }
-        }
-        self.origins.retain(|_, it| !it.ranges.is_empty());
-        age
+    /// Forgets this many ranges. Returns their least age.
+    pub(super) fn forget_oldest(&mut self, count: usize, now: Time) -> Time {
+        age(self.0.forget_oldest(count), now)
     }
 }
 
-impl Numbers {
-    fn age(&self, now: Time) -> Time {
-        REMEMBERED.saturating_sub(self.expires_at.saturating_sub(now))
-    }
-
-    fn insert(&mut self, first: u64, mut last: u64) {
-        let touches = |end: u64| first <= end.saturating_add(1);
-        while let Some((start, end)) = self.ranges.range_mut(..=last.saturating_add(1)).next_back()
-            && touches(*end)
-        {
-            last = last.max(*end);
-            if *start <= first {
-                *end = last;
-                return;
-            }
-            let start = *start;
-            self.ranges.remove(&start);
-        }
-        self.ranges.insert(first, last);
-    }
+fn age(expires_at: Time, now: Time) -> Time {
+    REMEMBERED.saturating_sub(expires_at.saturating_sub(now))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 
 use super::rows;
+use crate::copies::SyncBarrier;
 use crate::disk::{QueueRows, RecentIds, Rows};
 use crate::mesh::{Instance, Mesh, Time};
 use crate::queues::context::Acks;
@@ -22,13 +23,11 @@ const RANGES_PER_ROW: usize = 256;
 
 /// The journal of a node with a disk.
 ///
-/// **Invariant:** each change after `synced` is in `next` or `writing`. An ack stays with the batch
+/// **Invariant:** each change after `synced` is in one of the `batches`. An ack stays with the batch
 /// that has its change, and only leaves when that is synced.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Journal {
-    /// The changes for the next batch, and those of the batch that is being written.
-    next: Unsynced,
-    writing: Unsynced,
+    batches: SyncBarrier<Unsynced>,
     /// The disk has all changes up to this sequence number.
     synced: u64,
     /// How many rows of finished ids each queue has on the disk.
@@ -71,7 +70,7 @@ impl Journal {
 
     /// Whether there are changes for the disk, and if so, whether someone waits for them.
     pub(super) fn unsynced(&self) -> Option<bool> {
-        let next = &self.next;
+        let next = self.batches.next();
         let has_changes = next.is_urgent || !next.queues.is_empty() || !next.acks.is_empty();
         has_changes.then_some(next.is_urgent)
     }
@@ -87,7 +86,7 @@ impl Journal {
         if self.is_restoring && matches!(change, Change::Merge(_)) {
             return;
         }
-        self.next.is_urgent |= match change {
+        self.batches.next_mut().is_urgent |= match change {
             Change::Merge(piece) => !piece.tasks.is_empty() || piece.notes.is_empty(),
             Change::Seen(_) | Change::Forget => true,
             _ => false,
@@ -126,21 +125,21 @@ impl Journal {
 
     /// Someone waits for this change of a queue, so its batch is urgent.
     pub(in crate::queues) fn hurry(&mut self, queue: &Bytes, change: u64) {
-        if change > self.synced.max(self.writing.seq) {
+        if change > self.synced.max(self.batches.writing().seq) {
             self.queue(queue);
-            self.next.is_urgent = true;
+            self.batches.next_mut().is_urgent = true;
         }
     }
 
     /// Keeps an ack for an owner until the changes so far are synced.
     pub(in crate::queues) fn defer_ack(&mut self, key: (Instance, Bytes), seq: u64) {
-        self.next.acks.insert(key, seq);
+        self.batches.next_mut().acks.insert(key, seq);
     }
 
     /// Drops the acks for nodes that have gone.
     pub(in crate::queues) fn keep_nodes(&mut self, mesh: &Mesh) {
         let live = mesh.live();
-        for unsynced in [&mut self.next, &mut self.writing] {
+        for unsynced in self.batches.both_mut() {
             unsynced.acks.retain(|(node, _), _| live.contains(node));
         }
     }
@@ -167,7 +166,7 @@ impl Journal {
         recent: &mut RecentIds,
         now: Time,
     ) {
-        let mut next = std::mem::take(&mut self.next);
+        let mut next = std::mem::take(self.batches.next_mut());
         next.seq = seq;
         for (queue, changed) in &mut next.queues {
             let mut changed = std::mem::take(changed);
@@ -193,7 +192,8 @@ impl Journal {
                 .extend((!ids.is_empty()).then(|| (queue.clone(), ids)));
             batch.queues.insert(queue.clone(), rows);
         }
-        self.writing = next;
+        *self.batches.next_mut() = next;
+        self.batches.note_batch();
     }
 
     /// Adds a row with the new finished ids of a queue, or one with all that replaces the others.
@@ -231,13 +231,17 @@ impl Journal {
     pub(in crate::queues) fn handle_synced(
         &mut self,
     ) -> (Acks, impl Iterator<Item = Bytes> + use<>) {
-        let written = std::mem::take(&mut self.writing);
+        let written = self.batches.take_synced();
         self.synced = written.seq;
         (written.acks, written.queues.into_keys())
     }
 
     fn queue(&mut self, queue: &Bytes) -> &mut Changed {
-        self.next.queues.entry(queue.clone()).or_default()
+        self.batches
+            .next_mut()
+            .queues
+            .entry(queue.clone())
+            .or_default()
     }
 }
 

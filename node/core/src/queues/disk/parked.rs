@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::Journal;
+use crate::copies::Parking;
 use crate::mesh::{Mesh, Time};
 use crate::queues::copy::{Deduplication, Finished, QueueCopy, Store};
 use crate::wire::queues::{Change, FinishedIds, TaskId};
@@ -22,9 +23,7 @@ const ASK_EVERY: Time = Time::from_secs(10);
 pub(in crate::queues) struct Parked {
     /// The tasks with their message ids. Without these, a resend would be a second task.
     queues: BTreeMap<Bytes, QueueCopy>,
-    /// An owner has asked for it. Its view of the members can be ahead of this node's.
-    is_required: bool,
-    ask_at: Time,
+    parking: Parking,
 }
 
 impl Parked {
@@ -38,12 +37,12 @@ impl Parked {
 
     /// An owner asks this node to park what it hands off.
     pub(in crate::queues) fn require(&mut self) {
-        self.is_required = true;
+        self.parking.require();
     }
 
     /// Whether tasks that leave this node must be parked.
     pub(in crate::queues) fn is_needed(&self, mesh: &Mesh) -> bool {
-        self.is_required || mesh.parks()
+        self.parking.is_needed(mesh)
     }
 
     pub(in crate::queues) fn add(
@@ -59,10 +58,9 @@ impl Parked {
 
     /// Returns the queues whose owners are asked for their finished ids now.
     pub(in crate::queues) fn check(&mut self, now: Time) -> Vec<Bytes> {
-        if now < self.ask_at {
+        if !self.parking.take_ask_due(ASK_EVERY, now) {
             return Vec::new();
         }
-        self.ask_at = now + ASK_EVERY;
         for parked in self.queues.values_mut() {
             parked.deduplication.expire(now);
         }
@@ -100,6 +98,7 @@ impl Parked {
         mesh: &Mesh,
         has_node_gone: bool,
     ) -> BTreeMap<Bytes, QueueCopy> {
+        self.parking.handle_mesh(mesh);
         let is_due = || mesh.all_speak_12() && (has_node_gone || !self.is_needed(mesh));
         match !self.is_empty() && is_due() {
             true => std::mem::take(&mut self.queues),

@@ -1,0 +1,34 @@
+//! Whether this node must keep on its disk what it has handed off: see `Mesh::parks`.
+
+use crate::mesh::{Mesh, Time};
+
+/// Invariant: an owner's request to park holds until this node is in the ring again.
+#[derive(Debug, Default)]
+pub(crate) struct Parking {
+    /// An owner has asked for it. Its view of the members can be ahead of this node's.
+    is_required: bool,
+    ask_at: Time,
+}
+
+impl Parking {
+    pub(crate) fn require(&mut self) {
+        self.is_required = true;
+    }
+
+    pub(crate) fn handle_mesh(&mut self, mesh: &Mesh) {
+        self.is_required = self.is_required && !mesh.stays_owner();
+    }
+
+    pub(crate) fn is_needed(&self, mesh: &Mesh) -> bool {
+        self.is_required || mesh.parks()
+    }
+
+    /// Whether to ask the owners now which parked entries are finished.
+    pub(crate) fn take_ask_due(&mut self, every: Time, now: Time) -> bool {
+        let is_due = now >= self.ask_at;
+        if is_due {
+            self.ask_at = now + every;
+        }
+        is_due
+    }
+}

@@ -1,0 +1,87 @@
+//! A set of numbers, stored as ranges.
+
+use std::collections::BTreeMap;
+
+/// The first and the last number of each range.
+///
+/// Invariant: no two ranges touch, and there are lower ones only below a highest one.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Ranges {
+    /// Most sets have one range, and most changes extend the highest. Neither needs the tree.
+    highest: Option<(u64, u64)>,
+    lower: BTreeMap<u64, u64>,
+}
+
+impl Ranges {
+    pub(super) fn len(&self) -> usize {
+        self.lower.len() + usize::from(self.highest.is_some())
+    }
+
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = (u64, u64)> {
+        let lower = self.lower.iter().map(|(first, last)| (*first, *last));
+        lower.chain(self.highest)
+    }
+
+    /// The highest range that contains any of these numbers.
+    pub(super) fn overlap(&self, first: u64, last: u64) -> Option<(u64, u64)> {
+        let lower = || {
+            self.lower
+                .range(..=last)
+                .next_back()
+                .map(|it| (*it.0, *it.1))
+        };
+        let range = self.highest.filter(|it| it.0 <= last).or_else(lower);
+        range.filter(|it| first <= it.1)
+    }
+
+    /// Returns whether any of the numbers is new.
+    pub(super) fn insert(&mut self, first: u64, mut last: u64) -> bool {
+        while let Some((start, end)) = self.overlap(first.saturating_sub(1), last.saturating_add(1))
+        {
+            if start <= first {
+                self.put(start, last.max(end));
+                return last > end;
+            }
+            last = last.max(end);
+            self.take(start);
+        }
+        self.put(first, last);
+        true
+    }
+
+    pub(super) fn remove(&mut self, number: u64) {
+        let Some((first, last)) = self.overlap(number, number) else {
+            return;
+        };
+        self.take(first);
+        if first < number {
+            self.put(first, number - 1);
+        }
+        if number < last {
+            self.put(number + 1, last);
+        }
+    }
+
+    pub(super) fn pop_lowest(&mut self) -> Option<(u64, u64)> {
+        self.lower.pop_first().or_else(|| self.highest.take())
+    }
+
+    /// Adds a range, or replaces the one with the same first number.
+    fn put(&mut self, first: u64, last: u64) {
+        let lower = match self.highest {
+            Some((start, _)) if first < start => Some((first, last)),
+            _ => self
+                .highest
+                .replace((first, last))
+                .filter(|it| it.0 < first),
+        };
+        self.lower.extend(lower);
+    }
+
+    fn take(&mut self, first: u64) {
+        match self.highest {
+            Some((start, _)) if start == first => self.highest = self.lower.pop_last(),
+            _ => drop(self.lower.remove(&first)),
+        }
+    }
+}
