@@ -328,7 +328,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "cluster {{ $labels.cluster }}: messages that groups did not get: {{ $value | humanize }}"
-          description: "A group's queue was full, or the group had no member for 30 s. The messages were dropped within the last 5 minutes. Start more members: `zmesh queues` shows the groups as `$group.GROUP PREFIX`."
+          description: "A group's queue was full, or the group had no member for too long. The messages were dropped within the last 5 minutes. Start more members: `zmesh queues` shows the groups as `$group.GROUP PREFIX`."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshgroupdrops'
       # A single node has no other node for a replica.
       - alert: ZmeshQueueWithoutCopy

@@ -163,7 +163,9 @@ impl NodeConfig {
         }
         let rules = (services, work_queues);
         let common = (&self.cluster, limits, queues, rules);
-        let hash = blake3::hash(format!("{common:?}").as_bytes());
+        // Released nodes lack these fields.
+        let text = format!("{common:?}").replace(", absence: None", "");
+        let hash = blake3::hash(text.replace(", is_protected: false", "").as_bytes());
         let mut first = [0; 8];
         first.copy_from_slice(&hash.as_bytes()[..8]);
         u64::from_be_bytes(first)

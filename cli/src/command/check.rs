@@ -6,6 +6,7 @@ mod findings;
 mod format;
 mod members;
 mod queues;
+mod values;
 
 use std::thread;
 use std::time::Duration;

@@ -19,7 +19,10 @@ const FORM: &str = "must be PREFIX=ORDER or PREFIX=keep=N[:keep-for=TIME], such 
                     STATE.=keep=1";
 
 /// Keys of a table in the file.
-const KEYS: [&str; 4] = ["prefix", "order", "keep", "keep-for"];
+const KEYS: [&str; 5] = ["prefix", "order", "keep", "keep-for", "when-full"];
+
+/// The values of `when-full`, each with whether it protects the topics.
+const WHEN_FULL: [(&str, bool); 2] = [("evict", false), ("refuse", true)];
 
 const KEEP_FOR: RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_secs(366 * 24 * 3600);
@@ -51,6 +54,7 @@ pub(super) fn show(rules: &[TopicRule]) -> Vec<Vec<(&'static str, String)>> {
             (!keeps).then(|| rule.order.name().to_string()),
             keeps.then(|| rule.keep.to_string()),
             rule.keep_for.map(units::show_duration),
+            rule.is_protected.then(|| "refuse".into()),
         ];
         let keys = KEYS.into_iter().zip(values);
         keys.filter_map(|(key, value)| Some((key, value?)))
@@ -69,6 +73,7 @@ pub(super) fn of_tables(tables: &[(usize, &DeTable<'_>)]) -> Result<Vec<TopicRul
             order: table.read("order", |it| it.choice(&TopicOrder::ALL))?,
             keep: table.read("keep", read_keep)?,
             keep_for: table.read("keep-for", |it| it.duration(KEEP_FOR))?,
+            is_protected: table.read("when-full", |it| it.choice(&WHEN_FULL))?,
         };
         let rule = values.rule(prefix);
         rules.push(rule.map_err(|refusal| (*at, refusal))?);
@@ -83,6 +88,7 @@ struct Values {
     order: Option<TopicOrder>,
     keep: Option<u32>,
     keep_for: Option<Duration>,
+    is_protected: Option<bool>,
 }
 
 impl Values {
@@ -98,6 +104,9 @@ impl Values {
         if keep == 0 && self.keep_for.is_some() {
             return Err("keep-for needs keep, the number of messages".into());
         }
+        if keep == 0 && self.is_protected.is_some() {
+            return Err("when-full needs keep, the number of messages".into());
+        }
         Ok(TopicRule {
             prefix,
             order: match keep {
@@ -106,6 +115,7 @@ impl Values {
             },
             keep,
             keep_for: self.keep_for,
+            is_protected: self.is_protected == Some(true),
         })
     }
 
@@ -124,6 +134,9 @@ impl Values {
                 Some(("keep-for", time)) => {
                     let time = Given::Text(time.into()).duration(KEEP_FOR);
                     values.keep_for = Some(time?);
+                }
+                Some(("when-full", what)) => {
+                    values.is_protected = Some(Given::Text(what.into()).choice(&WHEN_FULL)?);
                 }
                 Some(_) => return Err(FORM.into()),
             }

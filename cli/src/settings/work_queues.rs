@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use zmesh_core::names::groups::ABSENCE;
 use zmesh_node::settings::{MAX_TASK_TIME, WorkQueueRule};
 
 use super::given::{Given, Refusal};
@@ -10,6 +11,7 @@ use super::named::Named;
 use super::units;
 
 const TIMES: RangeInclusive<Duration> = Duration::from_millis(100)..=MAX_TASK_TIME;
+const ABSENCES: RangeInclusive<Duration> = ABSENCE..=MAX_TASK_TIME;
 const ATTEMPTS: RangeInclusive<u64> = 1..=100;
 const TASKS: RangeInclusive<u64> = 1..=100_000_000;
 const SIZES: RangeInclusive<u64> = 1 << 10..=64 << 30;
@@ -19,7 +21,8 @@ impl Named for WorkQueueRule {
     const THING: &'static str = "a work queue";
     const EXAMPLE: &'static str = "thumbs:time=2m:attempts=3";
     const SUBJECTS: &'static [&'static str] = &["name", "prefix", "group"];
-    const KEYS: &'static [&'static str] = &["time", "attempts", "tasks", "size", "pull-port"];
+    const KEYS: &'static [&'static str] =
+        &["time", "attempts", "tasks", "size", "pull-port", "absence"];
 
     fn of_file(given: &Given) -> Option<&Vec<Self>> {
         match given {
@@ -47,6 +50,7 @@ impl Named for WorkQueueRule {
             "tasks" => given.number(TASKS).map(|it| self.tasks = Some(it as usize)),
             "size" => given.size(SIZES).map(|it| self.bytes = Some(it)),
             "pull-port" => given.port().map(|it| self.pull_port = Some(it)),
+            "absence" => given.duration(ABSENCES).map(|it| self.absence = Some(it)),
             _ => return None,
         })
     }
@@ -58,6 +62,7 @@ impl Named for WorkQueueRule {
             self.tasks.map(|tasks| tasks.to_string()),
             self.bytes.map(|bytes| units::show_size(bytes as u64)),
             self.pull_port.map(|port| port.to_string()),
+            self.absence.map(units::show_duration),
         ]
     }
 }

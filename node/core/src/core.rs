@@ -22,6 +22,7 @@ mod links;
 mod mesh;
 mod output;
 mod patterns;
+mod protection;
 mod pushing;
 mod rights;
 mod rules;
@@ -82,7 +83,12 @@ impl Core {
         let (mesh, outputs) = (Mesh::new(me), VecDeque::new());
         Self {
             patterns: Patterns::new(me, limits, now),
-            context: Context { mesh, now, outputs },
+            context: Context {
+                mesh,
+                protection: Default::default(),
+                now,
+                outputs,
+            },
             rules: MeshRules::new(me),
             clients: Clients::default(),
             candidacies: Candidacies::default(),
@@ -116,6 +122,11 @@ impl Core {
         &self.patterns.kept
     }
 
+    /// How many messages were refused because values with `when-full = refuse` fill a node.
+    pub fn refused_values(&self) -> u64 {
+        self.context.protection.refused()
+    }
+
     /// The rules of all members, read-only.
     pub fn rules(&self) -> &MeshRules {
         &self.rules
@@ -138,6 +149,7 @@ impl Core {
             }
             Input::Rules(rules) => self.take_rules(&rules),
             Input::ClientRules(rules) => patterns.handle_client_rules(rules),
+            Input::Memory(limit) => patterns.kept.handle_memory(limit),
             Input::Busy(is_busy) => router.handle_busy(is_busy),
             Input::Event { name, json } => router.handle_event(name, json, now),
             Input::Trace { id, topic } => router.handle_trace(id, topic, now),

@@ -54,6 +54,17 @@ pub enum Output {
     TooManyQueues(Bytes),
     /// Many queues like this one have only got tasks of one frame, and never a worker.
     StrayQueue(Bytes),
+    /// A group without members has lost its backlog.
+    BacklogDropped {
+        /// Its queue.
+        queue: Bytes,
+        /// The number of messages.
+        messages: usize,
+        /// Whether another queue needed the room. Otherwise, its time was over.
+        needs_room: bool,
+    },
+    /// New values have evicted others for the first time.
+    Evicting,
     /// A client has no permission for this name.
     Denied(ClientId, Right, Bytes),
     /// A client's message was dropped for this reason, and its socket type cannot receive an error.

@@ -31,6 +31,7 @@ mod polls;
 mod refusals;
 mod replicas;
 mod replication;
+mod room;
 mod store;
 mod stored;
 mod syncs;
@@ -51,6 +52,7 @@ use self::pages::Fetches;
 use self::pieces::Incoming;
 use self::polls::Polls;
 use self::replicas::Replicas;
+use self::room::Room;
 use crate::mesh::{Instance, Mesh, Time};
 use crate::output::Output;
 use crate::settings::TopicRule;
@@ -76,6 +78,7 @@ pub struct Kept {
     offers: Offers,
     incoming: Incoming,
     fetches: Fetches,
+    room: Room,
     /// Whether the copies on this node's disk have yet to be merged.
     is_restoring: bool,
     has_joined: bool,
@@ -111,6 +114,7 @@ impl Kept {
             offers: Offers::default(),
             incoming: Incoming::default(),
             fetches: Fetches::default(),
+            room: Room::default(),
             is_restoring: false,
             has_joined: false,
             next_tick: None,
@@ -131,6 +135,25 @@ impl Kept {
         self.copies.values_mut().set_shares(shares);
     }
 
+    /// Replaces the prefixes of the topics that are never evicted.
+    pub(crate) fn handle_protected(&mut self, prefixes: Vec<Vec<u8>>) {
+        self.copies.values_mut().set_protected(prefixes);
+    }
+
+    /// Whether these alone fill `kept-size`.
+    pub(crate) fn is_full(&self) -> bool {
+        self.copies.values().is_full()
+    }
+
+    pub(crate) fn handle_memory(&mut self, memory: Option<usize>) {
+        self.room.set_memory(memory);
+    }
+
+    /// The size of the values that this node should have, but lacks the memory for.
+    pub fn skipped_bytes(&self) -> usize {
+        self.room.skipped_bytes()
+    }
+
     /// Sets the time of an input.
     fn enter(&mut self, now: Time) {
         // The core sees a pause only in a gap between two inputs. An overloaded node can also miss
@@ -147,7 +170,8 @@ impl Kept {
             self.handle_polling(self.context.me, message);
         }
         self.owner.flush(&mut self.context, &self.copies);
-        self.context.poll_output()
+        let output = self.context.poll_output();
+        output.or_else(|| self.room.poll_output(&self.copies))
     }
 
     /// When to call [`Kept::handle_timeout`], if ever.
@@ -350,6 +374,7 @@ impl Kept {
         self.offers.check(context, copies);
         self.owner.syncs_mut().check_acks(context, copies);
         self.owner.syncs_mut().send_requests(context, true);
+        self.room.check(context, copies);
         copies.expire(context);
     }
 

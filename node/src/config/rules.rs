@@ -74,6 +74,7 @@ impl From<TopicRule> for settings::TopicRule {
             order: rule.order,
             keep: rule.keep,
             keep_for: rule.keep_for,
+            is_protected: false,
         }
     }
 }
@@ -178,6 +179,7 @@ impl From<WorkQueueRule> for settings::WorkQueueRule {
             tasks: rule.tasks,
             bytes: rule.bytes,
             pull_port: rule.pull_port,
+            absence: None,
         }
     }
 }

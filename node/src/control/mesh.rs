@@ -67,6 +67,7 @@ struct Snapshot {
     topics: Vec<TopicStats>,
     work: WorkSnapshot,
     kept: values::Stats,
+    skipped_bytes: usize,
     disk: Option<report::Disk>,
     endpoints: Vec<report::Endpoint>,
 }
@@ -84,6 +85,7 @@ impl Snapshot {
             topics,
             work: WorkSnapshot::at(hub),
             kept: hub.read(|core| core.kept().stats()),
+            skipped_bytes: hub.read(|core| core.kept().skipped_bytes()),
             disk: hub.disk_report(),
             endpoints: hub.endpoint_reports(),
         }
@@ -133,6 +135,7 @@ async fn own_overview(shared: &Shared) -> Option<report::Overview> {
         topics: snapshot.topics.iter().map(describe_topic).collect(),
         done: latency(&snapshot.stats.done_times),
         kept: describe_kept(&snapshot.kept),
+        kept_skipped_bytes: snapshot.skipped_bytes as u64,
         disk: snapshot.disk,
         endpoints,
         unlisted_endpoints,

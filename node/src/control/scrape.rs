@@ -38,6 +38,7 @@ struct Snapshot {
     services: services::Stats,
     queues: queues::Stats,
     kept: values::Stats,
+    refused_values: u64,
     disk: Option<Disk>,
     /// The busiest services and queues.
     asked: Vec<services::AskedStats>,
@@ -65,6 +66,7 @@ impl Snapshot {
             services: core.services().stats(),
             queues: core.queues().stats(),
             kept: core.kept().stats(),
+            refused_values: core.refused_values(),
             disk: hub.disk_report(),
             asked: core.services().asked(NAMED, hub.now()),
             tasks: core.queues().busiest(NAMED),
@@ -97,7 +99,7 @@ pub(super) async fn metrics(
     copy_messages(metrics, &snapshot.stats);
     copy_requests(metrics, &snapshot.services);
     copy_queues(metrics, &snapshot.queues);
-    copy_kept(metrics, &snapshot.kept);
+    copy_kept(metrics, &snapshot.kept, snapshot.refused_values);
     snapshot.disk.iter().for_each(|it| copy_disk(metrics, it));
     copy_clients(metrics, &snapshot);
     copy_links(&shared, &snapshot, &view);
@@ -322,7 +324,8 @@ fn copy_queues(metrics: &Metrics, stats: &queues::Stats) {
     set(&catalogue::QUEUE_WORKERS, &[], stats.workers);
 }
 
-fn copy_kept(metrics: &Metrics, stats: &values::Stats) {
+fn copy_kept(metrics: &Metrics, stats: &values::Stats, refused: u64) {
+    metrics.raise(&catalogue::KEPT_REFUSED, &[], refused as f64);
     metrics.set(&catalogue::KEPT_TOPICS, &[], stats.topics as f64);
     metrics.set(&catalogue::KEPT_BYTES, &[], stats.bytes as f64);
     metrics.set(&catalogue::KEPT_LIMIT, &[], stats.limit as f64);

@@ -17,6 +17,9 @@ use crate::zmtp::CloseReason;
 /// How many refused names are kept for each client and permission.
 const MOST_DENIED: usize = 5;
 
+const EVICTING: &str = "the last values exceed kept-size, so new ones evict the topics that have \
+                        been silent longest: raise kept-size, or set keep-for or when-full";
+
 impl Hub {
     pub(super) fn act_on(&self, output: Output) {
         match output {
@@ -56,6 +59,12 @@ impl Hub {
                  socket = \"PUSH\" and a queue"
             ),
             Output::StrayQueue(_) => {}
+            Output::BacklogDropped {
+                queue,
+                messages,
+                needs_room,
+            } => log_backlog(&queue, messages, needs_room),
+            Output::Evicting => tracing::warn!("{EVICTING}"),
             Output::TaskTimeout(queue, time) => tracing::warn!(
                 queue = ?text::of(&queue),
                 time = %show_duration(time),
@@ -187,6 +196,19 @@ impl Hub {
             tracing::debug!(request = %id, ?service, code = code.name(), "request failed: {text}");
         }
     }
+}
+
+fn log_backlog(queue: &[u8], messages: usize, needs_room: bool) {
+    let why = match needs_room {
+        true => "other queues need the room: raise tasks-budget",
+        false => "no member has returned in time",
+    };
+    let queue = text::of(queue);
+    tracing::warn!(
+        ?queue,
+        messages,
+        "a group has lost its backlog, because {why}"
+    );
 }
 
 fn log_peer(peer: Instance, text: &str) {

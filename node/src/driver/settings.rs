@@ -56,6 +56,7 @@ pub(crate) fn apply(config: &NodeConfig, core: &mut Core, now: Time) {
         services: &config.service_rules,
         queues: &config.work_queue_rules,
     };
+    core.handle(Input::Memory(config.memory_limit), now);
     core.handle(Input::ClientRules(&config.security.rules), now);
     core.handle(Input::Rules(rules), now);
 }

@@ -38,6 +38,7 @@ pub const METRICS: &[Metric] = &[
     KEPT_BYTES,
     KEPT_LIMIT,
     KEPT_EVICTED,
+    KEPT_REFUSED,
     DISK_SYNC,
     DISK_WAIT,
     DISK_FAILURES,

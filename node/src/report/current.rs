@@ -81,6 +81,9 @@ pub struct Overview {
     /// Last values at this node.
     #[serde(default)]
     pub kept: Kept,
+    /// The size of the last values that it should have, but lacks the memory for.
+    #[serde(default)]
+    pub kept_skipped_bytes: u64,
     /// Its disk, if it has a `data-dir`.
     #[serde(default)]
     pub disk: Option<Disk>,

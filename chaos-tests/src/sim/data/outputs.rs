@@ -106,6 +106,8 @@ impl Data {
             | Output::Failed { .. }
             | Output::TooManyQueues(_)
             | Output::StrayQueue(_)
+            | Output::BacklogDropped { .. }
+            | Output::Evicting
             | Output::TaskTimeout(..)
             | Output::Inner(_) => {}
             Output::PassedOver(peer) => outside.watch.passed_over(self.process, peer),

@@ -2,7 +2,7 @@
 
 use crate::mesh::{Mesh, Time};
 
-/// Invariant: an owner's request to park holds until this node is in the ring again.
+/// Invariant: an owner's request to park holds for as long as this node leaves or has failed.
 #[derive(Debug, Default)]
 pub(crate) struct Parking {
     /// An owner has asked for it. Its view of the members can be ahead of this node's.
@@ -16,7 +16,7 @@ impl Parking {
     }
 
     pub(crate) fn handle_mesh(&mut self, mesh: &Mesh) {
-        self.is_required = self.is_required && !mesh.stays_owner();
+        self.is_required &= mesh.gives_up_copies();
     }
 
     pub(crate) fn is_needed(&self, mesh: &Mesh) -> bool {

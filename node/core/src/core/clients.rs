@@ -11,6 +11,7 @@ use zmesh_zmtp::parts::Parts;
 
 use super::answers::refuse;
 use super::input::ClientMessages;
+use super::protection::REFUSAL;
 use super::pushing::Enveloped;
 use super::rights::Rights;
 use super::{Context, Patterns};
@@ -239,7 +240,12 @@ impl Clients {
         let (rights, now) = (&self.rights, context.now);
         match self.kinds.get(&client) {
             Some(ClientKind::Publisher) => {
-                let spans = rights.permitted(context, client, Right::Publish, chunk, spans);
+                let mut spans = rights.permitted(context, client, Right::Publish, chunk, spans);
+                if context.protection.filter(patterns, chunk, &mut spans) {
+                    context
+                        .outputs
+                        .push_back(Output::Dropped(client, REFUSAL.into()));
+                }
                 patterns.router.handle_publish(client, chunk, &spans, now);
             }
             Some(ClientKind::Pusher) => {
@@ -303,6 +309,12 @@ impl Clients {
             return;
         }
         match command {
+            Ok(Command::Publish { id, topic, rest })
+                if context.protection.refuses(patterns, &topic, &rest) =>
+            {
+                let frames = [&b"$zmesh.error"[..], b"busy", REFUSAL.as_bytes(), &id];
+                patterns.services.send_to_client(client, &address, &frames);
+            }
             Ok(Command::Publish { id, topic, rest }) => {
                 let publisher = [messages.identity, &address.bytes()].concat();
                 let key = self.rights.message_key(client, &publisher, &id);

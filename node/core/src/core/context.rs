@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use super::protection::Protection;
 use crate::mesh::{Mesh, Time};
 use crate::output::Output;
 
@@ -9,6 +10,7 @@ use crate::output::Output;
 pub(super) struct Context {
     /// After a change, [`Patterns::share_mesh`](super::Patterns::share_mesh) must follow.
     pub(super) mesh: Mesh,
+    pub(super) protection: Protection,
     /// The time of the last input.
     pub(super) now: Time,
     /// Outputs that go before those of the patterns.

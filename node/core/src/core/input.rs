@@ -97,6 +97,8 @@ pub enum Input<'a> {
     LinkReceived(Instance),
     /// Whether the driver is hardly ever idle. Without this input, no link counts as slow.
     Busy(bool),
+    /// The memory limit of the process, if it has one.
+    Memory(Option<usize>),
     /// The rules of all restricted clients.
     ClientRules(&'a [ClientRule]),
     /// The publisher drops messages when it is not read, as a PUB socket does.

@@ -10,6 +10,8 @@ impl Core {
     /// The next output, oldest first. The driver must drain all outputs after each input.
     pub fn poll_output(&mut self) -> Option<Output> {
         loop {
+            let context = &mut self.context;
+            context.protection.update(&mut self.patterns, &context.mesh);
             let output = self.context.outputs.pop_front();
             let output = output.or_else(|| self.patterns.poll_output());
             match output.or_else(|| self.disk.poll_output(&self.patterns, self.context.now))? {

@@ -17,6 +17,10 @@ impl Core {
         router.handle_queue_rules(rules.queue, rules.queue_rules, self.context.now);
         self.patterns.services.handle_rules(rules.services);
         self.patterns.queues.handle_rules(rules.queues);
+        self.patterns.router.handle_group_rules(rules.queues);
+        self.context
+            .protection
+            .handle_rules(&mut self.patterns, rules.topics);
         let settings = Settings::new(rules.topics, rules.kept_size, rules.queues);
         self.rules.handle_settings(settings);
         self.finish_rules(true);
@@ -36,6 +40,7 @@ impl Core {
     pub(super) fn review_rules(&mut self) {
         let (mesh, router) = (&self.context.mesh, &self.patterns.router);
         let is_present = |it| mesh.is_live(it) || router.has_member(it);
+        self.context.protection.review(&self.patterns, mesh);
         let has_changed = self.rules.review(is_present, self.context.now);
         self.finish_rules(has_changed);
     }

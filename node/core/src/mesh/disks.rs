@@ -51,10 +51,9 @@ impl Mesh {
         self.has_own_disk && self.all_speak_12() && lacks_disks()
     }
 
-    /// Whether this node is in the ring, and has not announced that it goes.
-    pub(crate) fn stays_owner(&self) -> bool {
-        let is_ready = self.record.as_ref().is_some_and(|it| it.in_view());
-        is_ready && !self.is_leaving && self.ring.members().any(|it| it == self.me)
+    /// Whether this node drains, or has withdrawn because of a failure.
+    pub(crate) fn gives_up_copies(&self) -> bool {
+        self.is_leaving || self.own_standby().is_some_and(|it| it.is_failure())
     }
 
     fn stays(&self, node: Instance) -> bool {

@@ -156,11 +156,12 @@ impl QueueOwner {
             owned.observe(context);
         }
         self.admission.count_usage(context, &mut self.queues);
+        let victim = self.groups.victim(context, &self.queues, &self.admission);
         for queue in self.queues.due(context) {
             if let Some(owned) = self.queues.get_mut(&queue) {
                 owned.check(context);
             }
-            self.drop_abandoned(context, &queue);
+            self.drop_abandoned(context, &queue, victim.as_ref() == Some(&queue));
             self.advance(context, &queue);
             if let Some(owned) = self.queues.get_mut(&queue) {
                 owned.hand_off(context);
@@ -173,20 +174,28 @@ impl QueueOwner {
         self.admission.ask_refused(context, &self.queues);
     }
 
-    /// Drops the messages of a group without members, except those for members of another prefix.
-    fn drop_abandoned(&mut self, context: &mut Context, queue: &Bytes) {
-        let Some(abandoned) = self.groups.abandoned(context, &self.queues, queue) else {
+    /// Moves the messages of a group without members to members of another prefix. Drops the others
+    /// if their time is over, or other queues need the room.
+    fn drop_abandoned(&mut self, context: &mut Context, queue: &Bytes, needs_room: bool) {
+        let Some(abandoned) = self
+            .groups
+            .abandoned(context, &self.queues, queue, needs_room)
+        else {
             return;
         };
-        let (mut gone, mut keeps_some) = (Vec::new(), false);
+        let mut gone = Vec::new();
         for (fallback, tasks) in abandoned {
             if let Some(fallback) = fallback {
                 let copy = self.queues.all()[queue].copy();
                 let pieces = self.groups.renumber(context, copy, &tasks);
                 self.merge(context, &fallback, pieces);
                 self.advance(context, &fallback);
-            } else if !self.groups.give_up(tasks.len(), context.now) {
-                keeps_some = true;
+            } else if !self.groups.give_up(
+                context,
+                &self.queues.all()[queue],
+                tasks.len(),
+                needs_room,
+            ) {
                 continue;
             }
             gone.extend(tasks);
@@ -194,9 +203,10 @@ impl QueueOwner {
         // This comes last, so that there is always a replica of each message.
         if let Some(owned) = self.queues.get_mut(queue) {
             owned.forget(context, &gone);
-            if keeps_some {
-                owned.activity_mut().attend(context.now);
-            }
+            owned.activity_mut().note_review(context.now);
+        }
+        if needs_room {
+            self.queues.retire_if_empty(context, queue);
         }
     }
 

@@ -41,6 +41,9 @@ pub struct TopicRule {
     pub keep: u32,
     /// Kept messages are removed when their topic has been silent for this long.
     pub keep_for: Option<Duration>,
+    /// `when-full = refuse`: values are never evicted, and new ones are refused while a node is
+    /// full.
+    pub is_protected: bool,
 }
 
 impl TopicRule {
@@ -51,6 +54,7 @@ impl TopicRule {
             order: TopicOrder::default(),
             keep: 0,
             keep_for: None,
+            is_protected: false,
         }
     }
 

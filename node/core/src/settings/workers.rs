@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::RuleSubject;
+use crate::names::groups::ABSENCE;
 
 /// The longest deadline of a request.
 pub const MAX_DEADLINE: Duration = Duration::from_secs(3600);
@@ -79,6 +80,8 @@ pub struct WorkQueueRule {
     /// A port of the node for PULL sockets, which become workers for this queue. 0 takes a free
     /// one.
     pub pull_port: Option<u16>,
+    /// For how long a group gets new messages after its last member has gone; 30 s if unset.
+    pub absence: Option<Duration>,
 }
 
 impl WorkQueueRule {
@@ -91,6 +94,7 @@ impl WorkQueueRule {
             tasks: None,
             bytes: None,
             pull_port: None,
+            absence: None,
         }
     }
 
@@ -103,6 +107,13 @@ impl WorkQueueRule {
             "a pull-port is for one queue: give the rule a name"
         } else if self.time.is_zero() || self.time > MAX_TASK_TIME {
             "a time is longer than 0 and at most 24h"
+        } else if self.absence.is_some() && !matches!(subject, RuleSubject::Group(_)) {
+            "an absence is for a group: a work queue keeps its tasks without workers"
+        } else if self
+            .absence
+            .is_some_and(|it| it < ABSENCE || it > MAX_TASK_TIME)
+        {
+            "an absence is at least 30s and at most 24h"
         } else if self.attempts == 0 {
             "a task is given at least once"
         } else if self.tasks == Some(0) || self.bytes == Some(0) {

@@ -121,6 +121,11 @@ impl Copies {
         }
     }
 
+    /// Whether the values of a partition were left at another node.
+    pub(super) fn set_lacking(&mut self, partition: u16, is_lacking: bool) {
+        self.ownership.set_lacking(partition, is_lacking);
+    }
+
     /// Gives up the partitions of which this node has nothing.
     pub(super) fn release_empty(&mut self) {
         self.ownership.retain(&self.partitions().collect());

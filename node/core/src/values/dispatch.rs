@@ -123,7 +123,7 @@ impl Kept {
         }
         incoming.add(from, piece);
         let Some(end) = end else { return };
-        let Some(whole) = incoming.finish(from, partition, end, offer, is_converted) else {
+        let Some(mut whole) = incoming.finish(from, partition, end, offer, is_converted) else {
             if offer.is_none() {
                 replicas.handle_broken_copy(context, from, partition);
             }
@@ -131,8 +131,12 @@ impl Kept {
         };
         self.claims.note_term(whole.end.term);
         let is_claimed = self.claims.contains(partition);
+        let is_skipped = self.room.skip(copies, &mut whole, context.now);
         match offer {
-            Some(offer) => owner.handle_offer(context, copies, replicas, offers, whole, offer),
+            Some(offer) => {
+                let offer = (!is_skipped).then_some(offer);
+                owner.handle_offer(context, copies, replicas, offers, whole, offer);
+            }
             None => replicas.handle_copy(context, copies, offers, whole, is_claimed),
         }
     }

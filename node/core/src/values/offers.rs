@@ -55,12 +55,11 @@ impl Offers {
 
     /// An owner asks this node to park its copies.
     pub(super) fn require_parking(&mut self) {
-        self.parked.set_required(true);
+        self.parked.require();
     }
 
     /// The links or the disk of this node work again.
     pub(super) fn handle_recovery(&mut self, copies: &Copies, now: Time) {
-        self.parked.set_required(false);
         self.check_all_at(copies.partitions(), now + GRACE);
     }
 

@@ -291,7 +291,7 @@ impl Owner {
         }
     }
 
-    /// A node offers its copy, or answers a claim with it.
+    /// A node offers its copy, or answers a claim with it. Without a number, it gets no receipt.
     pub(super) fn handle_offer(
         &mut self,
         context: &mut Context,
@@ -299,7 +299,7 @@ impl Owner {
         replicas: &mut Replicas,
         offers: &mut Offers,
         whole: Whole,
-        offer: u64,
+        offer: Option<u64>,
     ) {
         let (partition, from) = (whole.partition, whole.from);
         let is_owned = copies.owns(partition);
@@ -309,7 +309,8 @@ impl Owner {
         let merged = &mut self.merged;
         // A dead node gets no receipt, so its repeated offers need not cost a copy each.
         let needs_receipt = !whole.is_converted && context.mesh.is_awaited(from);
-        let is_new = needs_receipt && merged.insert((partition, from), offer) != Some(offer);
+        let is_new =
+            needs_receipt && offer.is_some_and(|it| merged.insert((partition, from), it) != offer);
         let is_first = copies.log(partition).is_none();
         let takes_log = !is_owned && copies.is_outranked_by(&whole);
         let is_changed = copies.merge(context, whole, takes_log);

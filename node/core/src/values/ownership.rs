@@ -17,6 +17,8 @@ pub(super) struct Ownership {
     owned: PartitionSet,
     /// Those with values that it has not published yet. Subscribers wait for the replica's ack.
     withheld: PartitionSet,
+    /// Partitions whose values it had no memory for. They stay withheld.
+    lacking: PartitionSet,
     /// Partitions whose subscribers must catch up, once the replica has the merged copy.
     unannounced: PartitionSet,
     /// Since which term it owns a partition, or else the last term that it knows without a log.
@@ -50,6 +52,9 @@ impl Ownership {
 
     pub(super) fn acquire(&mut self, partition: u16, term: u64) {
         self.owned.insert(partition);
+        if self.lacking.contains(partition) {
+            self.withheld.insert(partition);
+        }
         self.terms.insert(partition, term);
     }
 
@@ -80,6 +85,17 @@ impl Ownership {
         self.withheld.insert(partition);
     }
 
+    pub(super) fn set_lacking(&mut self, partition: u16, is_lacking: bool) {
+        if is_lacking {
+            self.lacking.insert(partition);
+            if self.owned.contains(partition) {
+                self.withheld.insert(partition);
+            }
+        } else if self.lacking.remove(partition) {
+            self.withheld.remove(partition);
+        }
+    }
+
     /// A partition has values that its subscribers may not have.
     pub(super) fn note_merged(&mut self, partition: u16) {
         assert!(self.owned.contains(partition), "only an owner announces");
@@ -89,7 +105,9 @@ impl Ownership {
     /// The replica has acked a partition. Returns whether its subscribers must catch up.
     pub(super) fn note_published(&mut self, partition: u16) -> bool {
         assert!(self.owned.contains(partition), "only an owner publishes");
-        self.withheld.remove(partition);
+        if !self.lacking.contains(partition) {
+            self.withheld.remove(partition);
+        }
         self.unannounced.remove(partition)
     }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::context::Context;
 use super::store::Values;
+use crate::copies::Parking;
 use crate::mesh::{Instance, Time};
 use crate::wire::PartitionSet;
 use crate::wire::values::{Contents, FinishedIds, Message};
@@ -20,15 +21,10 @@ const ASK_EVERY: Time = Time::from_secs(60);
 const SETTLED: Time = Time::from_secs(600);
 
 /// The partitions whose copies are parked.
-///
-/// Invariant: once an owner has required parking, it stays required until this node recovers from
-/// a failure.
 #[derive(Debug, Default)]
 pub(super) struct Parked {
     partitions: PartitionSet,
-    /// An owner has asked for it. Its view of the members can be ahead of this node's.
-    is_required: bool,
-    ask_at: Time,
+    parking: Parking,
 }
 
 impl Parked {
@@ -36,17 +32,13 @@ impl Parked {
         self.partitions.contains(partition)
     }
 
-    pub(super) fn set_required(&mut self, is_required: bool) {
-        self.is_required = is_required;
-    }
-
-    fn is_needed(&self, context: &Context) -> bool {
-        self.is_required || context.mesh.parks()
+    pub(super) fn require(&mut self) {
+        self.parking.require();
     }
 
     /// Parks a copy that its owner has confirmed. Returns `false` if it may be erased instead.
     pub(super) fn try_park(&mut self, context: &Context, partition: u16) -> bool {
-        let is_needed = self.is_needed(context);
+        let is_needed = self.parking.is_needed(&context.mesh);
         if is_needed {
             self.partitions.insert(partition);
         }
@@ -59,7 +51,8 @@ impl Parked {
 
     /// Releases all copies if they may be erased by now, and returns their partitions.
     pub(super) fn take_needless(&mut self, context: &Context) -> PartitionSet {
-        match self.partitions.is_empty() || self.is_needed(context) {
+        self.parking.handle_mesh(&context.mesh);
+        match self.partitions.is_empty() || self.parking.is_needed(&context.mesh) {
             true => PartitionSet::default(),
             false => std::mem::take(&mut self.partitions),
         }
@@ -67,10 +60,9 @@ impl Parked {
 
     /// Asks the owners what is finished, if that is due.
     pub(super) fn ask_owners(&mut self, context: &mut Context) {
-        if self.partitions.is_empty() || context.now < self.ask_at {
+        if self.partitions.is_empty() || !self.parking.take_ask_due(ASK_EVERY, context.now) {
             return;
         }
-        self.ask_at = context.now + ASK_EVERY;
         let mut owners: BTreeMap<Instance, PartitionSet> = BTreeMap::new();
         for partition in self.partitions.iter() {
             if let Some(owner) = context.heir_of(partition) {

@@ -6,6 +6,7 @@ use super::context::Context;
 use super::copies::Copies;
 use super::offers::Offers;
 use super::pieces::Whole;
+use crate::copies::SyncBarrier;
 use crate::mesh::Instance;
 use crate::wire::values::{Message, Stamped};
 
@@ -18,9 +19,8 @@ pub(super) struct Replicas {
     receiving: BTreeMap<Instance, Receiving>,
     /// Owners that an ack is due for.
     unacked: BTreeSet<Instance>,
-    /// The last request of each owner, for the next batch and for the one that is being written.
-    asked: BTreeMap<Instance, u64>,
-    answering: BTreeMap<Instance, u64>,
+    /// The last request to sync of each owner.
+    asked: SyncBarrier<BTreeMap<Instance, u64>>,
 }
 
 #[derive(Debug, Default)]
@@ -160,22 +160,22 @@ impl Replicas {
         if !context.mesh.has_disk(context.me) {
             return context.reply(from, Message::Synced(request));
         }
-        self.asked.insert(from, request);
+        self.asked.next_mut().insert(from, request);
     }
 
     /// Whether an owner waits for the next batch.
     pub(super) fn awaits_batch(&self) -> bool {
-        !self.asked.is_empty()
+        !self.asked.next().is_empty()
     }
 
     /// The disk takes the next batch.
     pub(super) fn note_batch(&mut self) {
-        self.answering = std::mem::take(&mut self.asked);
+        self.asked.note_batch();
     }
 
     /// It has synced that batch.
     pub(super) fn handle_synced(&mut self, context: &mut Context) {
-        for (owner, request) in std::mem::take(&mut self.answering) {
+        for (owner, request) in self.asked.take_synced() {
             context.reply(owner, Message::Synced(request));
         }
     }

@@ -47,6 +47,8 @@ pub(super) struct Values {
     rules: Orders,
     /// The memory that messages may take, once the rules are known.
     limit: Option<usize>,
+    /// What they may take instead, after a merge or a lower limit.
+    taken_over: usize,
     /// The wall clock, and the time at which it was read.
     wall: (Time, Time),
     copies: HashMap<u16, PartitionCopy, FixedState>,
@@ -277,9 +279,9 @@ impl Values {
 
     pub(super) fn stats(&self) -> Stats {
         Stats {
-            topics: self.index.live.by_silence.len(),
+            topics: self.index.live.by_silence.len() + self.index.protected.by_silence.len(),
             messages: self.index.messages,
-            bytes: self.index.live.bytes,
+            bytes: self.index.bytes(),
             limit: self.limit.unwrap_or_default(),
             evicted: self.evicted,
         }

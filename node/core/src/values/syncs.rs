@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use super::context::Context;
 use super::copies::Copies;
+use crate::copies::SyncBarrier;
 use crate::mesh::Instance;
 use crate::wire::values::{LastRecord, Message, Receipt};
 
@@ -24,8 +25,8 @@ pub(super) enum Ack {
 
 #[derive(Clone, Copy, Debug)]
 struct Wait {
-    /// The batch that this node's disk must have synced.
-    batch: u64,
+    /// Its number, or 0 if this node has no disk.
+    number: u64,
     /// The copy at the replica, and the request for which it must have synced.
     request: Option<(u64, u64)>,
 }
@@ -45,15 +46,15 @@ struct Requests {
 #[derive(Debug, Default)]
 pub(super) struct Syncs {
     waiting: BTreeMap<(u16, Ack), Wait>,
-    /// How many batches this node's disk has taken, and synced.
-    taken: u64,
+    /// The number of the last ack that waits for each batch of this node's disk.
+    batches: SyncBarrier<Option<u64>>,
+    last_ack: u64,
     synced: u64,
-    /// Whether an ack waits for the next batch.
-    is_urgent: bool,
     replicas: BTreeMap<Instance, Requests>,
     last_request: u64,
-    /// Receipts that are not sent yet.
-    receipts: BTreeMap<Instance, Vec<Receipt>>,
+    /// Receipts that are not sent yet, and whether their node must park. A new session must not
+    /// separate the two.
+    receipts: BTreeMap<Instance, (Vec<Receipt>, bool)>,
 }
 
 impl Syncs {
@@ -66,12 +67,12 @@ impl Syncs {
     }
 
     pub(super) fn awaits_batch(&self) -> bool {
-        self.is_urgent
+        self.batches.next().is_some()
     }
 
     /// The disk takes the next batch.
     pub(super) fn note_batch(&mut self) {
-        (self.taken, self.is_urgent) = (self.taken + 1, false);
+        self.batches.note_batch();
     }
 
     /// Sends an ack about a partition, once the disks have everything that it has now.
@@ -86,14 +87,15 @@ impl Syncs {
             return self.send_ack(context, copies, partition, ack);
         }
         let has_disk = context.mesh.has_disk(context.me);
+        self.last_ack += u64::from(has_disk);
         let mut wait = Wait {
-            batch: if has_disk { self.taken + 1 } else { 0 },
+            number: self.last_ack,
             request: None,
         };
         // A repeated ack must not wait longer than the first.
         let is_repeated = ack != Ack::Restored && self.waiting.contains_key(&(partition, ack));
         if !is_repeated && !self.try_ack(context, copies, partition, ack, &mut wait) {
-            self.is_urgent |= has_disk;
+            *self.batches.next_mut() = has_disk.then_some(wait.number);
             self.waiting.insert((partition, ack), wait);
         }
     }
@@ -153,7 +155,7 @@ impl Syncs {
                 requests.answered >= request
             }
         };
-        let is_due = is_replicated && self.synced >= wait.batch;
+        let is_due = is_replicated && self.synced >= wait.number;
         if is_due {
             self.send_ack(context, copies, partition, ack);
         }
@@ -173,10 +175,9 @@ impl Syncs {
             Ack::Receipt(to, offer) => {
                 let replica = copies.replica(partition);
                 let is_replica = replica.is_some_and(|it| it.node == to);
-                if replica.is_none() && context.mesh.must_park(to) {
-                    context.send(to, Message::Park);
-                }
-                self.receipts.entry(to).or_default().push(Receipt {
+                let (receipts, must_park) = self.receipts.entry(to).or_default();
+                *must_park |= replica.is_none() && context.mesh.must_park(to);
+                receipts.push(Receipt {
                     partition,
                     offer,
                     is_replica,
@@ -204,7 +205,10 @@ impl Syncs {
     /// Sends the receipts. Nodes that are considered dead get none: one of them may stay, and have
     /// the only second copy.
     pub(super) fn send_receipts(&mut self, context: &mut Context) {
-        while let Some((to, receipts)) = self.receipts.pop_first() {
+        while let Some((to, (receipts, must_park))) = self.receipts.pop_first() {
+            if must_park {
+                context.send(to, Message::Park);
+            }
             context.send(to, Message::Merged(receipts));
         }
     }
@@ -225,7 +229,7 @@ impl Syncs {
 
     /// This node's disk has synced the last batch.
     pub(super) fn handle_own_synced(&mut self, context: &mut Context, copies: &Copies) {
-        self.synced = self.taken;
+        self.synced = self.batches.take_synced().unwrap_or(self.synced);
         self.check_acks(context, copies);
     }
 }

@@ -61,6 +61,15 @@ impl Entry {
     }
 }
 
+/// The memory that a topic of another copy would take.
+pub(super) fn cost_of(topic: &crate::wire::values::TopicEntries) -> usize {
+    let entries = topic
+        .entries
+        .iter()
+        .map(|it| it.message.len() + MESSAGE_BYTES);
+    entries.sum::<usize>() + TOPIC_BYTES + topic.name.len()
+}
+
 /// The last entries of a topic.
 #[derive(Clone, Debug)]
 pub(super) struct Topic {

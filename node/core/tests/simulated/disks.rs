@@ -251,10 +251,8 @@ fn all_nodes_of_a_restarted_mesh_keep_the_messages_of_groups() {
     stored.send(2, &["$zmesh.publish", "1", "news", "today"]);
     let tables = [stored.kill(1), stored.kill(2)];
     let nodes = tables.map(|table| stored.start(table));
-    stored.pass(500);
+    stored.pass(700);
     assert_eq!(stored.state(nodes[0]).0, [8, 0]);
-    stored.pass(120);
-    assert_eq!(stored.state(nodes[0]).0, [0, 0]);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! What a change of the members costs, and that it hides no value in a large mesh.
 
+mod budgets;
 mod standby;
 
 use std::cell::RefCell;

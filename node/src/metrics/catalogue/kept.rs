@@ -18,3 +18,8 @@ pub(crate) const KEPT_EVICTED: Metric = counter(
     &[],
     "Topics whose kept messages were removed, because all together exceeded `kept-size`.",
 );
+pub(crate) const KEPT_REFUSED: Metric = counter(
+    "zmesh_kept_refused_total",
+    &[],
+    "Messages that were refused, because values with `when-full = refuse` fill a node.",
+);

@@ -1,7 +1,7 @@
 //! This node's subscriptions: it notifies the other nodes of changes, and its clients when every
 //! member knows their subscriptions.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::Interest;
@@ -15,6 +15,7 @@ use crate::pubsub::last_values::{catching_up, refresh};
 use crate::pubsub::limits::Limits;
 use crate::pubsub::remote::Peer;
 use crate::pubsub::system;
+use crate::settings::{RuleSet, WorkQueueRule};
 use crate::wire::PartitionSet;
 
 /// Limits for the bytes of all prefixes of one client, and of all clients of a node, because every
@@ -53,7 +54,9 @@ pub(crate) struct Subscriptions {
     interest: Interest,
     /// Subscriptions of group members whose connections have ended, each with the time until which
     /// they may return.
-    absent: VecDeque<(Time, Vec<u8>)>,
+    absent: BTreeMap<Vec<u8>, Time>,
+    /// How long that is for each group.
+    absences: Option<RuleSet<Time>>,
     known_clients: BTreeSet<Vec<u8>>,
 }
 
@@ -205,7 +208,7 @@ impl Subscriptions {
         };
         for prefix in context.clients.close(client, &mut context.stats) {
             if prefix.starts_with(GROUP) && self.absent.len() < most {
-                self.absent.push_back((context.now + ABSENCE, prefix));
+                self.await_member(context, &prefix);
             } else {
                 self.release(context, &prefix);
             }
@@ -224,16 +227,35 @@ impl Subscriptions {
             // The other half is for this node's own clients.
             if has_room && self.absent.len() < MOST_ABSENT / 2 {
                 self.keep(context, &name);
-                self.absent.push_back((context.now + ABSENCE, name));
+                self.await_member(context, &name);
             }
+        }
+    }
+
+    pub(crate) fn set_group_rules(&mut self, rules: &[WorkQueueRule]) {
+        let absences = rules
+            .iter()
+            .filter_map(|it| Some((&it.name[..], it.absence?)));
+        self.absences = Some(RuleSet::new(absences, ABSENCE));
+    }
+
+    /// Takes over a subscription to a group. One is enough for all its absent members.
+    fn await_member(&mut self, context: &mut Context, name: &[u8]) {
+        let absence = self.absences.as_ref().map_or(ABSENCE, |it| *it.get(name));
+        if self
+            .absent
+            .insert(name.into(), context.now + absence)
+            .is_some()
+        {
+            self.release(context, name);
         }
     }
 
     /// Removes the subscriptions of group members that have not returned in time.
     pub(crate) fn release_absent(&mut self, context: &mut Context, by: Time) {
-        while self.absent.front().is_some_and(|(until, _)| *until <= by)
-            && let Some((_, prefix)) = self.absent.pop_front()
-        {
+        let over = self.absent.iter().filter(|(_, until)| **until <= by);
+        for prefix in Vec::from_iter(over.map(|(prefix, _)| prefix.clone())) {
+            self.absent.remove(&prefix);
             self.release(context, &prefix);
         }
     }

@@ -6,6 +6,7 @@
 use super::Router;
 use crate::mesh::{Instance, Time};
 use crate::names::groups::GROUP;
+use crate::settings::WorkQueueRule;
 
 /// Clients' subscriptions to system topics stay at their node, so no client can announce anything.
 pub(super) const ANNOUNCED: &[u8] = b"$zmesh.announced ";
@@ -21,6 +22,24 @@ impl Router {
         let nodes = &self.context.nodes;
         let has_changed = std::mem::replace(version, nodes.changes()) != *version;
         has_changed.then(|| nodes.beginning_with(GROUP))
+    }
+
+    /// The rest of each text that begins like this, if anything has changed since this version.
+    pub(crate) fn changed_announcements(
+        &self,
+        start: &str,
+        version: &mut u64,
+    ) -> Option<Vec<Vec<u8>>> {
+        let nodes = &self.context.nodes;
+        (std::mem::replace(version, nodes.changes()) != *version).then(|| {
+            let start = prefix(start);
+            let texts = nodes.beginning_with(&start).into_iter();
+            texts.map(|mut it| it.split_off(start.len())).collect()
+        })
+    }
+
+    pub(crate) fn handle_group_rules(&mut self, rules: &[WorkQueueRule]) {
+        self.subscriptions.set_group_rules(rules);
     }
 
     /// Announces groups for as long as their members may take to return.

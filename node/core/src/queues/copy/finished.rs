@@ -13,7 +13,8 @@ const REMEMBERED: Time = Time::from_secs(7 * 24 * 3600);
 /// How many ranges one message to another node contains at most.
 const BATCH: usize = 16_384;
 
-/// Finished ids. Their times are those of their expiry, because they can be older than this process.
+/// Finished ids. Their times are those of their expiry, because they can be older than this
+/// process.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Finished(Ids);
 

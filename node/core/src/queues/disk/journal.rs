@@ -23,8 +23,8 @@ const RANGES_PER_ROW: usize = 256;
 
 /// The journal of a node with a disk.
 ///
-/// **Invariant:** each change after `synced` is in one of the `batches`. An ack stays with the batch
-/// that has its change, and only leaves when that is synced.
+/// **Invariant:** each change after `synced` is in one of the `batches`. An ack stays with the
+/// batch that has its change, and only leaves when that is synced.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Journal {
     batches: SyncBarrier<Unsynced>,

@@ -144,6 +144,27 @@ impl Admission {
         }
     }
 
+    /// Whether the node's limits, and not its own, hold a queue back.
+    pub(super) fn lacks_room(&self, context: &Context, queues: &Registry, queue: &[u8]) -> bool {
+        let store = queues.get(queue).map(|it| it.store());
+        store
+            .filter(|it| it.uncommitted() > 0)
+            .is_some_and(|store| {
+                let capacity = self.capacity_of(context, queues, queue);
+                capacity.is_full(store)
+                    && !Capacity {
+                        free: 1,
+                        ..capacity
+                    }
+                    .is_full(store)
+            })
+    }
+
+    /// Whether a queue waits because the node has too many.
+    pub(super) fn lacks_slots(&self, context: &Context, queues: &Registry) -> bool {
+        !self.refused.is_empty() && queues.active_len() >= context.limits.queues
+    }
+
     /// Counts the free bytes, and removes dead letters if there are too many.
     pub(super) fn count_usage(&mut self, context: &mut Context, queues: &mut Registry) {
         let limits = context.limits;

@@ -5,17 +5,22 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::admission::Admission;
 use super::queue::OwnedQueue;
 use super::registry::Registry;
 use crate::mesh::{Time, mix};
 use crate::names::groups::{GROUP, name, parts};
+use crate::output::Output;
 use crate::pubsub::PrefixIndex;
 use crate::queues::context::Context;
 use crate::queues::copy::{QueueCopy, State, topic_of};
 use crate::wire::queues::{Entry, Piece, Standing, TaskId, batches};
 
-/// How long a group without members keeps its messages.
+/// After this time without members, a queue's messages may move to another prefix of its group.
 const ABANDONED_AFTER: Time = Time::from_secs(30);
+
+/// How long a group whose members ack keeps its backlog without them.
+const BACKLOG_TIME: Time = Time::from_secs(24 * 3600);
 
 /// After a restart of all nodes or a restore, the members of groups have this long to return.
 const RETURN_TIME: Time = Time::from_secs(600);
@@ -61,17 +66,50 @@ impl Groups {
         }
     }
 
-    /// The waiting messages of a queue, if it belongs to a group that has had no members for long.
+    fn is_abandoned(&self, context: &Context, owned: &OwnedQueue) -> bool {
+        owned.name().starts_with(GROUP)
+            && owned.activity().unattended_for(context.now) >= ABANDONED_AFTER
+            && context.now >= self.keep_until
+            && context.owns(owned.name())
+    }
+
+    /// Whether the members may be on the other side of a network partition.
+    fn may_return(&self, now: Time) -> bool {
+        self.split_at.is_some_and(|at| now < at + ABANDONED_AFTER)
+    }
+
+    /// The group that has been abandoned longest, if another queue waits for room.
+    pub(super) fn victim(
+        &self,
+        context: &Context,
+        queues: &Registry,
+        admission: &Admission,
+    ) -> Option<Bytes> {
+        let is_abandoned = |it: &&OwnedQueue| self.is_abandoned(context, it);
+        let backlogs = queues.active().filter(|it| it.store().open().0 > 0);
+        let oldest = backlogs
+            .filter(is_abandoned)
+            .max_by_key(|it| it.activity().unattended_for(context.now))?;
+        let mut others = queues.active().filter(|it| !is_abandoned(it));
+        let is_needed = admission.lacks_slots(context, queues)
+            || others.any(|it| admission.lacks_room(context, queues, it.name()));
+        (is_needed && !self.may_return(context.now)).then(|| oldest.name().clone())
+    }
+
+    /// The waiting messages of a group that has had no members for long, if a look at them is due.
     pub(super) fn abandoned(
         &self,
         context: &Context,
         queues: &Registry,
         queue: &Bytes,
+        needs_room: bool,
     ) -> Option<Fallbacks> {
-        let (owned, now) = (queues.get(queue)?, context.now);
-        let is_abandoned =
-            owned.activity().unattended_for(now) >= ABANDONED_AFTER && now >= self.keep_until;
-        if !queue.starts_with(GROUP) || !is_abandoned || !context.owns(queue) {
+        let owned = queues
+            .get(queue)
+            .filter(|it| self.is_abandoned(context, it))?;
+        let may_move = context.now >= owned.activity().reviewed_at() + ABANDONED_AFTER
+            && attended_siblings(queues, queue).next().is_some();
+        if !may_move && !needs_room && !self.has_ended(context, owned) {
             return None;
         }
         let tasks = owned.store().iter();
@@ -81,14 +119,34 @@ impl Groups {
         (!waiting.is_empty()).then(|| by_fallback(queues, owned, &waiting))
     }
 
-    /// Counts messages that no other queue takes as dropped. Returns `false` if they must stay.
-    pub(super) fn give_up(&mut self, count: usize, now: Time) -> bool {
-        // The members may be on the other side of a network partition.
-        let may_return = self.split_at.is_some_and(|at| now < at + ABANDONED_AFTER);
-        if !may_return {
-            self.unclaimed += count as u64;
+    /// Whether the time for the return of a member is over.
+    fn has_ended(&self, context: &Context, owned: &OwnedQueue) -> bool {
+        let time = match owned.activity().has_acks() {
+            true => BACKLOG_TIME,
+            false => context.rule(owned.name()).absence.unwrap_or_default(),
+        };
+        owned.activity().unattended_for(context.now) >= time && !self.may_return(context.now)
+    }
+
+    /// Reports messages that no other queue takes as dropped. Returns `false` if they must stay.
+    pub(super) fn give_up(
+        &mut self,
+        context: &mut Context,
+        owned: &OwnedQueue,
+        messages: usize,
+        needs_room: bool,
+    ) -> bool {
+        let is_due = needs_room || self.has_ended(context, owned);
+        if is_due {
+            self.unclaimed += messages as u64;
+            let queue = owned.name().clone();
+            context.outputs.push_back(Output::BacklogDropped {
+                queue,
+                messages,
+                needs_room,
+            });
         }
-        !may_return
+        is_due
     }
 
     /// Tasks for another queue of their group, which has the same owner and replica. They get
@@ -124,15 +182,21 @@ impl Groups {
     }
 }
 
+/// The other queues of the same group that have members, sorted by their prefixes.
+fn attended_siblings<'a>(queues: &'a Registry, queue: &Bytes) -> impl Iterator<Item = &'a Bytes> {
+    let all = name(parts(queue).unwrap_or_default().0, b"");
+    let others = queues.all().range(all.clone()..);
+    let others = others.take_while(move |(name, _)| name.starts_with(&all));
+    let others = others.filter(move |(name, it)| *name != queue && !it.workers().is_empty());
+    others.map(|(name, _)| name)
+}
+
 /// Splits messages by the queue of the same group for the longest other prefix that matches
 /// them and has members.
 fn by_fallback(queues: &Registry, owned: &OwnedQueue, tasks: &[TaskId]) -> Fallbacks {
     let (queue, store) = (owned.name(), owned.store());
     let all = name(parts(queue).unwrap_or_default().0, b"");
-    let others = queues.all().range(all.clone()..);
-    let others = others.take_while(|(name, _)| name.starts_with(&all));
-    let others = others.filter(|(name, it)| *name != queue && !it.workers().is_empty());
-    let others: Vec<&Bytes> = others.map(|(name, _)| name).collect();
+    let others = Vec::from_iter(attended_siblings(queues, queue));
     // There can be many prefixes and many messages.
     let mut index = PrefixIndex::default();
     for (number, name) in (0..).zip(&others) {
@@ -163,23 +227,6 @@ mod tests {
             body: Bytes::from_static(b"\0\x01A"),
             receipt,
         }
-    }
-
-    #[test]
-    fn a_group_keeps_its_messages_for_a_while_when_its_last_member_goes() {
-        let mut queues = Queues::new(Instance(1), Limits::default());
-        let queue = grouped(None).queue;
-        let second = Time::from_secs;
-        queues.handle_member(ClientId(1), queue.clone(), Some(1), false, second(0));
-        queues.handle_client_closed(ClientId(1), second(10));
-        queues.handle_grouped(&vec![grouped(None); 5], second(10));
-        let ready = |queues: &mut Queues, from, now| {
-            (from..=now).for_each(|at| queues.handle_timeout(second(at)));
-            queues.stats().ready
-        };
-        assert_eq!(ready(&mut queues, 11, 29), 5);
-        assert_eq!(ready(&mut queues, 30, 41), 0);
-        assert_eq!(queues.stats().counts.unclaimed, 5);
     }
 
     #[test]

@@ -193,6 +193,9 @@ impl OwnedQueue {
 
     /// A worker was added, changed or removed.
     pub(super) fn register(&mut self, context: &mut Context, node: Instance, new: Registration) {
+        if new.credit > 0 {
+            self.activity.note_worker(!new.silent);
+        }
         let lost = self.consumers.register(context, &mut self.copy, node, new);
         self.redelivery.handle_lost(context, &mut self.copy, lost);
         self.give(context);

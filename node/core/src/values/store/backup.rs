@@ -65,12 +65,7 @@ impl Values {
 
     /// Whether a topic fits without evicting another one.
     fn has_room_for(&self, topic: &TopicEntries) -> bool {
-        let entries = topic
-            .entries
-            .iter()
-            .map(|it| it.message.len() + topic::MESSAGE_BYTES);
-        let cost = entries.sum::<usize>() + topic::TOPIC_BYTES + topic.name.len();
-        self.limit
-            .is_none_or(|it| self.index.live.bytes + cost <= it)
+        let bytes = self.index.bytes() + topic::cost_of(topic);
+        self.limit.is_none_or(|it| bytes <= it)
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! What a node forgets is not finished: another copy can bring it back. But the topic remembers the
 //! stamp, so that no older message takes its place.
+//!
+//! Only new messages evict. Merges and a lower limit erase nothing, because their values are acked.
 
 use bytes::Bytes;
 use zmesh_partition::Partition;
@@ -37,8 +39,9 @@ impl Values {
         let mut before = Orders::default();
         before.set_rules(rules);
         std::mem::swap(&mut before, &mut self.rules);
-        self.limit = Some(limit);
+        (self.limit, self.taken_over) = (Some(limit), 0);
         let live = self.index.live.by_silence.iter();
+        let live = live.chain(&self.index.protected.by_silence);
         let names: Vec<Bytes> = live.map(|(_, name)| name.clone()).collect();
         for name in names {
             let keep = keep_of(&mut self.rules, &name);
@@ -54,7 +57,7 @@ impl Values {
                 });
             }
         }
-        self.enforce_limits(now);
+        self.accept_size();
     }
 
     /// Replaces the topics of restricted clients.
@@ -63,19 +66,52 @@ impl Values {
         self.index.set_shares(shares, topics);
     }
 
+    /// Replaces the prefixes of the topics that are never evicted.
+    pub(crate) fn set_protected(&mut self, prefixes: Vec<Vec<u8>>) {
+        let topics = self.copies.values().flat_map(|it| it.topics.values());
+        self.index.set_protected(prefixes, topics);
+    }
+
+    /// Whether these alone fill the limit.
+    pub(crate) fn is_full(&self) -> bool {
+        self.limit.is_some_and(|it| self.index.protected.bytes > it)
+    }
+
+    /// The memory of a partition's topics.
+    pub(crate) fn bytes_in(&self, partition: u16) -> usize {
+        let copy = self.copies.get(&partition).into_iter();
+        copy.flat_map(|it| it.topics.values())
+            .map(Topic::cost)
+            .sum()
+    }
+
     fn history_limit(&self) -> usize {
         let limit = self.limit.unwrap_or(usize::MAX);
         (limit / HISTORY_SHARE).max(LEAST_BYTES)
     }
 
-    /// Forgets the topics that have been silent longest, if a limit is exceeded.
+    /// Everything that is here may stay, also beyond the limit.
+    pub(super) fn accept_size(&mut self) {
+        self.taken_over = self.taken_over.max(self.index.bytes());
+        self.limit_history();
+    }
+
+    /// Makes room for new messages: forgets the topics that have been silent longest.
     pub(super) fn enforce_limits(&mut self, now: Time) {
-        while let Some(limit) = self.limit.filter(|it| self.index.live.bytes > *it)
+        while let Some(limit) = self.limit
+            && self.index.bytes() > limit.max(self.taken_over)
             && let Some(name) = self.index.next_evicted(limit)
         {
             self.forget_topic(&name, now);
             self.evicted += 1;
         }
+        if self.limit >= Some(self.index.bytes()) {
+            self.taken_over = 0;
+        }
+        self.limit_history();
+    }
+
+    fn limit_history(&mut self) {
         while self.index.ended.bytes + self.id_bytes > self.history_limit()
             && let Some((_, name)) = self.index.ended.oldest()
         {
@@ -164,6 +200,7 @@ impl Values {
         while let Some(name) = copy.topics.keys().next().cloned() {
             self.index.remove(&mut copy.topics, &name);
         }
+        self.taken_over = self.taken_over.min(self.index.bytes());
         self.id_bytes -= copy.id_bytes;
         self.index.note_ids(partition);
         self.keys.forget(partition);

@@ -20,8 +20,10 @@ pub(super) type Topics = BTreeMap<Bytes, Topic>;
 #[derive(Debug, Default)]
 pub(super) struct Index {
     pub(super) names: BTreeSet<Bytes>,
-    /// Topics with messages.
+    /// Topics with messages that may be evicted, and those with one of the `prefixes`.
     pub(super) live: List,
+    pub(super) protected: List,
+    prefixes: Vec<Vec<u8>>,
     /// Topics whose messages are deleted or forgotten.
     pub(super) ended: List,
     pub(super) messages: usize,
@@ -66,7 +68,8 @@ impl Index {
             || topic.is_void()
             || was_live != is_live
             || topic.touched.abs_diff(topic.listed) >= PRECISION;
-        let share = self.shares.find(name);
+        let is_protected = self.is_protected(name);
+        let share = self.shares.find(name).filter(|_| !is_protected);
         if let Some(list) = share.filter(|_| was_live).map(|it| &mut self.shared[it]) {
             list.bytes -= cost;
             if is_moved {
@@ -74,7 +77,7 @@ impl Index {
             }
         }
         if !was_void {
-            let list = self.list(was_live);
+            let list = self.list(was_live, is_protected);
             list.bytes -= cost;
             if is_moved {
                 let was_listed = list.by_silence.remove(&(topic.listed, topic.name.clone()));
@@ -94,7 +97,7 @@ impl Index {
         if is_moved {
             topic.listed = topic.touched;
         }
-        self.list(is_live).add(topic, is_moved);
+        self.list(is_live, is_protected).add(topic, is_moved);
         if let Some(share) = share.filter(|_| is_live) {
             self.shared[share].add(topic, is_moved);
         }
@@ -114,16 +117,41 @@ impl Index {
         shares: Shares,
         topics: impl Iterator<Item = &'a Topic>,
     ) {
-        if shares == self.shares {
-            return;
+        if shares != self.shares {
+            self.shares = shares;
+            self.sort(topics);
         }
-        self.shared = (0..shares.len()).map(|_| List::default()).collect();
+    }
+
+    /// Replaces the prefixes of the topics that are never evicted.
+    pub(super) fn set_protected<'a>(
+        &mut self,
+        prefixes: Vec<Vec<u8>>,
+        topics: impl Iterator<Item = &'a Topic>,
+    ) {
+        self.prefixes = prefixes;
+        self.sort(topics);
+    }
+
+    fn sort<'a>(&mut self, topics: impl Iterator<Item = &'a Topic>) {
+        (self.live, self.protected) = Default::default();
+        self.shared = (0..self.shares.len()).map(|_| List::default()).collect();
         for topic in topics.filter(|it| it.messages() > 0) {
-            if let Some(share) = shares.find(&topic.name) {
+            let is_protected = self.is_protected(&topic.name);
+            self.list(true, is_protected).add(topic, true);
+            if let Some(share) = self.shares.find(&topic.name).filter(|_| !is_protected) {
                 self.shared[share].add(topic, true);
             }
         }
-        self.shares = shares;
+    }
+
+    fn is_protected(&self, name: &[u8]) -> bool {
+        self.prefixes.iter().any(|it| name.starts_with(it))
+    }
+
+    /// The memory of all topics with messages.
+    pub(super) fn bytes(&self) -> usize {
+        self.live.bytes + self.protected.bytes
     }
 
     /// The topic that loses its messages if the limit is exceeded: the one that has been silent
@@ -143,8 +171,9 @@ impl Index {
         })
     }
 
-    fn list(&mut self, is_live: bool) -> &mut List {
+    fn list(&mut self, is_live: bool, is_protected: bool) -> &mut List {
         match is_live {
+            true if is_protected => &mut self.protected,
             true => &mut self.live,
             false => &mut self.ended,
         }

@@ -93,7 +93,7 @@ impl Values {
         if is_new {
             self.index.note_ids(partition);
         }
-        self.enforce_limits(now);
+        self.accept_size();
         is_new
     }
 

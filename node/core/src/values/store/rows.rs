@@ -140,7 +140,7 @@ impl Values {
         if !is_first {
             self.index.note_ids(partition);
         }
-        self.enforce_limits(now);
+        self.accept_size();
     }
 
     /// The rows of a topic for a backup, if it has messages.

@@ -277,7 +277,8 @@ fn an_evicted_value_can_return_but_an_older_one_cannot() {
     write(&mut stale, (1, 1), TOPICS[0], "old", 1);
     write(&mut values, (2, 1), TOPICS[0], "new", 2);
     let replica = export(&values);
-    values.set_rules(&[rule(1)], 0, NOW);
+    values.limit = Some(0);
+    values.enforce_limits(NOW);
     assert_eq!((values.stats().evicted, values.stats().bytes), (1, 0));
     let mut next = merged(1, [export(&values), export(&stale)]);
     assert_eq!(read(&mut next), [""; 0]);

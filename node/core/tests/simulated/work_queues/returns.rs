@@ -328,7 +328,7 @@ fn a_group_keeps_its_messages_while_its_members_node_drains() {
     let owners = owners("$group.g", &all);
     let (owner, leaves) = (owners[0], owners[2]);
     net.at(leaves, |it, now| {
-        it.handle_member(ClientId(7), group(), Some(5), false, now);
+        it.handle_member(ClientId(7), group(), None, false, now);
     });
     net.carry_all();
     net.at(leaves, |it, now| it.handle_leaving(now));

@@ -13,6 +13,10 @@ pub(in crate::queues::owner) struct Activity {
     used_at: Time,
     /// When it last had a worker, or when it came here.
     attended_at: Time,
+    /// Whether any of its workers acks, if one has registered with this owner.
+    has_acks: Option<bool>,
+    /// When the messages of a group without members were last examined.
+    reviewed_at: Time,
 }
 
 impl Activity {
@@ -21,6 +25,8 @@ impl Activity {
             is_dormant: false,
             used_at: now,
             attended_at: now,
+            has_acks: None,
+            reviewed_at: now,
         }
     }
 
@@ -35,6 +41,23 @@ impl Activity {
     /// For how long it has had no worker.
     pub(in crate::queues::owner) fn unattended_for(&self, now: Time) -> Time {
         now.saturating_sub(self.attended_at)
+    }
+
+    /// Whether its workers ack. A new owner that has met none must assume so.
+    pub(in crate::queues::owner) fn has_acks(&self) -> bool {
+        self.has_acks != Some(false)
+    }
+
+    pub(super) fn note_worker(&mut self, acks: bool) {
+        self.has_acks = self.has_acks.max(Some(acks));
+    }
+
+    pub(in crate::queues::owner) fn reviewed_at(&self) -> Time {
+        self.reviewed_at
+    }
+
+    pub(in crate::queues::owner) fn note_review(&mut self, now: Time) {
+        self.reviewed_at = now;
     }
 
     /// It is used now. Returns whether it was dormant.
@@ -52,7 +75,7 @@ impl Activity {
     }
 
     /// Its time without workers begins again.
-    pub(in crate::queues::owner) fn attend(&mut self, now: Time) {
+    pub(super) fn attend(&mut self, now: Time) {
         self.attended_at = now;
     }
 

@@ -1,0 +1,134 @@
+//! `kept-size` limits new values, and erases none because a node or a limit has changed.
+
+use zmesh_core::core::{ClientKind, Core, Input, Rules};
+use zmesh_core::mesh::ClientId;
+use zmesh_core::settings::TopicRule;
+
+use super::{CLIENT, SECOND, TOPICS, drain, end, expect_acks, join, joined};
+use crate::mesh::Mesh;
+use crate::support::{plain_rules, wide_limits};
+
+const SIZE: usize = 10_000;
+
+fn value() -> String {
+    "x".repeat(SIZE)
+}
+
+/// Gives a node room for about this many values.
+fn limit(mesh: &mut Mesh<Core>, node: u64, values: usize, is_protected: bool) {
+    let rule = |prefix, is_protected| TopicRule {
+        keep: 1,
+        is_protected,
+        ..TopicRule::new(prefix)
+    };
+    let rules = Rules {
+        topics: &[rule("v", is_protected), rule("cache", false)],
+        kept_size: values * SIZE,
+        ..plain_rules(&wide_limits())
+    };
+    mesh.input(node, Input::Rules(rules));
+}
+
+fn write(mesh: &mut Mesh<Core>, topic: &str, value: &str) {
+    let id = format!("{topic} {}", value.len());
+    let frames = ["$zmesh.publish", &id, topic, value].map(str::as_bytes);
+    mesh.send_frames(1, CLIENT, &frames);
+    mesh.carry_all();
+}
+
+fn filled(nodes: u64, room: usize) -> Mesh<Core> {
+    let mut mesh = joined(0, nodes);
+    (1..=nodes).for_each(|node| limit(&mut mesh, node, room, false));
+    (0..TOPICS).for_each(|it| write(&mut mesh, &format!("v{it}"), &value()));
+    mesh.pass(2 * SECOND);
+    expect_acks(&mut mesh, 1);
+    mesh
+}
+
+/// The number of intact values, unless the get fails.
+fn get(mesh: &mut Mesh<Core>, node: u64) -> Option<usize> {
+    mesh.send_frames(node, CLIENT, &[b"$zmesh.get", b"v"]);
+    let mut answers = Vec::new();
+    for _ in 0..30 {
+        mesh.pass(SECOND / 2);
+        answers.extend(mesh.read(node, CLIENT));
+    }
+    let is_whole = answers.pop().unwrap()[0] == b"$zmesh.end";
+    is_whole.then(|| answers.iter().filter(|it| it[2].len() == SIZE).count())
+}
+
+fn topics(mesh: &Mesh<Core>) -> Vec<usize> {
+    Vec::from_iter(mesh.nodes.values().map(|it| it.kept().stats().topics))
+}
+
+#[test]
+fn nodes_exceed_their_limit_for_what_they_take_over() {
+    for change in [drain, end] {
+        let mut mesh = filled(3, 52);
+        change(&mut mesh, 3);
+        mesh.pass(2 * SECOND);
+        assert_eq!(topics(&mesh), [TOPICS; 2]);
+        join(&mut mesh);
+        assert_eq!(get(&mut mesh, 1), Some(TOPICS));
+    }
+}
+
+#[test]
+fn beyond_a_lowered_limit_a_new_value_evicts_only_its_own_size() {
+    let mut mesh = filled(1, 70);
+    limit(&mut mesh, 1, 10, false);
+    for size in [SIZE / 2, SIZE - 1] {
+        write(&mut mesh, "v0", &"y".repeat(size));
+    }
+    assert_eq!(mesh.nodes[&1].kept().stats().evicted, 0);
+    write(&mut mesh, "vw", &value());
+    assert_eq!(mesh.nodes[&1].kept().stats().evicted, 1);
+    assert_eq!(topics(&mesh), [TOPICS]);
+}
+
+#[test]
+fn values_stay_where_they_are_until_a_node_has_the_memory() {
+    let mut mesh = filled(1, 70);
+    let hold = [(1, 2), (2, 1)];
+    mesh.separated.extend(hold);
+    join(&mut mesh);
+    limit(&mut mesh, 2, 5, false);
+    mesh.input(2, Input::Memory(Some(30 * SIZE)));
+    mesh.separated.clear();
+    mesh.pass(10 * SECOND);
+    assert!(
+        matches!(topics(&mesh)[..], [TOPICS, 1..10]),
+        "{:?}",
+        topics(&mesh)
+    );
+    assert!(mesh.nodes[&2].kept().skipped_bytes() > 50 * SIZE);
+    assert_eq!(get(&mut mesh, 1), None);
+    limit(&mut mesh, 2, 70, false);
+    mesh.pass(10 * SECOND);
+    assert_eq!(mesh.nodes[&2].kept().skipped_bytes(), 0);
+    end(&mut mesh, 1);
+    assert_eq!(get(&mut mesh, 2), Some(TOPICS));
+}
+
+#[test]
+fn one_members_rule_refuses_new_values_instead_of_evicting() {
+    let mut mesh = filled(2, 70);
+    limit(&mut mesh, 2, 61, true);
+    mesh.pass(SECOND);
+    let answer = |mesh: &mut Mesh<Core>, topic: &str, value: &str| {
+        write(mesh, topic, value);
+        mesh.pass(SECOND / 4);
+        String::from_utf8(mesh.read(1, CLIENT).remove(0).remove(0)).unwrap()
+    };
+    assert_eq!(answer(&mut mesh, "vw", "new"), "$zmesh.error");
+    mesh.open(1, ClientId(2), ClientKind::Publisher);
+    mesh.send_frames(1, ClientId(2), &[b"v1", b"unacked"]);
+    assert_eq!(mesh.nodes[&1].refused_values(), 2);
+    for topic in (0..20).map(|it| format!("cache{it}")) {
+        assert_eq!(answer(&mut mesh, &topic, &value()), "$zmesh.published");
+    }
+    assert_eq!(get(&mut mesh, 1), Some(TOPICS));
+    for (topic, value) in [("v0", ""), ("v1", ""), ("v2", ""), ("vw", "new")] {
+        assert_eq!(answer(&mut mesh, topic, value), "$zmesh.published");
+    }
+}
