@@ -17,58 +17,60 @@ use zmesh_partition::Partition;
 use super::{first_seed, little_traffic};
 
 /// With this many queues or topics, each node owns some.
-const NAMES: usize = 30;
+pub(super) const NAMES: usize = 30;
 
 /// The process on the first host.
-const FIRST: ProcessId = ProcessId(1);
+pub(super) const FIRST: ProcessId = ProcessId(1);
 
-struct Mesh(World);
+pub(super) struct Mesh(pub(super) World);
 
 impl Mesh {
     /// Nodes of which the first ones have disks.
-    fn start(nodes: usize, disks: usize) -> Self {
+    pub(super) fn start(nodes: usize, disks: usize) -> Self {
+        let mut mesh = Self::start_with(nodes, |plan| plan.disks = DiskPlan::everywhere(disks));
+        for id in mesh.0.ids() {
+            mesh.0.open_programs(id);
+        }
+        mesh.run(1.0);
+        mesh
+    }
+
+    /// Nodes without any clients.
+    pub(super) fn start_with(nodes: usize, change: impl FnOnce(&mut Plan)) -> Self {
         let mut plan = Plan::calm(first_seed(), nodes);
         little_traffic(&mut plan);
-        (plan.disks, plan.seeds) = (DiskPlan::everywhere(disks), nodes);
+        plan.seeds = nodes;
         plan.latency = (Duration::from_millis(1), Duration::from_millis(1));
+        change(&mut plan);
         let mut mesh = Self(World::new(plan, Tables::default()));
-        assert!(mesh.0.begin());
+        assert!(mesh.0.start_mesh());
         mesh.run(5.0);
         mesh
     }
 
-    fn run(&mut self, seconds: f64) {
+    pub(super) fn run(&mut self, seconds: f64) {
         self.0.run(Duration::from_secs_f64(seconds));
     }
 
-    fn node(&self, id: ProcessId) -> &Data {
+    pub(super) fn node(&self, id: ProcessId) -> &Data {
         self.0.processes[&id].data.as_ref().unwrap()
     }
 
     fn connect(&mut self, at: ProcessId, socket: Socket) -> ClientAt {
-        let client = self
-            .0
-            .with_data(at, |data, now, _| data.open_client(socket.kind(), now));
-        (at, client.unwrap())
+        self.0.connect(at, socket)
     }
 
-    fn send(&mut self, (at, client): ClientAt, frames: &[&[u8]]) {
-        let sent = self.0.with_data(at, |data, now, outside| {
-            data.seen_by(client, now, outside)
-                .send_as(b"script", frames);
-        });
-        sent.unwrap();
+    fn send(&mut self, client: ClientAt, frames: &[&[u8]]) {
+        self.0.send(client, frames);
     }
 
-    fn receive(&mut self, (at, client): ClientAt) -> Vec<Vec<Bytes>> {
-        let received = self
-            .0
-            .with_data(at, |data, now, it| data.seen_by(client, now, it).receive());
-        received.unwrap()
+    fn receive(&mut self, client: ClientAt) -> Vec<Vec<Bytes>> {
+        assert!(self.0.processes.contains_key(&client.0));
+        self.0.receive(client)
     }
 
     /// Sends a command from a new client, and waits for half a second.
-    fn command(&mut self, at: ProcessId, frames: &[&[u8]]) -> ClientAt {
+    pub(super) fn command(&mut self, at: ProcessId, frames: &[&[u8]]) -> ClientAt {
         let client = self.connect(at, Socket::Dealer);
         self.send(client, frames);
         self.run(0.5);
@@ -76,7 +78,7 @@ impl Mesh {
     }
 
     /// Pushes or publishes to all names, and awaits the acks. Equal bodies have equal ids.
-    fn send_to_all(&mut self, verb: &str, body: &str) {
+    pub(super) fn send_to_all(&mut self, verb: &str, body: &str) {
         let client = self.connect(FIRST, Socket::Dealer);
         for name in names() {
             let id = format!("{name} {body}");
@@ -110,7 +112,7 @@ impl Mesh {
         assert!(names().any(|it| !self.holders(&it).contains(&FIRST)));
     }
 
-    fn kill_all_but_first(&mut self) {
+    pub(super) fn kill_all_but_first(&mut self) {
         self.0
             .ids()
             .into_iter()

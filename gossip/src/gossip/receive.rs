@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::time::Duration;
 
+use super::address::NOBODY;
 use super::context::Context;
 use super::{Gossip, admission, name_conflict, suspicion, sync, unconfirmed};
 use crate::codec::{DecodeError, decode};
@@ -13,6 +14,7 @@ use crate::id::NodeId;
 use crate::member::{Claim, Member, State};
 use crate::output::Event;
 use crate::packet::{Body, Header, Outcome, PROTOCOL_VERSION, Packet, Verdict};
+use crate::path::Path;
 
 /// From this lag of a data thread, an event is reported.
 const REPORTED_LAG: Duration = Duration::from_secs(1);
@@ -56,6 +58,7 @@ impl Gossip {
                     admission::accept(context, &header.address, &via);
                     self.strangers.introduce(context, header.nonce);
                     self.join.contacted(context, &header.address);
+                    self.trials.note_joiner(&header.address);
                 }
             }
             Body::JoinAck {
@@ -76,6 +79,18 @@ impl Gossip {
     /// Handles a packet of another node with the same cluster name.
     fn receive_other(&mut self, packet: Packet) {
         let (header, context) = (&packet.header, &mut self.context);
+        if let Body::Ping {
+            seq,
+            target: NOBODY,
+            ..
+        } = packet.body
+        {
+            // An accusation would only revive the sender at an address that does not work.
+            return context.emit(&header.address, Body::WrongTarget { seq }, Vec::new());
+        }
+        if self.trials.receive(context, header, &packet.body) {
+            return self.join.keep_waiting(context);
+        }
         if let Body::JoinAck { via, .. } = &packet.body
             && self.join.is_seed(via)
         {
@@ -125,6 +140,9 @@ impl Gossip {
                 self.learn(record);
             }
         }
+        if matches!(body, Body::Ack { .. } | Body::PingRes { .. }) {
+            self.context.change_path(header.from, Path::answered);
+        }
         self.heard(header);
         // Before it has announced itself, a node only handles answers to its joins.
         if self.context.announced || matches!(body, Body::JoinAck { .. }) {
@@ -155,7 +173,7 @@ impl Gossip {
         if header.digest == context.table.digest() {
             let limit = context.retransmit_limit();
             context.rumors.note_matching_digest(limit);
-        } else {
+        } else if context.helper_for(header.from).is_none() {
             self.sync.consider(context, &header.address);
         }
     }
