@@ -8,6 +8,8 @@ mod open_faults;
 mod scripts;
 #[path = "simulation/seeds.rs"]
 mod seeds;
+#[path = "simulation/stamps.rs"]
+mod stamps;
 #[path = "simulation/state.rs"]
 mod state;
 

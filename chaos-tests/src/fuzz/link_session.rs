@@ -13,7 +13,7 @@ use zmesh_core::mesh::{ClientId, Instance, LinkEvent, Mesh, Peer, Topology};
 use zmesh_core::output::Output;
 use zmesh_core::pubsub::Router;
 use zmesh_core::wire::pubsub::{KnownMember, Message};
-use zmesh_core::wire::{self, Batch, Carried, DIRECT, Header};
+use zmesh_core::wire::{self, Batch, Carried, DIRECT, Header, Trailing};
 use zmesh_node::config::QueuePolicy;
 use zmesh_partition::Partition;
 
@@ -253,7 +253,7 @@ impl Run {
                     members: members.collect(),
                 }
             }
-            3..=5 => Message::Publish(self.batch(peer, script)),
+            3..=5 => Message::Publish(self.batch(peer, script), Trailing(vec![1, u64::MAX])),
             _ => {
                 let origin = script.pick(&[ME, PEERS[0], PEERS[1], PEERS[2], PEERS[3]]);
                 Message::Deliver(self.batch(origin, script))

@@ -311,7 +311,7 @@ impl Links {
                     watch.carried(self.process, peer, &mut message, bytes);
                     let greets = matches!(message, Carried::Core(Message::Greeting { .. }));
                     let published = match &message {
-                        Carried::Core(Message::Publish(batch)) => batch.body.clone(),
+                        Carried::Core(Message::Publish(batch, _)) => batch.body.clone(),
                         _ => Vec::new(),
                     };
                     let accepted = core.router().accepted_from(peer);

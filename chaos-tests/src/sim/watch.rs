@@ -298,7 +298,7 @@ impl Watch {
             Message::Done { records } if self.calm && self.planted == Some(Planted::LostDone) => {
                 records.clear();
             }
-            Message::Publish(batch) => {
+            Message::Publish(batch, _) => {
                 for body in &batch.body {
                     self.note_served(process, body);
                 }
@@ -418,7 +418,7 @@ impl Watch {
 
     /// Prints that the traced message is sent over a link.
     pub fn leaves(&self, peer: Instance, message: &Message) {
-        let (Message::Publish(batch) | Message::Deliver(batch)) = message else {
+        let (Message::Publish(batch, _) | Message::Deliver(batch)) = message else {
             return;
         };
         if self.follow.is_some() && batch.body.iter().any(|it| self.carries_followed(it)) {

@@ -210,7 +210,7 @@ impl World {
         self.processes.insert(id, process);
         self.watch.began(id, Instance(nonce), node);
         self.watch.contacts.began(id, host);
-        self.watch.writes.note_clock(id, ahead);
+        self.watch.writes.note_clock(id, ahead, self.now);
         if !self.plan.site.topic_rules(host, 1).is_empty() {
             self.watch.keeps_values(id);
         }

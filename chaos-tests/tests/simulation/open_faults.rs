@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chaos_tests::sim::faults::Absence;
-use chaos_tests::sim::network::HostId;
 use chaos_tests::sim::process::ProcessId;
 use chaos_tests::sim::watch::OpenFault;
 use clap::ValueEnum;
@@ -19,8 +17,6 @@ const PUBLISH: &str = "$zmesh.publish";
 fn each_open_fault_shows_in_its_script() {
     let mut fixed = OpenFault::value_variants().to_vec();
     fixed.retain(|fault| !match fault {
-        OpenFault::ResendReplacesLaterValue => resend_replaces_later_value(),
-        OpenFault::FastClockUndoesValue => fast_clock_undoes_value(),
         OpenFault::DrainHidesLostValues => drain_hides_lost_values(),
         OpenFault::GetHidesMissingValues => get_hides_missing_values(),
         OpenFault::SubscriberKeepsLostValue => subscriber_keeps_lost_value(),
@@ -36,30 +32,6 @@ fn get(mesh: &mut Mesh) -> Option<Vec<Bytes>> {
     let mut messages = mesh.0.receive(client);
     messages.pop().filter(|it| it[0] == "$zmesh.end")?;
     Some(messages.into_iter().map(|it| it[2].clone()).collect())
-}
-
-/// Whether a value is "old" after the first node has written this one while it was cut off.
-fn is_old_after_isolated_write(mut mesh: Mesh, value: &str) -> bool {
-    (mesh.0).take_away(HostId(0), Absence::Cut, Duration::from_secs(40));
-    mesh.0.enter_script();
-    mesh.run(35.0);
-    mesh.send_to_all(PUBLISH, value);
-    mesh.run(30.0);
-    get(&mut mesh).is_some_and(|it| it.contains(&"old".into()))
-}
-
-fn resend_replaces_later_value() -> bool {
-    let mut mesh = Mesh::start(4, 0);
-    mesh.send_to_all(PUBLISH, "old");
-    mesh.send_to_all(PUBLISH, "new");
-    is_old_after_isolated_write(mesh, "old")
-}
-
-fn fast_clock_undoes_value() -> bool {
-    let skews = [0, 3600, 3600, 3600].map(Duration::from_secs);
-    let mut mesh = Mesh::start_with(4, |plan| plan.site.skews = skews.into());
-    mesh.send_to_all(PUBLISH, "old");
-    is_old_after_isolated_write(mesh, "new")
 }
 
 fn drain_hides_lost_values() -> bool {

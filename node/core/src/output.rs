@@ -109,7 +109,7 @@ pub enum Inner {
     /// Notifies a publisher that its message for a group is committed, or was dropped (`true`).
     GroupHas(Receipt, bool),
     /// Messages on topics with kept messages, for this node as the owner of their partition.
-    Keep(Record),
+    Keep(Record, Option<u64>),
     /// Sends kept messages to all subscribers.
     Publish {
         /// The node that received them from the publisher.
@@ -179,6 +179,8 @@ pub enum PublishError {
     Leaving,
     /// Refused: too many bytes are already in flight.
     Full,
+    /// Refused: it is a value, and may have waited while the node was paused.
+    Paused,
 }
 
 /// What a node did with a trace message.

@@ -3,8 +3,8 @@
 //! [`Kept`] is a pure state machine like the router: pass one input (`handle_*`), drain
 //! [`Kept::poll_output`], then wait for the next input or [`Kept::next_deadline`].
 //!
-//! Origins send the messages of these topics to the owner of their partition (`owner`). It gives
-//! each record a stamp and a number in the partition's log (`log`), and sends it to a replica
+//! Origins stamp the messages of these topics (`clock`, `stamping`), and send them to the owner of
+//! their partition (`owner`). It numbers each record in a log (`log`), and sends it to a replica
 //! (`replicas`). When the replica has acked it, the owner publishes it and stores its last messages
 //! (`store`). So a replica that becomes the owner can publish unfinished records again in the same
 //! order, and all subscribers end with the same last message.
@@ -15,10 +15,10 @@
 
 mod backup;
 mod claims;
+mod clock;
 mod context;
 mod copies;
 mod dispatch;
-mod ids;
 mod log;
 mod offers;
 mod older;
@@ -31,6 +31,7 @@ mod polls;
 mod refusals;
 mod replicas;
 mod replication;
+mod stamping;
 mod store;
 mod stored;
 mod syncs;
@@ -42,6 +43,7 @@ use bytes::Bytes;
 use zmesh_gossip::Standby;
 
 use self::claims::Claims;
+use self::clock::Readings;
 use self::context::Context;
 use self::copies::Copies;
 use self::log::Log;
@@ -51,6 +53,7 @@ use self::pages::Fetches;
 use self::pieces::Incoming;
 use self::polls::Polls;
 use self::replicas::Replicas;
+use self::stamping::Arrival;
 use crate::mesh::{Instance, Mesh, Time};
 use crate::output::Output;
 use crate::settings::TopicRule;
@@ -76,6 +79,7 @@ pub struct Kept {
     offers: Offers,
     incoming: Incoming,
     fetches: Fetches,
+    readings: Readings,
     /// Whether the copies on this node's disk have yet to be merged.
     is_restoring: bool,
     has_joined: bool,
@@ -111,6 +115,7 @@ impl Kept {
             offers: Offers::default(),
             incoming: Incoming::default(),
             fetches: Fetches::default(),
+            readings: Readings::default(),
             is_restoring: false,
             has_joined: false,
             next_tick: None,
@@ -166,6 +171,16 @@ impl Kept {
             self.owner.note_taken(peer, self.context.now);
             Some(message)
         })
+    }
+
+    /// A reading of the clock for the link to a node, if one is due.
+    pub(crate) fn take_reading(&mut self, peer: Instance, now: Time) -> Option<Message> {
+        self.readings.take(self.copies.values().clock(), peer, now)
+    }
+
+    /// The stamp at the monotonic time zero.
+    pub fn clock_start(&self) -> u64 {
+        self.copies.values().clock().start()
     }
 
     /// Whether there are rules or records for kept messages, here or at another node.
@@ -247,6 +262,8 @@ impl Kept {
         }
         self.replicate_all(peer);
         self.claims.ask_one(&mut self.context, peer);
+        let clock = self.copies.values().clock();
+        self.readings.send(&mut self.context, clock, peer);
     }
 
     fn replicate_all(&mut self, peer: Instance) {
@@ -254,15 +271,17 @@ impl Kept {
         self.owner.replicate_all(context, copies, replicas, peer);
     }
 
-    /// An origin has sent messages to this node, as the owner of their partition.
-    pub fn handle_record(&mut self, record: Record, now: Time) {
+    /// An origin has sent messages to this node, as the owner of their partition. Without a
+    /// stamp, they count as new.
+    pub fn handle_record(&mut self, record: Record, stamp: Option<u64>, now: Time) {
         self.enter(now);
         self.activate();
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
         if self.owner.refuse_if_delayed(context, &record) {
             return;
         }
-        self.owner.route(context, copies, replicas, record);
+        self.owner
+            .route(context, copies, replicas, Arrival { record, stamp });
         // While a claim is open, there is nothing to decide before its answers.
         if self.owner.holds_records() && !self.claims.is_open() {
             self.review();
@@ -351,6 +370,10 @@ impl Kept {
         self.owner.syncs_mut().check_acks(context, copies);
         self.owner.syncs_mut().send_requests(context, true);
         copies.expire(context);
+        if self.has_joined {
+            self.readings
+                .check(context, copies.values_mut().clock_mut());
+        }
     }
 
     /// Claims partitions that the ring assigns to this node, and takes over those that no other

@@ -208,7 +208,7 @@ pub fn encode_carried(carried: &Carried, put: impl FnMut(Bytes)) -> usize {
 /// Encodes a message of publish/subscribe, and passes its slices to `put` in order.
 pub fn encode(message: &Message, mut put: impl FnMut(Bytes)) {
     let body = match message {
-        Message::Publish(batch) | Message::Deliver(batch) => Some(&batch.body),
+        Message::Publish(batch, _) | Message::Deliver(batch) => Some(&batch.body),
         Message::Page(page) => Some(&page.batch.body),
         Message::Part(part) => Some(&part.body),
         _ => None,
@@ -263,9 +263,9 @@ pub fn decode(chunk: &Bytes, span: &Span) -> Result<Carried, WireError> {
         (Head::Kept(message), second) if body::fill(message.bodies(), &second) => {
             Ok(Carried::Kept(message))
         }
-        (Head::Core(Message::Publish(batch)), Some(body)) => {
-            Ok(Carried::Core(Message::Publish(batch.with_body(body))))
-        }
+        (Head::Core(Message::Publish(batch, stamps)), Some(body)) => Ok(Carried::Core(
+            Message::Publish(batch.with_body(body), stamps),
+        )),
         (Head::Core(Message::Deliver(batch)), Some(body)) => {
             Ok(Carried::Core(Message::Deliver(batch.with_body(body))))
         }
@@ -279,7 +279,7 @@ pub fn decode(chunk: &Bytes, span: &Span) -> Result<Carried, WireError> {
         }
         (
             Head::Core(
-                Message::Publish(_) | Message::Deliver(_) | Message::Part(_) | Message::Page(_),
+                Message::Publish(..) | Message::Deliver(_) | Message::Part(_) | Message::Page(_),
             ),
             None,
         ) => Err(WireError::Frames),
@@ -344,7 +344,10 @@ mod tests {
         };
         let body = Bytes::from(vec![9; 300]);
         let batch = Batch::received(Instance(5), vec![header], body);
-        for message in [Message::Deliver(batch.clone()), Message::Publish(batch)] {
+        for message in [
+            Message::Deliver(batch.clone()),
+            Message::Publish(batch, Trailing(vec![9])),
+        ] {
             assert_eq!(through(&message), message);
         }
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use zmesh_core::wire::pubsub::{KnownMember, Message, Part};
-use zmesh_core::wire::{self, Batch, Carried, Header};
+use zmesh_core::wire::{self, Batch, Carried, Header, Trailing};
 use zmesh_node::zmtp::frames::{Item, Span, item_at};
 
 use super::PEERS;
@@ -23,8 +23,8 @@ pub(super) fn survives(message: &Message) {
         panic!("a message of the core was written");
     };
     match (message, read) {
-        (Message::Publish(sent) | Message::Deliver(sent), Message::Publish(read))
-        | (Message::Publish(sent) | Message::Deliver(sent), Message::Deliver(read)) => {
+        (Message::Publish(sent, _) | Message::Deliver(sent), Message::Publish(read, _))
+        | (Message::Publish(sent, _) | Message::Deliver(sent), Message::Deliver(read)) => {
             assert_eq!((sent.origin, &sent.headers), (read.origin, &read.headers));
             assert_eq!(sent.body.concat(), read.body.concat());
             fits(&read);
@@ -124,7 +124,7 @@ pub(crate) fn messages() -> Vec<Message> {
             version: 4,
             changes: vec![(true, b"STOCK.".to_vec()), (false, b"a".to_vec())],
         },
-        Message::Publish(batch(PEERS[0])),
+        Message::Publish(batch(PEERS[0]), Trailing(vec![1])),
         Message::Deliver(batch(PEERS[1])),
         Message::Part(Part {
             last: true,

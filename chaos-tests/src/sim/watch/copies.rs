@@ -40,7 +40,7 @@ impl Watch {
         let has_writes = !self.writes.all.is_empty();
         match message {
             Carried::Core(message) => {
-                if has_writes && matches!(message, wire::pubsub::Message::Publish(_)) {
+                if has_writes && matches!(message, wire::pubsub::Message::Publish(..)) {
                     self.writes.note_records(at, bytes, self.now);
                 }
                 self.message(at, peer, message);
@@ -108,7 +108,6 @@ impl Watch {
     /// whether a disk survives there.
     pub fn copies_ended(&mut self, at: (ProcessId, HostId), exit: Exit, has_disk: bool) {
         let exposure = self.health.ended(at.0, exit, self.now);
-        self.writes.ended(at.0);
         if let Some(exposure) = &exposure {
             // Only an ack says that disks have a value.
             self.writes.expose(exposure, false);

@@ -121,9 +121,9 @@ pub enum Excuse {
     ///
     /// The writes are concurrent: the first may still be on its way, or be resent.
     ConcurrentValue,
-    /// Of two values that were acked while their nodes were apart, the earlier one wins.
+    /// Of two values whose nodes were apart, the earlier one wins, because their clocks differ.
     ///
-    /// Only clocks can order them, and these differ.
+    /// Only clocks can order them. Nodes cannot compare these exactly, nor at all until they meet.
     ClocksWhileApart,
     /// A get lacks a value, while the nodes of the two are apart.
     ///
@@ -133,7 +133,7 @@ pub enum Excuse {
     ///
     /// It has seen the other value, and must end with the current one.
     ValueRestored,
-    /// A resent value or deletion arrives twice, because its nodes were apart.
+    /// A resent value or deletion counts as a new one, because its nodes were apart.
     ///
     /// The second owner cannot know the id.
     ValueOnBothSides,

@@ -14,6 +14,12 @@ use crate::sim::process::ProcessId;
 /// In a whole mesh, a message without an answer has taken effect within this time, or never does.
 const TRANSIT: Time = Time::from_secs(15);
 
+/// Clocks that were compared differ by at most this much, because readings age on their way.
+const CLOCK_ERROR: Time = Time::from_millis(500);
+
+/// An owner gives an attempt its own order if that has entered at most this long ago.
+const FRESH: Time = Time::from_millis(500);
+
 /// The node of a get, and when it was sent.
 type Get = (ProcessId, Time);
 
@@ -124,21 +130,40 @@ impl Watch {
                 .between(&nodes, earlier.sent, it.acked.unwrap_or(self.now))
         };
         let (first, both) = (until_ack(earlier), until_ack(later));
-        let may_win =
-            |acked: Option<Time>| acked.is_none_or(|at| self.writes.may_outrank(at, later));
-        let is_by_clock =
-            may_win(earlier.acked) && (both.were_apart() || both.has(Obstacle::Pause));
-        let resends = self.unrecognized(earlier);
-        let resends = resends.filter(|(it, _)| it.acked != earlier.acked && may_win(it.acked));
-        let by_resend = resends.map(|(_, cause)| match cause {
-            Excuse::ValueOnBothSides => OpenFault::ResendReplacesLaterValue.into(),
-            forgotten => Verdict::from(forgotten),
+        let may_differ = self.writes.do_clocks_differ();
+        let may_win = |stamped: Time| {
+            stamped + CLOCK_ERROR >= later.sent
+                || may_differ && !self.share_clock(&nodes, earlier.sent, stamped, later)
+        };
+        let is_by_clock = may_win(earlier.acked.unwrap_or(self.now))
+            && (both.were_apart() || both.has(Obstacle::Pause))
+            && (first.were_apart() || may_differ);
+        // However long an attempt has waited inside the mesh, it counts from when it has entered.
+        let resends = self.unrecognized(earlier).filter(|(it, cause)| {
+            let stamped = match cause {
+                Excuse::ValueOnBothSides => it.sent + FRESH,
+                _ => it.acked.unwrap_or(self.now),
+            };
+            it.acked != earlier.acked && may_win(stamped)
         });
-        let is_fast = is_by_clock && self.writes.do_clocks_differ();
-        let by_clock = Violation
-            .unless(is_by_clock && first.were_apart(), Excuse::ClocksWhileApart)
-            .unless(is_fast, OpenFault::FastClockUndoesValue);
+        let by_resend = resends.map(|(_, cause)| Verdict::from(cause));
+        let by_clock = Violation.unless(is_by_clock, Excuse::ClocksWhileApart);
         by_resend.fold(by_clock, Verdict::min)
+    }
+
+    /// Whether these nodes have met all others after the last start or jump of a clock, and before
+    /// a write that was stamped in this period. The nodes of a later write must have been there.
+    fn share_clock(&self, nodes: &[ProcessId], from: Time, until: Time, later: &Write) -> bool {
+        let is_origin = |id| later.attempts.iter().any(|it| it.by.0 == id);
+        let mut changes = self.writes.clock_changes.iter();
+        let changed = changes.rfind(|(at, id)| *at <= until || is_origin(*id));
+        let starts = std::iter::successors(changed.map(|it| it.0), |at| Some(*at + REPAIR));
+        starts.take_while(|at| *at + REPAIR <= from).any(|at| {
+            let mut obstacles = nodes
+                .iter()
+                .map(|it| self.contacts.around(*it, at, at + REPAIR));
+            !obstacles.any(|it| it.any())
+        })
     }
 
     /// The attempts of a write that may reach an owner which cannot know its id, with the cause.

@@ -6,10 +6,6 @@ use clap::ValueEnum;
 /// must remove the entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum OpenFault {
-    /// Another attempt of an acked value replaces a value that was sent after that ack.
-    ResendReplacesLaterValue,
-    /// A value that was acked in a whole mesh replaces a later one, because its clock was ahead.
-    FastClockUndoesValue,
     /// The last nodes of a mesh stop without disks, lose acked values, and report nothing.
     DrainHidesLostValues,
     /// A get ends as if it were complete, while a value is only on the disks of absent nodes, or a

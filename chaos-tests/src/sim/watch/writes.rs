@@ -12,9 +12,6 @@ use crate::sim::Time;
 use crate::sim::patterns::state::{STATE, STATES, topic_index};
 use crate::sim::process::ProcessId;
 
-/// A stamp can differ this much from the wall clock, which a node reads only with its timeouts.
-const STAMP_ERROR: Time = Time::from_millis(500);
-
 /// The number of a write, which is also its id and its value.
 pub type WriteId = u32;
 
@@ -25,8 +22,6 @@ pub(super) struct Write {
     pub(super) sent: Time,
     pub(super) acked: Option<Time>,
     pub(super) attempts: Vec<Attempt>,
-    /// How far the slowest wall clock was ahead of the world's time while it was written.
-    slowest: Time,
     /// What its loss counts as, if no copy may be left.
     pub(super) loss: Option<Verdict>,
     /// An attempt went to a node that could not know the rule. It was an ordinary message there.
@@ -60,26 +55,22 @@ pub struct Writes {
     copies: BTreeMap<ProcessId, [Time; STATES]>,
     /// When each process last received a message of each topic from its origin.
     records: BTreeMap<ProcessId, [Time; STATES]>,
-    /// How far the wall clock of each running process is ahead of the world's time.
-    clocks: BTreeMap<ProcessId, Time>,
-    /// The maximum of these, in the whole run.
+    /// When a clock has started or jumped, in order, and its process.
+    pub(super) clock_changes: Vec<(Time, ProcessId)>,
+    /// How far any wall clock was ahead of the world's time.
     fastest: Time,
 }
 
 impl Writes {
     /// Notes how far the wall clock of a process is ahead of the world's time.
-    pub fn note_clock(&mut self, process: ProcessId, ahead: Time) {
-        self.clocks.entry(process).or_insert(ahead);
+    pub fn note_clock(&mut self, process: ProcessId, ahead: Time, now: Time) {
+        self.clock_changes.push((now, process));
         self.fastest = self.fastest.max(ahead);
     }
 
     /// Whether an earlier write can have a later stamp.
     pub(super) fn do_clocks_differ(&self) -> bool {
         self.fastest > Time::ZERO
-    }
-
-    fn slowest(&self) -> Time {
-        self.clocks.values().copied().min().unwrap_or_default()
     }
 
     /// Adds a write that is about to be sent.
@@ -90,7 +81,6 @@ impl Writes {
             sent: now,
             acked: None,
             attempts: Vec::new(),
-            slowest: self.slowest(),
             loss: None,
             was_ordinary: false,
         });
@@ -114,14 +104,13 @@ impl Writes {
 
     /// Notes an ack or an error.
     pub fn answered(&mut self, id: WriteId, by: ClientAt, is_ack: bool, now: Time) {
-        let slowest = self.slowest();
         let write = &mut self.all[id as usize];
         let mut attempts = write.attempts.iter_mut();
         if let Some(attempt) = attempts.find(|it| it.by == by && !it.is_answered) {
             (attempt.is_answered, attempt.acked) = (true, is_ack.then_some(now));
         }
         if is_ack && write.acked.is_none() {
-            (write.acked, write.slowest) = (Some(now), write.slowest.min(slowest));
+            write.acked = Some(now);
         }
     }
 
@@ -139,11 +128,6 @@ impl Writes {
         for topic in topics_in(bytes) {
             self.records.entry(owner).or_default()[topic] = now;
         }
-    }
-
-    /// Notes the end of a process.
-    pub(super) fn ended(&mut self, process: ProcessId) {
-        self.clocks.remove(&process);
     }
 
     /// Notes which writes may be lost with a process: the unacked ones, or all.
@@ -180,11 +164,6 @@ impl Writes {
         copies
             .filter(|(_, at)| at[write.topic] >= write.sent)
             .map(|(id, _)| *id)
-    }
-
-    /// Whether a stamp that was given until this time can be higher than that of a write.
-    pub(super) fn may_outrank(&self, stamped: Time, write: &Write) -> bool {
-        stamped + self.fastest + STAMP_ERROR >= write.sent + write.slowest
     }
 
     /// A write, as text.

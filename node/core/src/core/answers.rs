@@ -51,6 +51,11 @@ pub(super) fn notify_unpublished(
             "subscribers do not keep up, and this node can hold no more on its way to them: \
              publish it again later",
         ),
+        PublishError::Paused => (
+            "busy",
+            "this node was paused, so the value may be outdated: unless another node has acked \
+             it, send it again with the same id",
+        ),
         PublishError::GroupFull => (
             "busy",
             "a group that wants the message does not keep up and has no room for more; the \

@@ -26,6 +26,9 @@ impl Core {
         if let Some(first) = rules.or_else(status) {
             return self.patterns.router.number(peer, first);
         }
+        if let Some(reading) = self.patterns.kept.take_reading(peer, self.context.now) {
+            return self.patterns.router.number(peer, Carried::Kept(reading));
+        }
         self.patterns.take_message(peer, turn)
     }
 

@@ -8,6 +8,8 @@ use crate::mesh::{Instance, LinkEvent, PAUSE, Time, Topology};
 impl Core {
     /// Sets the time of an input. After a pause, the parts learn of it before anything else.
     pub(super) fn enter(&mut self, now: Time) {
+        let start = self.patterns.kept.clock_start();
+        self.patterns.router.set_clock_start(start);
         let before = std::mem::replace(&mut self.context.now, now);
         if now.saturating_sub(before) >= PAUSE {
             self.context.mesh.handle_deadline(self.next_deadline(), now);

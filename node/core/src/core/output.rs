@@ -57,7 +57,7 @@ impl Core {
             Inner::Joined(client, name) => notify_joined(services, client, &name),
             Inner::Left(client, group) => router.handle_unsubscribe(client, &group),
             Inner::GroupHas(receipt, is_full) => router.handle_group_has(receipt, is_full),
-            Inner::Keep(record) => kept.handle_record(record, now),
+            Inner::Keep(record, stamp) => kept.handle_record(record, stamp, now),
             Inner::Publish {
                 origin,
                 header,

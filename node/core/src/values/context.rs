@@ -18,6 +18,9 @@ const MOST_BYTES: usize = 256 << 10;
 /// How long a node is remembered after it has gone. It may only have been cut off.
 const MEMORY: Time = Time::from_secs(600);
 
+/// Nodes that meet have merged their copies within this time.
+const MERGING: Time = Time::from_secs(5);
+
 #[derive(Debug)]
 pub(super) struct Context {
     pub(super) me: Instance,
@@ -28,6 +31,8 @@ pub(super) struct Context {
     pub(super) live: HashSet<Instance>,
     /// Nodes that were alive, and may still be running without contact to this one.
     lost: BTreeSet<Instance>,
+    /// When this node last met another one, or stopped missing one.
+    met_at: Option<Time>,
     /// Since when other nodes have not been alive.
     gone: HashMap<Instance, Time>,
     /// The partitions that the ring assigns to this node.
@@ -52,6 +57,7 @@ impl Context {
             live: HashSet::new(),
             mesh: Mesh::new(me),
             lost: BTreeSet::new(),
+            met_at: None,
             gone: HashMap::new(),
             mine: PartitionSet::default(),
             orphaned: PartitionSet::default(),
@@ -69,6 +75,9 @@ impl Context {
             true => mesh.live().clone(),
             false => HashSet::new(),
         };
+        if self.may_be_split() || !live.is_subset(&self.live) {
+            self.met_at = Some(self.now);
+        }
         self.lost.extend(&self.live);
         self.lost.retain(|node| mesh.is_cut_off_from(*node));
         let is_same = self.live == live && Arc::ptr_eq(self.mesh.ring(), mesh.ring());
@@ -102,6 +111,12 @@ impl Context {
     /// Whether the network may be split, so that other nodes own the same partitions.
     pub(super) fn may_be_split(&self) -> bool {
         !self.lost.is_empty()
+    }
+
+    /// Whether another owner may have acked messages since this time, unknown to this node.
+    pub(super) fn was_apart_since(&self, since: Time) -> bool {
+        let met_at = self.met_at.max(self.mesh.pause().map(|it| it.resumed_at));
+        self.may_be_split() || met_at.is_some_and(|at| since < at + MERGING)
     }
 
     /// Whether some of these partitions, which this node does not own, may soon be its own.

@@ -10,10 +10,11 @@ use super::older;
 use super::ownership::Ownership;
 use super::pieces::{Splitter, Whole};
 use super::replication::{Change, Replica};
+use super::stamping::Arrival;
 use super::store::{FirstAttempt, Values};
 use crate::mesh::{Instance, Time};
 use crate::output::Inner;
-use crate::wire::values::{End, LastRecord, Message, Record, Stamped};
+use crate::wire::values::{End, LastRecord, Message, Stamped};
 use crate::wire::{PartitionSet, RESENT};
 
 /// In one check, this fraction of all partitions is searched for old topics.
@@ -127,9 +128,10 @@ impl Copies {
     }
 
     /// Adds a record from an origin to the log of an owned partition.
-    pub(super) fn add(&mut self, record: Record, now: Time) -> (Added, &Log) {
-        let (partition, stamp) = (record.partition(), self.values.stamp(&record, now));
+    pub(super) fn add(&mut self, context: &Context, arrival: Arrival) -> (Added, &Log) {
+        let partition = arrival.record.partition();
         let log = self.logs.entry(partition).or_default();
+        let (record, stamp) = arrival.place(context, &mut self.values, log);
         let added = log.add(record, stamp);
         if added == Added::New {
             self.busy.insert(partition);
@@ -163,6 +165,10 @@ impl Copies {
         let stored = log.stored;
         for entry in log.take_unpublished(number) {
             let record = &entry.logged.record;
+            if record.is_empty() {
+                entry.skip();
+                continue;
+            }
             if entry.logged.first > stored {
                 is_behind |= !self.values.store(record, entry.stamp, context.now);
             }

@@ -66,6 +66,7 @@ impl Kept {
                 let parked = offers.parked();
                 parked.handle_finished(copies.values_mut(), partition, ids, now);
             }
+            Message::Clock(stamp) => copies.values_mut().clock_mut().handle_reading(stamp, now),
             Message::Park => offers.require_parking(),
             Message::Locate { .. }
             | Message::Located { .. }
@@ -108,7 +109,7 @@ impl Kept {
     fn handle_state(&mut self, from: Instance, state: State) {
         let next = self.incoming.next_index(from, state.partition);
         let index = if state.begins { 0 } else { next };
-        let arrival = self.copies.values().wall(self.context.now);
+        let arrival = self.copies.values().clock().read(self.context.now);
         self.handle_piece(from, older::piece_of(state, index, arrival), true);
     }
 

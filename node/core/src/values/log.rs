@@ -122,7 +122,10 @@ impl Entry {
             LastRecord {
                 origin: self.logged.record.origin,
                 number: self.logged.record.header.last(),
-                receivers,
+                receivers: match self.logged.record.is_empty() {
+                    true => MISSED,
+                    false => receivers,
+                },
             }
         })
     }

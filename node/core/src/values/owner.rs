@@ -10,6 +10,7 @@ use super::pieces::Whole;
 use super::refusals::Refusals;
 use super::replicas::Replicas;
 use super::replication::{Change, Replica, Replication};
+use super::stamping::{self, Arrival};
 use super::syncs::{Ack, Syncs};
 use crate::mesh::{Instance, Time};
 use crate::output::Inner;
@@ -24,7 +25,7 @@ use crate::wire::values::{KEPT, LastRecord, Message, Record};
 pub(super) struct Owner {
     /// Records for partitions that this node does not own yet, by origin, partition and number. An
     /// origin can send them several times.
-    held: BTreeMap<(Instance, u16, u64), Record>,
+    held: BTreeMap<(Instance, u16, u64), Arrival>,
     refusals: Refusals,
     replication: Replication,
     /// Merged offers that wait for the replica's ack: their numbers, by partition and sender.
@@ -71,21 +72,22 @@ impl Owner {
         context: &mut Context,
         copies: &mut Copies,
         replicas: &mut Replicas,
-        record: Record,
+        arrival: Arrival,
     ) {
+        let record = &arrival.record;
         let partition = record.partition();
         if copies.owns(partition) {
             let known = copies.log(partition);
-            if self.refusals.follows_a_gap(&record, known) {
-                return self.refusals.refuse(context, &record);
+            if self.refusals.follows_a_gap(record, known) {
+                return self.refusals.refuse(context, record);
             }
-            self.refusals.accept(&record);
-            self.add(context, copies, replicas, record);
+            self.refusals.accept(record);
+            self.add(context, copies, replicas, arrival);
         } else if context.mine.contains(partition) {
             let key = (record.origin, partition, record.header.first);
-            self.held.insert(key, record);
+            self.held.insert(key, arrival);
         } else {
-            self.refusals.refuse(context, &record);
+            self.refusals.refuse(context, record);
         }
     }
 
@@ -96,11 +98,11 @@ impl Owner {
         copies: &mut Copies,
         replicas: &mut Replicas,
     ) {
-        let mut held = Vec::from_iter(std::mem::take(&mut self.held).into_values());
+        let mut held = stamping::sorted(std::mem::take(&mut self.held).into_values());
         // An origin that is gone may have had its records acked elsewhere, so they are older.
-        held.sort_by_key(|it| context.mesh.is_live(it.origin));
-        for record in held {
-            self.route(context, copies, replicas, record);
+        held.sort_by_key(|it| context.mesh.is_live(it.record.origin));
+        for arrival in held {
+            self.route(context, copies, replicas, arrival);
         }
     }
 
@@ -109,10 +111,11 @@ impl Owner {
         context: &mut Context,
         copies: &mut Copies,
         replicas: &mut Replicas,
-        record: Record,
+        arrival: Arrival,
     ) {
+        let record = &arrival.record;
         let (origin, partition, number) = (record.origin, record.partition(), record.header.last());
-        match copies.add(record, context.now) {
+        match copies.add(context, arrival) {
             (Added::Unfinished, _) => {}
             (Added::Finished(receivers), _) => {
                 let ack = Ack::Done(origin, number, receivers);

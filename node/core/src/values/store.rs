@@ -24,9 +24,10 @@ use zmesh_zmtp::frames::{Item, Span, WIDEST, item_at};
 use self::index::{Index, Topics};
 use self::keys::{Attempt, Keys};
 pub(super) use self::rows::topic_entries;
-use super::ids::{Id, Ids};
+use super::clock::{StampClock, nanos};
 use super::topic::{Entry, Topic};
 use super::{Stats, topic};
+use crate::copies::{Id, Ids};
 use crate::mesh::Time;
 use crate::names;
 use crate::pubsub::{Mark, Orders, for_each_message, marked, plain};
@@ -49,6 +50,7 @@ pub(super) struct Values {
     limit: Option<usize>,
     /// The wall clock, and the time at which it was read.
     wall: (Time, Time),
+    stamps: StampClock,
     copies: HashMap<u16, PartitionCopy, FixedState>,
     index: Index,
     keys: Keys,
@@ -104,7 +106,7 @@ fn keep_in(rule: Option<&TopicRule>) -> usize {
 }
 
 /// The key and the topic of a record with an acked message. Such a record has no other message.
-fn key_of(record: &Record) -> Option<(u128, &[u8])> {
+pub(super) fn key_of(record: &Record) -> Option<(u128, &[u8])> {
     if record.header.count != 1 {
         return None;
     }
@@ -135,26 +137,56 @@ pub(super) enum FirstAttempt {
 impl Values {
     pub(super) fn set_wall(&mut self, wall: Time, now: Time) {
         self.wall = (wall, now);
+        self.stamps.estimate(nanos(wall), now);
     }
 
-    /// The wall clock as a stamp.
+    /// The wall clock in nanoseconds.
     pub(super) fn wall(&self, now: Time) -> u64 {
-        let wall = self.wall.0.saturating_add(now.saturating_sub(self.wall.1));
-        u64::try_from(wall.as_nanos()).unwrap_or(u64::MAX)
+        nanos(self.wall.0.saturating_add(now.saturating_sub(self.wall.1)))
     }
 
-    /// The stamp for a new record: the wall clock, or higher if this node has seen a higher one.
+    pub(super) fn clock(&self) -> &StampClock {
+        &self.stamps
+    }
+
+    pub(super) fn clock_mut(&mut self) -> &mut StampClock {
+        &mut self.stamps
+    }
+
+    /// Stamps a record of an older node, as the latest of its partition.
     pub(super) fn stamp(&mut self, record: &Record, now: Time) -> u64 {
-        let wall = self.wall(now);
+        self.give_stamp(record, self.next_stamp(record.partition(), now), now)
+    }
+
+    fn next_stamp(&self, partition: u16, now: Time) -> u64 {
+        let (latest, _) = self.stamps_of(partition);
+        self.stamps.read(now).max(latest.saturating_add(1))
+    }
+
+    /// Notes that a record has this stamp, and returns it.
+    pub(super) fn give_stamp(&mut self, record: &Record, stamp: u64, now: Time) -> u64 {
         let copy = self.copies.entry(record.partition()).or_default();
-        let stamp = wall.max(copy.latest.saturating_add(1));
-        copy.latest = stamp.saturating_add(record.header.count.into());
+        copy.latest = copy
+            .latest
+            .max(stamp.saturating_add(record.header.count.into()));
+        self.stamps.observe(stamp, now);
         stamp
+    }
+
+    /// The highest stamp that a topic has had, and the id of its last entry.
+    pub(super) fn last_of(&self, name: &[u8]) -> (u64, Option<Id>) {
+        let last = |it: &Topic| (it.stamp(), it.entries().back().map(Entry::id));
+        self.topic(name).map_or((0, None), last)
     }
 
     /// Stores the last messages of each topic in a record. Returns `false` if later ones are
     /// already here, so that subscribers who get this record do not have the last values.
     pub(super) fn store(&mut self, record: &Record, stamp: u64, now: Time) -> bool {
+        // Its id is not finished, because another owner may have stored the message.
+        if record.is_empty() {
+            return true;
+        }
+        self.stamps.observe(stamp, now);
         let (partition, header, body) = (record.partition(), record.header, &record.body);
         let numbers = header.first..=header.last();
         let copy = self.copies.entry(partition).or_default();

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use zmesh_zmtp::frames::{Item, WIDEST, item_at};
 
-use super::ids::{Id, Ids, STAND_IN};
+use crate::copies::{Id, Ids, STAND_IN};
 use crate::mesh::{Instance, Time, mix};
 use crate::names::{deletes, name_of};
 use crate::wire::values::StoredEntry;
@@ -21,7 +21,7 @@ pub(crate) struct Entry {
     pub(crate) origin: Instance,
     /// Its sequence number in the origin's stream for the partition.
     pub(crate) number: u64,
-    /// Orders the entries of a topic: nanoseconds since 1970, or more.
+    /// Orders the entries of a topic: a reading of the [clock](super::clock) of the mesh.
     pub(crate) stamp: u64,
     pub(crate) message: Bytes,
 }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use super::batch::Batch;
 use super::partitions::PartitionSet;
 use super::rules::MemberRules;
+use super::trailing::Trailing;
 use super::values::Page;
 use crate::mesh::Instance;
 use crate::settings::QueuePolicy;
@@ -61,8 +62,9 @@ pub enum Message {
         /// Prefixes added (`true`) or removed, in order.
         changes: Vec<Change>,
     },
-    /// Messages on topics with one order, for the receiver to match as their owner.
-    Publish(Batch),
+    /// Messages on topics with one order, for the receiver to match as their owner. The stamps
+    /// belong to the first records, and 0 stands for none.
+    Publish(Batch, Trailing<u64>),
     /// Messages for the receiver's clients.
     Deliver(Batch),
     /// A part of a batch that is large.

@@ -232,6 +232,8 @@ pub enum Message {
         /// Those that the sender owns, has a copy of, or is assigned by its ring.
         partitions: PartitionSet,
     },
+    /// To all nodes: the present stamp of the sender.
+    Clock(u64),
 }
 
 /// A request for the kept messages of topics with a prefix.
@@ -258,6 +260,7 @@ impl Message {
             | Self::Poll { .. }
             | Self::Held { .. }
             | Self::Elsewhere(_)
+            | Self::Clock(_)
             | Self::Fetch(_) => true,
             Self::Begin { .. }
             | Self::Replicate(_)
@@ -316,6 +319,18 @@ impl Record {
     /// Its partition.
     pub(crate) fn partition(&self) -> u16 {
         self.header.partition & !KEPT
+    }
+
+    /// What takes its place in the log if it fails, so that the numbers of its origin have no gap.
+    pub(crate) fn emptied(mut self) -> Self {
+        (self.header.messages, self.header.length) = (0, 0);
+        self.body = bytes::Bytes::new().into();
+        self
+    }
+
+    /// Whether it has failed.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.header.messages == 0
     }
 }
 

@@ -17,6 +17,7 @@ const RECORDED: &[&str] = &[
     include_str!("recorded/links-12-jobs-and-disks.txt"),
     include_str!("recorded/links-13-requests-and-polls.txt"),
     include_str!("recorded/links-13-dead-nodes.txt"),
+    include_str!("recorded/links-13-stamps.txt"),
 ];
 
 const LIMITS: FrameLimits = FrameLimits {

@@ -79,7 +79,7 @@ impl Owners {
     fn publish(&mut self, node: u64, origin: Instance, number: u64, value: &str) {
         let body = Bytes::from([&[1, 1, b'a', 0, value.len() as u8], value.as_bytes()].concat());
         let record = record(origin, b"a", number, body);
-        self.at(node, |it, now| it.handle_record(record, now));
+        self.at(node, |it, now| it.handle_record(record, None, now));
         self.carry_all();
     }
 
@@ -298,7 +298,7 @@ fn a_page_of_large_values_ends_early() {
     kept.handle_joined(NOW);
     for topic in [b"a", b"b", b"c", b"d", b"e"] {
         let body = support::message(&[topic, &[0; 3 << 20]]);
-        kept.handle_record(record(ORIGIN, topic, 1, body), NOW);
+        kept.handle_record(record(ORIGIN, topic, 1, body), None, NOW);
     }
     let mut read = |after: Option<&[u8]>| {
         let (values, last) = kept.read(b"", after, 10, NOW);
@@ -325,7 +325,7 @@ fn partition_for(protocol: u16) -> u16 {
     let next = |it: &mut Core, _| it.take_message(Instance(owner), &mut Turn::default());
     let sent = std::iter::from_fn(|| mesh.at(node, next));
     let mut records = sent.filter_map(|message| match &*message {
-        Carried::Core(wire::pubsub::Message::Publish(batch)) => Some(batch.headers[0].partition),
+        Carried::Core(wire::pubsub::Message::Publish(batch, _)) => Some(batch.headers[0].partition),
         _ => None,
     });
     records.next().expect("the message is sent to its owner")

@@ -44,6 +44,10 @@ struct Direct {
 }
 
 impl InFlight {
+    pub(crate) fn set_clock_start(&mut self, stamp: u64) {
+        self.outbox.set_clock_start(stamp);
+    }
+
     /// Numbers messages on a topic with one order, and chooses their owner.
     pub(crate) fn assign(&mut self, context: &mut Context, new: New) -> Assigned {
         context.stats.taken_messages += u64::from(new.count);

@@ -14,11 +14,11 @@ use super::in_flight::InFlight;
 use super::outbox::New;
 use super::owner::Owner;
 use super::trace::NOBODY;
-use crate::mesh::{ClientId, Instance};
+use crate::mesh::{ClientId, Instance, Time};
 use crate::names::is_reserved;
 use crate::output::{Grouped, Hop, Inner, Output, PublishError, Receipt};
 use crate::pubsub::DropReason;
-use crate::pubsub::context::Context;
+use crate::pubsub::context::{Context, TICK};
 use crate::pubsub::interest::groups::Groups;
 use crate::pubsub::remote::batches::Addition;
 use crate::pubsub::remote::slow_links;
@@ -26,8 +26,7 @@ use crate::pubsub::subscribers::queue::Segment;
 use crate::pubsub::subscribers::receiver::Receiver;
 use crate::pubsub::system;
 use crate::settings::TopicOrder;
-use crate::wire;
-use crate::wire::values::{KEPT, Record};
+use crate::wire::values::{KEPT, Record, is_kept};
 use crate::wire::{Batch, DIRECT, Header};
 
 /// The origin's state: unfinished messages, topic orders and groups.
@@ -40,6 +39,8 @@ pub(crate) struct Origin {
     backlog: VecDeque<Waiting>,
     /// Messages on topics with one order, empty between inputs.
     ordered: Gathered,
+    /// Until when messages may have waited in their sockets during a pause of this node.
+    stale_until: Time,
     pub(crate) in_flight: InFlight,
 }
 
@@ -50,8 +51,8 @@ pub(crate) enum Waiting {
     Published(ClientId, Bytes, Vec<Span>),
     /// An acked message from a publisher.
     Acked(ClientId, Acked),
-    /// From another node, for this node as the owner.
-    Given(Batch),
+    /// From another node, for this node as the owner, with the stamps of its records.
+    Given(Batch, Vec<u64>),
 }
 
 /// An acked message as it is sent.
@@ -184,7 +185,7 @@ impl Origin {
                 chunk,
                 range: run.range,
             };
-            self.give(context, owner, receiver, target, record);
+            self.give(context, owner, receiver, target, record, assigned.stamp);
         }
     }
 
@@ -207,6 +208,8 @@ impl Origin {
         let acked = &mut self.in_flight.acked;
         let refused = if context.clients.is_withdrawn() {
             Some(PublishError::Leaving)
+        } else if context.now < self.stale_until && is_kept(Self::stream_of(context, &topic)) {
+            Some(PublishError::Paused)
         } else if acked.is_full_for(context, &topic, rest.len(), of_topic) {
             Some(PublishError::Full)
         } else {
@@ -290,7 +293,7 @@ impl Origin {
         self.in_flight.acked.wait_for(receipt, awaited);
         if let Some(target) = assigned.to {
             let record = Buffered::whole(context.me, assigned.header, bytes);
-            self.give(context, owner, receiver, target, record);
+            self.give(context, owner, receiver, target, record, assigned.stamp);
         }
         receipt
     }
@@ -336,7 +339,7 @@ impl Origin {
             context.outputs.push_back(Output::Hop(id, taken));
             if let Some(target) = assigned.to {
                 let record = Buffered::whole(context.me, assigned.header, &bytes);
-                self.give(context, owner, receiver, target, record);
+                self.give(context, owner, receiver, target, record, assigned.stamp);
             }
         }
         self.end_buffer(context, owner, receiver, &bytes);
@@ -406,15 +409,25 @@ impl Origin {
         receiver: &mut Receiver,
         target: Instance,
         record: Buffered<'_>,
+        stamp: u64,
     ) {
         let Buffered { header, chunk, .. } = record;
         let (me, in_flight) = (context.me, &mut self.in_flight);
-        if target == me && wire::values::is_kept(header.partition) {
-            context.outputs.push_back(Output::Inner(Inner::Keep(Record {
-                origin: me,
-                header,
-                body: chunk.slice(record.range).into(),
-            })));
+        let is_value = is_kept(header.partition);
+        // Older owners stamp on arrival, so their values would seem to be the later ones.
+        let is_stamped = is_value && context.mesh.all_speak_13() && context.mesh.speaks_13(target);
+        let stamp = is_stamped.then_some(stamp);
+        if target == me && is_value {
+            let (origin, body) = (me, chunk.slice(record.range).into());
+            let keep = Inner::Keep(
+                Record {
+                    origin,
+                    header,
+                    body,
+                },
+                stamp,
+            );
+            context.outputs.push_back(Output::Inner(keep));
         } else if target == me {
             let source = Source::Stream {
                 origin: me,
@@ -426,12 +439,9 @@ impl Origin {
                 "messages were found whole when they were taken"
             );
         } else if let Some(slot) = context.peers.find(target) {
-            context.send(
-                slot,
-                Addition::new(None, me, header),
-                chunk,
-                &[record.range],
-            );
+            let mut addition = Addition::new(None, me, header);
+            addition.stamp = stamp;
+            context.send(slot, addition, chunk, &[record.range]);
         }
     }
 
@@ -458,7 +468,7 @@ impl Origin {
     ) {
         while let Some((target, record)) = self.in_flight.next_due() {
             let whole = Buffered::whole(context.me, record.header, &record.body);
-            self.give(context, owner, receiver, target, whole);
+            self.give(context, owner, receiver, target, whole, record.stamp);
             receiver.end_buffer(context, &record.body);
             context.close_batches(&record.body);
         }
@@ -476,6 +486,10 @@ impl Origin {
         owner: &mut Owner,
         receiver: &mut Receiver,
     ) {
+        // Another node may have acked a value since. With a new stamp, it would replace later ones.
+        if !context.mesh.live().is_empty() || context.mesh.is_split() {
+            self.stale_until = context.now + TICK;
+        }
         for waiting in std::mem::take(&mut self.backlog) {
             match waiting {
                 Waiting::Published(client, chunk, spans) => {
@@ -484,9 +498,10 @@ impl Origin {
                 Waiting::Acked(client, acked) => {
                     self.handle_acked_publish(context, owner, receiver, client, acked);
                 }
-                Waiting::Given(batch) => {
+                Waiting::Given(batch, stamps) => {
                     // An error has no link to close: the batch was acked already.
-                    let _ = owner.handle_batch(context, receiver, &mut self.in_flight, &batch);
+                    let _ =
+                        owner.handle_batch(context, receiver, &mut self.in_flight, &batch, &stamps);
                 }
             }
         }

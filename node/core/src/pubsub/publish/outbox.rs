@@ -24,6 +24,7 @@ const RESEND_AFTER: Time = Time::from_secs(5);
 #[derive(Clone, Debug)]
 pub(crate) struct Undone {
     pub(crate) header: Header,
+    pub(crate) stamp: u64,
     pub(crate) body: Bytes,
     pub(crate) taken_at: Time,
     /// The partition of its topic, if it is an acked message.
@@ -40,6 +41,9 @@ pub(crate) struct Outbox {
     streams: HashMap<u16, Stream, FixedState>,
     /// What the parked records take of the node's memory.
     parked_bytes: usize,
+    /// The stamp at the monotonic time zero, and the lowest one for the next record.
+    clock_start: u64,
+    next_stamp: u64,
 }
 
 /// The records of one partition.
@@ -74,15 +78,20 @@ pub(crate) struct New {
     pub(crate) acked_on: Option<u16>,
 }
 
-/// The header and the owner of a new record.
+/// The header, the stamp and the owner of a new record.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Assigned {
     pub(crate) header: Header,
+    pub(crate) stamp: u64,
     /// `None` if the record waits until the stream has moved.
     pub(crate) to: Option<Instance>,
 }
 
 impl Outbox {
+    pub(crate) fn set_clock_start(&mut self, stamp: u64) {
+        self.clock_start = stamp;
+    }
+
     /// Numbers a record and keeps it. If the stream has no unfinished records, it calls `desired`
     /// for the owner, unless `version` is unchanged since the last call.
     pub(crate) fn add(
@@ -92,6 +101,10 @@ impl Outbox {
         desired: impl FnOnce() -> Instance,
     ) -> Assigned {
         let taken_at = new.taken_at;
+        let stamp = self
+            .next_stamp
+            .max(self.clock_start + taken_at.as_nanos() as u64);
+        self.next_stamp = stamp + u64::from(new.count) + 1;
         let stream = self.streams.entry(new.partition).or_insert_with(|| Stream {
             next: 1,
             target: Instance(0),
@@ -126,20 +139,16 @@ impl Outbox {
         stream.next += u64::from(count);
         stream.undone.push_back(Undone {
             header,
+            stamp,
             body,
             taken_at,
             acked_on,
             parked: false,
             is_reached: false,
         });
-        if stream.moving.is_some() {
-            return Assigned { header, to: None };
-        }
-        stream.assigned += 1;
-        Assigned {
-            header,
-            to: Some(stream.target),
-        }
+        let to = stream.moving.is_none().then_some(stream.target);
+        stream.assigned += usize::from(to.is_some());
+        Assigned { header, stamp, to }
     }
 
     /// The owner has finished the record that ends with this sequence number. Returns the record,

@@ -89,22 +89,27 @@ impl Owner {
         receiver: &mut Receiver,
         in_flight: &mut InFlight,
         batch: &Batch,
+        stamps: &[u64],
     ) -> Result<(), BadMessage> {
         context.nodes.trim();
         context.clients.matcher.trim();
-        let origin = batch.origin;
+        let (origin, mut stamps) = (batch.origin, stamps.iter().copied());
         let served = batch.for_each_record(|header, chunk, range| {
-            let partition = header.partition;
+            let (partition, stamp) = (header.partition, stamps.next().filter(|it| *it > 0));
             if partition == DIRECT {
                 return Err(FrameError::BadFlags);
             }
             if wire::values::is_kept(partition) {
-                let body = chunk.slice(range);
-                context.outputs.push_back(Output::Inner(Inner::Keep(Record {
-                    origin,
-                    header,
-                    body: body.into(),
-                })));
+                let body = chunk.slice(range).into();
+                let keep = Inner::Keep(
+                    Record {
+                        origin,
+                        header,
+                        body,
+                    },
+                    stamp,
+                );
+                context.outputs.push_back(Output::Inner(keep));
                 return Ok(());
             }
             let source = Source::Stream { origin, partition };

@@ -15,7 +15,7 @@ use crate::pubsub::publish::budgets::RECORD_BYTES;
 use crate::pubsub::publish::flight::{Flight, Tally};
 use crate::wire::pubsub::{Gap, Message, Part, Policy};
 use crate::wire::values::Page;
-use crate::wire::{Batch, Header};
+use crate::wire::{Batch, Header, Trailing};
 
 /// Memory that a batch takes in addition to its records.
 const BATCH_BYTES: usize = 512;
@@ -46,6 +46,7 @@ struct Waiting {
     /// The batch of another queue that has to be sent before.
     after: u64,
     batch: Batch,
+    stamps: Trailing<u64>,
     kind: Kind,
     tally: Tally,
     /// Its policy, and what it adds to that policy's quota.
@@ -74,6 +75,8 @@ pub(crate) struct Addition<'a> {
     pub(crate) flight: Option<&'a Rc<Flight>>,
     pub(crate) origin: Instance,
     pub(crate) header: Header,
+    /// Its stamp, if the peer is the owner of these values.
+    pub(crate) stamp: Option<u64>,
     /// The tally of a new batch.
     pub(crate) tally: Tally,
     /// The policy, if the messages may be dropped.
@@ -86,6 +89,7 @@ impl<'a> Addition<'a> {
             flight,
             origin,
             header,
+            stamp: None,
             tally: Tally::default(),
             policy: None,
         }
@@ -98,6 +102,7 @@ impl Waiting {
             number,
             after: 0,
             batch: Batch::new(origin),
+            stamps: Trailing::default(),
             kind,
             tally: Tally::default(),
             policy: None,
@@ -116,7 +121,7 @@ impl Waiting {
 
     fn message(&self) -> Message {
         match &self.kind {
-            Kind::Publish => Message::Publish(self.batch.clone()),
+            Kind::Publish => Message::Publish(self.batch.clone(), self.stamps.clone()),
             Kind::Deliver => Message::Deliver(self.batch.clone()),
             Kind::Page(page) => Message::Page(page.clone()),
             Kind::Gap(gap) => Message::Gap(gap.clone()),
@@ -180,6 +185,7 @@ impl Batches {
             flight,
             origin,
             header,
+            stamp,
             tally,
             policy,
         } = addition;
@@ -210,6 +216,10 @@ impl Batches {
             return;
         };
         last.after = after;
+        if let Some(stamp) = stamp {
+            last.stamps.resize(last.batch.headers.len(), 0);
+            last.stamps.push(stamp);
+        }
         last.batch.add(header, chunk, ranges);
         if let Some(flight) = flight {
             last.tally.add(flight, header.messages, header.length);
@@ -343,7 +353,7 @@ impl Batches {
         };
         let message = match (first.parts.into_iter().next(), first.kind) {
             (Some(last), _) => Message::Part(last),
-            (None, Kind::Publish) => Message::Publish(first.batch),
+            (None, Kind::Publish) => Message::Publish(first.batch, first.stamps),
             (None, Kind::Deliver) => Message::Deliver(first.batch),
             (None, Kind::Page(page)) => Message::Page(page),
             (None, Kind::Gap(gap)) => Message::Gap(gap),

@@ -11,6 +11,11 @@ use crate::wire::Header;
 use crate::wire::values::Page;
 
 impl Router {
+    /// Sets the stamp of a value at the monotonic time zero.
+    pub(crate) fn set_clock_start(&mut self, stamp: u64) {
+        self.origin.in_flight.set_clock_start(stamp);
+    }
+
     /// Whether all other nodes support kept messages. Otherwise, no messages are kept.
     pub fn handle_keeping(&mut self, is_supported: bool) {
         if self.context.orders.keeps != is_supported {

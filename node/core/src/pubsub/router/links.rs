@@ -226,9 +226,9 @@ impl Router {
     fn dispatch(&mut self, from: Instance, slot: Slot, message: Message) -> Result<(), BadMessage> {
         let (context, in_flight) = (&mut self.context, &mut self.origin.in_flight);
         match message {
-            Message::Publish(batch) => {
+            Message::Publish(batch, stamps) => {
                 let now = context.now;
-                return self.handle_given_batch(batch.with_origin(from), now);
+                return self.handle_given_batch(batch.with_origin(from), stamps.0, now);
             }
             Message::Deliver(batch) => return self.receiver.handle_batch(context, &batch),
             Message::Page(page) => return self.receiver.handle_page(context, from, &page),
@@ -273,17 +273,22 @@ impl Router {
     }
 
     /// An origin has sent messages to this node, as the owner of their topics.
-    fn handle_given_batch(&mut self, batch: Batch, now: Time) -> Result<(), BadMessage> {
+    fn handle_given_batch(
+        &mut self,
+        batch: Batch,
+        stamps: Vec<u64>,
+        now: Time,
+    ) -> Result<(), BadMessage> {
         if self.context.has_stood_still() {
             self.handle_timeout(now);
         }
         if self.members.joining.is_paused() {
-            self.origin.hold(Waiting::Given(batch));
+            self.origin.hold(Waiting::Given(batch, stamps));
             return Ok(());
         }
         let (context, in_flight) = (&mut self.context, &mut self.origin.in_flight);
         let receiver = &mut self.receiver;
         self.owner
-            .handle_batch(context, receiver, in_flight, &batch)
+            .handle_batch(context, receiver, in_flight, &batch, &stamps)
     }
 }

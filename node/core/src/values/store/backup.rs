@@ -47,9 +47,7 @@ impl Values {
         };
         let mut is_changed = self.merge(partition, of(theirs.clone()), now);
         if again && current(self).is_none() {
-            let first = self
-                .wall(now)
-                .max(self.stamps_of(partition).0.saturating_add(1));
+            let first = self.next_stamp(partition, now);
             for (stamp, entry) in (first..u64::MAX).zip(&mut theirs.entries) {
                 *entry = Entry::stand_in(stamp, entry.message.0.clone(), stamp == first).into();
             }

@@ -85,7 +85,7 @@ impl Values {
 
     /// Counts the ids of a partition after a change. If there are too many, it forgets its oldest.
     pub(super) fn count_ids(&mut self, partition: u16, now: Time) {
-        let (limit, wall) = (self.history_limit() / 2, self.wall(now));
+        let (limit, present) = (self.history_limit() / 2, self.stamps.read(now));
         let Some(copy) = self.copies.get_mut(&partition) else {
             return;
         };
@@ -93,7 +93,7 @@ impl Values {
         while others + copy.seen.cost() > limit
             && let Some(oldest) = copy.seen.oldest()
         {
-            copy.forget_ids(oldest, wall, now);
+            copy.forget_ids(oldest, present, now);
         }
         copy.id_bytes = copy.seen.cost();
         self.id_bytes = others + copy.id_bytes;
@@ -133,7 +133,7 @@ impl Values {
 
     /// Forgets the topics of a partition that have been silent for too long, and its old ids.
     pub(crate) fn expire(&mut self, partition: u16, now: Time) {
-        let wall = self.wall(now);
+        let present = self.stamps.read(now);
         let Some(copy) = self.copies.get_mut(&partition) else {
             return;
         };
@@ -149,7 +149,7 @@ impl Values {
                 let number = entry.number..=entry.number;
                 copy.seen.insert(entry.origin, number, clock(now));
             }
-            copy.forget_ids(clock(now) - HISTORY - RENEW_EVERY, wall, now);
+            copy.forget_ids(clock(now) - HISTORY - RENEW_EVERY, present, now);
             self.index.note_ids(partition);
             self.count_ids(partition, now);
         }
@@ -172,11 +172,11 @@ impl Values {
 
 impl super::PartitionCopy {
     /// Forgets the ids that were last in use at this time or earlier, and records how far.
-    fn forget_ids(&mut self, until: Time, wall: u64, now: Time) {
+    fn forget_ids(&mut self, until: Time, present: u64, now: Time) {
         if self.seen.oldest().is_some_and(|oldest| oldest <= until) {
             self.seen.forget_until(until);
             let age = clock(now).saturating_sub(until).as_nanos() as u64;
-            self.forgotten = self.forgotten.max(wall.saturating_sub(age));
+            self.forgotten = self.forgotten.max(present.saturating_sub(age));
         }
     }
 }

@@ -1,16 +1,12 @@
 //! The idempotency keys of acked messages, so that a resent one changes no value.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap};
 
 use foldhash::fast::FixedState;
 
+use crate::copies::{Id, KeyOrder, MOST_KEYS, REMEMBERED};
 use crate::memory::Shrink;
 use crate::mesh::Time;
-use crate::pubsub::REMEMBERED;
-use crate::values::ids::Id;
-
-/// How many keys a node remembers at most. Subscribers' nodes have the same limit.
-const MOST_KEYS: usize = 1_000_000;
 
 /// An attempt to publish an acked message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,8 +23,7 @@ pub(super) struct Attempt {
 #[derive(Debug, Default)]
 pub(super) struct Keys {
     attempts: HashMap<u16, HashMap<u128, Attempt, FixedState>, FixedState>,
-    /// The attempts in the order of their arrival at this node.
-    order: VecDeque<(Time, u16, u128)>,
+    order: KeyOrder<(u16, u128)>,
     /// When the network was last found to be split.
     split_at: Time,
     /// The keys that the disk lacks, if this node has one.
@@ -82,9 +77,9 @@ impl Keys {
         if is_new {
             attempts.insert(key, attempt);
             self.note_for_disk(partition, key);
-            self.order.push_back((attempt.at, partition, key));
+            self.order.push(attempt.at, (partition, key));
             if self.order.len() > MOST_KEYS {
-                self.forget_oldest();
+                self.forget_oldest(Time::MAX);
             }
         }
         Noted { is_new, duplicate }
@@ -149,16 +144,17 @@ impl Keys {
         if may_be_split {
             self.split_at = clock;
         }
-        let is_old = |at: Time, split_at: Time| at.max(split_at) + REMEMBERED <= clock;
-        while (self.order.front()).is_some_and(|it| is_old(it.0, self.split_at)) {
-            self.forget_oldest();
+        if self.split_at + REMEMBERED <= clock {
+            while self.forget_oldest(clock - REMEMBERED) {}
         }
-        self.order.shrink();
     }
 
-    fn forget_oldest(&mut self) {
-        if let Some((at, partition, key)) = self.order.pop_front()
-            && let Some(attempts) = self.attempts.get_mut(&partition)
+    /// Returns `false` if no key was stored by this time.
+    fn forget_oldest(&mut self, until: Time) -> bool {
+        let Some((at, (partition, key))) = self.order.pop(until) else {
+            return false;
+        };
+        if let Some(attempts) = self.attempts.get_mut(&partition)
             && attempts.get(&key).is_some_and(|it| it.at == at)
         {
             attempts.remove(&key);
@@ -167,5 +163,6 @@ impl Keys {
                 self.attempts.remove(&partition);
             }
         }
+        true
     }
 }

@@ -8,8 +8,9 @@ use zmesh_partition::Partition;
 
 use super::keys::Attempt;
 use super::{Values, clock, keep_of};
+use crate::copies::{Id, Ids, STAND_IN};
 use crate::mesh::Time;
-use crate::values::ids::{Id, Ids};
+use crate::values::clock::nanos;
 use crate::values::topic::{self, Entry, Topic};
 use crate::wire::values::{Contents, FinishedIds, Key, TopicEntries};
 
@@ -123,6 +124,11 @@ impl Values {
         let mut arrived = Vec::new();
         for theirs in other.topics.iter().chain(&hit) {
             let keep = keep_of(&mut self.rules, &theirs.name);
+            if let Some(last) = theirs.entries.last() {
+                // After a restart, this is all that a node knows about the clock of its mesh.
+                let age = nanos(Time::from_millis(theirs.silent_ms));
+                self.stamps.estimate(last.stamp.saturating_add(age), now);
+            }
             self.index.change(&mut copy.topics, &theirs.name, |topic| {
                 is_new |= merge.topic(topic, theirs, keep);
                 copy.latest = copy.latest.max(topic.stamp());
@@ -144,6 +150,7 @@ impl Values {
         copy.forgotten = copy.forgotten.max(other.forgotten);
         copy.converted = copy.converted.max(other.converted);
         copy.latest = copy.latest.max(copy.converted).max(copy.forgotten);
+        self.stamps.observe(copy.latest, now);
         copy.merged_at = now;
         self.count_ids(partition, now);
         is_new
@@ -242,6 +249,7 @@ impl Merge<'_> {
         let mut united: Vec<Entry> = ours.clone();
         united.retain(|it| !self.drops_ours(it));
         united.extend(theirs.iter().filter(|it| !drops_theirs(it)).cloned());
+        order_by_origin(&mut united);
         // Two owners can order the same messages differently, so that each has finished the last
         // one of the other. Unless a later message stays, one of them must, with a new id.
         if let Some((one, other)) = ours.last().zip(theirs.last())
@@ -280,6 +288,20 @@ impl Merge<'_> {
         }
         let ranks = topic.entries().iter().map(Entry::rank);
         is_replaced || !ranks.eq(ours.iter().map(Entry::rank))
+    }
+}
+
+/// Keeps the messages of each origin in their order. One owner can have raised a stamp above that
+/// of the next message, which went to another owner.
+fn order_by_origin(entries: &mut Vec<Entry>) {
+    entries.sort_by_key(|it| (it.id(), it.stamp));
+    entries.dedup_by_key(|it| it.id());
+    let mut last = (STAND_IN, 0_u64);
+    for entry in entries.iter_mut().filter(|it| it.origin != STAND_IN) {
+        if entry.origin == last.0 {
+            entry.stamp = entry.stamp.max(last.1.saturating_add(1));
+        }
+        last = (entry.origin, entry.stamp);
     }
 }
 

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use zmesh_partition::Partition;
 
 use super::{PartitionCopy, Values, clock};
+use crate::copies::Ids;
 use crate::disk::{
     Clocks, EntryRow, FinishedRow, KeyRow, PartitionRows, SeenRow, TopicRows, millis,
 };
 use crate::mesh::{Instance, Time};
-use crate::values::ids::Ids;
 use crate::values::topic::{self, Outline, Topic};
 use crate::wire::values::{Contents, FinishedIds, Key, StoredEntry, TopicEntries};
 

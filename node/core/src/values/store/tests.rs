@@ -1,9 +1,11 @@
 //! Tests of storing, merging and forgetting values.
 
+mod laws;
+
 use zmesh_zmtp::frames::message;
 
 use super::*;
-use crate::mesh::{Instance, mix};
+use crate::mesh::Instance;
 use crate::settings::TopicRule;
 use crate::wire::Header;
 use crate::wire::values::{Contents, Key};
@@ -31,9 +33,10 @@ fn keeping(keep: u32) -> Values {
     values
 }
 
-/// Stores a message with this id at this second.
-fn write(values: &mut Values, id: (u64, u64), topic: &str, value: &str, second: u64) {
-    let body = Bytes::from(message(&[topic, value]));
+/// A record of one message, which is acked if it has a key.
+fn record(id: (u64, u64), key: Option<u64>, topic: &str, value: &str) -> Record {
+    let mark = key.map(|key| format!("$zmesh.once {key:032x} "));
+    let body = Bytes::from(message(&[&(mark.unwrap_or_default() + topic), value]));
     let header = Header {
         partition: Partition::of_topic(topic.as_bytes()).get(),
         publisher: 1,
@@ -42,13 +45,18 @@ fn write(values: &mut Values, id: (u64, u64), topic: &str, value: &str, second: 
         messages: 1,
         length: body.len() as u32,
     };
-    let record = Record {
+    Record {
         origin: Instance(id.0),
         header,
         body: body.into(),
-    };
-    values.set_wall(Time::from_secs(second), NOW);
-    let stamp = values.stamp(&record, NOW);
+    }
+}
+
+/// Stores a message with this id, which its owner stamps at this second.
+fn write(values: &mut Values, id: (u64, u64), topic: &str, value: &str, second: u64) {
+    let record = record(id, None, topic, value);
+    let (latest, _) = values.stamps_of(record.partition());
+    let stamp = nanos(Time::from_secs(second)).max(latest + 1);
     values.store(&record, stamp, NOW);
 }
 
@@ -74,80 +82,26 @@ fn merged(keep: u32, copies: impl IntoIterator<Item = Contents>) -> Values {
     values
 }
 
-/// The copies of three nodes at random moments, while they write and merge. Their clocks differ.
-fn history(keep: u32, random: &mut impl FnMut(u64) -> u64) -> Vec<Contents> {
-    let mut nodes = [(); 3].map(|()| keeping(keep));
-    let (mut numbers, mut copies) = ([0; 2], Vec::new());
-    for step in 0..40 {
-        let (node, origin) = (random(3) as usize, random(2) as usize);
-        if random(4) == 0 {
-            let copy = export(&nodes[random(3) as usize]);
-            nodes[node].merge(partition(), copy.clone(), NOW);
-            copies.push(copy);
-            continue;
-        }
-        numbers[origin] += 1;
-        let value = [step.to_string(), String::new()];
-        let (topic, value) = (
-            TOPICS[random(3) as usize],
-            &*value[(random(5) / 4) as usize],
-        );
-        let id = (origin as u64 + 1, numbers[origin]);
-        write(
-            &mut nodes[node],
-            id,
-            topic,
-            value,
-            50 + step + 10 * node as u64,
+#[test]
+fn a_raised_stamp_does_not_put_a_message_after_the_next_one_of_its_origin() {
+    let (mut one, mut other) = (keeping(2), keeping(2));
+    write(&mut one, (2, 1), TOPICS[1], "overtakes", 3);
+    write(&mut one, (1, 1), TOPICS[0], "first", 1);
+    write(&mut other, (1, 2), TOPICS[0], "second", 2);
+    for copies in [[&one, &other, &one], [&other, &one, &other]] {
+        assert_eq!(
+            read(&mut merged(2, copies.map(export))),
+            ["first", "second"]
         );
     }
-    copies.extend(nodes.iter().map(export));
-    copies
-}
-
-/// Each entry and each range of a copy on its own.
-fn pieces(copy: &Contents) -> Vec<Contents> {
-    let mut pieces = Vec::new();
-    for topic in &copy.topics {
-        for entry in &topic.entries {
-            let mut piece = Contents::default();
-            piece.topics.push(topic.clone());
-            piece.topics[0].entries = vec![entry.clone()];
-            pieces.push(piece);
-        }
-    }
-    pieces.extend(copy.finished.iter().map(|range| Contents {
-        finished: vec![*range],
-        ..Contents::default()
-    }));
-    pieces
 }
 
 #[test]
-fn copies_merge_in_any_order_twice_and_in_pieces() {
-    for seed in 0..150 {
-        let mut count = seed << 32;
-        let mut random = |below: u64| {
-            count += 1;
-            mix(count) % below
-        };
-        let keep = 1 + seed as u32 % 3;
-        let copies = history(keep, &mut random);
-        let mut all = merged(keep, copies.clone());
-        let expected = export(&all);
-        assert!(!expected.topics.is_empty() && !expected.finished.is_empty());
-        for copy in &copies {
-            assert!(!all.merge(partition(), copy.clone(), NOW), "seed {seed}");
-        }
-        let reversed = merged(keep, copies.iter().rev().cloned());
-        assert_eq!(export(&reversed), expected, "seed {seed}");
-        let (left, right) = copies.split_at(copies.len() / 2);
-        let halves = [right, left].map(|it| export(&merged(keep, it.to_vec())));
-        assert_eq!(export(&merged(keep, halves)), expected, "seed {seed}");
-        let mut pieces: Vec<Contents> = copies.iter().flat_map(pieces).collect();
-        pieces.sort_by_cached_key(|_| random(u64::MAX));
-        assert_eq!(export(&merged(keep, pieces)), expected, "seed {seed}");
-    }
+fn after_a_restart_the_clock_continues_from_the_stored_values_and_their_age() {
+    let mut before = keeping(1);
+    write(&mut before, (1, 1), TOPICS[0], "x", 9000);
+    let after = merged(1, [before.export(partition(), NOW + DAY)]);
+    assert_eq!(after.clock().read(NOW), nanos(Time::from_secs(9000) + DAY));
 }
 
 #[test]

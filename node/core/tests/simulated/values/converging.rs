@@ -2,6 +2,7 @@
 
 mod dropped;
 mod returned;
+mod stamps;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -58,7 +58,7 @@ impl Owners {
         let body: Bytes = support::message(&[topic.as_bytes(), value.as_bytes()]);
         let record = record(id.0, b"a", id.1, body);
         let partition = record.header.partition;
-        self.at(node, |it, now| it.handle_record(record, now));
+        self.at(node, |it, now| it.handle_record(record, None, now));
         self.carry_all();
         self.at(node, |it, _| it.handle_finished(id.0, (partition, id.1, 1)));
         let count =
@@ -309,7 +309,7 @@ fn run(seed: u64) {
                 mesh.now += Time::from_millis(1);
                 let body = support::message(&[b"a", format!("{step:02}").as_bytes()]);
                 let record = record(Instance(100 + step), b"a", 1, body);
-                mesh.at(node, |it, now| it.handle_record(record, now));
+                mesh.at(node, |it, now| it.handle_record(record, None, now));
             }
         }
         for _ in 0..mesh.rng.random_range(0..40) {

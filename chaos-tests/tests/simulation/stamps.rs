@@ -1,0 +1,37 @@
+//! Resends and wrong clocks bring no value back after a network partition.
+
+use std::time::Duration;
+
+use chaos_tests::sim::faults::Absence;
+use chaos_tests::sim::network::HostId;
+
+use super::scripts::{FIRST, Mesh, NAMES};
+
+const PUBLISH: &str = "$zmesh.publish";
+
+/// Writes some values in a whole mesh, and one while the first node is cut off.
+fn check(skews: [u64; 4], before: &[&str], isolated: &str) {
+    let mut mesh = Mesh::start_with(4, |plan| {
+        plan.site.skews = skews.map(Duration::from_secs).into();
+        plan.values.keep = 1;
+    });
+    before.iter().for_each(|it| mesh.send_to_all(PUBLISH, it));
+    (mesh.0).take_away(HostId(0), Absence::Cut, Duration::from_secs(40));
+    mesh.0.enter_script();
+    mesh.run(35.0);
+    mesh.send_to_all(PUBLISH, isolated);
+    mesh.run(30.0);
+    let client = mesh.command(FIRST, &[b"$zmesh.get", b"v."]);
+    let values = mesh.0.receive(client);
+    assert_eq!(values.iter().filter(|it| it[2] == "new").count(), NAMES);
+}
+
+#[test]
+fn a_resend_at_an_isolated_node_replaces_no_later_value() {
+    check([0; 4], &["old", "new"], "old");
+}
+
+#[test]
+fn fast_clocks_undo_no_value_of_an_isolated_node() {
+    check([0, 3600, 3600, 3600], &["old"], "new");
+}

@@ -1,0 +1,106 @@
+//! Which stamp a record has in the log of its owner.
+//!
+//! Its origin stamps it when it enters. The owner raises that stamp above those before it, so that
+//! the order of the log decides. But an acked message that has waited while nodes were apart may
+//! have been resent and acked elsewhere. It must not replace a value that has entered since. So it
+//! fails instead, and a publisher that still waits for its ack sends it again.
+
+use zmesh_zmtp::frames::WIDEST;
+
+use super::context::Context;
+use super::log::Log;
+use super::store::{Values, key_of};
+use crate::copies::Id;
+use crate::mesh::Time;
+use crate::names::name_of;
+use crate::pubsub::for_each_message;
+use crate::wire::values::Record;
+
+/// A record that reaches the log within this time has not waited.
+const TRANSIT: Time = Time::from_millis(500);
+
+/// At most this many unpublished messages are searched for a topic. Beyond that, a late message
+/// fails, which is always safe.
+const MOST_SEARCHED: u32 = 1024;
+
+/// A record that has reached its owner.
+#[derive(Debug)]
+pub(super) struct Arrival {
+    pub(super) record: Record,
+    /// The stamp of its origin. There is none in a mesh with older nodes.
+    pub(super) stamp: Option<u64>,
+}
+
+impl Arrival {
+    /// The record for the end of a log, and its stamp there.
+    pub(super) fn place(self, context: &Context, values: &mut Values, log: &Log) -> (Record, u64) {
+        let (record, now) = (self.record, context.now);
+        let present = values.clock().read(now);
+        let entered = self.stamp.unwrap_or(present);
+        let age = Time::from_nanos(present.saturating_sub(entered));
+        let (latest, converted) = values.stamps_of(record.partition());
+        let is_late = entered <= latest
+            && age >= TRANSIT
+            && context.was_apart_since(now.saturating_sub(age))
+            && log.next_of(record.origin) <= Some(record.header.first);
+        let Some((_, name)) = is_late.then(|| key_of(&record)).flatten() else {
+            let stamp = values.give_stamp(&record, entered.max(latest.saturating_add(1)), now);
+            return (record, stamp);
+        };
+        let (last, id) = last_since(entered, name, log).max(values.last_of(name));
+        // Stamps that were raised or converted do not tell when their messages have entered.
+        let is_earlier = id.is_some_and(|it| it.0 == record.origin && it.1 <= record.header.first);
+        if last > entered.max(converted) && !is_earlier {
+            return (record.emptied(), entered);
+        }
+        let least = last.max(converted).saturating_add(1);
+        let stamp = values.give_stamp(&record, entered.max(least), now);
+        (record, stamp)
+    }
+}
+
+/// The last stamp and id of the last unpublished record with a topic. It may ignore those before
+/// a stamp.
+fn last_since(stamp: u64, name: &[u8], log: &Log) -> (u64, Option<Id>) {
+    let (entries, mut searched) = (log.unfinished.iter().rev(), 0_u32);
+    for entry in entries.take_while(|it| it.logged.first > log.stored) {
+        let (record, count) = (&entry.logged.record, entry.logged.record.header.count);
+        let last = entry.stamp.saturating_add(count.saturating_sub(1).into());
+        let is_read = last >= stamp || count == 1;
+        searched = searched.saturating_add(if is_read { count } else { 1 });
+        if searched > MOST_SEARCHED {
+            return (u64::MAX, None);
+        }
+        if is_read && has_topic(record, name) {
+            return (last, Some((record.origin, record.header.last())));
+        }
+    }
+    (0, None)
+}
+
+fn has_topic(record: &Record, name: &[u8]) -> bool {
+    if let Some((_, topic)) = key_of(record) {
+        return topic == name;
+    }
+    let (body, mut is_found) = (&record.body, false);
+    // If another node has sent broken bytes, only the messages before them count.
+    let _ = for_each_message(body, 0..body.len(), WIDEST, |span| {
+        is_found |= name_of(&span, body) == name;
+    });
+    is_found
+}
+
+/// Sorts records by the time at which they have entered, so that none of them is late for another.
+/// The records of each stream must be neighbours. They keep their order.
+pub(super) fn sorted(arrivals: impl Iterator<Item = Arrival>) -> Vec<Arrival> {
+    let mut last = None;
+    let mut all = Vec::from_iter(arrivals.map(|it| {
+        let stream = (it.record.origin, it.record.partition());
+        let before = last.and_then(|(of, stamp)| (of == stream).then_some(stamp));
+        let stamp = it.stamp.max(before).unwrap_or(0);
+        last = Some((stream, stamp));
+        (stamp, it)
+    }));
+    all.sort_by_key(|(stamp, _)| *stamp);
+    all.into_iter().map(|(_, it)| it).collect()
+}

@@ -1,0 +1,146 @@
+//! The laws of the merge, for copies that have got the same ids and keys from different owners.
+
+use super::*;
+use crate::mesh::mix;
+
+/// Random numbers below a limit.
+fn dice(seed: u64) -> impl FnMut(u64) -> u64 {
+    let mut count = seed << 32;
+    move |below| {
+        count += 1;
+        mix(count) % below
+    }
+}
+
+/// The copies of three nodes at random moments, while they write and merge. Origins send some
+/// records again, to any node and at any time. Their clocks differ.
+fn history(keep: u32, random: &mut impl FnMut(u64) -> u64) -> Vec<Contents> {
+    let mut nodes = [(); 3].map(|()| keeping(keep));
+    let (mut numbers, mut copies, mut sent) = ([0; 2], Vec::new(), Vec::new());
+    for step in 0..40 {
+        let (node, origin) = (random(3) as usize, random(2));
+        if random(4) == 0 {
+            let copy = export(&nodes[random(3) as usize]);
+            nodes[node].merge(partition(), copy.clone(), NOW);
+            copies.push(copy);
+            continue;
+        }
+        numbers[origin as usize] += 1;
+        let value = &[step.to_string(), String::new()][(random(5) / 4) as usize];
+        let id = (origin + 1, numbers[origin as usize]);
+        let new = record(id, None, TOPICS[random(3) as usize], value);
+        sent.push((new, 1000 + 100 * step + 1050 * origin));
+        for at in [sent.len() - 1, random(sent.len() as u64) as usize] {
+            nodes[node].store(&sent[at].0, sent[at].1, NOW);
+        }
+    }
+    copies.extend(nodes.iter().map(export));
+    copies
+}
+
+/// Each entry and each range of a copy on its own.
+fn pieces(copy: &Contents) -> Vec<Contents> {
+    let mut pieces = Vec::new();
+    for topic in &copy.topics {
+        for entry in &topic.entries {
+            let mut piece = Contents::default();
+            piece.topics.push(topic.clone());
+            piece.topics[0].entries = vec![entry.clone()];
+            pieces.push(piece);
+        }
+    }
+    pieces.extend(copy.finished.iter().map(|range| Contents {
+        finished: vec![*range],
+        ..Contents::default()
+    }));
+    pieces
+}
+
+#[test]
+fn copies_merge_in_any_order_twice_and_in_pieces() {
+    for seed in 0..150 {
+        let mut random = dice(seed);
+        let keep = 1 + seed as u32 % 3;
+        let copies = history(keep, &mut random);
+        let mut all = merged(keep, copies.clone());
+        let expected = export(&all);
+        assert!(!expected.topics.is_empty() && !expected.finished.is_empty());
+        for copy in &copies {
+            assert!(!all.merge(partition(), copy.clone(), NOW), "seed {seed}");
+        }
+        let reversed = merged(keep, copies.iter().rev().cloned());
+        assert_eq!(export(&reversed), expected, "seed {seed}");
+        let (left, right) = copies.split_at(copies.len() / 2);
+        let halves = [right, left].map(|it| export(&merged(keep, it.to_vec())));
+        assert_eq!(export(&merged(keep, halves)), expected, "seed {seed}");
+        let mut pieces: Vec<Contents> = copies.iter().flat_map(pieces).collect();
+        pieces.sort_by_cached_key(|_| random(u64::MAX));
+        assert_eq!(export(&merged(keep, pieces)), expected, "seed {seed}");
+    }
+}
+
+/// The same for acked values of one topic, which are resent through any origin until their ack.
+/// Also returns the values that may be the last: those without an ack when the newest was sent.
+fn history_of_resends(random: &mut impl FnMut(u64) -> u64) -> (Vec<Contents>, Vec<u64>) {
+    let mut nodes = [(); 3].map(|()| keeping(1));
+    let (mut unacked, mut allowed, mut copies) = (Vec::new(), Vec::new(), Vec::new());
+    for step in 1..=4 + random(20) {
+        if unacked.is_empty() || random(3) == 0 {
+            unacked.push(step);
+            allowed.clone_from(&unacked);
+        }
+        let is_new = unacked.last() == Some(&step);
+        let at = unacked.len()
+            - 1
+            - if is_new {
+                0
+            } else {
+                random(unacked.len() as u64) as usize
+            };
+        let key = unacked[at];
+        let attempt = record(
+            (1 + random(3), step),
+            Some(key),
+            TOPICS[0],
+            &key.to_string(),
+        );
+        for _ in 0..=random(2) {
+            nodes[random(3) as usize].store(&attempt, 100 * step, NOW);
+        }
+        if random(3) == 0 {
+            unacked.remove(at);
+        }
+        if random(4) == 0 {
+            let copy = export(&nodes[random(3) as usize]);
+            nodes[random(3) as usize].merge(partition(), copy.clone(), NOW);
+            copies.push(copy);
+        }
+    }
+    copies.extend(nodes.iter().map(export));
+    (copies, allowed)
+}
+
+/// Which of two concurrent values stays can depend on when a resend is recognized.
+#[test]
+fn with_repeated_keys_two_nodes_agree_and_no_order_of_merges_brings_an_acked_value_back() {
+    for seed in 0..3000 {
+        let mut random = dice(seed);
+        let (mut copies, allowed) = history_of_resends(&mut random);
+        copies.sort_by_cached_key(|_| random(u64::MAX));
+        let (left, right) = copies.split_at(copies.len() / 2);
+        let [left, right] = [left, right].map(|it| export(&merged(1, it.to_vec())));
+        let mut one = merged(1, [left.clone(), right.clone()]);
+        assert_eq!(
+            read(&mut one),
+            read(&mut merged(1, [right, left])),
+            "seed {seed}"
+        );
+        assert!(!one.merge(partition(), export(&one), NOW), "seed {seed}");
+        let twice = merged(1, copies.iter().chain(&copies).cloned());
+        for mut all in [one, twice, merged(1, copies)] {
+            let last = read(&mut all);
+            let is_allowed = allowed.iter().any(|it| last == [it.to_string()]);
+            assert!(is_allowed, "seed {seed}: {last:?} is none of {allowed:?}");
+        }
+    }
+}

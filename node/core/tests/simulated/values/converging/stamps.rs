@@ -1,0 +1,174 @@
+//! A value that was acked before another was first sent does not replace it, whatever waits on its
+//! way and whatever the wall clocks say.
+
+use zmesh_core::core::{ClientKind, Core, Input};
+use zmesh_core::mesh::{ClientId, Time};
+
+use super::{ALL, HERE, NOW, Nodes, Settings, Subscriber, TOPICS, state};
+use crate::support::wide_limits;
+
+const WRITER: ClientId = ClientId(7);
+const HOUR: Time = Time::from_secs(3600);
+
+impl Nodes {
+    /// Three nodes, whose wall clocks show these hours.
+    fn with_clocks(hours: [u32; 3]) -> Self {
+        let mut mesh = Self::apart(3, NOW, |me| Core::new(me, wide_limits(), NOW));
+        for (node, hours) in ALL.into_iter().zip(hours) {
+            mesh.input(node, Input::Clock(hours * HOUR));
+            Settings::keeping(1).apply(&mut mesh, node);
+            mesh.open(node, WRITER, ClientKind::Dealer);
+        }
+        mesh.heal();
+        mesh.run(1);
+        ALL.iter().for_each(|it| mesh.input(*it, Input::Joined));
+        mesh.run(8);
+        mesh
+    }
+
+    /// Cuts the links between these sides, and lets each consider the others dead.
+    fn divide(&mut self, sides: &[&[u64]]) {
+        self.cuts.clear();
+        for side in sides {
+            let others = Vec::from_iter(ALL.into_iter().filter(|it| !side.contains(it)));
+            for node in *side {
+                self.cut_off(*node, &others, Time::MAX);
+                self.view_of(*node, *side, *side);
+            }
+        }
+        self.run(4);
+    }
+
+    /// Sends an attempt for each topic. Equal values have equal ids.
+    fn attempt(&mut self, node: u64, value: &str) {
+        for topic in 0..TOPICS {
+            let (id, topic) = (format!("{value} {topic}"), format!("S.{topic}"));
+            let frames = ["$zmesh.publish", &id, &topic, value];
+            self.send_frames(node, WRITER, &frames.map(str::as_bytes));
+        }
+    }
+
+    /// The number of new acks, and of errors with this code.
+    fn answers(&mut self, node: u64, code: &str) -> [usize; 2] {
+        let all = self.read(node, WRITER);
+        let count =
+            |at: usize, text: &str| all.iter().filter(|it| it[at] == text.as_bytes()).count();
+        [count(0, "$zmesh.published"), count(1, code)]
+    }
+
+    #[track_caller]
+    fn write(&mut self, node: u64, value: &str) {
+        self.attempt(node, value);
+        self.run(1);
+        assert_eq!(self.answers(node, "busy"), [TOPICS, 0]);
+    }
+
+    #[track_caller]
+    fn check_healed(&mut self, value: &str) {
+        self.divide(&[&ALL]);
+        assert_eq!(self.current(), state(0..TOPICS, value));
+    }
+
+    /// The first attempts wait at the second node, which has not noticed yet that it is cut off.
+    /// The third node acks the resends alone, and the first one the next values.
+    fn with_waiting_attempts() -> Self {
+        let mut mesh = Self::with_clocks([1; 3]);
+        mesh.divide(&[&[1, 2], &[3]]);
+        mesh.cut_off(2, &[1], Time::MAX);
+        mesh.attempt(2, "first");
+        mesh.write(3, "first");
+        mesh.view_of(1, &[1], &[1]);
+        mesh.write(1, "second");
+        mesh
+    }
+}
+
+#[test]
+fn an_attempt_that_has_waited_for_an_owner_keeps_its_stamp() {
+    let mut mesh = Nodes::with_waiting_attempts();
+    mesh.divide(&[&[1], &[2], &[3]]);
+    assert_eq!(mesh.answers(2, "timeout"), [TOPICS, 0]);
+    mesh.divide(&[&[1, 2], &[3]]);
+    mesh.check_healed("second");
+}
+
+#[test]
+fn a_late_attempt_fails_instead_of_replacing_a_later_value() {
+    let mut mesh = Nodes::with_clocks([1; 3]);
+    let mut subscriber = Subscriber::new(&mut mesh, 2);
+    mesh.divide(&[&[1, 2], &[3]]);
+    // The first node owns everything.
+    mesh.view_of(2, &[1, 2][..], &[1]);
+    mesh.view_of(1, &[1], &[1]);
+    mesh.run(1);
+    mesh.cut_off(2, &[1], mesh.now + Time::from_millis(2100));
+    mesh.attempt(2, "first");
+    mesh.write(3, "first");
+    mesh.write(1, "second");
+    mesh.view_of(1, &[1, 2][..], &[1]);
+    subscriber.run(&mut mesh, 4);
+    assert_eq!(mesh.answers(2, "timeout"), [0, TOPICS]);
+    subscriber.check(&state(0..TOPICS, "second"));
+    assert_eq!(subscriber.received.len(), TOPICS);
+    mesh.check_healed("second");
+    mesh.write(2, "third");
+    mesh.check_healed("third");
+}
+
+#[test]
+fn in_a_whole_mesh_the_order_of_the_owner_decides_and_nothing_fails() {
+    let mut mesh = Nodes::with_clocks([1; 3]);
+    let mut subscriber = Subscriber::new(&mut mesh, 2);
+    ALL.iter()
+        .for_each(|it| mesh.view_of(*it, &ALL[..], &[1, 3]));
+    subscriber.run(&mut mesh, 2);
+    mesh.cut_off(2, &[1, 3], mesh.now + Time::from_millis(750));
+    mesh.attempt(2, "slow");
+    mesh.step();
+    mesh.write(3, "fast");
+    subscriber.run(&mut mesh, 2);
+    assert_eq!(mesh.answers(2, "timeout"), [TOPICS, 0]);
+    assert_eq!(subscriber.history("S.0"), ["fast", "slow"]);
+    mesh.check_healed("slow");
+}
+
+#[test]
+fn a_node_refuses_the_acked_values_that_have_waited_during_its_pause() {
+    let mut mesh = Nodes::with_clocks([1; 3]);
+    mesh.now += Time::from_secs(3);
+    mesh.attempt(HERE, "waited");
+    mesh.send_frames(HERE, WRITER, &[b"$zmesh.publish", b"id", b"not kept", b"x"]);
+    mesh.run(1);
+    assert_eq!(mesh.answers(HERE, "busy"), [1, TOPICS]);
+    mesh.write(HERE, "waited");
+    mesh.check_healed("waited");
+}
+
+#[test]
+fn nodes_that_have_met_order_their_values_whatever_their_wall_clocks_say() {
+    for (earlier, later) in [(1, 2), (2, 1)] {
+        let mut mesh = Nodes::with_clocks([1, 5, 9]);
+        mesh.divide(&[&[1], &[2, 3]]);
+        mesh.input(earlier, Input::Clock(100 * HOUR));
+        mesh.write(earlier, "old");
+        mesh.write(later, "new");
+        mesh.check_healed("new");
+    }
+}
+
+#[test]
+fn a_new_node_takes_the_clock_of_its_mesh() {
+    for hours in [1, 9] {
+        let mut mesh = Nodes::with_clocks([5; 3]);
+        let start = mesh.nodes[&HERE].kept().clock_start();
+        mesh.join();
+        mesh.input(4, Input::Clock(hours * HOUR));
+        Settings::keeping(1).apply(&mut mesh, 4);
+        mesh.input(4, Input::Joined);
+        mesh.run(3);
+        for node in mesh.nodes.values() {
+            let error = Time::from_nanos(node.kept().clock_start().abs_diff(start));
+            assert!(error < Time::from_secs(1), "{error:?}");
+        }
+    }
+}
