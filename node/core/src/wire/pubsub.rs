@@ -64,8 +64,9 @@ pub enum Message {
         /// Prefixes added (`true`) or removed, in order.
         changes: Vec<Change>,
     },
-    /// Messages on topics with one order, for the receiver to match as their owner.
-    Publish(Batch),
+    /// Messages on topics with one order, for the receiver to match as their owner. The stamps
+    /// belong to the first records, and 0 stands for none.
+    Publish(Batch, Trailing<u64>),
     /// Messages for the receiver's clients.
     Deliver(Batch),
     /// A part of a batch that is large.
