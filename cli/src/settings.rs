@@ -180,7 +180,13 @@ impl Settings {
             settings = fitted.with(&given)?;
         }
         if settings.node.name.is_empty() {
-            settings.node.name = host_name()?;
+            // A container gets a new host name whenever it is created.
+            let stored = settings
+                .node
+                .data_dir
+                .as_deref()
+                .and_then(zmesh_node::disk::stored_name);
+            settings.node.name = stored.map_or_else(host_name, Ok)?;
         }
         settings.drop_rules_of_replaced_endpoints(&given);
         settings.check_ports()?;

@@ -1,13 +1,17 @@
 //! The disk of a node: its data folder, the database in it, and the thread that writes to it.
 //!
-//! The core decides what is stored (`zmesh_core::disk`). A backup is a database of the same format.
+//! The core decides what is stored (`zmesh_core::disk`). A backup is a database, too.
 
+mod checksums;
 mod file;
 mod folder;
+mod memory;
+mod reserve;
 mod table;
+mod upkeep;
 mod writer;
 
 pub use self::file::{DataFile, FileError};
 pub(crate) use self::folder::Folder;
-pub use self::folder::FolderError;
+pub use self::folder::{FolderError, stored_name};
 pub(crate) use self::writer::Writer;

@@ -115,7 +115,7 @@ impl Node {
         let links = bind("links", "--link-port", &config, link_port)?;
         let bound = bind_endpoints(&config, &endpoints::wanted(&config))?;
         let host = config.advertised_host()?;
-        let open = |path| Folder::open(path, &config.cluster, &config.name);
+        let open = |path| Folder::open(path, &config.cluster, &config.name, config.memory_limit);
         let disk = config.data_dir.as_deref().map(open).transpose()?;
         let (client_port, ports) = (clients.local_addr()?.port(), config.advertise_ports);
         let link_port = links.local_addr()?.port();

@@ -114,7 +114,7 @@ impl Disk {
     }
 
     fn write_batch(&mut self, batch: &Batch, watch: &mut Watch) {
-        if batch.sets_aside {
+        if batch.stale.is_some() {
             let text = "a disk was set aside, although no id is forgotten".into();
             watch.report(Kind::Erased, text);
         }

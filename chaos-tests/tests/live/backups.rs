@@ -100,7 +100,7 @@ fn another_kind_of_file_is_neither_replaced_nor_restored() {
     assert_eq!(fs::read(&file).unwrap(), b"my notes");
 }
 
-/// Each folder in `formats` has a data folder and a backup of one format. They never change.
+/// Each folder in `formats` has a data folder of one format. They never change.
 #[test]
 fn the_files_of_all_formats_open_whole() {
     let formats = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats");
@@ -116,7 +116,8 @@ fn the_files_of_all_formats_open_whole() {
         let options = Options::new("n1", "formats").flags(&rules);
         let started = Node::start(options.flags(&[folder.path().to_str().unwrap()]));
         let restored = Mesh::start_with(1, &rules[..2]);
-        let backup = kept.join("backup.zmesh");
+        let backups = formats.join(format.min(zmesh_core::disk::BACKUP_FORMAT).to_string());
+        let backup = backups.join("backup.zmesh");
         printed(&restored.nodes[0], &["restore", backup.to_str().unwrap()]);
         for node in [&started, &restored.nodes[0]] {
             let values = printed(node, &["get", "STATE."]);
@@ -132,7 +133,7 @@ fn the_files_of_all_formats_open_whole() {
             assert_eq!(tasks, "first\nsecond\n");
         }
         // The data folder also knows that one task of this earlier backup is done.
-        let earlier = kept.join("earlier.zmesh");
+        let earlier = backups.join("earlier.zmesh");
         let counts = restore(&started, earlier.to_str().unwrap(), &[]);
         assert_eq!(counts, json!([[0, 0, 1, 0], [0, 0, 1, 0]]));
     }

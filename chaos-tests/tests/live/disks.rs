@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use chaos_tests::live::options::{Options, zmesh};
 use chaos_tests::live::socket::{connect, receive};
@@ -228,15 +229,21 @@ fn a_disk_keeps_what_it_hands_to_a_node_without_one() {
     wait_for(&other, 10, 10);
 }
 
+/// A node with a disk of 8 MiB, which a command has prepared.
+fn on_small_disk(path: &str, command: &str) -> Mesh {
+    let mount = format!("mount -t tmpfs -o size=8m none {path}");
+    let script = format!("{mount} && (cd {path} && {command}) && exec \"$0\" \"$@\"");
+    Mesh::start_each(1, |_, _| {
+        let options = Options::new("n1", "formats").flags(&["--data-dir", path]);
+        options.wrapped(&["unshare", "--mount", "sh", "-c", &script])
+    })
+}
+
 #[test]
 fn a_full_disk_makes_only_pushers_wait() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().to_str().unwrap();
-    let script = format!("mount -t tmpfs -o size=8m none {path} && exec \"$0\" \"$@\"");
-    let mesh = Mesh::start_each(1, |_, options| {
-        let options = options.flags(&["--data-dir", path]);
-        options.wrapped(&["unshare", "--mount", "sh", "-c", &script])
-    });
+    let mesh = on_small_disk(path, "true");
     let node = &mesh.nodes[0];
     let ballast = format!("/proc/{}/root{path}/ballast", node.pid());
     assert!(fs::write(&ballast, vec![1; 8 << 20]).is_err());
@@ -264,6 +271,98 @@ fn a_full_disk_makes_only_pushers_wait() {
             .unwrap();
     }
     assert_eq!(node.queues()[0].ready, 1);
+}
+
+/// Pushes tasks of 100 kB, until the disk is full or this many are acked.
+fn push_large(node: &Node, most: u64) -> u64 {
+    let client = connect(&zmq::Context::new(), zmq::DEALER, &[node.endpoint()]);
+    let failures = || node.metric("zmesh_disk_failures_total", "");
+    let (body, before) = ("x".repeat(100_000), failures());
+    let is_acked = |number: &u64| {
+        let id = format!("{before}-{number}");
+        client
+            .send_multipart(["$zmesh.push", &id, "jobs", &body], 0)
+            .unwrap();
+        let mut ack = None;
+        wait::until_true("an ack or a full disk", || {
+            ack = receive(&client, Duration::from_millis(100));
+            ack.is_some() || failures() > before
+        });
+        ack.is_some()
+    };
+    (0..most).take_while(is_acked).count() as u64
+}
+
+#[test]
+fn a_disk_that_a_backlog_has_filled_recovers_each_time() {
+    let folder = tempfile::tempdir().unwrap();
+    let mesh = on_small_disk(folder.path().to_str().unwrap(), "true");
+    let node = &mesh.nodes[0];
+    for _ in 0..3 {
+        assert!((30..80).contains(&push_large(node, 80)));
+        printed(node, &["queue", "purge", "jobs"]);
+        printed(node, &["push", "other", "task", "--ack"]);
+    }
+}
+
+#[test]
+fn format_1_opens_on_a_nearly_full_disk_and_migrates_when_there_is_room() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().to_str().unwrap();
+    let data = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/formats/1/data");
+    let mesh = on_small_disk(
+        path,
+        &format!("cp '{data}'/* . && fallocate -l 8050K ballast"),
+    );
+    let node = &mesh.nodes[0];
+    assert_eq!(
+        printed(node, &["pull", "jobs", "--count", "2"]),
+        "first\nsecond\n"
+    );
+    fs::remove_file(format!("/proc/{}/root{path}/ballast", node.pid())).unwrap();
+    node.logged("all rows have checksums");
+}
+
+#[test]
+fn a_backlog_needs_its_memory_and_gives_its_space_back() {
+    let mut stored = StoredMesh::start(1, &[]);
+    assert_eq!(push_large(&stored.mesh.nodes[0], 400), 400);
+    // These rows are at the end of the file.
+    fill(&stored.mesh.nodes[0]);
+    stored.kill_all();
+    let options = stored.mesh.nodes[0].options.clone();
+    let limited = options.wrapped(&["prlimit", "--data=70000000"]);
+    assert!(refusal(limited).contains("raise `ulimit -d`"));
+    stored.start_all([0]);
+    let node = &stored.mesh.nodes[0];
+    printed(node, &["queue", "purge", "jobs"]);
+    wait::until_true("a small file", || {
+        node.metric("zmesh_disk_file_bytes", "") < 5 << 20
+    });
+    wait_for(node, 10, 10);
+}
+
+#[test]
+fn without_a_name_a_node_takes_that_of_its_folder() {
+    let mut stored = StoredMesh::start(1, &[]);
+    let folder = stored.folder(0);
+    let check = || {
+        let mut show = zmesh();
+        let output = show
+            .args(["node", "--print-config", "--data-dir"])
+            .arg(&folder)
+            .output()
+            .unwrap();
+        assert!(
+            String::from_utf8_lossy(&output.stdout).contains("name = \"n1\""),
+            "{output:?}"
+        );
+    };
+    check();
+    stored.kill_all();
+    // Format 1 has the name only in the database.
+    fs::remove_file(folder.join("name")).unwrap();
+    check();
 }
 
 #[test]

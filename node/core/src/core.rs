@@ -304,9 +304,9 @@ impl Core {
         self.disk.missing_members()
     }
 
-    /// Since when the disk has had a batch without syncing it.
-    pub(crate) fn syncing_since(&self) -> Option<Time> {
-        self.disk.syncing_since()
+    /// Since when the disk has had a batch without syncing it, or has lacked room.
+    pub(crate) fn disk_failing_since(&self) -> Option<Time> {
+        self.disk.failing_since()
     }
 
     /// The next batch, after [`Output::Disk`](crate::output::Output::Disk).
@@ -315,10 +315,25 @@ impl Core {
         self.disk.take_batch(&self.context, &mut self.patterns)
     }
 
+    /// The last batch does not fit into the space that this node can use in all, and
+    /// [its erasures](Batch::take_erasures) are written. Returns the changes since then, which it
+    /// must [absorb](Batch::absorb) before the next attempt.
+    pub fn handle_full(&mut self, room_bytes: u64, now: Time) -> Option<Batch> {
+        self.enter(now);
+        self.disk
+            .handle_full(&mut self.context, &mut self.patterns, room_bytes)
+    }
+
+    /// The space that this node can use in all. Pass it before [`Core::handle_synced`].
+    pub fn handle_room(&mut self, room_bytes: u64) {
+        self.disk.handle_room(room_bytes);
+    }
+
     /// The disk has synced the last batch.
     pub fn handle_synced(&mut self, now: Time) {
         self.enter(now);
-        self.disk.handle_synced(&mut self.patterns, now);
+        self.disk
+            .handle_synced(&mut self.context, &mut self.patterns);
     }
 
     /// The number of tasks and topics that this node owns, unless some are moving.

@@ -2,8 +2,9 @@
 //!
 //! The core never touches a file. It takes [`Rows`] at the start, and outputs those that have
 //! changed. `format` turns them into keys and values, which docs/storage-format.md specifies. The
-//! types here are that format: changing one needs a new [`FORMAT`].
+//! types here are that format. Backups also carry them between releases, so they cannot change.
 
+mod absorb;
 mod format;
 mod split;
 
@@ -17,7 +18,10 @@ use crate::mesh::Time;
 use crate::names::groups::GROUP;
 
 /// The version of the format. Newer ones are refused.
-pub const FORMAT: u32 = 1;
+pub const FORMAT: u32 = 2;
+
+/// The format of backups, which every release with disks reads.
+pub const BACKUP_FORMAT: u32 = 1;
 
 /// The content of a disk or a backup, or the changes of a disk that are written together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +34,25 @@ pub struct Rows {
     pub(crate) recent: BTreeMap<u64, RecentIds>,
     /// Recent ids with a lower number are erased.
     pub(crate) recent_from: Option<u64>,
+    /// Up to which running time of the mesh finished ids are forgotten. `None` erases the row.
+    #[serde(skip)]
+    pub(crate) horizons: BTreeMap<Scope, Option<u64>>,
+}
+
+/// A partition of last values, or a queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Scope(pub(crate) u64);
+
+impl Scope {
+    pub(crate) fn of_partition(partition: u16) -> Self {
+        Self(partition.into())
+    }
+
+    pub(crate) fn of_queue(name: &[u8]) -> Self {
+        let hash = blake3::hash(name);
+        let first = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
+        Self(u64::from_be_bytes(*first) | 1 << 63)
+    }
 }
 
 /// The row that is written with every change.
@@ -43,6 +66,17 @@ pub(crate) struct Header {
     pub(crate) sequence: u64,
     /// The names of other members, each with the running time at which it was last alive.
     pub(crate) members: BTreeMap<String, u64>,
+    #[serde(skip)]
+    pub(crate) extension: Option<Extension>,
+}
+
+/// What follows the header in its row, from format 2 on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Extension {
+    /// Up to which running time of the mesh any queue or partition may have forgotten ids.
+    pub(crate) floor_ms: u64,
+    /// Other processes that were running. They can tell later how long this node was down.
+    pub(crate) witnesses: Vec<u64>,
 }
 
 /// The clocks that times in rows refer to, in milliseconds.
@@ -106,6 +140,9 @@ pub(crate) struct PartitionRows {
     /// `None` erases the row.
     pub(crate) seen: Option<SeenRow>,
     pub(crate) topics: BTreeMap<Bytes, TopicRows>,
+    /// Those of the topics that have no earlier rows.
+    #[serde(skip)]
+    pub(crate) new_topics: BTreeSet<Bytes>,
 }
 
 /// The ids of a partition's entries and the finished ones, and its stamps.
@@ -287,15 +324,6 @@ impl Clocks {
             wall: millis(wall),
             running: self.running,
             elapsed: self.elapsed.saturating_add(down),
-        }
-    }
-
-    /// The clocks after the node has run for this time, and the wall clock shows `wall`.
-    pub(crate) fn after(self, time: Time, wall: Time) -> Self {
-        Self {
-            wall: millis(wall),
-            running: self.running.saturating_add(millis(time)),
-            elapsed: self.elapsed.saturating_add(millis(time)),
         }
     }
 }

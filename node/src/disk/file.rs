@@ -4,10 +4,15 @@ use std::fs::OpenOptions;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use redb::{Builder, Database, ReadableDatabase, ReadableTable, TableDefinition};
+use redb::{
+    Builder, CompactionMode, Database, ReadableDatabase, ReadableTable, ReadableTableMetadata,
+    TableDefinition,
+};
 use zmesh_core::disk::{FormatError, Rows};
 
-use super::table::write_rows;
+use super::checksums::{Checked, FORMAT_KEY};
+use super::memory::Estimate;
+use super::table::{Table, add_checksums, write_rows};
 
 const ROWS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("rows");
 
@@ -30,18 +35,48 @@ pub enum FileError {
     /// Another process has it open.
     #[error("another process uses it")]
     InUse,
+    /// Loading it would exceed the limit of memory.
+    #[error(
+        "its data needs about {needed_mib} MiB of memory, but the limit is {limit_mib} MiB: raise \
+         `ulimit -d` or `-v`, the limit of the container, or `memory-limit`"
+    )]
+    TooLarge {
+        /// The estimate.
+        needed_mib: u64,
+        /// The limit.
+        limit_mib: u64,
+    },
+    /// redb has refused for a reason that is no sign of damage.
+    #[error("{0}")]
+    Refused(String),
     /// The operating system has refused.
     #[error(transparent)]
     Io(#[from] io::Error),
+}
+
+impl FileError {
+    pub(super) fn is_full(&self) -> bool {
+        use ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
+        matches!(self, Self::Io(it) if matches!(it.kind(), StorageFull | QuotaExceeded | FileTooLarge))
+    }
+}
+
+impl From<redb::StorageError> for FileError {
+    fn from(error: redb::StorageError) -> Self {
+        redb::Error::from(error).into()
+    }
 }
 
 impl From<redb::Error> for FileError {
     fn from(error: redb::Error) -> Self {
         let is_damage = |kind| matches!(kind, ErrorKind::InvalidData | ErrorKind::UnexpectedEof);
         match error {
-            redb::Error::DatabaseAlreadyOpen => Self::InUse,
+            redb::Error::DatabaseAlreadyOpen | redb::Error::LockProtocolMismatch => Self::InUse,
             redb::Error::Io(error) if !is_damage(error.kind()) => Self::Io(error),
-            error => Self::Damaged(error.to_string()),
+            redb::Error::Io(_) | redb::Error::Corrupted(_) | redb::Error::TableDoesNotExist(_) => {
+                Self::Damaged(error.to_string())
+            }
+            error => Self::Refused(error.to_string()),
         }
     }
 }
@@ -63,32 +98,52 @@ pub(super) struct Stamp {
     pub(super) commits: u64,
 }
 
+/// The rows of a database, and the bytes of their keys and values.
+pub(super) struct Loaded {
+    pub(super) rows: Rows,
+    pub(super) bytes: u64,
+}
+
 /// A database that is open for writing.
+///
+/// Invariant: `checked` is what its first row says. After an error, it must be opened again.
 #[derive(Debug)]
-pub struct DataFile(Database);
+pub struct DataFile {
+    database: Database,
+    checked: Checked,
+}
 
 impl DataFile {
-    /// Creates an empty one that only this user can read. It replaces an existing file.
+    /// Creates an empty backup that only this user can read. It replaces an existing file.
     pub fn create(path: &Path) -> Result<Self, FileError> {
+        // It is written once, so the checksums of its pages suffice.
+        Self::create_with(path, Checked::None)
+    }
+
+    pub(super) fn create_with(path: &Path, checked: Checked) -> Result<Self, FileError> {
         let mut options = OpenOptions::new();
         #[cfg(unix)]
         std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
         options.write(true).create(true).truncate(true).open(path)?;
-        Ok(Self(builder().create(path).map_err(redb::Error::from)?))
+        let database = builder().create(path).map_err(redb::Error::from)?;
+        Ok(Self { database, checked })
     }
 
-    /// Opens one, and verifies all its checksums.
+    /// Opens one, and verifies the checksums of its pages.
     pub(super) fn open(path: &Path) -> Result<Self, FileError> {
-        Ok(Self(builder().open(path).map_err(redb::Error::from)?))
+        let database = builder().open(path).map_err(redb::Error::from)?;
+        let checked = checked_in(&table_of(&database)?)?;
+        Ok(Self { database, checked })
     }
 
     /// All rows of a backup, or of a node that does not run.
     pub fn load(path: &Path) -> Result<Rows, FileError> {
-        match builder().open_read_only(path) {
-            // Only a writer can recover the file of a node that has crashed.
-            Err(redb::DatabaseError::RepairAborted) => Self::open(path)?.rows(),
-            opened => rows_of(&opened.map_err(redb::Error::from)?),
-        }
+        Ok(rows_of(&*open_to_read(path)?, None)?.rows)
+    }
+
+    /// Whose database it is, if that node does not run.
+    pub(super) fn load_stamp(path: &Path) -> Result<Option<Stamp>, FileError> {
+        Ok(stamp_of(&*open_to_read(path)?)?)
     }
 
     /// Whether a file is an intact backup.
@@ -97,36 +152,79 @@ impl DataFile {
         database.is_ok_and(|it| matches!(stamp_of(&it), Ok(None)))
     }
 
-    pub(super) fn rows(&self) -> Result<Rows, FileError> {
-        rows_of(&self.0)
+    pub(super) fn rows(&self, memory: Option<u64>) -> Result<Loaded, FileError> {
+        rows_of(&self.database, memory)
     }
 
     pub(super) fn stamp(&self) -> Result<Option<Stamp>, FileError> {
-        Ok(stamp_of(&self.0)?)
+        Ok(stamp_of(&self.database)?)
     }
 
     /// Writes and syncs rows of a backup.
     pub fn add(&self, rows: &Rows) -> Result<(), FileError> {
-        Ok(self.commit(rows, None)?)
+        self.commit(rows, None).map(drop)
     }
 
-    pub(super) fn commit(&self, rows: &Rows, stamp: Option<&Stamp>) -> Result<(), redb::Error> {
-        let mut transaction = self.0.begin_write()?;
+    /// Returns by how many bytes the rows have grown.
+    pub(super) fn commit(&self, rows: &Rows, stamp: Option<&Stamp>) -> Result<i64, FileError> {
+        Ok(self.transact(stamp, |table| {
+            table.insert(FORMAT_KEY, &self.checked.to_value()[..])?;
+            write_rows(table, rows, &self.checked)
+        })?)
+    }
+
+    /// From the next commit on, it has the current format. That rewrites no row.
+    pub(super) fn upgraded(mut self) -> Self {
+        if self.checked == Checked::None {
+            self.checked = Checked::Below(vec![1]);
+        }
+        self
+    }
+
+    pub(super) fn is_migrating(&self) -> bool {
+        matches!(self.checked, Checked::Below(_))
+    }
+
+    /// Gives some more rows their checksums.
+    pub(super) fn migrate_some(&mut self) -> Result<(), FileError> {
+        if let Checked::Below(key) = &self.checked {
+            self.checked = self.transact(None, |table| {
+                let checked = add_checksums(table, key)?;
+                table.insert(FORMAT_KEY, &checked.to_value()[..])?;
+                Ok(checked)
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Returns its free pages to the file system.
+    pub(super) fn compact(&mut self) -> Result<(), FileError> {
+        let compacted = self.database.compact(CompactionMode::Balanced);
+        Ok(compacted.map(drop).map_err(redb::Error::from)?)
+    }
+
+    fn transact<T>(
+        &self,
+        stamp: Option<&Stamp>,
+        change: impl FnOnce(&mut Table<'_>) -> Result<T, redb::Error>,
+    ) -> Result<T, redb::Error> {
+        let mut transaction = self.database.begin_write()?;
         // Otherwise, a damaged last commit counts as a torn write, and is rolled back silently.
         transaction.set_two_phase_commit(true);
         let mut table = transaction.open_table(ROWS)?;
-        write_rows(&mut table, rows)?;
+        let result = change(&mut table)?;
         let mut node = transaction.open_table(NODE)?;
         if let Some(it) = stamp {
             node.insert((), (&it.cluster[..], &it.name[..], it.commits))?;
         }
         drop((table, node));
-        Ok(transaction.commit()?)
+        transaction.commit()?;
+        Ok(result)
     }
 
     /// Closes it, and gives it its final name durably.
     pub fn finish(self, from: &Path, to: &Path) -> Result<(), FileError> {
-        self.0.close().map_err(redb::Error::from)?;
+        self.database.close().map_err(redb::Error::from)?;
         std::fs::rename(from, to)?;
         Ok(sync_parent(to)?)
     }
@@ -140,7 +238,15 @@ fn builder() -> Builder {
     builder
 }
 
-fn stamp_of(database: &impl ReadableDatabase) -> Result<Option<Stamp>, redb::Error> {
+fn open_to_read(path: &Path) -> Result<Box<dyn ReadableDatabase>, redb::Error> {
+    Ok(match builder().open_read_only(path) {
+        // Only a writer can recover the file of a node that has crashed.
+        Err(redb::DatabaseError::RepairAborted) => Box::new(builder().open(path)?),
+        opened => Box::new(opened?),
+    })
+}
+
+fn stamp_of(database: &dyn ReadableDatabase) -> Result<Option<Stamp>, redb::Error> {
     let row = database.begin_read()?.open_table(NODE)?.get_owned(())?;
     Ok(row.map(|row| {
         let (cluster, name, commits) = row.value();
@@ -152,19 +258,42 @@ fn stamp_of(database: &impl ReadableDatabase) -> Result<Option<Stamp>, redb::Err
     }))
 }
 
-fn rows_of(database: &impl ReadableDatabase) -> Result<Rows, FileError> {
-    let mut rows = Rows::default();
-    let mut read = || -> Result<Result<(), FormatError>, redb::Error> {
-        for row in database.begin_read()?.open_table(ROWS)?.iter()? {
-            let (key, value) = row?;
-            if let Err(error) = rows.read(key.value(), value.value()) {
-                return Ok(Err(error));
-            }
+type ReadTable = redb::ReadOnlyTable<&'static [u8], &'static [u8]>;
+
+fn table_of(database: &dyn ReadableDatabase) -> Result<ReadTable, redb::Error> {
+    Ok(database.begin_read()?.open_table(ROWS)?)
+}
+
+fn checked_in(table: &ReadTable) -> Result<Checked, FileError> {
+    Checked::read(
+        table
+            .get(FORMAT_KEY)?
+            .ok_or(FormatError::Malformed)?
+            .value(),
+    )
+}
+
+fn rows_of(database: &dyn ReadableDatabase, memory: Option<u64>) -> Result<Loaded, FileError> {
+    let (table, mut memory) = (table_of(database)?, Estimate::new(memory));
+    let (checked, expected) = (checked_in(&table)?, table.len()?);
+    let (mut rows, mut bytes, mut count) = (Rows::default(), 0, 0);
+    for row in table.iter()? {
+        let (key, value) = row?;
+        let (key, value) = (key.value(), value.value());
+        (bytes, count) = (bytes + (key.len() + value.len()) as u64, count + 1);
+        memory.add(key, value);
+        // Beyond the limit, rows are only counted.
+        if key != FORMAT_KEY && memory.check().is_ok() {
+            rows.read(key, checked.verify(key, value)?)?;
         }
-        Ok(Ok(()))
-    };
-    read()??;
-    Ok(rows)
+    }
+    if count != expected {
+        return Err(FileError::Damaged(format!(
+            "it has {count} of {expected} rows"
+        )));
+    }
+    memory.check()?;
+    Ok(Loaded { rows, bytes })
 }
 
 /// Makes the name of a file survive a power failure. Windows cannot open folders, and needs none.
@@ -174,3 +303,6 @@ pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
         _ => Ok(()),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -7,9 +7,17 @@ use std::path::{Path, PathBuf};
 use zmesh_core::core::Batch;
 use zmesh_core::disk::Rows;
 
-use super::file::{DataFile, FileError, Stamp, sync_parent};
+use super::checksums::Checked;
+use super::file::{DataFile, FileError, Loaded, Stamp, sync_parent};
+use super::reserve::Reserve;
 
 const DATA: &str = "zmesh.redb";
+
+/// A database gets its name when it is complete, so an empty file is damage.
+const NEW: &str = "zmesh.new";
+
+/// The name of the node. The database has it, too, but cannot be read while the node runs.
+const NAME: &str = "name";
 
 /// It also has the number of commits, which reveals a database that has gone back in time.
 const LOCK: &str = "lock";
@@ -36,6 +44,10 @@ pub(crate) struct Folder {
     path: PathBuf,
     /// It is opened again after an error.
     file: Option<DataFile>,
+    /// The size of the database, and of the keys and values in it.
+    file_bytes: u64,
+    row_bytes: u64,
+    reserve: Reserve,
     lock: File,
     stamp: Stamp,
     is_replicated: bool,
@@ -44,17 +56,21 @@ pub(crate) struct Folder {
 }
 
 impl Folder {
-    /// Locks or creates the folder of a node, and reads its rows.
+    /// Locks or creates the folder of a node, and reads its rows if they fit into this memory.
     pub(crate) fn open(
         path: &Path,
         cluster: &str,
         name: &str,
+        memory: Option<usize>,
     ) -> Result<(Self, Rows), FolderError> {
         let members = fs::read_to_string(path.join(REPLICATED)).unwrap_or_default();
         let mut folder = Self {
             path: path.into(),
             file: None,
             lock: lock(path)?,
+            file_bytes: 0,
+            row_bytes: 0,
+            reserve: Reserve::new(path),
             stamp: Stamp {
                 cluster: cluster.into(),
                 name: name.into(),
@@ -64,11 +80,12 @@ impl Folder {
             members: members.lines().map(String::from).collect(),
         };
         let data = path.join(DATA);
-        let rows = match read(&data) {
-            Ok((file, stamp, rows)) => {
+        let memory = memory.map(|it| it as u64);
+        let rows = match folder.with_reserve(|_| read(&data, memory)) {
+            Ok((file, stamp, loaded)) => {
                 folder.adopt(stamp)?;
-                folder.file = Some(file);
-                return Ok((folder, rows));
+                (folder.file, folder.row_bytes) = (Some(file), loaded.bytes);
+                return Ok((folder, loaded.rows));
             }
             Err(FileError::Io(error)) if error.kind() == io::ErrorKind::NotFound => {
                 if witnessed(&folder.lock) > 0 {
@@ -78,7 +95,7 @@ impl Folder {
                          replicas, add your last backup with `zmesh restore`"
                     );
                 }
-                folder.create()
+                folder.with_reserve(Self::create)
             }
             Err(FileError::Damaged(why)) if folder.is_replicated => folder.replace_damaged(&why),
             Err(error @ FileError::Damaged(_)) => {
@@ -130,10 +147,10 @@ impl Folder {
         Ok(())
     }
 
-    /// Begins an empty database. It gets its name when it is complete, so an empty file is damage.
+    /// Begins an empty database.
     fn create(&mut self) -> Result<(), FileError> {
-        let (new, data) = (self.path.join("zmesh.new"), self.path.join(DATA));
-        let file = DataFile::create(&new)?;
+        let (new, data) = (self.path.join(NEW), self.path.join(DATA));
+        let file = DataFile::create_with(&new, Checked::All)?;
         file.commit(&Rows::default(), Some(&self.stamp))?;
         self.witness()?;
         self.lock.sync_all()?;
@@ -143,66 +160,161 @@ impl Folder {
     }
 
     fn replace_damaged(&mut self, why: &str) -> Result<(), FileError> {
-        let file = self.set_aside(DAMAGED)?;
+        let file = self.unused_name(DAMAGED);
+        fs::rename(self.path.join(DATA), &file)?;
         tracing::error!(
             file = %file.display(),
             why,
             "the data file is damaged, and was set aside: replicas take its place. Check the disk, \
              and remove the file when the other nodes are back"
         );
-        self.create()
+        self.with_reserve(Self::create)
     }
 
-    /// Replaces a database that has missed the ends of tasks which the mesh no longer remembers.
-    pub(super) fn replace_stale(&mut self) -> Result<(), FileError> {
-        // An earlier attempt may have moved it.
-        if self.path.join(DATA).exists() {
-            let file = self.set_aside(STALE)?;
-            tracing::warn!(
-                "this node was away for so long that its data could bring back finished tasks and \
-                 deleted values, so it was set aside. Remove it, or import it with: \
-                 zmesh restore {}",
-                file.display()
-            );
-        }
-        self.create()
+    /// Saves rows that have missed ends which the mesh no longer remembers, as a backup.
+    pub(super) fn set_aside(&mut self, stale: &Rows) -> Result<(), FileError> {
+        let (new, path) = (self.path.join(NEW), self.unused_name(STALE));
+        let saved = DataFile::create(&new).and_then(|file| {
+            file.add(stale)?;
+            file.finish(&new, &path)
+        });
+        saved.inspect_err(|_| _ = fs::remove_file(&new))?;
+        tracing::warn!(
+            tasks = stale.tasks(),
+            topics = stale.topics(),
+            "this node was away for so long that some of its data could bring back finished tasks \
+             and deleted values, so that was set aside. Remove it, or import it with: \
+             zmesh restore {}",
+            path.display()
+        );
+        Ok(())
     }
 
-    fn set_aside(&mut self, kind: &str) -> io::Result<PathBuf> {
-        self.file = None;
+    fn unused_name(&self, kind: &str) -> PathBuf {
         let mut names = (1..).map(|number: u64| self.path.join(format!("{kind}{number}.redb")));
-        let free = names
+        names
             .find(|it| !it.exists())
-            .expect("there is no last name");
-        fs::rename(self.path.join(DATA), &free)?;
-        Ok(free)
+            .expect("there is no last name")
     }
 
-    /// Writes and syncs a batch, and returns the size of the file. After an error, repeat it.
-    pub(super) fn write(&mut self, batch: &Batch) -> Result<u64, FileError> {
-        let data = self.path.join(DATA);
-        let file = match self.file.take() {
-            Some(file) => file,
-            None => DataFile::open(&data)?,
+    /// Writes and syncs a batch, unless that takes space from the reserve. After an error, repeat
+    /// it.
+    pub(super) fn write(&mut self, batch: &Batch) -> Result<(), FileError> {
+        self.reserve.refill()?;
+        self.commit(&batch.rows)?;
+        self.note_replicas(batch)
+    }
+
+    pub(super) fn note_replicas(&mut self, batch: &Batch) -> Result<(), FileError> {
+        let is_replicated = batch.is_replicated.unwrap_or(self.is_replicated);
+        self.with_reserve(|it| Ok(it.mark_replicated(is_replicated, batch.rows.members())?))
+    }
+
+    pub(super) fn commit(&mut self, rows: &Rows) -> Result<(), FileError> {
+        let stamp = Stamp {
+            commits: self.stamp.commits + 1,
+            ..self.stamp.clone()
         };
+        let growth = self.with_file(|file| file.commit(rows, Some(&stamp)))?;
+        (self.stamp, self.row_bytes) = (stamp, self.row_bytes.saturating_add_signed(growth));
+        Ok(self.witness()?)
+    }
+
+    /// Changes the database.
+    pub(super) fn with_file<T>(
+        &mut self,
+        change: impl FnOnce(&mut DataFile) -> Result<T, FileError>,
+    ) -> Result<T, FileError> {
+        let data = self.path.join(DATA);
+        let file = self.file.take().map_or_else(|| DataFile::open(&data), Ok);
+        let mut file = file?.upgraded();
         if file
             .stamp()?
             .is_none_or(|it| it.commits < self.stamp.commits)
         {
             return Err(FileError::Damaged("it lacks its last commits".into()));
         }
-        let stamp = Stamp {
-            commits: self.stamp.commits + 1,
-            ..self.stamp.clone()
-        };
-        file.commit(&batch.rows, Some(&stamp))?;
+        let result = change(&mut file)?;
         // This also notices a file that was removed, to which writes still succeed.
-        let bytes = fs::metadata(&data)?.len();
-        (self.file, self.stamp) = (Some(file), stamp);
-        self.witness()?;
-        let is_replicated = batch.is_replicated.unwrap_or(self.is_replicated);
-        self.mark_replicated(is_replicated, batch.rows.members())?;
-        Ok(bytes)
+        (self.file_bytes, self.file) = (fs::metadata(&data)?.len(), Some(file));
+        Ok(result)
+    }
+
+    /// Repeats a write that finds the disk full, with the space of the reserve.
+    pub(super) fn with_reserve<T>(
+        &mut self,
+        mut write: impl FnMut(&mut Self) -> Result<T, FileError>,
+    ) -> Result<T, FileError> {
+        match write(self) {
+            Err(error) if error.is_full() => self.borrow(0.0, write),
+            written => written,
+        }
+    }
+
+    /// Writes while only this share of the reserve is held back.
+    fn borrow<T>(
+        &mut self,
+        share: f64,
+        write: impl FnOnce(&mut Self) -> Result<T, FileError>,
+    ) -> Result<T, FileError> {
+        self.reserve.release_down_to(share)?;
+        let written = write(self);
+        // Other programs would take what is left.
+        let _ = self.reserve.refill();
+        written
+    }
+
+    /// Shrinks the database on a full disk. Its file is sparse, so it could otherwise fail to use
+    /// its free pages, and could never pay the reserve back.
+    pub(super) fn reclaim(&mut self) -> Result<(), FileError> {
+        let is_mostly_free = self.row_bytes < self.allocated_bytes() / 4;
+        let share = match is_mostly_free {
+            true => 0.0,
+            // A compact file doubles at its next write, and on Windows, that takes space.
+            false if cfg!(windows) => return Ok(()),
+            // It may fail, and keep what it has borrowed.
+            false => 0.75,
+        };
+        self.borrow(share, |it| it.with_file(DataFile::compact))
+    }
+
+    /// Completes the reserve and the file with the name, as far as there is space.
+    pub(super) fn complete(&mut self) {
+        let path = self.path.join(NAME);
+        if name_in(&path).as_ref() != Some(&self.stamp.name) {
+            let _ = fs::write(path, format!("{}\n", self.stamp.name));
+        }
+        self.reserve.fit(self.free_bytes().unwrap_or(u64::MAX));
+    }
+
+    pub(super) fn is_migrating(&self) -> bool {
+        self.file.as_ref().is_some_and(DataFile::is_migrating)
+    }
+
+    pub(super) fn row_bytes(&self) -> u64 {
+        self.row_bytes
+    }
+
+    pub(super) fn file_bytes(&self) -> u64 {
+        self.file_bytes
+    }
+
+    pub(super) fn free_bytes(&self) -> Option<u64> {
+        fs4::available_space(&self.path).ok()
+    }
+
+    /// The space that this node can use in all. Its own writes do not change it.
+    pub(super) fn room_bytes(&self) -> u64 {
+        let own = self.allocated_bytes() + self.reserve.bytes();
+        own.saturating_add(self.free_bytes().unwrap_or(0))
+    }
+
+    fn allocated_bytes(&self) -> u64 {
+        #[cfg(unix)]
+        let bytes = |it: fs::Metadata| std::os::unix::fs::MetadataExt::blocks(&it) * 512;
+        #[cfg(not(unix))]
+        let bytes = |it: fs::Metadata| it.len();
+        fs::metadata(self.path.join(DATA)).map_or(0, bytes)
     }
 
     /// Notes the number of commits. It needs no sync, because a lower one does no harm.
@@ -243,11 +355,21 @@ impl Folder {
     }
 }
 
-fn read(path: &Path) -> Result<(DataFile, Option<Stamp>, Rows), FileError> {
+/// The name of the node that a data folder belongs to.
+pub fn stored_name(folder: &Path) -> Option<String> {
+    let stamp = || DataFile::load_stamp(&folder.join(DATA)).ok()?;
+    name_in(&folder.join(NAME)).or_else(|| Some(stamp()?.name))
+}
+
+fn name_in(path: &Path) -> Option<String> {
+    Some(fs::read_to_string(path).ok()?.strip_suffix('\n')?.into())
+}
+
+fn read(path: &Path, memory: Option<u64>) -> Result<(DataFile, Option<Stamp>, Loaded), FileError> {
     let read = || {
         let file = DataFile::open(path)?;
         // The version is in the first row. Other tables may differ in later formats.
-        let rows = file.rows()?;
+        let rows = file.rows(memory)?;
         let stamp = file.stamp()?;
         Ok((file, stamp, rows))
     };
@@ -264,10 +386,10 @@ fn lock(folder: &Path) -> Result<File, FolderError> {
         let mut builder = DirBuilder::new();
         #[cfg(unix)]
         std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-        if !folder.is_dir() {
-            builder.recursive(true).create(folder)?;
-            sync_parent(folder)?;
-        }
+        let path = std::path::absolute(folder)?;
+        let new = Vec::from_iter(path.ancestors().take_while(|it| !it.is_dir()));
+        builder.recursive(true).create(folder)?;
+        new.into_iter().try_for_each(sync_parent)?;
         let mut options = File::options();
         options.read(true).write(true).create(true).truncate(false);
         options.open(folder.join(LOCK))
@@ -296,6 +418,7 @@ fn unusable(path: &Path, error: &FileError) -> FolderError {
         FileError::Io(_) => {
             "; --data-dir must be a folder with free space that this user may write"
         }
+        FileError::Refused(_) => "; use the version that has written it, or move the file away",
         _ => "",
     };
     FolderError(format!("cannot use {}: {error}{remedy}", path.display()))

@@ -3,42 +3,82 @@
 
 use std::ops::Bound::Excluded;
 
-use redb::{CursorError, Error};
+use redb::{CursorError, Error, ReadableTable};
 use zmesh_core::disk::{Rows, Write};
 
-type Table<'a> = redb::Table<'a, &'static [u8], &'static [u8]>;
+use super::checksums::Checked;
+
+pub(super) type Table<'a> = redb::Table<'a, &'static [u8], &'static [u8]>;
 
 /// The rows of this many bytes are sorted and inserted together.
 const SORTED_BYTES: usize = 1 << 20;
 
-pub(super) fn write_rows(table: &mut Table<'_>, rows: &Rows) -> Result<(), Error> {
+/// Returns by how many bytes the rows have grown.
+pub(super) fn write_rows(
+    table: &mut Table<'_>,
+    rows: &Rows,
+    checked: &Checked,
+) -> Result<i64, Error> {
+    let mut growth = 0;
     // A batch has each key once, and erases a range before it writes into it.
     let (mut puts, mut bytes) = (Vec::new(), 0);
     rows.write(|write| {
         match write {
             Write::Put(key, value) => {
-                puts.push((key.to_vec(), value.to_vec()));
+                puts.push((key.to_vec(), checked.seal(key, value)));
                 bytes += key.len() + value.len();
             }
-            Write::Erase(key) => drop(table.remove(key)?),
-            Write::EraseRange(from, to) => table.retain_in(from..to, |_, _| false)?,
+            Write::Erase(key) => growth -= table.remove(key)?.map_or(0, |it| size(key, it.value())),
+            Write::EraseRange(from, to) => table.retain_in(from..to, |key, value| {
+                growth -= size(key, value);
+                false
+            })?,
         }
         if bytes >= SORTED_BYTES {
             bytes = 0;
-            insert(table, std::mem::take(&mut puts))?;
+            growth += insert(table, std::mem::take(&mut puts))?;
         }
         Ok::<(), Error>(())
     })?;
-    insert(table, puts)
+    Ok(growth + insert(table, puts)?)
 }
 
-fn insert(table: &mut Table<'_>, mut rows: Vec<(Vec<u8>, Vec<u8>)>) -> Result<(), Error> {
+/// Gives the next rows from a key on their checksums. Returns which rows have one then.
+pub(super) fn add_checksums(table: &mut Table<'_>, from: &[u8]) -> Result<Checked, Error> {
+    let (mut rows, mut bytes, mut checked) = (Vec::new(), 0, Checked::All);
+    for row in table.range(from..)? {
+        let (key, value) = row?;
+        let (key, value) = (key.value(), value.value());
+        if bytes >= SORTED_BYTES {
+            checked = Checked::Below(key.into());
+            break;
+        }
+        bytes += key.len() + value.len();
+        rows.push((key.to_vec(), Checked::All.seal(key, value)));
+    }
+    // Rows that grow in place would split each full page into two.
+    if let Some((last, _)) = rows.last() {
+        table.retain_in(from..=&last[..], |_, _| false)?;
+    }
+    insert(table, rows)?;
+    Ok(checked)
+}
+
+fn size(key: &[u8], value: &[u8]) -> i64 {
+    (key.len() + value.len()) as i64
+}
+
+fn insert(table: &mut Table<'_>, mut rows: Vec<(Vec<u8>, Vec<u8>)>) -> Result<i64, Error> {
+    let mut growth = rows.iter().map(|it| size(&it.0, &it.1)).sum();
     rows.sort_by(|a, b| a.0.cmp(&b.0));
     let mut rest = &rows[..];
     while let Some((key, value)) = rest.split_off_first() {
-        let is_new = table.insert(&key[..], &value[..])?.is_none();
+        let replaced = table
+            .insert(&key[..], &value[..])?
+            .map(|it| size(key, it.value()));
+        growth -= replaced.unwrap_or(0);
         let is_neighbour = |next: &[u8]| next.starts_with(&key[..key.len().saturating_sub(2)]);
-        if !is_new || !rest.first().is_some_and(|next| is_neighbour(&next.0)) {
+        if replaced.is_some() || !rest.first().is_some_and(|next| is_neighbour(&next.0)) {
             continue;
         }
         let mut cursor = table.lower_bound_mut(Excluded(&key[..]))?;
@@ -51,5 +91,5 @@ fn insert(table: &mut Table<'_>, mut rows: Vec<(Vec<u8>, Vec<u8>)>) -> Result<()
         }
         cursor.close()?;
     }
-    Ok(())
+    Ok(growth)
 }

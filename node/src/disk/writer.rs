@@ -1,5 +1,9 @@
 //! The disk thread. It writes one batch at a time, and repeats it until it succeeds.
+//!
+//! While a batch does not fit, its erasures are written with the space of the reserve, and it
+//! absorbs the later changes. So finished tasks stay finished, and make room for it.
 
+use std::collections::VecDeque;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -7,9 +11,11 @@ use std::{io, thread};
 
 use tokio::sync::oneshot;
 use zmesh_core::core::Batch;
+use zmesh_core::disk::Rows;
 
 use super::file::FileError;
 use super::folder::Folder;
+use super::upkeep::Upkeep;
 use crate::metrics::{DISK_SYNC, Metrics};
 use crate::report::current as report;
 
@@ -17,13 +23,25 @@ use crate::report::current as report;
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 const LOG_EVERY: Duration = Duration::from_secs(60);
 
+/// How often a batch that does not fit asks for later erasures.
+const ERASE_EVERY: Duration = Duration::from_millis(200);
+
 /// How often the free space is read.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// How long a stopping node waits until the database is closed. An open one is recovered later.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
-type Job = (Batch, oneshot::Sender<()>);
+type Job = (Batch, oneshot::Sender<Written>);
+
+/// What has become of a batch.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Written {
+    /// It does not fit. The thread keeps it, and expects the later changes.
+    pub(crate) is_full: bool,
+    /// The space that the node can use in all.
+    pub(crate) room_bytes: u64,
+}
 
 #[derive(Debug, Default)]
 struct Status {
@@ -51,6 +69,11 @@ impl Writer {
             metrics,
             looked_at: Instant::now(),
             logged_at: None,
+            upkeep: Upkeep::new(),
+            erasures: VecDeque::new(),
+            refused_at: None,
+            has_erased: false,
+            room_bytes: 0,
         };
         thread.look();
         let (jobs, status) = (Some(jobs), Arc::clone(&thread.status));
@@ -65,12 +88,14 @@ impl Writer {
         })
     }
 
-    /// Completes when a batch is synced. Returns `false` if the thread has ended.
-    pub(crate) async fn write(&self, batch: Batch) -> bool {
-        let (done, synced) = oneshot::channel();
-        lock(&self.status).writing_since = Some(Instant::now());
-        let jobs = self.jobs.as_ref();
-        jobs.is_some_and(|it| it.send((batch, done)).is_ok()) && synced.await.is_ok()
+    /// Completes when a batch is synced or does not fit. Returns `None` if the thread has ended.
+    pub(crate) async fn write(&self, batch: Batch) -> Option<Written> {
+        let (done, written) = oneshot::channel();
+        lock(&self.status)
+            .writing_since
+            .get_or_insert_with(Instant::now);
+        self.jobs.as_ref()?.send((batch, done)).ok()?;
+        written.await.ok()
     }
 
     pub(crate) fn report(&self) -> report::Disk {
@@ -102,59 +127,128 @@ struct DiskThread {
     metrics: Metrics,
     looked_at: Instant,
     logged_at: Option<Instant>,
+    upkeep: Upkeep,
+    /// The parts of the current batch that must be written before its rest.
+    erasures: VecDeque<Rows>,
+    /// When the current batch last found the disk full, and whether rows were erased since then.
+    refused_at: Option<Instant>,
+    has_erased: bool,
+    room_bytes: u64,
 }
 
 impl DiskThread {
     fn run(mut self) {
-        let mut job = None;
         loop {
-            let pause = if job.is_some() {
-                RETRY_EVERY
-            } else {
-                LOOK_EVERY
+            let pause = match self.upkeep.step(&mut self.folder) {
+                true => Duration::ZERO,
+                false => LOOK_EVERY,
             };
-            match self.jobs.recv_timeout(pause) {
-                Ok(next) => job = Some(next),
-                Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => return,
-            }
-            if let Some((_, done)) = job.take_if(|(batch, _)| self.write(batch)) {
-                // Nobody waits for it if the node has stopped.
-                let _ = done.send(());
-            }
-            if self.looked_at.elapsed() >= LOOK_EVERY {
-                self.look();
+            match self.jobs.recv_timeout(pause).map(|job| self.complete(job)) {
+                Ok(None) | Err(RecvTimeoutError::Disconnected) => return,
+                _ => self.look_if_due(),
             }
         }
     }
 
-    /// Returns whether the batch is synced.
-    fn write(&mut self, batch: &mut Batch) -> bool {
-        let start = Instant::now();
-        let written = match batch.sets_aside {
-            true => self.folder.replace_stale(),
-            false => Ok(()),
-        };
-        batch.sets_aside &= written.is_err();
-        match written.and_then(|()| self.folder.write(batch)) {
-            Ok(bytes) => {
-                self.metrics.observe(&DISK_SYNC, start.elapsed());
-                let mut status = lock(&self.status);
-                (status.writing_since, status.report.file_bytes) = (None, bytes);
-                if status.report.error.take().is_some() {
-                    tracing::info!("the disk works again");
+    /// Repeats a batch until it is synced. Returns `None` if the node has stopped.
+    fn complete(&mut self, (mut batch, mut done): Job) -> Option<()> {
+        loop {
+            let start = Instant::now();
+            match self.write(&mut batch) {
+                Ok(true) => {
+                    self.note_success(start);
+                    return done.send(self.written(false)).ok();
                 }
-                true
+                Ok(false) => {
+                    self.sleep(ERASE_EVERY)?;
+                    done.send(self.written(true)).ok()?;
+                    let later;
+                    (later, done) = self.jobs.recv().ok()?;
+                    batch.absorb(later);
+                }
+                Err(error) => {
+                    self.note_failure(&error);
+                    self.sleep(RETRY_EVERY)?;
+                }
             }
-            Err(error) => {
-                self.note_failure(&error);
-                false
+            self.look_if_due();
+        }
+    }
+
+    fn sleep(&self, time: Duration) -> Option<()> {
+        let ended = self.jobs.recv_timeout(time);
+        matches!(ended, Err(RecvTimeoutError::Timeout)).then_some(())
+    }
+
+    fn written(&self, is_full: bool) -> Written {
+        let room_bytes = self.room_bytes;
+        Written {
+            is_full,
+            room_bytes,
+        }
+    }
+
+    /// Returns whether the whole batch is synced, and not only its erasures.
+    fn write(&mut self, batch: &mut Batch) -> Result<bool, FileError> {
+        if let Some(stale) = &batch.stale {
+            self.folder.set_aside(stale)?;
+            batch.stale = None;
+        }
+        if self.refused_at.is_none() && self.try_whole(batch)? {
+            return Ok(true);
+        }
+        self.erasures.extend(batch.take_erasures());
+        self.folder.with_reserve(|folder| {
+            while let Some(rows) = self.erasures.front() {
+                folder.commit(rows)?;
+                self.erasures.pop_front();
+                self.has_erased = true;
             }
+            Ok(())
+        })?;
+        if !batch.needs_room() {
+            self.folder.with_reserve(|it| it.commit(&batch.rows))?;
+            return self.folder.note_replicas(batch).map(|()| true);
+        }
+        if self.refused_at.is_some_and(|at| at.elapsed() < RETRY_EVERY) {
+            return Ok(false);
+        }
+        if std::mem::take(&mut self.has_erased) {
+            // The batch may fit anyway, and reports the error if not.
+            let _ = self.folder.reclaim();
+        }
+        self.try_whole(batch)
+    }
+
+    /// Returns whether the batch has fitted.
+    fn try_whole(&mut self, batch: &Batch) -> Result<bool, FileError> {
+        match self.folder.write(batch) {
+            Err(error) if error.is_full() => {
+                if batch.needs_room() {
+                    self.note_failure(&error);
+                }
+                // Earlier batches have erased rows, too.
+                self.has_erased |= self.refused_at.replace(Instant::now()).is_none();
+                self.look();
+                Ok(false)
+            }
+            written => written.map(|()| true),
+        }
+    }
+
+    fn note_success(&mut self, start: Instant) {
+        self.refused_at = None;
+        self.metrics.observe(&DISK_SYNC, start.elapsed());
+        let mut status = lock(&self.status);
+        (status.writing_since, status.report.file_bytes) = (None, self.folder.file_bytes());
+        if status.report.error.take().is_some() {
+            tracing::info!("the disk works again");
         }
     }
 
     fn note_failure(&mut self, error: &FileError) {
         let remedy = match error {
+            _ if error.is_full() => "free some space, or finish or purge tasks",
             FileError::Io(error) if error.kind() != io::ErrorKind::NotFound => {
                 "free some space, or repair the disk"
             }
@@ -170,11 +264,20 @@ impl DiskThread {
         }
     }
 
+    fn look_if_due(&mut self) {
+        if self.looked_at.elapsed() >= LOOK_EVERY {
+            self.look();
+        }
+    }
+
     fn look(&mut self) {
         self.looked_at = Instant::now();
-        let free = fs4::available_space(self.folder.path()).ok();
+        self.folder.complete();
+        self.room_bytes = self.folder.room_bytes();
+        let free = self.folder.free_bytes();
         let files = self.folder.set_aside_files() as u64;
         let report = &mut lock(&self.status).report;
         (report.free_bytes, report.set_aside_files) = (free, files);
+        report.file_bytes = self.folder.file_bytes();
     }
 }

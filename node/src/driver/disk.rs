@@ -41,11 +41,19 @@ pub(crate) async fn store(hub: Rc<Hub>) {
     };
     loop {
         due.notified().await;
-        if let Some(batch) = hub.input(|core, now| core.take_batch(now)) {
-            if !writer.write(batch).await {
+        let mut next = hub.input(|core, now| core.take_batch(now));
+        while let Some(batch) = next {
+            let Some(written) = writer.write(batch).await else {
                 return tracing::error!("the disk thread has ended: this is a bug");
-            }
-            hub.input(|core, now| core.handle_synced(now));
+            };
+            next = hub.input(|core, now| {
+                if written.is_full {
+                    return core.handle_full(written.room_bytes, now);
+                }
+                core.handle_room(written.room_bytes);
+                core.handle_synced(now);
+                None
+            });
         }
     }
 }

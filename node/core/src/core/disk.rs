@@ -1,26 +1,28 @@
 //! This node's disk. It is one more copy: it is merged, never believed.
 
+mod batch;
+mod clock;
 mod groups;
 mod horizon;
 mod members;
 mod recent;
+mod shortage;
 mod start;
 mod storage;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
+pub use self::batch::Batch;
 use self::horizon::Horizon;
 pub use self::start::START_WAIT;
-pub use self::storage::Batch;
 use self::storage::Storage;
 use super::{Context, Patterns};
-use crate::disk::{Rows, millis};
+use crate::disk::{Rows, Scope, millis};
 use crate::mesh::{Instance, Time, Topology};
 use crate::output::Output;
-use crate::queues::Queues;
 use crate::values::Kept;
 use crate::wire::Carried;
-use crate::wire::pubsub::{DiskStatus, Message};
+use crate::wire::pubsub::{DiskNews, DiskStatus, Message};
 
 /// This node's disk, if it has one, and the status that members exchange about their disks.
 ///
@@ -30,14 +32,30 @@ use crate::wire::pubsub::{DiskStatus, Message};
 pub(super) struct Disk {
     storage: Option<Box<Storage>>,
     horizon: Horizon,
-    /// The peers that must get this node's status.
-    due: BTreeSet<Instance>,
+    peers: BTreeMap<Instance, Told>,
+}
+
+/// What a peer has got in its session.
+#[derive(Debug, Default)]
+struct Told {
+    due: Due,
+    /// The version of the horizons that it knows.
+    version: Option<u64>,
+}
+
+/// News go first, because a starting node acts when it has the status.
+#[derive(Debug, Default, PartialEq)]
+enum Due {
+    #[default]
+    News,
+    Status,
+    Nothing,
 }
 
 impl Disk {
-    pub(super) fn open(&mut self, context: &mut Context, patterns: &mut Patterns, rows: Rows) {
-        let (header, now) = (&rows.header, context.now);
-        self.horizon.adopt(header.mesh_ms, header.forgotten_ms, now);
+    pub(super) fn open(&mut self, context: &mut Context, patterns: &mut Patterns, mut rows: Rows) {
+        let now = context.now;
+        self.horizon.open(&mut rows, now);
         self.storage = Some(Box::new(Storage::new(rows, patterns.kept.wall(now), now)));
         patterns.queues.open_disk();
         patterns.kept.open_disk();
@@ -54,8 +72,8 @@ impl Disk {
         storage.map_or_else(Vec::new, |it| it.missing_members())
     }
 
-    pub(super) fn syncing_since(&self) -> Option<Time> {
-        self.storage.as_ref()?.syncing_since()
+    pub(super) fn failing_since(&self) -> Option<Time> {
+        self.storage.as_ref()?.failing_since()
     }
 
     pub(super) fn is_drained(&self, context: &Context, patterns: &Patterns) -> bool {
@@ -77,24 +95,49 @@ impl Disk {
         patterns: &mut Patterns,
     ) -> Option<Batch> {
         let storage = self.storage.as_mut()?;
-        storage.take_batch(context, patterns, &self.horizon)
+        storage.take_batch(context, patterns, &mut self.horizon)
     }
 
-    pub(super) fn handle_synced(&mut self, patterns: &mut Patterns, now: Time) {
+    pub(super) fn handle_full(
+        &mut self,
+        context: &mut Context,
+        patterns: &mut Patterns,
+        room_bytes: u64,
+    ) -> Option<Batch> {
+        self.announce(context, patterns);
+        let storage = self.storage.as_mut()?;
+        storage.handle_full(context, patterns, &mut self.horizon, room_bytes)
+    }
+
+    pub(super) fn handle_room(&mut self, bytes: u64) {
         if let Some(storage) = &mut self.storage {
-            storage.handle_synced(patterns, now);
+            storage.handle_room(bytes);
         }
+    }
+
+    pub(super) fn handle_synced(&mut self, context: &mut Context, patterns: &mut Patterns) {
+        if let Some(storage) = &mut self.storage {
+            storage.handle_synced(&context.mesh, patterns, context.now);
+        }
+        if self.lacks_room() {
+            self.announce(context, patterns);
+        }
+    }
+
+    fn lacks_room(&self) -> bool {
+        self.storage.as_ref().is_some_and(|it| it.lacks_room())
     }
 
     /// Does everything whose time has come.
     pub(super) fn handle_timeout(&mut self, context: &mut Context, patterns: &mut Patterns) {
         let now = context.now;
-        let ages = [
-            patterns.queues.take_forgotten(),
-            patterns.kept.take_forgotten(now),
-        ];
-        if let Some(age) = ages.into_iter().flatten().min() {
-            self.horizon.note_forgotten(age, now);
+        for (queue, age) in patterns.queues.take_forgotten() {
+            self.horizon
+                .note_forgotten(Scope::of_queue(&queue), age, now);
+        }
+        for (partition, age) in patterns.kept.take_forgotten(now) {
+            self.horizon
+                .note_forgotten(Scope::of_partition(partition), age, now);
         }
         if self.horizon.take_news(now) {
             self.announce(context, patterns);
@@ -126,22 +169,28 @@ impl Disk {
         let mut peers = Vec::from_iter(context.mesh.live().iter().copied());
         peers.sort_unstable();
         for peer in peers {
-            self.handle_session(context, patterns, peer);
+            self.send_status(context, patterns, peer);
         }
     }
 
-    /// A peer may lack this node's status. Without disks and restored groups, nodes send none.
+    /// A peer may lack all that it was told.
     pub(super) fn handle_session(
         &mut self,
         context: &mut Context,
         patterns: &Patterns,
         peer: Instance,
     ) {
+        self.peers.remove(&peer);
+        self.send_status(context, patterns, peer);
+    }
+
+    /// Without disks and restored groups, nodes send none.
+    fn send_status(&mut self, context: &mut Context, patterns: &Patterns, peer: Instance) {
         let (mesh, router) = (&context.mesh, &patterns.router);
         if mesh.knows_disks() || !patterns.queues.keeps_groups(context.now).is_zero() {
-            self.due
-                .retain(|it| mesh.is_live(*it) || router.has_member(*it));
-            self.due.insert(peer);
+            self.peers
+                .retain(|it, _| mesh.is_live(*it) || router.has_member(*it));
+            self.peers.entry(peer).or_default().due = Due::News;
             context.outputs.push_back(Output::Link(peer));
         }
     }
@@ -150,13 +199,27 @@ impl Disk {
     pub(super) fn take_status(
         &mut self,
         context: &Context,
-        queues: &Queues,
+        patterns: &Patterns,
         peer: Instance,
     ) -> Option<Carried> {
-        if !self.due.contains(&peer) || !context.mesh.speaks_12(peer) {
+        let told = self.peers.get_mut(&peer)?;
+        if told.due == Due::Nothing || !context.mesh.speaks_12(peer) {
             return None;
         }
-        self.due.remove(&peer);
+        let Patterns { queues, kept, .. } = patterns;
+        if told.due == Due::News && context.mesh.speaks_13(peer) {
+            told.due = Due::Status;
+            let (storage, wall) = (self.storage.as_ref(), kept.wall(context.now));
+            let is_behind = storage.is_some_and(|it| it.is_clock_behind(wall, context.now));
+            return Some(Carried::Core(Message::DiskNews(Box::new(DiskNews {
+                horizons: self.horizon.tell(&mut told.version),
+                floor_ms: self.horizon.floor_ms(),
+                wall_ms: (!is_behind).then_some(millis(wall)),
+                held_bytes: (queues.held_bytes() + kept.stats().bytes) as u64,
+                lacks_room: self.lacks_room(),
+            }))));
+        }
+        told.due = Due::Nothing;
         let (mesh_ms, forgotten_ms) = self.horizon.times(context.now);
         Some(Carried::Core(Message::Disk(DiskStatus {
             has_disk: self.storage.is_some(),
@@ -167,6 +230,23 @@ impl Disk {
         })))
     }
 
+    pub(super) fn handle_news(
+        &mut self,
+        context: &mut Context,
+        patterns: &Patterns,
+        from: Instance,
+        news: DiskNews,
+    ) {
+        if let Some(storage) = &mut self.storage {
+            storage.note_news(&context.mesh, from, &news, context.now);
+        }
+        self.horizon.adopt(news.floor_ms, news.horizons);
+        // Two nodes without room would answer each other for ever.
+        if news.lacks_room && !self.lacks_room() {
+            self.send_status(context, patterns, from);
+        }
+    }
+
     pub(super) fn handle_status(
         &mut self,
         context: &mut Context,
@@ -175,13 +255,16 @@ impl Disk {
         status: DiskStatus,
     ) {
         let (is_first, now) = (!context.mesh.knows_disks(), context.now);
-        self.horizon.adopt(status.mesh_ms, status.forgotten_ms, now);
+        self.horizon.adopt_clock(status.mesh_ms, now);
+        if !context.mesh.speaks_13(from) {
+            self.horizon.adopt(status.forgotten_ms, []);
+        }
         let time = Time::from_millis(status.keeps_groups_ms);
         patterns.queues.keep_groups(time, now);
         context.mesh.handle_disk(from, status.has_disk, now);
         patterns.share_mesh(context);
         if let Some(storage) = &mut self.storage {
-            storage.note_status(from, status.is_restoring, now);
+            storage.note_status(from, status.is_restoring, patterns.kept.wall(now), now);
         }
         if is_first {
             self.handle_session(context, patterns, from);

@@ -19,10 +19,7 @@ impl Core {
         }
         // The peer must know the rules before it gets anything that they apply to.
         let rules = self.next_rules(peer);
-        let status = || {
-            self.disk
-                .take_status(&self.context, &self.patterns.queues, peer)
-        };
+        let status = || self.disk.take_status(&self.context, &self.patterns, peer);
         if let Some(first) = rules.or_else(status) {
             return self.patterns.router.number(peer, first);
         }
@@ -52,6 +49,9 @@ impl Core {
             Some(Carried::Queue(message)) => patterns.queues.handle_message(peer, message, now),
             Some(Carried::Kept(message)) => patterns.kept.handle_message(peer, message, now),
             Some(Carried::Core(Message::Rules(members))) => self.take_member_rules(peer, members),
+            Some(Carried::Core(Message::DiskNews(news))) => {
+                self.disk.handle_news(context, patterns, peer, *news)
+            }
             Some(Carried::Core(Message::Disk(status))) => {
                 self.disk.handle_status(context, patterns, peer, status)
             }

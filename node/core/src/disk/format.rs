@@ -5,10 +5,9 @@ use bytes::{Buf, Bytes};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{FORMAT, PartitionRows, QueueRows, Rank, Rows};
+use super::{BACKUP_FORMAT, FORMAT, PartitionRows, QueueRows, Rank, Rows, Scope};
 
-/// The first byte of a key.
-const VERSION: u8 = 0;
+/// The first byte of a key. The driver has the row of kind 0.
 const HEADER: u8 = 1;
 const GROUPS: u8 = 2;
 const FINISHED: u8 = 3;
@@ -16,6 +15,7 @@ const TASK: u8 = 4;
 const SEEN: u8 = 5;
 const ENTRY: u8 = 6;
 const RECENT: u8 = 7;
+const HORIZON: u8 = 8;
 
 /// A change of the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,8 +135,14 @@ impl Rows {
     pub fn write<E>(&self, write: impl FnMut(Write<'_>) -> Result<(), E>) -> Result<(), E> {
         let (key, value) = (Vec::new(), Vec::new());
         let mut writer = Writer { key, value, write };
-        writer.key(VERSION, None, &[]).set(Some(&FORMAT))?;
-        writer.key(HEADER, None, &[]).set(Some(&self.header))?;
+        writer.key(HEADER, None, &[]);
+        match &self.header.extension {
+            Some(extension) => writer.set(Some(&(&self.header, extension)))?,
+            None => writer.set(Some(&self.header))?,
+        }
+        for (scope, ms) in &self.horizons {
+            writer.key(HORIZON, None, &[scope.0]).set(ms.as_ref())?;
+        }
         if self.groups.is_some() {
             writer.key(GROUPS, None, &[]).set(self.groups.as_ref())?;
         }
@@ -158,12 +164,16 @@ impl Rows {
     /// Adds a row of the table. Pass them in the order of their keys.
     pub fn read(&mut self, mut key: &[u8], value: &[u8]) -> Result<(), FormatError> {
         match key.try_get_u8()? {
-            VERSION => match decode(value)? {
-                FORMAT => {}
-                0 => return Err(FormatError::Malformed),
-                newer => return Err(FormatError::Newer(newer)),
-            },
-            HEADER => self.header = decode(value)?,
+            HEADER => {
+                let header = postcard::take_from_bytes(value);
+                let (header, rest) = header.map_err(|_| FormatError::Malformed)?;
+                self.header = header;
+                self.header.extension = (!rest.is_empty()).then(|| decode(rest)).transpose()?;
+            }
+            HORIZON => {
+                let scope = Scope(key.try_get_u64()?);
+                self.horizons.insert(scope, Some(decode(value)?));
+            }
             GROUPS => self.groups = Some(decode(value)?),
             FINISHED => {
                 let queue = self.queue(take_name(&mut key)?);
@@ -205,14 +215,14 @@ impl Rows {
 
     /// The rows as one message, for the HTTP API.
     pub fn to_bytes(&self) -> Vec<u8> {
-        encode(&(FORMAT, self), Vec::new())
+        encode(&(BACKUP_FORMAT, self), Vec::new())
     }
 
     /// Reads what [`Rows::to_bytes`] has written.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, FormatError> {
         match decode(bytes)? {
-            FORMAT => Ok(decode::<(u32, Self)>(bytes)?.1),
-            0 => Err(FormatError::Malformed),
+            BACKUP_FORMAT => Ok(decode::<(u32, Self)>(bytes)?.1),
+            ..=FORMAT => Err(FormatError::Malformed),
             newer => Err(FormatError::Newer(newer)),
         }
     }
@@ -228,16 +238,17 @@ mod tests {
     fn a_newer_format_is_refused() {
         let version = encode(&(FORMAT + 1), Vec::new());
         let newer = Err(FormatError::Newer(FORMAT + 1));
-        assert_eq!(Rows::default().read(&[VERSION], &version), newer);
         assert_eq!(Rows::from_bytes(&version).map(drop), newer);
     }
 
     proptest! {
         #[test]
-        fn any_row_is_refused_or_survives(kind in 0..9_u8, key: Vec<u8>, value: Vec<u8>) {
+        fn any_row_is_refused_or_survives(kind in 0..10_u8, key: Vec<u8>, value: Vec<u8>) {
             let mut rows = Rows::default();
             let key = [&[kind, 0, 0, 0, 1][..], &key].concat();
             if rows.read(&key, &value).is_ok() {
+                // Backups have neither.
+                (rows.header.extension, rows.horizons) = Default::default();
                 prop_assert_eq!(Rows::from_bytes(&rows.to_bytes()), Ok(rows));
             }
         }

@@ -97,7 +97,7 @@ impl Fitness {
         if lasts(unlinked_since, UNREACHABLE_AFTER) {
             Some(Standby::Unreachable)
         } else {
-            lasts(core.syncing_since(), DISK_FAILS_AFTER).then_some(Standby::DiskFailing)
+            lasts(core.disk_failing_since(), DISK_FAILS_AFTER).then_some(Standby::DiskFailing)
         }
     }
 

@@ -3,7 +3,7 @@
 mod outbox;
 mod rings;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -49,8 +49,8 @@ pub(super) struct Context {
     /// Only a node with a disk has one.
     pub(super) journal: Option<Box<Journal>>,
     pub(super) parked: Parked,
-    /// The least age of the finished ids that were forgotten lately.
-    forgotten_age: Option<Time>,
+    /// The least age of the finished ids that were forgotten lately, by queue.
+    forgotten_age: BTreeMap<Bytes, Time>,
 }
 
 impl Context {
@@ -70,7 +70,7 @@ impl Context {
             seq: 0,
             journal: None,
             parked: Parked::default(),
-            forgotten_age: None,
+            forgotten_age: BTreeMap::new(),
         }
     }
 
@@ -238,13 +238,14 @@ impl Context {
 
     /// A queue has forgotten finished ids of this age or more, which no other node has taken over.
     pub(super) fn note_forgotten(&mut self, queue: &Bytes, age: Time) {
-        self.forgotten_age = Some(self.forgotten_age.map_or(age, |it| it.min(age)));
+        let least = self.forgotten_age.entry(queue.clone()).or_insert(age);
+        *least = age.min(*least);
         self.note_dropped(queue, &Store::default());
     }
 
     /// The least age of the finished ids that were forgotten since the last call.
-    pub(super) fn take_forgotten(&mut self) -> Option<Time> {
-        self.forgotten_age.take()
+    pub(super) fn take_forgotten(&mut self) -> BTreeMap<Bytes, Time> {
+        std::mem::take(&mut self.forgotten_age)
     }
 
     /// The last sequence number whose change is on this node's disk, or needs none.

@@ -4,6 +4,8 @@ mod journal;
 mod parked;
 mod rows;
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use self::journal::Copies;
@@ -38,8 +40,8 @@ impl Queues {
         self.owner.keeps_groups(now)
     }
 
-    /// The least age of the finished ids that were forgotten since the last call.
-    pub(crate) fn take_forgotten(&mut self) -> Option<Time> {
+    /// The least age of the finished ids that were forgotten since the last call, by queue.
+    pub(crate) fn take_forgotten(&mut self) -> BTreeMap<Bytes, Time> {
         self.context.take_forgotten()
     }
 
@@ -62,13 +64,18 @@ impl Queues {
         self.dispatch_local();
     }
 
-    /// Adds all changes to a batch. The disk must have synced the one before.
+    /// Adds all changes to a batch.
     pub(crate) fn take_changes(&mut self, batch: &mut Rows, recent: &mut RecentIds, now: Time) {
         let (seq, parked) = (self.context.last_seq(), &self.context.parked);
         let copies = |queue: &Bytes| copies_of(queue, &self.owner, &self.replicas, parked);
         let journal = self.context.journal.as_mut();
         let journal = journal.expect("only a node with a disk makes batches");
         journal.take_changes(seq, copies, batch, recent, now);
+    }
+
+    /// The disk takes a batch with all changes so far. It must have synced the one before.
+    pub(crate) fn note_batch(&mut self) {
+        self.context.journal_mut().note_batch();
     }
 
     /// The disk has synced the last batch, so the acks that have waited for it can follow.

@@ -13,7 +13,7 @@ mod rows;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
 
 use bytes::Bytes;
@@ -62,8 +62,8 @@ pub(super) struct Values {
     run: Vec<Span>,
     /// Topics that lost their messages to stay within the limit.
     evicted: u64,
-    /// When the newest deletion that was forgotten lately had arrived.
-    forgotten_at: Option<Time>,
+    /// When the newest deletion that was forgotten lately had arrived, by partition.
+    forgotten_at: BTreeMap<u16, Time>,
 }
 
 /// What this node knows about one partition.

@@ -1,5 +1,7 @@
 //! Passes the inputs about disks and backups to the parts of [`Kept`].
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use zmesh_partition::Partition;
 
@@ -25,9 +27,14 @@ impl Kept {
         self.is_restoring = false;
     }
 
-    /// The least age of the deletions that were forgotten since the last call.
-    pub(crate) fn take_forgotten(&mut self, now: Time) -> Option<Time> {
+    /// The least age of the deletions that were forgotten since the last call, by partition.
+    pub(crate) fn take_forgotten(&mut self, now: Time) -> BTreeMap<u16, Time> {
         self.copies.values_mut().take_forgotten(now)
+    }
+
+    /// Whether a stored message deletes its topic.
+    pub(crate) fn is_deletion(message: &[u8]) -> bool {
+        super::topic::is_deletion(message)
     }
 
     /// Merges a partition from this node's disk.
@@ -66,10 +73,14 @@ impl Kept {
         (is_urgent || self.copies.values().has_changes()).then_some(is_urgent)
     }
 
-    /// Adds all changes to a batch. The disk must have synced the one before.
+    /// Adds all changes to a batch.
     pub(crate) fn take_changes(&mut self, batch: &mut Rows, recent: &mut RecentIds, now: Time) {
         let values = self.copies.values_mut();
         (batch.partitions, recent.values) = values.take_rows(batch.header.clocks, now);
+    }
+
+    /// The disk takes a batch with all changes so far. It must have synced the one before.
+    pub(crate) fn note_batch(&mut self) {
         self.owner.syncs_mut().note_batch();
         self.replicas.note_batch();
     }

@@ -124,6 +124,23 @@ pub enum Message {
         /// The version that the barrier had.
         version: u64,
     },
+    /// Goes before each [`Message::Disk`].
+    DiskNews(Box<DiskNews>),
+}
+
+/// What link version 13 adds to [`DiskStatus`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub struct DiskNews {
+    /// The sender's wall clock, unless that is behind its disk.
+    pub wall_ms: Option<u64>,
+    /// The bytes of its tasks and values.
+    pub held_bytes: u64,
+    /// Its disk is or was full, so it asks for the receiver's `held_bytes`.
+    pub lacks_room: bool,
+    /// Up to which running time any queue or partition may have forgotten finished ids.
+    pub floor_ms: u64,
+    /// Partitions and hashes of queues with a later such time, if it is new in this session.
+    pub horizons: Vec<(u64, u64)>,
 }
 
 /// What nodes tell each other once one of them has a disk.

@@ -1,10 +1,14 @@
 //! Cores with disks: what acks wait for, and what happens over days and weeks.
 
+mod clocks;
+mod full;
+mod stale;
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use zmesh_core::core::{ClientKind, Core, Input, Rules};
+use zmesh_core::core::{Batch, ClientKind, Core, Input, Rules};
 use zmesh_core::disk::{FormatError, Rows, Write};
 use zmesh_core::mesh::{ClientId, Time};
 use zmesh_core::output::Output;
@@ -30,6 +34,10 @@ struct Stored {
     wall: Time,
     /// This node's disk syncs nothing.
     stalled: Option<u64>,
+    /// While the disks are full, they write only erasures, and keep the rest of their batches.
+    is_full: bool,
+    refused: BTreeMap<u64, Batch>,
+    /// The number of stale tasks and topics.
     set_aside: usize,
 }
 
@@ -57,6 +65,8 @@ impl Stored {
             next,
             wall: 20_000 * DAY,
             stalled: None,
+            is_full: false,
+            refused: BTreeMap::new(),
             set_aside: 0,
         };
         (0..count).for_each(|_| _ = it.start(Table::new()));
@@ -82,6 +92,7 @@ impl Stored {
 
     fn kill(&mut self, node: u64) -> Table {
         self.mesh.end(node);
+        self.refused.remove(&node);
         self.tables.remove(&node).unwrap()
     }
 
@@ -96,27 +107,43 @@ impl Stored {
             let is_due =
                 |it: &mut (u64, Output)| it.1 == Output::Disk && Some(it.0) != self.stalled;
             for (node, _) in Vec::from_iter(self.mesh.outputs.extract_if(.., is_due)) {
-                self.sync(node);
+                let batch = self.mesh.at(node, |it, now| it.take_batch(now));
+                self.sync(node, batch.unwrap());
+            }
+            for (node, mut batch) in std::mem::take(&mut self.refused) {
+                batch.absorb(
+                    self.mesh
+                        .at(node, |it, now| it.handle_full(0, now))
+                        .unwrap(),
+                );
+                self.sync(node, batch);
             }
         }
     }
 
-    fn sync(&mut self, node: u64) {
-        let batch = self.mesh.at(node, |it, now| it.take_batch(now));
-        let (batch, table) = (batch.unwrap(), self.tables.get_mut(&node).unwrap());
-        if batch.sets_aside {
-            (*table, self.set_aside) = (Table::new(), self.set_aside + 1);
+    fn sync(&mut self, node: u64, mut batch: Batch) {
+        let table = self.tables.get_mut(&node).unwrap();
+        self.set_aside += batch.stale.take().map_or(0, |it| it.tasks() + it.topics());
+        if self.is_full && batch.needs_room() {
+            batch.take_erasures().iter().for_each(|it| write(table, it));
+            self.refused.insert(node, batch);
+        } else {
+            write(table, &batch.rows);
+            self.mesh.at(node, |it, now| it.handle_synced(now));
         }
-        let written = batch.rows.write(|write| {
-            match write {
-                Write::Put(key, value) => drop(table.insert(key.into(), value.into())),
-                Write::Erase(key) => drop(table.remove(key)),
-                Write::EraseRange(from, to) => table.retain(|it, _| !(from..to).contains(&&it[..])),
-            }
-            Ok::<(), ()>(())
-        });
-        written.unwrap();
-        self.mesh.at(node, |it, now| it.handle_synced(now));
+    }
+
+    /// Kills a node, and starts it again.
+    fn restart(&mut self, node: u64) -> u64 {
+        let table = self.kill(node);
+        self.start(table)
+    }
+
+    /// Finishes the first task of `jobs`.
+    fn finish(&mut self, node: u64) {
+        let task = self.send(node, &["$zmesh.work", "jobs", "1"]).remove(0);
+        self.send(node, &["$zmesh.unwork", "jobs"]);
+        self.send(node, &["$zmesh.done", task.split(' ').next().unwrap()]);
     }
 
     /// Sends a message, and returns what arrives within three seconds, with spaces between frames.
@@ -149,12 +176,22 @@ impl Stored {
         self.send(1, &["$zmesh.push", "1", "jobs", "task"]);
         self.send(1, &["$zmesh.publish", "2", "v", "old"]);
         let table = self.kill(2);
-        let task = self.send(1, &["$zmesh.work", "jobs", "1"]).remove(0);
-        self.send(1, &["$zmesh.done", task.split(' ').next().unwrap()]);
-        self.send(1, &["$zmesh.unwork", "jobs"]);
+        self.finish(1);
         self.send(1, &["$zmesh.publish", "3", "v", ""]);
         table
     }
+}
+
+fn write(table: &mut Table, rows: &Rows) {
+    let written = rows.write(|write| {
+        match write {
+            Write::Put(key, value) => drop(table.insert(key.into(), value.into())),
+            Write::Erase(key) => drop(table.remove(key)),
+            Write::EraseRange(from, to) => table.retain(|it, _| !(from..to).contains(&&it[..])),
+        }
+        Ok::<(), ()>(())
+    });
+    written.unwrap();
 }
 
 #[test]
@@ -190,7 +227,7 @@ fn a_stalled_disk_delays_no_ordinary_message() {
 
 #[test]
 fn a_disk_is_set_aside_only_when_the_mesh_has_forgotten_what_it_missed() {
-    for (days, set_aside) in [(6, 0), (8, 1)] {
+    for (days, set_aside) in [(6, 0), (8, 2)] {
         let mut stored = Stored::new(2);
         let table = stored.miss_ends();
         stored.pass_in_steps(days * 48, DAY / 48);
@@ -270,10 +307,9 @@ fn a_drain_waits_for_a_stuck_disk_only_if_no_node_stays() {
 }
 
 #[test]
-fn a_newer_format_is_refused() {
-    let newer = Err(FormatError::Newer(2));
-    assert_eq!(Rows::default().read(&[0], &[2]), newer);
-    assert_eq!(Rows::from_bytes(&[2]).map(drop), newer);
+fn backups_travel_in_format_1_and_a_newer_format_is_refused() {
+    assert_eq!(Rows::default().to_bytes()[0], 1);
+    assert_eq!(Rows::from_bytes(&[3]), Err(FormatError::Newer(3)));
 }
 
 #[test]

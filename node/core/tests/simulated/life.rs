@@ -8,7 +8,7 @@ use zmesh_core::life::{Connections, Event, JOIN_TIMEOUT, Life};
 use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::output::Output;
 use zmesh_core::wire::Carried;
-use zmesh_core::wire::pubsub::{DiskStatus, Message};
+use zmesh_core::wire::pubsub::{DiskNews, DiskStatus, Message};
 use zmesh_gossip::Standby::{self, DiskFailing, Flapping, Unreachable, Weightless};
 use zmesh_gossip::{Member, Role, State};
 
@@ -166,27 +166,63 @@ fn a_node_with_weight_0_owns_only_as_a_last_resort() {
     }
 }
 
+/// A node with a disk, and a peer that may have one.
+fn beside_disk(has_disk: bool) -> Node {
+    let (mut node, peer) = (Node::new(2), Instance(2));
+    node.core.open_disk(Rows::default(), node.now);
+    node.publish();
+    node.core.handle(Input::LinkAccepted(peer), node.now);
+    let status = Message::Disk(DiskStatus {
+        has_disk,
+        is_restoring: false,
+        mesh_ms: 0,
+        forgotten_ms: 0,
+        keeps_groups_ms: 0,
+    });
+    for message in [Message::Begin { epoch: 1, next: 1 }, status] {
+        let taken = node
+            .core
+            .handle_message(peer, Carried::Core(message), node.now);
+        taken.unwrap();
+    }
+    node.join()
+}
+
+#[test]
+fn a_full_node_returns_only_with_more_room_or_less_data() {
+    let tell = |node: &mut Node, room_mib: u64, held_mib: u64| {
+        let news = DiskNews {
+            held_bytes: held_mib << 20,
+            ..DiskNews::default()
+        };
+        let news = Carried::Core(Message::DiskNews(news.into()));
+        node.core
+            .handle_message(Instance(2), news, node.now)
+            .unwrap();
+        node.core.handle_room(room_mib << 20);
+    };
+    for (room, held, expected) in [
+        (110, 50, Some(DiskFailing)),
+        (130, 90, None),
+        (100, 20, None),
+    ] {
+        let mut node = beside_disk(true);
+        node.syncs = false;
+        node.pass(55);
+        node.core.handle_full(100 << 20, node.now).unwrap();
+        tell(&mut node, 100, 90);
+        assert_eq!(node.pass(10), Some(DiskFailing));
+        node.syncs = true;
+        assert_eq!(node.pass(30), Some(DiskFailing));
+        tell(&mut node, room, held);
+        assert_eq!(node.pass(3), expected);
+    }
+}
+
 #[test]
 fn a_failing_disk_yields_only_to_another_disk() {
     for (has_disk, expected) in [(true, Some(DiskFailing)), (false, None)] {
-        let (mut node, peer) = (Node::new(2), Instance(2));
-        node.core.open_disk(Rows::default(), node.now);
-        node.publish();
-        node.core.handle(Input::LinkAccepted(peer), node.now);
-        let status = Message::Disk(DiskStatus {
-            has_disk,
-            is_restoring: false,
-            mesh_ms: 0,
-            forgotten_ms: 0,
-            keeps_groups_ms: 0,
-        });
-        for message in [Message::Begin { epoch: 1, next: 1 }, status] {
-            let taken = node
-                .core
-                .handle_message(peer, Carried::Core(message), node.now);
-            taken.unwrap();
-        }
-        let mut node = node.join();
+        let mut node = beside_disk(has_disk);
         // The next batch is the header, a minute after the start.
         node.syncs = false;
         assert_eq!([node.pass(55), node.pass(10)], [None, expected]);

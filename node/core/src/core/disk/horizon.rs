@@ -1,10 +1,12 @@
-//! How far the members have forgotten finished ids, so that a node can tell whether its disk is
-//! stale.
+//! How far the members have forgotten finished ids, so that a node can tell which queues and
+//! partitions on its disk are stale.
 //!
 //! This is measured in the running time of the mesh: a clock that advances while a member runs, and
 //! of which each node adopts the highest reading. The wall clock has no part in it.
 
-use crate::disk::millis;
+use std::collections::BTreeMap;
+
+use crate::disk::{Rows, Scope, millis};
 use crate::mesh::Time;
 
 /// A mesh at its limit of ids forgets them early. After a shorter absence than this, a disk brings
@@ -14,53 +16,167 @@ const RESTART: Time = Time::from_secs(120);
 /// Members learn of changes at most this often.
 const NEWS_EVERY: Time = Time::from_secs(10);
 
-/// The clock and the horizon, which nodes without a disk keep, too.
+/// How many scopes have a horizon of their own: all partitions, and three times as many queues.
+const MAX_SCOPES: usize = 1 << 16;
+
+/// The clock and the horizons, which nodes without a disk keep, too. Ids that were finished up to
+/// the horizon of their scope may be forgotten.
 ///
-/// Invariant: neither goes back, and the announced horizon is never ahead of the real one.
+/// Invariant: no time goes back. The horizon of a scope is its own or the floor, whichever is
+/// later, and never later than `latest_ms`.
 #[derive(Debug, Default)]
 pub(super) struct Horizon {
     /// A reading of the clock, and when it was taken. There is none before a disk is known.
     clock: Option<(u64, Time)>,
-    /// Ids that were finished up to this time may be forgotten.
-    forgotten_ms: u64,
-    /// The horizon that the members know, and when they may get the next one.
-    announced_ms: u64,
+    scopes: BTreeMap<Scope, Forgotten>,
+    floor_ms: u64,
+    latest_ms: u64,
+    /// The rows for the next batch, if this node has a disk.
+    unwritten: Option<BTreeMap<Scope, Option<u64>>>,
+    /// Counts the horizons that this node has moved.
+    version: u64,
+    /// The version that the members know, and when they may get the next one.
+    announced: u64,
     announce_at: Time,
 }
 
+#[derive(Clone, Copy, Debug, Default)]
+struct Forgotten {
+    ms: u64,
+    /// The last version in which this node has moved it.
+    version: u64,
+}
+
 impl Horizon {
-    /// The clock and the horizon.
+    /// Takes over the times of this node's disk.
+    pub(super) fn open(&mut self, rows: &mut Rows, now: Time) {
+        let (header, stored) = (&rows.header, std::mem::take(&mut rows.horizons));
+        let floor = header.extension.as_ref().map(|it| it.floor_ms);
+        self.adopt_clock(header.mesh_ms, now);
+        self.adopt(0, stored.into_iter().filter_map(|it| Some((it.0.0, it.1?))));
+        self.adopt(floor.unwrap_or(header.forgotten_ms), []);
+        self.unwritten = Some(BTreeMap::new());
+    }
+
+    /// The clock and the latest horizon.
     pub(super) fn times(&self, now: Time) -> (u64, u64) {
         let (reading, at) = self.clock.unwrap_or((0, now));
         let clock = reading.saturating_add(millis(now.saturating_sub(at)));
-        (clock, self.forgotten_ms)
+        (clock, self.latest_ms)
     }
 
-    /// Takes over the times of a disk or a member, as far as they are later.
-    pub(super) fn adopt(&mut self, clock_ms: u64, forgotten_ms: u64, now: Time) {
-        self.clock = Some((self.times(now).0.max(clock_ms), now));
-        self.forgotten_ms = self.forgotten_ms.max(forgotten_ms);
-        self.announced_ms = self.announced_ms.max(forgotten_ms);
+    pub(super) fn floor_ms(&self) -> u64 {
+        self.floor_ms
+    }
+
+    pub(super) fn adopt_clock(&mut self, clock_ms: u64, now: Time) {
+        if self.clock.is_none() || clock_ms > self.times(now).0 {
+            self.clock = Some((clock_ms, now));
+        }
+    }
+
+    /// Takes over the horizons of a member, as far as they are later.
+    pub(super) fn adopt(&mut self, floor_ms: u64, scopes: impl IntoIterator<Item = (u64, u64)>) {
+        self.floor_ms = self.floor_ms.max(floor_ms);
+        self.latest_ms = self.latest_ms.max(floor_ms);
+        for (scope, ms) in scopes {
+            self.advance(Scope(scope), ms, 0);
+        }
     }
 
     /// This node has forgotten ids of this age.
-    pub(super) fn note_forgotten(&mut self, age: Time, now: Time) {
+    pub(super) fn note_forgotten(&mut self, scope: Scope, age: Time, now: Time) {
         let finished_at = self.times(now).0.saturating_sub(millis(age));
-        self.forgotten_ms = self.forgotten_ms.max(finished_at);
+        self.advance(scope, finished_at, self.version + 1);
+    }
+
+    fn advance(&mut self, scope: Scope, ms: u64, version: u64) {
+        if ms <= self.of(scope) {
+            return;
+        }
+        let own = self.scopes.entry(scope).or_default();
+        (own.ms, own.version) = (ms, own.version.max(version));
+        (self.latest_ms, self.version) = (self.latest_ms.max(ms), self.version.max(version));
+        if let Some(unwritten) = &mut self.unwritten {
+            unwritten.insert(scope, Some(ms));
+        }
+        if self.scopes.len() > MAX_SCOPES {
+            self.raise_floor();
+        }
+    }
+
+    /// The floor replaces the oldest quarter of the horizons.
+    fn raise_floor(&mut self) {
+        let mut times = Vec::from_iter(self.scopes.values().map(|it| it.ms));
+        self.floor_ms = self
+            .floor_ms
+            .max(*times.select_nth_unstable(MAX_SCOPES / 4).1);
+        if let Some(unwritten) = &mut self.unwritten {
+            let replaced = self.scopes.iter().filter(|it| it.1.ms <= self.floor_ms);
+            unwritten.extend(replaced.map(|it| (*it.0, None)));
+        }
+        self.scopes.retain(|_, it| it.ms > self.floor_ms);
+    }
+
+    fn of(&self, scope: Scope) -> u64 {
+        self.floor_ms
+            .max(self.scopes.get(&scope).map_or(0, |it| it.ms))
+    }
+
+    pub(super) fn take_rows(&mut self) -> BTreeMap<Scope, Option<u64>> {
+        self.unwritten
+            .as_mut()
+            .map(std::mem::take)
+            .unwrap_or_default()
     }
 
     /// Whether the members must get a new status now.
     pub(super) fn take_news(&mut self, now: Time) -> bool {
-        let is_due = self.forgotten_ms > self.announced_ms && now >= self.announce_at;
+        let is_due = self.version > self.announced && now >= self.announce_at;
         if is_due {
-            (self.announced_ms, self.announce_at) = (self.forgotten_ms, now + NEWS_EVERY);
+            (self.announced, self.announce_at) = (self.version, now + NEWS_EVERY);
         }
         is_due
     }
 
-    /// Whether ids are forgotten that were finished after a disk was last written.
-    pub(super) fn has_passed(&self, written_ms: u64, now: Time) -> bool {
-        let away_ms = self.times(now).0.saturating_sub(written_ms);
-        self.forgotten_ms > written_ms && away_ms > millis(RESTART)
+    /// The horizons for a member that knows this version, if any. Then it knows the current one.
+    pub(super) fn tell(&self, known: &mut Option<u64>) -> Vec<(u64, u64)> {
+        let known = known.replace(self.version);
+        let new = self.scopes.iter().filter(|it| Some(it.1.version) > known);
+        new.map(|(scope, it)| (scope.0, it.ms)).collect()
+    }
+
+    /// Takes the queues and partitions out of a disk's rows that have forgotten ids which were
+    /// finished after its last write.
+    pub(super) fn take_stale(&self, rows: &mut Rows, now: Time) -> Option<Rows> {
+        let (written_ms, mut stale) = (rows.header.mesh_ms, Rows::default());
+        if self.times(now).0.saturating_sub(written_ms) <= millis(RESTART) {
+            return None;
+        }
+        stale.header.clocks = rows.header.clocks;
+        for (name, queue) in &mut rows.queues {
+            if !queue.tasks.is_empty() && self.of(Scope::of_queue(name)) > written_ms {
+                let tasks = std::mem::take(&mut queue.tasks);
+                stale.queues.entry(name.clone()).or_default().tasks = tasks;
+            }
+        }
+        let partitions = std::mem::take(&mut rows.partitions).into_iter();
+        (stale.partitions, rows.partitions) = partitions.partition(|(partition, it)| {
+            !it.topics.is_empty() && self.of(Scope::of_partition(*partition)) > written_ms
+        });
+        (stale.tasks() + stale.topics() > 0).then_some(stale)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_horizon_goes_back_at_the_limit() {
+        let (mut horizon, scopes) = (Horizon::default(), 1..2 * MAX_SCOPES as u64);
+        horizon.adopt(0, scopes.clone().map(|it| (it, it)));
+        assert!(horizon.scopes.len() <= MAX_SCOPES);
+        assert!(scopes.into_iter().all(|it| horizon.of(Scope(it)) >= it));
     }
 }

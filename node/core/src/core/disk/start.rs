@@ -1,10 +1,11 @@
-//! The start of a node with a disk: it waits for the members, checks whether its disk is stale, and
-//! merges it. Only then does it join.
+//! The start of a node with a disk: it waits for the members, sets aside what is stale, and
+//! merges the rest. Only then does it join.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::horizon::Horizon;
 use super::members::Members;
 use crate::core::Patterns;
 use crate::disk::{Clocks, KeyRow, MessageIdRow, Rows};
@@ -116,9 +117,13 @@ impl Start {
         &self.rows
     }
 
-    /// The disk is stale, so nothing of it is merged.
-    pub(super) fn discard(&mut self) {
-        self.rows = Rows::default();
+    pub(super) fn heard(&self) -> impl Iterator<Item = Instance> {
+        self.heard.keys().copied()
+    }
+
+    /// Takes the rows that must not be merged.
+    pub(super) fn take_stale(&mut self, horizon: &Horizon, now: Time) -> Option<Rows> {
+        horizon.take_stale(&mut self.rows, now)
     }
 
     /// Merges the next rows, if the wait is over. Returns whether the start is complete.

@@ -1,14 +1,20 @@
 //! Decides when the disk gets a batch, and builds it.
 
+use zmesh_gossip::Standby;
+
+use super::batch::Batch;
+use super::clock::{Clock, witnesses};
 use super::groups::Groups;
 use super::horizon::Horizon;
 use super::members::Members;
 use super::recent::Recent;
+use super::shortage::Shortage;
 use super::start::{Meeting, Start};
 use crate::core::{Context, Patterns};
-use crate::disk::{Clocks, Header, RecentIds, Rows};
-use crate::mesh::{Instance, Time, Topology};
+use crate::disk::{Extension, Header, RecentIds, Rows};
+use crate::mesh::{Instance, Mesh, Time, Topology};
 use crate::output::Output;
+use crate::wire::pubsub::DiskNews;
 
 /// How often changes are written that nobody waits for.
 const LAZY_EVERY: Time = Time::from_millis(100);
@@ -19,17 +25,8 @@ const HEADER_EVERY: Time = Time::from_secs(60);
 /// A write that takes this long no longer delays a drain.
 const STUCK_AFTER: Time = Time::from_secs(3);
 
-/// Changes that the driver must write and sync together.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Batch {
-    /// The changes.
-    pub rows: Rows,
-    /// The disk is stale. The driver must first set its file aside, and begin an empty one.
-    pub sets_aside: bool,
-    /// Whether other disks may have replicas of the whole disk. `None` says: as before.
-    pub is_replicated: Option<bool>,
-}
+/// How often a node that lacks room looks at its disk, and asks the members for their sizes.
+const SHORTAGE_EVERY: Time = Time::from_secs(2);
 
 /// The state of a node with a disk.
 ///
@@ -37,16 +34,16 @@ pub struct Batch {
 /// or set aside.
 #[derive(Debug)]
 pub(super) struct Storage {
-    /// The clocks at the time `opened_at`.
-    clocks: Clocks,
-    opened_at: Time,
+    clock: Clock,
     /// See [`Header::sequence`].
     sequence: u64,
     phase: Phase,
     members: Members,
     groups: Groups,
     recent: Recent,
-    sets_aside: bool,
+    /// The rows that the first batch sets aside.
+    stale: Option<Rows>,
+    shortage: Option<Shortage>,
     is_leaving: bool,
     lazy_at: Time,
     header_at: Time,
@@ -65,16 +62,17 @@ enum Phase {
 
 impl Storage {
     pub(super) fn new(rows: Rows, wall: Time, now: Time) -> Self {
-        let clocks = rows.header.clocks.resumed(wall);
+        let clock = Clock::new(rows.header.clocks, wall, now);
+        let clocks = clock.read(wall, now);
         Self {
-            clocks,
-            opened_at: now,
+            clock,
             sequence: rows.header.sequence,
             members: Members::new(&rows.header, clocks),
             groups: Groups::new(rows.groups.clone().unwrap_or_default()),
             recent: Recent::of(&rows),
             phase: Phase::Starting(Box::new(Start::new(rows, now))),
-            sets_aside: false,
+            stale: None,
+            shortage: None,
             is_leaving: false,
             lazy_at: Time::ZERO,
             header_at: Time::ZERO,
@@ -89,11 +87,20 @@ impl Storage {
         self.members.missing()
     }
 
-    pub(super) fn syncing_since(&self) -> Option<Time> {
-        match self.phase {
-            Phase::Writing(since) => Some(since),
+    pub(super) fn failing_since(&self) -> Option<Time> {
+        match (&self.shortage, &self.phase) {
+            (Some(shortage), _) => Some(shortage.since()),
+            (None, Phase::Writing(since)) => Some(*since),
             _ => None,
         }
+    }
+
+    pub(super) fn lacks_room(&self) -> bool {
+        self.shortage.is_some()
+    }
+
+    pub(super) fn is_clock_behind(&self, wall: Time, now: Time) -> bool {
+        self.clock.is_behind(wall, now)
     }
 
     pub(super) fn is_drained(&self, context: &Context, patterns: &Patterns) -> bool {
@@ -141,14 +148,50 @@ impl Storage {
         &mut self,
         context: &Context,
         patterns: &mut Patterns,
-        horizon: &Horizon,
+        horizon: &mut Horizon,
     ) -> Option<Batch> {
         if !matches!(self.phase, Phase::Notified) {
             return None;
         }
+        let (batch, now) = (self.take_changes(context, patterns, horizon), context.now);
+        patterns.queues.note_batch();
+        patterns.kept.note_batch();
+        self.phase = Phase::Writing(now);
+        (self.lazy_at, self.header_at) = (now + LAZY_EVERY, now + HEADER_EVERY);
+        Some(batch)
+    }
+
+    /// The acks for the returned changes wait for the next batch.
+    pub(super) fn handle_full(
+        &mut self,
+        context: &Context,
+        patterns: &mut Patterns,
+        horizon: &mut Horizon,
+        room_bytes: u64,
+    ) -> Option<Batch> {
+        let Phase::Writing(since) = self.phase else {
+            return None;
+        };
+        self.shortage
+            .get_or_insert_with(|| Shortage::new(since, room_bytes));
+        Some(self.take_changes(context, patterns, horizon))
+    }
+
+    pub(super) fn handle_room(&mut self, bytes: u64) {
+        if let Some(shortage) = &mut self.shortage {
+            shortage.note_room(bytes);
+        }
+    }
+
+    fn take_changes(
+        &mut self,
+        context: &Context,
+        patterns: &mut Patterns,
+        horizon: &mut Horizon,
+    ) -> Batch {
         let (mesh, now) = (&context.mesh, context.now);
         let (mut rows, mut recent) = (Rows::default(), RecentIds::default());
-        let clocks = self.clocks(patterns.kept.wall(now), now);
+        let clocks = self.clock.read(patterns.kept.wall(now), now);
         let (mesh_ms, forgotten_ms) = horizon.times(now);
         rows.header = Header {
             clocks,
@@ -156,36 +199,49 @@ impl Storage {
             forgotten_ms,
             sequence: self.sequence,
             members: self.members.for_header(clocks),
+            extension: Some(Extension {
+                floor_ms: horizon.floor_ms(),
+                witnesses: witnesses(mesh),
+            }),
         };
+        rows.horizons = horizon.take_rows();
         patterns.queues.take_changes(&mut rows, &mut recent, now);
         patterns.kept.take_changes(&mut rows, &mut recent, now);
         self.recent.add(&mut rows, recent);
         rows.groups = self.groups.take_changed();
-        (self.sequence, self.phase) = (rows.header.sequence, Phase::Writing(now));
-        (self.lazy_at, self.header_at) = (now + LAZY_EVERY, now + HEADER_EVERY);
-        let sets_aside = std::mem::take(&mut self.sets_aside);
+        self.sequence = rows.header.sequence;
+        let stale = self.stale.take();
+        if let Some(stale) = &stale {
+            let changes = std::mem::replace(&mut rows, stale.erasure());
+            rows.absorb(changes);
+        }
         let is_replicated = match mesh.live().iter().any(|it| mesh.has_disk(*it)) {
             true => Some(true),
             false if rows.header.members.is_empty() || rows.has_new_data() => Some(false),
             false => None,
         };
-        Some(Batch {
+        Batch {
             rows,
-            sets_aside,
+            stale,
             is_replicated,
-        })
+        }
     }
 
-    pub(super) fn handle_synced(&mut self, patterns: &mut Patterns, now: Time) {
+    pub(super) fn handle_synced(&mut self, mesh: &Mesh, patterns: &mut Patterns, now: Time) {
         if matches!(self.phase, Phase::Writing(_)) {
             self.phase = Phase::Idle;
+            let has_withdrawn = mesh.own_standby() == Some(Standby::DiskFailing);
+            self.shortage.take_if(|it| !has_withdrawn || it.is_over());
+            if self.lacks_room() {
+                self.header_at = self.header_at.min(now + SHORTAGE_EVERY);
+            }
             patterns.queues.handle_synced(now);
             patterns.kept.handle_synced(now);
         }
     }
 
     pub(super) fn handle_topology(&mut self, topology: &Topology, wall: Time, now: Time) {
-        if self.members.set_live(topology, self.clocks(wall, now)) {
+        if self.members.set_live(topology, self.clock.read(wall, now)) {
             self.header_at = now;
         }
         if let Phase::Starting(start) = &mut self.phase {
@@ -193,7 +249,25 @@ impl Storage {
         }
     }
 
-    pub(super) fn note_status(&mut self, from: Instance, is_restoring: bool, now: Time) {
+    pub(super) fn note_news(&mut self, mesh: &Mesh, from: Instance, news: &DiskNews, now: Time) {
+        if let Some(wall_ms) = news.wall_ms {
+            self.clock.note_wall(mesh, from, wall_ms, now);
+        }
+        if let Some(shortage) = &mut self.shortage {
+            shortage.note_held(mesh, from, news.held_bytes);
+        }
+    }
+
+    pub(super) fn note_status(
+        &mut self,
+        from: Instance,
+        is_restoring: bool,
+        wall: Time,
+        now: Time,
+    ) {
+        if !is_restoring {
+            self.clock.confirm(from, wall, now);
+        }
         if let Phase::Starting(start) = &mut self.phase {
             start.note_status(from, is_restoring, now);
         }
@@ -213,7 +287,9 @@ impl Storage {
         if !self.is_leaving {
             self.end_wait(context, patterns, horizon);
         }
-        let clocks = self.clocks(patterns.kept.wall(context.now), context.now);
+        let clocks = self
+            .clock
+            .read(patterns.kept.wall(context.now), context.now);
         if let Phase::Starting(start) = &mut self.phase {
             if !start.merge_some(patterns, clocks, context.now) {
                 return;
@@ -224,7 +300,7 @@ impl Storage {
         self.groups.update(&patterns.router, self.is_leaving);
     }
 
-    /// Ends the wait for the members if it is over, and decides whether the disk is stale.
+    /// Ends the wait for the members if it is over, and decides what time it is and what is stale.
     fn end_wait(&mut self, context: &mut Context, patterns: &mut Patterns, horizon: &Horizon) {
         let (Phase::Starting(start), now) = (&mut self.phase, context.now) else {
             return;
@@ -232,14 +308,12 @@ impl Storage {
         let Some(meeting) = start.end_wait(&context.mesh, &self.members, now) else {
             return;
         };
+        let (mesh_ms, wall) = (horizon.times(now).0, patterns.kept.wall(now));
+        self.clock
+            .resume(&start.rows().header, start.heard(), mesh_ms, wall, now);
+        self.stale = start.take_stale(horizon, now);
         let rows = start.rows();
         let (tasks, topics) = (rows.tasks(), rows.topics());
-        if tasks + topics > 0 && horizon.has_passed(rows.header.mesh_ms, now) {
-            start.discard();
-            (self.groups, self.recent) = Default::default();
-            self.sets_aside = true;
-            return;
-        }
         let Meeting { is_reboot, missing } = meeting;
         if is_reboot {
             self.members.set_missing(missing.clone());
@@ -256,9 +330,5 @@ impl Storage {
             topics,
             missing,
         });
-    }
-
-    fn clocks(&self, wall: Time, now: Time) -> Clocks {
-        self.clocks.after(now - self.opened_at, wall)
     }
 }

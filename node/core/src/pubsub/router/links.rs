@@ -213,7 +213,9 @@ impl Router {
                 return Ok(None);
             }
             Arrival::Part => Ok(()),
-            Arrival::Whole(it @ Carried::Core(Message::Rules(_) | Message::Disk(_))) => {
+            Arrival::Whole(
+                it @ Carried::Core(Message::Rules(_) | Message::Disk(_) | Message::DiskNews(_)),
+            ) => {
                 return Ok(Some(it));
             }
             Arrival::Whole(Carried::Core(message)) => self.dispatch(from, slot, message),

@@ -157,7 +157,7 @@ impl Journal {
         changed.has_forgotten = true;
     }
 
-    /// Adds all changes up to `seq` to a batch. The disk must have synced the one before.
+    /// Adds all changes up to `seq` to a batch.
     pub(super) fn take_changes<'a>(
         &mut self,
         seq: u64,
@@ -193,6 +193,9 @@ impl Journal {
             batch.queues.insert(queue.clone(), rows);
         }
         *self.batches.next_mut() = next;
+    }
+
+    pub(super) fn note_batch(&mut self) {
         self.batches.note_batch();
     }
 

@@ -152,7 +152,13 @@ impl Values {
         let copy = copy.expect("each topic is in its partition");
         // A topic without entries was only evicted, so a disk that still has it does no harm.
         let deleted = copy.topics.get(name).filter(|it| !it.entries().is_empty());
-        self.forgotten_at = self.forgotten_at.max(deleted.map(|it| it.touched));
+        if let Some(topic) = deleted {
+            let at = self
+                .forgotten_at
+                .entry(Partition::of_topic(name).get())
+                .or_default();
+            *at = topic.touched.max(*at);
+        }
         let stamp = self.index.remove(&mut copy.topics, name);
         copy.forgotten = copy.forgotten.max(stamp);
     }

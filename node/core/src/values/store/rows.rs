@@ -64,10 +64,12 @@ impl Values {
         changed.is_some_and(|it| !it.topics.is_empty() || !it.partitions.is_empty())
     }
 
-    /// The least age of the deletions that were forgotten since the last call.
-    pub(in crate::values) fn take_forgotten(&mut self, now: Time) -> Option<Time> {
-        let touched = self.forgotten_at.take()?;
-        Some(clock(now).saturating_sub(touched))
+    /// The least age of the deletions that were forgotten since the last call, by partition.
+    pub(in crate::values) fn take_forgotten(&mut self, now: Time) -> BTreeMap<u16, Time> {
+        let touched = std::mem::take(&mut self.forgotten_at).into_iter();
+        touched
+            .map(|(partition, at)| (partition, clock(now).saturating_sub(at)))
+            .collect()
     }
 
     /// The rows that have changed. A partition's ids and entries must be written together, because
@@ -79,7 +81,9 @@ impl Values {
     ) -> (BTreeMap<u16, PartitionRows>, Vec<KeyRow>) {
         let changed = self.index.changed.as_mut().map(std::mem::take);
         let Changed {
-            topics, partitions, ..
+            topics,
+            partitions,
+            mut new,
         } = changed.unwrap_or_default();
         let empty = |partition| (partition, PartitionRows::default());
         let mut all = BTreeMap::from_iter(partitions.into_iter().map(empty));
@@ -87,6 +91,7 @@ impl Values {
             let topic = self.topic(&name);
             let rows = topic.map(|it| topic_rows(it, written, clocks, now));
             let partition = all.entry(Partition::of_topic(&name).get()).or_default();
+            partition.new_topics.extend(new.take(&name));
             partition.topics.insert(name, rows.unwrap_or_default());
         }
         for (partition, rows) in &mut all {

@@ -329,7 +329,7 @@ fn evicted_topics_neither_make_disks_stale_nor_pile_up_for_a_stuck_one() {
         write(&mut values, (1, number), &format!("t {number}"), "x", 1);
         values.enforce_limits(NOW);
     }
-    assert_eq!(values.take_forgotten(NOW), None);
+    assert!(values.take_forgotten(NOW).is_empty());
     let changed = values.index.changed.as_ref().unwrap().topics.len();
     assert_eq!(changed, values.topics_in(partition()));
     assert!(changed < 25_000, "{changed}");

@@ -1,0 +1,101 @@
+//! A batch for the disk, and the parts of it that a full disk can still write.
+
+use crate::disk::{Header, PartitionRows, Rows};
+use crate::values::Kept;
+
+/// A database copies each page that it changes, so erasing needs space, too. One part erases rows
+/// at this many places, and a run of this many tasks counts as one place.
+const PLACES: usize = 32;
+const RUN: u64 = 256;
+
+/// Changes that the driver must write and sync together.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Batch {
+    /// The changes.
+    pub rows: Rows,
+    /// Stale rows, which the changes erase. The driver must first save them in another file.
+    pub stale: Option<Rows>,
+    /// Whether other disks may have replicas of the whole disk. `None` says: as before.
+    pub is_replicated: Option<bool>,
+}
+
+impl Batch {
+    /// Adds the changes from [`Core::handle_full`](crate::core::Core::handle_full).
+    pub fn absorb(&mut self, later: Self) {
+        self.rows.absorb(later.rows);
+        self.is_replicated = later.is_replicated.or(self.is_replicated);
+    }
+
+    /// Whether it adds tasks or values, so that it must not use the reserve of a full disk.
+    pub fn needs_room(&self) -> bool {
+        self.rows.tasks() > 0 || self.rows.partitions.values().any(needs_room)
+    }
+
+    /// Takes out the changes that free space. They must be written in order, and before the rest.
+    /// The disk is a valid copy after each part.
+    pub fn take_erasures(&mut self) -> Vec<Rows> {
+        let mut parts = Parts {
+            header: &self.rows.header,
+            all: Vec::new(),
+            places: 0,
+        };
+        for (name, queue) in &mut self.rows.queues {
+            if queue.replaces_finished || !queue.finished.is_empty() {
+                let part = parts
+                    .at_next_place()
+                    .queues
+                    .entry(name.clone())
+                    .or_default();
+                part.finished = std::mem::take(&mut queue.finished);
+                part.replaces_finished = std::mem::take(&mut queue.replaces_finished);
+            }
+            let erased = queue.tasks.extract_if(.., |it| it.1.is_none());
+            let mut erased = Vec::from_iter(erased.map(|it| it.0));
+            erased.sort_unstable();
+            for run in erased.chunk_by(|a, b| b.1 % RUN != 0 && *a == (b.0, b.1 - 1)) {
+                let part = parts
+                    .at_next_place()
+                    .queues
+                    .entry(name.clone())
+                    .or_default();
+                part.tasks.extend(run.iter().map(|id| (*id, None)));
+            }
+        }
+        self.rows.queues.retain(|_, it| !it.tasks.is_empty());
+        // A partition stays whole, because an id without its entry counts as finished.
+        for (partition, rows) in std::mem::take(&mut self.rows.partitions) {
+            match needs_room(&rows) {
+                true => self.rows.partitions.insert(partition, rows),
+                false => parts.at_next_place().partitions.insert(partition, rows),
+            };
+        }
+        parts.all
+    }
+}
+
+/// Whether changes add a value, or only the deletions of topics that the disk never had.
+fn needs_room(rows: &PartitionRows) -> bool {
+    let entries = rows.topics.values().flat_map(|it| &it.entries);
+    let mut messages = entries.filter_map(|it| it.1.message.as_ref());
+    messages.any(|it| !Kept::is_deletion(it)) || rows.new_topics.len() >= rows.topics.len().max(1)
+}
+
+struct Parts<'a> {
+    header: &'a Header,
+    all: Vec<Rows>,
+    places: usize,
+}
+
+impl Parts<'_> {
+    fn at_next_place(&mut self) -> &mut Rows {
+        if self.places.is_multiple_of(PLACES) {
+            self.all.push(Rows {
+                header: self.header.clone(),
+                ..Rows::default()
+            });
+        }
+        self.places += 1;
+        self.all.last_mut().expect("the first place adds a part")
+    }
+}

@@ -1,0 +1,113 @@
+//! The clocks of a disk, and how long its node was down.
+//!
+//! In doubt, less time has passed: a late task does less harm than an early one, and an expired
+//! value is gone for good.
+
+use std::collections::BTreeMap;
+
+use crate::disk::{Clocks, Header, millis};
+use crate::mesh::{Instance, Mesh, Time};
+
+/// Two wall clocks that differ by less confirm each other.
+const TOLERANCE_MS: u64 = 60_000;
+
+/// How many running processes a header names.
+const MAX_WITNESSES: usize = 16;
+
+/// Invariant: elapsed time jumps only once, forwards, before the disk is merged. The stored wall
+/// clock goes back only if a running member confirms it.
+#[derive(Debug)]
+pub(super) struct Clock {
+    /// The clocks at the time `opened_at`.
+    opened: Clocks,
+    opened_at: Time,
+    /// The wall clock of the disk's last write.
+    stored_wall: u64,
+    /// What the wall clocks of the members have shown at `opened_at`.
+    walls: BTreeMap<Instance, u64>,
+}
+
+impl Clock {
+    pub(super) fn new(stored: Clocks, wall: Time, now: Time) -> Self {
+        let opened = match stored == Clocks::default() {
+            true => Clocks::new(wall),
+            false => stored,
+        };
+        Self {
+            opened,
+            opened_at: now,
+            stored_wall: opened.wall,
+            walls: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn read(&self, wall: Time, now: Time) -> Clocks {
+        let after = |ms: u64| ms.saturating_add(millis(now - self.opened_at));
+        Clocks {
+            wall: after(self.opened.wall).max(millis(wall)),
+            running: after(self.opened.running),
+            elapsed: after(self.opened.elapsed),
+        }
+    }
+
+    /// Whether this node's wall clock is behind its disk, so that nobody should believe it.
+    pub(super) fn is_behind(&self, wall: Time, now: Time) -> bool {
+        let wall = self.at_opening(millis(wall), now);
+        wall.saturating_add(TOLERANCE_MS) < self.stored_wall.min(self.opened.wall)
+    }
+
+    pub(super) fn note_wall(&mut self, mesh: &Mesh, peer: Instance, wall_ms: u64, now: Time) {
+        self.walls.retain(|it, _| mesh.is_live(*it));
+        self.walls.insert(peer, self.at_opening(wall_ms, now));
+    }
+
+    /// A member is running. If it agrees with this node's wall clock, that replaces the stored one.
+    pub(super) fn confirm(&mut self, peer: Instance, wall: Time, now: Time) {
+        let (own, other) = (self.at_opening(millis(wall), now), self.walls.get(&peer));
+        if other.is_some_and(|it| it.abs_diff(own) < TOLERANCE_MS) {
+            self.opened.wall = own;
+        }
+    }
+
+    /// Adds the time for which the node was down. `mesh_ms` is the running time of the mesh, and
+    /// `heard` has the members that have told it.
+    pub(super) fn resume(
+        &mut self,
+        stored: &Header,
+        mut heard: impl Iterator<Item = Instance>,
+        mesh_ms: u64,
+        wall: Time,
+        now: Time,
+    ) {
+        let own = self.at_opening(millis(wall), now);
+        let mut walls = Vec::from_iter(self.walls.values().copied());
+        walls.sort_unstable();
+        let others = walls.get(walls.len() / 2).copied().unwrap_or(own);
+        let since = |wall: u64| wall.saturating_sub(self.stored_wall);
+        // The running time jumps when an older mesh joins, so some wall clock must support it.
+        let ran = self.at_opening(mesh_ms, now).saturating_sub(stored.mesh_ms);
+        let ran = ran.min(since(own.max(others)));
+        let witnesses = stored.extension.as_ref().map(|it| &it.witnesses[..]);
+        let down = match heard.any(|it| witnesses.unwrap_or_default().contains(&it.0)) {
+            true => ran,
+            false => ran.max(since(own.min(others))),
+        };
+        self.opened.elapsed = self.opened.elapsed.saturating_add(down);
+        // Unless it is confirmed, the wall clock must not count this time again.
+        if self.opened.wall == self.stored_wall {
+            self.opened.wall = self.stored_wall.saturating_add(down);
+        }
+    }
+
+    fn at_opening(&self, ms: u64, now: Time) -> u64 {
+        ms.saturating_sub(millis(now - self.opened_at))
+    }
+}
+
+/// The processes for a header.
+pub(super) fn witnesses(mesh: &Mesh) -> Vec<u64> {
+    let mut all = Vec::from_iter(mesh.live().iter().map(|it| it.0));
+    all.sort_unstable();
+    all.truncate(MAX_WITNESSES);
+    all
+}

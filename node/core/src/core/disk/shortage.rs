@@ -1,0 +1,61 @@
+//! Decides when a node whose disk was full can own data again.
+//!
+//! Its hand-off frees the disk, but the same data would fill it again. So the disk must have
+//! grown, or the data of the mesh must have shrunk.
+
+use std::collections::BTreeMap;
+
+use crate::mesh::{Instance, Mesh, Time};
+
+/// Less growth than this is filled by a single pusher at once.
+const MIN_GROWTH_BYTES: u64 = 4 << 20;
+
+/// Invariant: `peak_bytes` is the highest sum of `held` so far.
+#[derive(Debug)]
+pub(super) struct Shortage {
+    since: Time,
+    /// The space that the node had when its disk was full, and that it has now.
+    full_at_bytes: u64,
+    room_bytes: u64,
+    /// The bytes of tasks and values at the other members.
+    held: BTreeMap<Instance, u64>,
+    peak_bytes: u64,
+}
+
+impl Shortage {
+    pub(super) fn new(since: Time, room_bytes: u64) -> Self {
+        Self {
+            since,
+            full_at_bytes: room_bytes,
+            room_bytes,
+            held: BTreeMap::new(),
+            peak_bytes: 0,
+        }
+    }
+
+    pub(super) fn since(&self) -> Time {
+        self.since
+    }
+
+    pub(super) fn note_room(&mut self, bytes: u64) {
+        self.room_bytes = bytes;
+    }
+
+    pub(super) fn note_held(&mut self, mesh: &Mesh, peer: Instance, bytes: u64) {
+        self.held.retain(|it, _| mesh.is_live(*it));
+        self.held.insert(peer, bytes);
+        self.peak_bytes = self.peak_bytes.max(self.held_bytes());
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        let growth = self.room_bytes.saturating_sub(self.full_at_bytes);
+        // A disk that other files have filled has no room for little data either.
+        let was_backlog = self.peak_bytes >= self.full_at_bytes / 4;
+        growth >= MIN_GROWTH_BYTES.max(self.full_at_bytes / 4)
+            || was_backlog && self.held_bytes() < self.peak_bytes / 3
+    }
+
+    fn held_bytes(&self) -> u64 {
+        self.held.values().copied().fold(0, u64::saturating_add)
+    }
+}

@@ -1,0 +1,76 @@
+//! Combines successive changes of a disk, so that what has come and gone needs no space.
+
+use std::collections::BTreeMap;
+
+use super::{PartitionRows, QueueRows, Rows};
+
+impl Rows {
+    /// Adds later changes. Writing the result equals writing both in turn.
+    pub(crate) fn absorb(&mut self, later: Self) {
+        self.header = later.header;
+        self.groups = later.groups.or(self.groups.take());
+        for (name, rows) in later.queues {
+            self.queues.entry(name).or_default().absorb(rows);
+        }
+        for (partition, rows) in later.partitions {
+            self.partitions.entry(partition).or_default().absorb(rows);
+        }
+        self.recent_from = self.recent_from.max(later.recent_from);
+        self.recent = self.recent.split_off(&self.recent_from.unwrap_or(0));
+        self.recent.extend(later.recent);
+        self.horizons.extend(later.horizons);
+    }
+
+    /// The changes that erase these tasks and partitions.
+    pub(crate) fn erasure(&self) -> Self {
+        let mut erasure = Self::default();
+        for (name, rows) in &self.queues {
+            let queue = erasure.queues.entry(name.clone()).or_default();
+            queue.tasks.extend(rows.tasks.iter().map(|it| (it.0, None)));
+        }
+        for (partition, rows) in &self.partitions {
+            let topics = rows
+                .topics
+                .keys()
+                .map(|it| (it.clone(), Default::default()));
+            erasure.partitions.entry(*partition).or_default().topics = topics.collect();
+        }
+        erasure
+    }
+}
+
+impl QueueRows {
+    fn absorb(&mut self, later: Self) {
+        if later.replaces_finished {
+            (self.finished, self.replaces_finished) = (BTreeMap::new(), true);
+        }
+        self.finished.extend(later.finished);
+        let mut tasks = BTreeMap::from_iter(self.tasks.drain(..));
+        tasks.extend(later.tasks);
+        self.tasks.extend(tasks);
+    }
+}
+
+impl PartitionRows {
+    fn absorb(&mut self, mut later: Self) {
+        self.seen = later.seen;
+        for (name, rows) in later.topics {
+            let Some(earlier) = self.topics.get_mut(&name) else {
+                self.new_topics.extend(later.new_topics.take(&name));
+                self.topics.insert(name, rows);
+                continue;
+            };
+            match rows.stay_from {
+                Some(first) => {
+                    earlier.stay_from = earlier.stay_from.map(|it| it.max(first));
+                    earlier.entries.retain(|it| it.0 >= first);
+                    earlier.entries.extend(rows.entries);
+                }
+                None if rows.entries.is_empty() && self.new_topics.remove(&name) => {
+                    self.topics.remove(&name);
+                }
+                None => *earlier = rows,
+            }
+        }
+    }
+}

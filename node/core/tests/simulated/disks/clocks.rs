@@ -1,0 +1,70 @@
+//! Wrong wall clocks end no delay early.
+
+use zmesh_core::core::Input;
+
+use super::{DAY, Stored, Table};
+
+const WAITING: [usize; 2] = [0, 8];
+const DUE: [usize; 2] = [8, 0];
+
+/// Nodes with eight tasks that are due in a day.
+fn delayed(nodes: usize) -> Stored {
+    let mut stored = Stored::new(nodes);
+    for name in (0..8).map(|it| it.to_string()) {
+        stored.send(1, &["$zmesh.push-later", &name, &name, "86400000", "task"]);
+    }
+    stored
+}
+
+#[test]
+fn a_node_that_kept_running_is_believed_before_any_wall_clock() {
+    let mut stored = delayed(2);
+    stored.wall += 2 * DAY;
+    stored
+        .mesh
+        .input(1, Input::Clock(stored.wall + stored.mesh.now));
+    let node = stored.restart(2);
+    assert_eq!(stored.state(node).0, WAITING);
+}
+
+#[test]
+fn a_running_node_tells_the_time_to_one_that_it_has_never_met() {
+    for is_ahead in [true, false] {
+        let mut stored = delayed(1);
+        let table = stored.kill(1);
+        stored.start(Table::new());
+        stored.pass_in_steps(24, DAY / 48);
+        stored.wall = if is_ahead { stored.wall + 2 * DAY } else { DAY };
+        let node = stored.start(table);
+        assert_eq!(stored.state(node).0, WAITING);
+        stored.pass_in_steps(25, DAY / 48);
+        assert_eq!(stored.state(node).0, DUE);
+    }
+}
+
+#[test]
+fn a_clock_behind_the_disk_counts_no_time_when_it_is_corrected() {
+    let mut stored = delayed(1);
+    let right = std::mem::replace(&mut stored.wall, DAY);
+    let node = stored.restart(1);
+    stored.pass_in_steps(36, DAY / 48);
+    stored.wall = right;
+    let node = stored.restart(node);
+    assert_eq!(stored.state(node).0, WAITING);
+    stored.pass_in_steps(13, DAY / 48);
+    assert_eq!(stored.state(node).0, DUE);
+}
+
+#[test]
+fn a_running_node_confirms_a_clock_that_was_set_back() {
+    let mut stored = delayed(1);
+    stored.wall -= 100 * DAY;
+    let node = stored.restart(1);
+    let other = stored.start(Table::new());
+    stored.kill(other);
+    // After an hour, the node no longer waits for the other one at its start.
+    stored.pass_in_steps(4, DAY / 48);
+    stored.wall += DAY;
+    let node = stored.restart(node);
+    assert_eq!(stored.state(node).0, DUE);
+}

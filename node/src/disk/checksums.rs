@@ -1,0 +1,78 @@
+//! The checksums of rows, and the first row, which says which rows have one.
+//!
+//! redb checks pages only when it opens a file, and gives a damaged page a new checksum when it
+//! rewrites it. A row keeps the checksum that it got from memory.
+
+use zmesh_core::disk::{BACKUP_FORMAT, FORMAT, FormatError};
+
+use super::file::FileError;
+
+pub(super) const FORMAT_KEY: &[u8] = &[0];
+
+/// The rows that end with a checksum.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Checked {
+    /// Format 1.
+    None,
+    /// A migration has come up to this key.
+    Below(Vec<u8>),
+    All,
+}
+
+impl Checked {
+    /// Reads the value of the first row.
+    pub(super) fn read(value: &[u8]) -> Result<Self, FileError> {
+        let (format, rest) = value.split_first().ok_or(FormatError::Malformed)?;
+        // If only the number is damaged, the checksum still fits this format.
+        let own = [&[FORMAT as u8], rest].concat();
+        match (u32::from(*format), Self::All.verify(FORMAT_KEY, &own)) {
+            (BACKUP_FORMAT, _) if rest.is_empty() => Ok(Self::None),
+            (FORMAT, Ok([_])) => Ok(Self::All),
+            (FORMAT, Ok([_, key @ ..])) => Ok(Self::Below(key.into())),
+            (newer, Err(_)) if newer > FORMAT => Err(FormatError::Newer(newer).into()),
+            _ => Err(FormatError::Malformed.into()),
+        }
+    }
+
+    /// The value of the first row.
+    pub(super) fn to_value(&self) -> Vec<u8> {
+        let key = match self {
+            Self::None => return vec![BACKUP_FORMAT as u8],
+            Self::Below(key) => &key[..],
+            Self::All => &[],
+        };
+        Self::All.seal(FORMAT_KEY, &[&[FORMAT as u8], key].concat())
+    }
+
+    /// A value as it is stored.
+    pub(super) fn seal(&self, key: &[u8], value: &[u8]) -> Vec<u8> {
+        match self.covers(key) {
+            true => [value, &checksum(key, value)].concat(),
+            false => value.into(),
+        }
+    }
+
+    /// A stored value without its checksum.
+    pub(super) fn verify<'a>(&self, key: &[u8], stored: &'a [u8]) -> Result<&'a [u8], FileError> {
+        match stored.split_last_chunk() {
+            _ if !self.covers(key) => Ok(stored),
+            Some((value, sum)) if *sum == checksum(key, value) => Ok(value),
+            _ => Err(FileError::Damaged("a row has a wrong checksum".into())),
+        }
+    }
+
+    fn covers(&self, key: &[u8]) -> bool {
+        match self {
+            Self::None => false,
+            Self::Below(end) => key < &end[..],
+            Self::All => true,
+        }
+    }
+}
+
+fn checksum(key: &[u8], value: &[u8]) -> [u8; 4] {
+    let mut hasher = crc32fast::Hasher::new_with_initial(key.len() as u32);
+    hasher.update(key);
+    hasher.update(value);
+    hasher.finalize().to_be_bytes()
+}

@@ -1,0 +1,75 @@
+//! Checksums of rows, the migration that adds them, and what counts as damage.
+
+use tempfile::NamedTempFile;
+use zmesh_core::disk::FORMAT;
+
+use super::*;
+
+fn key(number: u64) -> Vec<u8> {
+    [&[4, 0, 0, 0, 1, b'q'][..], &[0; 8], &number.to_be_bytes()].concat()
+}
+
+/// Tasks of 16 KiB.
+fn tasks(numbers: impl IntoIterator<Item = u64>) -> Rows {
+    let value = [&[0, 0, 0, 0, 0x80, 0x80, 1][..], &[7; 1 << 14], &[0]].concat();
+    let mut rows = Rows::default();
+    for number in numbers {
+        rows.read(&key(number), &value).unwrap();
+    }
+    rows
+}
+
+#[test]
+fn a_file_is_whole_after_a_crash_at_each_step_of_its_migration() {
+    let [path, crashed] = [(); 2].map(|()| NamedTempFile::new().unwrap().into_temp_path());
+    let (all, mut steps) = (tasks(0..200), 0);
+    DataFile::create(&path).unwrap().add(&all).unwrap();
+    let mut file = DataFile::open(&path).unwrap().upgraded();
+    while file.is_migrating() {
+        file.add(&tasks([0, 64, 199])).unwrap();
+        file.migrate_some().unwrap();
+        // Windows cannot copy a locked file.
+        let open = cfg!(unix).then_some(file);
+        std::fs::copy(&path, &crashed).unwrap();
+        drop(open);
+        std::fs::rename(&crashed, &path).unwrap();
+        (file, steps) = (DataFile::open(&path).unwrap(), steps + 1);
+        assert!(file.rows(None).unwrap().rows == all);
+    }
+    assert_eq!((steps, file.checked), (4, Checked::All));
+}
+
+#[test]
+fn damage_in_a_page_with_a_valid_checksum_is_noticed() {
+    // A bit of a body, of a key, and of the format.
+    for (from, to, at) in [
+        (key(0), key(0), Some(99)),
+        (key(0), key(1), None),
+        (vec![0], vec![0], Some(0)),
+    ] {
+        let path = NamedTempFile::new().unwrap().into_temp_path();
+        let file = DataFile::create_with(&path, Checked::All).unwrap();
+        file.add(&tasks([0])).unwrap();
+        let damaged = file.transact(None, |table| {
+            let mut value = table.remove(&from[..])?.unwrap().value().to_vec();
+            at.into_iter().for_each(|at| value[at] ^= 1);
+            Ok(table.insert(&to[..], &value[..]).map(drop)?)
+        });
+        damaged.unwrap();
+        assert!(matches!(file.rows(None), Err(FileError::Damaged(_))));
+    }
+}
+
+#[test]
+fn other_versions_are_no_damage() {
+    assert!(matches!(
+        Checked::read(&[FORMAT as u8 + 1]),
+        Err(FileError::Newer(_))
+    ));
+    for error in [
+        redb::Error::LockProtocolMismatch,
+        redb::Error::UpgradeRequired(2),
+    ] {
+        assert!(!matches!(error.into(), FileError::Damaged(_)));
+    }
+}
