@@ -1,5 +1,7 @@
 //! Runs the simulation with fixed seeds, and tests each check with a planted bug.
 
+#[path = "simulation/absences.rs"]
+mod absences;
 #[path = "simulation/disks.rs"]
 mod disks;
 #[path = "simulation/open_faults.rs"]

@@ -5,8 +5,9 @@ use std::time::Duration;
 use clap::{Parser, Subcommand};
 
 use crate::command::{
-    ask, backup, bench, check, completions, delete, dev, doctor, drain, events, explain, get, key,
-    man, node, publish, pull, push, reply, request, subscribe, token, top, trace,
+    accept_loss, ask, backup, bench, check, completions, delete, dev, doctor, drain, events,
+    explain, get, key, man, node, publish, pull, push, reply, request, subscribe, token, top,
+    trace,
 };
 use crate::settings::units;
 pub(crate) use crate::target::Target;
@@ -83,6 +84,8 @@ pub(crate) enum Verb {
     Backup(backup::BackupArgs),
     /// Add the tasks and last values of a backup to the mesh
     Restore(backup::RestoreArgs),
+    /// Continue without the data of members that are gone for good
+    AcceptLoss(accept_loss::AcceptLossArgs),
     /// Show the path of messages on a topic
     Explain(explain::ExplainArgs),
     /// Send one marked message, or look up a request, and show each step

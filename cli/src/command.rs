@@ -1,5 +1,6 @@
 //! The commands, one module each.
 
+pub(crate) mod accept_loss;
 pub(crate) mod ask;
 pub(crate) mod backup;
 pub(crate) mod bench;
@@ -62,6 +63,7 @@ pub(crate) fn run(cli: Cli, access: Result<()>) -> Result<Outcome> {
         Verb::Delete(args) => delete::run(&args),
         Verb::Backup(args) => backup::backup(&args),
         Verb::Restore(args) => backup::restore(&args),
+        Verb::AcceptLoss(args) => accept_loss::run(&args),
         Verb::Explain(args) => explain::run(&args),
         Verb::Trace(args) => trace::run(&args),
         Verb::Events(args) => events::run(&args),

@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use crate::access;
 use crate::address::Address;
 use crate::local_token;
+use crate::missing::Missing;
 use crate::output::printable;
 use crate::tls;
 
@@ -29,7 +30,7 @@ type Called = std::result::Result<ureq::http::Response<ureq::Body>, ureq::Error>
 /// The answer of a node.
 #[derive(Debug)]
 pub(crate) enum Answer {
-    /// The requested JSON.
+    /// The requested JSON. One about tasks or values can be partial: see [`Missing`].
     Yes(String),
     /// The reason why the node has no answer.
     No(String),
@@ -156,6 +157,7 @@ fn answer(node: &Address, called: Called, may_be_missing: bool) -> Result<Answer
     let body = body.with_context(|| format!("the answer of {node} broke off: try again"))?;
     match status.as_u16() {
         200 => Ok(Answer::Yes(body)),
+        503 if !Missing::of(&body).is_empty() => Ok(Answer::Yes(body)),
         502 | 503 => Ok(Answer::No(first_line(&body))),
         401 => bail!("{node} {}", access::refused_by_http(node)),
         400 => bail!("{node} refuses: {}", printable(&first_line(&body))),

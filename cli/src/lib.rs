@@ -16,6 +16,7 @@ mod http;
 mod lines;
 mod local_token;
 mod logging;
+mod missing;
 mod output;
 mod payload;
 mod private;

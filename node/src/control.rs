@@ -13,6 +13,7 @@ mod foreign;
 mod http;
 mod link_totals;
 mod mesh;
+mod missing;
 mod moved;
 mod operations;
 mod queues;

@@ -189,6 +189,9 @@ impl Drain {
         let drained = (in_time.is_ok() || nothing_left) && !is_stranded;
         report.state = if drained { "drained" } else { "cut_short" }.into();
         report.waits_for.clear();
+        let abandoned = |hub: &Hub| hub.read(|core| core.kept().topics_abandoned());
+        let abandoned = self.data.ask(abandoned).await.unwrap_or_default();
+        report.topics = report.topics.max(abandoned as u64);
         log_result(&report);
         let result = if drained {
             Ok(())

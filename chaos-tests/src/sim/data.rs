@@ -276,6 +276,8 @@ impl Data {
         outside
             .watch
             .topology(self.process, &topology, &self.view.membership, outside.now);
+        self.core
+            .handle_silent_seeds(&self.view.membership.silent_seeds, now);
         self.life.handle_topology(&mut self.core, topology, now);
         self.links.keep(&self.view, &mut self.core, now, outside);
     }
@@ -328,6 +330,7 @@ impl Data {
         self.has_reported_values = self.core.kept().topics_left() > 0;
         self.has_left_alone = others.all(|it| self.has_reported_values && !it.in_view());
         self.has_left_alone |= self.core.mesh().stops_on_disk();
+        self.has_reported_values |= self.core.kept().topics_abandoned() > 0;
         self.gone = true;
         gossiper.machine.leave(now);
     }

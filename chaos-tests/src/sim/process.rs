@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use zmesh_core::life::Life;
+use zmesh_core::mesh::Coverage;
 use zmesh_core::mesh::Instance;
 use zmesh_core::wire::{Hello, PROTOCOL};
 use zmesh_gossip::{Config, Gossip, Me, NodeId};
@@ -162,10 +163,10 @@ impl Process {
     }
 
     /// Whether its node waits for values that only lost hosts can have.
-    pub fn awaits_lost_hosts(&self, now: Time) -> bool {
+    pub fn awaits_lost_hosts(&self) -> bool {
         self.data.as_ref().is_some_and(|data| {
             let (mesh, router) = (data.core.mesh(), data.core.router());
-            mesh.lacks_copies(self.clock(now)) || mesh.is_split() && router.awaits_values()
+            mesh.coverage() != Coverage::Complete || mesh.is_split() && router.awaits_values()
         })
     }
 

@@ -89,6 +89,55 @@ fn a_backup_without_two_members_replaces_no_earlier_one() {
 }
 
 #[test]
+fn commands_fail_without_two_members_until_their_loss_is_accepted() {
+    let mut stored = StoredMesh::start(3, &[]);
+    fill(&stored.mesh.nodes[0]);
+    stored.mesh.nodes[1..].iter_mut().for_each(Node::kill);
+    let (node, folder) = (&stored.mesh.nodes[0], tempfile::tempdir().unwrap());
+    let file = folder.path().join("backup");
+    let backup = ["backup", file.to_str().unwrap()];
+    let expect = |command: &[&str], code: i32, texts: &[&str]| {
+        let output = run(node, command);
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert_eq!(output.status.code(), Some(code), "{command:?}: {text}");
+        assert!(texts.iter().all(|it| text.contains(it)), "{text}");
+    };
+    // It waits until the deaths are known.
+    expect(&backup, 1, &["n2, n3"]);
+    printed(node, &["push", "fresh", "task", "--ack"]);
+    printed(node, &["pub", "STATE.fresh", "17", "--ack"]);
+    let missing = "data may be missing without n2, n3";
+    expect(&["get", "STATE.fresh"], 1, &["17", missing]);
+    expect(&["queues"], 1, &["fresh", missing]);
+    expect(&["queue", "unknown"], 1, &[missing]);
+    expect(
+        &["queue", "purge", "fresh"],
+        1,
+        &["removed 1 task", missing],
+    );
+    expect(&["delete", "STATE.fresh"], 1, &["1 topic", missing]);
+    expect(&["check", "--members=1"], 2, &[missing]);
+    expect(&["accept-loss"], 0, &["n2, n3"]);
+    expect(&["get", "STATE."], 0, &[]);
+    expect(&["queues"], 0, &[]);
+    expect(&backup, 1, &["n2, n3"]);
+    expect(&["check", "--members=2"], 2, &["the disks of n2, n3"]);
+}
+
+#[test]
+fn the_drain_of_the_last_node_reports_its_lost_values() {
+    let mesh = Mesh::start_with(1, &KEEP);
+    printed(&mesh.nodes[0], &["pub", "STATE.a", "17", "--ack"]);
+    let output = run(&mesh.nodes[0], &["drain"]);
+    assert_eq!(output.status.code(), Some(1));
+    assert!(
+        String::from_utf8(output.stdout)
+            .unwrap()
+            .contains("values of 1 topic are lost")
+    );
+}
+
+#[test]
 fn another_kind_of_file_is_neither_replaced_nor_restored() {
     let (mesh, file) = (Mesh::start(1), tempfile::NamedTempFile::new().unwrap());
     fs::write(&file, "my notes").unwrap();

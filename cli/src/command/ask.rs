@@ -14,6 +14,7 @@ use serde::de::DeserializeOwned;
 use crate::args::Target;
 use crate::exit::Outcome;
 use crate::http::{self, Answer};
+use crate::missing::Missing;
 use crate::output;
 
 const EXAMPLES: &str = "\
@@ -66,6 +67,7 @@ pub(super) fn answer<T: DeserializeOwned>(
         }
     };
     let report: T = http::read(node, &body)?;
+    let missing = Missing::of(&body);
     output::print(&if args.json { body } else { table(&report) })?;
-    Ok(Outcome::Done)
+    Ok(missing.report())
 }

@@ -7,6 +7,7 @@ use super::ask::AskArgs;
 use crate::confirm::Confirm;
 use crate::exit::Outcome;
 use crate::http::{self, Answer};
+use crate::missing::Missing;
 use crate::output::{self, counted, printable};
 
 const EXAMPLES: &str = "\
@@ -38,11 +39,15 @@ pub(crate) fn run(args: &DeleteArgs) -> Result<Outcome> {
         return Ok(Outcome::Negative);
     }
     let (node, mut all) = (args.ask.target.node(), Deleted::default());
+    let mut missing = Missing::default();
     loop {
         let mut query = vec![("prefix", args.prefix.as_str())];
         query.extend(all.next.as_deref().map(|after| ("after", after)));
         let page: Deleted = match http::delete(node, "values", &query)? {
-            Answer::Yes(body) => http::read(node, &body)?,
+            Answer::Yes(body) => {
+                missing.add(&body);
+                http::read(node, &body)?
+            }
             Answer::No(reason) => {
                 let deleted = counted(all.topics, "topic");
                 bail!("{node}: {} (after {deleted})", printable(&reason))
@@ -58,5 +63,5 @@ pub(crate) fn run(args: &DeleteArgs) -> Result<Outcome> {
         true => serde_json::to_string(&all)?,
         false => format!("deleted the values of {}", counted(all.topics, "topic")),
     })?;
-    Ok(Outcome::Done)
+    Ok(missing.report())
 }

@@ -61,7 +61,8 @@ pub(crate) fn run(args: &DrainArgs) -> Result<Outcome> {
     } else {
         summary(&report)
     })?;
-    let nothing_lost = report.state == "drained" && report.dropped_messages.is_empty();
+    let nothing_lost =
+        report.state == "drained" && report.topics == 0 && report.dropped_messages.is_empty();
     Ok(match nothing_lost {
         true => Outcome::Done,
         false => Outcome::Negative,
@@ -125,6 +126,13 @@ fn summary(report: &Drain) -> String {
             reasons.join(", ")
         ),
     };
+    if report.state == "drained" && report.topics > 0 {
+        let topics = counted(report.topics, "topic");
+        return format!(
+            "{name} drained in {seconds:.1} s: {dropped}, but the last values of {topics} are \
+             lost, because no other node stays and it has no --data-dir"
+        );
+    }
     if report.state == "drained" {
         return format!("{name} drained in {seconds:.1} s: {dropped}");
     }

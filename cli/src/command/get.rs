@@ -9,6 +9,7 @@ use zmesh_node::report::current::{Value, Values};
 use super::ask::AskArgs;
 use crate::exit::Outcome;
 use crate::http::Answer;
+use crate::missing::Missing;
 use crate::values::ValueReader;
 use crate::{access, http, output};
 
@@ -42,6 +43,7 @@ pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
     let node = args.ask.target.node();
     let mut all = Values::default();
     let mut after: Option<String> = None;
+    let mut missing = Missing::default();
     loop {
         let mut query = vec![("prefix", args.prefix.as_str())];
         query.extend(after.as_deref().map(|after| ("after", after)));
@@ -53,6 +55,7 @@ pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
             }
         };
         let page: Values = http::read(node, &body)?;
+        missing.add(&body);
         after = page.next;
         all.silent.extend(page.silent);
         all.values.extend(page.values);
@@ -64,12 +67,12 @@ pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
     all.silent.dedup();
     if args.ask.json {
         output::print(&format!("{}\n", serde_json::to_string(&all)?))?;
-    } else if all.silent.is_empty() {
-        // A reader of these lines could not tell a part from the whole.
+    } else if all.silent.is_empty() || !missing.is_empty() {
+        // A part is only printed if asking again would not complete it.
         output::print(&lines(&all.values))?;
     }
-    if all.silent.is_empty() {
-        return Ok(Outcome::Done);
+    if all.silent.is_empty() || !missing.is_empty() {
+        return Ok(missing.report());
     }
     let silent = output::printable(&all.silent.join(", "));
     eprintln!("some topics are missing, because these nodes did not answer: {silent}; try again");
@@ -81,15 +84,19 @@ fn read_as_client(args: &GetArgs) -> Result<Outcome> {
     let reader = ValueReader::connect(args.ask.target.node(), TIMEOUT)?;
     reader.ask(&text::bytes(&args.prefix))?;
     let mut messages = Vec::new();
-    while let Some(frames) = reader.next()? {
-        messages.push(frames);
-    }
+    let end = loop {
+        match reader.next() {
+            Ok(Some(frames)) => messages.push(frames),
+            Err(error) if messages.is_empty() => return Err(error),
+            end => break end,
+        }
+    };
     let all = Values::of_messages(&messages);
     output::print(&match args.ask.json {
         true => format!("{}\n", serde_json::to_string(&all)?),
         false => lines(&all.values),
     })?;
-    Ok(Outcome::Done)
+    end.map(|_| Outcome::Done)
 }
 
 fn lines(values: &[Value]) -> String {

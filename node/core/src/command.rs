@@ -18,6 +18,9 @@ use crate::names::{MAX_PREFIX_BYTES, RESERVED_RULE, groups, is_reserved};
 use crate::text;
 use crate::wire::PartitionSet;
 
+/// Follows the partitions in the `next` of a get that may have missed values.
+pub(crate) const PARTIAL: u8 = 1;
+
 /// The maximum length of a client's id for a message or request.
 pub(crate) const MAX_NAME_BYTES: usize = 255;
 
@@ -105,6 +108,8 @@ pub enum Command {
         prefix: Bytes,
         /// The partitions to read.
         partitions: PartitionSet,
+        /// Whether an earlier page may have lacked values.
+        is_partial: bool,
     },
     /// Registers a worker for a service.
     Serve {
@@ -372,13 +377,18 @@ fn get(message: &Parts<'_>) -> Result<Command, Wrong> {
         return Err(format!("a prefix has at most {MAX_PREFIX_BYTES} bytes").into());
     }
     let next = message.get(2).unwrap_or_default();
+    let (set, is_partial) = match next.split_last() {
+        Some((&PARTIAL, set)) if set.len().is_multiple_of(8) => (set, true),
+        _ => (&next[..], false),
+    };
     let partitions = match next.is_empty() {
         true => PartitionSet::all(),
-        false => PartitionSet::from_bytes(&next).ok_or(shape)?,
+        false => PartitionSet::from_bytes(set).ok_or(shape)?,
     };
     Ok(Command::Get {
         prefix: Bytes::copy_from_slice(&prefix),
         partitions,
+        is_partial,
     })
 }
 

@@ -10,6 +10,7 @@
 //! With a disk, the driver first calls [`Core::open_disk`]. Whenever an output asks for it, it then
 //! calls [`Core::take_batch`], writes and syncs the batch, and calls [`Core::handle_synced`].
 
+mod absences;
 mod answers;
 mod backup;
 mod clients;
@@ -27,7 +28,7 @@ mod pushing;
 mod rights;
 mod rules;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
@@ -45,7 +46,7 @@ pub use self::input::{ClientMessages, Input, Rules};
 use self::patterns::Patterns;
 pub use self::patterns::Turn;
 use crate::disk::{FormatError, Rows};
-use crate::mesh::{ClientId, Instance, Mesh, Time};
+use crate::mesh::{Absences, ClientId, Coverage, Instance, Mesh, Time};
 use crate::pubsub::{Router, SubscribeError};
 use crate::queues::{Operated, Operation, Queues};
 use crate::rules::MeshRules;
@@ -75,6 +76,9 @@ pub struct Core {
     candidacies: Candidacies,
     deletions: Deletions,
     disk: Disk,
+    absences: Absences,
+    /// The peers that have yet to learn who is awaited.
+    uninformed: BTreeSet<Instance>,
 }
 
 impl Core {
@@ -94,6 +98,8 @@ impl Core {
             candidacies: Candidacies::default(),
             deletions: Deletions::default(),
             disk: Disk::default(),
+            absences: Absences::default(),
+            uninformed: BTreeSet::new(),
         }
     }
 
@@ -299,11 +305,6 @@ impl Core {
         self.disk.is_restoring()
     }
 
-    /// The remembered members that have not returned since the whole mesh restarted.
-    pub fn missing_members(&self) -> Vec<String> {
-        self.disk.missing_members()
-    }
-
     /// Since when the disk has had a batch without syncing it, or has lacked room.
     pub(crate) fn disk_failing_since(&self) -> Option<Time> {
         self.disk.failing_since()
@@ -341,7 +342,8 @@ impl Core {
         self.enter(now);
         let Patterns { queues, kept, .. } = &self.patterns;
         let is_settled = queues.is_settled() && kept.is_settled() && !self.is_restoring();
-        is_settled.then(|| queues.owned_tasks() + kept.owned_topics())
+        let is_merging = self.mesh().coverage() == Coverage::Merging;
+        (is_settled && !is_merging).then(|| queues.owned_tasks() + kept.owned_topics())
     }
 
     /// The page of a backup at a cursor. That of the first page is empty.
@@ -394,6 +396,7 @@ impl Core {
     fn take_timeout(&mut self) {
         let now = self.context.now;
         self.context.mesh.handle_timeout(now);
+        self.absences.handle_timeout(&mut self.context.mesh, now);
         self.patterns.share_mesh(&mut self.context);
         if self.patterns.router.next_deadline() <= now {
             self.patterns.router.handle_timeout(now);

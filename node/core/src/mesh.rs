@@ -4,6 +4,7 @@
 //! The core feeds one [`Mesh`] with the topology, the state of the links and the time. Whenever an
 //! answer changes, it passes the mesh to each of its parts, which keep a clone.
 
+mod absences;
 mod contact;
 mod disks;
 mod ids;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 use zmesh_gossip::{Member, Standby};
 use zmesh_partition::{Partition, Table};
 
+pub use self::absences::{Absences, Coverage};
 use self::contact::{Contact, SILENT_AFTER};
 pub(crate) use self::ids::WorkerId;
 pub use self::ids::{ClientId, Instance, Time};
@@ -90,8 +92,7 @@ pub struct Mesh {
     record: Option<Arc<Member>>,
     suspected_at: Option<Time>,
     received_at: Time,
-    /// Until when copies count as out of reach.
-    lacks_until: Time,
+    coverage: Coverage,
     has_own_disk: bool,
     knows_disks: bool,
     is_leaving: bool,
@@ -113,7 +114,7 @@ impl Mesh {
             record: None,
             suspected_at: None,
             received_at: Time::ZERO,
-            lacks_until: Time::ZERO,
+            coverage: Coverage::Complete,
             has_own_disk: false,
             knows_disks: false,
             is_leaving: false,
@@ -163,14 +164,6 @@ impl Mesh {
         let live = standings.iter().filter(|it| *it.1 == Standing::Alive);
         let live: HashSet<Instance> = live.map(|it| *it.0).collect();
         self.is_changed |= live != self.live || !Arc::ptr_eq(ring, &self.ring);
-        let replaced = self.contacts.iter();
-        let replaced = replaced.filter(|(it, _)| !standing(it).is_current());
-        for gone in replaced.map(|it| it.1.clone()).collect::<Vec<Contact>>() {
-            for it in self.contacts.values_mut() {
-                it.has_last_copies |=
-                    it.died_with(&gone) && self.sites.may_share(&it.site, &gone.site);
-            }
-        }
         for (peer, contact) in &mut self.contacts {
             self.is_changed |= contact.set_standing(standing(peer), now);
         }
@@ -220,12 +213,6 @@ impl Mesh {
         for contact in self.contacts.values_mut() {
             self.is_changed |= contact.check(now);
         }
-        // Copies that return need a moment to reach their owners.
-        let until = match self.has_lost_pair(now) {
-            true => Time::MAX,
-            false => self.lacks_until.min(now + DOUBT),
-        };
-        self.is_changed |= std::mem::replace(&mut self.lacks_until, until) != until;
     }
 
     /// Whether an answer has changed since the last call.
@@ -415,21 +402,14 @@ impl Mesh {
         self.contacts.get(&node)?.end_of_stall(now)
     }
 
-    /// Whether both copies of a partition may be out of reach.
-    pub fn lacks_copies(&self, now: Time) -> bool {
-        now < self.lacks_until || self.has_lost_pair(now)
+    /// Whether the live nodes have all data, as [`Absences`] has last judged it.
+    pub fn coverage(&self) -> Coverage {
+        self.coverage
     }
 
-    /// Whether two nodes that can have both copies went at about the same time, and one of them may
-    /// return.
-    fn has_lost_pair(&self, now: Time) -> bool {
-        let contacts = || self.contacts.iter();
-        let mut lost = contacts().filter(|(_, it)| it.may_return(now));
-        lost.any(|(node, one)| {
-            let mut others = contacts().filter(|it| it.0 != node && one.died_with(it.1));
-            one.has_last_copies
-                || others.any(|(_, other)| self.sites.may_share(&one.site, &other.site))
-        })
+    /// Whether newer copies may be on their way to this node, so that readers must wait.
+    pub(crate) fn expects_copies(&self, now: Time) -> bool {
+        self.coverage == Coverage::Merging || self.was_isolated(now)
     }
 
     /// Whether this node was paused, or cut off from all others, so recently that its copies may be

@@ -56,7 +56,7 @@ use self::polls::Polls;
 use self::replicas::Replicas;
 use self::room::Room;
 use self::stamping::Arrival;
-use crate::mesh::{Instance, Mesh, Time};
+use crate::mesh::{Coverage, Instance, Mesh, Time};
 use crate::output::Output;
 use crate::settings::TopicRule;
 use crate::wire::PartitionSet;
@@ -445,8 +445,9 @@ impl Kept {
             return self.stats().topics;
         }
         if self.context.live.is_empty() || !self.context.mesh.has_successor() {
-            // The last nodes of a mesh have nobody to give them to. If cut off, they lose them.
-            return usize::from(self.context.may_be_split()) * self.stats().topics;
+            // Only a node that is apart from its mesh could still have handed them off.
+            let is_partial = self.context.mesh.coverage() == Coverage::Partial;
+            return usize::from(is_partial || self.context.may_be_split()) * self.stats().topics;
         }
         let mut partitions = self.owner.replication().unacked();
         for partition in self.offers.to_hand_off(&self.context, &self.copies) {
@@ -454,6 +455,12 @@ impl Kept {
         }
         let values = self.copies.values();
         partitions.iter().map(|it| values.topics_in(it)).sum()
+    }
+
+    /// Topics whose last values end with this node, because it has no disk and no other node stays.
+    pub fn topics_abandoned(&self) -> usize {
+        let mesh = &self.context.mesh;
+        usize::from(!mesh.has_successor() && !mesh.has_disk(mesh.me())) * self.stats().topics
     }
 
     /// Its counters.

@@ -29,7 +29,7 @@ use super::services::{services, services_here};
 use super::token::require_password;
 use super::trace::{hops, trace};
 use super::values::{delete_values, values, values_here};
-use super::{Shared, backup, console, runbook, web};
+use super::{Shared, backup, console, missing, runbook, web};
 use crate::driver::Phase;
 use crate::gossip::view::View;
 use crate::report::current as report;
@@ -57,11 +57,8 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .route("/api/v1/publish", post(web::publish))
         .route("/api/v1/push", post(web::push))
         .route("/api/v1/openapi.json", get(openapi))
-        .route("/api/v1/queues", get(queues).delete(delete))
-        .route("/api/v1/tasks", get(waiting).delete(purge))
-        .route("/api/v1/dead-task", post(retry_one).delete(discard))
-        .route("/api/v1/values", get(values).delete(delete_values))
-        .route("/api/v1/dead-tasks", get(dead_tasks).post(retry))
+        .route("/api/v1/accept-loss", post(missing::accept_loss))
+        .route("/api/v1/accept-loss-here", post(missing::accept_loss_here))
         .route("/api/v1/trace", get(hops).post(trace))
         .route("/api/v1/drain", get(drain).post(begin_drain))
         .route("/api/v1/backup", get(backup::plan))
@@ -70,11 +67,12 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .route("/api/v1/restore", post(backup::restore))
         .route("/api/v1/restore-here", post(backup::restore_here))
         .layer(DefaultBodyLimit::max(backup::MAX_BYTES))
+        .merge(of_stored_data(&shared))
         .merge(of_any_node(&shared))
         .method_not_allowed_fallback(|| async {
             let text = "wrong method: use GET to read, POST for actions (publish, push, request, \
-                        trace, reach, drain, dead-tasks, dead-task, restore), and DELETE for \
-                        queues, tasks, dead-task and values\n";
+                        trace, reach, drain, dead-tasks, dead-task, restore, accept-loss), and \
+                        DELETE for queues, tasks, dead-task and values\n";
             (StatusCode::METHOD_NOT_ALLOWED, text)
         })
         .fallback(|| async {
@@ -85,6 +83,20 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .layer(from_fn_with_state(Arc::clone(&shared), require_password))
         .layer(from_fn_with_state(Arc::clone(&shared), refuse_foreign))
         .with_state(shared)
+}
+
+/// These fail while tasks or values may be missing.
+fn of_stored_data(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
+    Router::new()
+        .route("/api/v1/queues", get(queues).delete(delete))
+        .route("/api/v1/tasks", get(waiting).delete(purge))
+        .route("/api/v1/dead-task", post(retry_one).delete(discard))
+        .route("/api/v1/values", get(values).delete(delete_values))
+        .route("/api/v1/dead-tasks", get(dead_tasks).post(retry))
+        .layer(from_fn_with_state(
+            Arc::clone(shared),
+            missing::mark_partial,
+        ))
 }
 
 /// With `?node=NAME`, another member answers these.

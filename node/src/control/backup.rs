@@ -21,6 +21,7 @@ use zmesh_gossip::{Member, Standby};
 use super::Shared;
 use super::api::{Answer, Asked, Stopping, hash_text};
 use super::elsewhere::{ask_all, with_query};
+use super::missing::awaited;
 use super::operations::refuse_with_older_nodes;
 use crate::driver::Hub;
 use crate::report::current as report;
@@ -104,9 +105,17 @@ async fn own_plan(shared: &Shared) -> Result<Option<report::BackupNode>, Stoppin
     // A member that was found dead in between has a new incarnation.
     let mut live = Vec::from_iter(live.map(|it| (it.nonce, it.incarnation, it.in_view())));
     live.sort_unstable();
-    let ask = |hub: &Hub| hub.input(|core, now| (core.backup_size(now), core.missing_members()));
+    let ask = |hub: &Hub| {
+        hub.input(|core, now| {
+            let mut absent = core.absences().disks().clone();
+            absent.extend(awaited(core));
+            (core.backup_size(now), Vec::from_iter(absent))
+        })
+    };
     let (size, not_returned) = shared.data.ask(ask).await.ok_or(Stopping)?;
     missing.extend(not_returned.clone());
+    missing.sort_unstable();
+    missing.dedup();
     Ok(size.filter(|_| is_steady).map(|size| report::BackupNode {
         name: shared.name.clone(),
         size: size as u64,

@@ -69,6 +69,8 @@ struct Snapshot {
     kept: values::Stats,
     skipped_bytes: usize,
     disk: Option<report::Disk>,
+    missing: Vec<String>,
+    absent_disks: Vec<String>,
     endpoints: Vec<report::Endpoint>,
 }
 
@@ -87,6 +89,8 @@ impl Snapshot {
             kept: hub.read(|core| core.kept().stats()),
             skipped_bytes: hub.read(|core| core.kept().skipped_bytes()),
             disk: hub.disk_report(),
+            missing: hub.read(super::missing::awaited),
+            absent_disks: hub.read(|core| core.absences().disks().iter().cloned().collect()),
             endpoints: hub.endpoint_reports(),
         }
     }
@@ -137,6 +141,8 @@ async fn own_overview(shared: &Shared) -> Option<report::Overview> {
         kept: describe_kept(&snapshot.kept),
         kept_skipped_bytes: snapshot.skipped_bytes as u64,
         disk: snapshot.disk,
+        missing: snapshot.missing,
+        absent_disks: snapshot.absent_disks,
         endpoints,
         unlisted_endpoints,
         events: shared.events.latest(NODE_EVENTS),

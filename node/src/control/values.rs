@@ -156,8 +156,7 @@ async fn read(
             return Ok(Ok(merge(answers, silent, query.limit())));
         }
         if start.elapsed() >= TIMEOUT {
-            let text = "some topics are moving to another node, or their nodes are cut off: \
-                        try again\n";
+            let text = "some topics are moving to another node: try again\n";
             return Ok(Err((StatusCode::SERVICE_UNAVAILABLE, text.into())));
         }
         tokio::time::sleep(READ_TICK).await;

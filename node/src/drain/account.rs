@@ -120,6 +120,13 @@ pub(super) fn log_result(report: &report::Drain) {
     let seconds = report.seconds;
     if report.state == "cut_short" {
         log_waiting(report, true);
+    } else if report.topics > 0 {
+        tracing::warn!(
+            topics = report.topics,
+            dropped_messages = dropped,
+            seconds,
+            "drained, but its last values are lost: no other node stays, and it has no --data-dir"
+        );
     } else if dropped == 0 {
         tracing::info!(dropped_messages = 0, seconds, "drained");
     } else {
@@ -174,8 +181,8 @@ pub(super) fn log_waiting(report: &report::Drain, gave_up: bool) {
 fn alone_text(report: &report::Drain) -> String {
     if report.tasks == 0 {
         return format!(
-            "this node was cut off from all others: the last values of {} may be lost; restore \
-             the network before you stop a node",
+            "this node was cut off from all others: the last values of {} may be lost; bring \
+             the others back before you stop a node",
             counted(report.topics, "topic")
         );
     }

@@ -153,6 +153,7 @@ async fn follow_view(hub: Rc<Hub>, mut views: watch::Receiver<Arc<View>>) {
     loop {
         let view = Arc::clone(&views.borrow_and_update());
         let topology = view.topology(NodeId(hub.me.id));
+        hub.input(|core, now| core.handle_silent_seeds(&view.membership.silent_seeds, now));
         hub.handle_topology(topology);
         hub.dial_members(&view);
         if views.changed().await.is_err() {

@@ -87,6 +87,12 @@ pub struct Overview {
     /// Its disk, if it has a `data-dir`.
     #[serde(default)]
     pub disk: Option<Disk>,
+    /// The absent members whose data may be missing, or the seeds if the node has met nobody.
+    #[serde(default)]
+    pub missing: Vec<String>,
+    /// The absent members whose disks may have last copies, also if they are no longer awaited.
+    #[serde(default)]
+    pub absent_disks: Vec<String>,
     /// Its endpoints, those that are down first; at most 100.
     #[serde(default)]
     pub endpoints: Vec<Endpoint>,
@@ -157,6 +163,16 @@ pub struct Member {
     /// `weight_0`. With `in_view`, it owns data only because no other member can.
     #[serde(default)]
     pub standby: Option<String>,
+}
+
+/// `POST /api/v1/accept-loss`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct AcceptedLoss {
+    /// The members that were awaited until now.
+    pub members: Vec<String>,
+    /// The nodes that have not confirmed it.
+    pub silent: Vec<String>,
 }
 
 /// `GET /api/v1/links`.

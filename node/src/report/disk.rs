@@ -40,7 +40,7 @@ pub struct BackupNode {
     pub members_hash: String,
     /// The members that are dead, or have not returned since the whole mesh restarted.
     pub missing: Vec<String>,
-    /// Those of them that have not returned. They may have run alone, without a replica.
+    /// Those of them that may have the last copy of something, even if they are the only one.
     #[serde(default)]
     pub not_returned: Vec<String>,
 }

@@ -379,7 +379,7 @@ impl World {
         // Gets fail and subscribers wait until the values of lost hosts count as lost.
         self.run_until(LOST_FOR_GOOD, |world| {
             let mut processes = world.processes.values();
-            processes.all(|it| !it.awaits_lost_hosts(world.now))
+            processes.all(|it| !it.awaits_lost_hosts())
         });
         let ready = self.ready();
         for _ in 0..FINAL_READERS {

@@ -3,7 +3,6 @@
 use zmesh_partition::Partition;
 
 use super::Verdict::Violation;
-use super::health::REPAIR;
 use super::tasks::ClientAt;
 use super::writes::{Attempt, Write, WriteId};
 use super::{Excuse, Kind, Obstacle, OpenFault, Snapshot, Verdict, Watch};
@@ -86,40 +85,15 @@ impl Watch {
         let is_concurrent = found.is_some_and(|it| !it.precedes(missing));
         let nodes = self.nodes_of_writes(&[missing], Some(reader));
         let obstacles = self.contacts.between(&nodes, sent, self.now);
-        let is_absent =
-            obstacles.has(Obstacle::Absence) && self.health.was_exposed(&nodes, missing.sent);
         let verdict = missing
             .loss
             .unwrap_or(Violation)
             .unless(is_concurrent, Excuse::ConcurrentValue)
-            .unless(obstacles.has(Obstacle::Split), Excuse::GetWhileApart)
-            .unless(is_absent, OpenFault::GetHidesMissingValues);
-        let verdict = match (verdict, found) {
+            .unless(obstacles.has(Obstacle::Split), Excuse::GetWhileApart);
+        match (verdict, found) {
             (Violation, Some(found)) => self.why_undone(found, missing),
             _ => verdict,
-        };
-        verdict.unless(
-            self.has_asked_stranger((reader, sent)),
-            OpenFault::GetHidesMissingValues,
-        )
-    }
-
-    /// Whether a get has gone to a member that has only just met its node. That member answers by
-    /// its own ring, also for partitions whose values it has never had.
-    fn has_asked_stranger(&self, (reader, sent): Get) -> bool {
-        let members = self.alive.get(&reader).into_iter().flatten();
-        let mut new = members
-            .filter(|it| {
-                self.met
-                    .get(&(reader, **it))
-                    .is_none_or(|at| sent < *at + REPAIR)
-            })
-            .filter_map(|it| self.process_of(*it));
-        new.any(|it| {
-            self.contacts
-                .between(&[reader, it], sent, self.now)
-                .were_apart()
-        })
+        }
     }
 
     /// Why a write has replaced one that was sent after its ack.

@@ -6,11 +6,6 @@ use clap::ValueEnum;
 /// must remove the entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum OpenFault {
-    /// The last nodes of a mesh stop without disks, lose acked values, and report nothing.
-    DrainHidesLostValues,
-    /// A get ends as if it were complete, while a value is only on the disks of absent nodes, or a
-    /// node that has only just met the others answers in place of its owner.
-    GetHidesMissingValues,
     /// A subscriber ends with a value or a deletion that no node has.
     SubscriberKeepsLostValue,
 }

@@ -143,10 +143,9 @@ impl Writes {
             let was_alone = exposure.alone_since.is_some_and(is_new)
                 && (is_origin || is_in(&self.records, process) || is_in(&self.copies, process));
             if was_alone || exposure.overlaps(|it| is_in(&self.copies, it)) {
-                write.may_be_lost(match exposure.exit {
-                    Exit::Silent => OpenFault::DrainHidesLostValues.into(),
-                    _ => Excuse::AckedValueLost.into(),
-                });
+                if !matches!(exposure.exit, Exit::Silent) {
+                    write.may_be_lost(Excuse::AckedValueLost.into());
+                }
             }
         }
     }

@@ -12,6 +12,7 @@ use super::{AskArgs, answer};
 use crate::confirm::Confirm;
 use crate::exit::Outcome;
 use crate::http::Answer;
+use crate::missing::Missing;
 use crate::output::Align::*;
 use crate::output::{Table, printable, thousands};
 use crate::{http, output};
@@ -93,6 +94,7 @@ fn try_again(args: &AskArgs, name: &str) -> Result<Outcome> {
         Answer::No(reason) => bail!("{node}: {}", printable(&reason)),
     };
     let Retried { tasks, silent } = http::read(node, &body)?;
+    let absent = Missing::of(&body);
     let tasks = thousands(tasks);
     output::print(&match args.json {
         true => body,
@@ -101,17 +103,18 @@ fn try_again(args: &AskArgs, name: &str) -> Result<Outcome> {
                 + &missing(&silent, "dead letters")
         }
     })?;
-    Ok(Outcome::Done)
+    Ok(absent.report())
 }
 
 /// The state of a queue. If it does not exist, the reason is printed.
-fn find(args: &AskArgs, name: &str) -> Result<Option<Queues>> {
+fn find(args: &AskArgs, name: &str) -> Result<Option<(Queues, Missing)>> {
     let node = args.target.node();
     let body = match http::get(node, "queues", &[])? {
         Answer::Yes(body) => body,
         Answer::No(reason) => bail!("{node}: {}", printable(&reason)),
     };
     let mut report: Queues = http::read(node, &body)?;
+    let absent = Missing::of(&body);
     report.queues.retain(|queue| queue.name == name);
     if report.queues.is_empty() {
         let name = printable(name);
@@ -120,6 +123,7 @@ fn find(args: &AskArgs, name: &str) -> Result<Option<Queues>> {
                 "the queue of a group has its prefix behind a space: '$group.{group} PREFIX', or \
                  '$group.{group} ' if it has all topics"
             ),
+            None if !absent.is_empty() => _ = absent.report(),
             None if !report.silent.is_empty() => {
                 let silent = printable(&report.silent.join(", "));
                 bail!("no answer from {silent}, which may have the queue {name}: ask again");
@@ -131,7 +135,7 @@ fn find(args: &AskArgs, name: &str) -> Result<Option<Queues>> {
         }
         return Ok(None);
     }
-    Ok(Some(report))
+    Ok(Some((report, absent)))
 }
 
 fn is_there(args: &AskArgs, name: &str) -> Result<bool> {
@@ -139,14 +143,14 @@ fn is_there(args: &AskArgs, name: &str) -> Result<bool> {
 }
 
 fn show(args: &AskArgs, name: &str) -> Result<Outcome> {
-    let Some(report) = find(args, name)? else {
+    let Some((report, absent)) = find(args, name)? else {
         return Ok(Outcome::Negative);
     };
     output::print(&match args.json {
         true => serde_json::to_string(&report)?,
         false => described(&report.queues),
     })?;
-    Ok(Outcome::Done)
+    Ok(absent.report())
 }
 
 fn described(queues: &[Queue]) -> String {

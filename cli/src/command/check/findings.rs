@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use zmesh_node::report::current::{Difference, Drain, Mesh, Node, Overview};
 
-use super::{Level, disks, endpoints, members, queues, values};
+use super::{Level, absences, disks, endpoints, members, queues, values};
 use crate::output::{bytes, counted, thousands};
 use crate::standby;
 
@@ -103,6 +103,7 @@ fn now(snapshot: &Snapshot, members: Option<u32>) -> Vec<Finding> {
     }
     found.extend(members::problems_of(mesh));
     found.extend(values::problems_of(mesh));
+    found.extend(absences::problems_of(mesh));
     found.extend(disks::problems_of(mesh));
     found.extend(mesh.queues.iter().flat_map(queues::problems_of));
     found.extend(snapshot.drains.iter().filter_map(hanging));

@@ -67,11 +67,6 @@ impl Disk {
         self.storage.as_ref().is_some_and(|it| it.is_restoring())
     }
 
-    pub(super) fn missing_members(&self) -> Vec<String> {
-        let storage = self.storage.as_ref();
-        storage.map_or_else(Vec::new, |it| it.missing_members())
-    }
-
     pub(super) fn failing_since(&self) -> Option<Time> {
         self.storage.as_ref()?.failing_since()
     }

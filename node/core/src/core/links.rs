@@ -20,7 +20,7 @@ impl Core {
         // The peer must know the rules before it gets anything that they apply to.
         let rules = self.next_rules(peer);
         let status = || self.disk.take_status(&self.context, &self.patterns, peer);
-        if let Some(first) = rules.or_else(status) {
+        if let Some(first) = rules.or_else(status).or_else(|| self.next_absent(peer)) {
             return self.patterns.router.number(peer, first);
         }
         if let Some(reading) = self.patterns.kept.take_reading(peer, self.context.now) {
@@ -48,6 +48,7 @@ impl Core {
             Some(Carried::Request(message)) => patterns.services.handle_message(peer, message, now),
             Some(Carried::Queue(message)) => patterns.queues.handle_message(peer, message, now),
             Some(Carried::Kept(message)) => patterns.kept.handle_message(peer, message, now),
+            Some(Carried::Core(Message::Absent(members))) => self.take_absent(members),
             Some(Carried::Core(Message::Rules(members))) => self.take_member_rules(peer, members),
             Some(Carried::Core(Message::DiskNews(news))) => {
                 self.disk.handle_news(context, patterns, peer, *news)
@@ -78,6 +79,7 @@ impl Core {
 
     /// A session to a peer begins. Earlier messages may be lost.
     pub(super) fn begin_session(&mut self, peer: Instance) {
+        self.announce_absent(peer);
         self.disk
             .handle_session(&mut self.context, &self.patterns, peer);
         if self.context.mesh.live().contains(&peer) {

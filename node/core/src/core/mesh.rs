@@ -31,7 +31,8 @@ impl Core {
         self.disk
             .handle_topology(&patterns.kept, &topology, context.now);
         let before = context.mesh.live().clone();
-        context.mesh.handle_topology(&topology, context.now);
+        self.absences
+            .handle_topology(&mut context.mesh, &topology, context.now);
         let live: &HashSet<Instance> = context.mesh.live();
         // With a node of an earlier version, new messages are not kept.
         patterns.router.handle_keeping(context.mesh.all_keep());

@@ -22,6 +22,9 @@ impl Core {
                             .queues
                             .handle_grouped(messages, self.context.now);
                     }
+                    if let Output::Restoring { missing, .. } = &output {
+                        self.take_not_returned(missing);
+                    }
                     return Some(output);
                 }
             }

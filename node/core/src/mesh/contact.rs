@@ -23,12 +23,6 @@ const STALLED_AFTER: Time = Time::from_millis(1400);
 /// On a lossy link, the backlog of a stall can take as long as the stall did, up to this time.
 const MAX_CATCH_UP: Time = Time::from_secs(15);
 
-/// The copies of a dead node have new replicas within this time after the report of its death.
-const REPAIR: Time = Time::from_secs(3);
-
-/// A node that is reported dead and stays silent for this long counts as lost for good.
-const LOST_AFTER: Time = Time::from_secs(600);
-
 #[derive(Clone, Debug)]
 pub(super) struct Contact {
     /// Its version of the link protocol, or 0 if that is not known.
@@ -43,9 +37,6 @@ pub(super) struct Contact {
     dialing_since: Option<Time>,
     /// When its last bytes arrived.
     heard_at: Option<Time>,
-    dead_since: Option<Time>,
-    /// A node that could have its replicas died with it, and has restarted without them.
-    pub(super) has_last_copies: bool,
     /// When the last cut ended.
     returned_at: Option<Time>,
     /// When the last bytes arrived on the link that it dials, and the end and the length of
@@ -66,8 +57,6 @@ impl Contact {
             down_since: Some(now),
             dialing_since: Some(now),
             heard_at: None,
-            dead_since: None,
-            has_last_copies: false,
             returned_at: None,
             received_at: None,
             stall: None,
@@ -107,27 +96,14 @@ impl Contact {
             .filter(|end| now < *end + DOUBT)
     }
 
-    /// Whether it is reported dead, but may be running with its copies.
-    pub(super) fn may_return(&self, now: Time) -> bool {
-        self.state.is_cut_off() && self.dead_since.is_some_and(|at| now < at + LOST_AFTER)
-    }
-
-    /// Whether both are reported dead, and neither could replace the copies of the other.
-    pub(super) fn died_with(&self, other: &Self) -> bool {
-        let is_soon = |one: &Self, other: &Self| {
-            let repaired_at = other.dead_since.map(|at| at + REPAIR);
-            repaired_at.is_some_and(|at| one.heard_at.is_some_and(|heard| heard < at))
-        };
-        is_soon(self, other) && is_soon(other, self)
+    pub(super) fn heard_at(&self) -> Option<Time> {
+        self.heard_at
     }
 
     /// Notes what gossip reports. Returns whether an answer has changed, as the next methods do.
     pub(super) fn set_standing(&mut self, standing: Standing, now: Time) -> bool {
         let state = self.state.with_standing(standing);
-        let is_dead = !state.is_awaited();
-        self.has_last_copies &= is_dead;
-        let since = is_dead.then(|| self.dead_since.unwrap_or(now));
-        self.change(now, |it| (it.state, it.dead_since) = (state, since))
+        self.change(now, |it| it.state = state)
     }
 
     pub(super) fn handle(&mut self, event: LinkEvent, now: Time) -> bool {
@@ -154,7 +130,7 @@ impl Contact {
 
     /// This node did not run for this long, which is not the peer's fault.
     pub(super) fn excuse(&mut self, paused: Time, now: Time) {
-        if self.dead_since.is_some() {
+        if !self.state.is_awaited() {
             return;
         }
         let times = [

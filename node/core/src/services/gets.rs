@@ -3,13 +3,17 @@
 //! A DEALER socket gets one message for each, as fast as it reads, and then the end. A REQ socket
 //! gets a single reply, so this is a page, from which it can continue.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
+use zmesh_partition::Partition;
 use zmesh_zmtp::frames::{WIDEST, frames, last_frame, message};
 
 use super::context::Context;
 use super::reply::{Form, Reply};
+use crate::command::PARTIAL;
 use crate::memory::compact;
-use crate::mesh::{ClientId, Instance, Time};
+use crate::mesh::{ClientId, Coverage, Instance, Time};
 use crate::output::{Inner, Output};
 use crate::pubsub::{Orders, READ_TICK, Reader, for_each_message};
 use crate::values::NOT_KEPT;
@@ -23,8 +27,8 @@ const TIMEOUT: Time = Time::from_secs(5);
 /// Why a get fails.
 const LATE: &str = "some values have not arrived within 5 s, because a node has died or does not \
                     answer: ask again";
-const CUT_OFF: &str = "several nodes are cut off, and may have both copies of some values: restore \
-                       the network or restart them. After ten minutes, these values count as lost";
+const MISSING: &str = "some values may be missing, because their nodes are down or cut off: bring \
+                       them back, run `zmesh accept-loss`, or wait for up to ten minutes";
 
 /// How many gets of all clients can be open: each can have a page of every node on its way.
 const MOST_OPEN: usize = 1000;
@@ -43,6 +47,8 @@ pub(super) struct Get {
     pub(super) prefix: Bytes,
     /// The partitions to read: all, or those that earlier pages did not contain.
     pub(super) partitions: PartitionSet,
+    /// Whether an earlier page may have lacked values.
+    is_partial: bool,
 }
 
 /// A get that is not finished.
@@ -58,6 +64,8 @@ struct Open {
     /// The messages for a REQ socket, and their bytes.
     page: Vec<Bytes>,
     page_bytes: usize,
+    /// Whether values may be missing, so that it must end with an error.
+    is_partial: bool,
 }
 
 /// All gets of this node's clients.
@@ -67,6 +75,8 @@ pub(super) struct Gets {
     /// How many requests for pages were sent.
     asked: u64,
     next_tick: Option<Time>,
+    /// The partitions of each owner in this node's view, once a get has needed them.
+    owners: BTreeMap<Instance, PartitionSet>,
     /// The node is disconnecting its clients, and refuses new gets.
     pub(super) is_withdrawn: bool,
     /// The rules that say which topics have kept messages.
@@ -108,6 +118,9 @@ impl Open {
 
     /// Ends it with the messages that were found.
     fn finish(self, context: &mut Context) {
+        if self.is_partial && self.page.is_empty() {
+            return context.write_error(self.client, &self.reply, Code::Timeout, MISSING, "");
+        }
         let mut head = self.reply.envelope();
         let count = self.count.to_string();
         if !self.is_paged() {
@@ -115,10 +128,11 @@ impl Open {
             context.push(self.client, &head, &last_frame(count.as_bytes()));
             return;
         }
-        let next = match self.reader.pending.is_empty() {
+        let mut next = match self.reader.pending.is_empty() {
             true => Vec::new(),
             false => self.reader.pending.to_bytes(),
         };
+        next.extend(self.is_partial.then_some(PARTIAL));
         head.extend([b"$zmesh.values", &next[..]].map(Into::into));
         context.push(self.client, &head, &page_body(&count, &self.page));
     }
@@ -157,6 +171,7 @@ impl Gets {
             count: 0,
             page: Vec::new(),
             page_bytes: 0,
+            is_partial: get.is_partial,
         });
         self.next_tick.get_or_insert(context.now + READ_TICK);
         self.advance(context, self.open.len() - 1);
@@ -166,6 +181,8 @@ impl Gets {
         let of_client = self.open.iter().filter(|it| it.client == client);
         if !self.orders.may_keep(&get.prefix) {
             Some((Code::BadRequest, NOT_KEPT))
+        } else if get.is_partial && get.partitions.is_empty() {
+            Some((Code::Timeout, MISSING))
         } else if self.is_withdrawn {
             Some((Code::Busy, "this node is about to stop: ask another one"))
         } else if of_client.count() >= MOST_OF_CLIENT {
@@ -211,12 +228,19 @@ impl Gets {
         let Some(at) = open.position(|it| it.reader.has_asked_for(from, page)) else {
             return;
         };
-        if page.is_refusal() {
-            // Other owners may not know this, and have sent less than they should.
-            return self.fail(context, at, CUT_OFF);
+        self.open[at].is_partial |=
+            page.is_warning() || context.mesh.coverage() == Coverage::Partial;
+        if page.is_warning() {
+            if context.mesh.is_before_13(from) {
+                // It sends no values after its warning.
+                self.fail(context, at, MISSING);
+            }
+            return;
         }
+        let mut doubted = self.foreign(context, from, page);
+        doubted.extend(stale.iter());
         let open = &mut self.open[at];
-        let read = open.reader.take(from, page, stale, context.now);
+        let read = open.reader.take(from, page, &doubted, context.now);
         if !read.is_empty() {
             open.until = context.now + TIMEOUT;
         }
@@ -226,6 +250,25 @@ impl Gets {
             true => self.end(context, at).finish(context),
             false => self.advance(context, at),
         }
+    }
+
+    /// The partitions of a page that have another owner in this node's view. A node that has only
+    /// just met the mesh answers for all partitions, without having their values.
+    fn foreign(&mut self, context: &Context, from: Instance, page: &Page) -> PartitionSet {
+        if self.owners.is_empty() {
+            for partition in Partition::all() {
+                let owner = context.mesh.live_owner_of(partition);
+                self.owners
+                    .entry(owner)
+                    .or_default()
+                    .insert(partition.get());
+            }
+        }
+        let mut foreign = page.partitions.clone();
+        if let Some(owned) = self.owners.get(&from) {
+            foreign.subtract(owned);
+        }
+        foreign
     }
 
     fn fail(&mut self, context: &mut Context, at: usize, text: &str) {
@@ -251,6 +294,7 @@ impl Gets {
     /// The members or the ring have changed. Asks the new owners at once for what the former ones
     /// did not send.
     pub(super) fn handle_topology(&mut self, context: &mut Context) {
+        self.owners.clear();
         let live = context
             .mesh
             .live()
@@ -295,7 +339,12 @@ impl Gets {
 impl Get {
     /// A get with this reply. Errors name the prefix, because a DEALER socket can have several
     /// gets.
-    pub(super) fn new(mut reply: Reply, prefix: Bytes, partitions: PartitionSet) -> Self {
+    pub(super) fn new(
+        mut reply: Reply,
+        prefix: Bytes,
+        partitions: PartitionSet,
+        is_partial: bool,
+    ) -> Self {
         if !reply.delimiter {
             reply.form = Form::Named(prefix.clone());
         }
@@ -303,6 +352,7 @@ impl Get {
             reply,
             prefix,
             partitions,
+            is_partial,
         }
     }
 }

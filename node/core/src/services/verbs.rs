@@ -216,9 +216,11 @@ fn plain(message: &Parts<'_>, mut reply: Reply, sender: Sender) -> Result<Verb, 
             })
         }
         Ok(Command::FailRequest { id, reason }) => Ok(Verb::Fail { id, reason }),
-        Ok(Command::Get { prefix, partitions }) => {
-            Ok(Verb::Get(Get::new(reply, prefix, partitions)))
-        }
+        Ok(Command::Get {
+            prefix,
+            partitions,
+            is_partial,
+        }) => Ok(Verb::Get(Get::new(reply, prefix, partitions, is_partial))),
         Ok(Command::Serve { service, credit }) => Ok(Verb::Serve { service, credit }),
         Ok(Command::Unserve { service }) => Ok(Verb::Unserve { service }),
         Ok(_) => {

@@ -2,7 +2,7 @@
 
 use super::offers::GRACE;
 use super::{Kept, claims, older, parked};
-use crate::mesh::{Instance, Time};
+use crate::mesh::{Coverage, Instance, Time};
 use crate::output::Inner;
 use crate::wire::PartitionSet;
 use crate::wire::values::{KEPT, Message, Part, Stamped, State};
@@ -58,6 +58,8 @@ impl Kept {
                 let syncs = owner.syncs_mut();
                 syncs.handle_replica_synced(context, copies, from, request);
             }
+            // A parked copy may be all that is left of a topic.
+            Message::AskFinished(_) if context.mesh.coverage() == Coverage::Partial => {}
             Message::AskFinished(partitions) => {
                 let readable = partitions.and(&copies.ownership().readable(context));
                 parked::tell_finished(context, copies.values(), from, &readable);

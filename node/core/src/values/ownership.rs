@@ -42,7 +42,7 @@ impl Ownership {
     /// have newer ones, or the only ones.
     pub(super) fn readable(&self, context: &Context) -> PartitionSet {
         let (mesh, now) = (&context.mesh, context.now);
-        if mesh.was_isolated(now) || mesh.lacks_copies(now) {
+        if mesh.expects_copies(now) {
             return PartitionSet::default();
         }
         let mut readable = self.owned.clone();

@@ -10,7 +10,7 @@ use zmesh_zmtp::intake::freeze_tight;
 use super::context::Context;
 use super::copies::Copies;
 use super::log::Log;
-use crate::mesh::{Instance, Time};
+use crate::mesh::{Coverage, Instance, Time};
 use crate::output::Inner;
 use crate::wire::values::{FIRST_GET, Fetch, KEPT, Page, is_refresh};
 use crate::wire::{Batch, Header, PartitionSet};
@@ -65,21 +65,25 @@ impl Fetches {
         from: Instance,
         fetch: &Fetch,
     ) {
-        // A get must be complete or fail. A subscriber gets the missing values later.
-        if fetch.id >= FIRST_GET && context.mesh.lacks_copies(context.now) {
-            let refusal = Box::new(Page::refusal(context.me, fetch.id));
-            return context.output(Inner::Page(from, refusal));
-        }
         let mut wanted = fetch.partitions.and(copies.ownership().owned());
         wanted.subtract(copies.ownership().withheld());
         let mut others = fetch.partitions.clone();
         others.subtract(&wanted);
         let may_get_others = context.may_get(&others);
+        let is_get = fetch.id >= FIRST_GET;
+        let is_unsure = match is_get {
+            true => context.mesh.expects_copies(context.now),
+            false => context.mesh.was_isolated(context.now),
+        };
         // An empty page would make the reader ask again and again.
-        let is_unsure = context.mesh.was_isolated(context.now);
         let waits = wanted.is_empty() && may_get_others || is_unsure;
         if waits && self.waiting.len() < MOST_WAITING {
             return self.waiting.push((from, fetch.clone()));
+        }
+        // A get must be complete or fail. A subscriber gets the missing values later.
+        if is_get && context.mesh.coverage() == Coverage::Partial {
+            let warning = Box::new(Page::warning(context.me, fetch.id));
+            context.output(Inner::Page(from, warning));
         }
         if is_unsure {
             wanted = PartitionSet::default();

@@ -126,6 +126,8 @@ pub enum Message {
     },
     /// Goes before each [`Message::Disk`].
     DiskNews(Box<DiskNews>),
+    /// The members whose data may be missing, each with the milliseconds until it counts as lost.
+    Absent(Vec<(String, u64)>),
 }
 
 /// What link version 13 adds to [`DiskStatus`].

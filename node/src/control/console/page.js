@@ -160,6 +160,8 @@ export class Page {
     const link = (text, target) => [{ text, href: target }];
     const paused = nodes.reduce((sum, it) => sum + (it.overview?.publishers_throttled ?? 0), 0);
     const facts = [[true, "members", `${alive} ${alive === 1 ? "member" : "members"} alive`]];
+    const missing = [...new Set(nodes.flatMap((node) => node.overview?.missing ?? []))];
+    if (missing.length) facts.push([false, "missing", `data may be missing without ${some(missing)}`]);
     if (suspect.length) facts.push([false, "suspect", ["suspected: ", ...linked("node", suspect, 5)]]);
     if (dead.length) facts.push([false, "dead", link(`dead: ${some(dead)}`, "#events-title")]);
     if (silent.length) facts.push([false, "silent", ["no response from: ", ...linked("node", silent, 5)]]);

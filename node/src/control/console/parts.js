@@ -5,10 +5,12 @@ import { make, setText } from "./draw.js";
 /// A path of the API with its query.
 export const api = (path, query = {}) => `/api/v1/${path}?${new URLSearchParams(query)}`;
 
-/// Sends a request. Throws the node's reason if it fails.
+/// Sends a request. Throws the node's reason if it fails. An answer with `missing` has only a part
+/// of the data.
 export async function call(path, options) {
   const response = await fetch(path, options);
-  if (!response.ok) throw new Error((await response.text()).trim() || `status ${response.status}`);
+  const isPartial = response.status === 503 && response.headers.get("content-type") === "application/json";
+  if (!response.ok && !isPartial) throw new Error((await response.text()).trim() || `status ${response.status}`);
   return response.json();
 }
 

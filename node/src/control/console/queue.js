@@ -71,8 +71,10 @@ export class QueuePage {
     return button(text, async () => {
       if (question && !confirm(question)) return;
       await this.outcome.report(async () => {
-        const { tasks } = await call(api(path, { queue: this.name, ...query }), { method });
-        return `${done} ${plural(tasks, "task", "tasks")}`;
+        const { tasks, missing } = await call(api(path, { queue: this.name, ...query }), { method });
+        const result = `${done} ${plural(tasks, "task", "tasks")}`;
+        if (missing) throw new Error(`${result}, but more may be at ${missing.join(", ")}`);
+        return result;
       });
       this.refresh();
     });
@@ -84,12 +86,14 @@ export class QueuePage {
     return Promise.all(paths.map((path) => call(path)));
   }
 
-  show([{ queues }, dead, waiting]) {
+  show([{ queues, silent }, dead, waiting]) {
     // While the queue moves, two owners have parts of it.
     const parts = queues.filter((it) => it.name === this.name);
     const sum = (field) => parts.reduce((all, it) => all + it[field], 0);
     const [queue] = parts;
-    terms(this.facts, !queue ? [["State", "no tasks and no workers"]] : [
+    const doubt = silent.length ? `tasks may be missing without ${silent.join(", ")}` : null;
+    terms(this.facts, !queue ? [["State", doubt ?? "no tasks and no workers"]] : [
+      ...(doubt ? [["State", doubt]] : []),
       ["Owner", parts.map((it) => it.owner).join(", ")],
       ["Replica", replica(queue)],
       ["Waiting", `${count(sum("ready"))}, and ${count(sum("delayed"))} delayed`],

@@ -6,11 +6,12 @@ use zmesh_node::report::current::{Changed, Queue};
 use super::{QueueArgs, find};
 use crate::exit::Outcome;
 use crate::http::{self, Answer};
+use crate::missing::Missing;
 use crate::output::{self, counted, printable};
 
 /// Removes the waiting tasks of a queue, or with `is_whole` the queue itself.
 pub(super) fn remove(args: &QueueArgs, name: &str, is_whole: bool) -> Result<Outcome> {
-    let Some(report) = find(&args.ask, name)? else {
+    let Some((report, _)) = find(&args.ask, name)? else {
         return Ok(Outcome::Negative);
     };
     let count = |it: &Queue| it.ready + it.delayed + u64::from(is_whole) * (it.given + it.dead);
@@ -29,10 +30,10 @@ pub(super) fn remove(args: &QueueArgs, name: &str, is_whole: bool) -> Result<Out
         return Ok(Outcome::Negative);
     }
     let answer = http::delete(args.ask.target.node(), path, &[("queue", name)])?;
-    print(args, answer, |it| {
+    let (_, outcome) = print(args, answer, |it| {
         format!("removed {}", counted(it, "task"))
     })?;
-    Ok(Outcome::Done)
+    Ok(outcome)
 }
 
 /// Removes one dead letter, or puts it back into its queue.
@@ -52,24 +53,29 @@ pub(super) fn dead_letter(
         false if !args.confirm.ask(&format!("Discard {shown}?"))? => return Ok(Outcome::Negative),
         false => (http::delete(node, "dead-task", &query)?, "is discarded"),
     };
-    let tasks = print(args, answer, |tasks| match tasks {
+    let (tasks, outcome) = print(args, answer, |tasks| match tasks {
         0 => format!("{name} has no dead letter {shown}: `zmesh queue dead` lists them"),
         _ => format!("{shown} {done}"),
     })?;
     Ok(match tasks {
         0 => Outcome::Negative,
-        _ => Outcome::Done,
+        _ => outcome,
     })
 }
 
-/// Prints an answer, and returns the number of changed tasks.
-fn print(args: &QueueArgs, answer: Answer, text: impl FnOnce(u64) -> String) -> Result<u64> {
+/// Prints an answer. Returns the number of changed tasks, and whether these were all.
+fn print(
+    args: &QueueArgs,
+    answer: Answer,
+    text: impl FnOnce(u64) -> String,
+) -> Result<(u64, Outcome)> {
     let node = args.ask.target.node();
     let body = match answer {
         Answer::Yes(body) => body,
         Answer::No(reason) => bail!("{node}: {}", printable(&reason)),
     };
     let Changed { tasks, .. } = http::read(node, &body)?;
+    let missing = Missing::of(&body);
     output::print(&if args.ask.json { body } else { text(tasks) })?;
-    Ok(tasks)
+    Ok((tasks, missing.report()))
 }

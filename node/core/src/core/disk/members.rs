@@ -19,8 +19,6 @@ pub(super) struct Members {
     /// Each with the running time at which it was last alive.
     remembered: BTreeMap<String, u64>,
     live: BTreeSet<String>,
-    /// Those that have not returned since the whole mesh restarted.
-    missing: Vec<String>,
 }
 
 impl Members {
@@ -33,7 +31,6 @@ impl Members {
         Self {
             remembered,
             live: BTreeSet::new(),
-            missing: Vec::new(),
         }
     }
 
@@ -50,20 +47,8 @@ impl Members {
             return false;
         }
         self.remember(clocks);
-        self.missing.retain(|it| !live.contains(it));
         self.live = live;
         true
-    }
-
-    /// The whole mesh has restarted without these members.
-    pub(super) fn set_missing(&mut self, missing: Vec<String>) {
-        self.missing = missing;
-    }
-
-    /// The missing members that are still remembered.
-    pub(super) fn missing(&self) -> Vec<String> {
-        let is_remembered = |name: &&String| self.remembered.contains_key(*name);
-        Vec::from_iter(self.missing.iter().filter(is_remembered).cloned())
     }
 
     /// The members for a header with these clocks.

@@ -83,10 +83,6 @@ impl Storage {
         matches!(self.phase, Phase::Starting(_))
     }
 
-    pub(super) fn missing_members(&self) -> Vec<String> {
-        self.members.missing()
-    }
-
     pub(super) fn failing_since(&self) -> Option<Time> {
         match (&self.shortage, &self.phase) {
             (Some(shortage), _) => Some(shortage.since()),
@@ -316,7 +312,6 @@ impl Storage {
         let (tasks, topics) = (rows.tasks(), rows.topics());
         let Meeting { is_reboot, missing } = meeting;
         if is_reboot {
-            self.members.set_missing(missing.clone());
             patterns
                 .router
                 .keep_groups(self.groups.names().to_vec(), now);

@@ -214,7 +214,12 @@ impl Router {
             }
             Arrival::Part => Ok(()),
             Arrival::Whole(
-                it @ Carried::Core(Message::Rules(_) | Message::Disk(_) | Message::DiskNews(_)),
+                it @ Carried::Core(
+                    Message::Rules(_)
+                    | Message::Absent(_)
+                    | Message::Disk(_)
+                    | Message::DiskNews(_),
+                ),
             ) => {
                 return Ok(Some(it));
             }

@@ -34,9 +34,9 @@ pub struct Page {
 }
 
 impl Page {
-    /// Answers a get while both copies of some values may be out of reach. No other page has `more`
-    /// without a partition.
-    pub(crate) fn refusal(owner: Instance, id: u64) -> Self {
+    /// Precedes the answer to a get while values may be missing. No other page has `more` without a
+    /// partition.
+    pub(crate) fn warning(owner: Instance, id: u64) -> Self {
         Self {
             id,
             partitions: PartitionSet::default(),
@@ -46,7 +46,7 @@ impl Page {
         }
     }
 
-    pub(crate) fn is_refusal(&self) -> bool {
+    pub(crate) fn is_warning(&self) -> bool {
         self.more && self.partitions.is_empty()
     }
 }

@@ -198,8 +198,8 @@ fn a_get_fails_while_both_copies_of_some_values_are_cut_off() {
     (mesh.pairs().into_iter()).for_each(|(at, of)| mesh.input(at, Input::LinkHeard(Instance(of))));
     mesh.isolate();
     mesh.run(LONG);
-    assert!(get(&mut mesh, HERE).starts_with("$zmesh.error timeout several nodes are cut off"));
-    assert_eq!(mesh.nodes[&HERE].kept().readable(), Default::default());
+    assert!(get(&mut mesh, HERE).starts_with("$zmesh.error timeout some values may be missing"));
+    assert_eq!(mesh.nodes[&HERE].absences().awaited().len(), 2);
     assert_eq!(get(&mut mesh, 2), format!("$zmesh.end S. {TOPICS}"));
     // One of the two restarts, so that gossip no longer reports its old process.
     let mut topology = topology(HERE, &[HERE].into(), &[HERE].into());

@@ -1,0 +1,157 @@
+//! What clients and operators see while data may be missing, and that they see it only then.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chaos_tests::sim::faults::Absence;
+use chaos_tests::sim::network::HostId;
+use chaos_tests::sim::process::ProcessId;
+use zmesh_core::mesh::Coverage;
+
+use super::scripts::{FIRST, Mesh, NAMES};
+
+fn with_values(nodes: usize, disks: usize) -> Mesh {
+    let mut mesh = Mesh::start(nodes, disks);
+    mesh.send_to_all("$zmesh.publish", "value");
+    mesh
+}
+
+/// The number of values: as an error if a timeout follows them.
+fn get(mesh: &mut Mesh) -> Result<usize, usize> {
+    let client = mesh.command(mesh.0.ids()[0], &[b"$zmesh.get", b"v."]);
+    let mut messages = mesh.0.receive(client);
+    let end = messages.pop().unwrap();
+    if end[0] == "$zmesh.end" {
+        return Ok(messages.len());
+    }
+    assert_eq!(end[1], "timeout");
+    Err(messages.len())
+}
+
+fn start(mesh: &mut Mesh, hosts: &[u16]) {
+    for host in hosts {
+        mesh.0.start(HostId(*host), false);
+    }
+    mesh.run(15.0);
+}
+
+fn accept_loss(mesh: &mut Mesh) {
+    (mesh.0).with_data(FIRST, |data, now, _| data.core.accept_loss(now));
+}
+
+/// The last of four nodes with disks, and the number of its values.
+fn survivor() -> (Mesh, usize) {
+    let mut mesh = with_values(4, 4);
+    mesh.kill_all_but_first();
+    let found = get(&mut mesh).unwrap_err();
+    assert!((1..NAMES).contains(&found));
+    (mesh, found)
+}
+
+#[test]
+fn a_get_returns_what_there_is_and_fails_until_the_disks_are_back() {
+    let (mut mesh, _) = survivor();
+    start(&mut mesh, &[1, 2, 3]);
+    assert_eq!(get(&mut mesh), Ok(NAMES));
+    assert!(mesh.node(FIRST).core.absences().disks().is_empty());
+}
+
+#[test]
+fn ten_minutes_or_a_command_end_the_wait_and_the_disks_stay_named() {
+    for end in [accept_loss, |mesh: &mut Mesh| mesh.run(590.0)] {
+        let (mut mesh, found) = survivor();
+        end(&mut mesh);
+        assert_eq!(get(&mut mesh), Ok(found));
+        assert_eq!(mesh.node(FIRST).core.absences().disks().len(), 3);
+    }
+}
+
+#[test]
+fn a_paged_get_that_has_missed_values_fails_even_after_the_wait() {
+    let page = |mesh: &mut Mesh, next: &[u8]| -> Vec<Bytes> {
+        let client = mesh.command(FIRST, &[b"", b"$zmesh.get", b"v.", next]);
+        mesh.0.receive(client).remove(0)
+    };
+    let (mut mesh, found) = survivor();
+    let first = page(&mut mesh, b"");
+    assert_eq!(first[3], found.to_string());
+    accept_loss(&mut mesh);
+    assert_eq!(page(&mut mesh, &first[2])[2], "timeout");
+}
+
+#[test]
+fn a_later_node_learns_who_is_awaited() {
+    let (mut mesh, _) = survivor();
+    start(&mut mesh, &[1]);
+    mesh.0.leave(FIRST);
+    mesh.run(15.0);
+    assert!(get(&mut mesh).is_err());
+}
+
+#[test]
+fn a_node_that_has_not_met_its_mesh_fails_gets() {
+    for disks in [0, 3] {
+        let mut mesh = with_values(3, disks);
+        mesh.0.ids().into_iter().for_each(|it| mesh.0.kill(it));
+        start(&mut mesh, &[0]);
+        assert!(get(&mut mesh).is_err());
+        start(&mut mesh, &[1]);
+        assert_eq!(get(&mut mesh).is_err(), disks > 0);
+        start(&mut mesh, &[2]);
+        assert_eq!(get(&mut mesh), Ok(NAMES * disks / 3));
+    }
+}
+
+#[test]
+fn nodes_without_disks_are_awaited_only_if_they_may_still_run() {
+    let mut mesh = with_values(4, 0);
+    for host in [2, 3] {
+        (mesh.0).take_away(HostId(host), Absence::Cut, Duration::from_secs(20));
+    }
+    mesh.0.enter_script();
+    mesh.run(15.0);
+    assert!(get(&mut mesh).unwrap_err() > 0);
+    mesh.run(30.0);
+    assert_eq!(get(&mut mesh), Ok(NAMES));
+    mesh.kill_all_but_first();
+    assert!(get(&mut mesh).is_ok());
+}
+
+#[test]
+fn one_dead_node_and_a_rolling_restart_raise_no_doubt() {
+    let watch = |mesh: &mut Mesh| {
+        let end = mesh.0.now + Duration::from_secs(6);
+        while mesh.0.step(end) {
+            let mut nodes = mesh.0.processes.values().flat_map(|it| &it.data);
+            assert!(nodes.all(|it| it.core.mesh().coverage() == Coverage::Complete));
+        }
+    };
+    let mut mesh = with_values(4, 4);
+    mesh.0.kill(ProcessId(4));
+    for (host, id) in (0..).zip(mesh.0.ids()) {
+        mesh.0.leave(id);
+        while mesh.0.ids().contains(&id) {
+            watch(&mut mesh);
+        }
+        mesh.0.start(HostId(host), false);
+        watch(&mut mesh);
+    }
+    assert_eq!(get(&mut mesh), Ok(NAMES));
+}
+
+#[test]
+fn nodes_that_stop_together_report_their_values_unless_they_have_disks() {
+    for disks in [0, 3] {
+        let mut mesh = with_values(3, disks);
+        mesh.0.ids().into_iter().for_each(|it| _ = mesh.0.leave(it));
+        let (end, mut reported) = (mesh.0.now + Duration::from_secs(40), BTreeMap::new());
+        while mesh.0.step(end) {
+            for id in mesh.0.ids() {
+                reported.insert(id, mesh.node(id).core.kept().topics_abandoned());
+            }
+        }
+        let reported: usize = reported.values().sum();
+        assert_eq!(reported.min(NAMES), NAMES * usize::from(disks == 0));
+    }
+}

@@ -1,0 +1,265 @@
+//! The one place that knows whether tasks or values may be missing: because two nodes are away that
+//! can have both copies, or because this node has not met its mesh.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use zmesh_gossip::{Member, Standby};
+
+use super::placement::Site;
+use super::{DOUBT, Instance, Mesh, Standing, Time, Topology};
+
+/// The copies of a dead node have new replicas within this time after the report of its death.
+const REPAIR: Time = Time::from_secs(3);
+
+/// The data of a member that stays away for this long counts as lost.
+const LOST_AFTER: Time = Time::from_secs(600);
+
+/// An absent disk is named for this long, or for as long as gossip reports its node as dead.
+const NAMED_FOR: Time = Time::from_secs(3600);
+
+const REVIEW_EVERY: Time = Time::from_millis(100);
+
+/// The limit of members that this node has only heard of, and of processes that gossip has dropped.
+const MAX_REMEMBERED: usize = 1024;
+
+/// Whether the live nodes have all data that still exists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Coverage {
+    /// They do.
+    Complete,
+    /// The absent members have just returned. Readers wait until their copies reach the owners.
+    Merging,
+    /// Some data may be missing. Readers get what there is, and then an error.
+    Partial,
+}
+
+/// The members that are away, and may have the last copy of something.
+///
+/// Invariant: the coverage of the mesh is partial exactly while a member is awaited, and none is
+/// awaited for more than ten minutes.
+#[derive(Debug, Default)]
+pub struct Absences {
+    /// The processes that this node has seen alive, unless they have left.
+    processes: BTreeMap<Instance, Process>,
+    /// Members that only this node's disk or a peer has named.
+    unmet: BTreeMap<String, Unmet>,
+    /// The silent seeds of a node that has met nobody, and until when it waits for them.
+    seeds: Option<(Vec<String>, Time)>,
+    own_name: String,
+    /// The results of the last review.
+    awaited: BTreeMap<String, Time>,
+    disks: BTreeSet<String>,
+    merges_until: Time,
+    review_at: Time,
+}
+
+#[derive(Debug, Default)]
+struct Process {
+    name: String,
+    site: Option<Arc<Site>>,
+    has_disk: bool,
+    /// It has merged its disk, and joined.
+    has_joined: bool,
+    is_leaving: bool,
+    heard_at: Option<Time>,
+    /// When it was reported dead, or replaced.
+    gone_at: Option<Time>,
+    /// A later process of its node has joined.
+    is_succeeded: bool,
+    /// An operator has accepted the loss of its data.
+    is_given_up: bool,
+}
+
+#[derive(Debug)]
+struct Unmet {
+    awaited_until: Time,
+    named_until: Time,
+}
+
+impl Absences {
+    /// The members whose data may be missing, each with the time at which it counts as lost. A node
+    /// that has met nobody names its seeds.
+    pub fn awaited(&self) -> &BTreeMap<String, Time> {
+        &self.awaited
+    }
+
+    /// The absent members whose disks may have last copies, also if they are no longer awaited.
+    pub fn disks(&self) -> &BTreeSet<String> {
+        &self.disks
+    }
+
+    /// Passes a view to the mesh, which forgets the processes that are replaced.
+    pub(crate) fn handle_topology(&mut self, mesh: &mut Mesh, topology: &Topology, now: Time) {
+        self.observe(mesh, now);
+        mesh.handle_topology(topology, now);
+        if let Ok(own) = Member::decode(&topology.record) {
+            self.own_name = own.name;
+        }
+        for peer in &topology.peers {
+            let process = self.processes.entry(peer.instance).or_default();
+            process.name = format!("{:016x}", peer.instance.0);
+            if let Ok(member) = Member::decode(&peer.record) {
+                let is_reserve = member
+                    .standby()
+                    .is_some_and(|it| it != Standby::Unreachable);
+                process.has_joined |= member.in_view() || is_reserve;
+                (process.name, process.is_leaving) = (member.name, member.leaving);
+            }
+        }
+        let live = self.processes.iter().filter(|it| mesh.is_live(*it.0));
+        let joined = live.filter(|it| it.1.has_joined);
+        let joined = BTreeMap::from_iter(joined.map(|(node, it)| (it.name.clone(), *node)));
+        self.unmet.retain(|name, _| !joined.contains_key(name));
+        for (node, it) in &mut self.processes {
+            it.is_succeeded |= joined.get(&it.name).is_some_and(|it| it != node);
+        }
+        if !topology.peers.is_empty() {
+            // Its claims bring the copies of the others, so readers need not wait.
+            let (seeds, _) = self.seeds.replace(Default::default()).unwrap_or_default();
+            self.awaited.retain(|name, _| !seeds.contains(name));
+        }
+        self.review(mesh, now);
+    }
+
+    /// None of these seeds has answered.
+    pub(crate) fn note_silent_seeds(&mut self, seeds: &[String], now: Time) {
+        let (names, _) = self.seeds.get_or_insert((Vec::new(), now + LOST_AFTER));
+        *names = seeds.to_vec();
+    }
+
+    /// The whole mesh has restarted without these members. One is enough: it may have run alone.
+    pub(crate) fn note_not_returned(&mut self, names: &[String], now: Time) {
+        for name in names {
+            let (awaited_until, named_until) = (now + LOST_AFTER, now + NAMED_FOR);
+            self.unmet.insert(
+                name.clone(),
+                Unmet {
+                    awaited_until,
+                    named_until,
+                },
+            );
+        }
+    }
+
+    /// A peer awaits a member for this long. That counts only if this node cannot judge it itself.
+    pub(crate) fn note_awaited(&mut self, name: String, time: Time, now: Time) {
+        let mut met = self
+            .processes
+            .values()
+            .filter(|it| it.has_joined && it.heard_at.is_some());
+        let is_known = name == self.own_name || met.any(|it| it.name == name);
+        if !is_known && self.unmet.len() < MAX_REMEMBERED {
+            let (awaited_until, named_until) = (now + time.min(LOST_AFTER), now);
+            self.unmet.entry(name).or_insert(Unmet {
+                awaited_until,
+                named_until,
+            });
+        }
+    }
+
+    /// Stops waiting for the members that are away now.
+    pub(crate) fn give_up(&mut self) {
+        self.processes
+            .values_mut()
+            .for_each(|it| it.is_given_up = it.gone_at.is_some());
+        self.unmet
+            .values_mut()
+            .for_each(|it| it.awaited_until = Time::ZERO);
+        self.seeds = Some(Default::default());
+        self.awaited.clear();
+    }
+
+    pub(crate) fn handle_timeout(&mut self, mesh: &mut Mesh, now: Time) {
+        if now >= self.review_at {
+            self.review(mesh, now);
+        }
+    }
+
+    /// Finds the awaited members, and sets the coverage of the mesh.
+    pub(crate) fn review(&mut self, mesh: &mut Mesh, now: Time) {
+        self.observe(mesh, now);
+        self.forget(mesh, now);
+        let (mut awaited, mut disks) = (BTreeMap::new(), BTreeSet::new());
+        if let Some((seeds, until)) = &self.seeds {
+            awaited.extend(seeds.iter().map(|it| (it.clone(), *until)));
+        }
+        for (name, it) in &self.unmet {
+            awaited.insert(name.clone(), it.awaited_until);
+            disks.extend((now < it.named_until).then(|| name.clone()));
+        }
+        for it in self.with_last_copies(mesh) {
+            if let Some(at) = it.gone_at.filter(|_| !it.is_given_up) {
+                let until = awaited.entry(it.name.clone()).or_default();
+                *until = (at + LOST_AFTER).max(*until);
+            }
+            disks.extend(it.has_disk.then(|| it.name.clone()));
+        }
+        awaited.retain(|_, until| now < *until);
+        if awaited.is_empty() && self.awaited.values().any(|until| now < *until) {
+            self.merges_until = now + DOUBT;
+        }
+        let coverage = match awaited.is_empty() {
+            false => Coverage::Partial,
+            true if now < self.merges_until => Coverage::Merging,
+            true => Coverage::Complete,
+        };
+        mesh.is_changed |= std::mem::replace(&mut mesh.coverage, coverage) != coverage;
+        (self.awaited, self.disks, self.review_at) = (awaited, disks, now + REVIEW_EVERY);
+    }
+
+    /// The processes that went together with one that can have their replicas, and whose copies
+    /// still exist: on a disk, or in the memory of a node that is only cut off.
+    fn with_last_copies(&self, mesh: &Mesh) -> Vec<&Process> {
+        let gone = Vec::from_iter(self.processes.iter().filter(|it| it.1.gone_at.is_some()));
+        let has_last_copies = |node: Instance, one: &Process| {
+            let may_return = one.has_disk && !one.is_succeeded || mesh.is_cut_off_from(node);
+            let mut others = gone
+                .iter()
+                .filter(|it| *it.0 != node && one.went_with(it.1));
+            may_return && others.any(|(_, other)| mesh.sites.may_share(&one.site, &other.site))
+        };
+        let found = gone.iter().filter(|it| has_last_copies(*it.0, it.1));
+        found.map(|it| it.1).collect()
+    }
+
+    fn observe(&mut self, mesh: &Mesh, now: Time) {
+        for (node, it) in &mut self.processes {
+            if let Some(contact) = mesh.contacts.get(node) {
+                it.site = contact.site.clone().or(it.site.take());
+                it.heard_at = contact.heard_at().or(it.heard_at);
+                it.has_disk |= contact.has_disk;
+            }
+            it.gone_at = (!mesh.is_live(*node)).then(|| it.gone_at.unwrap_or(now));
+            it.is_given_up &= it.gone_at.is_some();
+        }
+    }
+
+    fn forget(&mut self, mesh: &Mesh, now: Time) {
+        let is_full = self.processes.len() > mesh.standings.len() + MAX_REMEMBERED;
+        let memory = if is_full { REPAIR } else { NAMED_FOR };
+        self.processes
+            .retain(|node, it| match mesh.state_of(*node).standing() {
+                Standing::Left => false,
+                // After a quick restart, no view may have shown that it had left.
+                Standing::Unknown => {
+                    !it.is_leaving && it.gone_at.is_some_and(|at| now < at + memory)
+                }
+                _ => true,
+            });
+        self.unmet
+            .retain(|_, it| now < it.awaited_until.max(it.named_until));
+    }
+}
+
+impl Process {
+    /// Whether both are gone, and neither could replace the copies of the other. Two processes of
+    /// one node have the same copies.
+    fn went_with(&self, other: &Self) -> bool {
+        let is_soon = |one: &Self, other: &Self| {
+            let times = one.heard_at.zip(other.gone_at);
+            times.is_some_and(|(heard_at, gone_at)| heard_at < gone_at + REPAIR)
+        };
+        is_soon(self, other) && is_soon(other, self) && self.name != other.name
+    }
+}

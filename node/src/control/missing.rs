@@ -1,0 +1,93 @@
+//! Marks the answers about tasks and values while some may be missing, and lets an operator accept
+//! their loss.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use axum::Json;
+use axum::extract::{Request, State};
+use axum::http::{Method, StatusCode};
+use axum::middleware::Next;
+use axum::response::IntoResponse;
+use serde_json::{Map, Value};
+use zmesh_core::core::Core;
+use zmesh_core::mesh::Coverage;
+use zmesh_core::pubsub::READ_TICK;
+
+use super::Shared;
+use super::api::{Answer, Asked, Stopping};
+use super::backup::MAX_BYTES;
+use super::elsewhere::ask_all;
+use crate::driver::Hub;
+use crate::report::current as report;
+
+/// How long a request waits for the copies of members that have just returned.
+const MERGE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The members whose data may be missing.
+pub(super) fn awaited(core: &Core) -> Vec<String> {
+    core.absences().awaited().keys().cloned().collect()
+}
+
+/// Turns a success into status 503 with the same JSON and the field `missing`, if members were
+/// awaited at its start or its end.
+pub(super) async fn mark_partial(State(shared): Asked, request: Request, next: Next) -> Answer {
+    let start = Instant::now();
+    let ask = |hub: &Hub| hub.read(|core| (core.mesh().coverage(), awaited(core)));
+    let before = loop {
+        let (coverage, names) = shared.data.ask(ask).await.ok_or(Stopping)?;
+        if coverage != Coverage::Merging || start.elapsed() >= MERGE_TIMEOUT {
+            break names;
+        }
+        tokio::time::sleep(READ_TICK).await;
+    };
+    let response = next.run(request).await;
+    let (_, after) = shared.data.ask(ask).await.ok_or(Stopping)?;
+    let missing = BTreeSet::from_iter(before.into_iter().chain(after));
+    if missing.is_empty() || response.status() != StatusCode::OK {
+        return Ok(response);
+    }
+    let body = axum::body::to_bytes(response.into_body(), MAX_BYTES).await;
+    let json = serde_json::from_slice::<Map<String, Value>>(&body.unwrap_or_default());
+    let mut json = json.unwrap_or_default();
+    if let Some(Value::Array(silent)) = json.get_mut("silent") {
+        silent.retain(|it| it.as_str().is_none_or(|it| !missing.contains(it)));
+        silent.extend(missing.iter().cloned().map(Value::from));
+    }
+    json.insert("missing".into(), missing.into_iter().collect());
+    Ok((StatusCode::SERVICE_UNAVAILABLE, Json(json)).into_response())
+}
+
+/// Makes all nodes stop waiting for absent members.
+pub(super) async fn accept_loss(State(shared): Asked) -> Answer {
+    let path = "/api/v1/accept-loss-here".into();
+    let others = ask_all::<report::AcceptedLoss>(shared.others(), Method::POST, path);
+    let (own, others) = tokio::join!(accept_at(&shared), others);
+    let mut all = own?;
+    for (name, answer) in others {
+        match answer {
+            Ok(answer) => all.members.extend(answer.members),
+            Err(_) => all.silent.push(name),
+        }
+    }
+    all.members.sort_unstable();
+    all.members.dedup();
+    Ok(Json(all).into_response())
+}
+
+pub(super) async fn accept_loss_here(State(shared): Asked) -> Answer {
+    Ok(Json(accept_at(&shared).await?).into_response())
+}
+
+async fn accept_at(shared: &Shared) -> Result<report::AcceptedLoss, Stopping> {
+    let accept = |hub: &Hub| hub.input(|core, now| core.accept_loss(now));
+    let (members, silent) = (shared.data.ask(accept).await.ok_or(Stopping)?, Vec::new());
+    if !members.is_empty() {
+        let members = members.join(", ");
+        tracing::warn!(
+            members,
+            "an operator has accepted the loss of absent members' data"
+        );
+    }
+    Ok(report::AcceptedLoss { members, silent })
+}
