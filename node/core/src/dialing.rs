@@ -108,8 +108,9 @@ impl Dialing {
             }
             true
         });
-        self.due_at = now;
-        self.handle_timeout(now);
+        for peer in Vec::from_iter(self.peers()) {
+            self.change(peer, now, |_, _| {});
+        }
     }
 
     /// The peer's first bytes have arrived.

@@ -195,8 +195,10 @@ impl Dial {
             self.refusal.note_end_of_link(failure);
             self.pause = FIRST_PAUSE;
             self.back_off(now);
-            if matches!(self.phase, Phase::Searching(_)) {
-                self.end_search(outputs);
+            if let Phase::Searching(search) = &mut self.phase {
+                search.renew(now);
+                // A new attempt is faster than one that waits to repeat its first packet.
+                outputs.close(self.racing.extract_if(.., |it| it.route() == Route::Direct));
             }
         } else if self.chosen() == Some(attempt) {
             (self.phase, self.tries_plain) = (Phase::Resting, !self.tries_plain);
@@ -263,18 +265,25 @@ impl Dial {
             return;
         };
         relays.proven = self.preferred.or(relays.proven);
-        let (round, has_asked) = (
-            search.take_round(self.state, relays, now),
-            search.has_asked(),
-        );
-        for relay in round {
+        for relay in search.take_round(self.state, relays, now) {
             self.race(Route::Through(relay), outputs);
         }
-        let is_asked = |relay: &Instance| self.is_racing(Route::Through(*relay));
-        if self.refusal.counts() && has_asked && !(relays.usable)().iter().any(is_asked) {
+        if self.refusal.counts() && self.has_no_relay(&(relays.usable)()) {
             self.refusal.note_reported();
             outputs.push(Output::Gone(self.peer));
         }
+    }
+
+    /// One round is enough if gossip doubts the peer, too. Otherwise all members must have failed.
+    /// Before the first link, theirs may just not be up yet.
+    fn has_no_relay(&self, usable: &[Instance]) -> bool {
+        let Phase::Searching(search) = &self.phase else {
+            return false;
+        };
+        let is_complete = self.refusal.had_link() && search.has_asked_all(usable);
+        search.has_asked()
+            && (is_complete || self.state != State::Alive)
+            && !usable.iter().any(|it| self.is_racing(Route::Through(*it)))
     }
 
     fn search_at(&self) -> Time {

@@ -7,6 +7,7 @@ use super::attempts::{Failure, Route};
 /// Invariant: only a refusal on the direct route ever counts.
 #[derive(Debug, Default)]
 pub(super) struct Refusal {
+    had_link: bool,
     /// The direct route has failed while the process ran, so it proves nothing by itself.
     was_relayed: bool,
     /// The last link was closed. That to a paused process falls silent instead.
@@ -19,9 +20,14 @@ pub(super) struct Refusal {
 impl Refusal {
     pub(super) fn after_link(route: Route) -> Self {
         Self {
+            had_link: true,
             was_relayed: route != Route::Direct,
             ..Self::default()
         }
+    }
+
+    pub(super) fn had_link(&self) -> bool {
+        self.had_link
     }
 
     pub(super) fn was_relayed(&self) -> bool {

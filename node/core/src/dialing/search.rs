@@ -49,6 +49,16 @@ impl Search {
         self.rounds > 0
     }
 
+    pub(super) fn has_asked_all(&self, usable: &[Instance]) -> bool {
+        self.asked >= usable.len()
+    }
+
+    /// The link has ended, so earlier answers are outdated. The turn continues where it was.
+    pub(super) fn renew(&mut self, now: Time) {
+        self.rounds = 0;
+        self.hurry(now);
+    }
+
     pub(super) fn end_head_start(&mut self, now: Time) {
         if !self.has_asked() {
             self.next_at = now;
