@@ -158,12 +158,12 @@ groups:
           description: "It has no link to{{ range printf `zmesh_link_up{cluster='%s',node='%s'} == 0` $labels.cluster $labels.node | query | sortByLabel `peer` }} {{ .Labels.peer }}{{ end }}, although gossip reports every one of them as alive. Messages for a node without a link are dropped after 20 s. `zmesh doctor` tests the addresses."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshlinkdown'
       - alert: ZmeshLinkRelayed
-        expr: count by (cluster, node) (zmesh_link_relayed)
+        expr: sum by (cluster, node) (zmesh_link_relayed) > 0
         for: 2m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.node }}: links relayed for 2 minutes: {{ $value }}"
-          description: "It cannot reach{{ range printf `zmesh_link_relayed{cluster='%s',node='%s'}` $labels.cluster $labels.node | query | sortByLabel `peer` }} {{ .Labels.peer }}{{ end }} directly. Nothing is lost, but the relay carries the traffic. `zmesh doctor` tests the addresses."
+          description: "It cannot reach{{ range printf `zmesh_link_relayed{cluster='%s',node='%s'} == 1` $labels.cluster $labels.node | query | sortByLabel `peer` }} {{ .Labels.peer }}{{ end }} directly. Nothing is lost, but the relay carries the traffic. `zmesh doctor` tests the addresses."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshlinkrelayed'
       # The program behind an endpoint may take a while to restart.
       - alert: ZmeshEndpointDown

@@ -99,10 +99,10 @@ tests:
       - { eval_time: 5m, alertname: ZmeshNodeLost, exp_alerts: [] }
 
   - interval: 15s
-    name: a link changes its relay, and two nodes are on standby
+    name: a link is relayed, and two nodes are on standby
     input_series:
-      - { series: 'zmesh_link_relayed{cluster="m", node="a", instance="a", peer="b", relay="c"}', values: "1x6 stale" }
-      - { series: 'zmesh_link_relayed{cluster="m", node="a", instance="a", peer="b", relay="d"}', values: "_x7 1x30" }
+      - { series: 'zmesh_link_relayed{cluster="m", node="a", instance="a", peer="b"}', values: "1x40" }
+      - { series: 'zmesh_link_relayed{cluster="m", node="a", instance="a", peer="c"}', values: "0x40" }
       - { series: 'zmesh_standby{cluster="m", node="c", instance="c", reason="disk_failing"}', values: "1x40" }
       - { series: 'zmesh_standby{cluster="m", node="d", instance="d", reason="weight_0"}', values: "1x40" }
     alert_rule_test:

@@ -376,9 +376,6 @@ fn copy_links(shared: &Shared, snapshot: &Snapshot, view: &View) {
     ] {
         metrics.clear(gauge);
     }
-    for (peer, relay) in &snapshot.relayed {
-        metrics.set(&catalogue::LINK_RELAYED, &[peer, relay], 1.0);
-    }
     metrics.set(&catalogue::RELAY_CONNECTIONS, &[], snapshot.relaying as f64);
     metrics.raise(&catalogue::RELAY_BYTES, &[], snapshot.relayed_bytes as f64);
     let names = view.names();
@@ -397,6 +394,8 @@ fn copy_links(shared: &Shared, snapshot: &Snapshot, view: &View) {
         // Two processes with the same name share one series while one replaces the other.
         let labels = [*name];
         metrics.set(&catalogue::LINK_UP, &labels, flag(peer.up));
+        let is_relayed = snapshot.relayed.contains_key(*name);
+        metrics.set(&catalogue::LINK_RELAYED, &labels, flag(is_relayed));
         let pending = peer.pending_bytes as f64;
         metrics.set(&catalogue::LINK_PENDING, &labels, pending);
         if let Some(rtt) = snapshot.rtts.get(&peer.instance) {

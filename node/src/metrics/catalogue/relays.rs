@@ -4,8 +4,8 @@ use crate::metrics::metric::{Metric, counter, gauge};
 
 pub(crate) const LINK_RELAYED: Metric = gauge(
     "zmesh_link_relayed",
-    &["peer", "relay"],
-    "1 while the link to this member goes through this relay. Direct links have no series.",
+    &["peer"],
+    "1 while the link to this member goes through a relay.",
 );
 pub(crate) const RELAY_CONNECTIONS: Metric = gauge(
     "zmesh_relay_connections",
