@@ -265,7 +265,7 @@ fn post<T: serde::de::DeserializeOwned>(node: &Node, path: &str) -> T {
 
 #[test]
 fn a_node_without_a_link_to_the_owner_names_the_node_that_replaces_it() {
-    let mut network = Network::new(3);
+    let network = Network::new(3);
     let mesh = Mesh::start_each(3, |host, options| {
         let options = options.on(network.host(host), [5555, 5556, 5557]);
         options.flags(&["--topic", "T=topic"])
@@ -279,7 +279,7 @@ fn a_node_without_a_link_to_the_owner_names_the_node_that_replaces_it() {
         Some(explain.nodes.into_iter().map(|it| it.sends_to).collect())
     };
     assert_eq!(sends_to().unwrap(), ["n3", "n3", "n3"]);
-    network.cut(0, 2);
+    crate::relays::drop_links(&network, 0, "output");
     wait::until_true("another way round", || {
         sends_to().is_some_and(|it| it[0] != "n3" && it[1..] == ["n3", "n3"])
     });
