@@ -251,7 +251,8 @@ impl Watch {
         }
     }
 
-    /// Notes which members the core of a process considers alive. An unreachable one counts as dead.
+    /// Notes which members the core of a process considers alive. An unreachable one counts as
+    /// dead.
     pub fn topology(
         &mut self,
         process: ProcessId,

@@ -3,9 +3,10 @@
 use zmesh_partition::Partition;
 
 use super::Verdict::Violation;
+use super::health::REPAIR;
 use super::tasks::ClientAt;
 use super::writes::{Attempt, Write, WriteId};
-use super::{Excuse, Kind, Obstacle, OpenFault, Snapshot, Verdict, Watch};
+use super::{Excuse, Kind, Obstacle, Snapshot, Verdict, Watch};
 use crate::sim::Time;
 use crate::sim::patterns::state::topic_name;
 use crate::sim::process::ProcessId;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::health::{Exit, Exposure};
 use super::tasks::ClientAt;
-use super::{Excuse, OpenFault, Verdict};
+use super::{Excuse, Verdict};
 use crate::sim::Time;
 use crate::sim::patterns::state::{STATE, STATES, topic_index};
 use crate::sim::process::ProcessId;

@@ -39,6 +39,8 @@ pub(super) struct Fitness {
     absence: Option<(Time, Time)>,
     /// It has withdrawn because of its links or its disk.
     has_failed: bool,
+    /// It has done so at any time of the absence. Its new record then needs no refutation.
+    had_failed: bool,
     returns: u8,
     working_since: Time,
     /// Whether the wait for its last return is still running. An absence then restarts it.
@@ -103,14 +105,16 @@ impl Fitness {
 
     /// A return ends a failure, or an absence during which another member has suspected this node.
     fn count_returns(&mut self, mesh: &Mesh, has_failed: bool, now: Time) {
-        let had_failed = std::mem::replace(&mut self.has_failed, has_failed);
+        self.has_failed = has_failed;
+        self.had_failed |= has_failed;
         let pause = mesh.pause().filter(|it| it.resumed_at > self.working_since);
         if has_failed || pause.is_some() || now >= mesh.received_at() + ABSENT_AFTER {
             let begin = pause.map_or(now, |it| it.resumed_at);
             let first = self.absence.map_or(begin, |(first, _)| first);
             (self.absence, self.working_since) = (Some((first, now)), now);
         } else if let Some((first, last)) = self.absence {
-            let was_missed = had_failed || mesh.suspected_at() >= Some(first);
+            let was_missed =
+                std::mem::take(&mut self.had_failed) || mesh.suspected_at() >= Some(first);
             self.returns = MOST_RETURNS.min(self.returns + u8::from(was_missed));
             self.is_waiting |= was_missed;
             self.absence

@@ -246,6 +246,20 @@ fn each_return_after_the_first_waits_longer_up_to_30_s() {
 }
 
 #[test]
+fn a_long_cut_counts_without_a_refutation() {
+    let mut node = Node::new(3).join();
+    for expected in [None, Some(Flapping)] {
+        node.hears = false;
+        for state in [State::Dead, State::Alive] {
+            node.pass(5);
+            node.members[1..].iter_mut().for_each(|it| it.state = state);
+        }
+        node.hears = true;
+        assert_eq!(node.pass(1), expected);
+    }
+}
+
+#[test]
 fn pauses_that_nobody_noticed_and_suspicions_without_an_absence_are_no_flapping() {
     let mut node = Node::new(3).join();
     for _ in 0..3 {
