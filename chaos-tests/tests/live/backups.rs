@@ -116,12 +116,12 @@ fn commands_fail_without_two_members_until_their_loss_is_accepted() {
         &["removed 1 task", missing],
     );
     expect(&["delete", "STATE.fresh"], 1, &["1 topic", missing]);
-    expect(&["check", "--members=1"], 2, &[missing]);
+    expect(&["check", "--json"], 2, &["missing without n2 n3"]);
     expect(&["accept-loss"], 0, &["n2, n3"]);
     expect(&["get", "STATE."], 0, &[]);
     expect(&["queues"], 0, &[]);
     expect(&backup, 1, &["n2, n3"]);
-    expect(&["check", "--members=2"], 2, &["the disks of n2, n3"]);
+    expect(&["check", "--json"], 2, &["the disks of n2 n3"]);
 }
 
 #[test]

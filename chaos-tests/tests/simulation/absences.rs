@@ -70,12 +70,13 @@ fn ten_minutes_or_a_command_end_the_wait_and_the_disks_stay_named() {
 #[test]
 fn a_paged_get_that_has_missed_values_fails_even_after_the_wait() {
     let page = |mesh: &mut Mesh, next: &[u8]| -> Vec<Bytes> {
-        let client = mesh.command(FIRST, &[b"", b"$zmesh.get", b"v.", next]);
+        let client = mesh.command(FIRST, &[b"", b"$zmesh.get", b"v.new", next]);
         mesh.0.receive(client).remove(0)
     };
-    let (mut mesh, found) = survivor();
+    let (mut mesh, _) = survivor();
+    mesh.command(FIRST, &[b"$zmesh.publish", b"id", b"v.new", b"17"]);
     let first = page(&mut mesh, b"");
-    assert_eq!(first[3], found.to_string());
+    assert_eq!(first[3..], ["1", "2", "v.new", "17"]);
     accept_loss(&mut mesh);
     assert_eq!(page(&mut mesh, &first[2])[2], "timeout");
 }

@@ -46,7 +46,7 @@ WARNING   more members than --members; a suspect member; a joining member; a sub
           a drain that has used half of --drain-timeout; [[topic]] rules, [[work-queue]] rules or
           kept-size that differ between members; an endpoint that is down; a node without a data-dir
           beside nodes with one; a disk that is almost full; a file that a node has set aside; a
-          relayed link; a member that is on standby because it flaps; an absent disk with last copies
+          relayed link; a member that is on standby because it flaps; an absent disk
 UNKNOWN   the address is not that of a zmesh node of this version, the arguments are invalid, or a
           key file cannot be read
 
