@@ -57,7 +57,8 @@ pub enum FileError {
 impl FileError {
     pub(super) fn is_full(&self) -> bool {
         use ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
-        matches!(self, Self::Io(it) if matches!(it.kind(), StorageFull | QuotaExceeded | FileTooLarge))
+        let kinds = [StorageFull, QuotaExceeded, FileTooLarge];
+        matches!(self, Self::Io(it) if kinds.contains(&it.kind()))
     }
 }
 

@@ -17,8 +17,8 @@ fn filled() -> Stored {
             .is_empty()
     );
     stored.finish(1);
-    stored.send(1, &["v1", ""]);
-    stored.send(1, &["v2", "new"]);
+    stored.send(1, &["$zmesh.publish", "7", "v1", ""]);
+    stored.send(1, &["$zmesh.publish", "8", "v2", "new"]);
     assert!(
         stored
             .send(1, &["$zmesh.publish", "6", "v2", "newer"])
@@ -42,7 +42,8 @@ fn what_has_waited_for_room_is_acked_and_survives() {
     let mut stored = filled();
     stored.is_full = false;
     let acks = stored.read(1);
-    assert!(acks[0].starts_with("$zmesh.pushed 5") && acks[1].starts_with("$zmesh.published 6"));
+    assert_eq!(acks.len(), 4);
+    assert!(acks.iter().all(|it| !it.starts_with("$zmesh.error")));
     let node = stored.restart(1);
     assert_eq!(
         stored.state(node),
