@@ -14,6 +14,7 @@ mod state;
 use std::time::Duration;
 
 use chaos_tests::sim::keys::KeyPlan;
+use chaos_tests::sim::network::Firewall;
 use chaos_tests::sim::patterns::acked::AckedPlan;
 use chaos_tests::sim::patterns::groups::GroupPlan;
 use chaos_tests::sim::patterns::requests::RequestPlan;
@@ -243,39 +244,35 @@ fn a_key_that_is_removed_too_early_is_found() {
 
 #[test]
 fn uncounted_losses_are_found() {
-    // The partition must be long enough that messages are lost.
+    // New subscribers miss the messages of a node that is cut off.
     finds(&[(Planted::LostCount, Kind::Uncounted)], |plan| {
         little_traffic(plan);
-        with(Fault::CutPair)(plan);
-        plan.trouble = Duration::from_secs(120);
-        plan.longest_fault = Duration::from_secs(60);
+        with(Fault::Isolate)(plan);
+        plan.faults.push((Fault::Churn, Duration::from_secs(1)));
     });
 }
 
 #[test]
 fn a_fault_that_is_not_detected_or_harms_other_nodes_is_found() {
-    let violations = |planted| {
-        let plan = Plan {
-            planted,
-            trial: Some(Defect::LostHost),
-            latency: Default::default(),
-            ..Plan::calm(0, 3)
-        };
-        trial::run(plan, &mut Tables::default()).violations
+    let mut tables = Tables::default();
+    let mut violations = |seed, planted| {
+        let mut plan = Plan::calm(seed, 3);
+        (plan.planted, plan.latency) = (planted, Default::default());
+        plan.trial = Some(Defect::Closed(Firewall::Drop));
+        trial::run(plan, &mut tables).violations
     };
-    assert_eq!(violations(None), []);
-    assert_eq!(
-        violations(Some(Planted::UnnoticedFault))[0].0,
-        Kind::Undetected
-    );
-    let harmed = violations(Some(Planted::IgnoredFault));
-    for operation in Operation::ALL {
-        let text = format!("{operation:?} has failed");
-        assert!(
-            harmed.iter().any(|it| it.1.contains(&text)),
-            "{operation:?}"
-        );
-    }
+    assert_eq!(violations(0, None), []);
+    let unnoticed = violations(0, Some(Planted::UnnoticedFault));
+    assert_eq!(unnoticed[0].0, Kind::Undetected);
+    // Some operations fail only if the bad node owns their name.
+    let mut missed = Operation::ALL.to_vec();
+    let are_all_found = (0..12).any(|seed| {
+        for (_, text) in violations(seed, Some(Planted::IgnoredFault)) {
+            missed.retain(|it| !text.contains(&format!("{it:?} has failed")));
+        }
+        missed.is_empty()
+    });
+    assert!(are_all_found, "not found: {missed:?}");
 }
 
 #[test]

@@ -28,6 +28,9 @@ use super::world::World;
 /// The hosts with lower numbers are seeds.
 const SEEDS: usize = 2;
 
+/// The hosts with lower numbers have a weight, so that a bad node can yield to two others.
+const WEIGHTED: usize = 3;
+
 /// A fault lasts for up to this long after its detection, so that some outlast a session.
 const LONGEST: Time = Time::from_secs(28);
 
@@ -42,8 +45,7 @@ fn plan_of(run: &Plan, defect: Defect) -> Plan {
     (plan.planted, plan.stop_at) = (run.planted, run.stop_at);
     plan.site = Site {
         zones: run.site.zones,
-        // Three nodes have a weight, so that a bad one can yield to two others.
-        weightless: (3..plan.hosts as u16).map(HostId).collect(),
+        weightless: (WEIGHTED as u16..plan.hosts as u16).map(HostId).collect(),
         ..Site::default()
     };
     plan.site.weightless.retain(|_| dice.chance(0.2));
@@ -88,6 +90,8 @@ impl<'a> Trial<'a> {
             Defect::NewAddress => SEEDS + world.dice.below(nodes - SEEDS),
             // A new node must reach a seed.
             Defect::OnlyBridge => world.dice.below(SEEDS),
+            // A node with weight 0 writes nothing.
+            Defect::FailingDisk => world.dice.below(WEIGHTED),
             _ => world.dice.below(nodes),
         } as u16);
         let bad = world.process_at(host).filter(|_| defect.has_bad_node());

@@ -21,6 +21,11 @@ const STORED: &str = "v.stored";
 /// With this many names of each kind, most nodes own some.
 const NAMES: usize = 12;
 
+/// After any change of the ring, also in a healthy mesh, the new owner of a queue waits for the
+/// workers before it delivers. A node that has just started waits longer, for former owners.
+const NEW_OWNER: Time = Time::from_millis(700);
+const NEW_NODE: Time = Time::from_millis(2200);
+
 /// What a client does, and what it then waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operation {
@@ -105,6 +110,9 @@ pub(super) struct Probes {
     joiner: Option<(ProcessId, Time)>,
     judged: &'static [Operation],
     ran_at: Time,
+    /// The hash of the last ring, and when its owners deliver tasks.
+    ring: u64,
+    delivers_at: Time,
 }
 
 impl Probes {
@@ -145,6 +153,8 @@ impl Probes {
             joiner: None,
             judged: &[],
             ran_at: Time::ZERO,
+            ring: 0,
+            delivers_at: Time::ZERO,
         }
     }
 
@@ -169,11 +179,19 @@ impl Probes {
         for residents in self.residents.clone() {
             self.serve(residents, world);
         }
-        self.open.retain(|_, probe| probe.continues(world));
+        let ring = world.processes[&self.healthy[0]]
+            .gossiper
+            .machine
+            .view_hash();
+        if std::mem::replace(&mut self.ring, ring) != ring {
+            self.delivers_at = self.delivers_at.max(world.now + NEW_OWNER);
+        }
+        self.open
+            .retain(|_, probe| probe.continues(world, self.delivers_at));
         if let Some((id, since)) = self.joiner {
             let is_ready = world.ready().contains(&id);
             if is_ready || world.now > since + usual_time(world, Join) {
-                self.joiner = None;
+                (self.joiner, self.delivers_at) = (None, world.now + NEW_NODE);
                 judge(world, Join, (!is_ready).then(|| format!("{id:?}")));
             }
         }
@@ -250,7 +268,7 @@ impl Probes {
 
 impl Probe {
     /// Reads the answers. Returns whether the operation is still open.
-    fn continues(&mut self, world: &mut World) -> bool {
+    fn continues(&mut self, world: &mut World, delivers_at: Time) -> bool {
         for parts in world.receive(self.client) {
             let arrived = match &parts[0][..] {
                 b"$zmesh.error" => {
@@ -264,7 +282,13 @@ impl Probe {
             };
             self.awaited.remove(&arrived);
         }
-        let is_late = world.now > self.since + usual_time(world, self.operation);
+        let is_queued = self.awaited.iter().eq([&Awaited::Worker]);
+        let since = if is_queued {
+            self.since.max(delivers_at)
+        } else {
+            self.since
+        };
+        let is_late = world.now > since + usual_time(world, self.operation);
         let has_failed = self.error.is_some() || is_late && !self.awaited.is_empty();
         if !has_failed && !self.awaited.is_empty() {
             return true;
