@@ -1,5 +1,6 @@
 //! Overlapping faults in a mesh with tasks, groups and last values.
 
+mod random;
 pub(super) mod table;
 
 use super::plans::idle;
@@ -33,7 +34,7 @@ pub(crate) struct Case {
 }
 
 /// All faults, in the order of the table.
-pub(super) const CASES: [Case; 6] = [
+pub(super) const CASES: [Case; 7] = [
     Case {
         name: "drain-during-join",
         what: "a node drains while another joins, 8 times",
@@ -70,6 +71,12 @@ pub(super) const CASES: [Case; 6] = [
         zones: &["east", "east", "west", "west"],
         fault: kill_zone,
     },
+    Case {
+        name: random::NAME,
+        what: "15 minutes of random, overlapping cuts, kills and drains, with disks",
+        zones: &[""; random::HOSTS],
+        fault: random::run,
+    },
 ];
 
 /// A mesh with its load. The clients end first, because they use the network of the site.
@@ -87,7 +94,12 @@ impl Case {
             flags: [State::flags(), uncompressed].concat(),
             ..idle(self.zones.len())
         };
+        let disks = tempfile::tempdir().expect("room for folders");
         let site = Site::start_each(plan, folder, |host, options| match self.zones[host] {
+            _ if self.name == random::NAME => {
+                let disk = disks.path().join(&options.name);
+                options.flags(&[&format!("--data-dir={}", disk.display())])
+            }
             "" => options,
             zone => options.flags(&["--zone", zone]),
         });

@@ -1,11 +1,14 @@
 //! The role of a publisher's node. It sends messages to all interested nodes, or to the owner of
 //! their topic if that has one order for all publishers.
 
+mod backlog;
+
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::Span;
 
+pub(crate) use self::backlog::Waiting;
 use super::acked::Awaited;
 use super::buffered::{Buffered, Messages};
 use super::flight::Source;
@@ -42,17 +45,6 @@ pub(crate) struct Origin {
     /// Until when messages may have waited in their sockets during a pause of this node.
     stale_until: Time,
     pub(crate) in_flight: InFlight,
-}
-
-/// A message that arrived while publishers must not be read.
-#[derive(Debug)]
-pub(crate) enum Waiting {
-    /// From a publisher.
-    Published(ClientId, Bytes, Vec<Span>),
-    /// An acked message from a publisher.
-    Acked(ClientId, Acked),
-    /// From another node, for this node as the owner, with the stamps of its records.
-    Given(Batch, Vec<u64>),
 }
 
 /// An acked message as it is sent.
@@ -471,39 +463,6 @@ impl Origin {
             self.give(context, owner, receiver, target, whole, record.stamp);
             receiver.end_buffer(context, &record.body);
             context.close_batches(&record.body);
-        }
-    }
-
-    /// Keeps messages that arrive while publishers must not be read.
-    pub(crate) fn hold(&mut self, waiting: Waiting) {
-        self.backlog.push_back(waiting);
-    }
-
-    /// Processes the messages of the backlog, before publishers are read again.
-    pub(crate) fn take_backlog(
-        &mut self,
-        context: &mut Context,
-        owner: &mut Owner,
-        receiver: &mut Receiver,
-    ) {
-        // Another node may have acked a value since. With a new stamp, it would replace later ones.
-        if !context.mesh.live().is_empty() || context.mesh.is_split() {
-            self.stale_until = context.now + TICK;
-        }
-        for waiting in std::mem::take(&mut self.backlog) {
-            match waiting {
-                Waiting::Published(client, chunk, spans) => {
-                    self.handle_publish(context, owner, receiver, client, &chunk, &spans);
-                }
-                Waiting::Acked(client, acked) => {
-                    self.handle_acked_publish(context, owner, receiver, client, acked);
-                }
-                Waiting::Given(batch, stamps) => {
-                    // An error has no link to close: the batch was acked already.
-                    let _ =
-                        owner.handle_batch(context, receiver, &mut self.in_flight, &batch, &stamps);
-                }
-            }
         }
     }
 
