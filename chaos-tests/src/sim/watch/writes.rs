@@ -142,10 +142,9 @@ impl Writes {
             let is_new = |since| write.acked.is_none_or(|at| at >= since);
             let was_alone = exposure.alone_since.is_some_and(is_new)
                 && (is_origin || is_in(&self.records, process) || is_in(&self.copies, process));
-            if was_alone || exposure.overlaps(|it| is_in(&self.copies, it)) {
-                if !matches!(exposure.exit, Exit::Silent) {
-                    write.may_be_lost(Excuse::AckedValueLost.into());
-                }
+            let is_exposed = was_alone || exposure.overlaps(|it| is_in(&self.copies, it));
+            if is_exposed && !matches!(exposure.exit, Exit::Silent) {
+                write.may_be_lost(Excuse::AckedValueLost.into());
             }
         }
     }
