@@ -341,7 +341,8 @@ impl PartitionCopy {
             return true;
         };
         let topic = self.topics.get(names::name_of(&span, &message));
-        let before = topic.and_then(|it| it.entries().back());
+        // A record can be stored twice, and must not follow itself then.
+        let before = topic.and_then(|it| it.entries().iter().rfind(|it| it.stamp < run.stamp));
         let attempt = Attempt {
             stamp: run.stamp,
             id: (record.origin, run.number),
