@@ -264,13 +264,26 @@ impl Merge<'_> {
         // A duplicate may have overwritten a later message than all that stay. It then takes that
         // message's place, because the topic must not go back to an older one.
         let lasts = ours.last().into_iter().chain(theirs.last());
+        let mut overwritten = Vec::new();
         for last in lasts.filter(|it| self.duplicates.contains(it.id())) {
             let stamp = self.overwritten_by(last);
+            overwritten.extend((stamp > 0).then_some(stamp));
             if united.iter().all(|it| it.stamp < stamp) && stamp > 0 {
-                united.push(Entry::stand_in(stamp + 1, last.message.clone(), false));
+                // Its id must differ from that of another duplicate in the same place.
+                united.push(Entry {
+                    stamp: stamp + 1,
+                    ..Entry::stand_in((stamp + 1) ^ last.stamp, last.message.clone(), false)
+                });
             }
         }
-        let stamps = || united.iter().map(|it| it.stamp);
+        // The winner has also beaten what the duplicates had overwritten.
+        let stamps = || {
+            united
+                .iter()
+                .map(|it| &it.stamp)
+                .chain(&overwritten)
+                .copied()
+        };
         let latest = stamps().max();
         let beaten = stamps().filter(|it| Some(*it) < latest).max();
         self.last_two.extend(latest.zip(beaten));

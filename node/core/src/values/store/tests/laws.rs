@@ -123,7 +123,7 @@ fn history_of_resends(random: &mut impl FnMut(u64) -> u64) -> (Vec<Contents>, Ve
 /// Which of two concurrent values stays can depend on when a resend is recognized.
 #[test]
 fn with_repeated_keys_two_nodes_agree_and_no_order_of_merges_brings_an_acked_value_back() {
-    for seed in 0..3000 {
+    for seed in 0..7000 {
         let mut random = dice(seed);
         let (mut copies, allowed) = history_of_resends(&mut random);
         copies.sort_by_cached_key(|_| random(u64::MAX));
