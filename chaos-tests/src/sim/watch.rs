@@ -115,6 +115,8 @@ pub struct Watch {
     not_alive: BTreeMap<(ProcessId, Instance), Vec<(Time, Time)>>,
     /// Periods in which a process had ended its session with an instance.
     passed_over: BTreeMap<(ProcessId, Instance), Vec<(Time, Time)>>,
+    /// Each process with the instances that have greeted it, but have no session yet.
+    returning: BTreeSet<(ProcessId, Instance)>,
     /// Periods in which a process sent messages without knowing the subscriptions of an instance.
     joined_without: BTreeMap<(ProcessId, Instance), Vec<(Time, Time)>>,
     /// Periods in which a process did not know the newest subscriptions of an instance, because
@@ -351,15 +353,25 @@ impl Watch {
     pub fn greeted(&mut self, process: ProcessId, peer: Instance) {
         let (now, key) = (self.now, (process, peer));
         self.met.entry(key).or_insert(now);
-        let times = [
-            &mut self.joined_without,
-            &mut self.passed_over,
-            &mut self.outdated,
-        ];
+        self.returning.insert(key);
+        let times = [&mut self.joined_without, &mut self.outdated];
         let times = times.into_iter().filter_map(|it| it.get_mut(&key));
         for (_, until) in times.flatten() {
             *until = now.min(*until);
         }
+    }
+
+    /// Notes the new sessions of a process. A peer's greeting begins none while the link to it is
+    /// down.
+    pub fn note_sessions(&mut self, process: ProcessId, has_session: impl Fn(Instance) -> bool) {
+        self.returning.retain(|key| {
+            let has_begun = key.0 == process && has_session(key.1);
+            let times = self.passed_over.get_mut(key).filter(|_| has_begun);
+            for (_, until) in times.into_iter().flatten() {
+                *until = self.now.min(*until);
+            }
+            !has_begun
+        });
     }
 
     /// Reports that a core has rejected a message of a peer.
@@ -377,6 +389,7 @@ impl Watch {
             )
         });
         let now = self.now;
+        self.returning.remove(&(process, peer));
         let times = self.passed_over.entry((process, peer)).or_default();
         times.push((now, Time::MAX));
         if let Some(other) = self.process_of(peer) {

@@ -24,6 +24,8 @@ pub(super) struct Dirty {
 impl Data {
     /// Handles all outputs of the core.
     pub fn settle(&mut self, now: Time, gossiper: &mut Gossiper, outside: &mut Outside<'_>) {
+        let has_session = |peer| self.core.router().has_member(peer);
+        outside.watch.note_sessions(self.process, has_session);
         loop {
             let mut any = false;
             while let Some(output) = self.core.poll_output() {

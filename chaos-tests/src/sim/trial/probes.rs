@@ -26,6 +26,9 @@ const NAMES: usize = 12;
 const NEW_OWNER: Time = Time::from_millis(700);
 const NEW_NODE: Time = Time::from_millis(2200);
 
+/// While partitions move to a new node, a read of values can miss their owner, and asks again.
+const MOVING: Time = Time::from_millis(700);
+
 /// What a client does, and what it then waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operation {
@@ -113,6 +116,8 @@ pub(super) struct Probes {
     /// The hash of the last ring, and when its owners deliver tasks.
     ring: u64,
     delivers_at: Time,
+    /// When the values have moved to the new node.
+    moved_at: Time,
 }
 
 impl Probes {
@@ -155,6 +160,7 @@ impl Probes {
             ran_at: Time::ZERO,
             ring: 0,
             delivers_at: Time::ZERO,
+            moved_at: Time::ZERO,
         }
     }
 
@@ -186,12 +192,19 @@ impl Probes {
         if std::mem::replace(&mut self.ring, ring) != ring {
             self.delivers_at = self.delivers_at.max(world.now + NEW_OWNER);
         }
-        self.open
-            .retain(|_, probe| probe.continues(world, self.delivers_at));
+        self.open.retain(|_, probe| {
+            let earliest = match probe.operation {
+                FirstValues | Get => self.moved_at,
+                _ if probe.awaited.iter().eq([&Awaited::Worker]) => self.delivers_at,
+                _ => Time::ZERO,
+            };
+            probe.continues(world, earliest)
+        });
         if let Some((id, since)) = self.joiner {
             let is_ready = world.ready().contains(&id);
             if is_ready || world.now > since + usual_time(world, Join) {
                 (self.joiner, self.delivers_at) = (None, world.now + NEW_NODE);
+                self.moved_at = world.now + MOVING;
                 judge(world, Join, (!is_ready).then(|| format!("{id:?}")));
             }
         }
@@ -267,8 +280,9 @@ impl Probes {
 }
 
 impl Probe {
-    /// Reads the answers. Returns whether the operation is still open.
-    fn continues(&mut self, world: &mut World, delivers_at: Time) -> bool {
+    /// Reads the answers. Returns whether the operation is still open. Its time does not run before
+    /// `earliest`.
+    fn continues(&mut self, world: &mut World, earliest: Time) -> bool {
         for parts in world.receive(self.client) {
             let arrived = match &parts[0][..] {
                 b"$zmesh.error" => {
@@ -282,13 +296,7 @@ impl Probe {
             };
             self.awaited.remove(&arrived);
         }
-        let is_queued = self.awaited.iter().eq([&Awaited::Worker]);
-        let since = if is_queued {
-            self.since.max(delivers_at)
-        } else {
-            self.since
-        };
-        let is_late = world.now > since + usual_time(world, self.operation);
+        let is_late = world.now > self.since.max(earliest) + usual_time(world, self.operation);
         let has_failed = self.error.is_some() || is_late && !self.awaited.is_empty();
         if !has_failed && !self.awaited.is_empty() {
             return true;

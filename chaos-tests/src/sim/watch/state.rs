@@ -144,11 +144,8 @@ impl Watch {
                 .contacts
                 .between(&nodes, loser.sent.max(winner.sent), at);
             let is_lost = loser.loss.is_some() || loser.was_ordinary;
-            let undone = self.why_undone(winner, loser);
-            let is_fault = matches!(undone, Verdict::Open(_));
             Violation
                 .unless(is_lost, Excuse::ValueRestored)
-                .unless(is_fault && winner.precedes(loser), undone)
                 .unless(obstacles.were_apart(), Excuse::ValueRestored)
         });
         verdicts.min().unwrap_or(Violation)
