@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use zmesh_core::mesh::Instance;
-use zmesh_gossip::Standby;
 
 use super::Time;
 use super::data::Phase;
@@ -60,7 +59,7 @@ impl World {
                 is_relayed &= relays(from, to);
                 is_heard &= hears(from, to, self.now);
                 is_normal &= path.loss == normal.loss && path.latency == normal.latency;
-                is_normal &= from.slowness.is_zero() && !is_stalled(from, self.now);
+                is_normal &= !is_slow(from, self.now);
             }
             let is_open = is_listening && (is_open || is_relayed && is_heard);
             let reach = match (is_open && is_heard, is_normal && !is_relayed) {
@@ -77,8 +76,6 @@ impl World {
             host: process.host,
             zone: self.plan.site.zone_of(process.host),
             is_owner: process.gossiper.machine.me().in_view(),
-            has_failed_disk: is_stalled(process, self.now)
-                && process.gossiper.machine.me().standby() == Some(Standby::DiskFailing),
             view: data.view.ring_hash,
             is_paused: process.frozen_until > self.now,
             has_left: !process.gossiper.machine.me().is_live(),
@@ -88,10 +85,10 @@ impl World {
     }
 }
 
-/// Whether the disk of a process syncs nothing.
-fn is_stalled(process: &Process, now: Time) -> bool {
+/// Whether a process or its disk is slow.
+fn is_slow(process: &Process, now: Time) -> bool {
     let disk = process.data.as_ref().and_then(|it| it.disk.as_ref());
-    disk.is_some_and(|it| it.stalled_until > process.clock(now))
+    process.slowness > Time::ZERO || disk.is_some_and(|it| it.stalled_until > process.clock(now))
 }
 
 /// Whether the link of a process to another one goes through a relay.

@@ -41,8 +41,6 @@ pub struct Sight {
     pub zone: u16,
     /// Whether it is in the ring. If not, it has replicas only as a last resort.
     pub is_owner: bool,
-    /// Whether its disk fails, and it has withdrawn for that. It then has no replicas at all.
-    pub has_failed_disk: bool,
     /// The hash of its ring.
     pub view: u64,
     /// Whether it is paused.
@@ -158,7 +156,7 @@ impl Health {
         let mut is_steady = !sight.is_paused;
         for (other, reach) in &sight.peers {
             is_steady &= *reach == Reach::Works && sights[other].view == sight.view;
-            if matches!(reach, Reach::Works | Reach::Slow) && !sights[other].has_failed_disk {
+            if matches!(reach, Reach::Works | Reach::Slow) {
                 // A new member has no fault to recover from.
                 let way = node.ways.entry(*other).or_insert((Time::ZERO, self.looks));
                 let has_failed = way.1 + 1 < self.looks;
@@ -305,7 +303,6 @@ mod tests {
                     zone: *id as u16 % 2,
                     view: ids.len() as u64,
                     is_owner: true,
-                    has_failed_disk: false,
                     is_paused: false,
                     has_left: false,
                     cut_from: Vec::new(),

@@ -71,8 +71,11 @@ impl Fitness {
         let fitter = members.staying().filter(|(_, it)| it.reason < reason);
         let mut fitter = fitter.map(|(node, _)| node);
         let yields = match reason {
-            // Nodes without disks would ack what no disk has.
-            Some(Standby::DiskFailing) if !self.is_weightless => fitter.any(|it| mesh.has_disk(it)),
+            // A single node would ack without a replica, and nodes without disks what no disk has.
+            Some(Standby::DiskFailing) if !self.is_weightless => {
+                let disks = Vec::from_iter(fitter.map(|it| mesh.has_disk(it)));
+                disks.len() >= 2 && disks.contains(&true)
+            }
             // If a single peer does not answer either, it may be the one that has failed.
             Some(Standby::Unreachable) => fitter.next().is_some_and(|it| {
                 fitter.next().is_some() || mesh.is_linked(it) && !mesh.is_cut_off_from(it)

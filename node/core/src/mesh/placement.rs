@@ -104,7 +104,8 @@ impl Sites {
             };
             let (node, site) = (peer.instance, Site::of(&member, &topology.ring));
             let (distance, standby) = (sites.own.distance(&site), member.standby());
-            let is_reserve = !member.leaving && standby.is_some_and(|it| !it.is_failure());
+            // Acks wait for a failing disk rather than go without a replica.
+            let is_reserve = !member.leaving && standby.is_some_and(|it| it < Standby::Unreachable);
             if member.in_view() || is_reserve {
                 staying = staying.max(Some((Reverse(standby), distance, node)));
             }

@@ -168,7 +168,7 @@ fn a_node_with_weight_0_owns_only_as_a_last_resort() {
 
 /// A node with a disk, and a peer that may have one.
 fn beside_disk(has_disk: bool) -> Node {
-    let (mut node, peer) = (Node::new(2), Instance(2));
+    let (mut node, peer) = (Node::new(3), Instance(2));
     node.core.open_disk(Rows::default(), node.now);
     node.publish();
     node.core.handle(Input::LinkAccepted(peer), node.now);

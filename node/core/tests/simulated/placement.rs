@@ -96,7 +96,7 @@ fn a_node_that_was_alone_replicates_before_its_ring_has_the_others() {
 }
 
 #[test]
-fn a_node_on_standby_is_the_replica_only_if_it_works_and_no_other_can_be() {
+fn a_node_on_standby_is_the_replica_only_if_it_is_reachable_and_no_other_can_be() {
     fn withdraw(member: &mut Member, first: u64, reason: Standby) {
         if member.nonce >= first {
             member.set_role(Role::new(false, Some(reason), 0));
@@ -105,6 +105,6 @@ fn a_node_on_standby_is_the_replica_only_if_it_works_and_no_other_can_be() {
     let of = |ring, change| replicas(&with_ring(&SITES[..6], PROTOCOL, ring, change));
     assert_eq!(of(2, |it| withdraw(it, 3, Standby::Weightless)), [2]);
     assert_eq!(of(1, |it| withdraw(it, 2, Standby::Weightless)), [6]);
-    assert_eq!(of(1, |it| withdraw(it, 2, Standby::DiskFailing)), [0; 0]);
+    assert_eq!(of(1, |it| withdraw(it, 2, Standby::DiskFailing)), [6]);
     assert_eq!(of(1, |it| withdraw(it, 2, Standby::Unreachable)), [0; 0]);
 }

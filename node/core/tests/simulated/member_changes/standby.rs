@@ -69,7 +69,7 @@ fn nobody_waits_for_an_unreachable_node_and_it_does_not_keep_sending_its_copies(
     assert_eq!(mesh.read(FIT, CLIENT)[0][0], b"$zmesh.replied");
     assert!(mesh.at(FIT, |it, now| it.backup_size(now)).is_some());
     let costs = costs(&mut mesh, |it| it.pass(8 * SECOND));
-    assert!(costs.is_empty(), "{costs:?}");
+    assert!(costs.keys().all(|it| it == "Clock"), "{costs:?}");
     mesh.separated.clear();
     announce(&mut mesh, Some(Standby::Flapping));
     expect_values(&mut mesh, WEAK, "new", 4 * SECOND);
@@ -107,9 +107,12 @@ fn a_node_hands_its_values_off_without_its_failing_disk() {
         );
         announce(&mut mesh, Some(Standby::DiskFailing));
         pass(&mut mesh);
+        if count == 2 {
+            assert!(mesh.read(FIT, CLIENT).is_empty(), "one copy gets no ack");
+            continue;
+        }
         expect_acks(&mut mesh, FIT);
         expect_values(&mut mesh, WEAK, "x", SECOND);
-        // Beside a single other disk, it parks them.
-        assert_eq!(topics_at(&mesh, WEAK), if count == 2 { TOPICS } else { 0 });
+        assert_eq!(topics_at(&mesh, WEAK), 0);
     }
 }
