@@ -8,20 +8,17 @@ use super::Level;
 use super::findings::{Finding, overviews, some_of};
 use crate::missing;
 
+/// Both findings share it, so that one counts as lasting if it has just followed the other.
+const SUBJECT: &str = "absent members";
+
 pub(super) fn problems_of(mesh: &Mesh) -> impl Iterator<Item = Finding> {
     let awaited = BTreeSet::from_iter(overviews(mesh).flat_map(|it| &it.missing));
     let disks = &BTreeSet::from_iter(overviews(mesh).flat_map(|it| &it.absent_disks)) - &awaited;
-    let awaited = names(&awaited).map(|it| {
-        Finding::new(
-            "copies",
-            Level::Critical,
-            "missing data",
-            missing::text(&it),
-        )
-    });
+    let awaited = names(&awaited)
+        .map(|it| Finding::new("copies", Level::Critical, SUBJECT, missing::text(&it)));
     let disks = names(&disks).map(|it| {
         let text = format!("the disks of {it} may have data that the mesh lacks");
-        Finding::new("copies", Level::Warning, "absent disks", text)
+        Finding::new("copies", Level::Warning, SUBJECT, text)
     });
     awaited.into_iter().chain(disks)
 }
