@@ -264,7 +264,17 @@ impl Run {
     }
 
     fn sent(&mut self, packet: Packet) {
-        assert_eq!((packet.header.from, packet.header.nonce), (id(0), NONCE));
+        // The challenge to a rival has a random nonce.
+        let is_challenge = matches!(
+            packet.body,
+            Body::Twin {
+                uptime_ms: 0,
+                established: false,
+                ..
+            }
+        );
+        assert_eq!(packet.header.from, id(0));
+        assert!(packet.header.nonce == NONCE || is_challenge);
         self.digest = packet.header.digest;
         if let Body::Ping { seq, .. } | Body::PingReq { seq, .. } = packet.body {
             self.seqs.push(seq);
