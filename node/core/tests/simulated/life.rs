@@ -220,12 +220,16 @@ fn a_full_node_returns_only_with_more_room_or_less_data() {
 }
 
 #[test]
-fn a_failing_disk_yields_only_to_another_disk() {
+fn a_failing_disk_yields_only_to_two_nodes_with_a_disk_among_them() {
     for (has_disk, expected) in [(true, Some(DiskFailing)), (false, None)] {
         let mut node = beside_disk(has_disk);
         // The next batch is the header, a minute after the start.
         node.syncs = false;
         assert_eq!([node.pass(55), node.pass(10)], [None, expected]);
+        for (state, expected) in [(State::Dead, None), (State::Alive, expected)] {
+            node.members[2].state = state;
+            assert_eq!(node.pass(1), expected);
+        }
         node.syncs = true;
         assert_eq!(node.pass(1), None);
     }
