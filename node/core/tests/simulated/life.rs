@@ -166,24 +166,26 @@ fn a_node_with_weight_0_owns_only_as_a_last_resort() {
     }
 }
 
-/// A node with a disk, and a peer that may have one.
+/// A node with a disk, a peer that may have one, and a peer without.
 fn beside_disk(has_disk: bool) -> Node {
-    let (mut node, peer) = (Node::new(3), Instance(2));
+    let mut node = Node::new(3);
     node.core.open_disk(Rows::default(), node.now);
     node.publish();
-    node.core.handle(Input::LinkAccepted(peer), node.now);
-    let status = Message::Disk(DiskStatus {
-        has_disk,
-        is_restoring: false,
-        mesh_ms: 0,
-        forgotten_ms: 0,
-        keeps_groups_ms: 0,
-    });
-    for message in [Message::Begin { epoch: 1, next: 1 }, status] {
-        let taken = node
-            .core
-            .handle_message(peer, Carried::Core(message), node.now);
-        taken.unwrap();
+    for (peer, has_disk) in [(Instance(2), has_disk), (Instance(3), false)] {
+        node.core.handle(Input::LinkAccepted(peer), node.now);
+        let status = Message::Disk(DiskStatus {
+            has_disk,
+            is_restoring: false,
+            mesh_ms: 0,
+            forgotten_ms: 0,
+            keeps_groups_ms: 0,
+        });
+        for message in [Message::Begin { epoch: 1, next: 1 }, status] {
+            let taken = node
+                .core
+                .handle_message(peer, Carried::Core(message), node.now);
+            taken.unwrap();
+        }
     }
     node.join()
 }
