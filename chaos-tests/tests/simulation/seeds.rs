@@ -34,6 +34,8 @@ fn bound(excuse: Excuse) -> u64 {
         Excuse::UnackedTaskLost => 3_000,
         Excuse::AckedTaskLost => 300,
         Excuse::Redelivery => 50_000,
+        // One power failure after which a disk is absent repeats a whole backlog.
+        Excuse::TaskOnBothSides => 600,
         Excuse::AckedValueLost => 90,
         Excuse::ConcurrentValue => 20,
         Excuse::ClockJumped => 20,
