@@ -37,8 +37,8 @@ pub(crate) fn explain(member: &Member) -> Option<Explanation> {
         ),
         "unreachable" => (
             Severity::Failure,
-            "no member can link to it",
-            "open its link port in the firewall, and check its --bind and --advertise",
+            "all its incoming or outgoing links fail",
+            "open the link ports in the firewall, and check its --bind, --advertise and MTU",
         ),
         newer => (Severity::Failure, newer, "see its log"),
     };

@@ -19,7 +19,7 @@ pub enum Standby {
     Weightless = 2,
     /// Its disk keeps failing.
     DiskFailing = 3,
-    /// No other member can link to it.
+    /// All its incoming or outgoing links fail.
     Unreachable = 4,
 }
 

@@ -126,6 +126,16 @@ impl Network {
         self.hosts[host].namespace.run("nft", &["-f", "-"], &rules);
     }
 
+    /// Drops the packets from a host that match an expression of nftables.
+    pub fn drop_sent(&self, host: usize, matching: &str) {
+        let rules = format!(
+            "add table ip faults\n\
+             add chain ip faults output {{ type filter hook output priority 0; }}\n\
+             add rule ip faults output oifname eth0 {matching} drop\n"
+        );
+        self.hosts[host].namespace.run("nft", &["-f", "-"], &rules);
+    }
+
     /// Drops all packets between these hosts and the others.
     pub fn isolate(&mut self, side: &[usize]) {
         let others: Vec<usize> = (0..self.hosts.len())

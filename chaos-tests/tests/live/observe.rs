@@ -279,7 +279,10 @@ fn a_node_without_a_link_to_the_owner_names_the_node_that_replaces_it() {
         Some(explain.nodes.into_iter().map(|it| it.sends_to).collect())
     };
     assert_eq!(sends_to().unwrap(), ["n3", "n3", "n3"]);
-    crate::relays::drop_links(&network, 0, "output");
+    // The link to n2 stays, so that n1 does not withdraw. But n1 cannot ask it to relay.
+    network.drop_sent(0, "tcp dport 5557 tcp flags == syn");
+    let owner = &network.host(2).address;
+    network.drop_sent(0, &format!("ip daddr {owner} tcp dport 5557"));
     wait::until_true("another way round", || {
         sends_to().is_some_and(|it| it[0] != "n3" && it[1..] == ["n3", "n3"])
     });

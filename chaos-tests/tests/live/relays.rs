@@ -197,12 +197,12 @@ fn a_member_with_weight_0_is_healthy_and_the_console_shows_faults() {
 fn an_unreachable_member_is_reported_and_delays_no_backup() {
     let (network, folder) = (Network::new(3), tempfile::tempdir().unwrap());
     let mesh = Mesh::start_each(3, |host, it| it.on(network.host(host), PORTS));
-    drop_links(&network, 2, "input");
+    network.close_port(2, PORTS[2], "drop");
     let node = &mesh.nodes[0];
     wait_printed(
         node,
         &["members"],
-        "n3 is on standby: no member can link to it (open",
+        "n3 is on standby: all its incoming or outgoing links fail (open",
     );
     let found = wait_printed(node, &["check"], "CRITICAL - n3 is on standby");
     assert!(!found.contains("joining"), "{found}");
@@ -211,12 +211,15 @@ fn an_unreachable_member_is_reported_and_delays_no_backup() {
         .inside(|| printed(node, &["backup", file.to_str().unwrap()]));
 }
 
-/// Drops the links that a host accepts (`input`) or dials (`output`), so that no relay helps.
-pub(crate) fn drop_links(network: &Network, host: usize, hook: &str) {
-    let rules = format!(
-        "add table ip wall; add chain ip wall links {{ type filter hook {hook} priority 0; }}; \
-         add rule ip wall links tcp dport {} drop",
-        PORTS[2]
-    );
-    network.host(host).namespace.run("nft", &[&rules], "");
+#[test]
+fn a_path_that_drops_full_packets_is_relayed() {
+    let (network, cluster) = (Network::new(3), new_cluster());
+    let to = &network.host(2).address;
+    network.drop_sent(1, &format!("ip daddr {to} meta length > 1200"));
+    let options = |name, host| Options::new(name, &cluster).on(network.host(host), PORTS);
+    let bridge = Node::start(options("a", 0));
+    let [b, c] = [("b", 1), ("c", 2)]
+        .map(|(name, host)| Node::start(options(name, host).seed(&bridge.gossip)));
+    b.logged("relayed by a");
+    stream(&b, &c)();
 }

@@ -21,7 +21,12 @@ pub use self::attempts::{Attempt, Failure, Output, Route};
 use self::dial::Dial;
 pub use self::dial::{FIRST_PAUSE, LAST_PAUSE};
 use self::search::Relays;
-use crate::mesh::{Instance, Mesh, Time};
+use crate::mesh::{Instance, Mesh, Time, WITH_RELAYS};
+use crate::wire::Hello;
+
+/// The optional field of a dialer's hello that makes it larger than an Ethernet packet.
+const PADDING_FIELD: u16 = 2;
+const PADDING_BYTES: usize = 1500;
 
 /// A process to keep a link to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -232,6 +237,16 @@ impl Dialing {
 }
 
 impl Target {
+    /// Pads the hello for this peer, so that no link opens on a path that drops full packets.
+    /// Earlier versions could neither take a relay nor withdraw, so they keep such a link.
+    pub fn pad(&self, mut hello: Hello) -> Hello {
+        if self.protocol >= WITH_RELAYS {
+            let padding = vec![0; PADDING_BYTES];
+            hello.more.fields.insert(PADDING_FIELD, padding);
+        }
+        hello
+    }
+
     fn of(member: &Member) -> Self {
         Self {
             name: member.name.clone(),

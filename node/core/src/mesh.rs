@@ -59,7 +59,7 @@ pub enum LinkEvent {
     Accepted,
     /// That link is down.
     Closed,
-    /// Bytes have arrived on one of the links.
+    /// Bytes have arrived on the link that this node dialed.
     Heard,
     /// Bytes have arrived on the link that the peer dialed, which carries its messages.
     Received,
@@ -92,6 +92,7 @@ pub struct Mesh {
     record: Option<Arc<Member>>,
     suspected_at: Option<Time>,
     received_at: Time,
+    answered_at: Time,
     coverage: Coverage,
     has_own_disk: bool,
     knows_disks: bool,
@@ -114,6 +115,7 @@ impl Mesh {
             record: None,
             suspected_at: None,
             received_at: Time::ZERO,
+            answered_at: Time::ZERO,
             coverage: Coverage::Complete,
             has_own_disk: false,
             knows_disks: false,
@@ -178,8 +180,10 @@ impl Mesh {
 
     /// The same. Returns whether the state of the peer has changed.
     pub(crate) fn change_link(&mut self, peer: Instance, event: LinkEvent, now: Time) -> bool {
-        if matches!(event, LinkEvent::Accepted | LinkEvent::Received) {
-            self.received_at = now;
+        match event {
+            LinkEvent::Accepted | LinkEvent::Received => self.received_at = now,
+            LinkEvent::Up | LinkEvent::Heard => self.answered_at = now,
+            LinkEvent::Down | LinkEvent::Refused | LinkEvent::Closed => {}
         }
         let contact = self.contacts.entry(peer).or_insert_with(|| {
             let mut contact = Contact::new(now);
@@ -325,6 +329,11 @@ impl Mesh {
     /// When a link that another node dialed has last carried anything.
     pub(crate) fn received_at(&self) -> Time {
         self.received_at
+    }
+
+    /// When a link that this node dialed has last carried an answer.
+    pub(crate) fn answered_at(&self) -> Time {
+        self.answered_at
     }
 
     /// When this node last had to refute a suspicion.

@@ -100,8 +100,8 @@ fn log_role(old: Role, new: Role) {
     match new.reason {
         _ if (old.owns, old.reason) == (new.owns, new.reason) => {}
         Some(Standby::Unreachable) => tracing::warn!(
-            "{what}: no other node can link to it. Open its link port in the firewall, and check \
-             `bind` and `advertise`"
+            "{what}: all its incoming or outgoing links fail. Open the link ports in the \
+             firewall, and check `bind`, `advertise` and the MTU"
         ),
         Some(Standby::DiskFailing) => {
             tracing::warn!("{what}: its disk keeps failing. Free some space, or repair the disk")

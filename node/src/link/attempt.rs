@@ -170,7 +170,7 @@ async fn shake_hands<'a>(
     };
     // The peer's hello may arrive together with further messages.
     link.trust();
-    let own = Head::Hello(attempt.route().announce(link.hello()));
+    let own = Head::Hello(attempt.route().announce(target.pad(link.hello())));
     link.send_head(&own).await?;
     let hello = match link.read_head().await? {
         Head::Hello(hello) => hello,

@@ -27,16 +27,20 @@ pub(super) enum Defect {
     NetworkFlaps,
     PortDrops,
     PortRejects,
+    CannotDial,
+    WrongMtu,
     DiskFull,
 }
 
 impl Defect {
-    pub(super) const ALL: [Self; 6] = [
+    pub(super) const ALL: [Self; 8] = [
         Self::Hangs,
         Self::ProcessFlaps,
         Self::NetworkFlaps,
         Self::PortDrops,
         Self::PortRejects,
+        Self::CannotDial,
+        Self::WrongMtu,
         Self::DiskFull,
     ];
 
@@ -47,6 +51,8 @@ impl Defect {
             Self::NetworkFlaps => ("network-flaps", "cut off for 5 s of every 10"),
             Self::PortDrops => ("port-drops", "its link port drops packets"),
             Self::PortRejects => ("port-rejects", "its link port rejects packets"),
+            Self::CannotDial => ("cannot-dial", "its firewall drops outgoing links"),
+            Self::WrongMtu => ("wrong-mtu", "its packets over 1,200 bytes are dropped"),
             Self::DiskFull => ("disk-full", "its disk is full"),
         }
     }
@@ -97,6 +103,8 @@ impl Defect {
             Self::NetworkFlaps => network.isolate(&[BAD]),
             Self::PortDrops => network.close_port(BAD, link_port, "drop"),
             Self::PortRejects => network.close_port(BAD, link_port, "reject with tcp reset"),
+            Self::CannotDial => network.drop_sent(BAD, &format!("tcp dport {link_port}")),
+            Self::WrongMtu => network.drop_sent(BAD, "meta length > 1200"),
             Self::DiskFull => fill_disk(run),
         }
         run.site.log_event("the fault of n6 begins");

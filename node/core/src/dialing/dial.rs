@@ -22,6 +22,9 @@ const OVERDUE: Time = Time::from_millis(1300);
 /// the network may just have returned.
 const GRACE: Time = Time::from_millis(100);
 
+/// After this many failed handshakes, with and without a key, the route is suspected instead.
+const MOST_FAILED_HANDSHAKES: u8 = 2;
+
 #[derive(Clone, Copy, Debug)]
 struct Link {
     attempt: Attempt,
@@ -53,6 +56,8 @@ pub(super) struct Dial {
     retry_at: Time,
     pause: Time,
     tries_plain: bool,
+    /// Those on the direct route, since a relay last had its turn or a link was opened.
+    failed_handshakes: u8,
     /// The last relay between the two nodes, in either direction.
     preferred: Option<Instance>,
     probation: Probation,
@@ -71,6 +76,7 @@ impl Dial {
             retry_at: now,
             pause: FIRST_PAUSE,
             tries_plain: false,
+            failed_handshakes: 0,
             preferred: None,
             probation: Probation::default(),
             refusal: Refusal::default(),
@@ -154,6 +160,10 @@ impl Dial {
                 }
             }
             (Route::Direct, _) => self.open(attempt, outputs),
+            (Route::Through(_), Phase::Searching(_)) if self.prefers_relays() => {
+                self.failed_handshakes = 0;
+                self.open(attempt, outputs);
+            }
             (Route::Through(_), Phase::Searching(_)) => {
                 self.phase = Phase::Found(attempt, now + GRACE);
                 self.connect(self.usual_route(), outputs);
@@ -181,6 +191,7 @@ impl Dial {
         (self.phase, self.refusal) = (Phase::Resting, Refusal::after_link(route));
         (self.retry_at, self.pause) = (now + LAST_PAUSE, LAST_PAUSE);
         (self.preferred, self.tries_plain) = (route.relay(), false);
+        self.failed_handshakes = 0;
     }
 
     pub(super) fn handle_failed(
@@ -201,8 +212,7 @@ impl Dial {
                 outputs.close(self.racing.extract_if(.., |it| it.route() == Route::Direct));
             }
         } else if self.chosen() == Some(attempt) {
-            (self.phase, self.tries_plain) = (Phase::Resting, !self.tries_plain);
-            self.back_off(now);
+            self.note_failed_handshake(route, failure, now);
         } else if !self.take_racing(attempt) {
             return;
         } else if route == Route::Direct {
@@ -217,6 +227,24 @@ impl Dial {
         if self.link.is_none() && self.chosen().is_none() {
             self.report(route, failure, outputs);
         }
+    }
+
+    /// A route can carry the first bytes and nothing larger. It would win every race, so relays are
+    /// asked during its pause.
+    fn note_failed_handshake(&mut self, route: Route, failure: Failure, now: Time) {
+        (self.phase, self.tries_plain) = (Phase::Resting, !self.tries_plain);
+        self.back_off(now);
+        let counts = route == Route::Direct && failure != Failure::OtherProcess;
+        self.failed_handshakes = self.failed_handshakes.saturating_add(counts.into());
+        if self.prefers_relays() {
+            let mut search = Search::new(now);
+            search.end_head_start(now);
+            self.phase = Phase::Searching(search);
+        }
+    }
+
+    fn prefers_relays(&self) -> bool {
+        self.link.is_none() && self.failed_handshakes >= MOST_FAILED_HANDSHAKES
     }
 
     /// Gossip learns of a failure at once, because it asks other members before it judges.

@@ -12,6 +12,9 @@ use crate::mesh::{Mesh, Time};
 /// Each link carries a ping every second, and a relay replaces a broken link within this time.
 const UNREACHABLE_AFTER: Time = Time::from_secs(4);
 
+/// If this node can dial no member, their ports may be closed. They say so within this time.
+const CANNOT_DIAL_AFTER: Time = Time::from_secs(6);
+
 /// A disk that has not synced a batch for this long fails or hangs. One that is merely slow must
 /// not count, because a hand-off adds to the load.
 const DISK_FAILS_AFTER: Time = Time::from_secs(10);
@@ -35,6 +38,8 @@ pub(super) struct Fitness {
     is_weightless: bool,
     /// Since when some member is alive, and so has had the time to dial.
     in_company_since: Option<Time>,
+    /// Since when two members accept links. With only one, either end could be at fault.
+    has_targets_since: Option<Time>,
     /// When this node was first and last seen absent, until that absence is counted.
     absence: Option<(Time, Time)>,
     /// It has withdrawn because of its links or its disk.
@@ -89,6 +94,8 @@ impl Fitness {
         let mesh = core.mesh();
         let company = self.in_company_since.unwrap_or(now);
         self.in_company_since = members.is_any_alive().then_some(company);
+        let targets = self.has_targets_since.unwrap_or(now);
+        self.has_targets_since = (members.linkable() >= 2).then_some(targets);
         let resumed_at = mesh.pause().map_or(Time::ZERO, |it| it.resumed_at);
         // A pause of this node begins no failure, and ends none.
         let excused = if self.has_failed {
@@ -99,7 +106,8 @@ impl Fitness {
         let lasts =
             |since: Option<Time>, time| since.is_some_and(|it| now >= it.max(excused) + time);
         let unlinked_since = self.in_company_since.map(|it| it.max(mesh.received_at()));
-        if lasts(unlinked_since, UNREACHABLE_AFTER) {
+        let dialing_since = self.has_targets_since.map(|it| it.max(mesh.answered_at()));
+        if lasts(unlinked_since, UNREACHABLE_AFTER) || lasts(dialing_since, CANNOT_DIAL_AFTER) {
             Some(Standby::Unreachable)
         } else {
             lasts(core.disk_failing_since(), DISK_FAILS_AFTER).then_some(Standby::DiskFailing)

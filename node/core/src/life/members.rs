@@ -1,6 +1,6 @@
 //! What the live members have announced about themselves.
 
-use zmesh_gossip::{Member, Role, State};
+use zmesh_gossip::{Member, Role, Standby, State};
 
 use crate::mesh::{Instance, Topology};
 
@@ -29,6 +29,18 @@ impl Members {
     /// Whether gossip has no doubt about some other member.
     pub(super) fn is_any_alive(&self) -> bool {
         self.others.iter().any(|(_, it)| it.state == State::Alive)
+    }
+
+    /// The number of other members that are alive, and report no fault of their links.
+    pub(super) fn linkable(&self) -> usize {
+        let alive = self
+            .others
+            .iter()
+            .filter(|(_, it)| it.state == State::Alive);
+        let reasons = alive.map(|(_, it)| it.role().reason);
+        reasons
+            .filter(|it| *it != Some(Standby::Unreachable))
+            .count()
     }
 
     /// The other members that own partitions, or will if they must.

@@ -17,6 +17,8 @@ enum Path {
     Refuses,
     /// New connections work, but the link's answers wait behind its data.
     Busy,
+    /// The peer's first bytes arrive, but no hello or data gets through.
+    DropsLarge,
 }
 
 /// The first of some members, and a model of its network.
@@ -105,7 +107,10 @@ impl Node {
         while let Some(output) = self.dialing.poll_output(&self.mesh) {
             match output {
                 Output::Connect(it) => assert!(self.racing.insert(it, now).is_none()),
-                Output::Open { attempt, .. } => self.dialing.handle_opened(attempt, now),
+                Output::Open { attempt, .. } => match self.path(attempt) {
+                    Some(Path::DropsLarge) => self.fail(attempt, Failure::Other),
+                    _ => self.dialing.handle_opened(attempt, now),
+                },
                 Output::Carry(new) => {
                     assert!(self.links.keys().all(|it| it.peer() != new.peer()));
                     self.links.insert(new, now);
@@ -210,6 +215,17 @@ fn released_members_are_targets_but_no_relays() {
         (node.relay_after(500), node.asked()),
         (Some(Instance(5)), 1)
     );
+}
+
+#[test]
+fn a_route_that_answers_but_opens_no_link_is_replaced_until_it_works() {
+    let mut node = Node::with(3, Path::DropsLarge);
+    assert_eq!(node.relay_after(5000), Some(Instance(3)));
+    let link = node.link();
+    node.pass(60_000);
+    assert_eq!((node.link(), node.is_gone()), (link, false));
+    node.paths.clear();
+    assert_eq!(node.pass(7000), Some(Route::Direct));
 }
 
 #[test]

@@ -124,6 +124,23 @@ fn a_node_owns_nothing_while_nobody_can_link_to_it() {
 }
 
 #[test]
+fn a_node_that_can_dial_no_member_withdraws_unless_the_fault_may_be_theirs() {
+    for (count, other, expected) in [
+        (3, None, Some(Unreachable)),
+        (3, Some(Unreachable), None),
+        (2, None, None),
+    ] {
+        let mut node = Node::new(count).join();
+        node.reaches = false;
+        assert_eq!(node.pass(5), None);
+        node.members[1].set_role(Role::new(other.is_none(), other, 0));
+        assert_eq!([node.pass(2), node.pass(30)], [expected; 2]);
+        node.reaches = true;
+        assert_eq!(node.pass(1), None);
+    }
+}
+
+#[test]
 fn an_unreachable_node_owns_if_no_other_is_fitter() {
     let changes: [fn(&mut Member); 5] = [
         |it| it.state = State::Suspect,
