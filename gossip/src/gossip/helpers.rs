@@ -60,7 +60,10 @@ impl Helpers {
         // A member that has handed everything off is expected to stop.
         let target = context.table.get(self.target).map(|entry| &entry.member);
         let is_needed = target.is_some_and(|it| it.is_live() && !it.has_handed_off());
-        let chosen = match is_needed && !self.first.is_empty() {
+        // Its accuser has already searched.
+        let table = &context.table;
+        let has_crashed = table.refuses(self.target) && table.suspects().contains(&self.target);
+        let chosen = match is_needed && !has_crashed && !self.first.is_empty() {
             true => context.pick_for_search(&except),
             false => Some(Vec::new()),
         };

@@ -55,6 +55,11 @@ impl Probe {
         if !is_due || !self.helpers.confirm_refusal(context) {
             return false;
         }
+        // All members see a crash at once. The cost would be quadratic if each of them searched.
+        let is_accused = context.table.suspects().contains(&self.target);
+        if self.search_at.is_some() && !is_accused && !context.searches_first(self.target) {
+            return false;
+        }
         let since = *self.refused_at.get_or_insert(context.now);
         self.until = self.until.min(since + context.config.refused_suspicion / 2);
         self.search(context);

@@ -109,3 +109,17 @@ fn a_known_helper_ends_the_search() {
     let (after, kind) = (net.node(1).machine.stats(), Kind::PingReq as usize);
     assert!(after.sent[kind] - before.sent[kind] <= 3 * (after.probes - before.probes + 1));
 }
+
+#[test]
+fn a_crash_costs_requests_in_proportion_to_the_members() {
+    let mut net = Network::started(4, 60);
+    net.run(secs(2));
+    net.kill(1);
+    for node in (0..60).filter(|it| *it != 1) {
+        net.with(node, |machine, now| machine.handle_refused(&host(1), now));
+    }
+    net.run_until(secs(2), |net| net.agree(59));
+    let sent = |it: &Node| it.machine.stats().sent[Kind::PingReq as usize];
+    let requests: u64 = net.nodes.values().map(sent).sum();
+    assert!(requests <= 25 * 59, "{requests}");
+}

@@ -15,6 +15,8 @@ const SEARCH_WIDTH: usize = 64;
 /// The average time between two searches, and how much of it a node can save up.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 const SEARCH_BURST: Duration = Duration::from_secs(2);
+/// How many members search as soon as an address refuses connections.
+const FIRST_SEARCHERS: usize = 8;
 
 impl Context {
     pub(crate) fn path(&self, id: NodeId) -> Path {
@@ -65,6 +67,14 @@ impl Context {
             chosen.extend_from_slice(more);
         }
         chosen
+    }
+
+    /// Whether this node is one of the few that precede a member on the ring of ids.
+    pub(crate) fn searches_first(&self, target: NodeId) -> bool {
+        let live = self.table.live();
+        let (before, after) = live.split_at(live.partition_point(|&id| id <= self.id));
+        let mut next = after.iter().chain(before).take(FIRST_SEARCHERS);
+        next.any(|&id| id == target)
     }
 
     /// Picks the members for a search, or `None` if there were too many searches recently.
