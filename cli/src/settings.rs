@@ -89,15 +89,7 @@ impl Sources {
 
     /// A warning about variables that look like settings but are not.
     pub(crate) fn warning(&self) -> Option<String> {
-        let ignored = environment::ignored(&self.variables);
-        (!ignored.is_empty()).then(|| {
-            format!(
-                "ignored variables that Kubernetes or Docker sets for a service whose name begins \
-                 with zmesh (to avoid them, set `enableServiceLinks: false` in the pod's spec): \
-                 {}",
-                ignored.join(", ")
-            )
-        })
+        environment::warning(&self.variables)
     }
 }
 
@@ -130,7 +122,7 @@ impl Settings {
         let from_file = from_file.into_iter().map(|origin| Origin {
             given: match origin.setting.name {
                 endpoints::NAME => endpoints::within(origin.given, folder),
-                DATA_DIR if origin.given.path().is_ok() => origin.given.within(folder),
+                DATA_DIR if origin.given.optional_path() != Ok(None) => origin.given.within(folder),
                 name if security::PATHS.contains(&name) => origin.given.within(folder),
                 _ => origin.given,
             },

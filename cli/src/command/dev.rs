@@ -19,6 +19,7 @@ use crate::exit::Outcome;
 use crate::http::Answer;
 use crate::output::Align::*;
 use crate::output::{Printing, Table};
+use crate::settings::given::Given;
 use crate::{http, signals, stderr};
 
 /// Timeout until the nodes have found each other.
@@ -56,7 +57,7 @@ pub(crate) struct DevArgs {
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Store tasks and last values in this folder, with a subfolder for each node
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "FOLDER", value_parser = |it: &str| Given::Text(it.into()).path())]
     data_dir: Option<PathBuf>,
     /// Run sample clients: stock quotes with last values, a service and a work queue
     #[arg(long)]
@@ -251,7 +252,7 @@ impl Mesh {
         let last = ready.last().map_or("", |ready| ready.client.as_str());
         let key = key_flag(args);
         let publish = match args.demo {
-            true => format!("(made-up quotes of STOCK.… are published: see http://{first}/)"),
+            true => "(made-up quotes of STOCK.… are published: see the console)".into(),
             false => format!("{program} pub --node {first}{key} STOCK.AAPL 187.32"),
         };
         let ready = match ready.len() {
@@ -262,7 +263,7 @@ impl Mesh {
         let note = note.map_or(String::new(), |note| format!("{note}\n\n"));
         format!(
             "{ready} ready. A ZeroMQ socket connects to any of the client addresses.\n\n\
-             {table}\n\n{note}next steps, in another terminal:\n\
+             {table}\n\nconsole: http://{first}/\n\n{note}next steps, in another terminal:\n\
              \x20 {program} sub --node {last}{key} STOCK.\n\
              \x20 {publish}\n\
              \x20 {program} members --node {first}{key}\n\nCtrl-C ends them all."

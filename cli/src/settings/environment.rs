@@ -7,11 +7,14 @@ use anyhow::{Result, bail};
 
 use super::catalogue::{SETTINGS, variable};
 use super::given::Given;
-use super::{Origin, nearest, service_links};
+use super::{Origin, security, service_links};
 
 /// Variables that are not settings of a node: `--config`, and flags of other commands.
 const CONFIG: &str = "ZMESH_CONFIG";
 const OF_COMMANDS: [&str; 3] = ["ZMESH_NODE", "ZMESH_SERVER_KEY", "ZMESH_TLS_CA"];
+
+/// The usual name for the path of the program. It only looks like a misspelt `ZMESH_BIND`.
+const PROGRAM: &str = "ZMESH_BIN";
 
 /// The settings from the variables.
 pub(super) struct Variables {
@@ -26,12 +29,9 @@ pub(super) fn read(variables: &[(OsString, OsString)]) -> Result<Variables> {
     let ignored = ignored(variables);
     let ours = ours(variables).filter(|(name, _)| !ignored.contains(name));
     let ours: Vec<(&str, &OsString)> = ours.collect();
-    for (name, _) in &ours {
-        let known = *name == CONFIG
-            || OF_COMMANDS.contains(name)
-            || SETTINGS.iter().any(|setting| setting.variable() == *name);
-        if !known {
-            bail!("{}", unknown(name));
+    for name in unknown(variables) {
+        if let Some(meant) = meant(name) {
+            bail!("unknown variable {name}; the nearest that exists is {meant}");
         }
     }
     let value_of = |wanted: &str| {
@@ -62,8 +62,20 @@ pub(super) fn read(variables: &[(OsString, OsString)]) -> Result<Variables> {
     })
 }
 
+/// A warning about variables that look like settings but are not.
+pub(super) fn warning(variables: &[(OsString, OsString)]) -> Option<String> {
+    let links = "Kubernetes or Docker sets for a service whose name begins with zmesh (to avoid \
+                 them, set `enableServiceLinks: false` in the pod's spec)";
+    let others = "are not settings (`zmesh node --help` lists these)";
+    let kinds = [(links, ignored(variables)), (others, unknown(variables))];
+    let found = kinds.iter().filter(|(_, names)| !names.is_empty());
+    let texts =
+        found.map(|(kind, names)| format!("ignored variables that {kind}: {}", names.join(", ")));
+    texts.reduce(|one, other| format!("{one}; {other}"))
+}
+
 /// Names of ignored variables, which Kubernetes or Docker has set.
-pub(super) fn ignored(variables: &[(OsString, OsString)]) -> Vec<&str> {
+fn ignored(variables: &[(OsString, OsString)]) -> Vec<&str> {
     let texts = ours(variables).filter_map(|(name, value)| Some((name, value.to_str()?)));
     service_links::names(&texts.collect::<Vec<_>>())
 }
@@ -77,16 +89,26 @@ fn ours(variables: &[(OsString, OsString)]) -> impl Iterator<Item = (&str, &OsSt
         .filter(|(name, _)| name.starts_with("ZMESH_"))
 }
 
-fn unknown(name: &str) -> String {
-    let names: Vec<String> = SETTINGS
-        .iter()
-        .map(|setting| setting.variable())
-        .chain([variable("config"), variable("node")])
-        .collect();
-    let wrong = name.to_lowercase();
-    let lower: Vec<String> = names.iter().map(|name| name.to_lowercase()).collect();
-    let best = nearest(&wrong.replace('_', "-"), lower.iter().map(String::as_str))
-        .map(str::to_uppercase)
-        .unwrap_or_default();
-    format!("unknown variable {name}; the nearest that exists is {best}")
+/// The variables that a node reads.
+fn known() -> impl Iterator<Item = String> {
+    let settings = SETTINGS.iter().map(|setting| setting.variable());
+    settings.chain([CONFIG.into()])
+}
+
+/// Names that belong neither to this program nor to Kubernetes or Docker.
+fn unknown(variables: &[(OsString, OsString)]) -> Vec<&str> {
+    let ignored = ignored(variables);
+    let names = ours(variables).map(|(name, _)| name);
+    let names = names.filter(|name| !ignored.contains(name) && !OF_COMMANDS.contains(name));
+    names.filter(|name| known().all(|it| it != *name)).collect()
+}
+
+/// The setting that an unknown variable is clearly meant to be. If it were ignored, the node could
+/// run without its key or its disk.
+fn meant(name: &str) -> Option<String> {
+    let name = name.to_uppercase();
+    let stem = name.strip_suffix("_FILE").or(name.strip_suffix("_PATH"));
+    let mut secrets = security::PATHS.iter().map(|it| variable(it));
+    let misspelt = known().find(|it| name != PROGRAM && strsim::osa_distance(&name, it) <= 1);
+    misspelt.or_else(|| secrets.find(|it| stem == Some(it)))
 }

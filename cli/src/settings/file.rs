@@ -9,6 +9,7 @@ use zmesh_node::settings::{ClientRule, ServiceRule, WorkQueueRule};
 
 use super::catalogue::SETTINGS;
 use super::given::Given;
+use super::given::path::BACKSLASH;
 use super::named::Named;
 use super::{Origin, endpoints, find, named, nearest, rules, tables, topics};
 use crate::text;
@@ -36,10 +37,8 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Vec<Origin>> {
     let table = DeTable::parse(text).map_err(|error| {
         let line = error.span().map_or(1, |span| line_of(text, span.start));
         let message = error.message().trim().replace('\n', ", ");
-        let hint = match message.contains("duplicate key") {
-            true => ": it is set further up, too; keep one",
-            false => "",
-        };
+        let hint = hint(&message, text.lines().nth(line - 1).unwrap_or_default());
+        let hint = hint.map_or(String::new(), |it| format!(": {it}"));
         anyhow::anyhow!("{name}:{line}: {message}{hint}")
     })?;
     let mut settings = Vec::new();
@@ -85,6 +84,21 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Vec<Origin>> {
     }
     settings.sort_by_key(|(start, _)| *start);
     Ok(settings.into_iter().map(|(_, origin)| origin).collect())
+}
+
+/// The remedy for a syntax error in this line.
+fn hint(message: &str, line: &str) -> Option<&'static str> {
+    if message.contains("duplicate key") {
+        Some("it is set further up, too; keep one")
+    } else if line.contains('\\') {
+        Some(BACKSLASH)
+    } else if line.contains(['“', '”', '„', '‘', '’']) {
+        Some("replace the typographic quotes with \"")
+    } else if line.contains(['\u{a0}', '\u{200b}', '\u{feff}']) {
+        Some("the line has an invisible character; type it again")
+    } else {
+        None
+    }
 }
 
 fn unknown(key: &str) -> String {

@@ -1,5 +1,7 @@
 //! A value from a flag, a variable or the file, and the parser for each type of setting.
 
+pub(super) mod path;
+
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -137,11 +139,14 @@ impl Given {
 
     /// An IP address without a port.
     pub(crate) fn ip(&self) -> Result<IpAddr, Refusal> {
-        let address = match self {
-            Self::Text(text) => text.trim_matches(['[', ']']).parse().ok(),
-            _ => None,
-        };
-        address.ok_or_else(|| "must be an IP address such as 127.0.0.1, 0.0.0.0 or ::1".into())
+        let text = self.text().unwrap_or_default();
+        text.trim_matches(['[', ']']).parse().map_err(|_| {
+            let allowed = "must be an IP address such as 127.0.0.1, 0.0.0.0 or ::1";
+            match text.rsplit(':').next().map(str::parse::<u16>) {
+                Some(Ok(port)) => format!("{allowed}, without a port: set that with --port {port}"),
+                _ => allowed.into(),
+            }
+        })
     }
 
     /// A host name or an IP address, without a port.
@@ -209,13 +214,13 @@ impl Given {
     /// Files that were repeated, in a list, or separated by commas.
     pub(crate) fn files(&self) -> Result<Vec<PathBuf>, Refusal> {
         let each = self.each().ok_or("must be a file, or a list of files")?;
-        Ok(each.into_iter().map(PathBuf::from).collect())
+        each.into_iter().map(|it| Self::Text(it).path()).collect()
     }
 
     /// A file or folder.
     pub(crate) fn path(&self) -> Result<PathBuf, Refusal> {
         match self {
-            Self::Text(text) if !text.is_empty() => Ok(text.into()),
+            Self::Text(text) if !text.is_empty() => path::resolve(text, Path::new("")),
             _ => Err("must be the path of a file or folder".into()),
         }
     }
@@ -230,7 +235,10 @@ impl Given {
 
     /// Makes relative paths start at this folder.
     pub(crate) fn within(self, folder: &Path) -> Self {
-        let begin = |path: String| folder.join(path).to_string_lossy().into_owned();
+        // A wrong path stays as it is, and is refused when the setting is applied.
+        let begin = |text: String| {
+            path::resolve(&text, folder).map_or(text, |it| it.to_string_lossy().into_owned())
+        };
         match self {
             Self::Text(path) => Self::Text(begin(path)),
             Self::List(all) => Self::List(all.into_iter().map(begin).collect()),

@@ -4,5 +4,6 @@ mod encodings;
 mod errors;
 #[cfg(unix)]
 mod mesh;
+mod settings;
 mod support;
 mod verbs;
