@@ -176,13 +176,8 @@ fn check(stream: TcpStream, keys: Keys) -> Result<()> {
     tried.with_context(|| format!("cannot connect to {node}"))
 }
 
-/// Sets the user name that a socket needs to connect to the address from [`route`]. Also makes it
-/// notice within 5 s that the node's host is gone: a socket that only receives never would.
+/// Sets the user name that a socket needs to connect to the address from [`route`].
 pub(crate) fn prepare(socket: &zmq::Socket) -> Result<()> {
-    socket.set_tcp_keepalive(1)?;
-    socket.set_tcp_keepalive_idle(2)?;
-    socket.set_tcp_keepalive_intvl(1)?;
-    socket.set_tcp_keepalive_cnt(3)?;
     if let Some(access) = ACCESS.get().filter(|it| it.keys.is_some()) {
         socket.set_plain_username(Some(&access.name))?;
         // libzmq refuses an empty password.

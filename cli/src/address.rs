@@ -12,6 +12,10 @@ use anyhow::{Context, Result};
 use crate::settings::given::split_address;
 use crate::{access, http, zmtp};
 
+/// The client port of a node that sets none.
+const DEFAULT_PORT: u16 = 5555;
+/// A request that every node answers, without a password.
+const PROBE: &[u8] = b"GET /livez HTTP/1.0\r\n\r\n";
 /// Timeout of one attempt to connect.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause between attempts while a node may still be starting.
@@ -38,8 +42,15 @@ impl FromStr for Address {
             Some(("tcp", rest)) => (rest, None),
             _ => (text, None),
         };
-        let with_port = format!("{bare}:443");
-        let default = || split_address(&with_port).filter(|_| is_tls == Some(true));
+        let port = match is_tls {
+            Some(true) => 443,
+            Some(false) => 80,
+            None => DEFAULT_PORT,
+        };
+        let with_port = format!("{bare}:{port}");
+        // A number alone is meant as a port, but would pass for an IPv4 address.
+        let is_host = !bare.bytes().all(|it| it.is_ascii_digit());
+        let default = || split_address(&with_port).filter(|_| is_host);
         split_address(bare)
             .or_else(default)
             .map(|(host, port)| Self {
@@ -47,7 +58,7 @@ impl FromStr for Address {
                 port,
                 is_tls,
             })
-            .ok_or_else(|| "must be HOST:PORT, such as 127.0.0.1:5555 or [::1]:5555".into())
+            .ok_or_else(|| "must be HOST or HOST:PORT, such as localhost or [::1]:5555".into())
     }
 }
 
@@ -126,11 +137,26 @@ impl Address {
     /// libzmq looks a name up again for each connection, so it finds a node that returns with
     /// another address. But it tries only the first one, so the name must have no others.
     pub(crate) fn endpoint(&self, reached: SocketAddr) -> String {
-        let all = (self.host.as_str(), self.port).to_socket_addrs();
-        match all.is_ok_and(|all| all.eq([reached])) {
+        match self.resolved() == [reached] {
             true => format!("tcp://{self}"),
             false => format!("tcp://{reached}"),
         }
+    }
+
+    /// The addresses that the host has now.
+    pub(crate) fn resolved(&self) -> Vec<SocketAddr> {
+        let all = (self.host.as_str(), self.port).to_socket_addrs();
+        all.map(Vec::from_iter).unwrap_or_default()
+    }
+
+    /// Whether the node reacts to a request. The host of one that hangs still accepts connections.
+    pub(crate) fn answers(&self) -> bool {
+        self.try_connect().is_ok_and(|mut stream| {
+            let read = (stream.set_read_timeout(Some(CONNECT_TIMEOUT)))
+                .and_then(|()| stream.write_all(PROBE))
+                .and_then(|()| stream.take(1024).read_to_end(&mut Vec::new()));
+            !read.is_err_and(|it| matches!(it.kind(), WouldBlock | TimedOut))
+        })
     }
 
     /// Whether a program listens on the address.
@@ -176,7 +202,7 @@ impl Address {
 fn is_other_port(mut stream: &TcpStream) -> bool {
     let mut ask = || -> std::io::Result<bool> {
         stream.set_read_timeout(Some(TIMEOUT))?;
-        stream.write_all(b"GET /livez HTTP/1.0\r\n\r\n")?;
+        stream.write_all(PROBE)?;
         let mut answer = Vec::new();
         let read = stream.take(1024).read_to_end(&mut answer);
         let is_open = read.is_err_and(|it| matches!(it.kind(), WouldBlock | TimedOut));
@@ -203,16 +229,21 @@ mod tests {
             }
             assert_eq!(format!("tcp://{text}").parse(), Ok(address));
         }
-        for text in [
-            "",
-            "5555",
-            "localhost",
-            "localhost:",
-            "a:b",
-            "::1:5555",
-            "a:70000",
-        ] {
+        for text in ["", "5555", "localhost:", "a:b", "::1:5555", "a:70000"] {
             assert!(text.parse::<Address>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_port_may_be_left_out() {
+        for (text, whole) in [
+            ("localhost", "localhost:5555"),
+            ("tcp://10.0.0.1", "10.0.0.1:5555"),
+            ("[::1]", "[::1]:5555"),
+            ("http://a/", "a:80"),
+            ("https://a", "a:443"),
+        ] {
+            assert_eq!(text.parse::<Address>().expect(text).to_string(), whole);
         }
     }
 

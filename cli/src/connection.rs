@@ -1,11 +1,15 @@
 //! A ZeroMQ socket at one node. If the command has several nodes, it moves to the next one when its
-//! connection ends.
+//! connection ends or its node hangs.
+
+mod silence;
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
+use self::silence::{PROBE_INTERVAL, Probed, Silence};
+pub(crate) use self::silence::{TEST_TOPIC, test_connection};
 use crate::access;
 use crate::target::Target;
 
@@ -26,6 +30,7 @@ pub(crate) enum Polled {
 
 pub(crate) struct Connection<'a> {
     pub(crate) socket: zmq::Socket,
+    kind: zmq::SocketType,
     target: &'a Target,
     /// `None` after the connection has ended.
     endpoint: Option<String>,
@@ -62,6 +67,7 @@ impl<'a> Connection<'a> {
         }
         let mut connection = Self {
             socket,
+            kind,
             target,
             endpoint: None,
             monitor,
@@ -81,14 +87,16 @@ impl<'a> Connection<'a> {
 
     /// Waits for a message, for this time or without end.
     pub(crate) fn poll(&mut self, wait: Option<Duration>) -> Result<Polled> {
-        let start = Instant::now();
+        let (start, mut silence) = (Instant::now(), Silence::default());
         loop {
             let left = wait.map(|it| it.saturating_sub(start.elapsed()));
-            if self.endpoint.is_none() && self.move_on()? {
+            if self.endpoint.is_none() && self.target.choose() && self.move_on()? {
                 return Ok(Polled::Moved);
             }
             let pause = self.endpoint.is_none().then_some(RETRY_PAUSE);
-            let step = [left, pause].into_iter().flatten().min();
+            let is_probed = self.kind == zmq::SUB && self.endpoint.is_some();
+            let probe = is_probed.then_some(PROBE_INTERVAL);
+            let step = [left, pause, probe].into_iter().flatten().min();
             let millis = step.map_or(-1, |it| it.as_millis().try_into().unwrap_or(i64::MAX));
             let sockets = [Some(&self.socket), self.monitor.as_ref()]
                 .into_iter()
@@ -97,6 +105,7 @@ impl<'a> Connection<'a> {
             match zmq::poll(&mut items, millis) {
                 Ok(_) if items[0].is_readable() => return Ok(Polled::Message),
                 Ok(0) if step == left => return Ok(Polled::Nothing),
+                Ok(0) if is_probed && self.probe(&mut silence)? => return Ok(Polled::Moved),
                 Ok(0) | Err(zmq::Error::EINTR) => {}
                 Ok(_) => self.take_event()?,
                 Err(error) => return Err(error).context("cannot receive"),
@@ -107,19 +116,38 @@ impl<'a> Connection<'a> {
     /// Closes the connection if the monitor's next event is about it.
     fn take_event(&mut self) -> Result<()> {
         let event = self.monitor.as_ref().map(|it| it.recv_multipart(0));
-        if event.transpose()?.is_some()
-            && let Some(endpoint) = self.endpoint.take()
-        {
+        event.transpose()?.map_or(Ok(()), |_| self.disconnect())
+    }
+
+    fn disconnect(&mut self) -> Result<()> {
+        if let Some(endpoint) = self.endpoint.take() {
             self.socket.disconnect(&endpoint)?;
         }
         Ok(())
     }
 
-    /// Connects to the next node that is ready, if there is one.
-    fn move_on(&mut self) -> Result<bool> {
-        if !self.target.choose() {
+    /// Probes a node that sends nothing. Returns whether the socket has moved.
+    fn probe(&mut self, silence: &mut Silence) -> Result<bool> {
+        let (target, node) = (self.target, self.target.node());
+        let leaves = match silence.probe(node) {
+            None => false,
+            Some(Probed::Answers) => test_connection(&self.socket).map(|()| false)?,
+            Some(Probed::Elsewhere) => true,
+            // Without another node, it is better to stay: this one may recover with its messages.
+            Some(Probed::Silent) => {
+                target.has_several() && target.choose() && target.node() != node
+            }
+        };
+        if !leaves {
             return Ok(false);
         }
+        eprintln!("the connection to {node} is lost: messages may be missing");
+        self.disconnect()?;
+        self.move_on()
+    }
+
+    /// Connects to the chosen node, if it can be reached.
+    fn move_on(&mut self) -> Result<bool> {
         let Ok(reached) = self.target.node().reach(Duration::ZERO) else {
             return Ok(false);
         };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use anyhow::{Context, Result};
 use zmesh_node::report::current::Members;
 
 use crate::address::Address;
+use crate::connection::{TEST_TOPIC, test_connection};
 use crate::http::Answer;
 use crate::{access, http};
 
@@ -29,10 +30,12 @@ pub(super) struct Following {
     changes: Receiver<Change>,
 }
 
-/// An address to connect to or to disconnect from.
+/// What the socket must do about its connections.
 enum Change {
     Follow(SocketAddr),
     Leave(SocketAddr),
+    /// A node answers, but its host may have restarted.
+    Test,
 }
 
 impl Following {
@@ -51,7 +54,7 @@ impl Following {
         socket
             .connect(&node.endpoint(reached))
             .with_context(|| format!("cannot connect to {reached}"))?;
-        let (sender, changes) = channel();
+        let (sender, changes) = sync_channel(REMEMBERED);
         let mut scout = MemberPoller {
             first: node.clone(),
             first_at: reached,
@@ -75,6 +78,7 @@ impl Following {
         for change in self.changes.try_iter() {
             match change {
                 Change::Follow(address) => self.socket.connect(&format!("tcp://{address}"))?,
+                Change::Test => test_connection(&self.socket)?,
                 // It fails only if there is no such connection.
                 Change::Leave(address) => {
                     let _ = self.socket.disconnect(&format!("tcp://{address}"));
@@ -82,7 +86,7 @@ impl Following {
             }
         }
         match self.socket.recv_multipart(0) {
-            Ok(frames) => Ok(Some(frames)),
+            Ok(frames) => Ok(Some(frames).filter(|it| it[0] != TEST_TOPIC)),
             Err(zmq::Error::EAGAIN | zmq::Error::EINTR) => Ok(None),
             Err(error) => Err(error).context("cannot receive"),
         }
@@ -102,7 +106,7 @@ struct MemberPoller {
 
 impl MemberPoller {
     /// Queries the members once. Returns false if the receiver has gone.
-    fn poll(&mut self, changes: &Sender<Change>) -> bool {
+    fn poll(&mut self, changes: &SyncSender<Change>) -> bool {
         let members = self.members();
         if members.is_none() != self.missed {
             self.missed = !self.missed;
@@ -110,6 +114,9 @@ impl MemberPoller {
                 true => eprintln!("no node answers at {}: waiting for it", self.first),
                 false => eprintln!("{} answers again", self.first),
             }
+        }
+        if members.is_some() && changes.send(Change::Test).is_err() {
+            return false;
         }
         match members {
             Some((members, by_first)) if self.mesh => {
@@ -134,7 +141,7 @@ impl MemberPoller {
         &mut self,
         members: &Members,
         by_first: bool,
-        changes: &Sender<Change>,
+        changes: &SyncSender<Change>,
     ) -> Result<(), std::sync::mpsc::SendError<Change>> {
         // A dead member may return with the same address, so its connection stays until the mesh
         // forgets the member.
