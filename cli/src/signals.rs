@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use crate::stderr;
+use crate::{shell, stderr};
 
 /// A second signal within this time counts as the same request.
 const DEBOUNCE: Duration = Duration::from_millis(200);
@@ -28,7 +28,7 @@ pub(crate) fn on_stop(stop: impl FnOnce() + Send + 'static) -> Result<()> {
             });
             stderr::print("stopped by a second signal before all was put away");
             stderr::flush();
-            std::process::exit(2);
+            shell::exit(2);
         })
         .context("cannot start a thread")?;
     Ok(())

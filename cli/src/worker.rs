@@ -24,6 +24,8 @@ const SEND_INTERVAL: Duration = Duration::from_millis(100);
 /// Time for queued messages to reach the node when the program ends.
 const LINGER: Duration = Duration::from_secs(1);
 
+const FAIL_REQUEST: &str = "$zmesh.fail-request";
+
 /// A worker, which registers with its node and receives messages.
 pub(crate) struct Worker<'a> {
     connection: Connection<'a>,
@@ -31,6 +33,10 @@ pub(crate) struct Worker<'a> {
     received: VecDeque<Vec<Vec<u8>>>,
     /// The last error that was reported.
     refusal: String,
+    /// The last task whose time limit has passed.
+    overdue: Option<Vec<u8>>,
+    /// The last failure as an ordinary reply, for a node that does not know [`FAIL_REQUEST`].
+    failure: Option<[Vec<u8>; 5]>,
     registrations: Vec<Vec<String>>,
     registered_at: Instant,
     /// Whether the worker has received a message, which shows that the node has accepted it.
@@ -71,6 +77,8 @@ impl<'a> Worker<'a> {
             connection,
             received: VecDeque::new(),
             refusal: String::new(),
+            overdue: None,
+            failure: None,
             registrations,
             registered_at,
             is_accepted: false,
@@ -110,11 +118,24 @@ impl<'a> Worker<'a> {
         let frames = frames.context("cannot receive")?;
         if frames[0] != b"$zmesh.error" {
             self.is_accepted = true;
+            // A dead letter that is retried can come with the same id.
+            self.overdue.take_if(|it| *it == frames[0]);
             self.received.push_back(frames);
+            return Ok(());
+        }
+        if let [_, code, _, id] = &frames[..]
+            && code == b"time_limit"
+        {
+            self.overdue = Some(id.clone());
             return Ok(());
         }
         let reasons = frames[1..].iter().filter(|it| !it.is_empty());
         let reasons: Vec<String> = reasons.map(|it| printable_bytes(it)).collect();
+        if reasons.iter().any(|it| it.starts_with(FAIL_REQUEST))
+            && let Some(reply) = self.failure.take()
+        {
+            return self.send(&reply);
+        }
         let refusal = format!("the node refuses: {}", reasons.join(": "));
         if !self.is_accepted {
             bail!(refusal);
@@ -129,12 +150,23 @@ impl<'a> Worker<'a> {
     }
 
     /// Reports that the worker is still busy with a task. After a reconnect, this claims the task.
-    pub(crate) fn report_progress(&mut self, id: &[u8]) -> Result<()> {
+    /// Returns false instead if the time limit of the task has passed.
+    pub(crate) fn report_progress(&mut self, id: &[u8]) -> Result<bool> {
         self.receive(Duration::ZERO)?;
+        if self.overdue.take().is_some_and(|it| it == id) {
+            return Ok(false);
+        }
         let report = [&b"$zmesh.working"[..], id];
         // Without a connection, the next report counts.
         let _ = self.connection.socket.send_multipart(report, zmq::DONTWAIT);
-        Ok(())
+        Ok(true)
+    }
+
+    /// Gives the requester the error `failed` instead of a reply.
+    pub(crate) fn fail_request(&mut self, id: &[u8], reason: &str) -> Result<()> {
+        let reason = reason.as_bytes();
+        self.failure = Some([id, b"$zmesh.error", b"failed", reason, id].map(<[u8]>::to_vec));
+        self.send(&[FAIL_REQUEST.as_bytes(), id, reason])
     }
 
     /// Sends a message as soon as there is a connection.

@@ -18,14 +18,15 @@ Examples:
   zmesh pull thumbs                    prints tasks; each is acked when it arrives
   zmesh pull thumbs --ack              each is acked after it is printed, so none is lost
   zmesh pull thumbs --count 10 --json | jq .frames
-  zmesh pull thumbs --command 'xargs ./resize'
+  zmesh pull thumbs --command './resize \"$(cat)\"'
 
 Each line contains the frames of a task, separated by tabs, or {\"id\": …, \"frames\": […]}. If
 a task may have been delivered before, its id ends with .1, .2 and so on.
 
-With --command, the shell runs the command for each task, one at a time, for as long as it takes. It
-reads the frames from stdin, one per line, and the id from TASK_ID. Exit code 0 acks the task, 65
-makes it a dead letter, and any other fails it. After SIGTERM, the current task is finished.";
+With --command, the shell runs the command for each task, one at a time. It reads the frames from
+stdin, one per line, and the id from TASK_ID. Exit code 0 acks the task, 65 makes it a dead letter,
+and any other fails it. After SIGTERM or Ctrl-C, the current task is finished. A second signal ends
+the command and its children, and so does the time limit of the queue.";
 
 /// `zmesh pull`
 #[derive(Debug, clap::Args)]

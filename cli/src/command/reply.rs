@@ -1,7 +1,7 @@
 //! `zmesh reply`: a worker of a service on the command line.
 
-use std::io::Write;
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use serde::Serialize;
@@ -10,7 +10,7 @@ use crate::args::Target;
 use crate::exit::Outcome;
 use crate::frames::Frame;
 use crate::output::{Output, printable, printable_bytes};
-use crate::shell::shell;
+use crate::shell::Running;
 use crate::worker::{Worker, registration};
 
 /// Credit of a worker that only echoes.
@@ -23,8 +23,8 @@ Examples:
 
 The shell runs the command for each request, one at a time. To run several at a time, start several
 `zmesh reply`. The command reads the frames of the body from stdin, one per line, and each line of
-its output is a frame of the reply. If the command fails, the error is reported on stderr, and its
-output is still the reply.";
+its output is a frame of the reply. If its exit code is not 0, the requester gets the error `failed`
+instead. A running command ends with the worker.";
 
 /// `zmesh reply`
 #[derive(Debug, clap::Args)]
@@ -51,6 +51,9 @@ struct Answered<'a> {
     id: String,
     request: Vec<Frame<'a>>,
     answer: Vec<Frame<'a>>,
+    /// Why the request has failed. Then the answer was not sent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
 }
 
 pub(crate) fn run(args: &ReplyArgs) -> Result<Outcome> {
@@ -66,17 +69,23 @@ pub(crate) fn run(args: &ReplyArgs) -> Result<Outcome> {
         let [id, request @ ..] = &frames[..] else {
             continue;
         };
-        let answer = match &args.command {
+        let (answer, status) = match &args.command {
             Some(command) => output_of(command, request)?,
-            None => request.to_vec(),
+            None => (request.to_vec(), ExitStatus::default()),
         };
-        let all = std::iter::once(id).chain(&answer);
-        worker.send(&all.collect::<Vec<_>>())?;
+        let error = (!status.success()).then(|| format!("the command has ended with {status}"));
+        if let Some(reason) = &error {
+            eprintln!("request {}: {reason}", printable_bytes(id));
+            worker.fail_request(id, reason)?;
+        } else {
+            worker.send(&Vec::from_iter(std::iter::once(id).chain(&answer)))?;
+        }
         if args.json {
             output.line(&serde_json::to_string(&Answered {
                 id: printable_bytes(id),
                 request: request.iter().map(|frame| Frame::of(frame)).collect(),
                 answer: answer.iter().map(|frame| Frame::of(frame)).collect(),
+                error,
             })?)?;
             output.flush()?;
         }
@@ -84,28 +93,14 @@ pub(crate) fn run(args: &ReplyArgs) -> Result<Outcome> {
 }
 
 /// Runs a command with these lines as its stdin, and returns the lines that it prints.
-fn output_of(command: &str, lines: &[Vec<u8>]) -> Result<Vec<Vec<u8>>> {
-    let mut child = shell(command)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .with_context(|| format!("cannot run `{command}`"))?;
+fn output_of(command: &str, lines: &[Vec<u8>]) -> Result<(Vec<Vec<u8>>, ExitStatus)> {
     let mut input = lines.join(&b'\n');
     input.push(b'\n');
-    let stdin = child.stdin.take();
-    let output = std::thread::scope(|scope| {
-        scope.spawn(move || {
-            // A command may ignore its stdin.
-            let _ = stdin.map(|mut stdin| stdin.write_all(&input));
-        });
-        child.wait_with_output()
-    })?;
-    if !output.status.success() {
-        eprintln!("`{command}`: {}", output.status);
-    }
+    let running = Running::start(command, input, |it| it.stdout(Stdio::piped()))?;
+    let output = running
+        .wait(Duration::MAX)?
+        .context("the command is lost")?;
     let text = output.stdout.strip_suffix(b"\n").unwrap_or(&output.stdout);
-    Ok(text
-        .split(|byte| *byte == b'\n')
-        .map(<[u8]>::to_vec)
-        .collect())
+    let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::to_vec);
+    Ok((lines.collect(), output.status))
 }

@@ -1,18 +1,16 @@
 //! `zmesh pull --command`: runs a command for each task.
 
-use std::io::{self, Write};
-use std::process::{ExitStatus, Stdio};
+use std::process::ExitStatus;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use super::PullArgs;
 use crate::exit::Outcome;
 use crate::output::printable_bytes;
-use crate::shell::shell;
+use crate::shell::Running;
 use crate::signals;
 use crate::worker::Worker;
 
@@ -51,13 +49,17 @@ pub(super) fn run(args: &PullArgs, command: &str, worker: &mut Worker<'_>) -> Re
             // Without this, the outcome would bring the next task.
             worker.send(&["$zmesh.unwork", &args.queue])?;
         }
-        let reason = format!("the command has ended with {status}");
-        match status.code() {
+        let reason = match status {
+            Some(status) => format!("the command has ended with {status}"),
+            None => "the command was ended at the `time-limit` of the queue".into(),
+        };
+        let code = status.and_then(|it| it.code());
+        match code {
             Some(0) => worker.send(&[&b"$zmesh.done"[..], id])?,
             Some(REJECT) => worker.send(&[&b"$zmesh.reject"[..], id, reason.as_bytes()])?,
             _ => worker.send(&[&b"$zmesh.failed"[..], id, reason.as_bytes()])?,
         }
-        if !status.success() {
+        if code != Some(0) {
             eprintln!("task {}: {reason}", printable_bytes(id));
         }
         idle_since = Instant::now();
@@ -65,28 +67,20 @@ pub(super) fn run(args: &PullArgs, command: &str, worker: &mut Worker<'_>) -> Re
     Ok(Outcome::Done)
 }
 
-/// Runs the command, and reports progress until it has ended.
+/// Runs the command, and reports progress until it has ended. `None` if its time limit ends it.
 fn execute(
     command: &str,
     id: &[u8],
     input: Vec<u8>,
     worker: &mut Worker<'_>,
-) -> Result<ExitStatus> {
-    let mut child = shell(command)
-        .env("TASK_ID", printable_bytes(id))
-        .stdin(Stdio::piped())
-        .spawn()
-        .with_context(|| format!("cannot run `{command}`"))?;
-    let (ended, end) = mpsc::channel();
-    let stdin = child.stdin.take();
-    // A command may ignore its stdin.
-    std::thread::spawn(move || stdin.map(|mut it| it.write_all(&input)));
-    std::thread::spawn(move || ended.send(child.wait()));
+) -> Result<Option<ExitStatus>> {
+    let running = Running::start(command, input, |it| it.env("TASK_ID", printable_bytes(id)))?;
     loop {
-        match end.recv_timeout(REPORT_INTERVAL) {
-            Ok(status) => return Ok(status?),
-            Err(RecvTimeoutError::Timeout) => worker.report_progress(id)?,
-            Err(RecvTimeoutError::Disconnected) => Err(io::Error::other("the command is lost"))?,
+        if let Some(output) = running.wait(REPORT_INTERVAL)? {
+            return Ok(Some(output.status));
+        }
+        if !worker.report_progress(id)? {
+            return Ok(None);
         }
     }
 }
