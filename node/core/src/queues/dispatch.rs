@@ -120,6 +120,7 @@ impl Queues {
                 worker,
                 tasks,
             } => owner.handle_holding(context, from, (queue, worker), tasks),
+            Job::Recall { queue, worker } => workers.handle_recall(context, (from, queue, worker)),
             Job::Applied { worker, tasks } => workers.handle_applied(worker, &tasks),
         }
     }

@@ -18,7 +18,7 @@ use self::unmatched::Unmatched;
 use super::context::Context;
 use super::failure::Failure;
 use crate::command::NEEDS_UPGRADE;
-use crate::mesh::{ClientId, Instance, Time};
+use crate::mesh::{ClientId, Instance};
 use crate::output::Output;
 use crate::wire::queues::{
     Carried, FailureKind, Message, Outcome, Registration, ReportedTask, TaskId,
@@ -86,7 +86,6 @@ impl Workers {
 
     /// Does everything whose time has come.
     pub(super) fn check(&mut self, context: &mut Context) {
-        self.close_stuck(context);
         self.check_held(context);
         self.progressed.retain(|client| {
             let worker = self.clients.get_mut(client);
@@ -95,15 +94,22 @@ impl Workers {
         self.unmatched.check(context);
     }
 
-    /// Disconnects silent workers that have not read for nearly as long as a task may take.
-    /// Unwritten tasks then go to other workers, so these workers must not get them, too.
-    fn close_stuck(&self, context: &mut Context) {
-        let resumed_at = context.mesh.pause().map_or(Time::ZERO, |it| it.resumed_at);
-        let now = context.now;
-        let stuck = self.clients.iter();
-        let stuck = stuck.filter(|(_, worker)| worker.silent().is_stuck(now, resumed_at));
-        let stuck = stuck.map(|(client, _)| Output::CloseClient(*client));
-        context.outputs.extend(stuck);
+    /// An owner has an idle worker for the tasks that a silent one does not read.
+    pub(super) fn handle_recall(&mut self, context: &mut Context, key: Key) {
+        let (owner, queue, client) = &key;
+        let Some(worker) = self.clients.get_mut(client) else {
+            return;
+        };
+        let Some(tasks) = worker.recall(queue) else {
+            return;
+        };
+        // The owner would mark tasks that are missing in a registration, so this comes first.
+        let registration = worker.registration(key.clone(), self.is_leaving);
+        self.reports.send_one(context, *owner, registration);
+        for id in &tasks {
+            worker.end(*id);
+        }
+        send_failed(context, key, tasks, Failure::new(FailureKind::Unseen, ""));
     }
 
     /// Keeps held tasks from timing out, because their worker has not seen them.
@@ -119,8 +125,7 @@ impl Workers {
     /// Whether something waits for [`Workers::check`].
     pub(super) fn needs_checks(&self) -> bool {
         let has_reports = !self.progressed.is_empty() || !self.unmatched.is_empty();
-        let mut workers = self.clients.values();
-        has_reports || workers.any(|it| it.silent().has_unwritten()) || !self.isolating.is_empty()
+        has_reports || !self.isolating.is_empty()
     }
 
     /// Nodes have joined or left.
@@ -164,7 +169,6 @@ impl Workers {
         tasks: Vec<Carried>,
     ) {
         let time = context.rule(&queue).time;
-        let patience = time * 3 / 4;
         let worker = self.clients.get_mut(&client);
         let worker = worker.and_then(|it| it.admit(context, from, &queue, seq).then_some(it));
         let Some(worker) = worker else {
@@ -177,9 +181,6 @@ impl Workers {
             }
             return;
         };
-        if worker.silent().is_of(&queue) {
-            context.start_ticking();
-        }
         let mut wakes = false;
         // If a stall has outlasted the time of a task, the owner has given it to another worker.
         let is_late = context.mesh.backlog_age(from, context.now) >= Some(time);
@@ -188,7 +189,7 @@ impl Workers {
             if is_in_doubt {
                 task.mark();
             }
-            wakes |= worker.give(from, &queue, task, patience, context.now);
+            wakes |= worker.give(from, &queue, task, context.now);
         }
         if wakes {
             context.outputs.push_back(Output::Client(client));
@@ -221,7 +222,12 @@ impl Workers {
         let Some(worker) = self.clients.get_mut(&client) else {
             return;
         };
-        for id in worker.note_written(bytes, context.now) {
+        let was_recalled = !worker.silent().recalled().is_empty();
+        let written = worker.note_written(bytes);
+        if was_recalled && !written.is_empty() {
+            self.reports.update_all(context, client, worker);
+        }
+        for id in written {
             self.end(context, client, id, &Outcome::Done);
         }
     }

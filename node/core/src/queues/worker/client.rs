@@ -110,7 +110,7 @@ impl Worker {
     /// Marks tasks of a queue that it has had for longer than `time`. Returns whether any are new.
     /// A task that is not written yet is not late, because the client will still get it.
     fn note_late(&mut self, queue: &Bytes, time: Time, now: Time) -> bool {
-        let unwritten = self.silent.unwritten();
+        let unwritten = self.backlog.unwritten(&self.silent);
         let in_flight = self.in_flight.iter_mut();
         let written = in_flight.filter(|(id, _)| !unwritten.contains(id));
         let late = written.map(|(_, it)| it).filter(|it| {
@@ -136,13 +136,18 @@ impl Worker {
         Registration {
             credit: credit.filter(|_| !takes_none).unwrap_or(0),
             sticky: self.credits.is_sticky(&queue),
-            silent: self.silent.is_of(&queue),
+            silent: self.silent.is_of(&queue) || credit.is_none() && self.has_unwritten(&queue),
             leaves: takes_none && credit.is_some(),
             holding: self.holding(&queue),
             heard: self.credits.last_seq(&queue, owner),
             queue,
             worker: client,
         }
+    }
+
+    fn has_unwritten(&self, queue: &Bytes) -> bool {
+        let unwritten = self.backlog.unwritten(&self.silent);
+        unwritten.iter().any(|id| self.queue_of(*id) == Some(queue))
     }
 
     /// The tasks of a queue that use its credit, sorted.
@@ -156,7 +161,8 @@ impl Worker {
 
     /// Whether it takes no tasks of a queue now, because of its backlog or a suspect.
     fn is_blocked(&self, queue: &Bytes) -> bool {
-        self.backlog.is_full() || self.isolation.excludes(queue) && !self.silent.is_of(queue)
+        let is_behind = self.backlog.is_full() || self.silent.recalled().contains(queue);
+        is_behind || self.isolation.excludes(queue) && !self.silent.is_of(queue)
     }
 
     /// An owner has sent tasks up to this sequence number. Returns whether the worker takes them.
@@ -181,7 +187,6 @@ impl Worker {
         owner: Instance,
         queue: &Bytes,
         mut task: Carried,
-        patience: Time,
         now: Time,
     ) -> bool {
         if queue.starts_with(GROUP) {
@@ -197,10 +202,7 @@ impl Worker {
         (in_flight.at, in_flight.given_at) = (now, now);
         (in_flight.is_late, in_flight.reported) = (false, None);
         if is_silent {
-            let wakes = self.backlog.enqueue_plain(&task.body);
-            self.silent
-                .give(task.id, self.backlog.unread(), patience, now);
-            return wakes;
+            return self.backlog.enqueue_plain(task, owner);
         }
         if in_flight.is_held {
             self.isolation
@@ -251,14 +253,19 @@ impl Worker {
 
     /// The next bytes to write: whole messages.
     pub(super) fn take_bytes(&mut self, limits: &Limits) -> Option<Bytes> {
-        let segment = self.backlog.take_bytes(limits.client_bytes)?;
-        self.silent.take(segment.len());
-        Some(segment)
+        self.backlog
+            .take_bytes(&mut self.silent, limits.client_bytes)
+    }
+
+    /// Removes the tasks of a queue whose writing has not begun. They stay in flight.
+    pub(super) fn recall(&mut self, queue: &Bytes) -> Option<Vec<TaskId>> {
+        self.backlog
+            .recall(&mut self.silent, &self.in_flight, queue)
     }
 
     /// More bytes have been written. Returns the tasks that are done with this.
-    pub(super) fn note_written(&mut self, bytes: usize, now: Time) -> Vec<TaskId> {
-        self.silent.note_written(bytes, now)
+    pub(super) fn note_written(&mut self, bytes: usize) -> Vec<TaskId> {
+        self.silent.note_written(bytes)
     }
 
     pub(super) fn is_isolating(&self) -> bool {
@@ -365,7 +372,7 @@ impl Worker {
     /// It has disconnected. Returns the tasks that it had in each of its queues, and their failure.
     pub(super) fn crash(&self) -> (BTreeMap<Bytes, Vec<TaskId>>, FailureKind) {
         // A silent worker never received what was not written to it.
-        let unwritten = self.silent.unwritten();
+        let unwritten = self.backlog.unwritten(&self.silent);
         let mut had = Vec::from_iter(&self.in_flight);
         had.sort_unstable_by_key(|(id, it)| (it.number, **id));
         had.retain(|(id, _)| !unwritten.contains(id));

@@ -91,4 +91,12 @@ pub enum Job {
         /// The tasks.
         tasks: Vec<ReportedTask>,
     },
+    /// Owner → worker's node: asks for the unwritten tasks of a silent worker. Version 13.
+    Recall {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+        /// The worker.
+        worker: ClientId,
+    },
 }

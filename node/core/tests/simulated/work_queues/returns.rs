@@ -173,15 +173,12 @@ fn a_timeout_counts_if_the_worker_asks_for_more_at_that_very_moment() {
 }
 
 #[test]
-fn a_hung_worker_without_acks_is_disconnected_before_its_tasks_are_redelivered() {
+fn a_hung_worker_without_acks_keeps_its_tasks_until_it_disconnects() {
     let mut net = Net::new(1, Limits::default());
     join(&mut net, 7, None, false);
     publish(&mut net, &["a", "b", "c"]);
-    net.pass(ms(20_000));
-    let close = Output::CloseClient(ClientId(7));
-    assert!(!net.had_output(1, &close));
-    net.pass(ms(3_000));
-    assert!(net.had_output(1, &close));
+    net.pass(ms(70_000));
+    assert!(!net.had_output(1, &Output::CloseClient(ClientId(7))));
     net.at(1, |it, now| it.handle_client_closed(ClientId(7), now));
     join(&mut net, 8, Some(10), false);
     assert_eq!(received(&mut net, 8).len(), 3);

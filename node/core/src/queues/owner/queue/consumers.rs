@@ -1,6 +1,8 @@
 //! The workers of a queue at its owner: their registrations, and the tasks that they have.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use bytes::Bytes;
 
 use super::delivery;
 use super::replicated::ReplicatedCopy;
@@ -10,7 +12,7 @@ use crate::mesh::{Instance, WorkerId};
 use crate::queues::Counts;
 use crate::queues::context::Context;
 use crate::queues::copy::State;
-use crate::wire::queues::{Registration, ReportedTask, TaskId};
+use crate::wire::queues::{Job, Message, Registration, ReportedTask, TaskId};
 
 /// Who works for a queue.
 ///
@@ -31,6 +33,8 @@ struct Leaving {
     tasks: HashSet<TaskId>,
     /// It will take tasks again: see [`Registration::leaves`].
     is_back_soon: bool,
+    /// It does not report what it has done.
+    is_silent: bool,
 }
 
 /// Tasks that a worker no longer has, although it has not reported them.
@@ -55,6 +59,24 @@ impl Consumers {
         !self.pool.is_empty() || leaving.any(|it| it.is_back_soon || !it.tasks.is_empty())
     }
 
+    /// Whether a task waits to be written to a silent worker.
+    pub(super) fn is_unwritten(&self, worker_id: &WorkerId, id: TaskId) -> bool {
+        let (worker, leaving) = (self.pool.get(worker_id), self.leaving.get(worker_id));
+        worker.is_some_and(|it| it.silent && it.number(id).is_some())
+            || leaving.is_some_and(|it| it.is_silent && it.tasks.contains(&id))
+    }
+
+    /// Asks for the unwritten tasks of slow workers, if another one is idle. A single worker keeps
+    /// its tasks, and so their order.
+    pub(super) fn recall(&self, context: &mut Context, queue: &Bytes, slow: BTreeSet<WorkerId>) {
+        for (node, worker) in slow {
+            if context.mesh.speaks_13(node) && self.pool.iter().any(|(_, it)| it.busy() == 0) {
+                let queue = queue.clone();
+                context.send(node, Message::Job(Job::Recall { queue, worker }));
+            }
+        }
+    }
+
     /// A worker was added, changed or removed.
     pub(super) fn register(
         &mut self,
@@ -71,6 +93,7 @@ impl Consumers {
             let leaving = Leaving {
                 tasks: holding.clone(),
                 is_back_soon: registration.leaves,
+                is_silent: registration.silent,
             };
             self.leaving.insert(worker_id, leaving);
         }

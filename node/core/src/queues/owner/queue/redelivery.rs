@@ -1,7 +1,7 @@
 //! Redelivery: tasks that a worker has not done go to other workers. After too many failures they
 //! become dead letters.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
@@ -162,14 +162,16 @@ impl Redelivery {
         };
         // The first task of each late worker. It stays the same, since the worker keeps its tasks.
         let mut first = HashMap::new();
+        let mut slow = BTreeSet::new();
         while let Some(id) = copy.store().given_before(time)
             && let Some(State::Given(by, _)) = copy.store().state(id)
         {
             let worker = by.and_then(|by| consumers.pool().get(&by));
-            // A silent worker is disconnected by its node if it does not read. A task in transit
-            // could arrive without a mark after its redelivery.
-            let is_silent = worker.is_some_and(|it| it.silent && it.number(id).is_some());
-            if is_silent || context.outbox.is_in_transit(id) {
+            // An unwritten task, or one in transit, could arrive without a mark after its
+            // redelivery.
+            let silent = by.filter(|by| consumers.is_unwritten(by, id));
+            slow.extend(silent);
+            if silent.is_some() || context.outbox.is_in_transit(id) {
                 copy.states().set(id, State::Given(by, now));
                 continue;
             }
@@ -185,6 +187,7 @@ impl Redelivery {
             }
             self.time_out(context, copy, id, by, why);
         }
+        consumers.recall(context, copy.name(), slow);
     }
 
     /// Redelivers the tasks whose workers have not returned.

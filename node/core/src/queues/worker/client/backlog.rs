@@ -1,14 +1,15 @@
 //! The tasks and errors that wait to be written to a worker.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::last_frame;
 
 use super::in_flight::{Tasks, mark_unwritten};
+use super::silent::Silent;
 use crate::memory::Shrink;
 use crate::mesh::Instance;
-use crate::wire::queues::Carried;
+use crate::wire::queues::{Carried, TaskId};
 use crate::workers::{Outbound, OutboundStats};
 
 /// How many bytes of waiting tasks are encoded for one write.
@@ -20,13 +21,21 @@ const WRITE_BYTES: usize = 32 << 10;
 /// size of the bodies in `waiting`.
 #[derive(Debug, Default)]
 pub(in crate::queues::worker) struct Backlog {
-    /// Tasks that are not encoded yet, so that they can still be marked, each with the owner that
-    /// gave it.
-    waiting: VecDeque<(Carried, Instance)>,
+    /// Tasks that are not encoded yet, so that they can still be marked or recalled.
+    waiting: VecDeque<Waiting>,
     waiting_bytes: usize,
     out: Outbound,
     /// Too many bytes wait for it, so it gets no tasks until it has read most of them.
     is_full: bool,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    task: Carried,
+    /// The owner that gave it.
+    owner: Instance,
+    /// Whether it is written without its id.
+    is_plain: bool,
 }
 
 impl Backlog {
@@ -53,18 +62,56 @@ impl Backlog {
 
     /// Adds a task to those that wait to be written. Returns whether none did before.
     pub(super) fn enqueue(&mut self, task: Carried, owner: Instance) -> bool {
+        self.push(task, owner, false)
+    }
+
+    /// The same for a task that is written without its id.
+    pub(super) fn enqueue_plain(&mut self, task: Carried, owner: Instance) -> bool {
+        self.push(task, owner, true)
+    }
+
+    fn push(&mut self, task: Carried, owner: Instance, is_plain: bool) -> bool {
         let wakes = self.waiting.is_empty() && self.out.bytes() == 0;
         self.waiting_bytes += task.body.len();
-        self.waiting.push_back((task, owner));
+        self.waiting.push_back(Waiting {
+            task,
+            owner,
+            is_plain,
+        });
         wakes
     }
 
-    /// Adds a task without its id. Returns whether nothing waited before.
-    pub(super) fn enqueue_plain(&mut self, body: &Bytes) -> bool {
-        let wakes = self.waiting.is_empty() && self.out.bytes() == 0;
-        self.encode(usize::MAX);
-        self.out.push::<&[u8]>(&[], body);
-        wakes
+    /// The tasks without ids that are not written yet.
+    pub(super) fn unwritten(&self, silent: &Silent) -> HashSet<TaskId> {
+        let waiting = self.waiting.iter().filter(|it| it.is_plain);
+        waiting
+            .map(|it| it.task.id)
+            .chain(silent.unwritten())
+            .collect()
+    }
+
+    /// Removes the waiting tasks without ids of a queue, unless the client has caught up.
+    pub(super) fn recall(
+        &mut self,
+        silent: &mut Silent,
+        tasks: &Tasks,
+        queue: &Bytes,
+    ) -> Option<Vec<TaskId>> {
+        // One task must stay, to show when the client reads again.
+        if silent.unwritten().next().is_none() {
+            self.encode(silent, 1);
+        }
+        let mut recalled = silent.recall(queue).then(Vec::new)?;
+        self.waiting.retain(|Waiting { task, is_plain, .. }| {
+            let goes = *is_plain && tasks.get(&task.id).is_some_and(|it| it.queue == *queue);
+            if goes {
+                self.waiting_bytes -= task.body.len();
+                recalled.push(task.id);
+            }
+            !goes
+        });
+        self.is_full &= self.unread() > 0;
+        Some(recalled)
     }
 
     /// Adds the answer to an invalid command. Returns whether the driver must be notified.
@@ -75,27 +122,33 @@ impl Backlog {
 
     /// Marks the waiting tasks from some owners.
     pub(super) fn mark(&mut self, tasks: &mut Tasks, is_in_doubt: impl Fn(Instance) -> bool) {
-        for (task, _) in self.waiting.iter_mut().filter(|it| is_in_doubt(it.1)) {
+        for Waiting { task, .. } in self.waiting.iter_mut().filter(|it| is_in_doubt(it.owner)) {
             mark_unwritten(tasks, task);
         }
     }
 
     /// The next bytes to write: whole messages.
-    pub(super) fn take_bytes(&mut self, limit: usize) -> Option<Bytes> {
-        self.encode(WRITE_BYTES);
+    pub(super) fn take_bytes(&mut self, silent: &mut Silent, limit: usize) -> Option<Bytes> {
+        self.encode(silent, WRITE_BYTES);
         let segment = self.out.pop()?;
+        silent.take(segment.len());
         self.is_full = self.is_full && self.unread() > limit / 2;
         Some(segment)
     }
 
     /// Encodes waiting tasks until this many bytes are ready.
-    fn encode(&mut self, bytes: usize) {
+    fn encode(&mut self, silent: &mut Silent, bytes: usize) {
         while self.out.bytes() < bytes
-            && let Some((task, _)) = self.waiting.pop_front()
+            && let Some(Waiting { task, is_plain, .. }) = self.waiting.pop_front()
         {
             self.waiting_bytes -= task.body.len();
-            let id = task.id.shown(task.attempt);
-            self.out.push(&[id.as_bytes()], &task.body);
+            if is_plain {
+                self.out.push::<&[u8]>(&[], &task.body);
+                silent.give(task.id, self.out.bytes());
+            } else {
+                let id = task.id.shown(task.attempt);
+                self.out.push(&[id.as_bytes()], &task.body);
+            }
         }
         self.waiting.shrink();
     }

@@ -1,11 +1,11 @@
 //! Silent workers: PULL sockets, and group members without a credit. They do not report outcomes,
-//! so a task is done when it has been written.
+//! so a task is done when it has been written. They are never disconnected for being slow, because
+//! the system would discard the written tasks that it still holds.
 
-use std::collections::{BTreeSet, HashSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
-use crate::mesh::Time;
 use crate::wire::queues::TaskId;
 
 /// The tasks that a client gets without reporting their outcomes.
@@ -17,18 +17,10 @@ pub(in crate::queues::worker) struct Silent {
     /// Bytes that were taken for writing, and bytes that have been written.
     taken: u64,
     written: u64,
-    unwritten: VecDeque<Unwritten>,
-    /// When something was last written, or nothing was waiting.
-    progress_at: Time,
-}
-
-#[derive(Debug)]
-struct Unwritten {
-    /// Where the task ends, in bytes since the connection began.
-    end: u64,
-    id: TaskId,
-    /// If nothing is written for this long, the client is disconnected and others get the task.
-    patience: Time,
+    /// The encoded tasks, each with its end in bytes since the connection began.
+    unwritten: VecDeque<(u64, TaskId)>,
+    /// Queues whose tasks were recalled. It gets no more of them until a task is written.
+    recalled: BTreeSet<Bytes>,
 }
 
 impl Silent {
@@ -36,8 +28,8 @@ impl Silent {
         !self.queues.is_empty()
     }
 
-    pub(in crate::queues::worker) fn has_unwritten(&self) -> bool {
-        !self.unwritten.is_empty()
+    pub(in crate::queues::worker) fn recalled(&self) -> &BTreeSet<Bytes> {
+        &self.recalled
     }
 
     pub(in crate::queues::worker) fn is_of(&self, queue: &Bytes) -> bool {
@@ -55,24 +47,18 @@ impl Silent {
     }
 
     /// Notes a task that ends after `waiting` bytes.
-    pub(super) fn give(&mut self, id: TaskId, waiting: usize, patience: Time, now: Time) {
-        if self.unwritten.is_empty() {
-            self.progress_at = now;
-        }
-        let end = self.taken + waiting as u64;
-        self.unwritten.push_back(Unwritten { end, id, patience });
+    pub(super) fn give(&mut self, id: TaskId, waiting: usize) {
+        self.unwritten.push_back((self.taken + waiting as u64, id));
     }
 
-    /// The tasks that were not written.
-    pub(super) fn unwritten(&self) -> HashSet<TaskId> {
-        self.unwritten.iter().map(|it| it.id).collect()
+    /// The encoded tasks that were not written.
+    pub(super) fn unwritten(&self) -> impl Iterator<Item = TaskId> {
+        self.unwritten.iter().map(|(_, id)| *id)
     }
 
-    /// Whether it has not read for too long.
-    pub(in crate::queues::worker) fn is_stuck(&self, now: Time, resumed_at: Time) -> bool {
-        let since = self.progress_at.max(resumed_at);
-        let first = self.unwritten.front();
-        first.is_some_and(|it| since + it.patience <= now)
+    /// Returns whether this is news, and the client is still behind.
+    pub(super) fn recall(&mut self, queue: &Bytes) -> bool {
+        !self.unwritten.is_empty() && self.recalled.insert(queue.clone())
     }
 
     /// Counts bytes that are about to be written.
@@ -81,17 +67,12 @@ impl Silent {
     }
 
     /// More bytes have been written. Returns the tasks that are done with this.
-    pub(super) fn note_written(&mut self, bytes: usize, now: Time) -> Vec<TaskId> {
+    pub(super) fn note_written(&mut self, bytes: usize) -> Vec<TaskId> {
         self.written += bytes as u64;
-        self.progress_at = now;
-        std::iter::from_fn(|| self.next_written()).collect()
-    }
-
-    fn next_written(&mut self) -> Option<TaskId> {
-        let first = self.unwritten.front()?;
-        if first.end > self.written {
-            return None;
+        let count = self.unwritten.partition_point(|it| it.0 <= self.written);
+        if count > 0 {
+            self.recalled.clear();
         }
-        self.unwritten.pop_front().map(|it| it.id)
+        self.unwritten.drain(..count).map(|(_, id)| id).collect()
     }
 }
