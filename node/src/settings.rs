@@ -26,7 +26,7 @@ pub(crate) use self::checks::bracketed;
 use self::checks::{NAME_RULE, check_table, is_host_and_port, is_name, require};
 use self::endpoints::check_endpoints;
 pub use self::endpoints::{
-    Endpoint, EndpointAddress, MAX_ENDPOINT_CREDIT, MAX_ENDPOINTS, Role, SocketType,
+    Endpoint, EndpointAddress, MAX_ENDPOINT_CREDIT, MAX_ENDPOINTS, Password, Role, SocketType,
 };
 pub use self::limits::Limits;
 pub use self::links::LinkCompression;
@@ -149,7 +149,9 @@ impl NodeConfig {
         let mut services = self.service_rules.clone();
         let mut work_queues = self.work_queue_rules.clone();
         // Ports can differ between hosts. A rule that only sets a port does not count either.
-        services.iter_mut().for_each(|rule| rule.rep_port = None);
+        for rule in &mut services {
+            (rule.rep_port, rule.sets_in_flight) = (None, false);
+        }
         work_queues
             .iter_mut()
             .for_each(|rule| rule.pull_port = None);
@@ -165,6 +167,7 @@ impl NodeConfig {
         let common = (&self.cluster, limits, queues, rules);
         // Released nodes lack these fields.
         let text = format!("{common:?}").replace(", absence: None", "");
+        let text = text.replace(", sets_in_flight: false", "");
         let hash = blake3::hash(text.replace(", is_protected: false", "").as_bytes());
         let mut first = [0; 8];
         first.copy_from_slice(&hash.as_bytes()[..8]);

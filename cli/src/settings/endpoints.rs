@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use zmesh_node::keys::{KeyPair, PublicKey};
-use zmesh_node::settings::{Endpoint, EndpointAddress};
+use zmesh_node::settings::{Endpoint, EndpointAddress, Password};
 
 pub(super) use self::parse::{of_tables, read};
 use super::catalogue::Shown;
 use super::given::Given;
-use super::security::{read_public_file, read_secret};
+use super::security::{self, read_public_file, read_secret};
 
 /// The name of the setting.
 pub(crate) const NAME: &str = "endpoint";
@@ -20,10 +20,11 @@ pub(crate) const NAME: &str = "endpoint";
 /// An endpoint as the settings describe it: with the paths of its key files, not their contents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct EndpointSetting {
-    /// It has a `server_key` only if that is not in a file, and never a `key`.
+    /// It has a `server_key` only if that is not in a file, and never a `key` or `password`.
     pub(crate) endpoint: Endpoint,
     pub(crate) server_key_file: Option<PathBuf>,
     pub(crate) key_file: Option<PathBuf>,
+    pub(crate) password_file: Option<PathBuf>,
 }
 
 impl EndpointSetting {
@@ -38,6 +39,11 @@ impl EndpointSetting {
         if let Some(path) = &self.key_file {
             endpoint.key = Some(read_own_key(path).with_context(|| context("key"))?);
         }
+        if let Some(path) = &self.password_file {
+            let text = security::read(path).with_context(|| context("password-file"))?;
+            security::warn_if_open(path);
+            endpoint.password = Some(text.lines().next().unwrap_or_default().into());
+        }
         Ok(endpoint)
     }
 
@@ -48,6 +54,7 @@ impl EndpointSetting {
             endpoint.server_key = Some(PublicKey([0; 32]));
         }
         endpoint.key = self.key_file.as_ref().map(|_| KeyPair::of_secret([0; 32]));
+        endpoint.password = self.password_file.as_ref().map(|_| Password::default());
         // The folder of the file can make the path of a socket too long.
         let address = endpoint.address.to_string().parse::<EndpointAddress>();
         let problem = address.err().or_else(|| endpoint.problem())?;
@@ -61,7 +68,11 @@ impl EndpointSetting {
                 *path = folder.join(&*path);
             }
         }
-        if let Some(path) = &mut self.server_key_file {
+        for path in self
+            .server_key_file
+            .iter_mut()
+            .chain(&mut self.password_file)
+        {
             *path = folder.join(&*path);
         }
         if let Some(path) = &mut self.key_file {
@@ -96,6 +107,8 @@ impl EndpointSetting {
                 text(server_key.or(path(&self.server_key_file))),
             ),
             ("key", text(path(&self.key_file))),
+            ("username", text(it.username.clone())),
+            ("password-file", text(path(&self.password_file))),
             ("client", text(it.client.clone())),
         ];
         let values = values.into_iter();

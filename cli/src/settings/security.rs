@@ -53,7 +53,7 @@ impl KeyFiles {
 }
 
 /// The text of a small file.
-fn read(path: &Path) -> Result<String> {
+pub(super) fn read(path: &Path) -> Result<String> {
     let name = path.display();
     let metadata = fs::metadata(path).with_context(|| format!("cannot read {name}"))?;
     ensure!(
@@ -130,7 +130,7 @@ fn read_clients(folder: &Path) -> Result<BTreeMap<PublicKey, String>> {
 
 /// Warns if other users of this machine can read the file.
 #[cfg(unix)]
-fn warn_if_open(path: &Path) {
+pub(super) fn warn_if_open(path: &Path) {
     use std::os::unix::fs::MetadataExt;
     let Ok(file) = fs::metadata(path) else {
         return;
@@ -154,7 +154,7 @@ fn is_open(mode: u32, owner: u32, user: Option<u32>) -> bool {
 }
 
 #[cfg(not(unix))]
-fn warn_if_open(_: &Path) {}
+pub(super) fn warn_if_open(_: &Path) {}
 
 impl Named for ClientRule {
     const NAME: &'static str = "client";

@@ -43,7 +43,9 @@ impl Named for ServiceRule {
     fn set(&mut self, key: &str, given: &Given) -> Option<Result<(), Refusal>> {
         Some(match key {
             "deadline" => given.duration(DEADLINES).map(|it| self.deadline = it),
-            "in-flight" => given.number(IN_FLIGHT).map(|it| self.in_flight = it as u32),
+            "in-flight" => given
+                .number(IN_FLIGHT)
+                .map(|it| (self.in_flight, self.sets_in_flight) = (it as u32, true)),
             "idempotent" => given.boolean().map(|it| self.idempotent = it),
             "breaker" => given.number(FAILURES).map(|it| self.breaker = it as u32),
             "rep-port" => given.port().map(|it| self.rep_port = Some(it)),
@@ -54,7 +56,7 @@ impl Named for ServiceRule {
     fn values(&self) -> Vec<Option<String>> {
         vec![
             Some(units::show_duration(self.deadline)),
-            Some(self.in_flight.to_string()),
+            self.has_limit().then(|| self.in_flight.to_string()),
             Some(if self.idempotent { "yes" } else { "no" }.into()),
             Some(self.breaker.to_string()),
             self.rep_port.map(|port| port.to_string()),

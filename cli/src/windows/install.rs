@@ -97,7 +97,8 @@ pub(super) fn install(args: &InstallArgs) -> Result<Outcome> {
         permit(name, file, "R");
     }
     for endpoint in &settings.endpoints {
-        for file in endpoint.key_file.iter().chain(&endpoint.server_key_file) {
+        let keys = endpoint.key_file.iter().chain(&endpoint.server_key_file);
+        for file in keys.chain(&endpoint.password_file) {
             permit(name, file, "R");
         }
     }

@@ -54,7 +54,7 @@ use crate::mesh::{ClientId, Instance, Mesh, Time};
 use crate::output::Output;
 use crate::settings::{ClientRule, Right, Scope, ServiceRule, TopicRule};
 use crate::wire::PartitionSet;
-use crate::wire::services::Message;
+use crate::wire::services::{Message, Waiting};
 use crate::wire::values::Page;
 
 /// The request/reply core of a node, with all its roles.
@@ -113,6 +113,7 @@ impl Services {
         let deadlines = [
             self.asks.next_deadline(),
             self.pools.next_deadline(),
+            self.workers.next_deadline(),
             self.majordomo.next_deadline(),
             self.gets.next_deadline(),
         ];
@@ -125,6 +126,7 @@ impl Services {
         self.asks.handle_timeout(&mut self.context, &self.workers);
         self.majordomo
             .handle_timeout(&mut self.context, &mut self.workers);
+        self.workers.handle_timeout(&mut self.context);
         self.pools.handle_timeout(&mut self.context);
         self.gets.handle_timeout(&mut self.context);
         self.dispatch_local();
@@ -133,6 +135,9 @@ impl Services {
     /// The knowledge of the other nodes has changed.
     pub fn handle_mesh(&mut self, mesh: &Mesh, now: Time) {
         self.context.now = now;
+        if self.context.mesh.all_speak_13() && !mesh.all_speak_13() {
+            self.asks.handle_older_node();
+        }
         let gone = self.context.set_mesh(mesh);
         self.asks.reroute(&mut self.context, &self.workers);
         let Some(gone) = gone else {
@@ -153,9 +158,15 @@ impl Services {
 
     /// Sends a request again that was not sent to a node before it went away.
     fn take_back(&mut self, message: Message) {
+        let (message, _) = message.split_caller();
         match message {
-            Message::Ask { ref service, .. } => {
+            Message::Ask {
+                id, ref service, ..
+            } => {
                 let owner = self.context.owner_of(service);
+                if id.requester == self.context.me.0 {
+                    self.asks.handle_passed_on(&mut self.context, id, owner);
+                }
                 self.context.send(owner, message);
             }
             Message::Work {
@@ -167,7 +178,7 @@ impl Services {
             } => {
                 if id.requester == self.context.me.0 {
                     self.asks
-                        .set_worker(&self.context, id.number, id.attempt, None);
+                        .set_worker(&mut self.context, id.number, id.attempt, None);
                 }
                 let message = Message::passed_on(id, patience, service, body);
                 self.context.send(self.context.me, message);
@@ -182,9 +193,16 @@ impl Services {
         context.now = now;
         self.workers.send_registrations(context, peer);
         let links = &mut context.links;
-        links.remove(peer, |message| *message == Message::TellRegistrations);
+        // The answer to a search would hide that a reply before it was lost.
+        links.remove(peer, |it| {
+            matches!(
+                it,
+                Message::TellRegistrations | Message::Waiting(Waiting::Found { .. })
+            )
+        });
         context.send(peer, Message::TellRegistrations);
         self.workers.release_again(context, peer);
+        self.recover_waiting(peer);
         self.dispatch_local();
     }
 
@@ -212,8 +230,10 @@ impl Services {
     fn dispatch(&mut self, from: Instance, message: Message) {
         let (context, asks, pools) = (&mut self.context, &mut self.asks, &mut self.pools);
         match message {
-            Message::Ask { .. } => pools.handle_ask(context, message),
-            Message::Work { .. } => self.workers.handle_work(context, from, message),
+            Message::Ask { .. } | Message::AskBy { .. } => pools.handle_ask(context, message),
+            Message::Work { .. } | Message::WorkBy { .. } => {
+                self.workers.handle_work(context, from, message)
+            }
             Message::Placed {
                 number,
                 attempt,
@@ -240,7 +260,11 @@ impl Services {
                 worker,
                 count,
             } => pools.free_credit(context, (from, worker), &service, count),
-            Message::TellRegistrations => self.workers.send_registrations(context, from),
+            Message::TellRegistrations => {
+                self.workers.send_registrations(context, from);
+                self.recover_waiting(from);
+            }
+            Message::Waiting(waiting) => self.dispatch_waiting(from, waiting),
             Message::Relayed(relayed) => self.workers.handle_relayed(context, from, relayed),
             Message::Failed {
                 number,
@@ -284,15 +308,6 @@ impl Services {
         self.context.clients.insert(client, state);
     }
 
-    /// A REP socket has connected. It is a worker for this service.
-    pub fn handle_rep_opened(&mut self, client: ClientId, service: Bytes, now: Time) {
-        self.context.now = now;
-        let state = Client::new(Sender::Rep);
-        self.context.clients.insert(client, state);
-        self.workers.serve(&mut self.context, client, service, 1);
-        self.dispatch_local();
-    }
-
     /// Replaces the permissions of a client. Without a rule, everything is allowed.
     pub(crate) fn handle_client_rule(&mut self, client: ClientId, rule: Option<Arc<ClientRule>>) {
         if let Some(state) = self.context.clients.get_mut(&client) {
@@ -304,6 +319,10 @@ impl Services {
     /// A client has disconnected.
     pub fn handle_client_closed(&mut self, client: ClientId, now: Time) {
         self.context.now = now;
+        if let Some(worker) = self.context.dialed_worker(client) {
+            self.workers
+                .lose_connection(&mut self.context, worker, client);
+        }
         if let Some(state) = self.context.clients.remove(&client) {
             self.majordomo.forget(client, state.majordomo);
         }
@@ -363,12 +382,16 @@ impl Services {
 
     /// Whether a client is a worker, or still has requests.
     pub fn serves(&self, client: ClientId) -> bool {
-        self.workers.contains(client)
+        self.workers
+            .contains(self.context.dialed_worker(client).unwrap_or(client))
     }
 
     /// Number of requests that a client has received and not answered.
     pub fn in_flight_of(&self, client: ClientId) -> usize {
-        self.workers.in_flight_of(client)
+        match self.context.dialed_worker(client) {
+            Some(worker) => self.workers.request_at(worker, client).is_some().into(),
+            None => self.workers.in_flight_of(client),
+        }
     }
 
     /// Whether this node has finished everything for other nodes. Its own clients may continue to

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::task::spawn_local;
 use zmesh_core::core::ClientKind;
 
@@ -35,6 +35,8 @@ const KEEPALIVE: Duration = Duration::from_secs(10);
 /// down.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 
+const OWN_KEY: &str = "give the program the public key of this endpoint: ZMQ_CURVE_SERVERKEY";
+
 /// A client after its handshake.
 pub(crate) struct Shaken {
     pub(crate) stream: Transport,
@@ -50,6 +52,8 @@ pub(crate) struct Shaken {
     pub(crate) told: Option<Vec<u8>>,
     /// Set if it uses HTTP or WebSocket, with its permissions.
     pub(crate) web: Option<(WebInfo, Option<Arc<ClientRule>>)>,
+    /// Asks the endpoint that has dialed it for a further connection.
+    pub(crate) successor: Option<oneshot::Sender<()>>,
 }
 
 /// Accepts clients for ever, on the client port or at an endpoint.
@@ -87,9 +91,10 @@ async fn serve(
         Some(_) => &hub.pending,
         None => &hub.excess,
     };
-    // No client rule applies to HTTP.
+    // Neither a client rule nor the endpoint's key applies to HTTP.
+    let config = endpoint.map(|it| &it.config);
     let serves_http =
-        endpoint.is_none_or(|it| it.config.socket.is_none() && it.config.client.is_none());
+        config.is_none_or(|it| it.socket.is_none() && it.client.is_none() && it.key.is_none());
     let stream = match stream {
         Stream::Tcp(stream) => match pending.within(detect(hub, &stream, serves_http)).await? {
             Some(purpose) => return http::hand_over(hub, stream, purpose, permit),
@@ -109,10 +114,7 @@ async fn serve(
     if endpoint.is_some_and(|it| it.is_removed.get()) {
         return Err(CloseReason::Leaving);
     }
-    let rule = hub
-        .guards
-        .borrow()
-        .rule_at(key, endpoint.map(|it| &it.config));
+    let rule = hub.guards.borrow().rule_at(key, config);
     let refusal = hub.refusal(peer.ip(), key, remote.server_key.as_ref());
     if let Some(reason) = refusal.or_else(|| hub.over_share(rule.as_deref())) {
         return Err(reason);
@@ -189,7 +191,11 @@ async fn shake_hands(
 ) -> Result<Shaken, CloseReason> {
     let guard = Arc::clone(&hub.guards.borrow());
     let accepts = |key: &PublicKey| guard.accepts_client(key);
-    let policy = guard.for_clients(peer.ip(), &accepts);
+    let mut policy = guard.for_clients(peer.ip(), &accepts);
+    let own_key = endpoint.and_then(|it| it.config.key.as_ref());
+    if let Some(key) = own_key {
+        (policy.keys, policy.plain) = (std::slice::from_ref(key), false);
+    }
     let shaken = async {
         let pending = Pending::receive(&mut stream, &policy).await?;
         let rule = guard.rule_at(pending.key(), endpoint.map(|it| &it.config));
@@ -202,7 +208,9 @@ async fn shake_hands(
         // `zmesh pub` names its topic. It waits for the node, like an XPUB socket.
         let waits = pending.property(TOPIC).is_some();
         let told = pending.property(ENDPOINT);
-        let (remote, cipher, kind) = answer(hub, pending, &mut stream, endpoint).await?;
+        let (mut remote, cipher, kind) = answer(hub, pending, &mut stream, endpoint).await?;
+        // Such a connection outlasts a change of the mesh's keys.
+        remote.server_key.take_if(|_| own_key.is_some());
         guard.note_use(remote.server_key.as_ref());
         Ok(Shaken {
             stream: stream.into(),
@@ -214,6 +222,7 @@ async fn shake_hands(
             kind,
             told,
             web: None,
+            successor: None,
         })
     };
     let error = match tokio::time::timeout(hub.limits.handshake_timeout, shaken).await {
@@ -221,11 +230,16 @@ async fn shake_hands(
         Ok(Err(error)) => error,
         Err(_) => return Err(CloseReason::HandshakeTimeout),
     };
-    log_refused(hub, peer, &error);
-    match CloseReason::from(&error) {
+    let reason = CloseReason::from(&error);
+    let remedy = match reason {
+        CloseReason::Encryption | CloseReason::ServerKey if own_key.is_some() => OWN_KEY,
+        _ => reason.remedy(),
+    };
+    log_refused(hub, peer, &error, remedy);
+    match reason {
         reason if reason.is_ordinary() => {}
-        reason @ CloseReason::Encryption => {
-            note_refusal(hub, endpoint, peer, format!("{error}: {}", reason.remedy()));
+        CloseReason::Encryption => {
+            note_refusal(hub, endpoint, peer, format!("{error}: {remedy}"));
         }
         _ => note_refusal(hub, endpoint, peer, error.to_string()),
     }
@@ -250,15 +264,15 @@ async fn answer(
         (INSTANCE, instance.as_bytes()),
     ];
     let identity = pending.property(ENDPOINT).map_or(&[][..], |_| &identity);
-    let mut kind = ClientKind::Absent;
+    let mut kind = None;
     let decide = |socket_type: &str, username: Option<&[u8]>| {
-        let own;
-        (own, kind) = admit(endpoint.map(Rc::as_ref), socket_type, username)?;
+        let (own, admitted) = admit(endpoint.map(Rc::as_ref), socket_type, username)?;
+        kind = Some(admitted);
         Ok(own)
     };
     let limits = Some(frame_limits(&hub.limits));
     let (remote, cipher) = pending.accept(stream, limits, identity, decide).await?;
-    Ok((remote, cipher, kind))
+    Ok((remote, cipher, kind.expect("it was admitted")))
 }
 
 /// The topic or queue in a client's READY command, if it has no permission for it.
@@ -274,7 +288,7 @@ fn denied(rule: &ClientRule, pending: &Pending) -> Option<(Right, Vec<u8>)> {
 }
 
 /// Logs why a client was refused, once in a while for each address and reason.
-fn log_refused(hub: &Hub, peer: Peer, error: &HandshakeError) {
+fn log_refused(hub: &Hub, peer: Peer, error: &HandshakeError, remedy: &str) {
     let reason = CloseReason::from(error);
     // One host can have sockets of several wrong types.
     let is_other_type = match error {
@@ -284,8 +298,7 @@ fn log_refused(hub: &Hub, peer: Peer, error: &HandshakeError) {
         _ => false,
     };
     if !reason.is_ordinary() && (hub.should_log_refusal(peer.ip(), reason) || is_other_type) {
-        let (name, remedy) = (reason.name(), reason.remedy());
-        tracing::warn!(%peer, reason = name, %error, remedy, "client refused");
+        tracing::warn!(%peer, reason = reason.name(), %error, remedy, "client refused");
     } else {
         tracing::debug!(%peer, %error, "client refused");
     }

@@ -12,13 +12,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
+use tokio::sync::oneshot;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use zmesh_core::core::{ClientKind, Input, Segment};
 use zmesh_core::mesh::ClientId;
 use zmesh_core::stats::Amount;
 
 use self::ahead::Ahead;
-use self::alive::{Absent, HELD_PONG_EVERY};
+use self::alive::HELD_PONG_EVERY;
 use self::lifecycle::{report_disconnected, subscription};
 use self::receipts::Receipts;
 use super::adapter::{Export, Import};
@@ -74,7 +75,12 @@ struct Session<'a> {
     pulse: heartbeat::Pulse,
     /// Bytes that had been written when the last PING was due.
     written_by_tick: u64,
-    absent: Option<Absent>,
+    /// Whether it is a REP or ROUTER socket that does not answer PINGs.
+    is_stalled: bool,
+    /// See [`Shaken::successor`].
+    successor: Option<oneshot::Sender<()>>,
+    /// Set for a publisher at an endpoint with `failover`.
+    contested: Option<String>,
     /// Whether the last read left nothing.
     drained: bool,
     /// Whether its last messages were on many topics with one order.
@@ -123,6 +129,7 @@ pub(super) async fn run(hub: &Hub, shaken: Shaken) -> CloseReason {
     };
     let pipe = Pipe::lenient(shaken.stream, shaken.cipher, frame_limits(&hub.limits));
     let mut session = Session::new(hub, &info, pipe, remote.answers_pings);
+    session.successor = shaken.successor;
     if !remote.identity.is_empty() {
         session.identity = remote.identity;
     }
@@ -182,7 +189,11 @@ impl<'a> Session<'a> {
             idle_since: (0, Instant::now()),
             pulse: heartbeat::Pulse::default(),
             written_by_tick: 0,
-            absent: None,
+            is_stalled: false,
+            successor: None,
+            contested: endpoint
+                .filter(|_| info.kind == ClientKind::Publisher)
+                .and_then(|it| it.config.contested(&hub.me.host)),
             drained: true,
             is_scattered: false,
             unwritten: VecDeque::new(),
@@ -199,7 +210,10 @@ impl<'a> Session<'a> {
     /// Why the core closed the connection.
     fn asked_to_close(&self) -> CloseReason {
         let refused = self.handle.refused.get();
-        refused.unwrap_or(CloseReason::SlowSubscriber)
+        refused.unwrap_or(match self.kind.only_replies() {
+            true => CloseReason::Leaving,
+            false => CloseReason::SlowSubscriber,
+        })
     }
 
     /// Carries messages. Returns `Ok` if the core closes the connection.
@@ -264,9 +278,10 @@ impl<'a> Session<'a> {
     fn may_read(&self) -> bool {
         let need = self.ahead.next_bytes().or(self.hold.need());
         let need = need.filter(|_| self.kind == ClientKind::Publisher);
-        self.hub.ask(|core| {
-            core.may_read(self.id) && need.is_none_or(|it| core.router().has_room_for(it))
-        })
+        self.has_turn()
+            && self.hub.ask(|core| {
+                core.may_read(self.id) && need.is_none_or(|it| core.router().has_room_for(it))
+            })
     }
 
     /// If the node is stopping or the endpoint was removed, half-closes the connection once there
@@ -384,7 +399,9 @@ impl<'a> Session<'a> {
             ..
         } = self;
         hub.input(|core, now| {
+            // Tasks in the pipe cannot be recalled from a silent worker.
             while pipe.has_room()
+                && (self.tasks.is_empty() || !core.queues().is_silent(*id))
                 && let Some(segment) = core.take_segment(*id, now)
             {
                 let bytes = segment.bytes().len();
@@ -406,6 +423,9 @@ impl<'a> Session<'a> {
                 any = true;
             }
         });
+        if any && matches!(self.kind, ClientKind::DialedRouter { .. }) {
+            self.ask_for_successor();
+        }
         any
     }
 }

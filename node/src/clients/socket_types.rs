@@ -40,6 +40,7 @@ pub(crate) fn admit(
     let expected = endpoint.and_then(|it| Some((it, it.config.socket?)));
     let kind = match (expected, SocketType::named(socket_type)) {
         (None, Some(socket)) => on_client_port(socket, username).map(|it| (socket, it)),
+        (_, None) if socket_type == "PAIR" => Err(PAIR.into()),
         (None, None) => Err(OTHER_TYPE.into()),
         (Some((endpoint, expected)), Some(socket)) if expected.basic() == socket.basic() => {
             let named = on_client_port(socket, username);
@@ -55,6 +56,10 @@ pub(crate) fn admit(
             "the endpoint has socket = \"{}\": correct that",
             expected.name()
         )),
+        (Some((_, expected)), Some(Router)) => Err(format!(
+            "this port is for {} sockets; {ROUTER}",
+            expected.name()
+        )),
         (Some((_, expected)), _) => Err(format!(
             "this port is for {} sockets; other clients use the client port",
             expected.name()
@@ -65,6 +70,11 @@ pub(crate) fn admit(
 
 const OTHER_TYPE: &str =
     "zmesh takes PUB, XPUB, SUB, XSUB, REQ, DEALER, REP, PUSH and PULL sockets";
+
+const PAIR: &str = "a PAIR socket needs a [[tunnel]], which passes its connection on unchanged";
+
+const ROUTER: &str = "a ROUTER socket needs an [[endpoint]] if it sends one reply to each request, \
+                      or else a [[tunnel]]";
 
 fn on_client_port(socket: SocketType, username: Option<&[u8]>) -> Result<ClientKind, String> {
     match (socket, name_in(socket, username)) {
@@ -89,7 +99,7 @@ fn on_client_port(socket: SocketType, username: Option<&[u8]>) -> Result<ClientK
                              connects to the pull-port of the queue"
                 .into(),
         ),
-        (Router, _) => Err(format!("{OTHER_TYPE}; a ROUTER socket needs an endpoint")),
+        (Router, _) => Err(ROUTER.into()),
     }
 }
 
@@ -103,13 +113,11 @@ fn at_endpoint(endpoint: &EndpointState, socket: SocketType) -> ClientKind {
             service: name,
             errors: config.errors,
         },
-        // An endpoint that connects has a connection for each request instead. So the program sees
-        // ordinary REQ clients.
-        (Router, Some(credit @ 2..)) if !endpoint.connects() => ClientKind::Router {
+        (Router, credit) => ClientKind::Router {
             service: name,
-            credit,
+            credit: credit.unwrap_or(1),
         },
-        (Rep | Router, _) => ClientKind::Rep(name),
+        (Rep, _) => ClientKind::Rep(name),
         (Push, _) => ClientKind::Pusher,
         (Pull, _) => ClientKind::Puller(name),
     }

@@ -51,6 +51,7 @@ async fn serve(hub: &Hub, client: WebClient) -> CloseReason {
         peer: Peer::Tcp(client.peer),
         endpoint: None,
         cipher: None,
+        successor: None,
         is_lossy: client.socket.name == "PUB",
         remote: Remote {
             // Subscriptions are messages, and pings are those of WebSocket.

@@ -96,6 +96,8 @@ impl From<Endpoint> for settings::Endpoint {
             mode: endpoint.mode,
             server_key: endpoint.server_key,
             key: endpoint.key,
+            username: None,
+            password: None,
             client: endpoint.client,
         }
     }

@@ -124,6 +124,7 @@ impl From<ServiceRule> for settings::ServiceRule {
             name: rule.name,
             deadline: rule.deadline,
             in_flight: rule.in_flight,
+            sets_in_flight: false,
             idempotent: rule.idempotent,
             breaker: rule.breaker,
             rep_port: rule.rep_port,

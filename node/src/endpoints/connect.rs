@@ -7,19 +7,21 @@ use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpStream, lookup_host};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinHandle, spawn_local};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
+use zmesh_core::core::ClientKind;
+use zmesh_core::mesh::ClientId;
 use zmesh_core::text;
 
 use super::{FIRST_PAUSE, LAST_PAUSE, loops, report_error};
 use crate::clients::{self, Shaken};
 use crate::driver::{Crossing, EndpointState, Hub, Phase, State};
 use crate::keys::KeyPair;
-use crate::settings::{Endpoint, EndpointAddress, SocketType};
+use crate::settings::{EndpointAddress, SocketType};
 use crate::zmtp::CloseReason;
 use crate::zmtp::greeting::ENDPOINT;
-use crate::zmtp::handshake::{self, HandshakeError, Keys};
+use crate::zmtp::handshake::{self, HandshakeError, Keys, Security};
 use crate::zmtp::stream::{Peer, Stream};
 
 /// The maximum time for a look-up, and for one address to accept a connection.
@@ -35,6 +37,9 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
 /// How often an endpoint with `failover` asks whether it is this node's turn.
 const ELECTION_EVERY: Duration = Duration::from_millis(50);
 
+/// How many unused connections to a ROUTER socket wait for new requesters.
+const MAX_UNUSED: u32 = 16;
+
 /// What the connections of an endpoint have to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Duty {
@@ -45,13 +50,32 @@ enum Duty {
     End,
 }
 
-/// One connection of an endpoint, through all its attempts.
+/// Why there is no connection.
+enum Failure {
+    /// The program does not run. The next attempt follows as soon as libzmq's would, because
+    /// publishers give their subscribers only a moment.
+    Absent(String),
+    /// Something needs a repair, so the pauses grow.
+    Lasting(String),
+}
+
+impl From<String> for Failure {
+    fn from(text: String) -> Self {
+        Self::Lasting(text)
+    }
+}
+
+/// Opens one connection after the other.
 struct Dialer {
     hub: Rc<Hub>,
     endpoint: Rc<EndpointState>,
     keys: Option<Keys>,
     /// The result of the last look-up that worked.
     addresses: Vec<SocketAddr>,
+    /// The id of the program as a worker, if it has a ROUTER socket.
+    worker: ClientId,
+    /// Earlier connections, which may still be open.
+    sessions: Vec<JoinHandle<CloseReason>>,
 }
 
 /// Keeps the endpoint connected until it is removed, or the node drains.
@@ -65,17 +89,21 @@ pub(super) async fn run(
         own: config.key.clone().unwrap_or_else(KeyPair::generate),
         server,
     });
-    let dial = |_| {
+    let worker = hub.next_client();
+    let start = |_| {
         let dialer = Dialer {
             hub: Rc::clone(&hub),
             endpoint: Rc::clone(&endpoint),
             keys: keys.clone(),
             addresses: Vec::new(),
+            worker,
+            sessions: Vec::new(),
         };
         spawn_local(dialer.run(duties.clone()))
     };
-    let dialers: Vec<JoinHandle<()>> = (0..config.credit.unwrap_or(1)).map(dial).collect();
-    let address = config.failover.then(|| contested(config, &hub.me.host));
+    let count = config.credit.unwrap_or(1).min(MAX_UNUSED);
+    let dialers: Vec<JoinHandle<()>> = (0..count).map(start).collect();
+    let address = config.contested(&hub.me.host);
     if let Some(address) = &address {
         hub.input(|core, now| core.endpoints(now).stand(address));
     }
@@ -96,22 +124,6 @@ pub(super) async fn run(
     }
 }
 
-/// What the nodes with this endpoint compete for. Endpoints that carry other messages do not
-/// replace each other, and neither do those for a program on their own hosts.
-fn contested(endpoint: &Endpoint, host: &str) -> String {
-    let host = if endpoint.address.is_local() {
-        host
-    } else {
-        ""
-    };
-    let socket = endpoint.pattern().map_or("", SocketType::name);
-    let mut prefixes = endpoint.program_prefixes();
-    prefixes.sort_unstable();
-    let fields = [host, socket, endpoint.name().unwrap_or_default()];
-    let hash = blake3::hash([&fields[..], &prefixes].concat().join("\0").as_bytes());
-    format!("{} {}", endpoint.address, &hash.to_hex()[..16])
-}
-
 /// Tells the connections when to connect. With `failover`, `address` is what nodes compete for.
 async fn direct(
     hub: &Hub,
@@ -126,14 +138,26 @@ async fn direct(
         return std::future::pending().await;
     };
     loop {
-        if hub.input(|core, now| core.endpoints(now).may_connect(address)) {
-            if duty.send_if_modified(|it| std::mem::replace(it, Duty::Connect) != Duty::Connect) {
-                endpoint.enter(State::Down, hub.now());
+        let (holds, is_unreached) = hub.input(|core, now| {
+            let mut endpoints = core.endpoints(now);
+            if endpoint.connections.get() > 0 {
+                endpoints.note_connected(address);
             }
-        } else if endpoint.enter(State::Standby, hub.now()) {
-            tracing::info!(endpoint = %endpoint.config, "an endpoint stands by");
-            duty.send_replace(Duty::StandBy);
+            (
+                endpoints.may_connect(address),
+                endpoints.is_unreached(address),
+            )
+        });
+        let next = if holds { Duty::Connect } else { Duty::StandBy };
+        let is_new = duty.send_if_modified(|it| std::mem::replace(it, next) != next);
+        if !holds && endpoint.connections.get() > 0 {
             hub.close_endpoint(endpoint, |_| true);
+        }
+        // While the nodes try in turn, all are down, so that alerts see one long outage.
+        if holds && is_new || !holds && is_unreached {
+            endpoint.enter(State::Down, hub.now());
+        } else if !holds && endpoint.enter(State::Standby, hub.now()) {
+            tracing::info!(endpoint = %endpoint.config, "an endpoint stands by");
         }
         sleep(ELECTION_EVERY).await;
     }
@@ -152,61 +176,104 @@ impl Dialer {
                 _ = duty.wait_for(|it| *it != Duty::Connect) => continue,
                 opened = self.open(&hub) => opened,
             };
-            let since = Instant::now();
-            let error = match opened {
+            let failure = match opened {
                 Ok((shaken, _crossing)) => self.serve(shaken).await,
-                Err(error) => error,
+                Err(failure) => Some(failure),
             };
-            if *duty.borrow() != Duty::Connect {
-                continue;
-            }
-            report_error(&self.hub, &self.endpoint, error);
-            if since.elapsed() > LAST_PAUSE {
-                pause = FIRST_PAUSE;
+            match failure.filter(|_| *duty.borrow() == Duty::Connect) {
+                Some(Failure::Absent(error)) => {
+                    pause = FIRST_PAUSE;
+                    self.report(error);
+                }
+                Some(Failure::Lasting(error)) => self.report(error),
+                None => continue,
             }
             // The jitter separates two endpoints that refuse each other.
             let _ = timeout(pause.mul_f64(rand::random_range(0.5..1.0)), duty.changed()).await;
             pause = LAST_PAUSE.min(2 * pause);
         }
+        for session in self.sessions {
+            // A panic ends the process.
+            let _ = session.await;
+        }
     }
 
-    /// Serves the connection until it ends. Returns the reason.
-    async fn serve(&self, shaken: Shaken) -> String {
-        let (hub, endpoint) = (&*self.hub, &self.endpoint);
+    fn report(&self, error: String) {
+        let (hub, endpoint) = (&self.hub, &self.endpoint);
+        report_error(hub, endpoint, error);
+        if endpoint.connections.get() == 0
+            && let Some(address) = endpoint.config.contested(&hub.me.host)
+        {
+            hub.input(|core, now| core.endpoints(now).note_failure(&address));
+        }
+    }
+
+    /// Serves the connection until it ends, or asks for a further one.
+    async fn serve(&mut self, mut shaken: Shaken) -> Option<Failure> {
+        let (hub, endpoint) = (Rc::clone(&self.hub), Rc::clone(&self.endpoint));
         if endpoint.enter(State::Connected, hub.now()) {
             let peer = &shaken.peer;
             tracing::info!(endpoint = %endpoint.config, %peer, "an endpoint is connected");
         }
-        let reason = clients::serve_dialed(hub, shaken).await;
-        if endpoint.connections.get() == 0 && endpoint.state() == State::Connected {
-            endpoint.enter(State::Down, hub.now());
+        let (successor, is_wanted) = oneshot::channel();
+        shaken.successor = Some(successor);
+        let session = spawn_local(async move {
+            let reason = clients::serve_dialed(&hub, shaken).await;
+            if endpoint.connections.get() == 0 && endpoint.state() == State::Connected {
+                endpoint.enter(State::Down, hub.now());
+            }
+            reason
+        });
+        if is_wanted.await.is_ok() {
+            self.sessions.retain(|it| !it.is_finished());
+            self.sessions.push(session);
+            return None;
         }
-        match (reason, reason.remedy()) {
+        let reason = session.await.ok()?;
+        Some(Failure::Absent(match (reason, reason.remedy()) {
             (CloseReason::PeerClosed, _) => "the program closed the connection".into(),
             (_, "") => format!("the connection was lost ({})", reason.name()),
             (_, remedy) => format!("the connection was closed ({}): {remedy}", reason.name()),
-        }
+        }))
     }
 
     /// Connects, and checks that the program is the expected one.
-    async fn open<'a>(&mut self, hub: &'a Hub) -> Result<(Shaken, Option<Crossing<'a>>), String> {
-        let connected = self.connect().await;
-        let (mut stream, peer) =
-            connected.map_err(|error| format!("{error}: {}", remedy(&error)))?;
+    async fn open<'a>(&mut self, hub: &'a Hub) -> Result<(Shaken, Option<Crossing<'a>>), Failure> {
+        let connected = dial(&self.endpoint.config.address, &mut self.addresses).await;
+        let (mut stream, peer) = connected.map_err(|error| {
+            let text = format!("{error}: {}", remedy(&error));
+            match error.kind() {
+                io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound => Failure::Absent(text),
+                _ => Failure::Lasting(text),
+            }
+        })?;
         let endpoint = &self.endpoint;
         let told = Crossing::told_by(&endpoint.config, &hub.me.cluster);
         let properties = [(ENDPOINT, told.as_bytes())];
         let own = clients::counterpart(endpoint.config.socket.unwrap_or(SocketType::Pub));
-        let shaken = handshake::connect_with(&mut stream, own, &properties, self.keys.clone());
+        let login = endpoint.config.login();
+        let security = login.map_or_else(|| self.keys.clone().into(), Security::Plain);
+        let shaken = handshake::connect_with(&mut stream, own, &properties, security);
         let shaken = timeout(hub.limits.handshake_timeout, shaken).await;
-        let shaken = shaken.map_err(|_| "no ZeroMQ socket answers at this address")?;
+        let shaken = shaken.map_err(|_| "no ZeroMQ socket answers at this address".to_string())?;
         let (remote, cipher, metadata) = shaken.map_err(|error| self.explain(&error))?;
         let admitted = clients::admit(Some(endpoint), &remote.socket_type, None);
         let socket_type = text::of(remote.socket_type.as_bytes());
-        let (_, kind) =
+        let (_, mut kind) =
             admitted.map_err(|why| format!("the program has a {socket_type} socket, but {why}"))?;
         if let Some((right, name)) = clients::denied_work(hub, None, Some(endpoint), &kind) {
-            return Err(right.denial(name));
+            return Err(right.denial(name).into());
+        }
+        if let ClientKind::Router { service, credit } = kind {
+            let worker = self.worker;
+            kind = ClientKind::DialedRouter {
+                service,
+                credit,
+                worker,
+            };
+            // Requesters that come and go would use up the host's ports in TIME_WAIT. The first
+            // read finds a connection that is already broken.
+            let _ = stream.socket().set_linger(Some(Duration::ZERO));
         }
         let crossing = loops::announce(hub, &endpoint.config, &metadata).await?;
         let shaken = Shaken {
@@ -219,18 +286,26 @@ impl Dialer {
             kind,
             told: None,
             web: None,
+            successor: None,
         };
         Ok((shaken, crossing))
     }
 
-    fn explain(&self, error: &HandshakeError) -> String {
+    fn explain(&self, error: &HandshakeError) -> Failure {
         let is_encrypted = self.keys.is_some();
+        let is_plain = self.endpoint.config.username.is_some();
         let remedy = match error {
+            HandshakeError::Encryption if is_plain => {
+                "the program does not use PLAIN: remove username"
+            }
+            HandshakeError::Refused(_) | HandshakeError::Closed(_) if is_plain => {
+                "the program refused the connection: check username, password-file and socket"
+            }
             HandshakeError::Encryption if is_encrypted => {
                 "the program does not use CURVE: remove server-key"
             }
             HandshakeError::Encryption => {
-                "the program needs a key or password: for CURVE, set server-key"
+                "the program needs a key or password: set server-key for CURVE, or username"
             }
             HandshakeError::Closed(_) | HandshakeError::Io(_) if is_encrypted => {
                 "the other side closed the connection: check server-key, key and socket"
@@ -238,41 +313,49 @@ impl Dialer {
             HandshakeError::Closed(_) | HandshakeError::Io(_) => {
                 "the other side closed the connection: check socket, or set server-key for CURVE"
             }
-            _ => return format!("{error}: check the address and the program"),
+            _ => return format!("{error}: check the address and the program").into(),
         };
-        remedy.into()
+        match error {
+            // A port forwarder accepts connections while the program is away.
+            HandshakeError::Closed(_) | HandshakeError::Io(_) => Failure::Absent(remedy.into()),
+            _ => Failure::Lasting(remedy.into()),
+        }
     }
+}
 
-    async fn connect(&mut self) -> io::Result<(Stream, Peer)> {
-        let (host, port) = match &self.endpoint.config.address {
-            EndpointAddress::Tcp { host, port } => (host.as_str(), *port),
-            #[cfg(unix)]
-            EndpointAddress::Ipc(path) => {
-                let stream = tokio::net::UnixStream::connect(crate::listen::system_path(path));
-                return stream.await.map(Stream::of_ipc);
-            }
-            #[cfg(not(unix))]
-            EndpointAddress::Ipc(_) => return Err(io::ErrorKind::Unsupported.into()),
-        };
-        // The program may have moved. While the name service is down, it probably has not.
-        match within(lookup_host((host, port))).await {
-            Ok(found) => self.addresses = found.collect(),
-            Err(error) if self.addresses.is_empty() => return Err(error),
-            Err(_) => {}
+/// Connects to an address. `known` is the result of the last look-up that worked.
+pub(super) async fn dial(
+    address: &EndpointAddress,
+    known: &mut Vec<SocketAddr>,
+) -> io::Result<(Stream, Peer)> {
+    let (host, port) = match address {
+        EndpointAddress::Tcp { host, port } => (host.as_str(), *port),
+        #[cfg(unix)]
+        EndpointAddress::Ipc(path) => {
+            let stream = tokio::net::UnixStream::connect(crate::listen::system_path(path));
+            return stream.await.map(Stream::of_ipc);
         }
-        let mut last = io::ErrorKind::AddrNotAvailable.into();
-        for address in &self.addresses {
-            match within(TcpStream::connect(address)).await {
-                Ok(stream) => {
-                    stream.set_nodelay(true)?;
-                    SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE)?;
-                    return Ok((stream.into(), Peer::Tcp(*address)));
-                }
-                Err(error) => last = error,
-            }
-        }
-        Err(last)
+        #[cfg(not(unix))]
+        EndpointAddress::Ipc(_) => return Err(io::ErrorKind::Unsupported.into()),
+    };
+    // The program may have moved. While the name service is down, it probably has not.
+    match within(lookup_host((host, port))).await {
+        Ok(found) => *known = found.collect(),
+        Err(error) if known.is_empty() => return Err(error),
+        Err(_) => {}
     }
+    let mut last = io::ErrorKind::AddrNotAvailable.into();
+    for address in &*known {
+        match within(TcpStream::connect(address)).await {
+            Ok(stream) => {
+                stream.set_nodelay(true)?;
+                SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE)?;
+                return Ok((stream.into(), Peer::Tcp(*address)));
+            }
+            Err(error) => last = error,
+        }
+    }
+    Err(last)
 }
 
 async fn within<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
@@ -280,7 +363,7 @@ async fn within<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     timeout(CONNECT_TIMEOUT, step).await.unwrap_or_else(late)
 }
 
-fn remedy(error: &io::Error) -> &'static str {
+pub(super) fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound => {
             "start the program, or check the address that it binds"

@@ -13,7 +13,7 @@ use crate::keys::{KeyPair, PublicKey};
 /// The maximum number of endpoints of a node.
 pub const MAX_ENDPOINTS: usize = 1000;
 
-/// The highest `credit`. An endpoint that connects opens this many connections.
+/// The highest `credit`. An endpoint that connects needs a connection for each request.
 pub const MAX_ENDPOINT_CREDIT: u32 = 1000;
 
 /// An address that a node binds or connects to, and the program behind it.
@@ -44,10 +44,30 @@ pub struct Endpoint {
     pub mode: Option<u32>,
     /// The public key of the program. With it, the node connects with CURVE.
     pub server_key: Option<PublicKey>,
-    /// The node's key for that; a random one if unset.
+    /// The node's key for that, or a random one. A bound endpoint uses it in place of the mesh's.
     pub key: Option<KeyPair>,
+    /// With this, the node connects with PLAIN.
+    pub username: Option<String>,
+    /// The password for that; empty if unset.
+    pub password: Option<Password>,
     /// The name of the client rule that applies. A client with a key of its own keeps its rule.
     pub client: Option<String>,
+}
+
+/// A password, which no log shows.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Password(String);
+
+impl From<&str> for Password {
+    fn from(text: &str) -> Self {
+        Self(text.into())
+    }
+}
+
+impl fmt::Debug for Password {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Password(..)")
+    }
 }
 
 /// Which side of a connection the node is.
@@ -92,6 +112,8 @@ impl Endpoint {
             mode: None,
             server_key: None,
             key: None,
+            username: None,
+            password: None,
             client: None,
         }
     }
@@ -105,6 +127,26 @@ impl Endpoint {
     /// The socket type that stands for all with the same meaning: PUB for XPUB, and so on.
     pub(crate) fn pattern(&self) -> Option<SocketType> {
         self.socket.map(SocketType::basic)
+    }
+
+    /// The user name and password for PLAIN.
+    pub(crate) fn login(&self) -> Option<[&str; 2]> {
+        let password = self.password.as_ref().map_or("", |it| &it.0);
+        Some([self.username.as_ref()?, password])
+    }
+
+    /// What the nodes compete for, if it has `failover`. Endpoints that carry other messages do not
+    /// replace each other, and neither do those for a program on their own hosts.
+    pub(crate) fn contested(&self, host: &str) -> Option<String> {
+        self.failover.then(|| {
+            let host = if self.address.is_local() { host } else { "" };
+            let socket = self.pattern().map_or("", SocketType::name);
+            let mut prefixes = self.program_prefixes();
+            prefixes.sort_unstable();
+            let fields = [host, socket, self.name().unwrap_or_default()];
+            let hash = blake3::hash([&fields[..], &prefixes].concat().join("\0").as_bytes());
+            format!("{} {}", self.address, &hash.to_hex()[..16])
+        })
     }
 }
 

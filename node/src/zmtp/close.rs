@@ -87,7 +87,8 @@ impl CloseReason {
             Self::HandshakeTimeout => "if the client is only slow, raise --handshake-timeout",
             Self::UnsupportedSocketType => {
                 "connect a PUB, XPUB, SUB, XSUB, REQ, DEALER or PUSH socket; REP and PULL sockets \
-                 say what they are for with ZMQ_PLAIN_USERNAME serve:NAME or work:NAME"
+                 say what they are for with ZMQ_PLAIN_USERNAME serve:NAME or work:NAME; other \
+                 sockets need an [[endpoint]] or a [[tunnel]]"
             }
             Self::TooManyConnections => {
                 "raise --max-connections; a client with a [[client]] rule gets half of them at most"

@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use zmesh_core::text;
 
 pub use self::connect::connect;
-pub(crate) use self::connect::{connect_as, connect_with};
+pub(crate) use self::connect::{Security, connect_as, connect_with};
 use super::curve::cipher::Cipher;
 use super::curve::{CurveError, server};
 use super::frames::{FrameLimits, command_parts, put_command_body};

@@ -8,7 +8,7 @@ use crate::settings::given::{Given, Refusal};
 use crate::settings::tables::{RefusalAt, Table};
 
 /// Keys of a table. The first two are the roles.
-const KEYS: [&str; 14] = [
+const KEYS: [&str; 16] = [
     "bind",
     "connect",
     "socket",
@@ -23,6 +23,8 @@ const KEYS: [&str; 14] = [
     "server-key",
     "key",
     "client",
+    "username",
+    "password-file",
 ];
 
 const FORM: &str = "must be KEY=VALUE pairs that begin with bind or connect, such as \
@@ -120,6 +122,7 @@ fn begin(role: Role, address: &Given) -> Result<EndpointSetting, Refusal> {
         endpoint: Endpoint::new(role, address.text()?.trim().parse()?),
         server_key_file: None,
         key_file: None,
+        password_file: None,
     })
 }
 
@@ -138,10 +141,12 @@ fn set(setting: &mut EndpointSetting, key: &str, given: &Given) -> Result<(), Re
         "mode" => it.mode = Some(mode(given)?),
         "server-key" => match given {
             Given::Text(text) if is_key(text) => it.server_key = text.parse().ok(),
-            Given::Text(text) if !text.is_empty() => setting.server_key_file = Some(text.into()),
+            Given::Text(text) if !text.is_empty() => setting.server_key_file = Some(given.path()?),
             _ => return Err("must be a public key of 40 characters, or its file".into()),
         },
         "key" => setting.key_file = Some(given.path()?),
+        "username" => it.username = Some(given.text()?),
+        "password-file" => setting.password_file = Some(given.path()?),
         "client" => it.client = Some(given.text()?),
         _ => return Err(format!("unknown key; an endpoint has {}", KEYS.join(", "))),
     }

@@ -65,6 +65,14 @@ fn a_wrong_table_is_refused_with_its_line() {
         ("prefix = \"a\"", "4: unknown key `prefix`"),
         ("mode = 0x1b0", "4: mode = 432: must be three octal digits"),
         ("mode = 680", "4: mode = 680: must be three octal digits"),
+        (
+            "password-file = \"p\"",
+            "1: connect tcp://feed:1: password-file needs username",
+        ),
+        (
+            "username = \"u\"\nserver-key = \"s.key\"",
+            "1: connect tcp://feed:1: server-key is for CURVE",
+        ),
         ("queue = \"q\"", "1: connect tcp://feed:1: queue is for"),
         (
             "key = \"k\"",

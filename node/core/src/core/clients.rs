@@ -41,8 +41,6 @@ pub enum ClientKind {
     /// It answers requests to this service: REP, at a port for this service or with its name in
     /// `ZMQ_PLAIN_USERNAME`.
     Rep(Bytes),
-    /// A REP socket that did not answer PINGs. It gets no requests until it sends something again.
-    Absent,
     /// Each of its messages is a request to this service: REQ or DEALER at an endpoint.
     Requester {
         /// The service.
@@ -50,12 +48,22 @@ pub enum ClientKind {
         /// Whether its requests have a deadline, and it gets errors.
         errors: bool,
     },
-    /// It answers requests that begin with their id and an empty frame: ROUTER at an endpoint.
+    /// ROUTER at a bound endpoint. With a credit above 1, requests begin with their id.
     Router {
         /// The service.
         service: Bytes,
         /// How many requests it has at a time.
         credit: u32,
+    },
+    /// One of the connections to a ROUTER socket that an endpoint dials. When it gets its first
+    /// request, the driver must open another.
+    DialedRouter {
+        /// The service.
+        service: Bytes,
+        /// How many requests all these connections have at a time.
+        credit: u32,
+        /// An id that they share, and that no client has.
+        worker: ClientId,
     },
 }
 
@@ -67,10 +75,14 @@ impl ClientKind {
 
     /// Whether such a client sends or answers requests.
     pub fn uses_requests(&self) -> bool {
-        use ClientKind::{Dealer, Rep, Req, Requester, Router};
+        matches!(self, Self::Dealer | Self::Req | Self::Requester { .. }) || self.only_replies()
+    }
+
+    /// Whether it is a REP or ROUTER socket.
+    pub fn only_replies(&self) -> bool {
         matches!(
             self,
-            Dealer | Req | Rep(_) | Requester { .. } | Router { .. }
+            Self::Rep(_) | Self::Router { .. } | Self::DialedRouter { .. }
         )
     }
 }
@@ -172,7 +184,7 @@ impl Clients {
             patterns.router.handle_client_opened(client);
         }
         match kind {
-            ClientKind::Publisher | ClientKind::Subscriber | ClientKind::Absent => {}
+            ClientKind::Publisher | ClientKind::Subscriber => {}
             ClientKind::Pusher => queues.handle_pusher_opened(client),
             ClientKind::Puller(queue) => {
                 queues.handle_puller_opened(client, queue, now);
@@ -183,6 +195,11 @@ impl Clients {
             ClientKind::Requester { service, errors } => {
                 services.handle_requester_opened(client, service, errors);
             }
+            ClientKind::DialedRouter {
+                service,
+                credit,
+                worker,
+            } => services.handle_router_dialed(client, worker, service, credit, now),
             ClientKind::Router { service, credit } => {
                 services.handle_router_opened(client, service, credit, now);
             }
@@ -195,9 +212,7 @@ impl Clients {
 
     pub(super) fn retire(&self, patterns: &mut Patterns, client: ClientId, now: Time) {
         match self.kinds.get(&client) {
-            Some(ClientKind::Rep(service) | ClientKind::Router { service, .. }) => {
-                patterns.services.handle_retired(client, service, now);
-            }
+            Some(kind) if kind.only_replies() => patterns.services.handle_retired(client, now),
             Some(ClientKind::Puller(queue)) => patterns.queues.handle_retired(client, queue, now),
             _ => {}
         }
@@ -210,14 +225,15 @@ impl Clients {
         patterns.router.handle_client_closed(client, now);
         self.rights.handle_closed(client);
         match kind {
-            ClientKind::Publisher | ClientKind::Subscriber | ClientKind::Absent => {}
+            ClientKind::Publisher | ClientKind::Subscriber => {}
             ClientKind::Pusher => patterns.queues.handle_pusher_closed(client),
             ClientKind::Puller(_) => patterns.queues.handle_client_closed(client, now),
             ClientKind::Dealer
             | ClientKind::Req
             | ClientKind::Rep(_)
             | ClientKind::Requester { .. }
-            | ClientKind::Router { .. } => {
+            | ClientKind::Router { .. }
+            | ClientKind::DialedRouter { .. } => {
                 patterns.services.handle_client_closed(client, now);
                 patterns.queues.handle_pusher_closed(client);
                 patterns.queues.handle_client_closed(client, now);
@@ -271,14 +287,19 @@ impl Clients {
                 patterns.queues.handle_acked_pushes(client, pushes, now);
             }
             // These send no commands, whatever their payloads look like.
-            Some(ClientKind::Rep(_) | ClientKind::Requester { .. } | ClientKind::Router { .. }) => {
+            Some(
+                ClientKind::Rep(_)
+                | ClientKind::Requester { .. }
+                | ClientKind::Router { .. }
+                | ClientKind::DialedRouter { .. },
+            ) => {
                 for span in spans {
                     patterns
                         .services
                         .handle_client_message(client, chunk, span, now);
                 }
             }
-            Some(ClientKind::Subscriber | ClientKind::Puller(_) | ClientKind::Absent) | None => {}
+            Some(ClientKind::Subscriber | ClientKind::Puller(_)) | None => {}
         }
     }
 
@@ -364,7 +385,9 @@ impl Clients {
         let (services, queues) = (&mut patterns.services, &mut patterns.queues);
         let (head, now) = (&excess.head, context.now);
         match self.kinds.get(&client) {
-            Some(ClientKind::Rep(_) | ClientKind::Router { .. }) => {
+            Some(
+                ClientKind::Rep(_) | ClientKind::Router { .. } | ClientKind::DialedRouter { .. },
+            ) => {
                 return services.handle_excess(client, excess, text, now);
             }
             Some(ClientKind::Requester { .. }) => {

@@ -7,6 +7,7 @@ mod lost;
 mod patient;
 mod retries;
 mod routes;
+mod searches;
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -22,6 +23,7 @@ use self::breaker::{Breakers, Verdict};
 use self::patient::{ENDLESS, Parked, Patient};
 use self::retries::Retries;
 use self::routes::Routes;
+use self::searches::Searches;
 use super::Step;
 use super::context::Context;
 use super::reply::{Form, Reply};
@@ -85,6 +87,7 @@ pub(super) struct Asks {
     shares: Shares,
     parked: Parked,
     routes: Routes,
+    searches: Searches,
     surveys: Surveys,
     pub(super) breakers: Breakers,
     pub(super) retries: Retries,
@@ -238,7 +241,7 @@ impl Asks {
     /// there.
     pub(super) fn set_worker(
         &mut self,
-        context: &Context,
+        context: &mut Context,
         number: u64,
         attempt: u8,
         node: Option<Instance>,
@@ -251,6 +254,7 @@ impl Asks {
         // is not an error.
         if node.is_some_and(|it| it != context.me && !context.mesh.live().contains(&it)) {
             self.retry(context, number);
+            self.search(context, [number]);
         }
     }
 

@@ -10,6 +10,7 @@ use zmesh_zmtp::frames::Span;
 use super::endpoints::Target;
 use super::majordomo::ReadyWorker;
 use super::verbs::Sender;
+use super::workers::{Offer, Socket};
 use crate::settings::{ClientRule, Scope};
 use crate::workers::{Outbound, Siblings};
 
@@ -24,6 +25,8 @@ pub(super) struct Client {
     pub(super) sender: Sender,
     /// Set if it is a requester at an endpoint.
     pub(super) target: Option<Target>,
+    /// Set if it is a REP or ROUTER socket.
+    pub(super) offer: Option<Offer>,
     /// Its permissions; `None` if everything is allowed.
     pub(super) rule: Option<Arc<ClientRule>>,
     /// The services that it may be a worker for; `None` for all.
@@ -32,8 +35,7 @@ pub(super) struct Client {
     has_spoken: bool,
     /// Set if it is a Majordomo worker that is ready.
     pub(super) majordomo: Option<ReadyWorker>,
-    /// It was a Majordomo worker and was disconnected from the broker. It gets no more messages on
-    /// this connection.
+    /// It was a Majordomo, REP or ROUTER worker, and gets no more messages on this connection.
     pub(super) is_dismissed: bool,
     /// Other connections of its socket.
     pub(super) siblings: Siblings,
@@ -70,6 +72,12 @@ impl Client {
                 self.behind.remove(address);
             }
         }
+    }
+
+    pub(super) fn is_router(&self) -> bool {
+        self.offer
+            .as_ref()
+            .is_some_and(|it| it.socket != Socket::Rep)
     }
 
     /// Whether it waits for a reply.

@@ -12,10 +12,11 @@ use zmesh_zmtp::address::Address;
 use super::Step;
 use super::client::Client;
 use super::links::Links;
+use super::workers::Socket;
 use crate::mesh::{ClientId, Instance, Mesh, Time, WorkerId};
 use crate::output::Output;
 use crate::settings::{RuleSet, ServiceRule};
-use crate::wire::services::{Code, Message, Relayed, RequestId};
+use crate::wire::services::{Code, Message, Relayed, RequestId, Waiting};
 
 /// How many steps of requests are remembered.
 const REMEMBERED: usize = 16_384;
@@ -143,12 +144,22 @@ impl Context {
 
     /// Whether a service sets `in-flight`, which only its owner can count.
     pub(super) fn needs_owner(&self, service: &[u8]) -> bool {
-        self.rule(service).in_flight != ServiceRule::named("").in_flight
+        self.rule(service).has_limit()
     }
 
     /// Sends a message to a node, which may be this one. Messages to dead nodes are dropped: each
     /// request has a deadline.
     pub(super) fn send(&mut self, to: Instance, message: Message) {
+        if let Message::Ask {
+            id,
+            passed_on: true,
+            patience,
+            ..
+        } = message
+            && patience.is_endless()
+        {
+            self.tell(Instance(id.requester), Waiting::PassedOn { id, to });
+        }
         if to == self.me {
             self.inbox.push_back(message);
         } else if self.mesh.live().contains(&to) {
@@ -156,6 +167,13 @@ impl Context {
                 true => self.send_to_full(to, message),
                 false => self.enqueue(to, message),
             }
+        }
+    }
+
+    /// Sends a message about waiting requests, if the node knows such messages.
+    pub(super) fn tell(&mut self, to: Instance, waiting: Waiting) {
+        if self.mesh.speaks_13(to) {
+            self.send(to, Message::Waiting(waiting));
         }
     }
 
@@ -178,7 +196,9 @@ impl Context {
 
     fn send_to_full(&mut self, to: Instance, message: Message) {
         match message {
-            Message::Ask { id, .. } | Message::WorkFor { id, .. } => self.fail_busy(id),
+            Message::Ask { id, .. } | Message::AskBy { id, .. } | Message::WorkFor { id, .. } => {
+                self.fail_busy(id)
+            }
             Message::Registration(_) => self.links.schedule_registrations(to),
             // At most one of each waits.
             Message::Registrations(_) | Message::TellRegistrations => self.enqueue(to, message),
@@ -188,6 +208,7 @@ impl Context {
             | Message::Fail { .. }
             | Message::Failed { .. }
             | Message::Relayed(_)
+            | Message::Waiting(_)
                 if self.links.bytes(to) < 2 * self.limits.bytes =>
             {
                 self.enqueue(to, message);
@@ -238,6 +259,14 @@ impl Context {
     pub(super) fn is_slow(&self, client: ClientId) -> bool {
         let client = self.clients.get(&client);
         client.is_some_and(|it| it.out.bytes() >= self.limits.bytes)
+    }
+
+    /// The worker of a connection to a ROUTER socket that this node dials.
+    pub(super) fn dialed_worker(&self, client: ClientId) -> Option<ClientId> {
+        match self.clients.get(&client)?.offer.as_ref()?.socket {
+            Socket::Dialed(worker) => Some(worker),
+            Socket::Rep | Socket::Router => None,
+        }
     }
 
     /// The other connections of a client's socket.

@@ -7,7 +7,9 @@ use super::Services;
 use super::client::Client;
 use super::reply::{Form, Reply};
 use super::verbs::{Request, Sender};
-use crate::mesh::{ClientId, Time};
+use super::workers::{Offer, Socket};
+use crate::mesh::{ClientId, Instance, Time};
+use crate::wire::services::Waiting;
 
 /// The longest envelope, and the longest address in it, as in ZeroMQ.
 const MOST_ADDRESSES: usize = 16;
@@ -28,6 +30,11 @@ impl Services {
         self.context.clients.insert(client, state);
     }
 
+    /// A REP socket has connected. It is a worker for this service.
+    pub fn handle_rep_opened(&mut self, client: ClientId, service: Bytes, now: Time) {
+        self.open_worker(client, Socket::Rep, service, 1, now);
+    }
+
     /// A ROUTER socket has connected as a worker.
     pub fn handle_router_opened(
         &mut self,
@@ -36,21 +43,110 @@ impl Services {
         credit: u32,
         now: Time,
     ) {
-        self.context.now = now;
-        self.context
-            .clients
-            .insert(client, Client::new(Sender::Router));
-        self.workers
-            .serve(&mut self.context, client, service, credit);
+        self.open_worker(client, Socket::Router, service, credit, now);
+    }
+
+    /// This node has opened another connection to the ROUTER socket that is this `worker`.
+    pub(crate) fn handle_router_dialed(
+        &mut self,
+        client: ClientId,
+        worker: ClientId,
+        service: Bytes,
+        credit: u32,
+        now: Time,
+    ) {
+        self.open_worker(client, Socket::Dialed(worker), service, credit, now);
+    }
+
+    fn open_worker(
+        &mut self,
+        client: ClientId,
+        socket: Socket,
+        service: Bytes,
+        credit: u32,
+        now: Time,
+    ) {
+        let (context, workers) = (&mut self.context, &mut self.workers);
+        context.now = now;
+        let has_ids = socket == Socket::Router && credit > 1;
+        let mut state = Client::new(if has_ids { Sender::Router } else { Sender::Rep });
+        state.offer = Some(Offer {
+            service: service.clone(),
+            credit,
+            socket,
+        });
+        context.clients.insert(client, state);
+        match socket {
+            Socket::Dialed(id) => workers.add_connection(context, id, client, service, credit),
+            Socket::Rep | Socket::Router => workers.serve(context, client, service, credit),
+        }
         self.dispatch_local();
     }
 
     /// A REP or ROUTER socket gets no more requests.
-    pub(crate) fn handle_retired(&mut self, client: ClientId, service: &Bytes, now: Time) {
+    pub(crate) fn handle_retired(&mut self, client: ClientId, now: Time) {
+        self.context.now = now;
+        self.workers.retire(&mut self.context, client);
+        self.dispatch_local();
+    }
+
+    /// A REP or ROUTER socket has stopped answering PINGs, or answers again.
+    pub(crate) fn handle_stalled(&mut self, client: ClientId, is_stalled: bool, now: Time) {
         self.context.now = now;
         self.workers
-            .stop_serving(&mut self.context, client, service);
+            .set_serving(&mut self.context, client, !is_stalled);
+        if is_stalled {
+            self.workers.retry_elsewhere(&mut self.context, client);
+        }
         self.dispatch_local();
+    }
+
+    /// Messages to or from a node may be lost. No deadline ends the requests of endpoints then.
+    pub(super) fn recover_waiting(&mut self, peer: Instance) {
+        self.workers.claim_again(&mut self.context, peer);
+        self.asks.search_after(&mut self.context, &[peer].into());
+    }
+
+    pub(super) fn dispatch_waiting(&mut self, from: Instance, waiting: Waiting) {
+        let (context, asks, workers) = (&mut self.context, &mut self.asks, &mut self.workers);
+        match waiting {
+            Waiting::Unanswered(mut requests) => {
+                requests.retain(|it| !asks.open.contains_key(&it.number));
+                if !requests.is_empty() {
+                    context.tell(from, Waiting::Abandoned(requests));
+                }
+            }
+            Waiting::Abandoned(requests) => workers.abandon(context, requests),
+            Waiting::PassedOn { id, to } => asks.handle_passed_on(context, id, to),
+            Waiting::Claim { id, service } => asks.handle_claim(context, from, id, service),
+            Waiting::Claimed {
+                id,
+                service,
+                is_granted,
+                fence,
+            } => workers.handle_claimed(context, id, service, is_granted, fence),
+            Waiting::Search { service, fence } => {
+                let mut requests = workers.handle_search(context, from, &service, fence);
+                if let Some(requests) = &mut requests {
+                    requests.extend(self.pools.requests_of(&service));
+                    requests.retain(|it| it.requester == from.0);
+                    requests.sort_unstable();
+                }
+                context.tell(
+                    from,
+                    Waiting::Found {
+                        service,
+                        fence,
+                        requests,
+                    },
+                );
+            }
+            Waiting::Found {
+                service,
+                fence,
+                requests,
+            } => asks.handle_found(context, from, &service, fence, requests),
+        }
     }
 }
 

@@ -60,9 +60,15 @@ impl Links {
             link.bytes -= message.cost();
             let waited = now.saturating_sub(since);
             match &mut message {
-                Message::Ask { patience, .. } if patience.0 <= waited => continue,
+                Message::Ask { patience, .. } | Message::AskBy { patience, .. }
+                    if patience.0 <= waited =>
+                {
+                    continue;
+                }
                 Message::Ask { patience, .. }
                 | Message::Work { patience, .. }
+                | Message::AskBy { patience, .. }
+                | Message::WorkBy { patience, .. }
                 | Message::WorkFor { patience, .. } => {
                     patience.0 = patience.0.saturating_sub(waited);
                 }

@@ -14,7 +14,9 @@ use crate::command;
 use crate::memory::compact;
 use crate::mesh::{Instance, Time, WorkerId};
 use crate::wire::Body;
-use crate::wire::services::{Code, Message, OVERHEAD_BYTES, Patience, Registration, RequestId};
+use crate::wire::services::{
+    Caller, Code, Message, OVERHEAD_BYTES, Patience, Registration, RequestId,
+};
 
 /// How long a new owner waits for registrations before it reports that a service has no workers.
 pub(super) const GRACE: Time = Time::from_secs(2);
@@ -30,6 +32,7 @@ const MARGIN: Time = Time::from_millis(250);
 #[derive(Debug)]
 struct Queued {
     id: RequestId,
+    caller: Option<Caller>,
     until: Time,
     body: Body,
 }
@@ -110,6 +113,12 @@ impl Pools {
         pool.is_some_and(|pool| !pool.workers.is_empty())
     }
 
+    /// The requests that wait for a worker of a service.
+    pub(super) fn requests_of(&self, service: &Bytes) -> impl Iterator<Item = RequestId> {
+        let pool = self.pools.get(service).into_iter();
+        pool.flat_map(|it| &it.queue).map(|it| it.id)
+    }
+
     fn in_use(&self) -> impl Iterator<Item = (&Bytes, &Pool)> {
         self.pools.iter().filter(|(_, pool)| !pool.is_empty())
     }
@@ -137,6 +146,7 @@ impl Pools {
     /// A requester's node has sent a request, or another node that was not the owner has forwarded
     /// it.
     pub(super) fn handle_ask(&mut self, context: &mut Context, message: Message) {
+        let (message, caller) = message.split_caller();
         let Message::Ask {
             id,
             passed_on,
@@ -159,7 +169,12 @@ impl Pools {
             return self.answer_management(context, id, &service, &body);
         }
         let until = context.now + patience.0;
-        let request = Queued { id, until, body };
+        let request = Queued {
+            id,
+            caller,
+            until,
+            body,
+        };
         let Some(pool) = pool else {
             return self.wait_for_worker(context, service, request);
         };
@@ -220,7 +235,12 @@ impl Pools {
     }
 
     fn give(&mut self, context: &mut Context, worker: WorkerId, service: Bytes, request: Queued) {
-        let Queued { id, until, body } = request;
+        let Queued {
+            id,
+            caller,
+            until,
+            body,
+        } = request;
         let (node, client) = worker;
         context.note(id, Step::Given(node));
         let placed = Message::Placed {
@@ -243,7 +263,8 @@ impl Pools {
             service,
             body,
         };
-        context.send(node, work);
+        let caller = caller.filter(|_| context.mesh.speaks_13(node));
+        context.send(node, work.with_caller(caller));
     }
 
     /// A node sends the registrations of all its workers, which replace the previous ones.
@@ -430,7 +451,9 @@ impl Pools {
 }
 
 fn pass_on(context: &mut Context, owner: Instance, service: &Bytes, request: Queued) {
-    let Queued { id, until, body } = request;
+    let Queued {
+        id, until, body, ..
+    } = request;
     let patience = Patience(until.saturating_sub(context.now));
     let message = Message::passed_on(id, patience, service.clone(), body);
     context.send(owner, message);

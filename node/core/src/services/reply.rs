@@ -1,8 +1,10 @@
 //! Writes to clients: replies in the format that the requester expects, and errors.
 
 use std::borrow::Cow;
+use std::hash::BuildHasher;
 
 use bytes::Bytes;
+use foldhash::quality::FixedState;
 use zmesh_zmtp::address::Address;
 use zmesh_zmtp::frames::last_frame;
 
@@ -11,7 +13,7 @@ use super::verbs::Wrong;
 use crate::command::ClientFormat;
 use crate::mesh::ClientId;
 use crate::output::Output;
-use crate::wire::services::Code;
+use crate::wire::services::{Caller, Code};
 
 /// The frames before the body of a reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,6 +81,16 @@ impl Reply {
         let mut frames = self.envelope();
         frames.extend([verb, name, third].map(Cow::Borrowed));
         frames
+    }
+
+    /// The socket that gets this reply: a client, or one behind it.
+    pub(super) fn caller(&self, client: ClientId) -> Caller {
+        let envelope = match &self.form {
+            Form::Unchanged { envelope, .. } => FixedState::default().hash_one(envelope),
+            _ if self.address.is_empty() => 0,
+            _ => FixedState::default().hash_one(&self.address),
+        };
+        Caller { client, envelope }
     }
 
     /// Whether the requester gets no errors, and waits for as long as it takes.

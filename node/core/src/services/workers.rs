@@ -3,41 +3,61 @@
 
 mod all;
 mod answers;
+mod claims;
 mod credit;
+mod dialed;
 mod local;
+mod registering;
 mod relayed;
+mod unanswered;
+mod unchanged;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
+use self::claims::Gates;
 use self::credit::FreeCredit;
+use self::dialed::Dialed;
 use self::local::LocalPools;
+use self::unanswered::CHECK_EVERY;
+pub(super) use self::unchanged::{Offer, Socket};
 use super::Step;
 use super::context::Context;
-use super::links::Links;
 use super::verbs::{Sender, Wrong};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::wire::Body;
-use crate::wire::services::{Code, Message, Patience, Registration, Relayed, RequestId};
+use crate::wire::services::{Caller, Code, Message, Patience, Registration, Relayed, RequestId};
 use crate::workers::relay::Recent;
 
 /// How many services a client may offer. Further ones are refused.
 const MAX_SERVICES: usize = 1000;
+
+const WORKER_GONE: &str = "its worker has gone: it may have been executed";
 
 /// A worker's reply, or why it was dropped.
 pub(super) type Answer = Result<Bytes, String>;
 
 /// A request that waits for its worker.
 #[derive(Debug)]
-struct Queued {
+pub(super) struct Queued {
     id: RequestId,
+    caller: Option<Caller>,
     /// Its deadline.
     until: Time,
     body: Body,
     /// Whether it is for this worker only.
     is_pinned: bool,
+}
+
+/// A request for which an owner has picked a worker.
+#[derive(Debug)]
+struct Work {
+    owner: Instance,
+    worker: ClientId,
+    service: Bytes,
+    request: Queued,
 }
 
 /// A service that a worker offers.
@@ -62,6 +82,12 @@ struct InFlight {
     service: Bytes,
     /// Its deadline.
     until: Time,
+    /// When the worker got it.
+    since: Time,
+    /// When its requester's node was last known to be alive.
+    requester_seen: Time,
+    /// A ROUTER socket has had it for so long that it uses no credit. Its reply still counts.
+    is_overdue: bool,
 }
 
 #[derive(Debug, Default)]
@@ -76,6 +102,10 @@ pub(super) struct Workers {
     workers: BTreeMap<ClientId, Worker>,
     pools: LocalPools,
     free: FreeCredit,
+    gates: Gates,
+    dialed: BTreeMap<ClientId, Dialed>,
+    /// When the requests of ROUTER sockets are checked next.
+    next_check: Option<Time>,
     /// The last requests whose replies were reported to other nodes.
     answered: Recent<RequestId>,
     /// The node is about to stop, so its workers get no more requests.
@@ -83,6 +113,16 @@ pub(super) struct Workers {
 }
 
 impl Queued {
+    pub(super) fn new(id: RequestId, caller: Option<Caller>, until: Time, body: Body) -> Self {
+        Self {
+            id,
+            caller,
+            until,
+            body,
+            is_pinned: false,
+        }
+    }
+
     fn send_back(self, context: &mut Context, owner: Instance, service: &Bytes) {
         let patience = Patience(self.until.saturating_sub(context.now));
         let message = Message::passed_on(self.id, patience, service.clone(), self.body);
@@ -140,7 +180,8 @@ impl Workers {
 
     /// Number of requests that the clients of this node have not answered.
     pub(super) fn in_flight(&self) -> usize {
-        self.workers.values().map(|it| it.in_flight.len()).sum()
+        let given: usize = self.workers.values().map(|it| it.in_flight.len()).sum();
+        given + self.unclaimed()
     }
 
     /// The client that has this request.
@@ -176,7 +217,7 @@ impl Workers {
             let in_flight = worker.in_flight.values().filter(|it| it.service == service);
             Service {
                 credit,
-                in_flight: in_flight.count() as u32,
+                in_flight: in_flight.filter(|it| !it.is_overdue).count() as u32,
                 queue: VecDeque::new(),
                 refused: 0,
                 owner: context.owner_of(&service),
@@ -226,6 +267,7 @@ impl Workers {
 
     /// The owner of a service has picked a worker of this node.
     pub(super) fn handle_work(&mut self, context: &mut Context, from: Instance, message: Message) {
+        let (message, caller) = message.split_caller();
         let Message::Work {
             id,
             worker,
@@ -236,21 +278,31 @@ impl Workers {
         else {
             return;
         };
+        let request = Queued::new(id, caller, context.now + patience.0, body);
+        let work = Work {
+            owner: from,
+            worker,
+            service,
+            request,
+        };
+        match patience.is_endless() {
+            true => self.pass_gate(context, work),
+            false => self.accept(context, work),
+        }
+    }
+
+    fn accept(&mut self, context: &mut Context, work: Work) {
+        let (worker, service) = (work.worker, work.service);
         match self.service(worker, &service) {
             Some(served) => {
-                served.queue.push_back(Queued {
-                    id,
-                    until: context.now + patience.0,
-                    body,
-                    is_pinned: false,
-                });
+                served.queue.push_back(work.request);
                 match served.in_flight < served.credit {
                     true => self.hand_over(context, worker, &service),
                     false => served.report_overbooked(context, worker, service),
                 }
             }
             // The worker has gone. The owner learns this before it gets the request back.
-            None => context.send(from, Message::passed_on(id, patience, service, body)),
+            None => work.request.send_back(context, work.owner, &service),
         }
     }
 
@@ -263,10 +315,9 @@ impl Workers {
             return;
         };
         while served.in_flight < served.credit
-            && let Some(Queued {
-                id, until, body, ..
-            }) = served.queue.pop_front()
+            && let Some(request) = served.queue.pop_front()
         {
+            let Queued { id, until, .. } = request;
             if until <= context.now {
                 // Its client got an error while the request waited here or for a link.
                 let free = (served.owner, service.clone(), client);
@@ -280,14 +331,29 @@ impl Workers {
                 context.fail(id, Code::Busy, text);
                 continue;
             }
+            let dialed = self.dialed.get_mut(&client);
+            let Some(connection) = dialed.map_or(Some(client), |it| it.assign(&request)) else {
+                served.queue.push_front(request);
+                break;
+            };
+            if context
+                .clients
+                .get(&connection)
+                .is_some_and(|it| it.is_router())
+            {
+                self.next_check.get_or_insert(context.now + CHECK_EVERY);
+            }
             served.in_flight += 1;
             let in_flight = InFlight {
                 service: service.clone(),
                 until,
+                since: context.now,
+                requester_seen: context.now,
+                is_overdue: false,
             };
             worker.in_flight.insert(id, in_flight);
-            context.note(id, Step::Handed(client));
-            write_request(context, client, id, &body);
+            context.note(id, Step::Handed(connection));
+            write_request(context, connection, id, &request.body);
         }
         self.pools.note_load(service, client, served);
     }
@@ -317,10 +383,19 @@ impl Workers {
         let Some(worker) = self.workers.get_mut(&client) else {
             return false;
         };
-        let Some(InFlight { service, .. }) = worker.in_flight.remove(&id) else {
+        let Some(request) = worker.in_flight.remove(&id) else {
             return false;
         };
-        if let Some(served) = worker.services.get_mut(&service) {
+        if !request.is_overdue {
+            self.free_credit(context, client, request.service);
+        }
+        self.forget_idle(client);
+        true
+    }
+
+    /// A request no longer uses the credit of a client.
+    fn free_credit(&mut self, context: &mut Context, client: ClientId, service: Bytes) {
+        if let Some(served) = self.service(client, &service) {
             served.in_flight = served.in_flight.saturating_sub(1);
         }
         self.hand_over(context, client, &service);
@@ -331,8 +406,6 @@ impl Workers {
             let free = (served.owner, service, client);
             self.free.add(context, free);
         }
-        self.forget_idle(client);
-        true
     }
 
     /// Forgets a worker without services and requests.
@@ -355,78 +428,7 @@ impl Workers {
         }
         let lost: BTreeSet<RequestId> = worker.in_flight.into_keys().collect();
         for id in lost {
-            let text = "its worker has gone: it may have been executed".into();
-            context.fail(id, Code::WorkerLost, text);
-        }
-    }
-
-    /// Nodes have gone, or services have other owners. Registers the workers with the new owners.
-    pub(super) fn handle_topology(&mut self, context: &mut Context) {
-        let live = context.mesh.live();
-        self.free.retain(|(owner, ..)| live.contains(owner));
-        for (client, worker) in &mut self.workers {
-            for (service, served) in &mut worker.services {
-                let owner = context.owner_of(service);
-                if owner == served.owner {
-                    continue;
-                }
-                let before = std::mem::replace(&mut served.owner, owner);
-                self.free.remove(&(before, service.clone(), *client));
-                context.send(before, deregistration(*client, service));
-                if !self.is_leaving {
-                    let registration = served.registration(*client, service);
-                    context.send(owner, Message::Registration(registration));
-                }
-            }
-        }
-    }
-
-    /// The node is about to stop. Removes the registrations of its workers at all owners.
-    pub(super) fn handle_leaving(&mut self, context: &mut Context) {
-        self.is_leaving = true;
-        self.free = FreeCredit::default();
-        for (client, worker) in &self.workers {
-            for (service, served) in &worker.services {
-                context.send(served.owner, deregistration(*client, service));
-            }
-        }
-    }
-
-    /// Sends an owner the registrations of all workers here, which replace the previous ones.
-    pub(super) fn send_registrations(&mut self, context: &mut Context, owner: Instance) {
-        context.links.take_due_registrations(owner);
-        context.links.remove(owner, |message| {
-            matches!(
-                message,
-                Message::Registrations(_) | Message::Registration(_)
-            )
-        });
-        let registrations = self.registrations(owner);
-        context.send(owner, registrations);
-    }
-
-    /// The registrations of all workers for services of this owner. There are none if the node is
-    /// about to stop.
-    fn registrations(&mut self, owner: Instance) -> Message {
-        // The registrations include the free credit.
-        self.free.retain(|(of, ..)| *of != owner);
-        let mut registrations = Vec::new();
-        for (client, worker) in self.workers.iter().filter(|_| !self.is_leaving) {
-            let served = worker.services.iter().filter(|(_, it)| it.owner == owner);
-            registrations.extend(served.map(|(service, it)| it.registration(*client, service)));
-        }
-        Message::Registrations(registrations)
-    }
-
-    /// The next message for an owner, if nothing else waits for the link.
-    pub(super) fn take_message(&mut self, links: &mut Links, owner: Instance) -> Option<Message> {
-        match links.take_due_registrations(owner) {
-            true => Some(self.registrations(owner)),
-            false => self.free.take(owner).or_else(|| {
-                let (_, service, client) = self.free.take_used(owner)?;
-                let served = self.service(client, &service)?;
-                Some(Message::Registration(served.registration(client, &service)))
-            }),
+            context.fail(id, Code::WorkerLost, WORKER_GONE.into());
         }
     }
 }

@@ -20,6 +20,8 @@ pub struct ServiceRule {
     pub deadline: Duration,
     /// How many requests may wait for a worker or be in flight, in the whole mesh.
     pub in_flight: u32,
+    /// Whether `in_flight` was set, even if to its default.
+    pub sets_in_flight: bool,
     /// Whether a request may be done twice. If so, it is retried when a worker is lost.
     pub idempotent: bool,
     /// After this many failures in a row, the circuit breaker opens and requests are refused for a
@@ -37,10 +39,16 @@ impl ServiceRule {
             name: name.into(),
             deadline: Duration::from_secs(5),
             in_flight: 10_000,
+            sets_in_flight: false,
             idempotent: false,
             breaker: 20,
             rep_port: None,
         }
+    }
+
+    /// Whether it has an `in_flight` of its own.
+    pub fn has_limit(&self) -> bool {
+        self.sets_in_flight || self.in_flight != Self::named("").in_flight
     }
 
     /// Why the rule is not valid, if it is not.

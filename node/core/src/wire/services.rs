@@ -1,6 +1,7 @@
 //! Messages between nodes about requests, and the error codes that requesters get.
 
 mod relayed;
+mod waiting;
 
 use std::sync::Arc;
 
@@ -11,11 +12,12 @@ use bincode::{Decode, Encode};
 use bytes::Bytes;
 
 pub use self::relayed::Relayed;
+pub use self::waiting::Waiting;
 use super::{Body, Frame};
 use crate::memory::compact;
 use crate::mesh::{ClientId, Time};
 use crate::names::id;
-use crate::settings::Scope;
+use crate::settings::{MAX_DEADLINE, Scope};
 
 /// Memory that a message takes in addition to its body.
 pub(crate) const OVERHEAD_BYTES: usize = 256;
@@ -47,6 +49,15 @@ impl RequestId {
             attempt,
         })
     }
+}
+
+/// Tells the requesters of one node apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Caller {
+    /// Its connection.
+    pub client: ClientId,
+    /// A hash of its envelope, because the connection may be a proxy's.
+    pub envelope: u64,
 }
 
 /// Why a request has no reply from a worker.
@@ -101,9 +112,16 @@ pub struct Registration {
 }
 
 /// The time until a request's deadline, measured when this is sent. On a link, it is in whole
-/// milliseconds, and an hour at most: [`crate::settings::MAX_DEADLINE`].
+/// milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Patience(pub Time);
+
+impl Patience {
+    /// Whether the request has no deadline.
+    pub(crate) fn is_endless(self) -> bool {
+        self.0 > MAX_DEADLINE
+    }
+}
 
 impl Encode for Patience {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
@@ -272,6 +290,38 @@ pub enum Message {
         /// The overbooked worker.
         worker: ClientId,
     },
+    /// A [`Message::Ask`] that is not passed on, with its requester.
+    AskBy {
+        /// The request.
+        id: RequestId,
+        /// Its requester.
+        caller: Caller,
+        /// The time until its deadline.
+        patience: Patience,
+        /// The service that it asks.
+        #[bincode(with_serde)]
+        service: Bytes,
+        /// Its frames behind the name of the service.
+        body: Body,
+    },
+    /// A [`Message::Work`] with its requester.
+    WorkBy {
+        /// The request.
+        id: RequestId,
+        /// Its requester.
+        caller: Caller,
+        /// The worker that the owner has picked.
+        worker: ClientId,
+        /// The time until its deadline.
+        patience: Patience,
+        /// The service that it asks.
+        #[bincode(with_serde)]
+        service: Bytes,
+        /// Its frames behind the name of the service.
+        body: Body,
+    },
+    /// About requests that wait for long.
+    Waiting(Waiting),
 }
 
 impl Message {
@@ -286,10 +336,92 @@ impl Message {
         }
     }
 
+    /// Adds the requester to a request.
+    pub(crate) fn with_caller(self, caller: Option<Caller>) -> Self {
+        match (self, caller) {
+            (
+                Self::Ask {
+                    id,
+                    passed_on: false,
+                    patience,
+                    service,
+                    body,
+                },
+                Some(caller),
+            ) => Self::AskBy {
+                id,
+                caller,
+                patience,
+                service,
+                body,
+            },
+            (
+                Self::Work {
+                    id,
+                    worker,
+                    patience,
+                    service,
+                    body,
+                },
+                Some(caller),
+            ) => Self::WorkBy {
+                id,
+                caller,
+                worker,
+                patience,
+                service,
+                body,
+            },
+            (message, _) => message,
+        }
+    }
+
+    /// Separates a request from its requester.
+    pub fn split_caller(self) -> (Self, Option<Caller>) {
+        match self {
+            Self::AskBy {
+                id,
+                caller,
+                patience,
+                service,
+                body,
+            } => (
+                Self::Ask {
+                    id,
+                    passed_on: false,
+                    patience,
+                    service,
+                    body,
+                },
+                Some(caller),
+            ),
+            Self::WorkBy {
+                id,
+                caller,
+                worker,
+                patience,
+                service,
+                body,
+            } => (
+                Self::Work {
+                    id,
+                    worker,
+                    patience,
+                    service,
+                    body,
+                },
+                Some(caller),
+            ),
+            message => (message, None),
+        }
+    }
+
     /// Copies the body out of its buffer.
     pub(crate) fn compact(mut self) -> Self {
         if let Self::Ask { body, .. }
+        | Self::AskBy { body, .. }
         | Self::Work { body, .. }
+        | Self::WorkBy { body, .. }
         | Self::WorkFor { body, .. }
         | Self::Answer { body, .. }
         | Self::AnswerWithin { body, .. }
@@ -304,7 +436,9 @@ impl Message {
     pub(crate) fn body(&self) -> Option<&Body> {
         match self {
             Self::Ask { body, .. }
+            | Self::AskBy { body, .. }
             | Self::Work { body, .. }
+            | Self::WorkBy { body, .. }
             | Self::WorkFor { body, .. }
             | Self::Answer { body, .. }
             | Self::AnswerWithin { body, .. }
@@ -320,6 +454,7 @@ impl Message {
             Self::Relayed(
                 Relayed::Answered { requests, .. } | Relayed::AnsweredWithin { requests, .. },
             ) => requests.len() * size_of::<RequestId>(),
+            Self::Waiting(waiting) => size_of_val(waiting.listed()),
             Self::Failed { text, .. } => text.len(),
             _ => self.body().map_or(0, |body| body.len()),
         };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::Instant;
-use zmesh_core::core::{ClientKind, Core, Input};
+use zmesh_core::core::{ClientKind, Input};
 
 use super::Session;
 use crate::driver::DrainPhase;
@@ -37,16 +37,6 @@ const DIALED_HOST_TIMEOUT: Duration = Duration::from_secs(10);
 /// With up to this many requests and tasks, a worker's queue certainly has room for a PING.
 const MOST_UNREAD: usize = 500;
 
-/// A REP socket that did not answer PINGs. It may still answer its last request, and this reply
-/// must not count as that to the next one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Absent {
-    /// It had no request.
-    Idle,
-    /// It had one.
-    Answering,
-}
-
 impl Session<'_> {
     /// How often [`Session::keep_alive`] must be called.
     pub(super) fn check_every(&self) -> Duration {
@@ -58,7 +48,7 @@ impl Session<'_> {
 
     /// Checks whether the client's host is there, and whether a worker answers.
     pub(super) fn keep_alive(&mut self, reading: bool) -> Result<(), CloseReason> {
-        if self.blocks_in_vain() || self.has_lost_dialed_host() {
+        if self.blocks_in_vain() || !self.keeps_dialed_connection() {
             return Err(CloseReason::HostUnreachable);
         }
         if self.idle_since.0 == self.pipe.written() {
@@ -79,7 +69,7 @@ impl Session<'_> {
             return Ok(());
         }
         if self.pulse.has_stopped() {
-            return self.give_up_worker();
+            return self.give_up_worker(is_silent);
         }
         // If unread data has arrived, the client is alive, and needs no PING.
         if self.drained {
@@ -152,21 +142,37 @@ impl Session<'_> {
             && self.pipe.silence().is_some_and(|it| it >= HOST_TIMEOUT)
     }
 
-    /// Whether the host that an endpoint has connected to is gone. TCP's keepalive only finds this
-    /// out while no data waits.
-    fn has_lost_dialed_host(&self) -> bool {
-        self.endpoint.as_ref().is_some_and(|it| it.connects())
-            && self
-                .pipe
-                .silence()
-                .is_some_and(|it| it >= DIALED_HOST_TIMEOUT)
+    /// Replaces the connection of an endpoint if the program's host is gone. TCP's keepalive only
+    /// finds this out while no data waits. Returns whether the old connection stays.
+    fn keeps_dialed_connection(&mut self) -> bool {
+        let Some(endpoint) = self.endpoint.as_ref().filter(|it| it.connects()) else {
+            return true;
+        };
+        let has_request = self.hub.read(|core| core.services().in_flight_of(self.id)) > 0;
+        if self
+            .pipe
+            .silence()
+            .is_none_or(|it| it < DIALED_HOST_TIMEOUT)
+        {
+            let is_replaced = matches!(self.kind, ClientKind::Rep(_)) && self.successor.is_none();
+            return has_request || !is_replaced;
+        } else if endpoint.config.failover {
+            return false;
+        }
+        // The host may return. Then it sends the reply, or reads the tasks that count as done.
+        if has_request {
+            self.hub.handle(Input::ClientRetired(self.id));
+            self.ask_for_successor();
+        }
+        has_request || matches!(self.kind, ClientKind::Puller(_))
     }
 
     /// Whether others depend on the client, because it is a worker or the node is about to stop.
     fn is_awaited(&self) -> bool {
         let (hub, id) = (self.hub, self.id);
         let works = hub.read(|core| core.services().serves(id) || core.queues().works(id));
-        self.kind.uses_requests() && (works || hub.drain_phase.get() != DrainPhase::Running)
+        self.kind.uses_requests()
+            && (works || self.is_stalled || hub.drain_phase.get() != DrainPhase::Running)
     }
 
     /// Whether a client may have more to read than its queue can take (1000 messages in libzmq), so
@@ -184,13 +190,20 @@ impl Session<'_> {
 
     /// A worker has stopped: its tasks and requests go to others, and it gets no more until it
     /// registers again. Its connection stays, because its program may continue.
-    fn give_up_worker(&mut self) -> Result<(), CloseReason> {
-        // Unwritten messages would reach it after others have done the work.
-        if self.pipe.unwritten() > 0 || self.hub.drain_phase.get() != DrainPhase::Running {
+    fn give_up_worker(&mut self, is_silent: bool) -> Result<(), CloseReason> {
+        if self.hub.drain_phase.get() != DrainPhase::Running {
             return Err(CloseReason::HeartbeatTimeout);
         }
-        let requests = |core: &Core| core.services().in_flight_of(self.id);
-        let had_request = self.hub.read(requests) > 0;
+        self.pulse.heard();
+        if self.kind.only_replies() {
+            // Only a PONG is sure to show that it has continued.
+            self.set_stalled(self.answers_pings);
+            return Ok(());
+        } else if self.pipe.unwritten() > 0 {
+            // These messages would reach it after others have done the work. A silent worker keeps
+            // them, because the end of its connection would lose the written ones.
+            return is_silent.then_some(()).ok_or(CloseReason::HeartbeatTimeout);
+        }
         self.hub.handle(Input::ClientClosed(self.id));
         // Messages for the old client id must not reach the worker when it registers again.
         let info = self.hub.clients.borrow_mut().remove(&self.id);
@@ -202,40 +215,32 @@ impl Session<'_> {
             }
             self.hub.clients.borrow_mut().insert(self.id, info);
         }
-        self.pulse.heard();
-        self.absent = match (&self.kind, had_request) {
-            (ClientKind::Rep(_), true) => Some(Absent::Answering),
-            (ClientKind::Rep(_) | ClientKind::Router { .. }, _) => Some(Absent::Idle),
-            _ => None,
-        };
         self.enter();
         Ok(())
     }
 
-    /// An absent REP socket has sent something. It becomes a worker again, unless it still has to
-    /// answer its last request. Returns whether the message is the reply to that request.
-    pub(super) fn return_absent(&mut self, has_answered: bool) -> bool {
-        match self.absent {
-            Some(Absent::Answering) if !has_answered => return false,
-            Some(_) => self.absent = None,
-            None => return false,
+    /// A REP or ROUTER socket has stopped, or has sent something.
+    pub(super) fn set_stalled(&mut self, is_stalled: bool) {
+        if std::mem::replace(&mut self.is_stalled, is_stalled) == is_stalled {
+            return;
         }
-        self.enter();
-        has_answered
+        self.hub
+            .input(|core, now| core.handle_stalled(self.id, is_stalled, now));
+        if is_stalled && self.hub.should_log("worker stopped") {
+            tracing::warn!(peer = %self.peer, "a worker does not answer PINGs: it gets no more \
+                requests until it does");
+        }
     }
 
     /// Registers the client with the core.
     pub(super) fn enter(&self) {
-        let kind = match self.absent {
-            Some(_) => ClientKind::Absent,
-            None => self.kind.clone(),
-        };
         let clients = self.hub.clients.borrow();
         let rule = clients.get(&self.id).and_then(|it| it.rule.clone());
         drop(clients);
         if rule.is_some() {
             self.hub.handle(Input::ClientAllowed(self.id, rule));
         }
-        self.hub.handle(Input::ClientOpened(self.id, kind));
+        self.hub
+            .handle(Input::ClientOpened(self.id, self.kind.clone()));
     }
 }

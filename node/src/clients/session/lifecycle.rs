@@ -19,6 +19,31 @@ impl Session<'_> {
                 closes: the program must send it again");
         }
     }
+
+    /// Whether its messages are this node's to publish. Closes the connection, with all that waits
+    /// in it, if another node has taken the endpoint over.
+    pub(super) fn has_turn(&self) -> bool {
+        let Some(address) = &self.contested else {
+            return true;
+        };
+        let may_publish = self
+            .hub
+            .input(|core, now| core.endpoints(now).may_publish(address));
+        if may_publish == Some(false) {
+            self.handle.refused.set(Some(CloseReason::Leaving));
+            self.handle.closing.set(true);
+            self.handle.wake.notify_one();
+        }
+        may_publish == Some(true)
+    }
+
+    /// Lets the endpoint open its next connection while this one stays.
+    pub(super) fn ask_for_successor(&mut self) {
+        if let Some(successor) = self.successor.take() {
+            // An error means that the node ends.
+            let _ = successor.send(());
+        }
+    }
 }
 
 /// Reports a subscriber that was disconnected because it did not keep up.

@@ -113,10 +113,6 @@ impl Session<'_> {
 
     pub(super) fn take(&mut self, scanned: Scanned) -> Result<(), CloseReason> {
         let (mut spans, mut chunk) = (scanned.spans, scanned.chunk);
-        if self.return_absent(!spans.is_empty() || !scanned.excess.is_empty()) {
-            self.scanned.spans = spans;
-            return Ok(());
-        }
         let received = &self.handle.received_messages;
         if received.get() == 0 && spans.first().is_some_and(|it| self.is_gossip(&chunk, it)) {
             return Err(CloseReason::WrongPort);
@@ -145,6 +141,7 @@ impl Session<'_> {
         for excess in &scanned.excess {
             self.refuse_excess(excess);
         }
+        self.set_stalled(false);
         // The list of positions is reused; the bytes are not kept.
         self.scanned.spans = spans;
         Ok(())

@@ -35,6 +35,7 @@ impl Endpoint {
     /// Why the endpoint is not valid on its own, if it is not.
     pub fn problem(&self) -> Option<String> {
         let wrong = self.wrong_address().or_else(|| self.wrong_key());
+        let wrong = wrong.or_else(|| self.wrong_security());
         wrong.map(String::from).or_else(|| self.wrong_value())
     }
 
@@ -97,18 +98,27 @@ impl Endpoint {
                 !has_file && self.mode.is_some(),
                 "mode is for bind with ipc:// and a file",
             ),
-            (
-                !connects && self.server_key.is_some(),
-                "server-key is for connect: with bind, programs use the key of the mesh",
-            ),
-            (
-                self.server_key.is_none() && self.key.is_some(),
-                "key needs server-key, the public key of the other side",
-            ),
         ];
         rules
             .into_iter()
             .find_map(|(is_wrong, text)| is_wrong.then_some(text))
+    }
+
+    fn wrong_security(&self) -> Option<&'static str> {
+        let connects = self.role == Role::Connect;
+        Some(match (self.server_key, self.login()) {
+            (Some(_), _) if !connects => "server-key is for connect: with bind, set key",
+            (_, Some(_)) if !connects => "username is for connect: with bind, set key",
+            (Some(_), Some(_)) => "server-key is for CURVE, and username for PLAIN: keep one",
+            (None, _) if connects && self.key.is_some() => {
+                "key needs server-key, the public key of the other side"
+            }
+            (_, None) if self.password.is_some() => "password-file needs username",
+            (_, Some(login)) if login.iter().any(|it| it.len() > u8::MAX.into()) => {
+                "a username or password has at most 255 bytes"
+            }
+            _ => return None,
+        })
     }
 
     fn wrong_value(&self) -> Option<String> {

@@ -14,6 +14,20 @@ use crate::zmtp::greeting::{
     GREETING_BYTES, Mechanism, answers_pings, check_greeting, greeting, metadata,
 };
 
+/// The mechanism of an outgoing connection.
+pub(crate) enum Security<'a> {
+    Null,
+    /// The user name and the password, of at most 255 bytes each.
+    Plain([&'a str; 2]),
+    Curve(Keys),
+}
+
+impl From<Option<Keys>> for Security<'_> {
+    fn from(keys: Option<Keys>) -> Self {
+        keys.map_or(Self::Null, Self::Curve)
+    }
+}
+
 /// Opens a connection as a socket of this type, encrypted if there are keys.
 pub async fn connect(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
@@ -25,17 +39,18 @@ pub async fn connect(
 }
 
 /// Like [`connect`], with further properties. Also returns the metadata of the server's socket.
-pub(crate) async fn connect_with(
+pub(crate) async fn connect_with<'a>(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     own: &'static str,
     properties: &Properties<'_>,
-    keys: Option<Keys>,
+    security: impl Into<Security<'a>>,
 ) -> Result<(Remote, Option<Cipher>, Vec<u8>), HandshakeError> {
-    let (key, own) = (
-        keys.as_ref().map(|it| it.server),
-        with(metadata(own, None), properties),
-    );
-    let (greeting, metadata, cipher) = open(stream, &own, keys).await?;
+    let (security, own) = (security.into(), with(metadata(own, None), properties));
+    let key = match &security {
+        Security::Curve(keys) => Some(keys.server),
+        Security::Null | Security::Plain(_) => None,
+    };
+    let (greeting, metadata, cipher) = open(stream, &own, security).await?;
     let (minor, _) = check_greeting(&greeting)?;
     let remote = Remote {
         minor,
@@ -55,33 +70,39 @@ pub(crate) async fn connect_as(
     metadata: &[u8],
     keys: Option<Keys>,
 ) -> Result<(Vec<u8>, Option<Cipher>), HandshakeError> {
-    let (_, metadata, cipher) = open(stream, metadata, keys).await?;
+    let (_, metadata, cipher) = open(stream, metadata, keys.into()).await?;
     Ok((metadata, cipher))
 }
 
 async fn open(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     metadata: &[u8],
-    keys: Option<Keys>,
+    security: Security<'_>,
 ) -> Result<([u8; GREETING_BYTES], Vec<u8>, Option<Cipher>), HandshakeError> {
     use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
-    let mut likely = match &keys {
-        Some(_) => "it uses no key",
-        None => "its mesh has a key, which this side needs, too",
+    let (mechanism, mut likely) = match &security {
+        Security::Null => (
+            Mechanism::Null,
+            "its mesh has a key, which this side needs, too",
+        ),
+        Security::Plain(_) => (Mechanism::Plain, "it does not accept this password"),
+        Security::Curve(_) => (Mechanism::Curve, "it uses no key"),
     };
     let opened = async {
-        let mechanism = match keys {
-            Some(_) => Mechanism::Curve,
-            None => Mechanism::Null,
-        };
         stream.write_all(&greeting(mechanism)).await?;
         let greeting = read_greeting(stream).await?;
         if check_greeting(&greeting)?.1 != mechanism {
             return Err(HandshakeError::Encryption);
         }
-        let Some(Keys { own, server }) = keys else {
-            let ready = command(&[b"\x05READY", metadata].concat());
-            stream.write_all(&ready).await?;
+        let mut name = &b"\x05READY"[..];
+        if let Security::Plain(login) = security {
+            log_in(stream, login).await?;
+            name = b"\x08INITIATE";
+        }
+        let Security::Curve(Keys { own, server }) = security else {
+            stream
+                .write_all(&command(&[name, metadata].concat()))
+                .await?;
             let credentials = null(read_command(stream).await?)?;
             return Ok((greeting, credentials.metadata, None));
         };
@@ -105,4 +126,21 @@ async fn open(
         }
         result => result,
     }
+}
+
+/// The first two commands of the mechanism PLAIN (RFC 24).
+async fn log_in(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    login: [&str; 2],
+) -> Result<(), HandshakeError> {
+    let mut hello = b"\x05HELLO".to_vec();
+    for text in login {
+        hello.push(u8::try_from(text.len()).map_err(|_| HandshakeError::Malformed)?);
+        hello.extend_from_slice(text.as_bytes());
+    }
+    stream.write_all(&command(&hello)).await?;
+    let welcome = refusal(read_command(stream).await?)?;
+    (welcome == b"\x07WELCOME")
+        .then_some(())
+        .ok_or(HandshakeError::Malformed)
 }

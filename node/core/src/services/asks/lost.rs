@@ -64,7 +64,7 @@ impl Asks {
             self.give_up_nodes(context, number, Code::WorkerLost, |it| gone.contains(it));
         }
         if !gone.is_empty() {
-            self.doubt_patient(context);
+            self.search_after(context, gone);
         }
     }
 

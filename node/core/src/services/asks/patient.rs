@@ -32,8 +32,8 @@ pub(super) struct Parked {
     pub(super) next_tick: Option<Time>,
     /// The bytes of all patient requests, also of those that were sent.
     pub(super) bytes: usize,
-    /// When a node has last gone.
-    gone_at: Option<Time>,
+    /// When a node has last gone in a mesh with earlier releases.
+    pub(super) gone_at: Option<Time>,
 }
 
 /// The parked requests of one service.
@@ -52,12 +52,25 @@ pub(super) struct Patient {
     pub(super) body: Bytes,
     /// When it was reported as possibly lost.
     reported_at: Option<Time>,
+    /// Whether it has gone beyond the owner that it was sent to.
+    pub(super) is_passed_on: bool,
+    /// Whether a search could miss that a worker has had it.
+    pub(super) may_have_run: bool,
 }
 
 impl Patient {
     pub(super) fn new(body: Bytes) -> Self {
-        let reported_at = None;
-        Self { body, reported_at }
+        Self {
+            body,
+            reported_at: None,
+            is_passed_on: false,
+            may_have_run: false,
+        }
+    }
+
+    /// It is sent. Nodes of earlier releases run requests without a claim.
+    pub(super) fn note_sent(&mut self, context: &Context) {
+        (self.is_passed_on, self.may_have_run) = (false, !context.mesh.all_speak_13());
     }
 }
 
@@ -192,15 +205,11 @@ impl Asks {
         self.send(number, body);
     }
 
-    /// A node has gone. Any request that no worker has got may have waited there, because owners
-    /// pass requests on.
-    pub(super) fn doubt_patient(&mut self, context: &Context) {
-        self.parked.gone_at = Some(context.now);
-        for (number, ask) in &self.open {
-            if ask.patient.is_some() && ask.owner.is_some() && ask.worker.is_none() {
-                let until = context.now + context.rule(&ask.service).deadline;
-                self.deadlines.push(Reverse((until, *number)));
-            }
+    /// A request may be lost, and cannot be sent again. It is reported unless a worker gets it.
+    pub(super) fn doubt(&mut self, context: &Context, number: u64) {
+        if let Some(ask) = self.open.get(&number) {
+            let until = context.now + context.rule(&ask.service).deadline;
+            self.deadlines.push(Reverse((until, number)));
         }
     }
 

@@ -10,7 +10,7 @@ use super::{Ask, Asks};
 use crate::memory::{Shrink, compact};
 use crate::mesh::{ClientId, Instance};
 use crate::services::context::Context;
-use crate::services::workers::Workers;
+use crate::services::workers::{Queued, Workers};
 use crate::services::{Step, management};
 use crate::wire::services::{Code, Message, OVERHEAD_BYTES, Patience};
 
@@ -137,6 +137,10 @@ impl Asks {
         let ask = self.open.get_mut(&number).expect("it has a route");
         let (id, me, routes) = (ask.id, context.me, &mut self.routes);
         ask.sent = context.now;
+        let caller = ask.reply.caller(ask.client);
+        if let Some(patient) = &mut ask.patient {
+            patient.note_sent(context);
+        }
         match route {
             Route::Owner(owner) => {
                 workers.report_used(context, owner, &ask.service);
@@ -152,13 +156,15 @@ impl Asks {
                     service: ask.service.clone(),
                     body: body.into(),
                 };
-                context.send(owner, message);
+                let caller = context.mesh.speaks_13(owner).then_some(caller);
+                context.send(owner, message.with_caller(caller));
             }
             Route::Worker(worker) => {
                 (ask.owner, ask.worker) = (Some(me), Some(me));
                 context.note(id, Step::Asked(me));
                 context.note(id, Step::Given(me));
-                workers.give(context, worker, &ask.service, id, ask.until, body);
+                let request = Queued::new(id, Some(caller), ask.until, body.into());
+                workers.give(context, worker, &ask.service, request);
             }
             Route::Hold if routes.held_bytes >= context.limits.bytes => {
                 let text = "too many bytes wait for the workers of this node: ask later".into();
@@ -180,9 +186,12 @@ impl Asks {
         let mut links = std::mem::take(&mut context.links);
         for owner in Vec::from_iter(links.peers().filter(|it| !context.reaches(*it))) {
             links.remove(owner, |message| {
-                let Message::Ask {
+                let (Message::Ask {
                     id, service, body, ..
-                } = message
+                }
+                | Message::AskBy {
+                    id, service, body, ..
+                }) = message
                 else {
                     return false;
                 };

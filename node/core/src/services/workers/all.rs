@@ -34,6 +34,7 @@ impl Workers {
         }
         queue.push_back(Queued {
             id,
+            caller: None,
             until: now + patience.0,
             body: compact(&body).into(),
             is_pinned: true,

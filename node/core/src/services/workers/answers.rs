@@ -30,15 +30,17 @@ impl Workers {
         first: &[u8],
         answer: Answer,
     ) {
-        let id = match context.clients.get(&client).map(|it| it.sender) {
-            Some(Sender::Router) => RequestId::parse(first),
+        let dialed = context.dialed_worker(client);
+        let id = match (dialed, context.clients.get(&client).map(|it| it.sender)) {
+            (Some(worker), _) => self.take_request(worker, client, context.now),
+            (_, Some(Sender::Router)) => RequestId::parse(first),
             _ => self
                 .workers
                 .get(&client)
                 .and_then(|it| it.in_flight.keys().next().copied()),
         };
         match id {
-            Some(id) => self.finish(context, client, id, answer),
+            Some(id) => self.finish(context, dialed.unwrap_or(client), id, answer),
             // Such a socket would take an error for a request.
             None => context
                 .outputs

@@ -11,9 +11,9 @@ use foldhash::fast::FixedState;
 
 use super::{Queued, Service, Workers};
 use crate::memory::compact;
-use crate::mesh::{ClientId, Instance, Time};
+use crate::mesh::{ClientId, Instance};
 use crate::services::context::Context;
-use crate::wire::services::{Message, RequestId};
+use crate::wire::services::Message;
 
 /// The workers of this node, by service.
 ///
@@ -95,23 +95,16 @@ impl Workers {
         })
     }
 
-    /// Gives a picked worker a request with this deadline.
+    /// Gives a picked worker a request.
     pub(in crate::services) fn give(
         &mut self,
         context: &mut Context,
         client: ClientId,
         service: &Bytes,
-        id: RequestId,
-        until: Time,
-        body: Bytes,
+        request: Queued,
     ) {
         let served = self.service(client, service).expect("it was picked");
-        served.queue.push_back(Queued {
-            id,
-            until,
-            body: body.into(),
-            is_pinned: false,
-        });
+        served.queue.push_back(request);
         let used = (served.owner, service.clone(), client);
         self.hand_over(context, client, service);
         self.free.note_used(context, used);

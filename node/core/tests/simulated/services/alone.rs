@@ -97,7 +97,8 @@ impl Alone {
     }
 
     pub(crate) fn sent(&mut self, to: Instance) -> Vec<Message> {
-        std::iter::from_fn(|| self.services.take_message(to)).collect()
+        let sent = std::iter::from_fn(|| self.services.take_message(to));
+        sent.map(|it| it.split_caller().0).collect()
     }
 }
 

@@ -1,0 +1,244 @@
+//! Chooses the node that connects to an address with `failover`.
+//!
+//! Each node with such an address announces that it is a candidate. The one that connects also
+//! announces that it holds the address, and others leave it to that node while it is alive. Only if
+//! nobody holds it, or several do after a network partition, a hash of address and node decides.
+//! Unlike the order in the ring, this rank is the same at nodes whose views differ.
+//!
+//! A holder that cannot reach the program goes to the end of the line, so all nodes try in turn.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use zmesh_partition::Partition;
+
+use crate::mesh::{Instance, Mesh, Pause, Time, mix};
+use crate::pubsub::Router;
+
+/// When all members know a new candidate, their own announcements may still be on the way, over
+/// other connections.
+const SETTLED_AFTER: Time = Time::from_millis(250);
+
+/// How long a holder tries to connect. A program that restarts at once keeps its node.
+const TURN: Time = Time::from_secs(2);
+
+/// After such a pause, a node assumes that it was replaced. Its links have closed, so it could
+/// learn this too late.
+const LONG_PAUSE: Time = Time::from_secs(5);
+
+/// The addresses that this node is a candidate for.
+#[derive(Debug, Default)]
+pub(in crate::core) struct Candidacies(BTreeMap<String, Candidacy>);
+
+/// Invariant: the node announces its `place` and each node in `replaced`, and announces itself as
+/// the holder exactly while it may connect.
+#[derive(Debug, Default)]
+struct Candidacy {
+    /// The number of endpoints with this address.
+    endpoints: usize,
+    /// Since when all members know it.
+    known_at: Option<Time>,
+    holds: bool,
+    /// When it became the holder, or was last connected.
+    trying_since: Time,
+    /// Its place in the line of nodes that have failed to connect, or 0.
+    place: u64,
+    /// Dead holders that it has taken over from, and that may return.
+    replaced: BTreeSet<Instance>,
+    /// The last pause whose effect it knows.
+    settled_pause: Option<Pause>,
+}
+
+impl Candidacies {
+    pub(super) fn stand(&mut self, router: &mut Router, address: &str) {
+        let candidacy = self.0.entry(address.into()).or_insert_with(|| {
+            router.announce(&candidate(address, 0));
+            Candidacy::default()
+        });
+        candidacy.endpoints += 1;
+    }
+
+    pub(super) fn resign(&mut self, router: &mut Router, address: &str) {
+        let Some(candidacy) = self.0.get_mut(address) else {
+            return;
+        };
+        candidacy.endpoints -= 1;
+        if candidacy.endpoints == 0 {
+            router.retract(&candidate(address, candidacy.place));
+            candidacy.set_holds(router, address, false);
+            candidacy.set_replaced(router, address, BTreeSet::new());
+            self.0.remove(address);
+        }
+    }
+
+    pub(super) fn may_connect(
+        &mut self,
+        router: &mut Router,
+        mesh: &Mesh,
+        address: &str,
+        now: Time,
+    ) -> bool {
+        let candidacy = self.0.get_mut(address);
+        candidacy.is_some_and(|it| it.review(router, mesh, address, now))
+    }
+
+    pub(super) fn may_publish(
+        &mut self,
+        router: &mut Router,
+        mesh: &Mesh,
+        address: &str,
+        now: Time,
+    ) -> Option<bool> {
+        let Some(candidacy) = self.0.get_mut(address) else {
+            return Some(false);
+        };
+        if candidacy.settled_pause != mesh.pause() {
+            candidacy.review(router, mesh, address, now);
+        }
+        let is_known = !candidacy.holds || candidacy.settled_pause == mesh.pause();
+        is_known.then_some(candidacy.holds)
+    }
+
+    pub(super) fn note_connected(&mut self, router: &mut Router, address: &str, now: Time) {
+        if let Some(candidacy) = self.0.get_mut(address) {
+            candidacy.trying_since = now;
+            candidacy.set_place(router, address, 0);
+        }
+    }
+
+    pub(super) fn note_failure(
+        &mut self,
+        router: &mut Router,
+        mesh: &Mesh,
+        address: &str,
+        now: Time,
+    ) {
+        if let Some(candidacy) = self.0.get_mut(address)
+            && candidacy.holds
+            && now >= candidacy.trying_since + TURN
+            && let Some(last) = rivals(router, mesh, address).into_values().max()
+        {
+            candidacy.set_place(router, address, last.saturating_add(1));
+            candidacy.set_holds(router, address, false);
+        }
+    }
+
+    pub(super) fn is_unreached(&self, router: &Router, mesh: &Mesh, address: &str) -> bool {
+        self.0.get(address).is_some_and(|it| it.place > 0)
+            && rivals(router, mesh, address).values().all(|it| *it > 0)
+    }
+}
+
+impl Candidacy {
+    /// Decides whether this node is the holder.
+    fn review(&mut self, router: &mut Router, mesh: &Mesh, address: &str, now: Time) -> bool {
+        if self.known_at.is_none() && router.is_announced(&candidate(address, self.place)) {
+            self.known_at = Some(now);
+        }
+        let holders = BTreeSet::from_iter(router.announcers_of(&holder(address)));
+        let holds = self.is_chosen(router, mesh, address, &holders, now);
+        let mut replaced = self.replaced.clone();
+        if holds && !self.holds {
+            self.trying_since = now;
+            replaced.extend(holders.iter().filter(|it| mesh.speaks_13(**it)));
+        }
+        replaced.retain(|it| holders.contains(it));
+        self.set_replaced(router, address, replaced);
+        self.set_holds(router, address, holds);
+        if !mesh.was_paused(now) || mesh.current().next().is_none() {
+            self.settled_pause = mesh.pause();
+        }
+        holds
+    }
+
+    fn is_chosen(
+        &self,
+        router: &Router,
+        mesh: &Mesh,
+        address: &str,
+        holders: &BTreeSet<Instance>,
+        now: Time,
+    ) -> bool {
+        let seed = mix(Partition::of_key(address.as_bytes()).get().into());
+        let rank = |node: Instance| (mix(seed ^ node.0), node);
+        let others = holders.difference(&self.replaced).copied();
+        let other = others.filter(|it| mesh.is_live(*it)).map(rank).max();
+        let rival = || {
+            let rivals = rivals(router, mesh, address).into_iter();
+            rivals
+                .map(|(node, place)| (Reverse(place), rank(node)))
+                .max()
+        };
+        let is_replaced = router
+            .announcers_of(&replacement(address, mesh.me()))
+            .any(|it| mesh.is_live(it));
+        let pause = mesh.pause().filter(|it| Some(*it) != self.settled_pause);
+        let is_settled = self.known_at.is_some_and(|at| now >= at + SETTLED_AFTER);
+        let own = rank(mesh.me());
+        match (self.holds, pause) {
+            // Another candidate takes over, and cannot say so.
+            (holds, _) if mesh.is_unreachable() => holds && rival().is_none(),
+            _ if is_replaced => false,
+            (true, Some(it)) => other.is_none() && (it.length < LONG_PAUSE || rival().is_none()),
+            (true, None) => Some(own) > other,
+            // A node that was away does not know yet who has taken over.
+            (false, _) if other.is_some() || !is_settled || mesh.was_paused(now) => false,
+            (false, _) => Some((Reverse(self.place), own)) > rival(),
+        }
+    }
+
+    fn set_holds(&mut self, router: &mut Router, address: &str, holds: bool) {
+        match (std::mem::replace(&mut self.holds, holds), holds) {
+            (false, true) => router.announce(&holder(address)),
+            (true, false) => router.retract(&holder(address)),
+            _ => {}
+        }
+    }
+
+    fn set_place(&mut self, router: &mut Router, address: &str, place: u64) {
+        if place != self.place {
+            router.announce(&candidate(address, place));
+            router.retract(&candidate(address, self.place));
+            self.place = place;
+        }
+    }
+
+    fn set_replaced(&mut self, router: &mut Router, address: &str, nodes: BTreeSet<Instance>) {
+        for node in nodes.difference(&self.replaced) {
+            router.announce(&replacement(address, *node));
+        }
+        for node in self.replaced.difference(&nodes) {
+            router.retract(&replacement(address, *node));
+        }
+        self.replaced = nodes;
+    }
+}
+
+/// The other live nodes with this address, and their places.
+fn rivals(router: &Router, mesh: &Mesh, address: &str) -> BTreeMap<Instance, u64> {
+    let first = candidate(address, 0);
+    let failed = router.announcements_under(&failed(address)).into_iter();
+    let failed = failed.filter_map(|(node, place)| Some((node, place.parse().ok()?)));
+    let all = router.announcers_of(&first).map(|it| (it, 0)).chain(failed);
+    all.filter(|(node, _)| mesh.live().contains(node)).collect()
+}
+
+/// Earlier releases know only the first form, so they also take over from a node that has failed.
+fn candidate(address: &str, place: u64) -> String {
+    match place {
+        0 => format!("candidate {address}"),
+        _ => format!("{}{place}", failed(address)),
+    }
+}
+
+fn failed(address: &str) -> String {
+    format!("failed {address} ")
+}
+
+fn holder(address: &str) -> String {
+    format!("holder {address}")
+}
+
+fn replacement(address: &str, node: Instance) -> String {
+    format!("replaced {address} {}", node.0)
+}

@@ -1,0 +1,196 @@
+//! Finds the requests without a deadline that were lost with a third node, and sends them again.
+//!
+//! Such a request must not run twice. So a node runs none before it has made a claim here, which
+//! makes it known as a host of the service. A search asks all hosts what they have, and raises
+//! their fence: they must claim each earlier request that still arrives. What no host has, has not
+//! run, because its reply would have come first.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::{Ask, Asks};
+use crate::mesh::Instance;
+use crate::services::context::Context;
+use crate::wire::services::{RequestId, Waiting};
+
+/// The hosts and searches of the services that endpoints of this node call.
+///
+/// Invariant: no request with a number above `fence` was sent again after a search.
+#[derive(Debug, Default)]
+pub(super) struct Searches {
+    hosts: BTreeMap<Bytes, BTreeSet<Instance>>,
+    open: BTreeMap<Bytes, Search>,
+    fence: u64,
+}
+
+#[derive(Debug, Default)]
+struct Search {
+    fence: u64,
+    awaited: BTreeSet<Instance>,
+    missing: BTreeSet<RequestId>,
+}
+
+impl Ask {
+    fn is_sent_patiently(&self) -> bool {
+        self.patient.is_some() && self.owner.is_some()
+    }
+
+    fn may_have_run(&self) -> bool {
+        self.patient.as_ref().is_none_or(|it| it.may_have_run)
+    }
+}
+
+impl Asks {
+    /// A worker's node asks whether it may run a request.
+    pub(in crate::services) fn handle_claim(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        id: RequestId,
+        service: Bytes,
+    ) {
+        let Searches { hosts, open, fence } = &mut self.searches;
+        hosts.entry(service.clone()).or_default().insert(from);
+        if let Some(search) = open.get_mut(&service) {
+            search.missing.remove(&id);
+        }
+        // As in plain ZeroMQ, the request of a program that has left still runs.
+        let ask = self.open.get(&id.number);
+        let (is_granted, fence) = (ask.map_or(id.number > *fence, |it| it.id == id), *fence);
+        context.tell(
+            from,
+            Waiting::Claimed {
+                id,
+                service,
+                is_granted,
+                fence,
+            },
+        );
+    }
+
+    /// A request was passed on, maybe by a node that has yet to learn of a death.
+    pub(in crate::services) fn handle_passed_on(
+        &mut self,
+        context: &mut Context,
+        id: RequestId,
+        to: Instance,
+    ) {
+        let ask = self.attempt(id.number, id.attempt);
+        if let Some(patient) = ask.and_then(|it| it.patient.as_mut()) {
+            patient.is_passed_on = true;
+            if !context.mesh.is_live(to) {
+                self.search(context, [id.number]);
+            }
+        }
+    }
+
+    /// A node of an earlier release may get any request that is on its way.
+    pub(in crate::services) fn handle_older_node(&mut self) {
+        let all = self.open.values_mut().filter_map(|it| it.patient.as_mut());
+        all.for_each(|it| it.may_have_run = true);
+    }
+
+    /// Nodes have gone, or messages to or from them were lost.
+    pub(in crate::services) fn search_after(
+        &mut self,
+        context: &mut Context,
+        lost: &BTreeSet<Instance>,
+    ) {
+        let (mesh, hosts) = (&context.mesh, &mut self.searches.hosts);
+        // Earlier releases pass requests on without a notice.
+        let is_untraced = lost.iter().any(|it| !mesh.is_live(*it)) && !mesh.all_speak_13();
+        if is_untraced {
+            self.parked.gone_at = Some(context.now);
+        }
+        let open = std::mem::take(&mut self.searches.open).into_values();
+        let mut numbers = BTreeSet::from_iter(open.flat_map(|it| it.missing).map(|it| it.number));
+        for (number, ask) in &mut self.open {
+            if let Some(patient) = &mut ask.patient {
+                let hosts = hosts.get(&ask.service);
+                patient.may_have_run |= hosts.is_some_and(|it| !it.is_disjoint(lost));
+                let mut way = ask.owner.iter().chain(&ask.worker);
+                if is_untraced || patient.is_passed_on || way.any(|it| lost.contains(it)) {
+                    numbers.insert(*number);
+                }
+            }
+        }
+        hosts.retain(|_, nodes| {
+            nodes.retain(|it| mesh.is_live(*it) || mesh.is_cut_off_from(*it));
+            !nodes.is_empty()
+        });
+        self.search(context, numbers);
+    }
+
+    /// Looks for those of these requests that have no deadline.
+    pub(super) fn search(&mut self, context: &mut Context, numbers: impl IntoIterator<Item = u64>) {
+        let mut services = BTreeSet::new();
+        for number in numbers {
+            let Some(ask) = self.open.get(&number).filter(|it| it.is_sent_patiently()) else {
+                continue;
+            };
+            let mut hosts = self.searches.hosts.get(&ask.service).into_iter().flatten();
+            if ask.may_have_run() || hosts.any(|it| !context.mesh.is_live(*it)) {
+                self.doubt(context, number);
+            } else {
+                let search = self.searches.open.entry(ask.service.clone()).or_default();
+                search.missing.insert(ask.id);
+                services.insert(ask.service.clone());
+            }
+        }
+        for service in services {
+            self.last += 1;
+            let (fence, searches) = (self.last, &mut self.searches);
+            let search = searches.open.entry(service.clone()).or_default();
+            (searches.fence, search.fence) = (fence, fence);
+            search.awaited = searches.hosts.get(&service).cloned().unwrap_or_default();
+            // Local requests need no claim, and those at the owner keep their turn.
+            search
+                .awaited
+                .extend([context.me, context.owner_of(&service)]);
+            for node in &search.awaited {
+                let service = service.clone();
+                context.tell(*node, Waiting::Search { service, fence });
+            }
+        }
+    }
+
+    /// A node has answered a search. After the last one, the missing requests are sent again.
+    pub(in crate::services) fn handle_found(
+        &mut self,
+        context: &Context,
+        from: Instance,
+        service: &Bytes,
+        fence: u64,
+        found: Option<Vec<RequestId>>,
+    ) {
+        let search = self.searches.open.get_mut(service);
+        let Some(search) = search.filter(|it| it.fence == fence) else {
+            return;
+        };
+        search.awaited.remove(&from);
+        for id in found.iter().flatten() {
+            search.missing.remove(id);
+        }
+        if found.is_some() && !search.awaited.is_empty() {
+            return;
+        }
+        for id in self
+            .searches
+            .open
+            .remove(service)
+            .unwrap_or_default()
+            .missing
+        {
+            let ask = self.attempt(id.number, id.attempt);
+            match ask.filter(|it| it.is_sent_patiently()) {
+                Some(ask) if found.is_some() && !ask.may_have_run() && id.attempt < u8::MAX => {
+                    ask.id.attempt += 1;
+                    self.park(context, id.number, false);
+                }
+                Some(_) => self.doubt(context, id.number),
+                None => {}
+            }
+        }
+    }
+}

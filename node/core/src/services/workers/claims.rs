@@ -1,0 +1,143 @@
+//! Holds requests without a deadline back until their requester's node allows them to run. See
+//! `asks/searches.rs`. Without faults, only a node's first request to a service waits for this.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+
+use super::{Work, Workers};
+use crate::mesh::{Instance, Time};
+use crate::services::context::Context;
+use crate::wire::services::{RequestId, Waiting};
+
+/// The gate of each requester's node and service.
+pub(super) type Gates = BTreeMap<(Instance, Bytes), Gate>;
+
+/// Invariant: requests pass in order, and the first that is held has been claimed. Each uses a
+/// worker's credit at the owner, which limits their number.
+#[derive(Debug, Default)]
+pub(super) struct Gate {
+    /// Requests with higher numbers pass. Unset until their node knows of this one.
+    fence: Option<u64>,
+    held: VecDeque<Work>,
+}
+
+impl Workers {
+    /// Passes a request without a deadline to its worker, as soon as it may run.
+    pub(super) fn pass_gate(&mut self, context: &mut Context, work: Work) {
+        let key = (Instance(work.request.id.requester), work.service.clone());
+        if context.mesh.is_before_13(key.0) {
+            return self.accept(context, work);
+        } else if !context.mesh.is_live(key.0) {
+            return self.discard(context, work);
+        }
+        let gate = self.gates.entry(key.clone()).or_default();
+        gate.held.push_back(work);
+        if gate.held.len() == 1 {
+            self.advance(context, &key);
+        }
+    }
+
+    /// Lets requests pass, up to one that needs a claim.
+    fn advance(&mut self, context: &mut Context, key: &(Instance, Bytes)) {
+        while let Some(gate) = self.gates.get_mut(key)
+            && let Some(work) = gate.held.pop_front()
+        {
+            let id = work.request.id;
+            if gate.fence.is_none_or(|fence| id.number <= fence) {
+                gate.held.push_front(work);
+                let service = key.1.clone();
+                return context.tell(key.0, Waiting::Claim { id, service });
+            }
+            self.accept(context, work);
+        }
+    }
+
+    /// Frees the credit of a request that must not run, as for one after its deadline.
+    fn discard(&mut self, context: &mut Context, mut work: Work) {
+        work.request.until = Time::ZERO;
+        if self.service(work.worker, &work.service).is_some() {
+            self.accept(context, work);
+        }
+    }
+
+    /// The requester's node has answered a claim.
+    pub(in crate::services) fn handle_claimed(
+        &mut self,
+        context: &mut Context,
+        id: RequestId,
+        service: Bytes,
+        is_granted: bool,
+        fence: u64,
+    ) {
+        let key = (Instance(id.requester), service);
+        if let Some(gate) = self.gates.get_mut(&key)
+            && gate.held.front().is_some_and(|it| it.request.id == id)
+            && let Some(work) = gate.held.pop_front()
+        {
+            gate.fence = gate.fence.max(Some(fence));
+            match is_granted {
+                true => self.accept(context, work),
+                false => self.discard(context, work),
+            }
+            self.advance(context, &key);
+        }
+    }
+
+    /// Raises the fence for a search. Returns the requests of the service that are here, unless a
+    /// worker sends replies through other nodes, which the answer could overtake.
+    pub(in crate::services) fn handle_search(
+        &mut self,
+        context: &Context,
+        from: Instance,
+        service: &Bytes,
+        fence: u64,
+    ) -> Option<Vec<RequestId>> {
+        let mut found = Vec::new();
+        if let Some(gate) = self.gates.get_mut(&(from, service.clone())) {
+            gate.fence = gate.fence.map(|it| it.max(fence));
+            found.extend(gate.held.iter().map(|it| it.request.id));
+        }
+        for (client, worker) in &self.workers {
+            let in_flight = worker.in_flight.iter();
+            found.extend(
+                in_flight
+                    .filter(|it| it.1.service == service)
+                    .map(|it| it.0),
+            );
+            if let Some(served) = worker.services.get(service) {
+                if !context.siblings(*client).is_empty() {
+                    return None;
+                }
+                found.extend(served.queue.iter().map(|it| it.id));
+            }
+        }
+        Some(found)
+    }
+
+    /// Messages to or from a node may be lost, such as a claim or a higher fence.
+    pub(in crate::services) fn claim_again(&mut self, context: &mut Context, node: Instance) {
+        for key in Vec::from_iter(self.gates.keys().filter(|it| it.0 == node).cloned()) {
+            self.gates.entry(key.clone()).or_default().fence = None;
+            self.advance(context, &key);
+        }
+    }
+
+    /// Drops the held requests of nodes that have gone.
+    pub(super) fn close_gates(&mut self, context: &mut Context) {
+        for (key, gate) in std::mem::take(&mut self.gates) {
+            if context.mesh.is_live(key.0) {
+                self.gates.insert(key, gate);
+            } else {
+                gate.held
+                    .into_iter()
+                    .for_each(|it| self.discard(context, it));
+            }
+        }
+    }
+
+    /// The number of requests that are held back.
+    pub(super) fn unclaimed(&self) -> usize {
+        self.gates.values().map(|it| it.held.len()).sum()
+    }
+}

@@ -1,0 +1,89 @@
+//! Keeps the workers of this node registered while owners and links change.
+
+use super::credit::FreeCredit;
+use super::{Workers, deregistration};
+use crate::mesh::Instance;
+use crate::services::context::Context;
+use crate::services::links::Links;
+use crate::wire::services::Message;
+
+impl Workers {
+    /// Nodes have gone, or services have other owners. Registers the workers with the new owners.
+    pub(in crate::services) fn handle_topology(&mut self, context: &mut Context) {
+        self.close_gates(context);
+        let live = context.mesh.live();
+        self.free.retain(|(owner, ..)| live.contains(owner));
+        for (client, worker) in &mut self.workers {
+            for (service, served) in &mut worker.services {
+                let owner = context.owner_of(service);
+                if owner == served.owner {
+                    continue;
+                }
+                let before = std::mem::replace(&mut served.owner, owner);
+                self.free.remove(&(before, service.clone(), *client));
+                context.send(before, deregistration(*client, service));
+                if !self.is_leaving {
+                    let registration = served.registration(*client, service);
+                    context.send(owner, Message::Registration(registration));
+                }
+            }
+        }
+    }
+
+    /// The node is about to stop. Removes the registrations of its workers at all owners.
+    pub(in crate::services) fn handle_leaving(&mut self, context: &mut Context) {
+        self.is_leaving = true;
+        self.free = FreeCredit::default();
+        for (client, worker) in &self.workers {
+            for (service, served) in &worker.services {
+                context.send(served.owner, deregistration(*client, service));
+            }
+        }
+    }
+
+    /// Sends an owner the registrations of all workers here, which replace the previous ones.
+    pub(in crate::services) fn send_registrations(
+        &mut self,
+        context: &mut Context,
+        owner: Instance,
+    ) {
+        context.links.take_due_registrations(owner);
+        context.links.remove(owner, |message| {
+            matches!(
+                message,
+                Message::Registrations(_) | Message::Registration(_)
+            )
+        });
+        let registrations = self.registrations(owner);
+        context.send(owner, registrations);
+    }
+
+    /// The registrations of all workers for services of this owner. There are none if the node is
+    /// about to stop.
+    fn registrations(&mut self, owner: Instance) -> Message {
+        // The registrations include the free credit.
+        self.free.retain(|(of, ..)| *of != owner);
+        let mut registrations = Vec::new();
+        for (client, worker) in self.workers.iter().filter(|_| !self.is_leaving) {
+            let served = worker.services.iter().filter(|(_, it)| it.owner == owner);
+            registrations.extend(served.map(|(service, it)| it.registration(*client, service)));
+        }
+        Message::Registrations(registrations)
+    }
+
+    /// The next message for an owner, if nothing else waits for the link.
+    pub(in crate::services) fn take_message(
+        &mut self,
+        links: &mut Links,
+        owner: Instance,
+    ) -> Option<Message> {
+        match links.take_due_registrations(owner) {
+            true => Some(self.registrations(owner)),
+            false => self.free.take(owner).or_else(|| {
+                let (_, service, client) = self.free.take_used(owner)?;
+                let served = self.service(client, &service)?;
+                Some(Message::Registration(served.registration(client, &service)))
+            }),
+        }
+    }
+}

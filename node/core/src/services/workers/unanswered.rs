@@ -1,0 +1,113 @@
+//! Frees the credit of requests that a ROUTER socket leaves unanswered. Unlike other workers, it
+//! may do so, and its other requesters must not suffer.
+
+use std::collections::BTreeMap;
+
+use super::Workers;
+use crate::mesh::{ClientId, Instance, Time};
+use crate::output::Output;
+use crate::services::context::Context;
+use crate::services::verbs::Sender;
+use crate::wire::services::{RequestId, Waiting};
+
+/// How often the requesters' nodes are asked whether they still wait. Quick replies cost nothing.
+pub(super) const CHECK_EVERY: Time = Time::from_millis(250);
+
+/// How many requests a worker has beyond its credit. Each may need a connection.
+const MAX_OVERDUE: usize = 500;
+
+/// How long a request is kept for a node that is reported dead. It may only be paused.
+const ABSENCE: Time = Time::from_secs(20);
+
+impl Workers {
+    pub(in crate::services) fn next_deadline(&self) -> Option<Time> {
+        self.next_check
+    }
+
+    pub(in crate::services) fn handle_timeout(&mut self, context: &mut Context) {
+        if self.next_check.take_if(|at| *at <= context.now).is_none() {
+            return;
+        }
+        let routers = self
+            .workers
+            .keys()
+            .filter(|it| self.is_router(context, **it));
+        let routers = Vec::from_iter(routers.copied());
+        for worker in &routers {
+            self.check_unanswered(context, *worker);
+            self.close_surplus(context, *worker);
+        }
+        let is_busy = routers.iter().any(|it| self.in_flight_of(*it) > 0);
+        if is_busy || self.dialed.values().any(|it| it.is_used()) {
+            self.next_check = Some(context.now + CHECK_EVERY);
+        }
+    }
+
+    fn is_router(&self, context: &Context, worker: ClientId) -> bool {
+        let client = context.clients.get(&worker);
+        client.is_some_and(|it| it.is_router()) || self.dialed.contains_key(&worker)
+    }
+
+    fn check_unanswered(&mut self, context: &mut Context, client: ClientId) {
+        let Some(worker) = self.workers.get_mut(&client) else {
+            return;
+        };
+        let mut overdue = worker.in_flight.values().filter(|it| it.is_overdue).count();
+        let (mut abandoned, mut freed, now) = (Vec::new(), Vec::new(), context.now);
+        let mut questions: BTreeMap<Instance, Vec<RequestId>> = BTreeMap::new();
+        let is_serial = is_serial(context, client);
+        for (id, request) in BTreeMap::from_iter(&mut worker.in_flight) {
+            let (node, age) = (Instance(id.requester), now.saturating_sub(request.since));
+            let is_due = age >= context.rule(&request.service).deadline;
+            if context.mesh.is_live(node) {
+                request.requester_seen = now;
+            }
+            if age < CHECK_EVERY || is_serial && !is_due {
+                // libzmq sends a late reply over its next connection, to another requester. So a
+                // socket that connects gets all its time.
+                continue;
+            } else if request.until.min(request.requester_seen + ABSENCE) <= now {
+                abandoned.push(*id);
+                continue;
+            }
+            questions.entry(node).or_default().push(*id);
+            if is_due && !request.is_overdue && !is_serial && overdue < MAX_OVERDUE {
+                (request.is_overdue, overdue) = (true, overdue + 1);
+                freed.push(request.service.clone());
+            }
+        }
+        for (node, requests) in questions {
+            if node == context.me || context.reaches(node) {
+                context.tell(node, Waiting::Unanswered(requests));
+            }
+        }
+        for service in freed {
+            self.free_credit(context, client, service);
+        }
+        self.abandon(context, abandoned);
+    }
+
+    /// Nobody waits for the replies to these requests.
+    pub(in crate::services) fn abandon(&mut self, context: &mut Context, requests: Vec<RequestId>) {
+        for id in requests {
+            let Some(worker) = self.holder(id).filter(|it| self.is_router(context, *it)) else {
+                continue;
+            };
+            if let Some(dialed) = self.dialed.get_mut(&worker) {
+                dialed.abandon(id, context.now);
+            } else if is_serial(context, worker) {
+                self.retire(context, worker);
+                context.outputs.push_back(Output::CloseClient(worker));
+            }
+            self.release(context, worker, id);
+        }
+    }
+}
+
+/// Whether the worker has a single connection, and its replies have no ids.
+fn is_serial(context: &Context, worker: ClientId) -> bool {
+    context
+        .clients
+        .get(&worker)
+        .is_some_and(|it| it.sender == Sender::Rep)
+}

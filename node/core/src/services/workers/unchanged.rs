@@ -1,0 +1,74 @@
+//! REP and ROUTER sockets, which cannot register themselves. Their node does it for them.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::Workers;
+use crate::mesh::ClientId;
+use crate::services::context::Context;
+use crate::wire::services::Code;
+
+/// What the endpoint or user name of a connection says about its worker.
+#[derive(Clone, Debug)]
+pub(in crate::services) struct Offer {
+    pub(in crate::services) service: Bytes,
+    pub(in crate::services) credit: u32,
+    pub(in crate::services) socket: Socket,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::services) enum Socket {
+    Rep,
+    /// A ROUTER socket that has connected.
+    Router,
+    /// A ROUTER socket that this node dials, with its id as a worker.
+    Dialed(ClientId),
+}
+
+impl Workers {
+    /// A connection gets no more requests.
+    pub(in crate::services) fn retire(&mut self, context: &mut Context, client: ClientId) {
+        self.set_serving(context, client, false);
+        if let Some(state) = context.clients.get_mut(&client) {
+            state.is_dismissed = true;
+        }
+    }
+
+    /// Sets whether a connection gets requests. It keeps those that it has.
+    pub(in crate::services) fn set_serving(
+        &mut self,
+        context: &mut Context,
+        client: ClientId,
+        serves: bool,
+    ) {
+        let state = context.clients.get(&client).filter(|it| !it.is_dismissed);
+        let Some(offer) = state.and_then(|it| it.offer.clone()) else {
+            return;
+        };
+        if let Socket::Dialed(worker) = offer.socket {
+            self.set_usable(context, worker, client, serves);
+        } else if serves {
+            self.serve(context, client, offer.service, offer.credit);
+        } else {
+            self.stop_serving(context, client, &offer.service);
+        }
+    }
+
+    /// Lets other workers try the idempotent requests of a connection. The first reply wins.
+    pub(in crate::services) fn retry_elsewhere(&self, context: &mut Context, client: ClientId) {
+        let dialed = context.dialed_worker(client);
+        let worker = self.workers.get(&dialed.unwrap_or(client));
+        let requests = worker
+            .into_iter()
+            .flat_map(|it| &it.in_flight)
+            .filter(|(id, request)| {
+                let is_here = dialed.is_none_or(|it| self.request_at(it, client) == Some(**id));
+                is_here && context.rule(&request.service).idempotent
+            });
+        for id in BTreeSet::from_iter(requests.map(|(id, _)| *id)) {
+            let text = "its worker does not answer: it may have been executed".into();
+            context.fail(id, Code::WorkerLost, text);
+        }
+    }
+}
