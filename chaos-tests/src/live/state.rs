@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use clients::Clients;
 use serde::{Deserialize, Serialize};
-use tasks::{FAILING, Phase};
+use tasks::{FAILING, Phase, Role, Tasks};
 use zmesh_node::report;
 
 use super::network::Network;
@@ -68,6 +68,15 @@ impl State {
         let topics = rules.map(|(prefix, keep)| format!("--topic={prefix}=keep={keep}"));
         let attempts = format!("--work-queue={FAILING}:attempts=2");
         topics.chain([attempts]).collect()
+    }
+
+    /// Further flags for a load of several minutes. The members of waiting groups report on no
+    /// message, so with the usual attempts those would rightly become dead letters.
+    pub fn flags_of_long_runs() -> Vec<String> {
+        let tasks = Tasks::new();
+        let all = tasks.queues().iter();
+        let waiting = all.filter(|it| it.is_group && it.role == Role::Waiting);
+        Vec::from_iter(waiting.map(|it| format!("--work-queue=group={}:attempts=100", it.name)))
     }
 
     /// Connects the clients to a node, fills all queues and groups, and writes all values. The

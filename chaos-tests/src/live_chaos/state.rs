@@ -91,7 +91,7 @@ impl Case {
         // Hand-offs over a slow network must last long enough to be interrupted.
         let uncompressed = vec!["--link-compression=off".into()];
         let plan = Plan {
-            flags: [State::flags(), uncompressed].concat(),
+            flags: [State::flags(), State::flags_of_long_runs(), uncompressed].concat(),
             ..idle(self.zones.len())
         };
         let disks = tempfile::tempdir().expect("room for folders");
