@@ -13,6 +13,7 @@ pub mod link_session;
 pub mod requests;
 pub mod sealed_gossip;
 pub mod settings_file;
+pub mod websocket;
 pub mod zmtp_frames;
 pub mod zmtp_handshake;
 
@@ -43,11 +44,12 @@ macro_rules! targets {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 12] = targets![
+pub const TARGETS: [Target; 13] = targets![
     curve,
     zmtp_frames,
     zmtp_handshake,
     http_sniff,
+    websocket,
     gossip_packet,
     sealed_gossip,
     gossip_machine,

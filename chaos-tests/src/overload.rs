@@ -2,6 +2,7 @@
 
 mod harm;
 mod healthy;
+mod web;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -24,6 +25,9 @@ pub struct OverloadArgs {
     /// Memory of each node, in MiB
     #[arg(long, default_value_t = 512)]
     pub memory: u64,
+    /// Clients that use HTTP or WebSocket
+    #[arg(long, default_value_t = 1000)]
+    pub web_clients: usize,
 }
 
 /// Tells all clients when to stop.
@@ -53,7 +57,8 @@ pub fn run(args: &OverloadArgs) -> Result<()> {
     let (stop, nodes) = (Stop::default(), &mesh.nodes[..]);
     let end = Instant::now() + Duration::from_secs_f64(60.0 * args.minutes);
     thread::scope(|scope| {
-        let checks = healthy::start(scope, nodes, &stop);
+        let mut checks = healthy::start(scope, nodes, &stop);
+        checks.extend(web::start(scope, (nodes, args.web_clients), &stop));
         nodes.iter().for_each(|it| harm::start(scope, it, &stop));
         let probed = probe(nodes, end);
         stop.0.store(true, Ordering::Relaxed);

@@ -10,6 +10,7 @@ mod drain;
 mod elsewhere;
 mod explain;
 mod foreign;
+mod half_close;
 mod http;
 mod link_totals;
 mod mesh;

@@ -14,6 +14,7 @@ pub(crate) mod stream;
 pub(crate) mod tls;
 pub(crate) mod transport;
 pub mod tunnel;
+pub mod websocket;
 
 pub use zmesh_zmtp::{address, excess, frames, heartbeat, intake, parts};
 

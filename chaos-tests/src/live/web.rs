@@ -67,6 +67,15 @@ impl Call {
             .send_as("HTTP/1.1")
     }
 
+    /// Opens a WebSocket, and exchanges routing ids.
+    pub fn websocket(self) -> Response {
+        let mut socket = self.upgrade();
+        assert_eq!(socket.status, 101);
+        socket.send_frame(1, &[0]);
+        assert_eq!(socket.frame(), (2, vec![0]));
+        socket
+    }
+
     fn send_as(self, version: &str) -> Response {
         let Self {
             address,
@@ -120,25 +129,79 @@ impl Response {
 
     /// Sends a binary WebSocket message that claims this length.
     pub fn send_frame(&mut self, length: usize, data: &[u8]) {
-        let mut head = vec![0x82];
-        match u8::try_from(length) {
-            Ok(short @ ..126) => head.push(0x80 | short),
-            _ => head.extend([0xff].into_iter().chain((length as u64).to_be_bytes())),
-        }
-        // A mask of zeros changes nothing.
-        let frame = [&head, &[0; 4][..], data].concat();
-        self.reader.get_mut().write_all(&frame).expect("it is open");
+        self.write(&[&frame_head(0x82, length), data].concat());
     }
 
-    /// The opcode and the data of the next short WebSocket frame, apart from pings.
-    pub fn frame(&mut self) -> (u8, Vec<u8>) {
-        let mut head = [0; 2];
-        self.reader.read_exact(&mut head).expect("a frame comes");
-        let mut data = vec![0; head[1].into()];
-        self.reader.read_exact(&mut data).expect("it is whole");
-        match head[0] & 0xf {
-            9 => self.frame(),
-            opcode => (opcode, data),
+    /// Sends a ZeroMQ message over a WebSocket, in fragments of this size.
+    pub fn send_message(&mut self, frames: &[impl AsRef<[u8]>], fragment: usize) {
+        for (index, frame) in frames.iter().enumerate() {
+            let data = [&[u8::from(index + 1 < frames.len())], frame.as_ref()].concat();
+            let last = (data.len() - 1) / fragment;
+            for (at, part) in data.chunks(fragment).enumerate() {
+                let first = 0x80 * u8::from(at == last) + 2 * u8::from(at == 0);
+                self.write(&[&frame_head(first, part.len()), part].concat());
+            }
         }
     }
+
+    /// Sends bytes as they are.
+    pub fn write(&mut self, bytes: &[u8]) {
+        self.reader.get_mut().write_all(bytes).expect("it is open");
+    }
+
+    /// The frames of the next ZeroMQ message on a WebSocket.
+    pub fn message(&mut self) -> Vec<Vec<u8>> {
+        let (opcode, mut data) = self.frame();
+        assert_eq!(opcode, 2, "{}", String::from_utf8_lossy(&data));
+        let mut frames = vec![data.split_off(1)];
+        if data == [1] {
+            frames.extend(self.message());
+        }
+        frames
+    }
+
+    /// The opcode and the data of the next WebSocket message, apart from pings.
+    pub fn frame(&mut self) -> (u8, Vec<u8>) {
+        let (mut opcode, mut data) = (0, Vec::new());
+        loop {
+            let first = self.number(1) as u8;
+            let length = match self.number(1) {
+                126 => self.number(2),
+                127 => self.number(8),
+                short => short,
+            };
+            let mut part = vec![0; length];
+            self.reader.read_exact(&mut part).expect("it is whole");
+            if first != 0x89 {
+                opcode |= first & 0xf;
+                data.append(&mut part);
+                if first >= 0x80 {
+                    return (opcode, data);
+                }
+            }
+        }
+    }
+
+    /// The connection, without what was read ahead.
+    pub fn into_stream(self) -> TcpStream {
+        self.reader.into_inner()
+    }
+
+    fn number(&mut self, bytes: usize) -> usize {
+        let mut number = [0; 8];
+        let read = self.reader.read_exact(&mut number[8 - bytes..]);
+        read.expect("a frame comes");
+        u64::from_be_bytes(number) as usize
+    }
+}
+
+/// The header of a client's WebSocket frame with this first byte. Its mask changes nothing.
+pub fn frame_head(first: u8, length: usize) -> Vec<u8> {
+    let mut head = vec![first];
+    match u8::try_from(length) {
+        Ok(short @ ..126) => head.push(0x80 | short),
+        _ => head.extend([0xff].into_iter().chain((length as u64).to_be_bytes())),
+    }
+    head.extend([0; 4]);
+    head
 }

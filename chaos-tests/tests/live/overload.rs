@@ -10,7 +10,12 @@ use chaos_tests::overload::{self, OverloadArgs};
 #[test]
 fn nodes_with_little_memory_survive_and_healthy_clients_lose_nothing() {
     let (minutes, memory) = (0.4, 512);
-    overload::run(&OverloadArgs { minutes, memory }).unwrap();
+    overload::run(&OverloadArgs {
+        minutes,
+        memory,
+        web_clients: 30,
+    })
+    .unwrap();
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod access;
 mod browser;
 mod http;
+mod limits;
 mod openapi;
 mod tls;
 mod websocket;

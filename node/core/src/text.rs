@@ -24,6 +24,17 @@ pub fn of(bytes: &[u8]) -> String {
     text
 }
 
+/// A position at or just before `near` where bytes can be cut without a change to their text.
+pub fn boundary(bytes: &[u8], near: usize) -> usize {
+    if near >= bytes.len() {
+        return bytes.len();
+    }
+    // Neither a character nor an escape is longer, and neither contains the start of another.
+    let mut last = near.saturating_sub(ESCAPE_BYTES - 1)..=near;
+    let start = last.rfind(|at| matches!(bytes[*at], b'\\' | 0xc0..));
+    start.unwrap_or(near)
+}
+
 /// Converts a text back to its bytes.
 pub fn bytes(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());
@@ -41,7 +52,8 @@ pub fn bytes(text: &str) -> Vec<u8> {
 
 fn escape(text: &mut String, bytes: &[u8]) {
     for byte in bytes {
-        text.push_str(&format!("\\x{byte:02x}"));
+        let digit = |it: u8| char::from(b"0123456789abcdef"[usize::from(it)]);
+        text.extend(['\\', 'x', digit(byte >> 4), digit(byte & 15)]);
     }
 }
 
@@ -93,6 +105,10 @@ mod tests {
         ) {
             let text = of(&raw);
             prop_assert!(!text.contains(char::is_control));
+            for near in 0..12 {
+                let (start, end) = raw.split_at(boundary(&raw, near));
+                prop_assert_eq!(&(of(start) + &of(end)), &text);
+            }
             prop_assert_eq!(bytes(&text), raw);
         }
     }

@@ -5,15 +5,18 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
 
 use crate::driver::HttpPermit;
 use crate::zmtp::local::Writer;
+use crate::zmtp::local::unread::Account;
 
 pub(super) struct Connection {
     pub(super) peer: SocketAddr,
     pub(super) is_tls: bool,
     pub(super) socket: Weak<TcpStream>,
     pub(super) permit: Arc<HttpPermit>,
+    pub(super) account: Arc<Account>,
     held: Mutex<Held>,
 }
 
@@ -21,6 +24,8 @@ pub(super) struct Connection {
 struct Held {
     /// Its slot among the connections of the API.
     slot: Option<OwnedSemaphorePermit>,
+    /// When it got its slot, or its last request.
+    used_at: Option<Instant>,
     session: Option<Writer>,
 }
 
@@ -30,12 +35,14 @@ impl Connection {
         is_tls: bool,
         socket: Weak<TcpStream>,
         permit: HttpPermit,
+        account: Arc<Account>,
     ) -> Self {
         Self {
             peer,
             is_tls,
             socket,
             permit: Arc::new(permit),
+            account,
             held: Mutex::default(),
         }
     }
@@ -46,10 +53,17 @@ impl Connection {
 
     pub(super) fn take_slot(&self, slot: OwnedSemaphorePermit) {
         self.held().slot = Some(slot);
+        self.note_use();
     }
 
-    pub(super) fn has_slot(&self) -> bool {
-        self.held().slot.is_some()
+    pub(super) fn note_use(&self) {
+        self.held().used_at = Some(Instant::now());
+    }
+
+    /// When it was last used, if it has a slot.
+    pub(super) fn slot_used_at(&self) -> Option<Instant> {
+        let held = self.held();
+        held.used_at.filter(|_| held.slot.is_some())
     }
 
     /// From now on it counts only against `max-connections`, and may stay for ever. Returns

@@ -165,6 +165,14 @@ impl Other {
         Ok(TcpStream::from_std(other)?)
     }
 
+    /// The body of a successful GET, which can have a large message.
+    pub(super) async fn get(&self, path: &str) -> Option<Bytes> {
+        let (address, request) = (&self.client, (Method::GET, path, Bytes::new()));
+        let answer = exchange(address, Some(self), request, MAX_BYTES);
+        let (status, body) = within(self.timeout, address, answer).await.ok()?;
+        (status == StatusCode::OK).then(|| body.into())
+    }
+
     /// One request with a large body or answer.
     pub(super) async fn transfer<T: DeserializeOwned>(
         &self,
@@ -242,9 +250,12 @@ async fn exchange(
     let answer = async {
         let response = sender.send_request(request).await?;
         let status = response.status();
-        let body = Limited::new(response.into_body(), max_bytes);
-        let body = body.collect().await?.to_bytes();
-        Ok((status, body.to_vec()))
+        let (mut body, mut whole) = (Limited::new(response.into_body(), max_bytes), Vec::new());
+        while let Some(frame) = body.frame().await {
+            whole.extend_from_slice(&frame?.into_data().unwrap_or_default());
+        }
+        whole.shrink_to_fit();
+        Ok((status, whole))
     };
     let answer = answer.await;
     connection.abort();

@@ -4,36 +4,44 @@ use std::collections::VecDeque;
 use std::io;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Once, Weak};
 use std::time::Duration;
 
 use axum::Router;
+use axum::body::{Body, HttpBody};
+use axum::http::{StatusCode, header};
+use axum::response::Response;
+use futures_util::TryFutureExt;
+use http_body_util::BodyExt;
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::AbortHandle;
-use tokio::time::Instant;
+use tokio::time::{sleep, sleep_until};
 
 use super::connection::Connection;
-use super::socket::Socket;
+use super::half_close::HalfClosing;
+use super::socket::{self, Socket};
 use super::{Shared, api};
 use crate::driver::{HEADER_BYTES, HEADER_TIMEOUT, HTTP_PERMITS, HttpConnection, HttpReceiver};
 use crate::zmtp::CloseReason;
+use crate::zmtp::local::unread::Account;
 
 /// How many HTTP connections are served at the same time. Others wait. Those that send or receive
 /// messages do not count.
 const CONNECTIONS: usize = 256;
 
-/// If others wait, the oldest connection is closed after this time. Otherwise, idle connections
-/// and streams could keep them waiting until they give up.
+/// If others wait, the least recently used connection is closed after this time. Otherwise, idle
+/// ones and streams could keep them waiting until they give up.
 const LEAST_TIME: Duration = Duration::from_millis(500);
 
-/// How long a connection may live. No request takes as long.
-const CONNECTION_TIMEOUT: Duration = Duration::from_secs(300);
+/// How long a connection stays open after a request. Its client must be the one that closes it, or
+/// a request can cross the close. The most patient load balancers wait for 600 s.
+const KEEP_ALIVE: Duration = Duration::from_secs(620);
 
 /// A connection with or without TLS.
 trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -43,8 +51,8 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 /// A connection that waits for a slot.
 type Opened = (Box<dyn Io>, Arc<Connection>);
 
-/// The connections with a slot, oldest first.
-type Served = VecDeque<(Instant, Weak<Connection>, AbortHandle)>;
+/// The connections with a slot.
+type Served = Vec<(Weak<Connection>, AbortHandle)>;
 
 /// Serves until no more connections can arrive, or the node has stopped and every answer is sent.
 pub(crate) async fn serve(shared: Arc<Shared>, receiver: HttpReceiver) {
@@ -70,7 +78,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, receiver: HttpReceiver) {
         connection.take_slot(permit);
         let (weak, router) = (Arc::downgrade(&connection), router.clone());
         let task = tokio::spawn(serve_one(Arc::clone(&shared), router, io, connection));
-        served.push_back((Instant::now(), weak, task.abort_handle()));
+        served.push((weak, task.abort_handle()));
     }
     opener.abort();
     drop(opened);
@@ -120,8 +128,20 @@ async fn open_all(
 async fn open(shared: &Shared, accepted: HttpConnection) -> io::Result<Opened> {
     let stream = Arc::new(TcpStream::from_std(accepted.stream)?);
     let (peer, socket) = (stream.peer_addr()?, Arc::downgrade(&stream));
-    let connection = Connection::new(peer, accepted.is_tls, socket, accepted.permit);
-    let mut io: Box<dyn Io> = Box::new(Socket(stream));
+    let account = shared.web.unread.open({
+        let (socket, metrics, once) = (socket.clone(), shared.metrics.clone(), Once::new());
+        move || {
+            once.call_once(|| {
+                let reason = CloseReason::SlowSubscriber;
+                metrics.connection_closed(reason);
+                let remedy = "read faster, or raise --queue-budget";
+                tracing::info!(%peer, remedy, "HTTP connection closed: too much waits unread");
+                socket::close(&socket);
+            });
+        }
+    });
+    let mut io: Box<dyn Io> = Box::new(Socket(stream, Arc::clone(&account)));
+    let connection = Connection::new(peer, accepted.is_tls, socket, accepted.permit, account);
     if accepted.is_tls {
         let acceptor = shared.guard.borrow().tls().map(|it| it.acceptor());
         let handshake = acceptor.ok_or(io::ErrorKind::Unsupported)?.accept(io);
@@ -132,8 +152,10 @@ async fn open(shared: &Shared, accepted: HttpConnection) -> io::Result<Opened> {
 
 async fn serve_one(shared: Arc<Shared>, router: Router, io: Box<dyn Io>, it: Arc<Connection>) {
     let is_over = async {
-        tokio::time::sleep(CONNECTION_TIMEOUT).await;
-        it.has_slot()
+        while let Some(at) = it.slot_used_at().filter(|at| at.elapsed() < KEEP_ALIVE) {
+            sleep_until(at + KEEP_ALIVE).await;
+        }
+        it.slot_used_at().is_some()
     };
     let result = tokio::select! {
         result = connection(io, router, &shared, Some(&it)) => result,
@@ -171,16 +193,19 @@ async fn acquire_permit(
     permits: &Arc<Semaphore>,
     served: &mut Served,
 ) -> Option<OwnedSemaphorePermit> {
-    served.retain(|(_, it, _)| it.upgrade().is_some_and(|it| it.has_slot()));
-    let free = Arc::clone(permits).acquire_owned();
-    let Some((since, _, oldest)) = served.front() else {
+    let used_at = |it: &Weak<Connection>| it.upgrade()?.slot_used_at();
+    served.retain(|(it, _)| used_at(it).is_some());
+    let mut free = pin!(Arc::clone(permits).acquire_owned());
+    let all = served
+        .iter()
+        .filter_map(|it| Some((used_at(&it.0)?, &it.1)));
+    let Some((since, oldest)) = all.min_by_key(|it| it.0) else {
         return free.await.ok();
     };
-    let mut free = pin!(free);
     tokio::select! {
         biased;
         permit = free.as_mut() => return permit.ok(),
-        () = tokio::time::sleep_until(*since + LEAST_TIME) => oldest.abort(),
+        () = sleep_until(since + LEAST_TIME) => oldest.abort(),
     }
     free.await.ok()
 }
@@ -192,21 +217,31 @@ async fn connection(
     shared: &Shared,
     connection: Option<&Arc<Connection>>,
 ) -> Result<(), String> {
+    // The few connections for observing a full node must soon be free again.
+    let is_kept = connection.is_some_and(|it| !it.permit.is_reserved);
     let mut builder = http1::Builder::new();
     builder
         .keep_alive(connection.is_some())
         .timer(TokioTimer::new())
-        .header_read_timeout(HEADER_TIMEOUT)
+        .header_read_timeout(if is_kept { KEEP_ALIVE } else { HEADER_TIMEOUT })
         .max_buf_size(HEADER_BYTES);
-    let answered = AtomicBool::new(false);
+    let (answered, answering) = (AtomicBool::new(false), Arc::new(Mutex::new(())));
+    let io = HalfClosing::new(io, Arc::clone(&answering));
     let router = TowerToHyperService::new(router);
     let service = service_fn(|mut request: hyper::Request<_>| {
         answered.store(true, Ordering::Relaxed);
         if let Some(connection) = connection {
+            connection.note_use();
             request.extensions_mut().insert(Arc::clone(connection));
         }
-        router.call(request)
+        let due = Arc::clone(&answering).try_lock_owned().ok();
+        let account = connection.map(|it| Arc::clone(&it.account));
+        router.call(request).map_ok(|it| watched(it, account, due))
     });
+    let is_silent = async {
+        sleep(HEADER_TIMEOUT).await;
+        !answered.load(Ordering::Relaxed)
+    };
     let mut served = pin!(
         builder
             .serve_connection(TokioIo::new(io), service)
@@ -214,6 +249,7 @@ async fn connection(
     );
     let result = tokio::select! {
         result = served.as_mut() => result,
+        true = is_silent => return Err("no request has arrived".into()),
         () = shared.drain.ended() => {
             // The current request is still answered, and then the connection is closed.
             served.as_mut().graceful_shutdown();
@@ -226,4 +262,30 @@ async fn connection(
         Err(error) if answered.load(Ordering::Relaxed) && !error.is_parse() => Ok(()),
         result => result.map_err(|error| error.to_string()),
     }
+}
+
+/// Counts a complete body against the budget, and keeps `due` until the body is written. A streamed
+/// body counts its sources itself.
+fn watched(
+    mut response: Response,
+    account: Option<Arc<Account>>,
+    due: Option<OwnedMutexGuard<()>>,
+) -> Response {
+    let kind = response.headers().get(header::CONTENT_TYPE);
+    let is_endless = kind.is_some_and(|it| it == "text/event-stream");
+    if is_endless || response.status() == StatusCode::SWITCHING_PROTOCOLS {
+        return response;
+    }
+    let length = response.body().size_hint().exact().filter(|it| *it > 0);
+    let field = length.map(|it| (header::CONTENT_LENGTH, it.into()));
+    response.headers_mut().extend(field);
+    response.map(|body| {
+        Body::new(body.map_frame(move |frame| {
+            let _kept = &due;
+            match account.as_ref().filter(|_| length.is_some()) {
+                Some(account) => frame.map_data(|it| account.track(it)),
+                None => frame,
+            }
+        }))
+    })
 }

@@ -2,6 +2,7 @@
 //! their loss.
 
 use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use axum::Json;
@@ -23,6 +24,20 @@ use crate::report::current as report;
 
 /// How long a request waits for the copies of members that have just returned.
 const MERGE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Marks a response whose streamed body names the awaited members itself.
+#[derive(Clone, Default)]
+pub(super) struct Missing(Arc<OnceLock<BTreeSet<String>>>);
+
+impl Missing {
+    /// Adds the members to the field `silent`. Returns the field `missing`, if there are any.
+    pub(super) fn add_to(&self, silent: &mut Vec<String>) -> Option<Value> {
+        let missing = self.0.get()?;
+        silent.retain(|it| !missing.contains(it));
+        silent.extend(missing.iter().cloned());
+        Some(missing.iter().cloned().collect())
+    }
+}
 
 /// The members whose data may be missing.
 pub(super) fn awaited(core: &Core) -> Vec<String> {
@@ -46,6 +61,10 @@ pub(super) async fn mark_partial(State(shared): Asked, request: Request, next: N
     let missing = BTreeSet::from_iter(before.into_iter().chain(after));
     if missing.is_empty() || response.status() != StatusCode::OK {
         return Ok(response);
+    }
+    if let Some(Missing(streamed)) = response.extensions().get() {
+        streamed.get_or_init(|| missing);
+        return Ok((StatusCode::SERVICE_UNAVAILABLE, response).into_response());
     }
     let body = axum::body::to_bytes(response.into_body(), MAX_BYTES).await;
     let json = serde_json::from_slice::<Map<String, Value>>(&body.unwrap_or_default());

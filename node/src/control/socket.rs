@@ -4,14 +4,24 @@
 use std::io::{self, IoSlice};
 use std::net::Shutdown;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-pub(super) struct Socket(pub(super) Arc<TcpStream>);
+use crate::zmtp::local::unread::Account;
+
+pub(super) struct Socket(pub(super) Arc<TcpStream>, pub(super) Arc<Account>);
+
+/// Ends all reads and writes of a socket, if it is still open.
+pub(super) fn close(socket: &Weak<TcpStream>) {
+    if let Some(socket) = socket.upgrade() {
+        // This fails only if the client has gone.
+        let _ = SockRef::from(&*socket).shutdown(Shutdown::Both);
+    }
+}
 
 /// Repeats an operation until it works, or until the socket is not `ready`.
 fn retry<T>(
@@ -53,7 +63,9 @@ impl AsyncWrite for Socket {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let write = || self.0.try_write_vectored(slices);
-        retry(|| self.0.poll_write_ready(context), write)
+        let written = ready!(retry(|| self.0.poll_write_ready(context), write));
+        self.1.note_progress();
+        Poll::Ready(written)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -2,13 +2,12 @@
 //! and a task here translates between its protocol and ZMTP frames.
 
 mod events;
-mod json;
-mod meter;
+pub(super) mod json;
 mod posts;
+mod uploads;
 mod websocket;
 mod zws;
 
-use std::net::Shutdown;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,24 +15,24 @@ use axum::extract::{FromRequestParts, Request};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
 use percent_encoding::percent_decode_str;
-use socket2::SockRef;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot};
 use zmesh_core::text;
 
 pub(super) use self::events::subscribe;
 pub(super) use self::posts::{publish, push, request};
+use self::uploads::Uploads;
 pub(super) use self::websocket::{is_upgrade, upgrade};
-use super::Shared;
 use super::connection::Connection;
 use super::cross_origin::Listed;
+use super::{Shared, socket};
 use crate::auth::Credential;
 use crate::driver::frame_limits;
 use crate::driver::web::{Admitted, Refusal, WebClient, WebInfo, WebProtocol, WebSocketType};
 use crate::settings::Limits;
 use crate::zmtp::CloseReason;
 use crate::zmtp::frames::FrameLimits;
+use crate::zmtp::local::unread::Unread;
 use crate::zmtp::local::{self, Reader, Writer};
 
 /// How long a client may take to read the rest after the end of its session.
@@ -42,12 +41,28 @@ const LINGER: Duration = Duration::from_secs(30);
 /// How many new clients may wait for the data thread.
 const BACKLOG: usize = 256;
 
+/// A subscriber can hold so many messages: one in its session, one on the way, one at its socket.
+const MESSAGES_UNDER_WAY: usize = 3;
+
+/// A page of values can have this size, however small the messages are.
+pub(super) const LARGE_ANSWER_BYTES: usize = 12 << 20;
+
+/// How long a large answer waits for room, and how often it looks.
+const ROOM_TIMEOUT: Duration = Duration::from_secs(20);
+const ROOM_TICK: Duration = Duration::from_millis(20);
+
+/// Meanwhile, clients that have read nothing for this long lose their connections.
+const STALLED: Duration = Duration::from_secs(3);
+
 /// What all web clients share.
 pub(crate) struct Web {
     sessions: mpsc::Sender<WebClient>,
     limits: FrameLimits,
     pub(super) max_connections: usize,
-    large: Arc<meter::Budget>,
+    pub(super) unread: Arc<Unread>,
+    uploads: Uploads,
+    /// The large answers that are being gathered, and are not counted yet.
+    gathering: Semaphore,
 }
 
 /// The sender of a request.
@@ -71,13 +86,29 @@ impl Web {
     /// Also returns the end for the data thread.
     pub(crate) fn new(limits: &Limits) -> (Self, mpsc::Receiver<WebClient>) {
         let (sessions, clients) = mpsc::channel(BACKLOG);
+        let largest = limits.max_message_bytes.max(LARGE_ANSWER_BYTES);
+        let budget = limits.queue_budget_bytes.max(MESSAGES_UNDER_WAY * largest);
         let web = Self {
             sessions,
             limits: frame_limits(limits),
             max_connections: limits.max_connections,
-            large: Arc::new(meter::Budget::new(limits.max_message_bytes)),
+            unread: Unread::new(budget),
+            uploads: Uploads::new(budget / 4),
+            gathering: Semaphore::new(budget / largest),
         };
         (web, clients)
+    }
+
+    /// Waits until a large answer may be gathered. Returns `None` if that takes too long.
+    pub(super) async fn room_for_answer(&self) -> Option<SemaphorePermit<'_>> {
+        let room = async {
+            let permit = self.gathering.acquire().await.ok();
+            while !self.unread.make_room(STALLED) {
+                tokio::time::sleep(ROOM_TICK).await;
+            }
+            permit
+        };
+        tokio::time::timeout(ROOM_TIMEOUT, room).await.ok()?
     }
 }
 
@@ -148,7 +179,8 @@ impl Caller {
         socket: WebSocketType,
     ) -> Result<Session, Refusal> {
         self.enter(shared)?;
-        let (local, reader, writer) = local::connect(self.connection.socket.clone());
+        let account = Arc::clone(&self.connection.account);
+        let (local, reader, writer) = local::connect(self.connection.socket.clone(), account);
         let (answer, answered) = oneshot::channel();
         let info = WebInfo {
             protocol,
@@ -186,25 +218,11 @@ impl Caller {
     fn close_if(&self, is_due: impl Future<Output = bool> + Send + 'static) {
         let socket = self.connection.socket.clone();
         tokio::spawn(async move {
-            if is_due.await
-                && let Some(socket) = socket.upgrade()
-            {
-                // This fails only if the client has gone.
-                let _ = SockRef::from(&*socket).shutdown(Shutdown::Both);
+            if is_due.await {
+                socket::close(&socket);
             }
         });
     }
-}
-
-/// Bytes that keep something alive until they are dropped.
-fn holding(bytes: Bytes, held: impl Send + 'static) -> Bytes {
-    struct Holding<T>(Bytes, T);
-    impl<T> AsRef<[u8]> for Holding<T> {
-        fn as_ref(&self) -> &[u8] {
-            &self.0
-        }
-    }
-    Bytes::from_owner(Holding(bytes, held))
 }
 
 impl Failure {

@@ -1,6 +1,8 @@
 //! A connection within the process. It joins the session of a web client on the data thread with
 //! the task that translates its HTTP or WebSocket, and carries ZMTP frames without a handshake.
 
+pub(crate) mod unread;
+
 use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -9,19 +11,20 @@ use bytes::{Buf, BufMut, Bytes};
 use tokio::io::{Interest, Ready};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
-use zmesh_core::memory::compact;
 
+use self::unread::{Account, SMALL_BYTES};
 use super::CloseReason;
 use super::frames::{COMMAND, MORE, frame_at};
 
 /// A direction is full with this many bytes. The last chunk may have any size.
-const ROOM: usize = 32 << 10;
+pub(super) const ROOM: usize = 32 << 10;
 
 /// The end of the session. Its methods mirror those of a socket.
 #[derive(Debug)]
 pub(crate) struct Local {
     shared: Arc<Shared>,
     socket: Weak<TcpStream>,
+    account: Arc<Account>,
 }
 
 /// Tells the other end that the session is over, at the latest when it is dropped.
@@ -74,7 +77,7 @@ struct Direction {
 }
 
 /// A new connection for the client on this socket.
-pub(crate) fn connect(socket: Weak<TcpStream>) -> (Local, Reader, Writer) {
+pub(crate) fn connect(socket: Weak<TcpStream>, account: Arc<Account>) -> (Local, Reader, Writer) {
     let shared = Arc::new(Shared::default());
     let reader = Reader {
         shared: Arc::clone(&shared),
@@ -82,7 +85,12 @@ pub(crate) fn connect(socket: Weak<TcpStream>) -> (Local, Reader, Writer) {
         frames: Vec::new(),
     };
     let writer = Writer(Arc::clone(&shared));
-    (Local { shared, socket }, reader, writer)
+    let local = Local {
+        shared,
+        socket,
+        account,
+    };
+    (local, reader, writer)
 }
 
 impl Shared {
@@ -154,6 +162,15 @@ impl Local {
         Ok(count)
     }
 
+    /// Counts a slice that has left the core's budgets. A short one is copied instead, because it
+    /// would keep a whole read buffer in memory.
+    pub(super) fn adopt(&self, slice: Bytes) -> Bytes {
+        match slice.len() {
+            ..=SMALL_BYTES => Bytes::copy_from_slice(&slice),
+            _ => self.account.track(slice),
+        }
+    }
+
     /// Takes as many whole slices as fit. Returns their bytes.
     pub(super) fn write(&self, slices: &mut VecDeque<Bytes>) -> usize {
         let (mut state, mut written) = (self.shared.state(), 0);
@@ -161,8 +178,7 @@ impl Local {
             && let Some(slice) = slices.pop_front()
         {
             written += slice.len();
-            // A short slice would keep a whole read buffer in memory.
-            state.outbound.push(compact(&slice));
+            state.outbound.push(slice);
         }
         drop(state);
         if written > 0 {
@@ -303,6 +319,10 @@ impl Reader {
             };
             self.chunk.advance(frame.header);
             let body = self.chunk.split_to(frame.length as usize);
+            if self.chunk.is_empty() {
+                // Even an empty slice can keep its message in memory.
+                self.chunk = Bytes::new();
+            }
             if frame.flags & COMMAND != 0 {
                 return Some(Received::Command(body));
             }
@@ -331,6 +351,10 @@ mod tests {
     use super::*;
     use crate::zmtp::frames::message;
 
+    fn pair() -> (Local, Reader, Writer) {
+        connect(Weak::new(), unread::Unread::new(0).open(|| {}))
+    }
+
     proptest! {
         #[test]
         fn messages_arrive_whole_however_they_are_cut(
@@ -340,7 +364,7 @@ mod tests {
             ),
             size in 1..400usize,
         ) {
-            let (local, mut reader, _writer) = connect(Weak::new());
+            let (local, mut reader, _writer) = pair();
             let bytes = messages.iter().flat_map(|it| message(it)).collect::<Vec<u8>>();
             local.write(&mut bytes.chunks(size).map(Bytes::copy_from_slice).collect());
             for frames in messages {
@@ -353,14 +377,14 @@ mod tests {
 
     #[test]
     fn a_client_that_has_gone_takes_nothing() {
-        let (local, _reader, writer) = connect(Weak::new());
+        let (local, _reader, writer) = pair();
         drop(writer);
         assert_eq!(local.write(&mut [message(&["task"]).into()].into()), 0);
     }
 
     #[test]
     fn a_written_task_outlasts_its_session() {
-        let (local, mut reader, _writer) = connect(Weak::new());
+        let (local, mut reader, _writer) = pair();
         local.write(&mut [message(&["task"]).into()].into());
         local.closer().close(CloseReason::Denied);
         assert_eq!(

@@ -241,12 +241,16 @@ impl Pipe {
     pub(crate) fn queue(&mut self, bytes: Bytes) {
         if !bytes.is_empty() {
             self.out_bytes += bytes.len();
-            self.out.push_back(bytes);
+            self.out.push_back(self.stream.adopt(bytes));
         }
     }
 
     /// Copies the short unwritten slices, each of which keeps a whole read buffer in memory.
     pub(crate) fn compact(&mut self) {
+        if self.stream.stream().is_none() {
+            // A local connection has adopted them.
+            return;
+        }
         let short = self.out.iter_mut().filter(|it| it.len() < SHORT_BYTES);
         short.for_each(|it| *it = Bytes::copy_from_slice(it));
     }
@@ -268,7 +272,7 @@ impl Pipe {
 
     /// Whether a write has room for more slices.
     pub(crate) fn has_room(&self) -> bool {
-        self.out.len() < WRITE_SLICES && self.out_bytes < ARENA_BYTES
+        self.out.len() < WRITE_SLICES && self.out_bytes < self.stream.write_bytes()
     }
 
     /// Writes once. Returns whether everything is written.

@@ -10,7 +10,8 @@ use tokio::io::{Interest, Ready};
 use tokio::net::TcpStream;
 
 use super::host;
-use super::local::Local;
+use super::intake::ARENA_BYTES;
+use super::local::{Local, ROOM};
 use super::slices::write_front;
 use super::stream::Stream;
 
@@ -32,6 +33,22 @@ impl Transport {
         match self {
             Self::Socket(stream) => stream.try_read_buf(buffer),
             Self::Local(local) => local.try_read_buf(buffer),
+        }
+    }
+
+    /// How many bytes are worth collecting for one write.
+    pub(super) fn write_bytes(&self) -> usize {
+        match self {
+            Self::Socket(_) => ARENA_BYTES,
+            Self::Local(_) => ROOM,
+        }
+    }
+
+    /// Prepares a slice that will be written.
+    pub(super) fn adopt(&self, slice: Bytes) -> Bytes {
+        match self {
+            Self::Socket(_) => slice,
+            Self::Local(local) => local.adopt(slice),
         }
     }
 

@@ -108,6 +108,8 @@ fn its_schemas_have_the_fields_of_the_reports() {
         let name = if name == "Differences" { "Mesh" } else { name };
         fields.entry(name).or_default().extend(names);
     }
+    // Values are streamed, so no type has this field.
+    fields.entry("Value").or_default().insert("payloads");
     for (name, fields) in fields {
         let described = entries(&document["components"]["schemas"][name]["properties"]);
         assert_eq!(

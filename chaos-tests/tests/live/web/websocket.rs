@@ -13,11 +13,7 @@ const CLOSE: u8 = 8;
 
 /// A socket after the exchange of routing ids.
 pub(super) fn open(node: &Node, path: &str) -> Response {
-    let mut socket = Call::new(&node.client, &format!("GET {path}")).upgrade();
-    assert_eq!(socket.status, 101);
-    socket.send_frame(1, &[0]);
-    assert_eq!(socket.frame(), (2, vec![0]));
-    socket
+    Call::new(&node.client, &format!("GET {path}")).websocket()
 }
 
 /// The reason in the next frame, which must close the connection.
@@ -73,22 +69,20 @@ fn mistakes_are_answered_with_the_remedy() {
 
 #[test]
 fn stalled_large_messages_make_room_for_others() {
-    let mesh = Mesh::start(1);
+    let mesh = Mesh::start_with(1, &["--memory-limit=512MiB"]);
     let node = &mesh.nodes[0];
     let mut stream = subscribe(node, "prefix=");
-    // The buffers of TCP take less, so each write ends only when its message has a permit.
-    let large = vec![0; 20 << 20];
-    let mut stalled = [(); 4].map(|()| open(node, "/push"));
-    stalled
-        .iter_mut()
-        .for_each(|it| it.send_frame(50 << 20, &large));
+    // The buffers of TCP take less, so the write ends only when the node reads this message.
+    let large = vec![0; 12 << 20];
+    let mut stalled = open(node, "/push");
+    stalled.send_frame(14 << 20, &large);
     let mut socket = open(node, "/pub");
     socket.send_frame(2, b"\x01a");
     socket.send_frame(
         large.len(),
         &[&[0][..], &vec![b'x'; large.len() - 1]].concat(),
     );
-    assert!(close_reason(&mut stalled[0]).starts_with("incomplete_message"));
+    assert!(close_reason(&mut stalled).starts_with("incomplete_message"));
     assert_eq!(stream.event().unwrap().1["topic"], "a");
 }
 

@@ -12,7 +12,7 @@ use futures_util::stream;
 use zmesh_core::names::groups::GROUP;
 use zmesh_core::names::{DENIED_TOPIC, MAX_PREFIX_BYTES, is_name, is_reserved};
 
-use super::json::Encoder;
+use super::json::{Encoder, WRITE_BYTES};
 use super::{Caller, Failure, Session, parameters};
 use crate::control::Shared;
 use crate::control::api::Asked;
@@ -25,9 +25,6 @@ use crate::zmtp::local::{Reader, Received};
 
 /// Browsers reconnect after a second.
 const START: &str = "retry: 1000\n\n";
-
-/// The size of one write, if that much waits.
-const WRITE_BYTES: usize = 32 << 10;
 
 const HEADERS: [(&str, &str); 5] = [
     ("content-type", "text/event-stream"),

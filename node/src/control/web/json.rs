@@ -3,33 +3,43 @@
 //! Large frames are encoded in pieces, because each of many clients may get the same one.
 
 use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::sync::Arc;
 
+use axum::body::Body;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use zmesh_core::text;
+
+use crate::zmtp::local::unread::holding;
+
+/// The size of one write, if that much waits.
+pub(super) const WRITE_BYTES: usize = 24 << 10;
 
 /// The bytes of a frame that are encoded at a time: a multiple of 3, for Base64.
-const PIECE: usize = 12 << 10;
+const PIECE: usize = 3 << 10;
 
 /// The parts of JSON that are still to be written.
 #[derive(Debug, Default)]
-pub(super) struct Encoder(VecDeque<Part>);
+pub(in crate::control) struct Encoder(VecDeque<Part>);
 
 #[derive(Debug)]
 enum Part {
     Raw(Bytes),
     Text(Bytes),
     Binary(Bytes),
+    Escaped(Bytes),
 }
 
 impl Encoder {
     /// Adds text that needs no encoding.
-    pub(super) fn raw(&mut self, text: impl Into<Bytes>) -> &mut Self {
+    pub(in crate::control) fn raw(&mut self, text: impl Into<Bytes>) -> &mut Self {
         self.0.push_back(Part::Raw(text.into()));
         self
     }
 
-    pub(super) fn frame(&mut self, frame: Bytes) -> &mut Self {
+    pub(in crate::control) fn frame(&mut self, frame: Bytes) -> &mut Self {
         let (start, part, end) = match str::from_utf8(&frame) {
             Ok(_) => ("\"", Part::Text(frame), "\""),
             Err(_) => ("{\"base64\":\"", Part::Binary(frame), "\"}"),
@@ -39,32 +49,75 @@ impl Encoder {
     }
 
     /// Adds an array of frames.
-    pub(super) fn frames(&mut self, frames: impl IntoIterator<Item = Bytes>) -> &mut Self {
+    pub(in crate::control) fn frames(
+        &mut self,
+        frames: impl IntoIterator<Item = Bytes>,
+    ) -> &mut Self {
+        self.list(frames, Self::frame)
+    }
+
+    /// Adds a string in the form of names, which has `\xff` for bytes that are not text.
+    pub(in crate::control) fn escaped(&mut self, bytes: Bytes) -> &mut Self {
+        self.raw("\"").0.push_back(Part::Escaped(bytes));
+        self.raw("\"")
+    }
+
+    /// Adds an array.
+    pub(in crate::control) fn list<T>(
+        &mut self,
+        items: impl IntoIterator<Item = T>,
+        add: impl Fn(&mut Self, T) -> &mut Self,
+    ) -> &mut Self {
         self.raw("[");
-        for (index, frame) in frames.into_iter().enumerate() {
+        for (index, item) in items.into_iter().enumerate() {
             if index > 0 {
                 self.raw(",");
             }
-            self.frame(frame);
+            add(self, item);
         }
         self.raw("]")
     }
 
+    /// A body that is encoded as its client reads. It ends when `refill` adds nothing. `held` lives
+    /// until all is written.
+    pub(in crate::control) fn into_body(
+        mut self,
+        held: impl Send + Sync + 'static,
+        mut refill: impl FnMut(&mut Self) + Send + 'static,
+    ) -> Body {
+        let held = Arc::new(held);
+        let chunks = std::iter::from_fn(move || {
+            let mut out = Vec::new();
+            while out.len() < WRITE_BYTES && !self.0.is_empty() {
+                self.write(&mut out, WRITE_BYTES);
+                if self.0.is_empty() {
+                    refill(&mut self);
+                }
+            }
+            (!out.is_empty()).then(|| holding(out.into(), Arc::clone(&held)))
+        });
+        Body::from_stream(futures_util::stream::iter(chunks.map(Ok::<_, Infallible>)))
+    }
+
     /// Writes until nothing is left, or `out` has at least this many bytes.
-    pub(super) fn write(&mut self, out: &mut Vec<u8>, enough: usize) {
+    pub(in crate::control) fn write(&mut self, out: &mut Vec<u8>, enough: usize) {
         while let Some(part) = self.0.front_mut().filter(|_| out.len() < enough) {
             let rest = match part {
                 Part::Raw(bytes) => {
-                    out.extend_from_slice(&std::mem::take(bytes));
+                    out.extend_from_slice(&bytes.split_to(bytes.len().min(PIECE)));
                     bytes
                 }
                 Part::Text(bytes) => {
                     let piece = &bytes[..bytes.len().min(PIECE)];
                     // The piece may end within a character.
                     let text = piece.utf8_chunks().next().map_or("", |it| it.valid());
-                    let quoted = serde_json::to_string(text).expect("a string is valid JSON");
-                    out.extend_from_slice(&quoted.as_bytes()[1..quoted.len() - 1]);
+                    put_unquoted(out, text);
                     drop(bytes.split_to(text.len()));
+                    bytes
+                }
+                Part::Escaped(bytes) => {
+                    let piece = bytes.split_to(text::boundary(bytes, PIECE));
+                    put_unquoted(out, &text::of(&piece));
                     bytes
                 }
                 Part::Binary(bytes) => {
@@ -78,6 +131,11 @@ impl Encoder {
             }
         }
     }
+}
+
+fn put_unquoted(out: &mut Vec<u8>, text: &str) {
+    let quoted = serde_json::to_string(text).expect("a string is valid JSON");
+    out.extend_from_slice(&quoted.as_bytes()[1..quoted.len() - 1]);
 }
 
 #[cfg(test)]

@@ -1,19 +1,22 @@
 //! `POST /api/v1/publish`, `push` and `request`. Each is one command of a DEALER socket.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::Json;
 use axum::body::{Body, HttpBody};
 use axum::extract::{Request, State};
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
+use futures_util::stream;
+use http_body_util::BodyExt;
 use serde_json::json;
 use zmesh_core::text;
 
 use super::json::Encoder;
-use super::{Caller, Failure, Session, holding, parameters, query};
+use super::uploads::Upload;
+use super::{Caller, Failure, Session, parameters, query};
 use crate::control::Shared;
 use crate::control::api::Asked;
 use crate::driver::web::{Refusal, WebProtocol, WebSocketType};
@@ -81,22 +84,22 @@ pub(in crate::control) async fn request(
 ) -> Result<Response, Failure> {
     let wants_frames = parameters(request.uri(), "frames").any(|it| it == b"true");
     let command = Command::new("$zmesh.request", &["service", "frames"], &request)?;
-    let (mut reply, session) = exchange(&shared, &caller, command, request).await?;
-    let (kind, body) = if wants_frames {
-        let (mut encoder, mut json) = (Encoder::default(), Vec::new());
+    let (reply, session) = exchange(&shared, &caller, command, request).await?;
+    let (mut encoder, mut headers) = (Encoder::default(), HeaderMap::new());
+    let kind = if wants_frames {
         encoder.raw("{\"frames\":").frames(reply).raw("}");
-        encoder.write(&mut json, usize::MAX);
-        ("application/json", json.into())
-    } else if reply.len() == 1 {
-        ("application/octet-stream", reply.remove(0))
+        "application/json"
     } else {
-        ("application/octet-stream", Bytes::from(reply.concat()))
+        let length: usize = reply.iter().map(Bytes::len).sum();
+        headers.insert(header::CONTENT_LENGTH, length.into());
+        reply.into_iter().fold(&mut encoder, Encoder::raw);
+        "application/octet-stream"
     };
     // The session lasts until the reply is written, so that a drain waits for that.
     let written = tokio::time::timeout(REPLY_TIMEOUT, session.writer.closed());
     caller.close_if(async { written.await.is_err() });
-    let body = holding(body, session);
-    Ok(([("content-type", kind), NO_SNIFFING], body).into_response())
+    let body = encoder.into_body(session, |_| {});
+    Ok(([("content-type", kind), NO_SNIFFING], headers, body).into_response())
 }
 
 impl Command {
@@ -135,7 +138,8 @@ async fn exchange(
     request: Request,
 ) -> Result<(Vec<Bytes>, Session), Failure> {
     let waits = request.headers().contains_key(header::EXPECT);
-    let (mut body, length) = measure(request.into_body()).await?;
+    caller.enter(shared)?;
+    let (body, length) = measure(request.into_body(), shared.web.uploads.begin()).await?;
     let mut head = Vec::new();
     for frame in &command.frames {
         put_header(&mut head, true, frame.len());
@@ -144,9 +148,9 @@ async fn exchange(
     put_header(&mut head, false, length);
     let limit = shared.web.limits.message_bytes;
     if head.len().saturating_add(length) > limit {
-        // Most clients read the response only after they have sent everything.
-        let skipped = async { while !waits && body.frame().await.is_some_and(|it| it.is_ok()) {} };
-        let _ = tokio::time::timeout(BODY_TIMEOUT, skipped).await;
+        if !waits {
+            skip(body);
+        }
         let text =
             format!("a message has at most {limit} bytes: send less, or raise --max-message");
         return Err(Failure(
@@ -177,14 +181,18 @@ async fn exchange(
 }
 
 /// The body and its length.
-async fn measure(mut body: Body) -> Result<(Body, usize), Failure> {
+async fn measure(mut body: Body, mut whole: Upload) -> Result<(Body, usize), Failure> {
     if let Some(length) = body.size_hint().exact() {
         return Ok((body, usize::try_from(length).unwrap_or(usize::MAX)));
     }
-    let mut whole = Vec::new();
-    while let Some(part) = next_part(&mut body).await? {
-        whole.extend_from_slice(&part);
+    loop {
+        let next = whole.receive(next_part(&mut body)).await;
+        let Some(part) = next.map_err(Refusal::from)?? else {
+            break;
+        };
+        whole.extend(&part).await;
         if whole.len() > MAX_CHUNKED_BYTES {
+            skip(body);
             let text = "a body of more than 1 MiB needs a Content-Length".into();
             return Err(Failure(
                 StatusCode::LENGTH_REQUIRED,
@@ -194,7 +202,14 @@ async fn measure(mut body: Body) -> Result<(Body, usize), Failure> {
         }
     }
     let length = whole.len();
-    Ok((Body::new(Full::new(Bytes::from(whole))), length))
+    let blocks = whole.into_blocks().map(Ok::<_, Infallible>);
+    Ok((Body::from_stream(stream::iter(blocks)), length))
+}
+
+/// Reads a refused body beside the response. Many clients read that only after they have sent all.
+fn skip(mut body: Body) {
+    let skipped = async move { while body.frame().await.is_some_and(|it| it.is_ok()) {} };
+    tokio::spawn(tokio::time::timeout(BODY_TIMEOUT, skipped));
 }
 
 /// Sends until the end of the body or of the session.

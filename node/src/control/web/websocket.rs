@@ -112,7 +112,7 @@ async fn serve(
     let Ok(upgraded) = upgrade.await else {
         return;
     };
-    let mut zws = Zws::new(upgraded, mechanism, &shared.web).await;
+    let mut zws = Zws::new(upgraded, mechanism, &shared.web);
     match open(&shared, &caller, &mut zws, named).await {
         Ok(session) => zws.carry(session).await,
         Err(refusal) => zws.refuse(refusal).await,

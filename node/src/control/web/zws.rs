@@ -1,43 +1,35 @@
 //! Translates between ZMTP and WebSocket messages. Each of those is one frame behind a byte of
 //! flags (ZeroMQ RFC 45).
 
-use std::sync::Arc;
+mod outgoing;
+
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::stream::{SplitSink, SplitStream};
-use futures_util::{SinkExt, StreamExt};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
-use tokio_tungstenite::WebSocketStream;
-use tokio_tungstenite::tungstenite::protocol::frame::Frame;
-use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Data, OpCode};
-use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
-use tokio_tungstenite::tungstenite::{Error, Message};
+use tokio::io::ReadHalf;
+use tokio::sync::watch;
 
-use super::meter::{Meter, Metered};
+use self::outgoing::Outgoing;
+use super::uploads::{Upload, Uploads};
 use super::{Session, Web};
 use crate::driver::web::Refusal;
 use crate::zmtp::CloseReason;
-use crate::zmtp::frames::{command_parts, put_command, put_command_body, put_header};
+use crate::zmtp::frames::{self, put_command, put_header};
 use crate::zmtp::greeting::MAX_READY_BYTES;
-use crate::zmtp::local::{Reader, Received, Writer};
+use crate::zmtp::local::Writer;
+use crate::zmtp::websocket::{BUFFER_BYTES, Incoming, Piece};
 
 /// The flags of a frame.
 const LAST: u8 = 0;
 const MORE: u8 = 1;
 const COMMAND: u8 = 2;
 
-/// The size of the buffers, and of the fragments of a large frame.
-const BUFFER_BYTES: usize = 16 << 10;
-
 /// How long a client may take to answer a Close frame.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The most bytes that the reason in a Close frame can have.
-const REASON_BYTES: usize = 123;
-
-type Stream = WebSocketStream<Metered<TokioIo<Upgraded>>>;
+type Stream = TokioIo<Upgraded>;
 
 /// How a connection begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,48 +43,35 @@ pub(super) enum Mechanism {
 /// An open WebSocket.
 pub(super) struct Zws {
     pub(super) mechanism: Mechanism,
-    incoming: Incoming,
+    receiver: Receiver,
     outgoing: Outgoing,
 }
 
-struct Incoming {
-    stream: SplitStream<Stream>,
-    meter: Meter,
-}
-
-struct Outgoing {
-    sink: SplitSink<Stream, Message>,
-    /// libzmq, which always names a mechanism, cannot read fragments.
-    takes_fragments: bool,
+struct Receiver {
+    incoming: Incoming<ReadHalf<Stream>>,
+    pings: watch::Sender<Bytes>,
+    uploads: Uploads,
 }
 
 impl Zws {
-    pub(super) async fn new(upgraded: Upgraded, mechanism: Mechanism, web: &Web) -> Self {
-        let limit = Some(web.limits.message_bytes.max(MAX_READY_BYTES));
-        let config = WebSocketConfig::default()
-            .read_buffer_size(BUFFER_BYTES)
-            .write_buffer_size(BUFFER_BYTES)
-            .max_message_size(limit)
-            .max_frame_size(limit);
-        let meter = Meter::new(Arc::clone(&web.large));
-        let metered = Metered(TokioIo::new(upgraded), Arc::clone(&meter.count));
-        let stream = WebSocketStream::from_raw_socket(metered, Role::Server, Some(config));
-        let (sink, stream) = stream.await.split();
+    pub(super) fn new(upgraded: Upgraded, mechanism: Mechanism, web: &Web) -> Self {
+        let (read, write) = tokio::io::split(TokioIo::new(upgraded));
+        let (pings, pinged) = watch::channel(Bytes::new());
         Self {
             mechanism,
-            incoming: Incoming { stream, meter },
-            outgoing: Outgoing {
-                sink,
-                takes_fragments: mechanism == Mechanism::None,
+            receiver: Receiver {
+                incoming: Incoming::new(read, web.limits.message_bytes.max(MAX_READY_BYTES)),
+                pings,
+                uploads: web.uploads.clone(),
             },
+            outgoing: Outgoing::new(write, mechanism, pinged),
         }
     }
 
     /// Sends a command or a routing id of the handshake.
     pub(super) async fn send(&mut self, is_command: bool, body: &[u8]) -> Result<(), CloseReason> {
         let flags = if is_command { COMMAND } else { LAST };
-        let sent = self.outgoing.feed(flags, body).await;
-        let sent = sent.and(self.outgoing.sink.flush().await);
+        let sent = self.outgoing.send(flags, body).await;
         sent.map_err(|_| CloseReason::PeerClosed)
     }
 
@@ -102,191 +81,130 @@ impl Zws {
             true => (COMMAND, MAX_READY_BYTES),
             false => (LAST, 256),
         };
-        loop {
-            return match self.incoming.stream.next().await {
-                Some(Ok(Message::Ping(_) | Message::Pong(_))) => continue,
-                Some(Ok(Message::Binary(it)))
-                    if it.first() == Some(&flags) && it.len() <= limit =>
-                {
-                    Ok(it.slice(1..))
-                }
-                Some(Ok(Message::Close(_)) | Err(_)) | None => Err(CloseReason::PeerClosed),
-                Some(Ok(_)) => Err(CloseReason::BadHandshake),
+        let mut whole = Vec::new();
+        while whole.len() <= limit {
+            let (bytes, left) = match self.receiver.next_data(None).await {
+                Err(CloseReason::BadFrame) => break,
+                next => next?,
             };
+            whole.extend_from_slice(&bytes);
+            if left == Some(0) {
+                let is_valid = whole.first() == Some(&flags) && whole.len() <= limit;
+                let body = is_valid.then(|| Bytes::from(whole).slice(1..));
+                return body.ok_or(CloseReason::BadHandshake);
+            }
         }
+        Err(CloseReason::BadHandshake)
     }
 
     /// Carries messages until one side closes.
     pub(super) async fn carry(mut self, session: Session) {
         let Session { reader, writer, .. } = session;
-        // After the node's Close frame, the client's last messages still arrive.
+        // After the node's Close frame or a failed write, the client's last messages still arrive.
         let outgoing = async {
-            self.outgoing.carry(reader).await;
+            drop(self.outgoing.carry(reader).await);
             std::future::pending().await
         };
-        let ended = tokio::select! {
-            never = outgoing => never,
-            ended = self.incoming.carry(&writer) => ended,
+        let incoming = async {
+            loop {
+                if let Err(reason) = self.receiver.pass_message(&writer).await {
+                    break reason;
+                }
+            }
         };
-        writer.close(
-            ended
-                .as_ref()
-                .map_or_else(|it| it.reason, |()| CloseReason::PeerClosed),
-        );
-        match ended {
-            Err(refusal) => self.refuse(refusal).await,
-            // This answers the client's Close frame.
-            Ok(()) => drop(tokio::time::timeout(CLOSE_TIMEOUT, self.outgoing.sink.close()).await),
-        }
+        let reason = tokio::select! {
+            never = outgoing => never,
+            reason = incoming => reason,
+        };
+        writer.close(reason);
+        let text = match reason {
+            CloseReason::MessageTooLarge => "send less at once, or raise --max-message of the node",
+            CloseReason::BadFrame => "a message must be binary, and begin with the flags 0, 1 or 2",
+            _ => reason.remedy(),
+        };
+        let text = text.into();
+        self.refuse(Refusal { reason, text }).await;
     }
 
     /// Closes the connection with a reason.
     pub(super) async fn refuse(mut self, refusal: Refusal) {
         // Unread data would reset the connection before the client has the reason.
-        let closed = async {
-            self.outgoing.close(&refusal).await;
-            while let Some(Ok(_)) = self.incoming.stream.next().await {}
-        };
-        let _ = tokio::time::timeout(CLOSE_TIMEOUT, closed).await;
+        let (ended, rest) = (
+            self.outgoing.end(&refusal),
+            self.receiver.incoming.skip_rest(),
+        );
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, async { tokio::join!(ended, rest) }).await;
     }
 }
 
-impl Incoming {
-    /// Passes frames on until the client closes, or sends something invalid.
-    async fn carry(&mut self, writer: &Writer) -> Result<(), Refusal> {
-        let refusal = |reason, text: &str| Refusal {
-            reason,
-            text: text.into(),
-        };
-        loop {
-            // A throttled client takes no permit.
-            writer.room().await;
-            let next = self.meter.admit(self.stream.next()).await;
-            let next = next.ok_or(CloseReason::IncompleteMessage)?;
-            let mut head = Vec::new();
-            let body = match next {
-                Some(Ok(Message::Binary(frame)))
-                    if frame.first().is_some_and(|it| *it <= COMMAND) =>
-                {
-                    translate(self.meter.finish(frame).await, &mut head)
-                }
-                Some(Ok(Message::Pong(context))) => {
-                    self.meter.skip(context.len());
-                    put_command(&mut head, "PONG", &context);
-                    None
-                }
-                Some(Ok(Message::Ping(data))) => {
-                    self.meter.skip(data.len());
-                    continue;
-                }
-                Some(Err(Error::Capacity(_))) => {
-                    let text = "send less at once, or raise --max-message of the node";
-                    return Err(refusal(CloseReason::MessageTooLarge, text));
-                }
-                Some(Ok(Message::Close(_)) | Err(_)) | None => return Ok(()),
-                Some(Ok(_)) => {
-                    let text = "a message must be binary, and begin with the flags 0, 1 or 2";
-                    return Err(refusal(CloseReason::BadFrame, text));
-                }
-            };
-            // If the session has ended, the other direction closes the connection.
-            for bytes in [Some(head.into()), body].into_iter().flatten() {
-                writer.send(bytes).await;
+impl Receiver {
+    /// Passes one message on as a ZMTP frame. If the session has ended, the other direction closes
+    /// the connection.
+    async fn pass_message(&mut self, writer: &Writer) -> Result<(), CloseReason> {
+        // A throttled client must not take the room for uploads.
+        writer.room().await;
+        let (bytes, left) = self.next_data(Some(writer)).await?;
+        let Some(mut left) = left else {
+            let upload = self.collect(&bytes, writer).await?;
+            let (length, mut blocks) = (upload.len(), upload.into_blocks());
+            let start = translate(&blocks.next().unwrap_or_default(), length)?;
+            for block in [start].into_iter().chain(blocks) {
+                writer.send(block).await;
             }
-        }
-    }
-}
-
-/// Writes a frame as ZMTP. A large body is returned instead of copied.
-fn translate(frame: Bytes, out: &mut Vec<u8>) -> Option<Bytes> {
-    let body = frame.slice(1..);
-    if frame[0] == COMMAND {
-        put_command_body(out, &body);
-        return None;
-    }
-    put_header(out, frame[0] == MORE, body.len());
-    if body.len() > BUFFER_BYTES {
-        return Some(body);
-    }
-    out.extend_from_slice(&body);
-    None
-}
-
-impl Outgoing {
-    /// Sends everything from the session, and then closes.
-    async fn carry(&mut self, mut reader: Reader) {
-        let reason = loop {
-            let received = match reader.try_receive() {
-                Some(received) => Ok(received),
-                None if self.sink.flush().await.is_err() => return,
-                None => reader.receive().await,
-            };
-            match received {
-                Ok(received) if self.feed_all(&received).await.is_ok() => {}
-                Ok(_) => return,
-                Err(reason) => break reason,
-            }
+            return Ok(());
         };
-        self.close(&reason.into()).await;
-    }
-
-    async fn feed_all(&mut self, received: &Received) -> Result<(), Error> {
-        let frames = match received {
-            Received::Message(frames) => frames,
-            Received::Command(body) => {
-                return match command_parts(body) {
-                    Some((b"PING", [_, _, context @ ..])) => {
-                        self.sink.feed(Message::Ping(body.slice_ref(context))).await
-                    }
-                    _ => self.feed(COMMAND, body).await,
-                };
-            }
-        };
-        for (index, frame) in frames.iter().enumerate() {
-            let flags = if index + 1 < frames.len() { MORE } else { LAST };
-            self.feed(flags, frame).await?;
+        writer.send(translate(&bytes, bytes.len() + left)?).await;
+        while left > 0 {
+            let (bytes, _) = self.next_data(None).await?;
+            left -= bytes.len();
+            writer.send(bytes).await;
         }
         Ok(())
     }
 
-    /// Buffers a frame. A large one goes in fragments, so that each client needs little memory.
-    async fn feed(&mut self, flags: u8, body: &[u8]) -> Result<(), Error> {
-        let size = if self.takes_fragments {
-            BUFFER_BYTES
-        } else {
-            usize::MAX
-        };
-        let (first, mut rest) = body.split_at(size.min(body.len()));
-        let (mut data, mut kind) = ([&[flags], first].concat(), Data::Binary);
+    /// Collects a message that arrives in fragments.
+    async fn collect(&mut self, start: &[u8], writer: &Writer) -> Result<Upload, CloseReason> {
+        let mut upload = self.uploads.begin();
+        upload.extend(start).await;
         loop {
-            let frame = Frame::message(data, OpCode::Data(kind), rest.is_empty());
-            self.sink.feed(Message::Frame(frame)).await?;
-            if rest.is_empty() {
-                return Ok(());
+            let (bytes, left) = upload.receive(self.next_data(Some(writer))).await??;
+            upload.extend(&bytes).await;
+            if left == Some(0) {
+                return Ok(upload);
             }
-            let next;
-            (next, rest) = rest.split_at(size.min(rest.len()));
-            (data, kind) = (next.into(), Data::Continue);
         }
     }
 
-    async fn close(&mut self, refusal: &Refusal) {
-        let code = match refusal.reason {
-            CloseReason::Leaving => CloseCode::Away,
-            CloseReason::TooManyConnections => CloseCode::Again,
-            CloseReason::MessageTooLarge => CloseCode::Size,
-            CloseReason::BadFrame | CloseReason::BadHandshake => CloseCode::Protocol,
-            _ => CloseCode::Policy,
-        };
-        let mut reason = format!("{}: {}", refusal.reason.name(), refusal.text);
-        while reason.len() > REASON_BYTES {
-            reason.pop();
+    /// The fields of the next [`Piece::Data`]. Pongs before it go to the session.
+    async fn next_data(
+        &mut self,
+        session: Option<&Writer>,
+    ) -> Result<(Bytes, Option<usize>), CloseReason> {
+        loop {
+            match (self.incoming.next().await?, session) {
+                (Piece::Data { bytes, left }, _) => return Ok((bytes, left)),
+                (Piece::Ping(data), _) => drop(self.pings.send_replace(data)),
+                (Piece::Pong(context), Some(writer)) => {
+                    let mut command = Vec::new();
+                    put_command(&mut command, "PONG", &context);
+                    writer.send(command.into()).await;
+                }
+                (Piece::Pong(_), None) => {}
+            }
         }
-        let reason = reason.into();
-        // This fails only if the client has gone.
-        let _ = self
-            .sink
-            .send(Message::Close(Some(CloseFrame { code, reason })))
-            .await;
     }
+}
+
+/// The start of a WebSocket message of this length, as the start of a ZMTP frame.
+fn translate(start: &[u8], length: usize) -> Result<Bytes, CloseReason> {
+    let [flags @ (LAST | MORE | COMMAND), body @ ..] = start else {
+        return Err(CloseReason::BadFrame);
+    };
+    let mut frame = Vec::new();
+    put_header(&mut frame, *flags == MORE, length - 1);
+    if *flags == COMMAND {
+        frame[0] |= frames::COMMAND;
+    }
+    frame.extend_from_slice(body);
+    Ok(frame.into())
 }

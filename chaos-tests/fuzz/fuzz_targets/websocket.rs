@@ -1,0 +1,7 @@
+//! The frames of a WebSocket client.
+
+#![no_main]
+
+use chaos_tests::fuzz;
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| fuzz::websocket::run(bytes));

@@ -1,0 +1,243 @@
+//! A page of last values. Its messages stay in the form of ZMTP until they are written, because
+//! their JSON is up to eleven times as large.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use zmesh_core::text;
+use zmesh_core::wire::PartitionSet;
+
+use crate::control::missing::Missing;
+use crate::control::web::json::Encoder;
+use crate::report::current as report;
+use crate::zmtp::frames::{frames, message};
+use crate::zmtp::intake::ARENA_BYTES;
+use crate::zmtp::local::unread::{Account, Charge};
+
+/// The name of a topic, and its messages.
+pub(super) type Topic = (Bytes, Vec<Bytes>);
+
+/// Invariant: the topics are sorted, and none up to `next` is left out.
+#[derive(Default)]
+pub(super) struct Page {
+    topics: Vec<Topic>,
+    next: Option<Bytes>,
+    charges: Vec<Charge>,
+}
+
+/// The first line of a node's answer. Earlier releases send only this line.
+#[derive(Serialize, Deserialize)]
+struct Head {
+    values: report::Values,
+    /// The partitions whose current values the node has.
+    partitions: PartitionSet,
+    /// The topics whose messages follow this line, with the length of each.
+    #[serde(default)]
+    lengths: Vec<(String, Vec<usize>)>,
+}
+
+impl Page {
+    /// The first of this node's topics, up to about so many bytes.
+    pub(super) fn of_own(
+        (mut topics, mut next): (Vec<Topic>, Option<Bytes>),
+        enough: usize,
+        account: &Arc<Account>,
+    ) -> Self {
+        let mut bytes = 0;
+        let last = topics.iter().position(|(_, messages)| {
+            bytes += messages.iter().map(Bytes::len).sum::<usize>();
+            bytes >= enough
+        });
+        if let Some(last) = last.filter(|it| it + 1 < topics.len()) {
+            next = Some(topics[last].0.clone());
+            topics.truncate(last + 1);
+        }
+        // The readers of one large value share it.
+        let messages = topics.iter_mut().flat_map(|it| &mut it.1);
+        for message in messages.filter(|it| it.len() > ARENA_BYTES) {
+            bytes -= message.len();
+            *message = account.track(std::mem::take(message));
+        }
+        Self::charged(topics, next, bytes, account)
+    }
+
+    /// Reads the answer of another node.
+    pub(super) fn parse(mut body: Bytes, account: &Arc<Account>) -> Option<(Self, PartitionSet)> {
+        let (bytes, line) = (body.len(), body.iter().position(|it| *it == b'\n'));
+        let head = body.split_to(line.map_or(bytes, |it| it + 1));
+        let head: Head = serde_json::from_slice(&head).ok()?;
+        let raw = |it: &String| Bytes::from(text::bytes(it));
+        let whole = |it: &Vec<String>| message(&Vec::from_iter(it.iter().map(raw))).into();
+        let topic = |it: &report::Value| (raw(&it.topic), it.messages.iter().map(whole).collect());
+        let mut topics: Vec<Topic> = head.values.values.iter().map(topic).collect();
+        for (name, lengths) in head.lengths {
+            let take = |length| (length <= body.len()).then(|| body.split_to(length));
+            let messages = lengths.into_iter().map(take).collect::<Option<_>>()?;
+            topics.push((raw(&name), messages));
+        }
+        let next = head.values.next.as_ref().map(raw);
+        Some((Self::charged(topics, next, bytes, account), head.partitions))
+    }
+
+    fn charged(topics: Vec<Topic>, next: Option<Bytes>, bytes: usize, to: &Arc<Account>) -> Self {
+        let lists = |it: &Topic| it.0.len() + (it.1.len() + 2) * size_of::<Bytes>();
+        let charges = vec![to.charge(bytes + topics.iter().map(lists).sum::<usize>())];
+        Self {
+            topics,
+            next,
+            charges,
+        }
+    }
+
+    /// Combines the pages of all nodes.
+    pub(super) fn merge(pages: Vec<Self>, limit: usize) -> Self {
+        // A node that has more topics has listed all of its own up to here.
+        let mut next = pages.iter().filter_map(|it| it.next.clone()).min();
+        let (mut topics, mut charges) = (Vec::new(), Vec::new());
+        for page in pages {
+            topics.extend(page.topics);
+            charges.extend(page.charges);
+        }
+        topics.retain(|it: &Topic| next.as_ref().is_none_or(|end| it.0 <= *end));
+        topics.sort_by(|(one, _), (other, _)| one.cmp(other));
+        // While a partition moves, two nodes can have it.
+        topics.dedup_by(|(one, _), (other, _)| one == other);
+        if topics.len() > limit {
+            next = Some(topics[limit - 1].0.clone());
+            topics.truncate(limit);
+        }
+        Self {
+            topics,
+            next,
+            charges,
+        }
+    }
+
+    pub(super) fn topics(&self) -> &[Topic] {
+        &self.topics
+    }
+
+    pub(super) fn next(&self) -> Option<String> {
+        self.next.as_deref().map(text::of)
+    }
+
+    /// The answer for a client. `missing` is set before the body is read.
+    pub(super) fn for_client(self, mut silent: Vec<String>, missing: Missing) -> Body {
+        let next = json!(self.next());
+        self.stream(r#"{"values":["#.into(), true, move || {
+            let field = missing.add_to(&mut silent);
+            let field = field.map_or(String::new(), |it| format!(r#","missing":{it}"#));
+            format!(r#"],"next":{next},"silent":{}{field}}}"#, json!(silent))
+        })
+    }
+
+    /// The answer for a node of an earlier release.
+    pub(super) fn for_older_node(self, partitions: &PartitionSet) -> Body {
+        let (partitions, next) = (json!(partitions), json!(self.next()));
+        let start = format!(r#"{{"partitions":{partitions},"values":{{"next":{next},"values":["#);
+        self.stream(start, false, || r#"],"silent":[]}}"#.into())
+    }
+
+    /// The answer for [`Page::parse`].
+    pub(super) fn for_node(self, partitions: PartitionSet) -> Body {
+        let lengths = |it: &Topic| (text::of(&it.0), it.1.iter().map(Bytes::len).collect());
+        let head = Head {
+            values: report::Values {
+                next: self.next(),
+                ..report::Values::default()
+            },
+            partitions,
+            lengths: self.topics.iter().map(lengths).collect(),
+        };
+        let mut encoder = Encoder::default();
+        encoder.raw(format!("{}\n", json!(head)));
+        for message in self.topics.into_iter().flat_map(|it| it.1) {
+            encoder.raw(message);
+        }
+        encoder.into_body(self.charges, |_| {})
+    }
+
+    /// Encodes one topic at a time, between a start and an end.
+    fn stream(
+        self,
+        start: String,
+        has_payloads: bool,
+        end: impl FnOnce() -> String + Send + 'static,
+    ) -> Body {
+        let (mut topics, mut end) = (self.topics.into_iter().enumerate(), Some(end));
+        let mut encoder = Encoder::default();
+        encoder.raw(start);
+        encoder.into_body(self.charges, move |encoder| {
+            if let Some((index, (name, messages))) = topics.next() {
+                encoder.raw(if index > 0 { "," } else { "" });
+                encoder.raw(r#"{"topic":"#).escaped(name);
+                let encoder = encoder.raw(r#","messages":"#);
+                encoder.list(&messages, |to, it| to.list(split(it), Encoder::escaped));
+                if has_payloads {
+                    let encoder = encoder.raw(r#","payloads":"#);
+                    encoder.list(&messages, |to, it| to.frames(split(it)));
+                }
+                encoder.raw("}");
+            } else if let Some(end) = end.take() {
+                encoder.raw(end());
+            }
+        })
+    }
+}
+
+/// The frames of a message.
+pub(super) fn split(message: &Bytes) -> impl Iterator<Item = Bytes> {
+    let bodies = frames(message, 0..message.len()).map(|it| it.1);
+    bodies.map_while(|it| (it.end <= message.len()).then(|| message.slice(it)))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::zmtp::local::unread::Unread;
+
+    fn account() -> Arc<Account> {
+        Unread::new(1 << 20).open(|| {})
+    }
+
+    /// A topic for each letter, with one message of 10 bytes.
+    fn page(letters: &str, enough: usize) -> Page {
+        let topic = |it| {
+            (
+                vec![it].into(),
+                vec![message(&[&[it][..], b"\xff\n\\x0"]).into()],
+            )
+        };
+        let topics = letters.bytes().map(topic).collect();
+        Page::of_own((topics, None), enough, &account())
+    }
+
+    #[test]
+    fn a_page_ends_at_the_limit_or_where_the_first_node_has_more() {
+        for (enough, limit, expected, next) in [
+            (20, 10, "abcd", Some("d")),
+            (99, 2, "ab", Some("b")),
+            (99, 5, "abcde", None),
+        ] {
+            let merged = Page::merge(vec![page("ade", enough), page("bce", 99)], limit);
+            let letters = String::from_iter(merged.topics.iter().map(|it| text::of(&it.0)));
+            assert_eq!((&*letters, merged.next().as_deref()), (expected, next));
+        }
+    }
+
+    #[test]
+    fn a_page_reaches_another_node_in_both_forms() {
+        let (sent, all) = (|| page("abc", 20), PartitionSet::all());
+        for body in [sent().for_older_node(&all), sent().for_node(all.clone())] {
+            let bytes = axum::body::to_bytes(body, usize::MAX).now_or_never();
+            let (got, partitions) = Page::parse(bytes.unwrap().unwrap(), &account()).unwrap();
+            assert_eq!((got.topics, got.next), (sent().topics, sent().next));
+            assert_eq!(partitions, all);
+        }
+    }
+}
