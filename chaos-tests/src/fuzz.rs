@@ -3,6 +3,7 @@
 //!
 //! A target panics if a property is violated. Equal input gives equal results.
 
+pub mod backup;
 pub mod client_session;
 pub mod curve;
 pub mod gossip_machine;
@@ -13,6 +14,7 @@ pub mod link_session;
 pub mod requests;
 pub mod sealed_gossip;
 pub mod settings_file;
+pub mod token;
 pub mod websocket;
 pub mod zmtp_frames;
 pub mod zmtp_handshake;
@@ -44,12 +46,14 @@ macro_rules! targets {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 13] = targets![
+pub const TARGETS: [Target; 15] = targets![
     curve,
     zmtp_frames,
     zmtp_handshake,
     http_sniff,
     websocket,
+    token,
+    backup,
     gossip_packet,
     sealed_gossip,
     gossip_machine,

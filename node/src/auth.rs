@@ -2,7 +2,7 @@
 
 mod links;
 mod sealing;
-mod tokens;
+pub mod tokens;
 mod web;
 
 use std::collections::BTreeMap;

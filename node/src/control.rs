@@ -2,6 +2,7 @@
 
 mod api;
 mod backup;
+mod certificate;
 mod connection;
 mod connections;
 mod console;

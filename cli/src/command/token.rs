@@ -4,7 +4,10 @@ use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
-use zmesh_node::auth::{sign_token, token_key};
+use serde_json::{Map, json};
+use zmesh_node::auth::token_key;
+use zmesh_node::auth::tokens::sign_claims;
+use zmesh_node::settings::Right;
 
 use crate::exit::Outcome;
 use crate::settings::security::read_secret;
@@ -13,6 +16,7 @@ use crate::{args, output};
 const EXAMPLES: &str = "\
 Examples:
   zmesh token viewer --expires 1h --key mesh.key_secret
+  zmesh token user --only subscribe=USER.17. --only publish=CHAT.17.
   curl -N \"127.0.0.1:5555/api/v1/subscribe?prefix=STOCK.&token=$(zmesh token viewer)\"
 
 The nodes need a [[client]] rule with this name. It says what the token permits.";
@@ -26,6 +30,9 @@ pub(crate) struct TokenArgs {
     /// How long the token is valid
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = args::duration)]
     expires: Duration,
+    /// Narrow a right of the rule to this prefix; repeatable
+    #[arg(long, value_name = "RIGHT=PREFIX", value_parser = narrowing)]
+    only: Vec<(Right, String)>,
     /// Secret key of the mesh
     #[arg(long, env = "ZMESH_KEY", hide_env_values = true, value_name = "FILE")]
     key: Option<String>,
@@ -42,6 +49,24 @@ pub(crate) fn run(args: &TokenArgs) -> Result<Outcome> {
     let key = token_key(&read_secret(Path::new(path))?);
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
     let expires = now.saturating_add(args.expires).as_secs_f64().ceil() as u64;
-    output::print(&format!("{}\n", sign_token(&key, &args.name, expires)))?;
+    let mut narrowed = Map::from_iter([("client".into(), json!(args.name))]);
+    for (right, _) in &args.only {
+        let prefixes = args.only.iter().filter(|it| it.0 == *right);
+        narrowed.insert(right.name().into(), prefixes.map(|it| &*it.1).collect());
+    }
+    let claims = match args.only.is_empty() {
+        true => json!({"sub": args.name, "exp": expires}),
+        false => json!({"zmesh": narrowed, "exp": expires}),
+    };
+    output::print(&(sign_claims(&key, claims.to_string().as_bytes()) + "\n"))?;
     Ok(Outcome::Done)
+}
+
+fn narrowing(text: &str) -> Result<(Right, String), String> {
+    let parsed = text.split_once('=').and_then(|(name, prefix)| {
+        let right = Right::ALL.into_iter().find(|it| it.name() == name)?;
+        Some((right, prefix.into()))
+    });
+    let rights = Right::ALL.map(Right::name).join(", ");
+    parsed.ok_or_else(|| format!("write RIGHT=PREFIX, where the right is one of {rights}"))
 }

@@ -1,6 +1,8 @@
 //! Tokens that give a web client the rights of a `[[client]]` for some time. They are JSON Web
 //! Tokens with HS256 (RFC 7519), so that web servers in any language can make them.
 
+use std::collections::BTreeMap;
+
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use ring::hmac;
@@ -8,6 +10,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::keys::KeyPair;
+use crate::settings::{ClientRule, Right};
 
 /// The purpose of the derived key.
 const FOR_TOKENS: &str = "zmesh client tokens 1";
@@ -16,13 +19,57 @@ const HEADER: &str = r#"{"alg":"HS256","typ":"JWT"}"#;
 
 /// What a token says.
 #[derive(Debug, PartialEq, Deserialize)]
-pub(super) struct Claims {
-    /// The name of the rule.
-    pub(super) sub: String,
+pub struct Claims {
+    /// The name of the rule, unless `zmesh` has it.
+    sub: Option<String>,
+    zmesh: Option<Narrowing>,
     /// The end and the start of its validity, in seconds since 1970.
     pub(super) exp: f64,
     #[serde(default)]
     pub(super) nbf: f64,
+}
+
+/// A rule, and the prefixes to which some of its rights are narrowed. Earlier releases ignore this
+/// claim. They find no rule without it, so they refuse the token instead of granting too much.
+#[derive(Debug, PartialEq, Deserialize)]
+struct Narrowing {
+    client: String,
+    #[serde(flatten)]
+    rights: BTreeMap<String, Vec<String>>,
+}
+
+impl Claims {
+    /// The name of its rule.
+    pub(super) fn client(&self) -> &str {
+        let name = self.zmesh.as_ref().map(|it| &it.client);
+        name.or(self.sub.as_ref()).map_or("", String::as_str)
+    }
+
+    /// What both the rule and the token permit, if the token narrows it.
+    pub fn narrow(&self, rule: &ClientRule) -> Option<ClientRule> {
+        let rights = &self.zmesh.as_ref()?.rights;
+        let both = |right: Right| match (rule.prefixes(right), rights.get(right.name())) {
+            (Some(own), Some(given)) => Some([within(own, given), within(given, own)].concat()),
+            (own, given) => own.map(Vec::from).or(given.cloned()),
+        };
+        let [publish, subscribe, request, serve, push, work] = Right::ALL.map(both);
+        let name = rule.name.clone();
+        Some(ClientRule {
+            name,
+            publish,
+            subscribe,
+            request,
+            serve,
+            push,
+            work,
+        })
+    }
+}
+
+/// The prefixes that begin with one of the wider ones.
+fn within(prefixes: &[String], wider: &[String]) -> Vec<String> {
+    let is_within = |it: &&String| wider.iter().any(|wider| it.starts_with(wider));
+    prefixes.iter().filter(is_within).cloned().collect()
 }
 
 #[derive(Deserialize)]
@@ -38,18 +85,24 @@ pub fn token_key(key: &KeyPair) -> String {
 
 /// A token for a client, which expires at this time in seconds since 1970.
 pub fn sign_token(token_key: &str, client: &str, expires: u64) -> String {
-    let claims = serde_json::json!({"sub": client, "exp": expires}).to_string();
+    let claims = serde_json::json!({"sub": client, "exp": expires});
+    sign_claims(token_key, claims.to_string().as_bytes())
+}
+
+/// A token with this JSON.
+pub fn sign_claims(token_key: &str, claims: &[u8]) -> String {
     let signed = format!("{}.{}", BASE64.encode(HEADER), BASE64.encode(claims));
     let signature = hmac::sign(&hmac_key(token_key), signed.as_bytes());
     format!("{signed}.{}", BASE64.encode(signature))
 }
 
-pub(super) fn hmac_key(token_key: &str) -> hmac::Key {
+/// The key that verifies tokens.
+pub fn hmac_key(token_key: &str) -> hmac::Key {
     hmac::Key::new(hmac::HMAC_SHA256, token_key.as_bytes())
 }
 
 /// The claims of a token that one of these keys has signed, or why it is invalid.
-pub(super) fn verify(keys: &[hmac::Key], token: &str) -> Result<Claims, &'static str> {
+pub fn verify(keys: &[hmac::Key], token: &str) -> Result<Claims, &'static str> {
     let malformed = "the token must be a JWT with HS256, `sub` and `exp`: see `zmesh token`";
     let (signed, signature) = token.rsplit_once('.').ok_or(malformed)?;
     let (header, claims) = signed.split_once('.').ok_or(malformed)?;
@@ -64,7 +117,15 @@ pub(super) fn verify(keys: &[hmac::Key], token: &str) -> Result<Claims, &'static
                     the output of `zmesh key --token-key`",
         );
     }
-    parse(claims).ok_or(malformed)
+    let claims: Claims = parse(claims).ok_or(malformed)?;
+    let is_right = |name: &String| Right::ALL.iter().any(|it| it.name() == name);
+    match &claims.zmesh {
+        None if claims.sub.is_none() => Err(malformed),
+        Some(it) if !it.rights.keys().all(is_right) => {
+            Err("the claim `zmesh` has client, publish, subscribe, request, serve, push and work")
+        }
+        _ => Ok(claims),
+    }
 }
 
 fn parse<T: DeserializeOwned>(part: &str) -> Option<T> {
@@ -87,7 +148,7 @@ mod tests {
         ) {
             let (token, keys) = (sign_token("own", &client, expires.into()), [hmac_key("own")]);
             let claims = verify(&keys, &token).unwrap();
-            prop_assert_eq!((claims.sub, claims.exp), (client, expires.into()));
+            prop_assert_eq!((claims.client(), claims.exp), (&*client, expires.into()));
             prop_assert!(verify(&[hmac_key("other")], &token).is_err());
             let (mut changed, at) = (token.clone(), at.index(token.len()));
             changed.replace_range(at..=at, &other);

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::IpAddr;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +16,12 @@ use crate::settings::{ClientRule, Tls};
 pub(crate) const NEEDS_PASSWORD: &str = "this mesh has a key: `zmesh` needs --key FILE or \
     --http-token FILE. `zmesh key --http-password FILE` prints the password for browsers, for any \
     user name";
+
+/// How far the clock of a token's issuer may be ahead, in seconds.
+const LEEWAY: f64 = 60.0;
+
+/// Today's times in milliseconds. As seconds, they would never pass.
+const MILLISECONDS: Range<f64> = 1e12..1e13;
 
 /// What a request shows. It is never logged.
 #[derive(Clone, PartialEq, Eq)]
@@ -31,6 +38,8 @@ pub(crate) struct Grant {
     pub(crate) rule: Option<Arc<ClientRule>>,
     /// For how long its token is still valid.
     pub(crate) valid_for: Option<Duration>,
+    /// Separates its ids from those of tokens that narrow the same rule to other prefixes.
+    pub(crate) id_scope: Option<blake3::Hash>,
 }
 
 impl Guard {
@@ -62,7 +71,7 @@ impl Guard {
             // The API has no password yet, so this is a client without a key.
             _ if self.takes_plain_nodes() && self.takes_plain(peer) => Ok(Grant {
                 rule: self.rule(None),
-                valid_for: None,
+                ..Grant::default()
             }),
             _ => Err(format!(
                 "{NEEDS_PASSWORD}. `zmesh token` makes tokens for web pages"
@@ -76,17 +85,25 @@ impl Guard {
         if left <= 0.0 {
             return Err("the token has expired: get a new one".into());
         }
-        if claims.nbf > now.as_secs_f64() {
+        if MILLISECONDS.contains(&claims.exp) {
+            return Err("the token's `exp` is in milliseconds: give it in seconds".into());
+        }
+        if claims.nbf > now.as_secs_f64() + LEEWAY {
             return Err("the token is not valid yet: check `nbf` and the clocks".into());
         }
-        let Some(rule) = self.rules.iter().find(|it| it.name == claims.sub) else {
-            let name = text::of(claims.sub.as_bytes());
+        let Some(rule) = self.rules.iter().find(|it| it.name == claims.client()) else {
+            let name = text::of(claims.client().as_bytes());
             return Err(format!(
                 "this node has no rule for {name}: add a [[client]] of this name"
             ));
         };
+        let narrowed = claims.narrow(rule);
+        let sending = |it: &ClientRule| serde_json::json!([it.publish, it.push]).to_string();
         Ok(Grant {
-            rule: Some(Arc::clone(rule)),
+            id_scope: narrowed
+                .as_ref()
+                .map(|it| blake3::hash(sending(it).as_bytes())),
+            rule: Some(narrowed.map_or_else(|| Arc::clone(rule), Arc::new)),
             valid_for: Duration::try_from_secs_f64(left).ok(),
         })
     }

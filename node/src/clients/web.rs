@@ -40,7 +40,12 @@ async fn serve(hub: &Hub, client: WebClient) -> CloseReason {
             return closer.close(reason);
         }
     };
-    let Grant { rule, valid_for } = grant;
+    let (rule, valid_for, mut identity) = (grant.rule, grant.valid_for, client.socket.identity);
+    if let Some(scope) = grant.id_scope.filter(|_| !identity.is_empty()) {
+        identity = blake3::keyed_hash(scope.as_bytes(), &identity)
+            .as_bytes()
+            .into();
+    }
     // If the client has gone, its session ends at once.
     drop(client.answer.send(Ok(Admitted {
         counterpart,
@@ -58,7 +63,7 @@ async fn serve(hub: &Hub, client: WebClient) -> CloseReason {
             minor: 0,
             answers_pings: true,
             socket_type: client.socket.name,
-            identity: client.socket.identity,
+            identity,
             username: client.socket.username,
             key: None,
             server_key: None,

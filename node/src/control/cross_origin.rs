@@ -10,7 +10,8 @@ const ALLOWED: [(&str, &str); 4] = [
     ("access-control-allow-methods", "GET, POST"),
     (
         "access-control-allow-headers",
-        "Authorization, Content-Type, Idempotency-Key",
+        // Libraries add headers of their own. The star does not include Authorization.
+        "Authorization, Content-Type, Idempotency-Key, *",
     ),
     ("access-control-allow-private-network", "true"),
     ("access-control-max-age", "600"),

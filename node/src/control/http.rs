@@ -26,7 +26,7 @@ use tokio::time::{sleep, sleep_until};
 use super::connection::Connection;
 use super::half_close::HalfClosing;
 use super::socket::{self, Socket};
-use super::{Shared, api};
+use super::{Shared, api, certificate};
 use crate::driver::{HEADER_BYTES, HEADER_TIMEOUT, HTTP_PERMITS, HttpConnection, HttpReceiver};
 use crate::zmtp::CloseReason;
 use crate::zmtp::local::unread::Account;
@@ -59,6 +59,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, receiver: HttpReceiver) {
     let router = api::router(Arc::clone(&shared));
     let probes = serve_probes(Arc::clone(&shared), router.clone(), receiver.probes);
     tokio::spawn(probes);
+    tokio::spawn(certificate::watch_expiry(shared.guard.subscribe()));
     let (sender, mut opened) = mpsc::channel(1);
     let opener = tokio::spawn(open_all(Arc::clone(&shared), receiver.others, sender));
     let permits = Arc::new(Semaphore::new(CONNECTIONS));

@@ -1,6 +1,6 @@
 //! Checks the password of the HTTP API and the tokens of clients, if the mesh has a key.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
@@ -10,10 +10,13 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
+use super::Shared;
 use super::api::Asked;
 use super::connection::Connection;
 use super::web::{is_for_messages, parameters};
 use crate::auth::{Credential, Guard, NEEDS_PASSWORD};
+use crate::driver::Hub;
+use crate::zmtp::CloseReason;
 
 /// Paths for load balancers and Prometheus, which need no password. Without it, their answers
 /// contain no names that clients have chosen.
@@ -34,12 +37,12 @@ pub(super) async fn require_password(
     let credential = credential(&guard, &request);
     let is_token = matches!(credential, Credential::Token(_));
     let reads_values = (request.method(), request.uri().path()) == (&Method::GET, "/api/v1/values");
+    let connection = request.extensions().get::<Arc<Connection>>();
+    let peer = connection.map_or(Ipv4Addr::UNSPECIFIED.into(), |it| it.peer.ip());
     if is_for_messages(&request) || is_token && reads_values {
-        let connection = request.extensions().get::<Arc<Connection>>();
-        let peer = connection.map_or(Ipv4Addr::UNSPECIFIED.into(), |it| it.peer.ip());
         match guard.grant(&credential, peer) {
             Ok(grant) => drop(request.extensions_mut().insert(grant)),
-            Err(why) => return unauthorized(is_token, &why),
+            Err(why) => return unauthorized(&shared, peer, &credential, &why).await,
         }
         request.extensions_mut().insert(credential);
         return next.run(request).await;
@@ -52,17 +55,30 @@ pub(super) async fn require_password(
         request.extensions_mut().insert(Unauthenticated);
         return next.run(request).await;
     }
-    match is_token {
-        true => unauthorized(
-            true,
-            "a token opens only the routes for messages, and reads values",
-        ),
-        false => unauthorized(false, NEEDS_PASSWORD),
-    }
+    let why = match is_token {
+        true => "a token opens only the routes for messages, and reads values",
+        false => NEEDS_PASSWORD,
+    };
+    unauthorized(&shared, peer, &credential, why).await
 }
 
-/// A page with a token must not make the browser ask for the password.
-fn unauthorized(is_token: bool, why: &str) -> Response {
+async fn unauthorized(
+    shared: &Shared,
+    peer: IpAddr,
+    credential: &Credential,
+    why: &str,
+) -> Response {
+    // Every browser first asks without a password.
+    if *credential != Credential::None {
+        let reason = CloseReason::Denied;
+        shared.metrics.connection_closed(reason);
+        let is_new = move |hub: &Hub| hub.should_log_refusal(peer, reason);
+        if shared.data.ask(is_new).await == Some(true) {
+            tracing::warn!(%peer, ?credential, why, "HTTP request refused");
+        }
+    }
+    // A page with a token must not make the browser ask for the password.
+    let is_token = matches!(credential, Credential::Token(_));
     let scheme = if is_token { "Bearer" } else { "Basic" };
     let ask = [(
         header::WWW_AUTHENTICATE,

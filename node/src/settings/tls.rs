@@ -2,12 +2,15 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::client::verify_server_cert_signed_by_trust_anchor as verify;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio_rustls::rustls::{Error, ServerConfig};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use tokio_rustls::rustls::server::ParsedCertificate;
+use tokio_rustls::rustls::{CertificateError, Error, RootCertStore, ServerConfig};
 
 use super::ConfigError;
 
@@ -67,6 +70,19 @@ impl Tls {
     )]
     pub fn provider() -> Arc<CryptoProvider> {
         Arc::new(ring::default_provider())
+    }
+
+    /// When the node's own certificate expires, since 1970.
+    pub(crate) fn expires_at(&self) -> Option<Duration> {
+        // The library reveals the date only in this error.
+        let own = ParsedCertificate::try_from(self.chain.first()?).ok()?;
+        let late = UnixTime::since_unix_epoch(Duration::MAX);
+        match verify(&own, &RootCertStore::empty(), &[], late, &[]) {
+            Err(Error::InvalidCertificate(CertificateError::ExpiredContext {
+                not_after, ..
+            })) => Some(Duration::from_secs(not_after.as_secs())),
+            _ => None,
+        }
     }
 
     pub(crate) fn acceptor(&self) -> TlsAcceptor {

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::process::Command;
+use std::time::UNIX_EPOCH;
 
 use chaos_tests::live::keys::write_secret;
 use chaos_tests::live::language::python;
@@ -12,6 +13,7 @@ use chaos_tests::live::web::Call;
 use chaos_tests::live::{Mesh, Node, Options};
 use serde_json::json;
 use tempfile::TempDir;
+use zmesh_node::auth::tokens::sign_claims;
 use zmesh_node::keys::KeyPair;
 
 use super::websocket::{close_reason, open};
@@ -113,6 +115,71 @@ fn a_token_reads_only_its_prefix_by_any_route() {
         assert_eq!(statuses, [status; 2], "{line}");
     }
     assert!(!node.log().contains(token.rsplit('.').next().unwrap()));
+}
+
+#[test]
+fn a_token_narrows_its_rule_and_has_ids_of_its_own() {
+    let it = Secured::start();
+    let token = |own| {
+        it.run(&[
+            "token",
+            "viewer",
+            "--only",
+            own,
+            "--only=publish=B.",
+            "--key",
+        ])
+    };
+    let tokens = ["publish=A.1.", "publish=A.2."].map(token);
+    let mut stream = subscribe(&it.node, &format!("prefix=A.&token={}", tokens[0]));
+    for topic in ["A.2.x", "B.1"] {
+        let line = format!("POST publish?topic={topic}&token={}", tokens[0]);
+        assert_eq!(call(&it.node, &line).body("x").send().status, 403);
+    }
+    for (token, topic) in tokens.iter().zip(["A.1.x", "A.2.x"]) {
+        let mut socket =
+            Call::new(&it.node.client, &format!("GET /dealer?token={token}")).upgrade();
+        socket.send_message(&["same routing id"], usize::MAX);
+        socket.send_message(&["$zmesh.publish", "1", topic, "x"], usize::MAX);
+        assert_eq!(stream.event().unwrap().1["topic"], topic);
+    }
+}
+
+#[test]
+fn claims_allow_for_a_fast_clock_but_not_for_mistakes() {
+    let it = Secured::start();
+    let (key, now) = (
+        it.run(&["key", "--token-key"]),
+        UNIX_EPOCH.elapsed().unwrap().as_secs(),
+    );
+    let exp = now + 7200;
+    for (claims, text) in [
+        (
+            json!({"sub": "viewer", "exp": exp, "nbf": now + 50}),
+            "values",
+        ),
+        (
+            json!({"sub": "viewer", "exp": exp, "nbf": now + 3600}),
+            "not valid yet",
+        ),
+        (json!({"sub": "viewer", "exp": 1000 * exp}), "in seconds"),
+        (
+            json!({"zmesh": {"client": "viewer", "read": []}, "exp": exp}),
+            "subscribe",
+        ),
+    ] {
+        let token = sign_claims(&key, claims.to_string().as_bytes());
+        let (_, answer) = call(&it.node, &format!("GET values?prefix=A.&token={token}"))
+            .send()
+            .text();
+        assert!(answer.contains(text), "{answer}");
+    }
+    it.node.logged("not valid yet");
+    assert_eq!(
+        it.node
+            .metric("zmesh_connections_closed_total", "reason=\"denied\""),
+        3
+    );
 }
 
 #[test]

@@ -14,7 +14,7 @@ use super::root;
 fn certify(folder: &Path, name: &str) {
     let flags = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=zmesh \
                  -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1";
-    let files = format!("-out {name}.crt -keyout {name}.key");
+    let files = format!("-days 2 -out {name}.crt -keyout {name}.key");
     let mut command = Command::new("openssl");
     command.args(flags.split(' ').chain(files.split(' ')));
     assert!(
@@ -43,6 +43,7 @@ fn a_certificate_serves_https_and_wss_and_is_reloaded() {
     install("old.key", "key");
     let mesh = Mesh::start_with(1, &["--tls-cert", &path("crt"), "--tls-key", &path("key")]);
     let node = &mesh.nodes[0];
+    node.logged("the TLS certificate expires soon");
     let status = |trusted: &str| {
         let words = ["status", "--node", &node.client, "--tls-ca", &path(trusted)];
         zmesh().args(words).output().unwrap()

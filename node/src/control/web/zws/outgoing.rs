@@ -5,8 +5,8 @@ use std::io;
 use bytes::Bytes;
 use tokio::io::{AsyncWriteExt, BufWriter, WriteHalf};
 use tokio::sync::watch;
-use tokio_tungstenite::tungstenite::protocol::frame::FrameHeader;
-use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Control, Data, OpCode};
+use tungstenite::protocol::frame::FrameHeader;
+use tungstenite::protocol::frame::coding::{CloseCode, Control, Data, OpCode};
 
 use super::{BUFFER_BYTES, COMMAND, LAST, MORE, Mechanism, Stream};
 use crate::driver::web::Refusal;

@@ -1,0 +1,7 @@
+//! The bytes of a token.
+
+#![no_main]
+
+use chaos_tests::fuzz;
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| fuzz::token::run(bytes));

@@ -1,0 +1,35 @@
+//! Warns before the certificate for HTTPS expires.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use crate::auth::Guard;
+use crate::clock;
+
+/// Automatic renewals happen earlier than this.
+const NOTICE: Duration = Duration::from_secs(7 * 24 * 3600);
+const REPEAT_EVERY: Duration = Duration::from_secs(6 * 3600);
+
+/// Checks at the start, after each reload, and several times a day.
+pub(super) async fn watch_expiry(mut guards: watch::Receiver<Arc<Guard>>) {
+    let remedy = "renew tls-cert and tls-key, and send SIGHUP";
+    loop {
+        let end = guards
+            .borrow_and_update()
+            .tls()
+            .and_then(|it| it.expires_at());
+        match end.map(|it| it.saturating_sub(clock::wall())) {
+            Some(Duration::ZERO) => tracing::warn!(remedy, "the TLS certificate has expired"),
+            Some(left) if left < NOTICE => {
+                let hours = left.as_secs() / 3600;
+                tracing::warn!(hours, remedy, "the TLS certificate expires soon");
+            }
+            _ => {}
+        }
+        if let Ok(Err(_)) = tokio::time::timeout(REPEAT_EVERY, guards.changed()).await {
+            return;
+        }
+    }
+}
