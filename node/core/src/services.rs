@@ -165,7 +165,8 @@ impl Services {
             } => {
                 let owner = self.context.owner_of(service);
                 if id.requester == self.context.me.0 {
-                    self.asks.handle_passed_on(&mut self.context, id, owner);
+                    let me = self.context.me;
+                    self.asks.handle_passed_on(&mut self.context, me, id, owner);
                 }
                 self.context.send(owner, message);
             }

@@ -117,7 +117,7 @@ impl Services {
                 }
             }
             Waiting::Abandoned(requests) => workers.abandon(context, requests),
-            Waiting::PassedOn { id, to } => asks.handle_passed_on(context, id, to),
+            Waiting::PassedOn { id, to } => asks.handle_passed_on(context, from, id, to),
             Waiting::Claim { id, service } => asks.handle_claim(context, from, id, service),
             Waiting::Claimed {
                 id,

@@ -12,12 +12,12 @@ use zmesh_core::output::Output;
 use crate::mesh::{Mesh, START};
 use crate::support::wide_limits;
 
-fn seconds(count: u64) -> Duration {
+pub(crate) fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
 }
 
 /// A mesh whose nodes have all joined.
-fn joined(seed: u64, count: u64, queues: usize) -> Mesh<Core> {
+pub(crate) fn joined(seed: u64, count: u64, queues: usize) -> Mesh<Core> {
     let mut limits = wide_limits();
     limits.queues.queues = queues;
     let mut mesh = Mesh::of_seed(seed, count, move |me| Core::new(me, limits, START));

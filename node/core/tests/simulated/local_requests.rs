@@ -229,9 +229,15 @@ fn a_parked_request_finds_a_new_local_worker_without_the_owner() {
 
 #[test]
 fn a_service_with_a_limit_always_uses_the_owner() {
+    check_uses_owner(7, false);
+    check_uses_owner(10_000, true);
+}
+
+fn check_uses_owner(in_flight: u32, sets_in_flight: bool) {
     let mut world = World::new();
     let services = &[ServiceRule {
-        in_flight: 7,
+        in_flight,
+        sets_in_flight,
         ..ServiceRule::named(SERVICE)
     }];
     let rules = Rules {

@@ -52,7 +52,7 @@ pub(super) struct Patient {
     pub(super) body: Bytes,
     /// When it was reported as possibly lost.
     reported_at: Option<Time>,
-    /// Whether it has gone beyond the owner that it was sent to.
+    /// Whether it may have gone beyond the owner that it was sent to.
     pub(super) is_passed_on: bool,
     /// Whether a search could miss that a worker has had it.
     pub(super) may_have_run: bool,
@@ -207,7 +207,10 @@ impl Asks {
 
     /// A request may be lost, and cannot be sent again. It is reported unless a worker gets it.
     pub(super) fn doubt(&mut self, context: &Context, number: u64) {
-        if let Some(ask) = self.open.get(&number) {
+        if let Some(ask) = self.open.get_mut(&number)
+            && let Some(patient) = &mut ask.patient
+        {
+            patient.may_have_run = true;
             let until = context.now + context.rule(&ask.service).deadline;
             self.deadlines.push(Reverse((until, number)));
         }

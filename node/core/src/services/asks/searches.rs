@@ -73,11 +73,15 @@ impl Asks {
     pub(in crate::services) fn handle_passed_on(
         &mut self,
         context: &mut Context,
+        from: Instance,
         id: RequestId,
         to: Instance,
     ) {
-        let ask = self.attempt(id.number, id.attempt);
-        if let Some(patient) = ask.and_then(|it| it.patient.as_mut()) {
+        if let Some(ask) = self.attempt(id.number, id.attempt)
+            && let Some(patient) = &mut ask.patient
+        {
+            // A worker's node that has returned it may go without harm.
+            ask.worker.take_if(|it| *it == from);
             patient.is_passed_on = true;
             if !context.mesh.is_live(to) {
                 self.search(context, [id.number]);
@@ -111,6 +115,8 @@ impl Asks {
                 patient.may_have_run |= hosts.is_some_and(|it| !it.is_disjoint(lost));
                 let mut way = ask.owner.iter().chain(&ask.worker);
                 if is_untraced || patient.is_passed_on || way.any(|it| lost.contains(it)) {
+                    // The notice of this may be among the lost messages.
+                    patient.is_passed_on = true;
                     numbers.insert(*number);
                 }
             }

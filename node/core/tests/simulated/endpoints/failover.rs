@@ -94,3 +94,56 @@ fn an_unreachable_holder_leaves_the_address_to_another_candidate() {
         assert_eq!(holders(&mut mesh).contains(&1), candidates == 1);
     }
 }
+
+/// A mesh of candidates, in which this one connects.
+fn held_by(holder: u64, count: u64) -> Mesh<Core> {
+    let mut mesh = joined(0, count, 10);
+    for node in (holder..=count).chain(1..holder) {
+        mesh.at(node, |it, now| it.endpoints(now).stand(FEED));
+        assert_eq!(settle(&mut mesh), Some(holder));
+    }
+    mesh
+}
+
+#[test]
+fn nodes_try_in_turn_until_one_reaches_the_program() {
+    let mut mesh = held_by(1, 3);
+    for reaches in [Some(2), None, Some(3), Some(1)] {
+        let mut holder = None;
+        for _ in 0..10 {
+            holder = settle(&mut mesh);
+            mesh.at(holder.unwrap(), |it, now| match holder == reaches {
+                true => it.endpoints(now).note_connected(FEED),
+                false => it.endpoints(now).note_failure(FEED),
+            });
+        }
+        assert!(reaches.is_none() || holder == reaches);
+        let is_unreached = mesh.at(1, |it, now| it.endpoints(now).is_unreached(FEED));
+        assert_eq!(is_unreached, reaches.is_none());
+    }
+}
+
+#[test]
+fn a_paused_holder_publishes_its_backlog_only_if_nobody_has_replaced_it() {
+    for (paused, other, is_replaced) in [(1, 2, true), (2, 1, true), (1, 2, false)] {
+        let mut mesh = held_by(paused, 2);
+        let core = mesh.nodes.remove(&paused).unwrap();
+        if is_replaced {
+            mesh.update_view(other);
+        }
+        for _ in 0..2 {
+            assert_eq!(settle(&mut mesh), is_replaced.then_some(other));
+        }
+        mesh.nodes.insert(paused, core);
+        let may_publish = |it: &mut Core, now| it.endpoints(now).may_publish(FEED);
+        assert_eq!(mesh.at(paused, may_publish), None);
+        mesh.update_view(other);
+        holders(&mut mesh);
+        mesh.pass(Duration::from_secs(3));
+        assert_eq!(mesh.at(paused, may_publish), Some(!is_replaced));
+        assert_eq!(
+            settle(&mut mesh),
+            Some(if is_replaced { other } else { paused })
+        );
+    }
+}
