@@ -30,3 +30,13 @@ fn its_operations_work() {
 fn it_survives_the_loss_of_nodes() {
     passes("tests/test_kills.py");
 }
+
+#[test]
+fn it_lives_in_forks_threads_and_loops() {
+    passes("tests/test_lifetimes.py");
+}
+
+#[test]
+fn it_has_groups_timeouts_and_a_connection_state() {
+    passes("tests/test_messaging.py");
+}

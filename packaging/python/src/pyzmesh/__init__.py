@@ -11,14 +11,19 @@ from .errors import (
     NodeLost,
     NoWorker,
     Reject,
+    Retry,
+    TimeLimit,
     Timeout,
     WorkerLost,
+    WrongKey,
 )
 from .frames import Replies, Task
+from .subscription import BlockingSubscription, Subscription
 
 __all__ = [
     "AsyncClient",
     "BadRequest",
+    "BlockingSubscription",
     "Busy",
     "Client",
     "Denied",
@@ -28,7 +33,11 @@ __all__ = [
     "NodeLost",
     "Reject",
     "Replies",
+    "Retry",
+    "Subscription",
     "Task",
+    "TimeLimit",
     "Timeout",
     "WorkerLost",
+    "WrongKey",
 ]

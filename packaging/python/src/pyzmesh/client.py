@@ -1,20 +1,28 @@
 """The client for asyncio."""
 
+import asyncio
+import functools
 import hashlib
-import uuid
-from collections.abc import Iterable
-from weakref import WeakSet
+import time
+from collections.abc import Callable, Iterable
 
 from . import errors
-from .errors import Busy, Error, NodeLost, NoWorker, Timeout, WorkerLost
+from .errors import BadRequest, Busy, Error, NodeLost, NoWorker, Timeout, WorkerLost
 from .frames import Frame, Frames, Replies, encode
+from .inbox import Member, Subscriber
+from .loops import SLICE_SECONDS
 from .nodes import Nodes, Path
-from .requests import Requests
-from .subscription import Subscription
-from .workers import QueueWorker, RequestHandler, ServiceWorker, TaskHandler, Worker, in_handler
+from .process import PerProcess
+from .requests import Gets
+from .session import Session, StateHandler
+from .subscription import Subscription, Watch
+from .workers import GroupWorker, QueueWorker, RequestHandler, ServiceWorker, TaskHandler
 
 # After these errors, it is safe to resend a message that is deduplicated by its id.
 PASSING = (Busy, Timeout, NodeLost)
+RESERVED = (b"$zmesh.", b"$group.", b"$client.")
+# The pauses while an operation waits for a connection, or for room in it.
+FIRST_PAUSE, MAX_PAUSE = 0.001, 0.05
 
 
 class AsyncClient:
@@ -22,7 +30,8 @@ class AsyncClient:
 
     `key` and `server_key` are the files of `--key` and `--server-key`. Without arguments, the
     environment variables of the commands apply. `name` makes the ids of `publish` and `push`
-    outlast a restart. An operation raises `Timeout` after `timeout` seconds.
+    outlast a restart. An operation raises `Timeout` after `timeout` seconds. `on_state` gets
+    the address of each node that the client connects to, and `None` when that node is lost.
     """
 
     def __init__(
@@ -33,52 +42,92 @@ class AsyncClient:
         server_key: Path | None = None,
         name: str | None = None,
         timeout: float = 60.0,
+        on_state: StateHandler | None = None,
     ) -> None:
         self._nodes, self._timeout = Nodes(nodes, key, server_key), timeout
-        self._name = name.encode() if name else _new_id()
-        if len(self._name) > 200 or self._name[0] == 0:
+        given = name.encode() if name else None
+        if given and (len(given) > 200 or given[0] == 0):
             raise ValueError("a name has at most 200 bytes, and does not begin with a zero byte")
-        self._shared: Requests | None = None
-        self._workers: set[Worker] = set()
-        self._subscriptions: WeakSet[Subscription] = WeakSet()
+        self._sessions = PerProcess(functools.partial(Session, self._nodes, given, on_state))
         self._is_closed = False
+        self._yield_at = 0.0
 
-    async def publish(self, topic: Frame, *body: Frame, id: Frame | None = None) -> int:
+    @property
+    def node(self) -> str | None:
+        """The address of the node that the client is connected to."""
+        return None if self._is_closed else self._sessions.get().node()
+
+    @property
+    def connected(self) -> bool:
+        return self.node is not None
+
+    @property
+    def closed(self) -> bool:
+        return self._is_closed
+
+    async def connect(self, *, timeout: float | None = None) -> None:
+        """Waits for a connection. Other operations connect by themselves."""
+        link = self._session().requests().link
+        await self._until(lambda: link.address is not None, timeout, "no answer from")
+
+    async def publish(
+        self, topic: Frame, *body: Frame, id: Frame | None = None, timeout: float | None = None
+    ) -> int:
         """Publishes with an ack. Returns the number of nodes and groups that have the message."""
-        message = encode(b"$zmesh.publish", id or _new_id(), topic, *body)
-        return int((await self._requests().ask(message, PASSING))[0][2])
+        session, verb = self._session(), b"$zmesh.publish"
+        if id and len(*encode(id)) > 255:
+            raise BadRequest("an id has at most 255 bytes")
+        # Nodes deduplicate by the id alone, so the same id must differ between topics.
+        message = encode(verb, _digest(verb, topic, id) if id else session.new_id(), topic, *body)
+        return int((await session.requests().ask(message, self._limit(timeout), PASSING))[0][2])
 
-    async def subscribe(self, prefix: Frame) -> Subscription:
-        """Returns when every node knows the subscription. Iterate over it with `async for`."""
-        self._check_open()
-        subscription = Subscription(self._nodes, self._name + b"." + _new_id(), *encode(prefix))
-        self._subscriptions.add(subscription)
-        await subscription.wait_until_ready(self._timeout)
-        return subscription
+    async def publish_unacked(
+        self, topic: Frame, *body: Frame, timeout: float | None = None
+    ) -> None:
+        """Publishes like a PUB socket, but waits for a connection and for room in it."""
+        if time.monotonic() >= self._yield_at:
+            await asyncio.sleep(0)
+            self._yield_at = time.monotonic() + SLICE_SECONDS
+        message = encode(topic, *body)
+        if not self._try_publish(message):
+            send = functools.partial(self._try_publish, message)
+            await self._until(send, timeout, "the message was not accepted by")
 
-    async def get(self, prefix: Frame = b"") -> dict[bytes, Frames]:
+    async def subscribe(
+        self, prefix: Frame, *, group: Frame | None = None, timeout: float | None = None
+    ) -> Subscription:
+        """Returns when every node knows the subscription. Iterate over it with `async for`.
+
+        The members of a `group` share the messages.
+        """
+        return Subscription(await self._watch(prefix, group, timeout))
+
+    async def get(
+        self, prefix: Frame = b"", *, timeout: float | None = None
+    ) -> dict[bytes, Frames]:
         """Returns the last value of each topic with this prefix."""
-        self._check_open()
-        requests = Requests(self._nodes, self._timeout)
-        try:
-            answers = await requests.ask(encode(b"$zmesh.get", prefix), PASSING, b"$zmesh.end")
-        finally:
-            await requests.close()
+        gets, message = self._session().requests(Gets), encode(b"$zmesh.get", prefix)
+        answers = await gets.ask(message, self._limit(timeout), PASSING, b"$zmesh.end")
         # A message of one frame has its value after the first space.
         values = (it[1:] if len(it) > 2 else it[1].split(b" ", 1) for it in answers[:-1])
         return {topic: value for topic, *value in values}
 
-    async def call(self, service: Frame, *body: Frame, retry: bool = False) -> Frames:
+    async def call(
+        self, service: Frame, *body: Frame, retry: bool = False, timeout: float | None = None
+    ) -> Frames:
         """Returns the reply. With `retry`, the request may be executed more than once."""
-        message = encode(b"$zmesh.request", _new_id(), service, *body)
+        session = self._session()
+        message = [b"$zmesh.request", session.new_id(), *encode(service, *body)]
         retry_on = (*PASSING, NoWorker, WorkerLost) if retry else ()
-        return (await self._requests().ask(message, retry_on))[0][2:]
+        return (await session.requests().ask(message, self._limit(timeout), retry_on))[0][2:]
 
-    async def call_all(self, service: Frame, *body: Frame) -> Replies:
+    async def call_all(self, service: Frame, *body: Frame, timeout: float | None = None) -> Replies:
         """Asks every worker of a service."""
-        message = encode(b"$zmesh.request-all", _new_id(), service, *body)
+        session = self._session()
+        message = encode(b"$zmesh.request-all", session.new_id(), service, *body)
+        answers = await session.requests().ask(message, self._limit(timeout), (), b"$zmesh.replied")
         replies = Replies()
-        for verb, _, *frames in await self._requests().ask(message, (), b"$zmesh.replied"):
+        for verb, _, *frames in answers:
             if verb == b"$zmesh.reply":
                 replies.bodies.append(frames)
             elif verb == b"$zmesh.no-reply":
@@ -86,42 +135,56 @@ class AsyncClient:
         return replies
 
     async def push(
-        self, queue: Frame, *body: Frame, id: Frame | None = None, after: float = 0
+        self,
+        queue: Frame,
+        *body: Frame,
+        id: Frame | None = None,
+        after: float = 0,
+        timeout: float | None = None,
     ) -> None:
         """Returns when the task is committed. No worker gets it for `after` seconds."""
+        session = self._session()
         verb, delay = b"$zmesh.push", []
         if after:
             verb, delay = b"$zmesh.push-later", [str(round(after * 1000))]
         # An answer names only the id, so the same id must differ between queues.
-        scoped = hashlib.sha256(repr(encode(queue, id)).encode()).hexdigest() if id else _new_id()
-        await self._requests().ask(encode(verb, scoped, queue, *delay, *body), PASSING)
+        message = encode(verb, _digest(queue, id) if id else session.new_id(), queue, *delay, *body)
+        await session.requests().ask(message, self._limit(timeout), PASSING)
 
     async def serve(self, service: Frame, handler: RequestHandler, concurrency: int = 1) -> None:
         """Replies with the handler's result, until `stop`. An exception fails the request."""
-        await self._run(ServiceWorker(service, handler, concurrency))
+        await self._session().run(ServiceWorker(service, handler, concurrency))
 
-    async def work(self, queue: Frame, handler: TaskHandler, concurrency: int = 1) -> None:
-        """Acks each task when the handler returns, until `stop`. An exception fails the task."""
-        await self._run(QueueWorker(queue, handler, concurrency))
+    async def work(
+        self,
+        queue: Frame,
+        handler: TaskHandler,
+        concurrency: int = 1,
+        *,
+        group: Frame | None = None,
+        sticky: bool = False,
+    ) -> None:
+        """Acks each task when the handler returns, until `stop`. An exception fails the task.
+
+        With a `group`, `queue` is a prefix of topics, and each body is `[topic, frames…]`.
+        """
+        if group is not None:
+            await self._session().run(GroupWorker(queue, handler, concurrency, group, sticky))
+        elif sticky:
+            raise ValueError("only a group can be sticky: name one with group=")
+        else:
+            await self._session().run(QueueWorker(queue, handler, concurrency))
 
     def stop(self) -> None:
         """Lets `serve` and `work` finish what they have begun, and return."""
-        for worker in self._workers:
-            worker.stopping.set()
+        self._sessions.get().stop()
 
     async def close(self) -> None:
         """Stops the workers, waits for them, and closes all connections."""
-        if in_handler.get():
-            raise Error("a handler cannot wait for its own worker: call stop() instead of close()")
-        self.stop()
-        for worker in list(self._workers):
-            await worker.stopped.wait()
+        session = self._sessions.get()
+        await session.finish_workers()
         self._is_closed = True
-        for subscription in self._subscriptions:
-            subscription.close()
-        if self._shared:
-            shared, self._shared = self._shared, None
-            await shared.close()
+        await session.close()
 
     async def __aenter__(self) -> "AsyncClient":
         return self
@@ -129,23 +192,49 @@ class AsyncClient:
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    async def _run(self, worker: Worker) -> None:
-        self._check_open()
-        self._workers.add(worker)
+    def _try_publish(self, message: Frames) -> bool:
+        if message[0].startswith(RESERVED):
+            raise BadRequest(f"the topic {message[0]!r} is reserved: choose one without a $")
+        return self._session().publisher.send(message)
+
+    async def _watch(self, prefix: Frame, group: Frame | None, seconds: float | None) -> Watch:
+        session, [topic] = self._session(), encode(prefix)
+        if group is None:
+            watch = Watch(Subscriber(self._nodes, topic, session.name + b"." + session.new_id()))
+        else:
+            watch = Watch(Member(self._nodes, topic, *encode(group)))
+        session.add(watch)
         try:
-            await worker.run(self._nodes)
-        finally:
-            self._workers.remove(worker)
+            await watch.wait_until_ready(self._limit(seconds), self._check_keys)
+        except BaseException:
+            watch.close()
+            raise
+        return watch
 
-    def _requests(self) -> Requests:
-        self._check_open()
-        self._shared = self._shared or Requests(self._nodes, self._timeout, self._name)
-        return self._shared
+    async def _until(self, is_done: Callable[[], bool], seconds: float | None, text: str) -> None:
+        seconds = self._limit(seconds)
+        until, pause = time.monotonic() + seconds, FIRST_PAUSE
+        while not is_done():
+            left = until - time.monotonic()
+            await asyncio.sleep(min(pause, left))
+            self._check_keys()
+            if left <= 0:
+                nodes = ", ".join(self._nodes.addresses)
+                raise Timeout(f"{text} {nodes} within {seconds} s: check the nodes and keys")
+            pause = min(2 * pause, MAX_PAUSE)
 
-    def _check_open(self) -> None:
+    def _check_keys(self) -> None:
+        if error := self._session().requests().link.refusals.error():
+            raise error
+
+    def _limit(self, timeout: float | None) -> float:
+        return self._timeout if timeout is None else timeout
+
+    def _session(self) -> Session:
         if self._is_closed:
             raise Error("the client is closed")
+        return self._sessions.get()
 
 
-def _new_id() -> bytes:
-    return uuid.uuid4().hex.encode()
+def _digest(*frames: Frame) -> str:
+    return hashlib.sha256(repr(encode(*frames)).encode()).hexdigest()

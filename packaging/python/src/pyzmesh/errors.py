@@ -1,5 +1,7 @@
 """One exception for each error code of the mesh."""
 
+MAX_DELAY_SECONDS = 366 * 86_400
+
 
 class Error(Exception):
     """An error of the mesh. `code` is its code in the manual."""
@@ -53,6 +55,28 @@ class Timeout(Error, TimeoutError):
     """No answer arrived in time. The operation may still take effect."""
 
     code = "timeout"
+
+
+class WrongKey(Timeout):
+    """The nodes refuse the client's keys, so waiting for the timeout would not help."""
+
+
+class TimeLimit(BaseException):
+    """Raised in a plain handler at its queue's `time-limit`. `except Exception` lets it pass."""
+
+
+class Retry(Exception):
+    """Raise this in a worker to fail its task, and have it delivered again `after` seconds."""
+
+    def __init__(self, after: float, reason: str = "the worker has asked for a retry") -> None:
+        if not 0 <= after <= MAX_DELAY_SECONDS:
+            raise ValueError(f"after is {after}: it must be from 0 seconds to 366 days")
+        # With both arguments, it can be pickled by a process pool.
+        super().__init__(after, reason)
+        self.after, self.reason = after, reason
+
+    def __str__(self) -> str:
+        return str(self.reason)
 
 
 class Reject(Exception):

@@ -8,6 +8,7 @@ Frame = bytes | str
 Frames = list[bytes]
 
 ERROR = b"$zmesh.error"
+SUBSCRIBED = b"$zmesh.subscribed"
 
 
 @dataclass(frozen=True)
@@ -28,8 +29,13 @@ class Replies:
 
 
 def encode(*frames: Frame) -> Frames:
-    for frame in frames:
-        if not isinstance(frame, bytes | bytearray | memoryview | str):
-            kind = type(frame).__name__
-            raise TypeError(f"a frame must be bytes or str, not {kind}: serialize it first")
-    return [it.encode() if isinstance(it, str) else bytes(it) for it in frames]
+    return [it if type(it) is bytes else _encode(it) for it in frames]
+
+
+def _encode(frame: Frame) -> bytes:
+    if isinstance(frame, str):
+        return frame.encode()
+    if not isinstance(frame, bytes | bytearray | memoryview):
+        kind = type(frame).__name__
+        raise TypeError(f"a frame must be bytes or str, not {kind}: serialize it first")
+    return bytes(frame)

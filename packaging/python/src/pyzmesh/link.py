@@ -1,99 +1,179 @@
 """A DEALER connection to one node at a time. It moves to the next node when that one is lost."""
 
 import asyncio
+import contextvars
+import itertools
 import logging
+import time
 from collections.abc import Callable
 
 import zmq
-import zmq.asyncio
-from zmq.utils.monitor import parse_monitor_message
 
+from . import sockets
+from .connection import RETRY_SECONDS, Connection, Options, State
 from .errors import Error, NodeLost
 from .frames import Frames
+from .loops import SLICE_SECONDS
 from .nodes import Nodes
+from .refusals import Refusals
 
 log = logging.getLogger("pyzmesh")
 
-HANDSHAKE_SECONDS = 3.0
-RETRY_SECONDS = 0.25
-FLUSH_MS = 2000
-EVENTS = zmq.EVENT_HANDSHAKE_SUCCEEDED | zmq.EVENT_DISCONNECTED | zmq.EVENT_CLOSED
+FLUSH_SECONDS = 2.0
+# Other tasks run after this number of messages.
+BATCH = 64
 
 
 class Link:
-    """Calls `receive` with each message, and with `NodeLost` when a connection ends."""
+    """Calls `receive` with each message, and with `NodeLost` when a connection ends.
+
+    It calls `dialed` when it has connected, or has tried all nodes in vain. Until `close`, its loop
+    holds it by a reader or a timer. It has no task, so it is freed with a loop that is dropped.
+    """
 
     def __init__(
-        self, nodes: Nodes, receive: Callable[[Frames | Error], None], name: bytes | None = None
+        self,
+        nodes: Nodes,
+        receive: Callable[[Frames | Error], None],
+        dialed: Callable[[], None],
+        name: bytes | None = None,
     ) -> None:
-        self.connected = asyncio.Event()
-        self._nodes, self._receive, self._name = nodes, receive, name
-        # Only the end of a context waits for unsent messages, so each link has its own.
-        self._context = zmq.asyncio.Context()
-        self._sender: zmq.asyncio.Socket | None = None
-        self._task = asyncio.create_task(self._run())
+        self.address: str | None = None
+        self.refusals = Refusals(nodes)
+        self._nodes, self._receive, self._dialed = nodes, receive, dialed
+        # A socket at its high-water mark cannot answer heartbeats. Credits limit what arrives.
+        self._options: Options = {zmq.SNDHWM: 0, zmq.RCVHWM: 0}
+        if name:
+            self._options[zmq.ROUTING_ID] = name
+        self._addresses, self._failures = itertools.cycle(nodes.addresses), 0
+        self._warnings: set[str] = set()
+        self._connection: Connection | None = None
+        self._will_read = False
+        # What is sent while a read is due. Each single message would wake the thread of libzmq.
+        self._batch: list[Frames] = []
+        self._write_at = 0.0
+        self._loop, self._context = asyncio.get_running_loop(), contextvars.copy_context()
+        self._timer = self._loop.call_soon(self._dial)
 
     def send(self, frames: Frames) -> bool:
         """Returns whether there was a connection."""
-        if self._sender is None:
+        if not (self.address and self._connection):
             return False
-        sent = asyncio.ensure_future(self._sender.send_multipart(frames, zmq.DONTWAIT))
-        return sent.exception() is None
+        socket = self._connection.socket
+        if self._will_read:
+            self._batch.append(frames)
+            if time.monotonic() >= self._write_at:
+                self._write(socket)
+            return True
+        is_sent = sockets.send(socket, frames)
+        # Sending can consume the signal of an incoming message.
+        if sockets.is_readable(socket):
+            self._read_soon()
+        return is_sent
 
-    async def close(self) -> None:
-        if self._sender is not None:
-            self._sender.linger = FLUSH_MS
-        self._task.cancel()
-        await asyncio.wait([self._task])
-        await asyncio.to_thread(self._context.term)
+    def close(self, flush: bool = False) -> Connection | None:
+        """Returns the connection, which with `flush` may still be writing."""
+        self.refusals.clear()
+        connection = self._detach()
+        if connection and flush:
+            connection.linger(FLUSH_SECONDS)
+        elif connection:
+            connection.close()
+        return connection
 
-    async def _run(self) -> None:
-        addresses, failures = self._nodes.addresses, 0
-        while True:
-            for address in addresses:
-                failures = 0 if await self._use(address) else failures + 1
-                if failures == len(addresses):
-                    log.warning("no node answers at %s: check the addresses and keys", addresses)
-            await asyncio.sleep(RETRY_SECONDS if failures else 0)
+    def _detach(self) -> Connection | None:
+        self._timer.cancel()
+        connection, self._connection, self.address = self._connection, None, None
+        if connection:
+            self._write(connection.socket)
+        if connection and not self._loop.is_closed():
+            self._loop.remove_reader(connection.monitor.fileno())
+            self._loop.remove_reader(connection.socket.fileno())
+        return connection
 
-    async def _use(self, address: str) -> bool:
-        """Reads from a node until the connection ends. Returns whether there was one."""
-        socket = self._nodes.socket(self._context, zmq.DEALER)
-        socket.reconnect_ivl = -1
-        socket.heartbeat_ivl = 2000
-        # A socket at its high-water mark cannot answer heartbeats. Credits limit what arrives.
-        socket.hwm = 0
-        if self._name:
-            socket.routing_id = self._name
-        monitor = socket.get_monitor_socket(EVENTS)
+    def _dial(self) -> None:
         try:
-            socket.connect(address)
-            if not await monitor.poll(int(HANDSHAKE_SECONDS * 1000)):
-                return False
-            event = parse_monitor_message(await monitor.recv_multipart())["event"]
-            if event != zmq.EVENT_HANDSHAKE_SUCCEEDED:
-                return False
-            self._sender = socket
-            self.connected.set()
-            await self._read(socket, monitor)
-        finally:
-            self._sender = None
-            self.connected.clear()
-            socket.disable_monitor()
-            monitor.close(0)
-            socket.close()
-        log.info("lost the connection to %s", address)
-        self._receive(NodeLost(f"lost the connection to {address}"))
-        return True
+            connection = Connection(self._nodes, next(self._addresses), zmq.DEALER, self._options)
+        except Error as error:
+            self._warn(str(error))
+            return self._dial_next()
+        self._connection = connection
+        self._loop.add_reader(connection.monitor.fileno(), self._check, connection)
+        self._check(connection)
 
-    async def _read(self, socket: zmq.asyncio.Socket, monitor: zmq.asyncio.Socket) -> None:
-        async def read() -> None:
-            while True:
-                self._receive(await socket.recv_multipart())
+    def _check(self, connection: Connection) -> None:
+        self._timer.cancel()
+        state = connection.state()
+        if state is State.DIALING:
+            self._timer = self._loop.call_later(RETRY_SECONDS, self._check, connection)
+        elif state is not State.OPEN:
+            self._end(connection, state)
+        elif not self.address:
+            self.address, self._failures = connection.address, 0
+            self.refusals.note_success()
+            self._warnings.clear()
+            self._loop.add_reader(connection.socket.fileno(), self._handle_signal)
+            self._read_soon()
+            self._dialed()
 
-        reader = asyncio.create_task(read())
+    def _end(self, connection: Connection, state: State) -> None:
+        address = self.address
+        self._detach()
+        while address and sockets.is_readable(connection.socket):
+            self._receive(sockets.receive(connection.socket))
+        connection.close()
+        if address:
+            log.info("lost the connection to %s", address)
+            self._timer = self._loop.call_soon(self._dial)
+            self._receive(NodeLost(f"lost the connection to {address}"))
+        else:
+            self.refusals.note_failure(connection.address, state is State.REFUSED)
+            self._dial_next()
+
+    def _dial_next(self) -> None:
+        addresses = self._nodes.addresses
+        self._failures = (self._failures + 1) % len(addresses)
+        self._timer = self._loop.call_later(0 if self._failures else RETRY_SECONDS, self._dial)
+        if not self._failures:
+            silence = f"no node answers at {addresses}: check the addresses and keys"
+            self._warn(str(self.refusals.error() or silence))
+            self._dialed()
+
+    def _warn(self, text: str) -> None:
+        if text not in self._warnings:
+            self._warnings.add(text)
+            log.warning("%s", text)
+
+    def _handle_signal(self) -> None:
+        if not self._will_read:
+            self._read()
+
+    def _read_soon(self) -> None:
+        self._will_read = True
+        # A handler must not inherit the context variables of the one that has just replied.
+        self._loop.call_soon(self._read, context=self._context)
+
+    def _read(self) -> None:
+        self._will_read = False
+        if not (self.address and self._connection):
+            return
+        socket = self._connection.socket
+        messages: list[Frames] = []
+        self._write(socket)
         try:
-            await monitor.recv_multipart()
-        finally:
-            reader.cancel()
-            await asyncio.wait([reader])
+            # Asking costs less than one exception, but more than a receive.
+            while len(messages) < BATCH and (len(messages) > 1 or sockets.is_readable(socket)):
+                messages.append(sockets.receive(socket))
+        except zmq.Again:
+            pass
+        for message in messages:
+            self._receive(message)
+        # The tasks that these messages wake run first, so what they send goes out together.
+        if len(messages) > 1 and not self._will_read:
+            self._read_soon()
+
+    def _write(self, socket: sockets.Socket) -> None:
+        batch, self._batch = self._batch, []
+        self._write_at = time.monotonic() + SLICE_SECONDS
+        for frames in batch:
+            sockets.send(socket, frames)

@@ -4,8 +4,9 @@ import os
 from collections.abc import Iterable
 
 import zmq
-import zmq.asyncio
 import zmq.auth
+
+from . import sockets
 
 Path = str | os.PathLike[str]
 
@@ -24,9 +25,11 @@ class Nodes:
             key or os.environ.get("ZMESH_KEY"), server_key or os.environ.get("ZMESH_SERVER_KEY")
         )
 
-    def socket(self, context: zmq.asyncio.Context, kind: int) -> zmq.asyncio.Socket:
-        socket = context.socket(kind)
-        socket.linger = 0
+    def has_keys(self) -> bool:
+        return bool(self._curve)
+
+    def socket(self, kind: int) -> sockets.Socket:
+        socket = sockets.new(kind)
         socket.connect_timeout = 2000
         # With this option, `localhost` would resolve to ::1 only.
         socket.ipv6 = any("[" in it for it in self.addresses)

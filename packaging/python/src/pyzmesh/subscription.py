@@ -1,77 +1,197 @@
-"""A named SUB socket at all nodes: one delivers, and another takes over without loss."""
+"""Subscriptions for asyncio and for threads. Both read their socket only on demand."""
 
 import asyncio
-from collections import deque
+import math
+import os
+import selectors
+import threading
+import time
+from collections.abc import Callable
 
-import zmq
-import zmq.asyncio
-
-from .errors import Denied, Timeout
+from .errors import Error, Timeout
 from .frames import Frames
-from .link import log
-from .nodes import Nodes
+from .inbox import Inbox
+from .link import BATCH
+from .loops import SLICE_SECONDS, Loop, soon, wake
+from .process import when_dropped
 
-READY, DENIED, DROPPED = b"$zmesh.ready", b"$zmesh.denied", b"$zmesh.dropped"
+# How soon a reader notices what its socket does not signal, such as a close by another thread.
+CHECK_SECONDS = 0.1
+# Unlike epoll, these need no descriptor of their own.
+Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
+
+
+class Watch:
+    """Wakes the tasks that wait for an inbox. At most one loop watches it, and only while open."""
+
+    def __init__(self, inbox: Inbox) -> None:
+        self.inbox = inbox
+        self._loop: Loop | None = None
+        self._waiters: list[asyncio.Future[None]] = []
+
+    async def wait_until_ready(self, seconds: float, check: Callable[[], None]) -> None:
+        """Calls `check` now and then, which raises if there is no hope."""
+        inbox, until = self.inbox, time.monotonic() + seconds
+        while not inbox.is_ready:
+            count = 0
+            while count < BATCH and not inbox.is_ready and inbox.read_ahead():
+                count += 1
+            if count:
+                until = time.monotonic() + seconds
+                await asyncio.sleep(0)
+            elif not inbox.is_ready:
+                if (left := until - time.monotonic()) <= 0:
+                    text = f"the subscription is not ready after {seconds} s: check the nodes"
+                    raise Timeout(text)
+                await self.wait(min(left, CHECK_SECONDS))
+                check()
+        self._detach()
+
+    async def wait(self, seconds: float) -> None:
+        loop = asyncio.get_running_loop()
+        if loop is not self._loop:
+            if self._loop and self._loop.is_running() and self._waiters:
+                raise Error("another event loop reads this subscription: subscribe in each")
+            self._detach()
+            self._loop = loop
+            if self.inbox.is_closed:
+                self._loop = None
+                return
+            loop.add_reader(self.inbox.descriptor, self._handle_signal)
+        self._waiters.append(waiter := loop.create_future())
+        timer = loop.call_later(seconds, wake, waiter) if seconds < math.inf else None
+        try:
+            await waiter
+        finally:
+            self._waiters.remove(waiter)
+            if timer:
+                timer.cancel()
+
+    def wake_all(self) -> None:
+        for waiter in self._waiters:
+            wake(waiter)
+
+    def _detach(self) -> None:
+        if self._loop and not self._loop.is_closed():
+            self._loop.remove_reader(self.inbox.descriptor)
+        self._loop = None
+
+    def close(self) -> None:
+        if self.inbox.pid != os.getpid():
+            return
+        self.inbox.is_closed = True
+        if loop := self._loop:
+            soon(loop, self._release)
+        else:
+            self._release()
+
+    def _release(self) -> None:
+        self._detach()
+        self.wake_all()
+        self.inbox.close()
+
+    def _handle_signal(self) -> None:
+        # The signal lasts until the next read, so a loop without a reader would spin.
+        if self._waiters:
+            self.wake_all()
+        else:
+            self._detach()
 
 
 class Subscription:
-    """Yields `[topic, frames…]` for each message, until it is closed."""
+    """Yields `[topic, frames…]` for each message, until it is closed or dropped."""
 
-    def __init__(self, nodes: Nodes, name: bytes, prefix: bytes) -> None:
-        self._prefix = prefix
-        self._early: deque[Frames] = deque()
-        self._socket = socket = nodes.socket(zmq.asyncio.Context.instance(), zmq.SUB)
-        # Heartbeats would take a slow reader for a lost node.
-        socket.tcp_keepalive, socket.tcp_keepalive_idle = 1, 2
-        socket.tcp_keepalive_intvl, socket.tcp_keepalive_cnt = 1, 3
-        if len(nodes.addresses) > 1:
-            socket.subscribe(b"$zmesh.client." + name)
-        for topic in (DENIED, READY, DROPPED, prefix):
-            socket.subscribe(topic)
-        for address in nodes.addresses:
-            socket.connect(address)
+    def __init__(self, watch: Watch) -> None:
+        self._watch, self._inbox = watch, watch.inbox
+        self._yield_at = 0.0
+        when_dropped(self, watch.close)
 
-    async def wait_until_ready(self, seconds: float) -> None:
+    async def receive(self, timeout: float | None = None) -> Frames:
+        """Returns the next message. A timeout or a cancellation loses none."""
         try:
-            while await self._socket.poll(int(seconds * 1000)):
-                message = await self._socket.recv_multipart()
-                if message[0] == READY and message[-1].startswith(self._prefix):
-                    return
-                if self._is_data(message):
-                    self._early.append(message)
-            raise Timeout(f"the subscription is not ready after {seconds} s: check the nodes")
-        except BaseException:
-            self.close()
-            raise
+            return await self.__anext__(math.inf if timeout is None else timeout)
+        except StopAsyncIteration:
+            raise Error("the subscription is closed") from None
 
     def close(self) -> None:
-        self._socket.close()
+        self._watch.close()
+
+    async def __aenter__(self) -> "Subscription":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self.close()
 
     def __aiter__(self) -> "Subscription":
         return self
 
-    async def __anext__(self) -> Frames:
-        if self._early:
-            return self._early.popleft()
-        while not self._socket.closed:
-            received = asyncio.ensure_future(self._socket.recv_multipart())
-            try:
-                if not received.done():
-                    await asyncio.wait([received])
-            except asyncio.CancelledError:
-                if received.done() and not received.cancelled():
-                    self._early.extend(filter(self._is_data, [received.result()]))
-                received.cancel()
-                raise
-            # Closing the socket cancels the receive.
-            if not received.cancelled() and self._is_data(received.result()):
-                return received.result()
-        raise StopAsyncIteration
+    async def __anext__(self, seconds: float = math.inf) -> Frames:
+        if (start := time.monotonic()) >= self._yield_at:
+            await asyncio.sleep(0)
+            self._yield_at = time.monotonic() + SLICE_SECONDS
+        while not (message := self._inbox.take()):
+            if self._inbox.is_closed:
+                raise StopAsyncIteration
+            await self._watch.wait(min(_left(start, seconds), self._inbox.patience))
+            self._yield_at = time.monotonic() + SLICE_SECONDS
+        # This read may have consumed the signal that other tasks wait for.
+        self._watch.wake_all()
+        return message
 
-    def _is_data(self, message: Frames) -> bool:
-        if message[0] == DENIED and len(message) == 2 and message[1] != DROPPED:
-            prefix = message[1].decode(errors="replace")
-            raise Denied(f"this client may not subscribe to {prefix}: add it to its rule")
-        if message[0] == DROPPED:
-            log.warning("%d messages were dropped: this subscriber is too slow", int(message[1]))
-        return message[0] not in (READY, DENIED, DROPPED)
+
+class BlockingSubscription:
+    """Like `Subscription`, but it blocks. It keeps its client open."""
+
+    def __init__(self, watch: Watch, client: object) -> None:
+        self._watch, self._inbox, self._client = watch, watch.inbox, client
+        self._threads = ThreadSelector(watch.inbox.descriptor)
+        when_dropped(self, watch.close)
+
+    def receive(self, timeout: float | None = None) -> Frames:
+        """Returns the next message. A timeout loses none."""
+        try:
+            return self._inbox.take() or self._wait(math.inf if timeout is None else timeout)
+        except StopIteration:
+            raise Error("the subscription is closed") from None
+
+    def close(self) -> None:
+        self._watch.close()
+
+    def __enter__(self) -> "BlockingSubscription":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def __iter__(self) -> "BlockingSubscription":
+        return self
+
+    def __next__(self) -> Frames:
+        return self._inbox.take() or self._wait(math.inf)
+
+    def _wait(self, seconds: float) -> Frames:
+        start = time.monotonic()
+        while not self._inbox.is_closed:
+            left = min(_left(start, seconds), CHECK_SECONDS)
+            try:
+                self._threads.selector.select(left)
+            except OSError:
+                if not self._inbox.is_closed:
+                    raise
+            if message := self._inbox.take():
+                return message
+        raise StopIteration
+
+
+class ThreadSelector(threading.local):
+    """Two threads cannot wait in the same selector."""
+
+    def __init__(self, descriptor: int) -> None:
+        self.selector = Selector()
+        self.selector.register(descriptor, selectors.EVENT_READ)
+
+
+def _left(start: float, seconds: float) -> float:
+    if (left := start + seconds - time.monotonic()) <= 0:
+        raise Timeout(f"no message has arrived within {seconds} s")
+    return left

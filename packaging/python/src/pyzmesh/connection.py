@@ -1,0 +1,124 @@
+"""One connection to one node. It needs no event loop, and never reconnects."""
+
+import asyncio
+import enum
+import functools
+import threading
+import time
+import uuid
+
+import zmq
+from zmq.utils.monitor import parse_monitor_message
+
+from . import sockets
+from .errors import Error
+from .nodes import Nodes
+from .process import PerProcess, when_dropped
+from .sockets import Socket
+
+HANDSHAKE_SECONDS = 3.0
+# The pause after no node has answered.
+RETRY_SECONDS = 0.25
+POLL_SECONDS = 0.002
+EVENTS = (
+    zmq.EVENT_HANDSHAKE_SUCCEEDED
+    | zmq.EVENT_DISCONNECTED
+    | zmq.EVENT_CLOSED
+    | zmq.EVENT_MONITOR_STOPPED
+)
+
+Options = dict[int, int | bytes]
+
+
+class State(enum.Enum):
+    DIALING = enum.auto()
+    OPEN = enum.auto()
+    UNANSWERED = enum.auto()
+    REFUSED = enum.auto()
+    LOST = enum.auto()
+
+
+class Connection:
+    """A socket with its monitor. The monitor is closed last, or libzmq would block on it."""
+
+    def __init__(self, nodes: Nodes, address: str, kind: int, options: Options) -> None:
+        unflushed()
+        self.address = address
+        self._state, self._deadline = State.DIALING, time.monotonic() + HANDSHAKE_SECONDS
+        self._lock = threading.Lock()
+        self.socket = socket = nodes.socket(kind)
+        try:
+            self.monitor = sockets.new(zmq.PAIR)
+        except Error:
+            socket.close()
+            raise
+        self.close = when_dropped(self, functools.partial(_close, socket, self.monitor))
+        try:
+            socket.reconnect_ivl, socket.heartbeat_ivl = -1, 2000
+            for option, value in options.items():
+                socket.set(option, value)
+            endpoint = f"inproc://{uuid.uuid4().hex}"
+            socket.monitor(endpoint, EVENTS)
+            self.monitor.connect(endpoint)
+            socket.connect(address)
+        except zmq.ZMQError as error:
+            self.close()
+            raise Error(f"cannot connect to {address}: {error}") from error
+
+    def state(self) -> State:
+        while event := self._next_event():
+            if event == zmq.EVENT_HANDSHAKE_SUCCEEDED:
+                self._state = State.OPEN
+            elif self._state is State.OPEN:
+                self._state = State.LOST
+            elif self._state is State.DIALING:
+                self._state = State.REFUSED if event == zmq.EVENT_DISCONNECTED else State.UNANSWERED
+        if self._state is State.DIALING and time.monotonic() >= self._deadline:
+            self._state = State.UNANSWERED
+        return self._state
+
+    def linger(self, seconds: float) -> None:
+        """Closes the socket. libzmq goes on writing its messages for at most this time."""
+        if self.state() is State.OPEN:
+            self.socket.close(int(seconds * 1000))
+            _lingering.get().add(self)
+        else:
+            self.close()
+
+    async def flushed(self) -> None:
+        while True:
+            if self.is_flushed():
+                return
+            await asyncio.sleep(POLL_SECONDS)
+
+    def is_flushed(self) -> bool:
+        """After `linger`, any thread can ask. libzmq stops the monitor when it is finished."""
+        if self._lock.acquire(blocking=False):
+            try:
+                while not self.monitor.closed and (event := self._next_event()):
+                    if event == zmq.EVENT_MONITOR_STOPPED:
+                        self.close()
+                        _lingering.get().discard(self)
+            finally:
+                self._lock.release()
+        return self.monitor.closed
+
+    def _next_event(self) -> int | None:
+        if not sockets.is_readable(self.monitor):
+            return None
+        return parse_monitor_message(sockets.receive(self.monitor))["event"]
+
+
+_lingering = PerProcess(set[Connection])
+
+
+def unflushed() -> int:
+    """Releases the closed connections that have written everything, and counts the others."""
+    return sum(not it.is_flushed() for it in _lingering.get().copy())
+
+
+def _close(socket: Socket, monitor: Socket) -> None:
+    if not socket.closed:
+        socket.disable_monitor()
+        socket.close()
+    monitor.close()
