@@ -11,7 +11,8 @@ export PROPTEST_RNG_SEED = $(TEST_SEED)
 
 .PHONY: help setup build fmt lint lint-python lint-js lint-shell lint-windows check test test-long \
 	test-nightly live chaos soak test-memory test-power sim detect fuzz console performance \
-	deb test-deb test-chart test-image test-upgrade windows wheels dist test-dist
+	deb test-deb test-chart test-image test-upgrade windows wheels dist test-dist \
+	test-gunicorn python-performance
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -126,6 +127,19 @@ soak: ## 200 clients of all kinds on three nodes that are paused in turn, for MI
 test-memory: ## Overload three nodes with 512 MiB each for ten minutes, beside healthy clients
 	$(CARGO) build --locked --release -p zmesh -p chaos-tests
 	target/release/chaos-tests overload
+
+TRIAL = PYTHONPATH=packaging/python/src target/trials/bin/python packaging/python/trials
+
+target/trials/installed: packaging/python/trials/requirements.txt
+	python3 -m venv target/trials
+	target/trials/bin/pip install --quiet --requirement $<
+	touch $@
+
+test-gunicorn: build target/trials/installed ## Kill nodes under a FastAPI application with pyzmesh
+	$(TRIAL)/gunicorn_kills.py target/release/zmesh 300
+
+python-performance: build target/trials/installed ## Compare pyzmesh with nats-py; needs nats-server
+	$(TRIAL)/compare.py target/release/zmesh nats-server
 
 ROUNDS ?= 100
 test-power: ## Kill all nodes with disks under load, ROUNDS=100 times: three nodes, and then one
