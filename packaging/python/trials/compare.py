@@ -20,7 +20,9 @@ import zmq
 import pyzmesh
 
 BODY = b"x" * 100
-ROUNDS, CALLS, MESSAGES = 9, 300, 10_000
+ROUNDS, MESSAGES = 9, 10_000
+# The calls of a round, by the number of tasks that make them.
+CALLS = {1: 100, 50: 500}
 Step = Callable[[], Awaitable[object]]
 
 # Sends a burst for each line of input, so that the receiver's time excludes the sender's.
@@ -38,6 +40,20 @@ for topic in map(str.strip, sys.stdin):
     else:
         for _ in range({MESSAGES}):
             mesh.send_multipart([topic.encode(), {BODY!r}])
+"""
+
+SERVER = """
+import asyncio, sys, nats, pyzmesh
+async def echo(body):
+    return body
+async def respond(message):
+    await message.respond(message.data)
+async def main():
+    other = await nats.connect("127.0.0.1:" + sys.argv[2])
+    await other.subscribe("far", cb=respond)
+    await other.flush()
+    await pyzmesh.AsyncClient(sys.argv[1]).serve("far", echo, 50)
+asyncio.run(main())
 """
 
 
@@ -97,15 +113,17 @@ async def calls(mesh: pyzmesh.AsyncClient, other: Any) -> None:
     await mesh.publish("S.a", BODY)
     server = asyncio.create_task(mesh.serve("echo", echo, 50))
     await mesh.call("echo", retry=True)
+    await mesh.call("far", retry=True)
     steps: list[tuple[str, Step, Step]] = [
         ("push", lambda: mesh.push("jobs", BODY), lambda: stream.publish("jobs", BODY)),
+        ("call", lambda: mesh.call("far", BODY), lambda: other.request("far", BODY, 9)),
         ("call and serve", lambda: mesh.call("echo", BODY), lambda: other.request("echo", BODY, 9)),
         ("get", lambda: mesh.get("S.a"), lambda: values.get("a")),
     ]
-    for tasks in (1, 50):
+    for tasks, count in CALLS.items():
         for name, *both in steps:
-            ours, theirs = (repeated(it, CALLS, tasks) for it in both)
-            await compare(f"{name}, {tasks} at once", CALLS, ours, "nats-py", theirs)
+            ours, theirs = (repeated(it, count, tasks) for it in both)
+            await compare(f"{name}, {tasks} at once", count, ours, "nats-py", theirs)
     mesh.stop()
     await server
 
@@ -151,7 +169,10 @@ async def main(zmesh: str, nats_server: str) -> None:
         node = "tcp://127.0.0.1:" + port(ours, r"^ready .* client=\S+:(\d+)")
         nats_port = port(theirs, r"client connections on \S+:(\d+)")
         other = await nats.connect(f"127.0.0.1:{nats_port}")
-        with running(sys.executable, "-c", SENDER, node, nats_port) as sender:
+        with (
+            running(sys.executable, "-c", SENDER, node, nats_port) as sender,
+            running(sys.executable, "-c", SERVER, node, nats_port),
+        ):
             async with pyzmesh.AsyncClient(node) as mesh, other:
                 await calls(mesh, other)
                 await streams(mesh, other, node, sender)
