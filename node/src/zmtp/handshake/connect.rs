@@ -140,7 +140,11 @@ async fn log_in(
     }
     stream.write_all(&command(&hello)).await?;
     let welcome = refusal(read_command(stream).await?)?;
-    (welcome == b"\x07WELCOME")
-        .then_some(())
-        .ok_or(HandshakeError::Malformed)
+    match &welcome[..] {
+        b"\x07WELCOME" => Ok(()),
+        // libzmq garbles the name of this ERROR command.
+        _ => Err(HandshakeError::Refused(
+            "wrong user name or password".into(),
+        )),
+    }
 }
