@@ -3,11 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use chaos_tests::live::mesh::settle;
 use chaos_tests::live::socket::receive;
 use chaos_tests::live::{Mesh, Node, wait};
 use zmq::{PUB, SUB, Socket};
 
-use super::{ANY_PORT, bound, connected, endpoints, send, subscribed};
+use super::{
+    ANY_PORT, Site, bound, connected, endpoint, endpoints, send, subscribed, wait_error, wait_state,
+};
 
 /// A program that publishes numbers, and a subscriber at a node that is no candidate.
 struct Feed {
@@ -109,4 +112,28 @@ fn a_feed_continues_after_its_node_has_drained_and_after_the_next_is_killed() {
     feed.mesh.nodes.remove(second).kill();
     feed.flow();
     assert_eq!(feed.holder(), 1);
+}
+
+#[test]
+fn a_node_that_was_paused_and_replaced_drops_its_backlog() {
+    let mut feed = Feed::start(2);
+    let paused = feed.holder();
+    feed.mesh.nodes[paused].signal("STOP");
+    settle(&[&feed.mesh.nodes[0], &feed.mesh.nodes[3 - paused]]);
+    feed.flow();
+    feed.mesh.nodes[paused].signal("CONT");
+    feed.mesh.settle();
+    wait_state(&feed.mesh.nodes[paused], 0, "standby");
+    feed.flow();
+}
+
+#[test]
+fn a_node_that_cannot_connect_leaves_the_endpoint_to_another() {
+    let (_publisher, address) = bound(PUB, ANY_PORT);
+    let right = endpoint("connect", &address, PUB, "failover = true");
+    let site = Site::start(&[&format!("{right}username = \"wrong\""), ""]);
+    wait_error(site.node(0), 0, "username");
+    site.reload(1, &right);
+    wait_state(site.node(1), 0, "connected");
+    wait_state(site.node(0), 0, "standby");
 }

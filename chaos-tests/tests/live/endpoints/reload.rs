@@ -35,8 +35,9 @@ fn endpoints_are_added_changed_and_removed_while_another_keeps_its_connection() 
         let more = format!("topic = \"{topic}\"");
         let both = endpoint("connect", &its_own, PUB, &more) + &endpoint("bind", &port, PUB, &more);
         site.reload(0, &(both + &stays));
-        reach(&binding, &reader(topic), &[]);
-        reach(&connecting, &reader(topic), &[]);
+        let reader = reader(topic);
+        reach(&binding, &reader, &[]);
+        reach(&connecting, &reader, &[]);
     }
     site.reload(0, &stays);
     wait_closed(&port);

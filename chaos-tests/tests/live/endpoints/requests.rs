@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use chaos_tests::live::raw::{Raw, frame};
 use chaos_tests::live::service::worker;
 use chaos_tests::live::socket::Message;
 use chaos_tests::live::wait;
@@ -118,4 +119,50 @@ fn a_lost_worker_is_logged_and_counted_and_its_requester_gets_no_reply() {
     assert_eq!(next_text(&second), ["next"]);
     send(&second, &["reply"]);
     assert_eq!(next_text(&requester), ["", "reply"]);
+}
+
+#[test]
+fn a_router_that_replies_twice_or_never_harms_no_other_requester() {
+    let (router, address) = bound(ROUTER, ANY_PORT);
+    let rule = "[[service]]\nname = \"resize\"\ndeadline = \"1h\"\n";
+    let site = Site::start(&[
+        &(endpoint("bind", ANY_PORT, REQ, SERVICE) + rule),
+        &(endpoint("connect", &address, ROUTER, SERVICE) + rule),
+    ]);
+    let mut requests = Vec::new();
+    for body in ["first", "ignored", "second", "third"] {
+        let requester = connected(REQ, &site.address(0, 0));
+        send(&requester, &[body]);
+        requests.push(next(&router));
+        if body != "ignored" {
+            for request in &requests {
+                router.send_multipart(request, 0).unwrap();
+            }
+            assert_eq!(next_text(&requester), [body]);
+        }
+    }
+}
+
+#[test]
+fn the_reply_of_a_worker_that_was_paused_reaches_its_requester() {
+    let both = [REQ, REP].map(|it| endpoint("bind", ANY_PORT, it, SERVICE));
+    let site = Site::start(&[&both.concat()]);
+    let mut paused = Raw::modern(site.address(0, 1).trim_start_matches("tcp://"), "REP");
+    let requester = connected(REQ, &site.address(0, 0));
+    send(&requester, &["request"]);
+    while paused.frame().1 != b"request" {}
+    site.node(0).logged("does not answer PINGs");
+    paused.send(&[frame(b"", true), frame(b"late", false)].concat());
+    assert_eq!(next_text(&requester), ["late"]);
+    site.node(0).wait_workers("resize", 1);
+}
+
+#[test]
+fn the_log_names_a_tunnel_for_refused_pair_and_router_sockets() {
+    let site = Site::start(&[""]);
+    for kind in [zmq::PAIR, ROUTER] {
+        let _refused = connected(kind, &site.node(0).endpoint());
+        let line = site.node(0).logged(&format!("a {kind:?} socket needs"));
+        assert!(line.contains("[[tunnel]]"), "{line}");
+    }
 }

@@ -4,7 +4,7 @@ use chaos_tests::live::keys::write_secret;
 use chaos_tests::live::language::unchanged_program;
 use chaos_tests::live::network::Network;
 use chaos_tests::live::running::Program;
-use chaos_tests::live::wait;
+use chaos_tests::live::{Language, socket, wait};
 use zmesh_node::keys::KeyPair;
 use zmq::{PUB, PULL, SUB, XPUB};
 
@@ -12,7 +12,7 @@ use super::{
     ANY_PORT, Site, bound, connected, endpoint, endpoints, free_address, next, next_text, reach,
     send, subscribed, wait_error, wait_until,
 };
-use crate::security::keys::Keys;
+use crate::security::keys::{Keys, connect_to};
 
 #[test]
 fn a_curve_server_of_pyzmq_needs_its_server_key_and_the_key_that_it_knows() {
@@ -102,4 +102,46 @@ fn bound_endpoints_obey_plain_clients_and_ipc_counts_as_loopback() {
     drop(refused);
     site.reload(0, &text("allow"));
     assert_eq!(next(&from_afar()), [[1]]);
+}
+
+#[test]
+fn a_plain_server_gets_the_username_and_the_password() {
+    let context = zmq::Context::new();
+    let [guard, publisher] = [zmq::REP, PUB].map(|it| socket::connect(&context, it, &[]));
+    guard.bind("inproc://zeromq.zap.01").unwrap();
+    publisher.set_plain_server(true).unwrap();
+    let address = free_address();
+    publisher.bind(&address).unwrap();
+    let site = Site::start(&[""]);
+    std::fs::write(site.folder.path().join("password"), "open sesame\n").unwrap();
+    let login = "username = \"ali\"\npassword-file = \"password\"";
+    site.reload(0, &endpoint("connect", &address, PUB, login));
+    for status in ["400", "200"] {
+        let request = next_text(&guard);
+        assert_eq!(request[5..], ["PLAIN", "ali", "open sesame"]);
+        send(&guard, &["1.0", &request[1], status, "", "", ""]);
+        wait_error(site.node(0), 0, "check username");
+    }
+    let reader = subscribed(connected(SUB, &site.node(0).endpoint()), "a");
+    reach(&publisher, &reader, &["a"]);
+}
+
+#[test]
+fn a_bound_endpoint_with_its_own_key_admits_only_programs_that_use_it() {
+    // The node itself has no key.
+    let keys = Keys::new();
+    let own = format!("queue = \"q\"\nkey = {:?}", keys.path("mesh.key_secret"));
+    let text = endpoint("bind", ANY_PORT, PULL, &own);
+    let site = Site::start(&[&text]);
+    let address = site.address(0, 0);
+    let _refused = connected(PULL, &address);
+    wait_error(site.node(0), 0, "the public key of this endpoint");
+    let mut puller = connect_to(Language::Python, "PULL", &[&address], &keys.client("a"));
+    let pusher = connected(zmq::PUSH, &site.node(0).endpoint());
+    for task in ["before", "after"] {
+        send(&pusher, &["q", task]);
+        puller.expect(&[task]);
+        site.reload(0, &format!("{text}[[service]]\nname = {task:?}\n"));
+    }
+    assert_eq!(site.node(0).closed("server_key"), 0);
 }
