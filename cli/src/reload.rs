@@ -10,7 +10,7 @@ use crate::settings::catalogue::SETTINGS;
 use crate::settings::{Settings, Sources, print};
 
 /// Settings that a running node can change. All others need a restart.
-pub(crate) const RELOADED: [&str; 23] = [
+pub(crate) const RELOADED: [&str; 24] = [
     "seed",
     "queue-size",
     "queue-budget",
@@ -24,6 +24,7 @@ pub(crate) const RELOADED: [&str; 23] = [
     "drain-timeout",
     "http-host",
     "endpoint",
+    "tunnel",
     "key",
     "clients",
     "client",

@@ -16,6 +16,7 @@ mod service_links;
 mod services;
 mod tables;
 mod topics;
+pub(crate) mod tunnels;
 mod warnings;
 mod work_queues;
 
@@ -29,7 +30,7 @@ use endpoints::EndpointSetting;
 use given::Given;
 use security::KeyFiles;
 pub(crate) use zmesh_node::settings::units;
-use zmesh_node::settings::{ANY_CLIENT, NodeConfig};
+use zmesh_node::settings::{ANY_CLIENT, Endpoint, NodeConfig};
 
 /// All settings of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +45,8 @@ pub(crate) struct Settings {
     pub(crate) key_files: KeyFiles,
     /// The endpoints. [`Self::read_files`] adds them to `node`, with their keys.
     pub(crate) endpoints: Vec<EndpointSetting>,
+    /// The tunnels, which follow the endpoints in `node`.
+    pub(crate) tunnels: Vec<Endpoint>,
 }
 
 /// The format of log lines.
@@ -102,6 +105,7 @@ impl Settings {
             log_format: LogFormat::Text,
             key_files: KeyFiles::default(),
             endpoints: Vec::new(),
+            tunnels: Vec::new(),
         }
     }
 
@@ -121,6 +125,7 @@ impl Settings {
         let folder = path.and_then(Path::parent).unwrap_or(Path::new(""));
         let from_file = from_file.into_iter().map(|origin| Origin {
             given: match origin.setting.name {
+                tunnels::NAME => tunnels::within(origin.given, folder),
                 endpoints::NAME => endpoints::within(origin.given, folder),
                 DATA_DIR if origin.given.optional_path() != Ok(None) => origin.given.within(folder),
                 name if security::PATHS.contains(&name) => origin.given.within(folder),
@@ -140,6 +145,7 @@ impl Settings {
         self.key_files.read_into(&mut self.node.security)?;
         let endpoints = self.endpoints.iter().map(EndpointSetting::with_keys);
         self.node.endpoints = endpoints.collect::<Result<_>>()?;
+        self.node.endpoints.extend(self.tunnels.iter().cloned());
         security::check_rules(&self.node, self.key_files.clients.as_deref());
         let warnings = warnings::of(&self.node);
         warnings.iter().for_each(|text| crate::logging::warn(text));

@@ -17,6 +17,7 @@ mod incomplete;
 mod life;
 mod outputs;
 pub(crate) mod settings;
+mod tunnels;
 mod turn;
 pub(crate) mod web;
 
@@ -172,6 +173,7 @@ pub(crate) struct Hub {
     pub(crate) incomplete: Incomplete,
     pub(crate) clients: RefCell<BTreeMap<ClientId, ClientInfo>>,
     pub(crate) endpoints: RefCell<Vec<Rc<EndpointState>>>,
+    pub(crate) tunnels: tunnels::TunnelTasks,
     /// Permits for connections on the client address, whatever their protocol.
     pub(crate) permits: Arc<Semaphore>,
     /// Permits for HTTP connections when there are no `permits`.
@@ -251,6 +253,7 @@ impl Hub {
             incomplete: Incomplete::new(config.fitted(settings::INCOMPLETE_BYTES, 64)),
             clients: RefCell::default(),
             endpoints: RefCell::default(),
+            tunnels: Default::default(),
             permits: Arc::new(Semaphore::new(config.limits.max_connections)),
             http_permits: Arc::new(Semaphore::new(HTTP_PERMITS)),
             pending: Pending::new(config.limits.max_connections / 2),

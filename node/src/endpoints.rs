@@ -4,6 +4,7 @@
 mod bind;
 mod connect;
 mod loops;
+mod tunnel;
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use tokio::sync::watch;
 use tokio::task::spawn_local;
 use zmesh_core::core::ClientKind;
 
+pub(crate) use self::tunnel::dial_tunnels;
 use crate::driver::{EndpointState, Hub};
 use crate::listen::Bound;
 use crate::settings::{Endpoint, EndpointAddress, NodeConfig, Role};
@@ -102,6 +104,9 @@ impl Running {
             }
             match shared.config.role {
                 _ if shared.is_removed.get() => {}
+                _ if shared.config.tunnel.is_some() => {
+                    tunnel::run(hub, shared, listener, stopped).await
+                }
                 Role::Bind => bind::run(hub, shared, listener, stopped).await,
                 Role::Connect => connect::run(hub, shared, stopped).await,
             }

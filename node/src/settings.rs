@@ -10,6 +10,7 @@ mod links;
 pub(crate) mod route;
 mod security;
 mod tls;
+mod tunnels;
 
 use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs};
 use std::path::PathBuf;
@@ -247,6 +248,7 @@ impl NodeConfig {
         self.check_rules()?;
         self.security.check(self)?;
         check_endpoints(self)?;
+        tunnels::check_tunnels(self)?;
         let last = self.gossip_port.is_some() && self.link_port.is_some();
         require(
             "port",

@@ -53,7 +53,7 @@ pub(crate) struct DevArgs {
     #[arg(long, default_value_t = 5555)]
     port: u16,
     /// TOML file with settings for all nodes. Its name, addresses, seeds, data-dir, log and
-    /// drain-timeout are ignored, and only the first node has its endpoints
+    /// drain-timeout are ignored, and only the first node has its endpoints and tunnels
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Store tasks and last values in this folder, with a subfolder for each node

@@ -17,7 +17,7 @@ use crate::reload::Reloader;
 use crate::service_manager::ServiceManager;
 use crate::settings::catalogue::{SETTINGS, Setting, Shown};
 use crate::settings::given::Given;
-use crate::settings::{Settings, Sources, endpoints};
+use crate::settings::{Settings, Sources, endpoints, tunnels};
 use crate::{descriptors, logging, output, signals, stderr};
 
 const EXAMPLES: &str = "\
@@ -28,13 +28,15 @@ Examples:
   zmesh node --bind 0.0.0.0 --advertise 10.0.0.7 --seed 10.0.0.5:5556,10.0.0.6:5556
   zmesh node --endpoint connect=tcp://127.0.0.1:28332,socket=PUB
                                                     publishes what a bound PUB socket sends
+  zmesh node --tunnel name=locust,connect=tcp://127.0.0.1:6000
+                                                    offers a server to nodes that bind this name
   zmesh node --print-config > zmesh.toml            writes all settings to a file
 
 Every flag is also a key of the file and a variable: --queue-size, queue-size, ZMESH_QUEUE_SIZE.
 Flags override variables, and variables override the file. After a SIGHUP, the node reloads seed,
 queue-size, queue-budget, queue-policy, queue, topic, kept-size, service, work-queue, drain-timeout,
-link-compression, http-host, endpoint, log and all settings under Security, with the files of keys
-and clients. If another setting has changed, it changes nothing, and logs the reason.
+link-compression, http-host, endpoint, tunnel, log and all settings under Security, with the files
+of keys and clients. If another setting has changed, it changes nothing, and logs the reason.
 
 When the node is ready, it prints one line to stdout:
 `ready name=… client=HOST:PORT gossip=HOST:PORT link=HOST:PORT`.";
@@ -92,8 +94,8 @@ impl clap::FromArgMatches for NodeArgs {
             .filter_map(|setting| {
                 let mut values = matches.get_many::<String>(setting.name)?;
                 let given = match setting.repeated {
-                    // The commas of an endpoint separate its keys.
-                    true if setting.name == endpoints::NAME => {
+                    // The commas of an endpoint or tunnel separate its keys.
+                    true if matches!(setting.name, endpoints::NAME | tunnels::NAME) => {
                         Given::List(values.cloned().collect())
                     }
                     true => Given::List(values.flat_map(|it| rules(it)).collect()),

@@ -2,6 +2,7 @@
 //! values.
 
 mod links;
+mod programs;
 mod security;
 
 use std::time::Duration;
@@ -10,7 +11,7 @@ use zmesh_node::settings::{QueuePolicy, ServiceRule, WorkQueueRule};
 
 use super::given::{Given, Refusal};
 use super::named::Named;
-use super::{LogFormat, Settings, endpoints, named, rules, topics, units};
+use super::{LogFormat, Settings, named, rules, topics, units};
 
 /// A setting. Its name is its flag, its key in the file and, in capitals, its variable.
 pub(crate) struct Setting {
@@ -67,7 +68,7 @@ const LIMITS: &str = "Limits";
 const LOGGING: &str = "Logging";
 
 /// Every setting, in the order of the help text and of `--print-config`.
-pub(crate) const SETTINGS: [Setting; 44] = [
+pub(crate) const SETTINGS: [Setting; 45] = [
     Setting {
         name: "name",
         value_name: "NAME",
@@ -201,15 +202,8 @@ pub(crate) const SETTINGS: [Setting; 44] = [
         apply: |s, given| given.hosts().map(|hosts| s.node.http_hosts = hosts),
         show: |s| Some(Shown::List(s.node.http_hosts.clone())),
     },
-    Setting {
-        name: endpoints::NAME,
-        value_name: "KEY=VALUE,…",
-        help: "Address to bind or connect to for an unchanged ZeroMQ program; repeatable",
-        heading: ADDRESSES,
-        repeated: true,
-        apply: |s, given| endpoints::read(given).map(|all| s.endpoints = all),
-        show: |s| Some(endpoints::show(&s.endpoints)),
-    },
+    programs::ENDPOINT,
+    programs::TUNNEL,
     security::KEY,
     security::CLIENTS,
     security::CLIENT,

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use zmesh_node::keys::{KeyPair, PublicKey};
 use zmesh_node::settings::{Endpoint, EndpointAddress, Password};
 
-pub(super) use self::parse::{of_tables, read};
+pub(super) use self::parse::{mode, mode_digits, of_tables, read};
 use super::catalogue::Shown;
 use super::given::Given;
 use super::security::{self, read_public_file, read_secret};
@@ -62,12 +62,7 @@ impl EndpointSetting {
     }
 
     fn start_paths_at(&mut self, folder: &Path) {
-        if let EndpointAddress::Ipc(path) = &mut self.endpoint.address {
-            let is_abstract = cfg!(target_os = "linux") && path.to_string_lossy().starts_with('@');
-            if !is_abstract {
-                *path = folder.join(&*path);
-            }
-        }
+        start_socket_at(&mut self.endpoint.address, folder);
         for path in self
             .server_key_file
             .iter_mut()
@@ -113,6 +108,15 @@ impl EndpointSetting {
         ];
         let values = values.into_iter();
         values.filter_map(|(key, it)| Some((key, it?))).collect()
+    }
+}
+
+pub(super) fn start_socket_at(address: &mut EndpointAddress, folder: &Path) {
+    if let EndpointAddress::Ipc(path) = address {
+        let is_abstract = cfg!(target_os = "linux") && path.to_string_lossy().starts_with('@');
+        if !is_abstract {
+            *path = folder.join(&*path);
+        }
     }
 }
 

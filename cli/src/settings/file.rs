@@ -11,7 +11,7 @@ use super::catalogue::SETTINGS;
 use super::given::Given;
 use super::given::path::BACKSLASH;
 use super::named::Named;
-use super::{Origin, endpoints, find, named, nearest, rules, tables, topics};
+use super::{Origin, endpoints, find, named, nearest, rules, tables, topics, tunnels};
 use crate::text;
 
 /// Maximum size of the file.
@@ -69,6 +69,9 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Vec<Origin>> {
             }
             Some(tables) if setting.name == endpoints::NAME => {
                 Given::Endpoints(endpoints::of_tables(&tables).map_err(located)?)
+            }
+            Some(tables) if setting.name == tunnels::NAME => {
+                Given::Tunnels(tunnels::of_tables(&tables).map_err(located)?)
             }
             _ => given(value.get_ref()),
         };

@@ -7,7 +7,9 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use zmesh_node::settings::{ClientRule, QueueRule, ServiceRule, TopicRule, WorkQueueRule};
+use zmesh_node::settings::{
+    ClientRule, Endpoint, QueueRule, ServiceRule, TopicRule, WorkQueueRule,
+};
 
 use super::endpoints::EndpointSetting;
 use super::units;
@@ -35,6 +37,8 @@ pub(crate) enum Given {
     Clients(Vec<ClientRule>),
     /// Endpoints, from the file.
     Endpoints(Vec<EndpointSetting>),
+    /// Tunnels, from the file.
+    Tunnels(Vec<Endpoint>),
     /// A value in the file with a type that no setting has, such as `a table`.
     Other(&'static str),
 }
@@ -306,6 +310,7 @@ impl Given {
             Self::WorkQueues(rules) => format!("{} rules", rules.len()),
             Self::Clients(rules) => format!("{} rules", rules.len()),
             Self::Endpoints(all) => format!("{} endpoints", all.len()),
+            Self::Tunnels(all) => format!("{} tunnels", all.len()),
             Self::Other(kind) => (*kind).to_string(),
         };
         let mut short: String = whole

@@ -27,6 +27,7 @@ mod protection;
 mod pushing;
 mod rights;
 mod rules;
+mod tunnels;
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -45,6 +46,7 @@ pub use self::endpoints::Endpoints;
 pub use self::input::{ClientMessages, Input, Rules};
 use self::patterns::Patterns;
 pub use self::patterns::Turn;
+pub use self::tunnels::{TunnelStatus, Tunnels};
 use crate::disk::{FormatError, Rows};
 use crate::mesh::{Absences, ClientId, Coverage, Instance, Mesh, Time};
 use crate::pubsub::{Router, SubscribeError};
@@ -75,6 +77,7 @@ pub struct Core {
     clients: Clients,
     candidacies: Candidacies,
     deletions: Deletions,
+    tunnels: tunnels::State,
     disk: Disk,
     absences: Absences,
     /// The peers that have yet to learn who is awaited.
@@ -97,6 +100,7 @@ impl Core {
             clients: Clients::default(),
             candidacies: Candidacies::default(),
             deletions: Deletions::default(),
+            tunnels: tunnels::State::default(),
             disk: Disk::default(),
             absences: Absences::default(),
             uninformed: BTreeSet::new(),
@@ -155,17 +159,18 @@ impl Core {
             }
             Input::Rules(rules) => self.take_rules(&rules),
             Input::ClientRules(rules) => patterns.handle_client_rules(rules),
-            Input::Memory(limit) => patterns.kept.handle_memory(limit),
+            Input::Memory(limit) => {
+                patterns.kept.handle_memory(limit);
+                self.tunnels.handle_memory(limit);
+            }
             Input::Busy(is_busy) => router.handle_busy(is_busy),
             Input::Event { name, json } => router.handle_event(name, json, now),
             Input::Trace { id, topic } => router.handle_trace(id, topic, now),
-            Input::Leaving => {
-                self.disk.handle_leaving();
-                context.mesh.handle_leaving();
-                patterns.share_mesh(context);
-                patterns.handle_leaving(now);
+            Input::Leaving => self.take_leaving(),
+            Input::Withdrawal => {
+                patterns.handle_withdrawal();
+                self.tunnels.handle_withdrawal();
             }
-            Input::Withdrawal => patterns.handle_withdrawal(),
             Input::Timeout => self.take_timeout(),
             Input::LinkUp(peer) => {
                 router.handle_link_up(peer, now);
@@ -384,13 +389,20 @@ impl Core {
 
     /// Whether this node has finished everything for clients and other nodes.
     pub fn is_drained(&self) -> bool {
-        self.patterns.is_drained() && self.is_disk_drained()
+        self.patterns.is_drained() && self.is_disk_drained() && self.tunnels.is_drained(self.mesh())
     }
 
     /// Whether a drain need not wait for the disk: it has everything, or it is stuck while other
     /// nodes take over.
     pub fn is_disk_drained(&self) -> bool {
         self.disk.is_drained(&self.context, &self.patterns)
+    }
+
+    fn take_leaving(&mut self) {
+        self.disk.handle_leaving();
+        self.context.mesh.handle_leaving();
+        self.patterns.share_mesh(&mut self.context);
+        self.patterns.handle_leaving(self.context.now);
     }
 
     fn take_timeout(&mut self) {
@@ -401,6 +413,7 @@ impl Core {
         if self.patterns.router.next_deadline() <= now {
             self.patterns.router.handle_timeout(now);
             self.review_rules();
+            self.tunnels(now).handle_tick();
         }
         self.patterns.handle_timeout(now);
         self.disk

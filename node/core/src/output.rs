@@ -83,6 +83,10 @@ pub enum Output {
         /// The names of the members that it has waited for in vain.
         missing: Vec<String>,
     },
+    /// The status of a connection through a tunnel has changed.
+    Tunnel(TunnelId),
+    /// The driver must connect to the server of the tunnel with this name.
+    DialTunnel(TunnelId, String),
     /// For another part of the core, which never passes it to the driver.
     Inner(Inner),
 }
@@ -152,6 +156,10 @@ pub enum Inner {
     /// A client's task is committed, unless there is an error.
     Pushed(ClientId, PushId, Option<PushError>),
 }
+
+/// Identifies one end of a connection through a tunnel: the node at the other end, and a number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TunnelId(pub(crate) Instance, pub(crate) u64);
 
 /// Identifies an acked push in its answer.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,6 +9,7 @@ pub mod queues;
 pub mod rules;
 pub mod services;
 mod trailing;
+pub mod tunnels;
 pub mod values;
 
 use std::collections::BTreeMap;
@@ -47,11 +48,12 @@ const LARGE_HEAD_BYTES: usize = 256 << 10;
 pub const MARGIN_BYTES: usize = MAX_HEAD_BYTES;
 
 /// The variant numbers of [`Head`] for messages about members and published messages, requests,
-/// work queues, and kept messages.
+/// work queues, kept messages, and tunnels.
 const CORE: u32 = 2;
 const REQUEST: u32 = 3;
 const QUEUE: u32 = 4;
 const KEPT: u32 = 5;
+const TUNNEL: u32 = 7;
 
 /// Identifies a node: the first message in both directions. Nodes of all versions can read it.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -140,6 +142,10 @@ pub enum Head {
     Queue(queues::Message),
     /// About kept messages. Some have a second frame.
     Kept(values::Message),
+    /// An LZ4 block of other messages, which the driver unpacks.
+    Compressed,
+    /// About tunnels. Data has a second frame.
+    Tunnel(tunnels::Message),
 }
 
 /// A link message after the hello, by the part of the core that handles it.
@@ -153,6 +159,8 @@ pub enum Carried {
     Queue(queues::Message),
     /// For kept messages.
     Kept(values::Message),
+    /// For tunnels.
+    Tunnel(tunnels::Message),
 }
 
 /// Bytes that are not a link message.
@@ -201,6 +209,7 @@ pub fn encode_carried(carried: &Carried, put: impl FnMut(Bytes)) -> usize {
         Carried::Request(it) => return body::encode(&(REQUEST, it), it.body().into_iter(), put),
         Carried::Queue(it) => return body::encode(&(QUEUE, it), it.bodies(), put),
         Carried::Kept(it) => return body::encode(&(KEPT, it), it.bodies(), put),
+        Carried::Tunnel(it) => _ = body::encode(&(TUNNEL, it), it.body().into_iter(), put),
     }
     0
 }
@@ -262,6 +271,9 @@ pub fn decode(chunk: &Bytes, span: &Span) -> Result<Carried, WireError> {
         }
         (Head::Kept(message), second) if body::fill(message.bodies(), &second) => {
             Ok(Carried::Kept(message))
+        }
+        (Head::Tunnel(message), second) if body::fill(message.body().into_iter(), &second) => {
+            Ok(Carried::Tunnel(message))
         }
         (Head::Core(Message::Publish(batch, stamps)), Some(body)) => Ok(Carried::Core(
             Message::Publish(batch.with_body(body), stamps),

@@ -89,6 +89,7 @@ impl From<Endpoint> for settings::Endpoint {
             topic: endpoint.topic,
             service: endpoint.service,
             queue: endpoint.queue,
+            tunnel: None,
             prefixes: endpoint.prefixes,
             credit: endpoint.credit,
             errors: endpoint.errors,

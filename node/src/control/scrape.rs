@@ -48,6 +48,8 @@ struct Snapshot {
     topics: Vec<TopicStats>,
     connections: BTreeMap<String, usize>,
     endpoints: Vec<Endpoint>,
+    tunnel_connections: usize,
+    tunnel_bytes: [u64; 2],
     rtts: BTreeMap<Instance, Time>,
     relayed: BTreeMap<String, String>,
     relaying: usize,
@@ -75,6 +77,8 @@ impl Snapshot {
             topics: core.router().topics(),
             connections,
             endpoints: hub.endpoint_reports(),
+            tunnel_connections: hub.tunnels.connections(),
+            tunnel_bytes: hub.tunnels.bytes(),
             rtts: hub.link_rtts(),
             relayed: hub.relayed_links(),
             relaying: hub.relaying.get(),
@@ -282,6 +286,11 @@ fn copy_clients(metrics: &Metrics, snapshot: &Snapshot) {
     for state in Endpoint::STATES {
         let those = snapshot.endpoints.iter().filter(|it| it.state == state);
         metrics.set(&catalogue::ENDPOINTS, &[state], those.count() as f64);
+    }
+    let connections = snapshot.tunnel_connections as f64;
+    metrics.set(&catalogue::TUNNEL_CONNECTIONS, &[], connections);
+    for (direction, bytes) in ["in", "out"].into_iter().zip(snapshot.tunnel_bytes) {
+        metrics.raise(&catalogue::TUNNEL_BYTES, &[direction], bytes as f64);
     }
 }
 

@@ -71,14 +71,23 @@ impl EndpointState {
         last.is_none_or(|(last, _)| last != error)
     }
 
+    pub(crate) fn error_at(&self) -> Option<Time> {
+        self.last_error.borrow().as_ref().map(|(_, at)| *at)
+    }
+
     fn report(&self, now: Time) -> report::Endpoint {
         let (config, (state, since)) = (&self.config, self.state.get());
         let ago = |at: Time| now.saturating_sub(at).as_secs_f64();
         let (last_error, at) = self.last_error.borrow().clone().unzip();
+        let tunnel = config.tunnel.as_ref().map(|_| report::Endpoint::TUNNEL);
         report::Endpoint {
             role: config.role.name().into(),
             address: self.address.borrow().clone(),
-            socket: config.socket.map(SocketType::name).map(String::from),
+            socket: config
+                .socket
+                .map(SocketType::name)
+                .or(tunnel)
+                .map(String::from),
             name: config.name().map(String::from),
             prefixes: config.prefixes.clone(),
             failover: config.failover,

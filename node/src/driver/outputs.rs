@@ -1,6 +1,6 @@
 //! Executes the core's outputs, and logs the events among them.
 
-use zmesh_core::mesh::{ClientId, Instance};
+use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::output::{Output, Slow};
 use zmesh_core::settings::Right;
 use zmesh_core::settings::units::show_duration;
@@ -37,6 +37,8 @@ impl Hub {
             }
             Output::Slow(client, change) => self.report_slow(client, &change),
             Output::Hop(id, hop) => self.note_hop(id, hop),
+            Output::Tunnel(id) => self.tunnels.wake(id),
+            Output::DialTunnel(id, name) => self.tunnels.dial(id, name),
             Output::Disk => self.storage.iter().for_each(|it| it.due.notify_one()),
             Output::Restoring {
                 tasks,
@@ -65,12 +67,7 @@ impl Hub {
                 needs_room,
             } => log_backlog(&queue, messages, needs_room),
             Output::Evicting => tracing::warn!("{EVICTING}"),
-            Output::TaskTimeout(queue, time) => tracing::warn!(
-                queue = ?text::of(&queue),
-                time = %show_duration(time),
-                "a task was not done in time, so another worker gets it. If tasks take this long, \
-                 let workers send $zmesh.working, or raise `time` in a [[work-queue]] rule"
-            ),
+            Output::TaskTimeout(queue, time) => log_task_timeout(&queue, time),
             Output::Dropped(client, text) => self.log_dropped(client, &text),
             Output::Denied(client, right, name) => self.note_denied(client, right, &name),
             Output::PassedOver(peer) => log_peer(
@@ -208,6 +205,15 @@ fn log_backlog(queue: &[u8], messages: usize, needs_room: bool) {
         ?queue,
         messages,
         "a group has lost its backlog, because {why}"
+    );
+}
+
+fn log_task_timeout(queue: &[u8], time: Time) {
+    tracing::warn!(
+        queue = ?text::of(queue),
+        time = %show_duration(time),
+        "a task was not done in time, so another worker gets it. If tasks take this long, \
+         let workers send $zmesh.working, or raise `time` in a [[work-queue]] rule"
     );
 }
 

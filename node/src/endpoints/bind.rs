@@ -30,7 +30,11 @@ pub(super) async fn run(
 }
 
 /// Tries until it works: after a reload, another process may free the address later.
-async fn bind(hub: &Hub, endpoint: &EndpointState, mut bound: Option<Bound>) -> Listener {
+pub(super) async fn bind(
+    hub: &Hub,
+    endpoint: &EndpointState,
+    mut bound: Option<Bound>,
+) -> Listener {
     let mut pause = FIRST_PAUSE;
     loop {
         let config = endpoint.config.clone();

@@ -10,6 +10,7 @@ mod process;
 mod queues;
 mod relays;
 mod requests;
+mod tunnels;
 
 use zmesh_core::stats::Times;
 
@@ -20,6 +21,7 @@ pub(crate) use self::process::*;
 pub(crate) use self::queues::*;
 pub(crate) use self::relays::*;
 pub(crate) use self::requests::*;
+pub(crate) use self::tunnels::*;
 use super::metric::{Metric, counter, gauge, histogram};
 
 /// Every metric of a node, except those of its process (`process_*`).
@@ -85,6 +87,8 @@ pub const METRICS: &[Metric] = &[
     CONNECTIONS_OPENED,
     CONNECTIONS_CLOSED,
     ENDPOINTS,
+    TUNNEL_CONNECTIONS,
+    TUNNEL_BYTES,
     SUBSCRIPTIONS,
     SUBSCRIPTION_READY,
     QUEUED_BYTES,
@@ -267,7 +271,7 @@ pub(crate) const ENDPOINTS: Metric = gauge(
     "zmesh_endpoints",
     &["state"],
     "Endpoints of this node, by state: bound (listening), with a connection (connected), left to \
-     another node by `failover` (standby), or unable to bind or connect (down).",
+     another node by `failover` (standby), or unable to bind or connect (down). Includes tunnels.",
 );
 pub(crate) const SUBSCRIPTIONS: Metric = gauge(
     "zmesh_subscriptions",

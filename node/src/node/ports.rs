@@ -90,7 +90,8 @@ pub(super) fn bind_endpoints(
                 Ok(Some(Bound::Tcp(bind(&what, &flag, config, Some(*port))?)))
             }
             _ => Bound::of(endpoint).map(Some).map_err(|error| {
-                let (setting, problem) = ("endpoint", format!("cannot {endpoint}: {error}"));
+                let (setting, problem) =
+                    (endpoint.setting(), format!("cannot {endpoint}: {error}"));
                 ConfigError { setting, problem }.into()
             }),
         }

@@ -16,9 +16,9 @@ pub struct Endpoint {
     pub role: String,
     /// As in the settings. A bound one has its real port.
     pub address: String,
-    /// The socket type of the program; none if it is like the client port.
+    /// The socket type of the program, or [`Endpoint::TUNNEL`]; none if it is like the client port.
     pub socket: Option<String>,
-    /// Its topic, service or queue.
+    /// Its topic, service, queue or tunnel.
     pub name: Option<String>,
     /// The prefixes that cross it; empty for all.
     pub prefixes: Vec<String>,
@@ -39,6 +39,15 @@ pub struct Endpoint {
 impl Endpoint {
     /// It is bound; it has a connection; another node has the connection; it tries again.
     pub const STATES: [&'static str; 4] = ["listening", "connected", "standby", "down"];
+
+    /// The `socket` of a tunnel, which carries any socket type.
+    pub const TUNNEL: &'static str = "TUNNEL";
+
+    /// The name of its tunnel, if it is the end of one.
+    pub fn tunnel(&self) -> Option<&str> {
+        let is_tunnel = self.socket.as_deref() == Some(Self::TUNNEL);
+        self.name.as_deref().filter(|_| is_tunnel)
+    }
 
     /// Whether it should be bound or connected, but is not.
     pub fn is_down(&self) -> bool {

@@ -31,6 +31,8 @@ pub struct Endpoint {
     pub service: Option<String>,
     /// The queue of a PUSH or PULL socket.
     pub queue: Option<String>,
+    /// The tunnel that it is an end of. It then has only a role, an address and a mode.
+    pub tunnel: Option<String>,
     /// Only messages whose first frame in the program begins with one of these cross the endpoint.
     /// If it is empty, all do.
     pub prefixes: Vec<String>,
@@ -105,6 +107,7 @@ impl Endpoint {
             topic: None,
             service: None,
             queue: None,
+            tunnel: None,
             prefixes: Vec::new(),
             credit: None,
             errors: false,
@@ -118,9 +121,9 @@ impl Endpoint {
         }
     }
 
-    /// The topic, service or queue that the program does not send.
+    /// The topic, service or queue that the program does not send, or the name of the tunnel.
     pub fn name(&self) -> Option<&str> {
-        let names = [&self.topic, &self.service, &self.queue];
+        let names = [&self.topic, &self.service, &self.queue, &self.tunnel];
         names.into_iter().find_map(Option::as_deref)
     }
 

@@ -110,6 +110,8 @@ impl Data {
             | Output::StrayQueue(_)
             | Output::BacklogDropped { .. }
             | Output::Evicting
+            | Output::Tunnel(_)
+            | Output::DialTunnel(..)
             | Output::TaskTimeout(..)
             | Output::Inner(_) => {}
             Output::PassedOver(peer) => outside.watch.passed_over(self.process, peer),

@@ -47,7 +47,10 @@ impl Watch {
                 self.message(at, peer, message);
             }
             Carried::Kept(_) if has_writes => self.writes.note_copies([from, at], bytes, self.now),
-            Carried::Queue(Message::Give { .. }) | Carried::Kept(_) | Carried::Request(_) => {}
+            Carried::Queue(Message::Give { .. })
+            | Carried::Kept(_)
+            | Carried::Request(_)
+            | Carried::Tunnel(_) => {}
             Carried::Queue(Message::Push { .. } | Message::Tasks { .. }) => {
                 self.note_tasks(bytes, |it| &mut it.owners, &[at])
             }

@@ -15,7 +15,10 @@ pub(super) fn problems_of(overview: &Overview) -> impl Iterator<Item = Finding> 
             endpoint.role, endpoint.address, overview.node.name
         );
         let error = endpoint.last_error.as_deref().unwrap_or("no error yet");
-        let text = printable(&format!("endpoint {subject} is down: {error}"));
+        let kind = endpoint
+            .tunnel()
+            .map_or("endpoint".into(), |it| format!("tunnel {it}:"));
+        let text = printable(&format!("{kind} {subject} is down: {error}"));
         Finding::new("endpoints", Level::Warning, subject, text)
     })
 }

@@ -19,7 +19,7 @@ pub(super) struct Flags {
     common: Vec<String>,
     /// The settings in the file, or the defaults.
     file: NodeConfig,
-    /// Whether the file has endpoints.
+    /// Whether the file has endpoints or tunnels.
     has_endpoints: bool,
     /// The folder that has the data folder of each node.
     data_dir: Option<PathBuf>,
@@ -73,7 +73,7 @@ impl Flags {
         // The file may be that of a real mesh, and this one stays on this machine.
         let local = self.file.bind;
         self.file = settings.node;
-        self.has_endpoints = !settings.endpoints.is_empty();
+        self.has_endpoints = !settings.endpoints.is_empty() || !settings.tunnels.is_empty();
         if self.file.bind != local {
             self.add("--bind", &local.to_string());
         }
@@ -99,7 +99,7 @@ impl Flags {
         }
         // At several nodes, endpoints would collide, or double every message.
         if self.has_endpoints && name != FIRST_NODE {
-            flags.push("--endpoint=".into());
+            flags.extend(["--endpoint=".into(), "--tunnel=".into()]);
         }
         match &self.data_dir {
             Some(all) => flags.push(format!("--data-dir={}", all.join(name).display())),

@@ -32,14 +32,21 @@ fn down(node: &Node, endpoint: &Endpoint) -> Finding {
     let since = age(endpoint.state_seconds);
     let error = endpoint.last_error.as_deref().unwrap_or("no error yet");
     let remedy = match role.as_str() {
+        _ if endpoint.tunnel().is_some() => {
+            "a tunnel needs a running server, `connect` at its node, and `bind` with the same name \
+             and a free address at each client's node"
+        }
         "bind" => "free this address on the node's host, or give the endpoint another one",
         _ => {
             "check that the program runs and binds this address, that the node can reach it, and \
              that `socket` and `server-key` match the program; the node keeps trying"
         }
     };
+    let kind = endpoint
+        .tunnel()
+        .map_or("endpoint".into(), |it| format!("tunnel {it}:"));
     Finding::new(
-        format!("endpoint {role} {address} of {name} has been down for {since}: {error}"),
+        format!("{kind} {role} {address} of {name} has been down for {since}: {error}"),
         remedy,
     )
 }

@@ -78,7 +78,7 @@ fn of_table(at: usize, raw: &DeTable<'_>) -> Result<EndpointSetting, RefusalAt> 
 }
 
 /// The digits of a `mode` that is a number: `660` and `0o660` both mean what `chmod 660` does.
-fn mode_digits(table: &DeTable<'_>) -> Option<Given> {
+pub(in crate::settings) fn mode_digits(table: &DeTable<'_>) -> Option<Given> {
     let (_, value) = table.iter().find(|(key, _)| key.get_ref() == "mode")?;
     match value.get_ref() {
         DeValue::Integer(number) if [8, 10].contains(&number.radix()) => {
@@ -164,7 +164,7 @@ fn prefixes(given: &Given) -> Result<Vec<String>, Refusal> {
     }
 }
 
-fn mode(given: &Given) -> Result<u32, Refusal> {
+pub(in crate::settings) fn mode(given: &Given) -> Result<u32, Refusal> {
     let text = given.text().unwrap_or_default();
     let digits = text.strip_prefix("0o").unwrap_or(&text);
     // With fewer digits, it could be the decimal value of a mode.

@@ -26,7 +26,18 @@ impl Core {
         if let Some(reading) = self.patterns.kept.take_reading(peer, self.context.now) {
             return self.patterns.router.number(peer, Carried::Kept(reading));
         }
-        self.patterns.take_message(peer, turn)
+        let is_first = *turn
+            .has_tunnels_first
+            .get_or_insert_with(|| self.tunnels.begin_turn(peer));
+        let first = is_first.then(|| self.next_of_tunnels(peer)).flatten();
+        first
+            .or_else(|| self.patterns.take_message(peer, turn))
+            .or_else(|| self.next_of_tunnels(peer))
+    }
+
+    fn next_of_tunnels(&mut self, peer: Instance) -> Option<Rc<Carried>> {
+        let message = self.tunnels.take_message(&mut self.context, peer)?;
+        self.patterns.router.number(peer, message)
     }
 
     /// The next message for the link that the peer dialed.
@@ -48,6 +59,7 @@ impl Core {
             Some(Carried::Request(message)) => patterns.services.handle_message(peer, message, now),
             Some(Carried::Queue(message)) => patterns.queues.handle_message(peer, message, now),
             Some(Carried::Kept(message)) => patterns.kept.handle_message(peer, message, now),
+            Some(Carried::Tunnel(message)) => self.tunnels(now).handle_message(peer, message),
             Some(Carried::Core(Message::Absent(members))) => self.take_absent(members),
             Some(Carried::Core(Message::Rules(members))) => self.take_member_rules(peer, members),
             Some(Carried::Core(Message::DiskNews(news))) => {
@@ -69,12 +81,12 @@ impl Core {
         now: Time,
     ) -> Result<(), BadMessage> {
         self.enter(now);
-        match message {
-            Carried::Core(message) => self.patterns.router.handle_reply(peer, message, now),
-            Carried::Request(_) | Carried::Queue(_) | Carried::Kept(_) => {
-                Err(BadMessage::Direction)
-            }
-        }
+        let Carried::Core(message) = message else {
+            return Err(BadMessage::Direction);
+        };
+        self.patterns.router.handle_reply(peer, message, now)?;
+        self.tunnels(now).handle_ack(peer);
+        Ok(())
     }
 
     /// A session to a peer begins. Earlier messages may be lost.

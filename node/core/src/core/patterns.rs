@@ -24,6 +24,7 @@ pub struct Turn {
     requests: usize,
     tasks: usize,
     values: usize,
+    pub(super) has_tunnels_first: Option<bool>,
 }
 
 /// The patterns of a node. Each is a state machine that guards its own state, and calls no other.

@@ -101,7 +101,7 @@ impl<OnAck> Session<OnAck> {
             records: Vec::new(),
         }));
         for unacked in &mut self.unacked {
-            if !matches!(*unacked.message, Carried::Core(_)) {
+            if !matches!(*unacked.message, Carried::Core(_) | Carried::Tunnel(_)) {
                 unacked.message = Rc::clone(&nothing);
             }
         }

@@ -17,6 +17,7 @@ const RECORDED: &[&str] = &[
     include_str!("recorded/links-12-jobs-and-disks.txt"),
     include_str!("recorded/links-13-requests-and-polls.txt"),
     include_str!("recorded/links-13-dead-nodes.txt"),
+    include_str!("recorded/links-13-tunnels.txt"),
     include_str!("recorded/links-13-stamps.txt"),
     include_str!("recorded/links-13-disks.txt"),
     include_str!("recorded/links-13-absences.txt"),
@@ -101,7 +102,7 @@ fn every_variant_is_recorded() {
         assert!(variant <= *next, "{variant} of {kind} comes too early");
         *next = (*next).max(variant + 1);
     }
-    assert_eq!(next.keys().copied().collect::<Vec<_>>(), [2, 3, 4, 5]);
+    assert_eq!(next.keys().copied().collect::<Vec<_>>(), [2, 3, 4, 5, 7]);
     for (kind, variant) in next {
         let mut head = vec![0, 8];
         head.extend([kind, variant].map(u32::to_le_bytes).concat());

@@ -24,7 +24,7 @@ pub(in crate::settings) fn check_endpoints(config: &NodeConfig) -> Result<(), Co
         };
         let problem = endpoint.problem().or_else(conflict);
         if let Some(problem) = problem.or_else(|| endpoint.unknown_client(config)) {
-            let problem = format!("{endpoint}: {problem}");
+            let (setting, problem) = (endpoint.setting(), format!("{endpoint}: {problem}"));
             return Err(ConfigError { setting, problem });
         }
     }
@@ -58,7 +58,7 @@ impl Endpoint {
         };
         let rules = [
             (
-                connects && self.socket.is_none(),
+                connects && self.socket.is_none() && self.tunnel.is_none(),
                 "connect needs socket, the type of the program's socket",
             ),
             (
@@ -162,7 +162,7 @@ impl Endpoint {
             return None;
         }
         if self.role == Role::Bind || other.role == Role::Bind {
-            return Some("another endpoint has this address: give each its own".into());
+            return Some("another endpoint or tunnel has this address: give each its own".into());
         }
         let overlap = self.overlap_with(other)?;
         match [self.pattern()?, other.pattern()?] {

@@ -7,6 +7,7 @@ use super::Router;
 use crate::mesh::{Instance, Time};
 use crate::names::groups::GROUP;
 use crate::settings::WorkQueueRule;
+use crate::wire::Carried;
 
 /// Clients' subscriptions to system topics stay at their node, so no client can announce anything.
 pub(super) const ANNOUNCED: &[u8] = b"$zmesh.announced ";
@@ -77,19 +78,36 @@ impl Router {
 
     /// The rest of each text that begins like this, and its node.
     pub(crate) fn announcements_under(&self, start: &str) -> Vec<(Instance, String)> {
-        let (start, context) = (prefix(start), &self.context);
-        let own = self.subscriptions.interest().prefixes();
-        let own = own.map(|(prefix, _)| (context.me, prefix));
-        let others = context.peers.iter().flat_map(|peer| {
-            let those = peer.traffic.interest.beginning_with(&start);
-            those.map(|it| (peer.instance(), &it[..]))
-        });
-        let rests = own.chain(others).filter_map(|(node, prefix)| {
-            let rest = prefix.strip_prefix(&start[..])?;
-            Some((node, String::from_utf8_lossy(rest).into_owned()))
+        let (whole, own) = (prefix(start), self.subscriptions.interest().prefixes());
+        let own = own.filter_map(|(it, _)| Some((self.context.me, rest_after(&whole, it)?)));
+        own.chain(self.announcements_of_peers(start)).collect()
+    }
+
+    /// The same without this node.
+    pub(crate) fn announcements_of_peers(&self, start: &str) -> Vec<(Instance, String)> {
+        let start = &prefix(start);
+        let rests = self.context.peers.iter().flat_map(|peer| {
+            let those = peer.traffic.interest.beginning_with(start);
+            those.filter_map(move |it| Some((peer.instance(), rest_after(start, it)?)))
         });
         rests.collect()
     }
+
+    /// The epochs of the sessions to and from a member.
+    pub(crate) fn epochs_of(&self, peer: Instance) -> Option<(u64, u64)> {
+        let peers = &self.context.peers;
+        let member = peers.by_instance(peer).filter(|it| it.is_member())?;
+        Some((member.epoch(), peers.accepted_from(peer).0))
+    }
+
+    pub(crate) fn unacked_by(&self, peer: Instance) -> impl Iterator<Item = &Carried> {
+        let peer = self.context.peers.by_instance(peer);
+        peer.into_iter().flat_map(|it| it.unacked())
+    }
+}
+
+fn rest_after(start: &[u8], prefix: &[u8]) -> Option<String> {
+    Some(String::from_utf8_lossy(prefix.strip_prefix(start)?).into_owned())
 }
 
 fn prefix(text: &str) -> Vec<u8> {

@@ -1,0 +1,191 @@
+//! One end of a connection through a tunnel, with its credit in both directions.
+
+use std::collections::VecDeque;
+
+use bytes::{Buf, Bytes, BytesMut};
+
+use crate::mesh::Instance;
+use crate::wire::tunnels::Message;
+
+/// The credit that both ends begin with. It grows by what the program reads.
+const FIRST_CREDIT_BYTES: usize = 32 << 10;
+
+/// Enough for 40 MB/s at a round-trip time of 50 ms.
+const MAX_CREDIT_BYTES: usize = 2 << 20;
+
+/// Shorter slices are copied, because they would keep a whole read buffer in memory.
+const COPIED_BYTES: usize = 32 << 10;
+
+const MAX_ERROR_CHARS: usize = 500;
+
+/// What the driver can do for a connection.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct TunnelStatus {
+    /// How many bytes it may read from the program.
+    pub room: usize,
+    /// The next bytes for the program.
+    pub unwritten: Bytes,
+    /// All bytes are written, and no more will come.
+    pub is_ended: bool,
+    /// What the program sends is discarded.
+    pub is_closed: bool,
+}
+
+/// What the other end still does.
+#[derive(Debug, PartialEq, Eq)]
+enum Phase {
+    Open,
+    OnlyReads,
+    Closed(Option<String>),
+}
+
+/// Invariant: the unwritten bytes and the peer's credit together never exceed the largest credit.
+#[derive(Debug)]
+pub(super) struct Connection {
+    name: String,
+    server: Instance,
+    /// This node has connected to the program, and has not read its end.
+    is_dialed: bool,
+    phase: Phase,
+    own_credit: usize,
+    peer_credit: usize,
+    /// The credit that the peer should have when all is written.
+    target: usize,
+    /// The unwritten bytes are these slices, and then the tail.
+    slices: VecDeque<Bytes>,
+    tail: BytesMut,
+    unwritten: usize,
+}
+
+impl Connection {
+    pub(super) fn new(name: String, server: Instance) -> Self {
+        Self {
+            name,
+            server,
+            is_dialed: false,
+            phase: Phase::Open,
+            own_credit: FIRST_CREDIT_BYTES,
+            peer_credit: FIRST_CREDIT_BYTES,
+            target: FIRST_CREDIT_BYTES,
+            slices: VecDeque::new(),
+            tail: BytesMut::new(),
+            unwritten: 0,
+        }
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub(super) fn server(&self) -> Instance {
+        self.server
+    }
+
+    pub(super) fn set_dialed(&mut self, is_connected: bool) {
+        self.is_dialed = is_connected;
+    }
+
+    /// Whether it shows that the server runs. Without credit, the node would not notice its end.
+    pub(super) fn proves_server(&self) -> bool {
+        self.is_dialed && !self.is_closed() && self.own_credit > 0
+    }
+
+    /// `is_waiting` says that the link has not taken all of the last read.
+    pub(super) fn status(&mut self, is_waiting: bool) -> TunnelStatus {
+        if self.slices.is_empty() {
+            self.finish_tail();
+        }
+        TunnelStatus {
+            room: match self.phase {
+                // The program may not read its last bytes before it has finished a write.
+                Phase::Closed(_) => MAX_CREDIT_BYTES,
+                _ if is_waiting => 0,
+                _ => self.own_credit,
+            },
+            unwritten: self.slices.front().cloned().unwrap_or_default(),
+            is_ended: self.phase != Phase::Open && self.unwritten == 0,
+            is_closed: self.is_closed(),
+        }
+    }
+
+    /// Returns the bytes to send, unless they are discarded.
+    pub(super) fn spend(&mut self, bytes: Bytes) -> Option<Bytes> {
+        if self.is_closed() {
+            return None;
+        }
+        let left = self.own_credit.checked_sub(bytes.len());
+        self.own_credit = left.expect("the driver reads only what there is room for");
+        Some(match bytes.len() < COPIED_BYTES {
+            true => Bytes::copy_from_slice(&bytes),
+            false => bytes,
+        })
+    }
+
+    pub(super) fn receive(&mut self, message: Message) -> Result<(), &'static str> {
+        match (message, &self.phase) {
+            (_, Phase::Closed(_)) => {}
+            (Message::Data(_, body), Phase::Open) if body.len() <= self.peer_credit => {
+                self.peer_credit -= body.len();
+                self.unwritten += body.len();
+                if body.len() < COPIED_BYTES {
+                    self.tail.extend_from_slice(&body);
+                } else {
+                    self.finish_tail();
+                    self.slices.push_back(body.0);
+                }
+            }
+            (Message::Credit(_, bytes), _) => {
+                self.own_credit = self.own_credit.saturating_add(bytes as usize);
+            }
+            (Message::End(_), _) => self.phase = Phase::OnlyReads,
+            (Message::Close(_, error), _) => _ = self.close(error.as_deref()),
+            _ => return Err("a node has broken the protocol of tunnels: this is a bug"),
+        }
+        Ok(())
+    }
+
+    /// Returns new credit for the peer, once that is worth a message.
+    pub(super) fn handle_written(&mut self, bytes: usize, share: usize) -> Option<u32> {
+        let first = self.slices.front_mut()?;
+        first.advance(bytes);
+        if first.is_empty() {
+            self.slices.pop_front();
+        }
+        self.unwritten -= bytes;
+        self.target = (self.target + bytes).min(share.clamp(FIRST_CREDIT_BYTES, MAX_CREDIT_BYTES));
+        let credit = self
+            .target
+            .saturating_sub(self.unwritten + self.peer_credit);
+        (self.phase == Phase::Open && credit >= self.target / 4).then(|| {
+            self.peer_credit += credit;
+            credit as u32
+        })
+    }
+
+    /// Returns `false` if it was closed already.
+    pub(super) fn close(&mut self, error: Option<&str>) -> bool {
+        let is_new = !self.is_closed();
+        if is_new {
+            self.phase = Phase::Closed(error.map(|it| it.chars().take(MAX_ERROR_CHARS).collect()));
+        }
+        is_new
+    }
+
+    pub(super) fn into_error(self) -> Option<String> {
+        match self.phase {
+            Phase::Closed(error) => error,
+            _ => None,
+        }
+    }
+
+    fn is_closed(&self) -> bool {
+        matches!(self.phase, Phase::Closed(_))
+    }
+
+    fn finish_tail(&mut self) {
+        if !self.tail.is_empty() {
+            self.slices.push_back(std::mem::take(&mut self.tail).into());
+        }
+    }
+}

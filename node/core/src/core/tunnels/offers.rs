@@ -1,0 +1,114 @@
+//! Which of the nodes that offer a tunnel serves it.
+//!
+//! Each announces a rank, and the live node with the lowest one serves. A new node begins at the
+//! back, and so does one that cannot reach its program. A node that has reached it moves to the
+//! front, so that its predecessor does not take over again when it returns.
+
+use std::collections::BTreeMap;
+
+use crate::mesh::{Instance, Mesh};
+use crate::pubsub::Router;
+
+/// The offers of this node, by group.
+///
+/// Invariant: the node announces exactly the rank of each offer.
+#[derive(Debug, Default)]
+pub(super) struct Offers(BTreeMap<String, Offer>);
+
+#[derive(Debug)]
+struct Offer {
+    tunnels: usize,
+    rank: i64,
+    /// The lowest rank that another node has had, and at most 0.
+    front: i64,
+}
+
+/// One node serves all names with the same part before the first slash.
+pub(super) fn group_of(name: &str) -> &str {
+    name.split_once('/').map_or(name, |(group, _)| group)
+}
+
+impl Offers {
+    pub(super) fn add(&mut self, router: &mut Router, name: &str) {
+        let group = group_of(name);
+        let offer = self.0.entry(group.into()).or_insert_with(|| {
+            let (tunnels, rank, front) = (0, back(router, group), 0);
+            router.announce(&text(group, rank));
+            Offer {
+                tunnels,
+                rank,
+                front,
+            }
+        });
+        offer.tunnels += 1;
+    }
+
+    pub(super) fn remove(&mut self, router: &mut Router, name: &str) {
+        let group = group_of(name);
+        if let Some(offer) = self.0.get_mut(group) {
+            offer.tunnels -= 1;
+            if offer.tunnels == 0 {
+                router.retract(&text(group, offer.rank));
+                self.0.remove(group);
+            }
+        }
+    }
+
+    pub(super) fn server_of(&self, router: &Router, mesh: &Mesh, name: &str) -> Option<Instance> {
+        let group = group_of(name);
+        let own = self.0.get(group).map(|it| (it.rank, mesh.me()));
+        let others = ranks(router, group).filter(|(_, node)| {
+            mesh.is_live(*node) && mesh.speaks_13(*node) && router.has_member(*node)
+        });
+        others.chain(own).min().map(|(_, node)| node)
+    }
+
+    /// Remembers the ranks of other nodes, whose announcements end with their sessions.
+    pub(super) fn observe(&mut self, router: &Router) {
+        for (group, offer) in &mut self.0 {
+            offer.observe(router, group);
+        }
+    }
+
+    pub(super) fn move_to_front(&mut self, router: &mut Router, group: &str) {
+        if let Some(offer) = self.0.get_mut(group) {
+            offer.observe(router, group);
+            offer.move_to(router, group, offer.front.saturating_sub(1));
+        }
+    }
+
+    pub(super) fn move_to_back(&mut self, router: &mut Router, group: &str) {
+        if let Some(offer) = self.0.get_mut(group) {
+            let rank = back(router, group);
+            offer.move_to(router, group, rank);
+        }
+    }
+}
+
+impl Offer {
+    fn observe(&mut self, router: &Router, group: &str) {
+        self.front = ranks(router, group).fold(self.front, |front, it| front.min(it.0));
+    }
+
+    fn move_to(&mut self, router: &mut Router, group: &str, rank: i64) {
+        if rank != self.rank {
+            router.announce(&text(group, rank));
+            router.retract(&text(group, std::mem::replace(&mut self.rank, rank)));
+        }
+    }
+}
+
+fn back(router: &Router, group: &str) -> i64 {
+    ranks(router, group).fold(0, |back, it| back.max(it.0.saturating_add(1)))
+}
+
+/// The ranks of the other nodes. Some may be dead.
+fn ranks(router: &Router, group: &str) -> impl Iterator<Item = (i64, Instance)> {
+    let all = router.announcements_of_peers(&format!("tunnel {group} "));
+    all.into_iter()
+        .filter_map(|(node, rank)| Some((rank.parse().ok()?, node)))
+}
+
+fn text(group: &str, rank: i64) -> String {
+    format!("tunnel {group} {rank}")
+}

@@ -1,0 +1,86 @@
+//! The messages of tunnels that wait for the link to one peer.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::window::Window;
+use crate::mesh::Time;
+use crate::wire::tunnels::Message;
+
+/// Invariant: connections take turns, and only credit overtakes the data of its connection.
+#[derive(Debug, Default)]
+pub(super) struct Outbox {
+    /// Of the sessions to and from the peer.
+    epochs: (u64, u64),
+    urgent: VecDeque<Message>,
+    /// The data of each connection that has some, and what must follow it.
+    queues: BTreeMap<u64, VecDeque<Message>>,
+    next_number: u64,
+    window: Window,
+    has_had_turn: bool,
+}
+
+impl Outbox {
+    /// Returns whether they have changed.
+    pub(super) fn change_epochs(&mut self, epochs: (u64, u64)) -> bool {
+        std::mem::replace(&mut self.epochs, epochs) != epochs
+    }
+
+    pub(super) fn has_data_of(&self, number: u64) -> bool {
+        self.queues.contains_key(&number)
+    }
+
+    /// Whether the peer has acked everything.
+    pub(super) fn is_empty(&self) -> bool {
+        self.urgent.is_empty() && self.queues.is_empty() && self.window.is_empty()
+    }
+
+    pub(super) fn push(&mut self, message: Message) {
+        let queue = match message {
+            Message::Data(number, _) => self.queues.entry(number).or_default(),
+            Message::End(number) | Message::Close(number, _) => {
+                self.queues.get_mut(&number).unwrap_or(&mut self.urgent)
+            }
+            Message::Open(..) | Message::Credit(..) => &mut self.urgent,
+        };
+        queue.push_back(message);
+    }
+
+    /// Tunnels go first in a write only if they had no part in the last one.
+    pub(super) fn begin_turn(&mut self) -> bool {
+        !std::mem::take(&mut self.has_had_turn)
+    }
+
+    pub(super) fn take(&mut self, now: Time) -> Option<Message> {
+        let message = self.urgent.pop_front().or_else(|| self.take_piece())?;
+        self.window
+            .add(message.body().map_or(0, |it| it.len()), now);
+        self.has_had_turn = true;
+        Some(message)
+    }
+
+    /// Returns whether the link has something to take now.
+    pub(super) fn handle_ack(&mut self, unacked: impl FnOnce() -> usize, now: Time) -> bool {
+        if !self.window.is_empty() {
+            self.window.handle_ack(unacked(), now);
+        }
+        !self.queues.is_empty() && self.window.piece_bytes().is_some()
+    }
+
+    fn take_piece(&mut self) -> Option<Message> {
+        let most = self.window.piece_bytes()?;
+        let mut turns = self.queues.range(self.next_number..).chain(&self.queues);
+        let number = *turns.next()?.0;
+        self.next_number = number.wrapping_add(1);
+        let queue = self.queues.get_mut(&number)?;
+        let message = match queue.front_mut()? {
+            Message::Data(_, body) if body.len() > most => {
+                Message::Data(number, body.0.split_to(most).into())
+            }
+            _ => queue.pop_front()?,
+        };
+        if queue.is_empty() {
+            self.queues.remove(&number);
+        }
+        Some(message)
+    }
+}

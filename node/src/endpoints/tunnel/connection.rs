@@ -1,0 +1,204 @@
+//! Copies the bytes of one connection between a program's socket and the core.
+
+use std::io::ErrorKind::WouldBlock;
+use std::net::Shutdown;
+use std::time::Duration;
+
+use bytes::BufMut;
+use socket2::TcpKeepalive;
+use tokio::io::Interest;
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use zmesh_core::core::TunnelStatus;
+use zmesh_core::output::TunnelId;
+
+use super::{NEEDS_KEY, admits, report};
+use crate::driver::{EndpointState, Hub};
+use crate::endpoints::REMOVAL_TIMEOUT;
+use crate::zmtp::host;
+use crate::zmtp::intake::{ARENA_BYTES, Intake, Read};
+use crate::zmtp::stream::{Peer, Stream};
+
+/// How often a connection checks its host and its settings.
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+
+/// A program's host may be silent for as long as a node may.
+const HOST_TIMEOUT: Duration = Duration::from_secs(20);
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(10))
+    .with_interval(Duration::from_secs(2))
+    .with_retries(5);
+
+/// How long a program may keep a closed connection after its host has all bytes. If the node
+/// closed its socket first, a reset could discard them.
+const LINGER: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Writing {
+    Open,
+    /// All bytes and the end are written.
+    Ended,
+    /// The program is gone. What it has sent before is still read.
+    Failed,
+}
+
+/// Invariant: it ends only after the program's last byte, unless the other end has closed.
+struct Connection<'a> {
+    hub: &'a Hub,
+    id: TunnelId,
+    stream: Stream,
+    is_reading: bool,
+    writing: Writing,
+    /// Whether bytes have passed since the last check.
+    is_active: bool,
+    removed_for: Duration,
+    lingered_for: Duration,
+}
+
+/// Serves a connection of the core until it ends, and removes it.
+pub(super) async fn carry(
+    hub: &Hub,
+    tunnel: &EndpointState,
+    id: TunnelId,
+    stream: Stream,
+    peer: Peer,
+) {
+    if let Some(tcp) = stream.as_tcp() {
+        // These fail only for a broken connection, which the first read finds.
+        let _ = tcp.set_nodelay(true);
+        let _ = stream.socket().set_tcp_keepalive(&KEEPALIVE);
+    }
+    let connection = Connection {
+        hub,
+        id,
+        stream,
+        is_reading: true,
+        writing: Writing::Open,
+        is_active: true,
+        removed_for: Duration::ZERO,
+        lingered_for: Duration::ZERO,
+    };
+    tunnel.connections.set(tunnel.connections.get() + 1);
+    connection.run(tunnel, peer).await;
+    tunnel.connections.set(tunnel.connections.get() - 1);
+    if let Some(error) = hub.tunnel(|it| it.remove(id)) {
+        report(hub, tunnel, &error);
+    }
+}
+
+impl Connection<'_> {
+    async fn run(mut self, tunnel: &EndpointState, peer: Peer) {
+        let (hub, id, mut turn_bytes) = (self.hub, self.id, 0);
+        let wake = hub.tunnels.register(id);
+        let mut checks = interval_at(Instant::now() + CHECK_EVERY, CHECK_EVERY);
+        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while self.is_reading || self.writing == Writing::Open {
+            let Some(status) = hub.tunnel(|it| it.status(id)) else {
+                break;
+            };
+            if status.is_ended && self.writing == Writing::Open {
+                // If the program is gone, the next read says so.
+                let _ = self.stream.socket().shutdown(Shutdown::Write);
+                self.writing = Writing::Ended;
+                continue;
+            }
+            let (reads, writes) = (
+                self.is_reading && status.room > 0,
+                !status.unwritten.is_empty(),
+            );
+            tokio::select! {
+                _ = self.stream.ready(Interest::READABLE), if reads => {
+                    turn_bytes += self.read(status.room);
+                }
+                _ = self.stream.ready(Interest::WRITABLE), if writes => {
+                    turn_bytes += self.write(&status.unwritten);
+                }
+                () = wake.notified() => {}
+                _ = checks.tick() => {
+                    self.check_settings(tunnel, peer, &status);
+                    if self.is_abandoned(&status) {
+                        break;
+                    }
+                }
+            }
+            if turn_bytes >= 2 * ARENA_BYTES {
+                turn_bytes = 0;
+                tokio::task::yield_now().await;
+            }
+        }
+        hub.tunnels.unregister(id);
+    }
+
+    fn read(&mut self, room: usize) -> usize {
+        let mut intake = Intake::default();
+        let read = intake.read(&mut self.hub.arena.borrow_mut(), |buffer| {
+            self.stream.try_read_buf(&mut buffer.limit(room))
+        });
+        match read {
+            Ok(Read::Data(bytes)) => {
+                let count = bytes.len();
+                if intake.is_drained() && count < room {
+                    self.stream.clear_readable();
+                }
+                self.hub
+                    .tunnel(|it| it.handle_read(self.id, bytes.freeze()));
+                self.hub.tunnels.count(count, 0);
+                self.is_active = true;
+                return count;
+            }
+            Ok(Read::Blocked | Read::More) => {}
+            Ok(Read::Closed) => {
+                self.is_reading = false;
+                self.hub.tunnel(|it| it.handle_end(self.id));
+            }
+            Err(_) => (self.is_reading, self.writing) = (false, Writing::Failed),
+        }
+        0
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> usize {
+        let written = (self.writing == Writing::Open).then(|| self.stream.try_write(bytes));
+        let count = match written {
+            Some(Ok(count)) => {
+                self.hub.tunnels.count(0, count);
+                count
+            }
+            Some(Err(error)) if error.kind() == WouldBlock => return 0,
+            // These are discarded: the other program may not read before it has finished a write.
+            _ => {
+                let _ = self.stream.socket().shutdown(Shutdown::Write);
+                self.writing = Writing::Failed;
+                bytes.len()
+            }
+        };
+        self.hub.tunnel(|it| it.handle_written(self.id, count));
+        self.is_active = true;
+        count
+    }
+
+    /// A removed tunnel waits for a pause, in which a close loses nothing.
+    fn check_settings(&mut self, tunnel: &EndpointState, peer: Peer, status: &TunnelStatus) {
+        let is_blocked = status.room == 0 || !status.unwritten.is_empty();
+        let is_busy = std::mem::take(&mut self.is_active) || is_blocked;
+        if !admits(self.hub, tunnel, peer) {
+            self.hub.tunnel(|it| it.close(self.id, Some(NEEDS_KEY)));
+        } else if tunnel.is_removed.get() {
+            self.removed_for += CHECK_EVERY;
+            if !is_busy || self.removed_for >= REMOVAL_TIMEOUT {
+                let error = is_busy.then_some("a drain or reload has cut a busy connection");
+                self.hub.tunnel(|it| it.close(self.id, error));
+            }
+        }
+    }
+
+    fn is_abandoned(&mut self, status: &TunnelStatus) -> bool {
+        let tcp = self.stream.as_tcp();
+        if status.is_closed
+            && status.is_ended
+            && tcp.and_then(host::acks).is_none_or(|it| it.is_all)
+        {
+            self.lingered_for += CHECK_EVERY;
+        }
+        let is_reset = !self.is_reading && !matches!(self.stream.socket().take_error(), Ok(None));
+        is_reset || self.lingered_for >= LINGER || tcp.and_then(host::silence) >= Some(HOST_TIMEOUT)
+    }
+}
