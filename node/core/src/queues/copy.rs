@@ -180,7 +180,7 @@ impl QueueCopy {
         let tasks = self.deduplication.tasks(key);
         let is_known = |id: &TaskId| self.store.contains(*id) || self.finished.contains(*id);
         let is_closed = self.deduplication.is_closed(key) && !tasks.contains(&task);
-        is_closed || tasks.iter().any(is_known)
+        self.deduplication.is_recent(key) && (is_closed || tasks.iter().any(is_known))
     }
 }
 
@@ -203,7 +203,12 @@ pub(super) fn pieces_of(store: &Store, now: Time) -> impl Iterator<Item = Piece>
 /// forget their oldest ones.
 pub(super) fn forget_old(context: &mut Context, mut copies: Vec<(&Bytes, Ids<'_>)>) {
     let now = context.now;
+    let ids: usize = copies.iter().map(|it| it.1.messages.len()).sum();
+    let holds = context.mesh.may_hide_clients() && ids <= deduplication::MOST_HELD;
     for (queue, copy) in &mut copies {
+        if holds {
+            copy.messages.hold(now);
+        }
         if let Some(age) = copy.finished.expire(now) {
             context.note_forgotten(queue, age);
         }

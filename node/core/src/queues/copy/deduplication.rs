@@ -2,9 +2,10 @@
 //! created count as one entry: a copy keeps one of them, and all are finished when any is done.
 //!
 //! A task belongs to an id only if it is listed here, not because its body has this id. After two
-//! minutes, a publisher may use the id for another message. Unlike those of values, these ids also
-//! expire during a network partition: a forgotten id causes a marked duplicate, but an old one that
-//! is taken for a new one would lose a task.
+//! minutes, a publisher may use the id for another message.
+//!
+//! Two attempts on two sides of a network partition meet only after it. So ids are held beyond
+//! their time meanwhile. They then match no new message, only an id of about the same age.
 
 use std::collections::HashMap;
 
@@ -22,12 +23,26 @@ use crate::wire::queues::{MessageId, TaskId};
 /// other side of a network partition.
 const MAX_TASKS: usize = 64;
 
+/// Held ids are one message if their ages differ by less than this. Ages are too low by their time
+/// in transit, and the margin keeps that from joining an id with its next use.
+const SAME_AGE: Time = Time::from_secs(60);
+
+/// A node holds ids only while it has at most this many, because a lost host looks like a cut.
+pub(super) const MOST_HELD: usize = 100_000;
+
+/// Ids can be older than this node, so their times begin this long before its start.
+const PAST: Time = Time::from_millis(u32::MAX as u64);
+
 /// The ids of a queue's recent messages, each with its tasks.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Deduplication {
     ids: HashMap<u128, Tasks, FixedState>,
     keys: HashMap<TaskId, u128, FixedState>,
-    by_expiry: KeyOrder<u128>,
+    /// It can also list earlier uses of an id.
+    by_age: KeyOrder<u128>,
+    /// The ids that were created up to this time have expired.
+    expired: Time,
+    held_until: Time,
 }
 
 #[derive(Debug, Default)]
@@ -35,7 +50,7 @@ struct Tasks {
     tasks: SmallVec<[TaskId; 1]>,
     /// See [`MessageId::is_closed`].
     is_closed: bool,
-    expires_at: Time,
+    created: Time,
 }
 
 /// The deduplication key in the body of a group's message, if it has one.
@@ -47,9 +62,8 @@ pub(in crate::queues) fn key_in(body: &[u8]) -> Option<u128> {
     }
 }
 
-fn age_ms(expires_at: Time, now: Time) -> u32 {
-    let left = expires_at.saturating_sub(now);
-    REMEMBERED.saturating_sub(left).as_millis() as u32
+fn age_ms(created: Time, now: Time) -> u32 {
+    (now + PAST).saturating_sub(created).min(PAST).as_millis() as u32
 }
 
 impl MessageId {
@@ -66,7 +80,7 @@ impl MessageId {
 
 impl Deduplication {
     pub(super) fn len(&self) -> usize {
-        self.ids.len()
+        self.by_age.len()
     }
 
     pub(in crate::queues) fn is_empty(&self) -> bool {
@@ -83,21 +97,40 @@ impl Deduplication {
         self.ids.get(&key).map_or(&[], |it| &it.tasks)
     }
 
+    /// Whether a new message with this id is a resend, as of the last [`Self::expire`].
+    pub(in crate::queues) fn is_recent(&self, key: u128) -> bool {
+        self.ids
+            .get(&key)
+            .is_some_and(|it| it.created > self.expired)
+    }
+
     pub(super) fn is_closed(&self, key: u128) -> bool {
         self.ids.get(&key).is_some_and(|it| it.is_closed)
     }
 
     /// Adds an id, or more tasks of a known one. Moving does not make an id younger.
     pub(in crate::queues) fn merge(&mut self, other: &MessageId, now: Time) {
-        let left = REMEMBERED.saturating_sub(Time::from_millis(other.age_ms.into()));
-        if left.is_zero() {
-            // The id may stand for another message by now.
+        let created = now + PAST - Time::from_millis(other.age_ms.into());
+        let is_old = |created: Time| created + REMEMBERED <= now + PAST;
+        // Ages end at these limits, in older nodes and in this one.
+        let is_unknown = [REMEMBERED, PAST].contains(&(now + PAST - created));
+        if is_old(created) && now >= self.held_until || is_unknown {
             return;
         }
+        if let Some(known) = self.ids.get(&other.key).map(|it| it.created)
+            && is_old(known.min(created))
+            && known.abs_diff(created) >= SAME_AGE
+        {
+            // These are two messages, and the id stands for the later one.
+            if created < known {
+                return;
+            }
+            self.remove(other.key);
+        }
         let id = self.ids.entry(other.key).or_insert_with(|| {
-            self.by_expiry.push(now + left, other.key);
+            self.by_age.push(created, other.key);
             Tasks {
-                expires_at: now + left,
+                created,
                 ..Tasks::default()
             }
         });
@@ -114,7 +147,7 @@ impl Deduplication {
     pub(in crate::queues) fn get(&self, key: u128, now: Time) -> Option<MessageId> {
         self.ids.get(&key).map(|it| MessageId {
             key,
-            age_ms: age_ms(it.expires_at, now),
+            age_ms: age_ms(it.created, now),
             is_closed: it.is_closed,
             tasks: it.tasks.to_vec(),
         })
@@ -122,7 +155,7 @@ impl Deduplication {
 
     /// All ids.
     pub(super) fn export(&self, now: Time) -> impl Iterator<Item = MessageId> {
-        let keys = self.by_expiry.iter();
+        let keys = self.by_age.iter();
         keys.filter_map(move |key| self.get(key, now))
     }
 
@@ -135,14 +168,22 @@ impl Deduplication {
     ) -> Option<MessageId> {
         let key = self.key_of(task)?;
         Some(MessageId {
-            age_ms: age_ms(self.ids.get(&key)?.expires_at, now),
+            age_ms: age_ms(self.ids.get(&key)?.created, now),
             ..MessageId::new(key, new)
         })
     }
 
-    /// Forgets the ids whose time is over.
+    /// The network may be split, so ids stay until the copies have had the time to merge.
+    pub(super) fn hold(&mut self, now: Time) {
+        self.held_until = now + REMEMBERED;
+    }
+
+    /// Forgets the ids whose time is over, unless they are held.
     pub(in crate::queues) fn expire(&mut self, now: Time) {
-        self.forget(usize::MAX, now);
+        self.expired = now + PAST - REMEMBERED;
+        if now >= self.held_until {
+            self.forget(usize::MAX, self.expired);
+        }
     }
 
     /// Forgets this many ids.
@@ -151,13 +192,22 @@ impl Deduplication {
     }
 
     fn forget(&mut self, count: usize, until: Time) {
-        for (_, key) in std::iter::from_fn(|| self.by_expiry.pop(until)).take(count) {
-            for task in self.ids.remove(&key).unwrap_or_default().tasks {
-                self.keys.remove(&task);
+        for _ in 0..count {
+            let Some((created, key)) = self.by_age.pop(until) else {
+                break;
+            };
+            if self.ids.get(&key).is_some_and(|it| it.created == created) {
+                self.remove(key);
             }
         }
         self.ids.shrink();
         self.keys.shrink();
+    }
+
+    fn remove(&mut self, key: u128) {
+        for task in self.ids.remove(&key).unwrap_or_default().tasks {
+            self.keys.remove(&task);
+        }
     }
 }
 

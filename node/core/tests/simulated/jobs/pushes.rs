@@ -44,6 +44,39 @@ fn a_resent_id_adds_no_task_at_any_node_or_owner_even_after_the_first_is_done() 
 }
 
 #[test]
+fn a_resend_is_one_task_after_a_long_partition_but_an_id_that_is_used_again_is_two() {
+    let mut jobs = Jobs::new();
+    let (alone, others, all) = (jobs.third, [jobs.owner, jobs.replica], [1, 2, 3]);
+    let push = |jobs: &mut Jobs, node, id| {
+        let pusher = jobs.dealer(node);
+        jobs.send(pusher, &["$zmesh.push", id, QUEUE, id]);
+        jobs.pass(3);
+        assert_eq!(jobs.read(pusher), [["$zmesh.pushed", id]]);
+    };
+    for id in ["resent", "here", "there"] {
+        push(&mut jobs, alone, id);
+    }
+    jobs.mesh.view_of(alone, &[alone], &[alone]);
+    for node in others {
+        jobs.mesh.separated.extend([(node, alone), (alone, node)]);
+        jobs.mesh.view_of(node, &others, &others);
+    }
+    push(&mut jobs, alone, "resent");
+    jobs.pass(120);
+    push(&mut jobs, alone, "here");
+    push(&mut jobs, others[0], "there");
+    jobs.pass(200);
+    jobs.mesh.separated.clear();
+    all.iter().for_each(|it| jobs.mesh.view_of(*it, &all, &all));
+    jobs.mesh.accept_links();
+    jobs.pass(10);
+    let worker = jobs.worker(alone, "9");
+    let mut bodies = jobs.bodies(worker);
+    bodies.sort();
+    assert_eq!(bodies, ["here", "here", "resent", "there", "there"]);
+}
+
+#[test]
 fn a_full_queue_answers_with_a_timeout_and_takes_the_task_once() {
     let mut limits = wide_limits();
     limits.queues.queue_tasks = 1;

@@ -129,7 +129,7 @@ impl Commits {
                 if copy.has_message(key, id) || !keys.insert(key) {
                     continue;
                 }
-                is_again |= !copy.deduplication.tasks(key).is_empty();
+                is_again |= copy.deduplication.is_recent(key);
                 piece.message_ids.push(MessageId::new(key, id));
             }
             let delay = acked.map(|it| it.delay_ms).filter(|ms| *ms > 0);
