@@ -55,7 +55,7 @@ enum Verb {
 
 #[derive(Debug, Args)]
 struct Sim {
-    /// Run this seed, and print its plan, excuses, open faults and violations
+    /// Run this seed, and print its plan, excuses and violations
     #[arg(long)]
     seed: Option<u64>,
     /// Trace this message of the run. Violations contain these numbers

@@ -4,8 +4,6 @@
 mod absences;
 #[path = "simulation/disks.rs"]
 mod disks;
-#[path = "simulation/open_faults.rs"]
-mod open_faults;
 #[path = "simulation/scripts.rs"]
 mod scripts;
 #[path = "simulation/seeds.rs"]

@@ -240,6 +240,7 @@ impl Trial<'_> {
             more: false,
             batch: Batch::received(ME, Vec::new(), Bytes::new()),
             heard: Vec::new(),
+            pruned: Default::default(),
         };
         let stale = PartitionSet::default();
         self.services.handle_page(ME, &page, &stale, self.now);

@@ -38,7 +38,7 @@ pub struct Found {
     pub seeds: u64,
     /// The sum of their statistics.
     pub counts: Counts,
-    /// How often each excuse and each open fault applied.
+    /// How often each excuse applied.
     pub tally: Tally,
     /// The longest recovery of a mesh.
     pub slowest: Duration,

@@ -38,7 +38,7 @@ pub struct Outcome {
     pub trace: u64,
     /// Statistics of the run.
     pub counts: Counts,
-    /// How often each excuse and each open fault applied.
+    /// How often each excuse applied.
     pub tally: Tally,
     /// Time that the mesh needed to recover from the faults.
     pub converged_after: Time,

@@ -13,7 +13,6 @@ mod jobs;
 mod kinds;
 mod losses;
 mod members;
-mod open_faults;
 mod order;
 mod planted;
 mod requests;
@@ -39,7 +38,6 @@ use groups::Groups;
 pub use health::{Exit, Health, Reach, Sight};
 pub use kinds::{Counts, Kind, Planted};
 use members::{Claim, Heard};
-pub use open_faults::OpenFault;
 use requests::Requests;
 pub use stamp::Stamp;
 pub use state::Snapshot;
@@ -72,7 +70,7 @@ pub struct Watch {
     pub violations: Vec<(Kind, String)>,
     /// Statistics of the run.
     pub counts: Counts,
-    /// How often each excuse and each open fault applied.
+    /// How often each excuse applied.
     pub tally: Tally,
     /// The planted bug.
     pub planted: Option<Planted>,

@@ -5,7 +5,7 @@ use chaos_tests::sim::search::{Found, check};
 use chaos_tests::sim::swarm::run;
 use chaos_tests::sim::tables::Tables;
 use chaos_tests::sim::trial::{Defect, Operation};
-use chaos_tests::sim::watch::{Excuse, OpenFault};
+use chaos_tests::sim::watch::Excuse;
 use clap::ValueEnum;
 
 use super::first_seed;
@@ -74,15 +74,12 @@ fn fixed_seeds_have_every_kind_of_fault_no_violation_and_few_excuses() {
 }
 
 #[test]
-fn the_manual_names_each_excuse_and_each_open_fault() {
+fn the_manual_names_each_excuse() {
     let page = include_str!("../../../docs/reliability.md");
     let excuses = Excuse::value_variants()
         .iter()
         .map(|it| format!("`{it:?}`"));
-    let faults = OpenFault::value_variants()
-        .iter()
-        .map(|it| format!("`{it:?}`"));
-    for entry in excuses.chain(faults) {
+    for entry in excuses {
         assert!(page.contains(&entry), "docs/reliability.md lacks {entry}");
     }
 }

@@ -1,4 +1,4 @@
-//! Resends and wrong clocks bring no value back after a network partition.
+//! Resends and wrong clocks bring no value back after a network partition, and lost ones end.
 
 use std::time::Duration;
 
@@ -9,17 +9,17 @@ use super::scripts::{FIRST, Mesh, NAMES};
 
 const PUBLISH: &str = "$zmesh.publish";
 
-/// Writes some values in a whole mesh, and one while the first node is cut off.
-fn check(skews: [u64; 4], before: &[&str], isolated: &str) {
+/// Writes some values in a whole mesh, and some while the first node is cut off.
+fn check(skews: [u64; 4], before: &[&str], isolated: &[&str]) {
     let mut mesh = Mesh::start_with(4, |plan| {
         plan.site.skews = skews.map(Duration::from_secs).into();
         plan.values.keep = 1;
     });
     before.iter().for_each(|it| mesh.send_to_all(PUBLISH, it));
-    (mesh.0).take_away(HostId(0), Absence::Cut, Duration::from_secs(40));
+    (mesh.0).take_away(HostId(0), Absence::Cut, Duration::from_secs(43));
     mesh.0.enter_script();
     mesh.run(35.0);
-    mesh.send_to_all(PUBLISH, isolated);
+    isolated.iter().for_each(|it| mesh.send_to_all(PUBLISH, it));
     mesh.run(30.0);
     let client = mesh.command(FIRST, &[b"$zmesh.get", b"v."]);
     let values = mesh.0.receive(client);
@@ -28,10 +28,28 @@ fn check(skews: [u64; 4], before: &[&str], isolated: &str) {
 
 #[test]
 fn a_resend_at_an_isolated_node_replaces_no_later_value() {
-    check([0; 4], &["old", "new"], "old");
+    check([0; 4], &["old", "new"], &["old"]);
 }
 
 #[test]
 fn fast_clocks_undo_no_value_of_an_isolated_node() {
-    check([0, 3600, 3600, 3600], &["old"], "new");
+    check([0, 3600, 3600, 3600], &["old"], &["new"]);
+}
+
+#[test]
+fn a_value_returns_that_a_resend_has_overwritten_at_an_isolated_node() {
+    check([0; 4], &["old"], &["new", "old"]);
+}
+
+#[test]
+fn a_subscriber_gets_a_deletion_for_each_lost_value() {
+    let mut mesh = Mesh::start(4, 0);
+    let subscriber = mesh.0.connect_subscriber(FIRST, &["v."]);
+    mesh.send_to_all(PUBLISH, "value");
+    assert_eq!(mesh.0.receive(subscriber).len(), NAMES);
+    mesh.kill_all_but_first();
+    let lost = NAMES - mesh.node(FIRST).core.kept().stats().topics;
+    let deletions = mesh.0.receive(subscriber);
+    assert!(lost > 0 && deletions.iter().all(|it| it[1].is_empty()));
+    assert_eq!(deletions.len(), lost);
 }

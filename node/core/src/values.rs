@@ -247,6 +247,7 @@ impl Kept {
         if self.context.set_mesh(mesh) {
             self.handle_members(&before);
         }
+        self.copies.check_split(&self.context);
         if self.context.is_unreachable() {
             self.copies.yield_unassigned(&self.context);
         }

@@ -371,16 +371,31 @@ impl World {
         }
     }
 
+    /// Gets fail and subscribers wait until the values of lost hosts count as lost.
+    fn await_losses(&mut self) {
+        self.run_until(LOST_FOR_GOOD, |world| {
+            world.processes.values().all(|it| {
+                let router = it.data.as_ref().map(|it| it.core.router());
+                !it.awaits_lost_hosts() && router.is_none_or(|it| !it.awaits_values())
+            })
+        });
+        if let [last] = self.ready()[..]
+            && self.processes[&last].awaits_lost_hosts()
+        {
+            self.watch.note_offline();
+        }
+        self.run(FINAL_READING);
+    }
+
     /// Lets new readers fetch the values, and compares all readers.
     pub fn check_state(&mut self) {
+        if self.plan.writes.writers > 0 || self.watch.do_values_differ() {
+            self.await_losses();
+            self.watch.compare_values(true);
+        }
         if self.plan.writes.writers == 0 {
             return;
         }
-        // Gets fail and subscribers wait until the values of lost hosts count as lost.
-        self.run_until(LOST_FOR_GOOD, |world| {
-            let mut processes = world.processes.values();
-            processes.all(|it| !it.awaits_lost_hosts())
-        });
         let ready = self.ready();
         for _ in 0..FINAL_READERS {
             if let Some(at) = self.dice.pick(&ready) {

@@ -169,6 +169,10 @@ impl Program for Reader {
                 continue;
             }
             let topic = VALUES.iter().position(|it| it.as_bytes() == parts[0]);
+            if let Some(topic) = topic.filter(|_| parts[1..] == [""]) {
+                node.outside.watch.value_deleted(client, topic);
+                continue;
+            }
             let body = parts
                 .get(1)
                 .and_then(|body| <[u8; 8]>::try_from(&body[..]).ok());

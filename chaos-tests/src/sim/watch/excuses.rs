@@ -1,7 +1,7 @@
 //! The exceptions of the checks, each with the reason why no design could avoid it.
 //!
 //! The reasons rest on three premises: nodes keep serving without a quorum, data has two copies,
-//! and memory is limited. What a design could avoid under them is an [`super::OpenFault`].
+//! and memory is limited. What a design could avoid under them is a violation.
 
 use clap::ValueEnum;
 
@@ -129,14 +129,10 @@ pub enum Excuse {
     ///
     /// One side cannot know the writes of the other.
     GetWhileApart,
-    /// A subscriber gets a value again, after one that lost a merge or all its copies.
+    /// A subscriber gets a value again or a deletion, because nodes were apart or copies are lost.
     ///
     /// It has seen the other value, and must end with the current one.
     ValueRestored,
-    /// A resent value or deletion counts as a new one, because its nodes were apart.
-    ///
-    /// The second owner cannot know the id.
-    ValueOnBothSides,
     /// A delay, a timeout or the memory of an id ends early, because a clock of its nodes jumped.
     ///
     /// A process cannot tell a jump of its monotonic clock from time that has passed.

@@ -92,13 +92,13 @@ impl Watch {
             .unless(is_concurrent, Excuse::ConcurrentValue)
             .unless(obstacles.has(Obstacle::Split), Excuse::GetWhileApart);
         match (verdict, found) {
-            (Violation, Some(found)) => self.why_undone(found, missing),
+            (Violation, Some(found)) => self.why_undone((reader, sent), found, missing),
             _ => verdict,
         }
     }
 
     /// Why a write has replaced one that was sent after its ack.
-    fn why_undone(&self, earlier: &Write, later: &Write) -> Verdict {
+    fn why_undone(&self, get: Get, earlier: &Write, later: &Write) -> Verdict {
         let nodes = self.nodes_of_writes(&[earlier, later], None);
         let until_ack = |it: &Write| {
             self.contacts
@@ -116,14 +116,28 @@ impl Watch {
         // However long an attempt has waited inside the mesh, it counts from when it has entered.
         let resends = self.unrecognized(earlier).filter(|(it, cause)| {
             let stamped = match cause {
-                Excuse::ValueOnBothSides => it.sent + FRESH,
+                Excuse::ValueRestored => it.sent + FRESH,
                 _ => it.acked.unwrap_or(self.now),
             };
             it.acked != earlier.acked && may_win(stamped)
         });
-        let by_resend = resends.map(|(_, cause)| Verdict::from(cause));
+        let by_resend = resends.map(|(it, cause)| match cause {
+            Excuse::ValueRestored => self.why_not_merged(get, it, [earlier, later]),
+            _ => cause.into(),
+        });
         let by_clock = Violation.unless(is_by_clock, Excuse::ClocksWhileApart);
         by_resend.fold(by_clock, Verdict::min)
+    }
+
+    /// Why no merge has undone a resend that its owner could not recognize.
+    fn why_not_merged(&self, (reader, sent): Get, resend: &Attempt, both: [&Write; 2]) -> Verdict {
+        let nodes = self.nodes_of_writes(&both, Some(reader));
+        let are_apart = self.contacts.between(&nodes, sent, self.now).were_apart();
+        // No disk has the overwritten value.
+        let is_lost = resend.is_at_stranger || self.health.was_exposed(&nodes, resend.sent);
+        Violation
+            .unless(are_apart, Excuse::GetWhileApart)
+            .unless(is_lost, Excuse::IdLost)
     }
 
     /// Whether these nodes have met all others after the last start or jump of a clock, and before
@@ -158,7 +172,7 @@ impl Watch {
                 Some((it, Excuse::ClockJumped))
             } else {
                 let were_apart = self.contacts.between(&nodes, from, until).were_apart();
-                were_apart.then_some((it, Excuse::ValueOnBothSides))
+                were_apart.then_some((it, Excuse::ValueRestored))
             }
         })
     }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Verdict::Violation;
 use super::tasks::ClientAt;
 use super::writes::{Write, WriteId};
-use super::{Excuse, Kind, OpenFault, Planted, Verdict, Watch};
+use super::{Excuse, Kind, Planted, Verdict, Watch};
 use crate::sim::Time;
 use crate::sim::patterns::state::{STATES, topic_name};
 use crate::sim::process::ProcessId;
@@ -20,6 +20,8 @@ pub(super) struct State {
     pub(super) subscribers: BTreeMap<ClientAt, Subscriber>,
     /// Processes whose own rules keep these topics.
     keepers: BTreeSet<ProcessId>,
+    /// The last node cannot tell the loss of the other hosts from a cut, so it deletes nothing.
+    pub(super) is_offline: bool,
     /// The results of the gets after the recovery.
     pub(super) results: Vec<(ClientAt, Snapshot)>,
     /// The writes that gets have lacked, so that each counts once.
@@ -46,11 +48,23 @@ impl Watch {
 
     /// Notes that a publisher sends a write, for the first time or again.
     pub fn sends_write(&mut self, by: ClientAt, id: WriteId) {
-        // A node without a reachable seed forms its own mesh, in which no member may have the rule.
-        let mut keepers = self.state.keepers.iter();
-        let is_kept = keepers.any(|it| self.has_met(by.0, *it));
+        let is_kept = self.may_know_rule(by.0);
         self.trace(|| format!("{by:?} sends {}", self.writes.describe(Some(id))));
         self.writes.sent(id, by, is_kept, self.now);
+        let has_met = self.has_met(by.0, self.writes.all[id as usize].attempts[0].by.0);
+        if let Some(attempt) = self.writes.all[id as usize].attempts.last_mut() {
+            attempt.is_at_stranger = !has_met;
+        }
+    }
+
+    /// A node without a reachable seed forms its own mesh, in which no member may have the rule.
+    pub(super) fn may_know_rule(&self, node: ProcessId) -> bool {
+        self.state.keepers.iter().any(|it| self.has_met(node, *it))
+    }
+
+    /// Notes that the run ends with one node, which is cut off from the others.
+    pub fn note_offline(&mut self) {
+        self.state.is_offline = true;
     }
 
     /// Whether a value was written to this topic.
@@ -133,6 +147,19 @@ impl Watch {
         [from, to]: [Option<WriteId>; 2],
         at: Time,
     ) -> Verdict {
+        let is_lost = |id: WriteId| self.writes.all[id as usize].loss.is_some();
+        let was_withdrawn = match (from, to) {
+            (Some(id), None) | (None, Some(id)) => is_lost(id),
+            // The subscriber's queue has dropped the lost value.
+            (None, None) => self
+                .writes
+                .of_topic(topic)
+                .any(|(id, it)| it.sent <= at && is_lost(id)),
+            _ => false,
+        };
+        if was_withdrawn {
+            return Excuse::ValueRestored.into();
+        }
         if from == to {
             return Violation;
         }
@@ -174,9 +201,17 @@ impl Watch {
         let gets = results.iter().map(|(at, values)| (*at, *values, true));
         for (reader, values, is_new) in subscribers.chain(gets).collect::<Vec<_>>() {
             for topic in (0..STATES).filter(|it| values[*it] != current[*it]) {
-                let is_lost = |it: &Write| it.loss.is_some() || it.was_ordinary;
-                let is_orphan = !is_new && self.sources(topic, values[topic]).any(is_lost);
-                let verdict = Violation.unless(is_orphan, OpenFault::SubscriberKeepsLostValue);
+                let was_ordinary =
+                    !is_new && self.sources(topic, values[topic]).any(|it| it.was_ordinary);
+                let is_lost = self
+                    .sources(topic, values[topic])
+                    .any(|it| it.loss.is_some());
+                let verdict = Violation
+                    .unless(was_ordinary, Excuse::AckedValueWithoutRule)
+                    .unless(
+                        !is_new && is_lost && self.state.is_offline,
+                        Excuse::GetWhileApart,
+                    );
                 self.judge(Kind::StaleValue, verdict, |watch| {
                     let [own, current] =
                         [&values, current].map(|it| watch.writes.describe(it[topic]));

@@ -1,11 +1,11 @@
 //! Checks of topics with kept messages. Each subscriber gets the messages of a publisher in order
 //! and once, whenever it connects, and in the end all have the same last ones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Verdict::Violation;
 use super::tasks::ClientAt;
-use super::{Excuse, Kind, OpenFault, Planted, Verdict, Watch};
+use super::{Excuse, Kind, Planted, Verdict, Watch};
 use crate::sim::Time;
 use crate::sim::patterns::values::VALUES;
 use crate::sim::process::ProcessId;
@@ -19,6 +19,8 @@ pub(super) struct Values {
     readers: BTreeMap<ClientAt, Topics>,
     /// When each message was sent, and to which node.
     sent: BTreeMap<(usize, Value), (Time, ProcessId)>,
+    /// Those whose node could not know the rule.
+    ordinary: BTreeSet<(usize, Value)>,
     /// Topics that were published on since the mesh has recovered.
     written: [bool; VALUES.len()],
     /// Messages that the subscribers of each process have received.
@@ -59,6 +61,9 @@ impl Watch {
     pub fn value_written(&mut self, origin: ProcessId, topic: usize, value: Value) {
         self.values.sent.insert((topic, value), (self.now, origin));
         self.values.written[topic] |= self.calm;
+        if !self.may_know_rule(origin) {
+            self.values.ordinary.insert((topic, value));
+        }
     }
 
     /// Checks a message that a subscriber receives.
@@ -76,15 +81,41 @@ impl Watch {
             received.last = Some(value);
         }
         if last >= Some(number) || is_repeated {
-            let verdict = before.filter(|it| *it != value).map_or(Violation, |loser| {
-                self.why_old(reader.0, topic, [loser, value], last == Some(number))
-            });
+            let verdict = match before {
+                Some(loser) if loser == value => Violation,
+                Some(loser) => self.why_old(reader.0, topic, [loser, value], last == Some(number)),
+                None => Violation.unless(self.may_be_lost(topic, value), Excuse::ValueRestored),
+            };
             let text = format!(
                 "{reader:?} got {value:?} on {:?} after number {last:?} of that publisher",
                 VALUES[topic]
             );
             self.judge(Kind::OldValue, verdict, |_| text);
         }
+    }
+
+    /// Checks a deletion. Nobody publishes one, so the value must be lost.
+    pub fn value_deleted(&mut self, reader: ClientAt, topic: usize) {
+        self.values.note_delivered(reader.0);
+        let topics = self.values.readers.get_mut(&reader);
+        let last = topics.and_then(|it| it[topic].last.take());
+        let sent = self.values.sent.keys().filter(|it| it.0 == topic);
+        let mut candidates = sent.filter(|it| last.is_none_or(|last| last == it.1));
+        let is_lost = candidates.any(|it| self.may_be_lost(topic, it.1));
+        let verdict = Violation.unless(is_lost, Excuse::ValueRestored);
+        self.judge(Kind::OldValue, verdict, |_| {
+            format!(
+                "{reader:?} got a deletion of {last:?} on {:?}",
+                VALUES[topic]
+            )
+        });
+    }
+
+    fn may_be_lost(&self, topic: usize, value: Value) -> bool {
+        let (sent, origin) = self.values.sent[&(topic, value)];
+        let clients = Vec::from_iter(self.health.ready().chain([origin]));
+        self.health
+            .was_exposed(&self.with_owners(&clients, VALUES[topic], sent), sent)
     }
 
     /// Two owners may have published concurrently, so that a losing value came in between. The
@@ -120,19 +151,39 @@ impl Watch {
             .unwrap_or_default()
     }
 
-    /// Checks that all subscribers have the same last messages.
+    /// Checks that all subscribers have the same last messages, unless these may be lost.
     pub fn check_values(&mut self) {
+        self.compare_values(false);
+    }
+
+    /// Whether subscribers differ in their last messages.
+    pub fn do_values_differ(&self) -> bool {
+        let mut lasts = self
+            .values
+            .readers
+            .values()
+            .map(|it| it.each_ref().map(|it| it.last));
+        lasts
+            .next()
+            .is_some_and(|first| lasts.any(|it| it != first))
+    }
+
+    /// Compares the last messages. `has_waited` says that the nodes have given up on lost ones.
+    pub fn compare_values(&mut self, has_waited: bool) {
         for (topic, name) in VALUES.iter().enumerate() {
             let readers = self.values.readers.iter();
             let lasts = Vec::from_iter(readers.map(|(at, topics)| (*at, topics[topic].last)));
+            let is_silent = !self.values.written[topic];
             for pair in lasts.windows(2).filter(|it| it[0].1 != it[1].1) {
-                let is_lost = pair.iter().filter_map(|it| it.1).any(|value| {
-                    let (sent, origin) = self.values.sent[&(topic, value)];
-                    self.health
-                        .was_exposed(&self.with_owners(&[origin], name, sent), sent)
-                });
-                let is_orphan = is_lost && !self.values.written[topic];
-                let verdict = Violation.unless(is_orphan, OpenFault::SubscriberKeepsLostValue);
+                let values = || pair.iter().filter_map(|it| it.1).filter(|_| is_silent);
+                let is_lost = values().any(|it| self.may_be_lost(topic, it));
+                if is_lost && !has_waited {
+                    continue;
+                }
+                let was_ordinary = values().any(|it| self.values.ordinary.contains(&(topic, it)));
+                let verdict = Violation
+                    .unless(was_ordinary, Excuse::AckedValueWithoutRule)
+                    .unless(is_lost && self.state.is_offline, Excuse::GetWhileApart);
                 self.judge(Kind::OtherValue, verdict, |_| {
                     format!("on {name:?}, these differ: {pair:?}")
                 });

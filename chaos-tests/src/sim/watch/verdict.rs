@@ -1,19 +1,17 @@
 //! The verdict on an outcome that a check rejects, and how often each was given.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Debug, Display};
+use std::fmt::{self, Display};
 
 use clap::ValueEnum;
 
-use super::{Excuse, Kind, OpenFault, Watch};
+use super::{Excuse, Kind, Watch};
 
 /// What a rejected outcome counts as, from the mildest to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verdict {
     /// No design could avoid it.
     Excused(Excuse),
-    /// It is a known fault.
-    Open(OpenFault),
     /// It fails the run.
     Violation,
 }
@@ -34,13 +32,7 @@ impl From<Excuse> for Verdict {
     }
 }
 
-impl From<OpenFault> for Verdict {
-    fn from(fault: OpenFault) -> Self {
-        Self::Open(fault)
-    }
-}
-
-/// How often each excuse and each open fault applied, in one run or many.
+/// How often each excuse applied, in one run or many.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
     seed: u64,
@@ -61,7 +53,7 @@ impl Tally {
         Self { seed, rows }
     }
 
-    /// How often an excuse or an open fault applied.
+    /// How often an excuse applied.
     pub fn times(&self, verdict: impl Into<Verdict>) -> u64 {
         self.rows.get(&verdict.into()).map_or(0, |row| row.times)
     }
@@ -86,27 +78,19 @@ impl Tally {
         };
         self.rows.entry(verdict.into()).or_insert(empty).times += 1;
     }
+}
 
-    fn table<T>(&self, title: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result
-    where
-        T: ValueEnum + Copy + Debug + Into<Verdict>,
-    {
-        writeln!(f, "\n| {title:26} |     times |  runs | first seed |")?;
+impl Display for Tally {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "\n| {:26} |     times |  runs | first seed |", "excuse")?;
         writeln!(f, "|{:-<28}|----------:|------:|-----------:|", "")?;
-        for entry in T::value_variants() {
+        for entry in Excuse::value_variants() {
             let (name, row) = (format!("{entry:?}"), self.rows.get(&(*entry).into()));
             let (times, runs) = row.map_or((0, 0), |it| (it.times, it.runs));
             let seed = row.map_or(String::new(), |it| it.first_seed.to_string());
             writeln!(f, "| {name:26} | {times:9} | {runs:5} | {seed:>10} |")?;
         }
         Ok(())
-    }
-}
-
-impl Display for Tally {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.table::<Excuse>("excuse", f)?;
-        self.table::<OpenFault>("open fault", f)
     }
 }
 

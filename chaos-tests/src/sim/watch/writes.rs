@@ -32,6 +32,8 @@ pub(super) struct Write {
 pub(super) struct Attempt {
     pub(super) by: ClientAt,
     pub(super) sent: Time,
+    /// Its node had never met that of the first attempt, so it could not know that they were apart.
+    pub(super) is_at_stranger: bool,
     is_answered: bool,
     pub(super) acked: Option<Time>,
 }
@@ -97,6 +99,7 @@ impl Writes {
         write.attempts.push(Attempt {
             by,
             sent: now,
+            is_at_stranger: false,
             is_answered: false,
             acked: None,
         });

@@ -12,7 +12,7 @@ use super::pieces::{Splitter, Whole};
 use super::replication::{Change, Replica};
 use super::stamping::Arrival;
 use super::store::{FirstAttempt, Values};
-use crate::mesh::{Instance, Time};
+use crate::mesh::{Coverage, Instance, Time};
 use crate::output::Inner;
 use crate::wire::values::{End, LastRecord, Message, Stamped};
 use crate::wire::{PartitionSet, RESENT};
@@ -292,6 +292,10 @@ impl Copies {
             stored: log.stored,
             last_records: log.last_records(),
         };
+        let overwritten = self.values.overwritten_in(partition);
+        if !overwritten.is_empty() && context.mesh.speaks_13(to) {
+            context.send(to, Message::Overwritten(partition, overwritten));
+        }
         let contents = self.values.export(partition, context.now);
         let records = log.unfinished.iter().map(|entry| entry.stamped());
         let mut pieces = Splitter::new(partition, offer);
@@ -366,10 +370,20 @@ impl Copies {
         }
     }
 
+    /// Prepares for a merge, while other nodes may have acked messages unknown to this one.
+    pub(super) fn check_split(&mut self, context: &Context) {
+        // A node that has withdrawn as unreachable owns nothing, and still sends its copies.
+        let is_split = context.may_be_split() && context.mesh.may_hide_clients();
+        if is_split || context.mesh.coverage() != Coverage::Complete {
+            self.values.note_split(context.now);
+        }
+    }
+
     /// Forgets old deletions, and old topics and origins in the next slice of the partitions.
     pub(super) fn expire(&mut self, context: &mut Context) {
         let now = context.now;
-        self.values.expire_history(context.may_be_split(), now);
+        self.check_split(context);
+        self.values.expire_history(now);
         self.slice = (self.slice + 1) % SLICES;
         let partitions = self.logs.keys().copied();
         let searched = partitions.filter(|partition| partition % SLICES == self.slice);

@@ -69,6 +69,9 @@ impl Kept {
                 parked.handle_finished(copies.values_mut(), partition, ids, now);
             }
             Message::Clock(stamp) => copies.values_mut().clock_mut().handle_reading(stamp, now),
+            Message::Overwritten(partition, topics) => {
+                copies.values_mut().merge_overwritten(partition, &topics);
+            }
             Message::Park => offers.require_parking(),
             Message::Locate { .. }
             | Message::Located { .. }

@@ -13,7 +13,7 @@ use super::log::Log;
 use crate::mesh::{Coverage, Instance, Time};
 use crate::output::Inner;
 use crate::wire::values::{FIRST_GET, Fetch, KEPT, Page, is_refresh};
-use crate::wire::{Batch, Header, PartitionSet};
+use crate::wire::{Batch, Header, PartitionSet, Trailing};
 
 /// A page is full with this many bytes. It always contains whole partitions.
 const PAGE_BYTES: usize = 256 << 10;
@@ -42,6 +42,7 @@ pub(super) struct Fetches {
 struct Builder {
     headers: Vec<Header>,
     heard: Vec<(u16, Instance, u64)>,
+    pruned: Vec<u16>,
     body: BytesMut,
 }
 
@@ -93,14 +94,19 @@ impl Fetches {
         let Builder {
             headers,
             heard,
+            mut pruned,
             body,
         } = builder;
+        if !context.mesh.speaks_13(from) {
+            pruned.clear();
+        }
         let page = Page {
             id: fetch.id,
             more: read.len() < wanted.len() || may_get_others && !wanted.is_empty(),
             partitions: read,
             batch: Batch::received(context.me, headers, freeze_tight(body)),
             heard,
+            pruned: Trailing(pruned),
         };
         context.output(Inner::Page(from, Box::new(page)));
     }
@@ -176,12 +182,18 @@ fn read_partition(
 ) {
     let (start, mut count, now) = (builder.body.len(), 0, context.now);
     let is_refresh = is_refresh(fetch.id);
+    let mut is_pruned = copies.values().has_lost_names(partition);
     for name in names {
+        let before = count;
         let entries = copies.values_mut().entries(name, &fetch.prefix, now);
         for entry in entries.filter(|it| is_refresh || !it.is_deletion()) {
             builder.body.extend_from_slice(&entry.message);
             count += 1;
         }
+        is_pruned |= count == before && name.starts_with(&fetch.prefix);
+    }
+    if is_refresh && is_pruned {
+        builder.pruned.push(partition);
     }
     if count > 0 {
         builder.headers.push(Header {

@@ -9,6 +9,7 @@ mod forgetting;
 mod index;
 mod keys;
 mod merging;
+mod overwritten;
 mod rows;
 #[cfg(test)]
 mod tests;
@@ -298,6 +299,12 @@ impl Values {
         copy.map_or_else(Vec::new, |it| it.topics.keys().cloned().collect())
     }
 
+    /// Whether topics of a partition may have ended without a trace.
+    pub(super) fn has_lost_names(&self, partition: u16) -> bool {
+        let copy = self.copies.get(&partition);
+        copy.is_some_and(|it| it.forgotten > 0 || it.converted > 0)
+    }
+
     /// The highest number of each origin that was stored in a partition.
     pub(super) fn last_seen(&self, partition: u16) -> impl Iterator<Item = Id> {
         let copy = self.copies.get(&partition).into_iter();
@@ -353,6 +360,10 @@ impl PartitionCopy {
         };
         if !keys.admit(record.partition(), key, attempt) {
             return true;
+        }
+        if let Some((topic, before)) = topic.zip(before) {
+            keys.overwritten
+                .note(record.partition(), &topic.name, before);
         }
         let spans = &[span];
         self.store_plain(&Run { spans, ..*run }, &message, rules, index)

@@ -183,6 +183,11 @@ impl Topic {
         self.entries = entries.into();
     }
 
+    /// The last entry has arrived later than this copy has assumed. The disk must learn that, too.
+    pub(super) fn correct_age(&mut self, touched: Time) {
+        (self.touched, self.edits) = (touched, self.edits.wrapping_add(1));
+    }
+
     /// Removes all but the last `keep` entries.
     pub(super) fn trim(&mut self, keep: usize) {
         while self.entries.len() > keep

@@ -234,6 +234,8 @@ pub enum Message {
     },
     /// To all nodes: the present stamp of the sender.
     Clock(u64),
+    /// Precedes the copy of a partition: values that a resend may have overwritten.
+    Overwritten(u16, Vec<TopicEntries>),
 }
 
 /// A request for the kept messages of topics with a prefix.
@@ -276,6 +278,7 @@ impl Message {
             | Self::Synced(_)
             | Self::AskFinished(_)
             | Self::FinishedIds(..)
+            | Self::Overwritten(..)
             | Self::Park => false,
         }
     }
@@ -304,6 +307,7 @@ impl Message {
         };
         let (topics, stamped): (&[TopicEntries], &[Stamped]) = match self {
             Self::Merge(piece) => (&piece.contents.topics, &piece.unfinished),
+            Self::Overwritten(_, topics) => (topics, &[]),
             Self::Append(records) => (&[], records),
             _ => (&[], &[]),
         };

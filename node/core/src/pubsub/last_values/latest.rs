@@ -1,23 +1,47 @@
 //! The last value of each topic that this node has passed to its subscribers. Each of them has
 //! this value, unless its queue has noted it as [missed](super::missed).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Included, Unbounded};
 use std::rc::Rc;
+
+use zmesh_zmtp::frames::{Span, message};
 
 use super::digest::{Digest, for_each_topic};
 use crate::names::deletes;
 
 /// Estimated memory of a topic, without its name.
-const TOPIC_BYTES: usize = 112;
+const TOPIC_BYTES: usize = 160;
 
-/// A partition, and the name of a topic in it.
-pub(crate) type Name<'a> = (u16, &'a [u8]);
+/// A topic, as one of its messages names it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Name<'a> {
+    partition: u16,
+    bytes: &'a [u8],
+    is_one_frame: bool,
+}
+
+impl<'a> Name<'a> {
+    pub(crate) fn new(partition: u16, bytes: &'a [u8], message: &Span) -> Self {
+        Self {
+            partition,
+            bytes,
+            is_one_frame: message.frames == 1,
+        }
+    }
+
+    pub(crate) fn bytes(self) -> &'a [u8] {
+        self.bytes
+    }
+}
 
 /// The values of this node's subscribers. Deleted topics have none.
+///
+/// Invariant: `by_partition` has exactly the names of `topics`.
 #[derive(Debug, Default)]
 pub(crate) struct Latest {
-    topics: BTreeMap<Box<[u8]>, Value>,
+    topics: BTreeMap<Rc<[u8]>, Value>,
+    by_partition: BTreeSet<(u16, Rc<[u8]>)>,
     bytes: usize,
     /// The memory that they may take. A forgotten value can be sent again, and its deletion can be
     /// missed.
@@ -34,6 +58,7 @@ pub(crate) struct Value {
     /// Set if only these subscribers have it, in ascending order. The owner did not send it to the
     /// others, for example because it was cut off from the nodes that have it.
     pub(crate) only_at: Option<Rc<[u32]>>,
+    is_one_frame: bool,
     version: u64,
 }
 
@@ -75,7 +100,7 @@ impl Latest {
         for_each_topic(messages, |name, _, last| {
             let is_value = !deletes(&last, messages);
             let digest = is_value.then(|| Digest::of(&messages[last.range()]));
-            let before = self.replace((partition, name), digest);
+            let before = self.replace(Name::new(partition, name, &last), digest);
             match &mut replaced {
                 None => replaced.insert(Replaced::default()).first = before,
                 Some(replaced) => replaced.others.push(before),
@@ -101,7 +126,8 @@ impl Latest {
         self.replace(name, digest);
     }
 
-    fn replace(&mut self, (partition, name): Name<'_>, digest: Option<Digest>) -> Before {
+    fn replace(&mut self, topic: Name<'_>, digest: Option<Digest>) -> Before {
+        let (partition, name) = (topic.partition, topic.bytes);
         let before = |known: Value| known.only_at.is_none().then_some(Some(known.digest));
         let Some(digest) = digest else {
             return self.remove(name).map_or(Some(None), before);
@@ -111,12 +137,17 @@ impl Latest {
             partition,
             digest,
             only_at: None,
+            is_one_frame: topic.is_one_frame,
             version: self.version,
         };
         if let Some(known) = self.topics.get_mut(name) {
-            return before(std::mem::replace(known, value));
+            // Another node has chosen the partition, and a wrong one must not break the index.
+            let partition = known.partition;
+            return before(std::mem::replace(known, Value { partition, ..value }));
         }
-        self.topics.insert(name.into(), value);
+        let shared: Rc<[u8]> = name.into();
+        self.by_partition.insert((partition, Rc::clone(&shared)));
+        self.topics.insert(shared, value);
         self.bytes += cost(name);
         while self.bytes > self.limit {
             self.forget_oldest();
@@ -140,13 +171,29 @@ impl Latest {
         topics.take_while(move |(name, _)| name.starts_with(prefix))
     }
 
+    /// The names in a partition that have a prefix.
+    pub(crate) fn names_in(&self, partition: u16, prefix: &[u8]) -> impl Iterator<Item = &[u8]> {
+        let names = self.by_partition.range((partition, prefix.into())..);
+        let names = names.take_while(move |it| it.0 == partition && it.1.starts_with(prefix));
+        names.map(|it| &it.1[..])
+    }
+
+    /// A message that deletes a value, in the form that its subscribers expect.
+    pub(crate) fn deletion_of(&self, name: &[u8]) -> Vec<u8> {
+        match self.get(name).is_some_and(|it| it.is_one_frame) {
+            true => message(&[&[name, b" "].concat()]),
+            false => message(&[name, b""]),
+        }
+    }
+
     /// Forgets all topics.
     pub(crate) fn clear(&mut self) {
-        (self.topics, self.bytes) = Default::default();
+        (self.topics, self.by_partition, self.bytes) = Default::default();
     }
 
     fn remove(&mut self, name: &[u8]) -> Option<Value> {
-        let value = self.topics.remove(name)?;
+        let (shared, value) = self.topics.remove_entry(name)?;
+        self.by_partition.remove(&(value.partition, shared));
         self.bytes -= cost(name);
         Some(value)
     }
@@ -157,6 +204,8 @@ impl Latest {
         let quarter = versions.len() / 4;
         let newest = *versions.select_nth_unstable(quarter).1;
         self.topics.retain(|_, it| it.version > newest);
+        self.by_partition
+            .retain(|it| self.topics.contains_key(&it.1));
         self.bytes = self.topics.keys().map(|name| cost(name)).sum();
     }
 }
@@ -177,8 +226,17 @@ mod tests {
         };
         let digest = Some(Digest::of(b"value"));
         for number in 0..1000_u16 {
-            latest.set((0, b"ok"), digest);
-            latest.set((number % 7, &number.to_le_bytes()), digest);
+            for (partition, bytes) in [(0, b"ok"), (number % 7, &number.to_le_bytes())] {
+                latest.set(
+                    Name {
+                        partition,
+                        bytes,
+                        is_one_frame: false,
+                    },
+                    digest,
+                );
+            }
+            assert_eq!(latest.by_partition.len(), latest.topics.len());
             assert!(latest.topics.len() <= 100);
         }
         assert!(latest.get(b"ok").is_some() && latest.get(&[0; 2]).is_none());

@@ -7,15 +7,20 @@ use std::ops::{Range, RangeInclusive};
 use std::rc::Rc;
 
 use zmesh_partition::PARTITIONS;
+use zmesh_zmtp::frames::{Item, WIDEST, item_at};
 
 use super::digest::{Digest, for_each_topic};
 use super::latest::Before;
+use crate::names::deletes;
 use crate::pubsub::subscribers::held::Held;
 use crate::wire::PartitionSet;
 
 /// How many topics are remembered for all subscribers together: about 100 MiB. Beyond that, a
 /// subscriber gets the last value of every topic in the partition, even if it has it.
 const MOST_TOPICS: usize = 1_000_000;
+
+/// A missed deletion counts as one more topic for each such part of its size.
+const TOPIC_BYTES: usize = 100;
 
 /// How many topics one search looks at, so that a slow subscriber does not delay the others.
 const MOST_SEARCHED: usize = 10_000;
@@ -34,6 +39,8 @@ pub(crate) struct Count(Rc<Cell<usize>>);
 #[derive(Debug, Default)]
 pub(crate) struct Missed {
     topics: BTreeMap<Key, Gap>,
+    /// The deletions in these gaps. Their owner may lose them before the subscriber reads again.
+    deletions: BTreeMap<Key, Box<[u8]>>,
     /// Partitions of which it may have missed any topic.
     whole: PartitionSet,
     /// The last written message of each topic, while it is being recorded.
@@ -116,6 +123,7 @@ impl Missed {
             let start = known.map_or_else(|| Start::At(Digest::of(first)), |it| it.start);
             let before = known.map_or(before, |it| it.before);
             self.insert(key, Gap::last(start, last.len(), at, before));
+            self.note_message(key, last);
         });
     }
 
@@ -145,6 +153,7 @@ impl Missed {
                     self.insert(key, gap);
                 }
             }
+            self.note_message(key, last);
         });
     }
 
@@ -170,6 +179,23 @@ impl Missed {
             Some(_) => (Start::At(Digest::of(current)), None),
         };
         self.insert(key, Gap::last(start, current.len(), at, before));
+        self.note_message(key, current);
+    }
+
+    /// Keeps a message of a gap if it is a deletion.
+    fn note_message(&mut self, key: Key, message: &[u8]) {
+        if matches!(item_at(message, 0, WIDEST), Ok(Item::Message(it)) if deletes(&it, message))
+            && self.topics.contains_key(&key)
+            && !self.deletions.contains_key(&key)
+            && self.count.add(weight(message))
+        {
+            self.deletions.insert(key, message.into());
+        }
+    }
+
+    /// The deletions that the subscriber has missed in a partition. Values may have followed them.
+    pub(crate) fn deletions_in(&self, partition: u16) -> impl Iterator<Item = &[u8]> {
+        self.deletions.range(keys_of(partition)).map(|it| &it.1[..])
     }
 
     /// Forgets a gap if a merge has undone it, because the subscriber has the current `value`.
@@ -261,7 +287,7 @@ impl Missed {
     pub(crate) fn note_written(&mut self, held: &Held) {
         if let Some(written) = &mut self.written {
             for_each_key(held, |key, _, last| {
-                if written.contains_key(&key) || self.count.add() {
+                if written.contains_key(&key) || self.count.add(1) {
                     written.insert(key, Digest::of(last));
                 }
             });
@@ -276,7 +302,7 @@ impl Missed {
     fn insert(&mut self, key: Key, gap: Gap) {
         if let Some(known) = self.topics.get_mut(&key) {
             *known = gap;
-        } else if self.count.add() {
+        } else if self.count.add(1) {
             self.topics.insert(key, gap);
         } else {
             self.whole.insert(key.0);
@@ -287,27 +313,35 @@ impl Missed {
         if self.topics.remove(&key).is_some() {
             self.count.subtract(1);
         }
+        if let Some(deletion) = self.deletions.remove(&key) {
+            self.count.subtract(weight(&deletion));
+        }
     }
 }
 
 impl Drop for Missed {
     fn drop(&mut self) {
         self.forget_written();
-        self.count.subtract(self.topics.len());
+        let deletions: usize = self.deletions.values().map(|it| weight(it)).sum();
+        self.count.subtract(self.topics.len() + deletions);
     }
 }
 
 impl Count {
-    /// Counts another topic, if there is room for it.
-    fn add(&self) -> bool {
-        let has_room = self.0.get() < MOST_TOPICS;
-        self.0.set(self.0.get() + usize::from(has_room));
+    /// Counts more topics, if there is room for them.
+    fn add(&self, topics: usize) -> bool {
+        let has_room = self.0.get() + topics <= MOST_TOPICS;
+        self.0.set(self.0.get() + topics * usize::from(has_room));
         has_room
     }
 
     fn subtract(&self, topics: usize) {
         self.0.set(self.0.get() - topics);
     }
+}
+
+fn weight(deletion: &[u8]) -> usize {
+    deletion.len().div_ceil(TOPIC_BYTES)
 }
 
 fn keys_of(partition: u16) -> RangeInclusive<Key> {

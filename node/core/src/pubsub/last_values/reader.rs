@@ -164,6 +164,7 @@ mod tests {
             more: false,
             batch: Batch::received(OWNER, Vec::new(), Bytes::new()),
             heard: Vec::new(),
+            pruned: Default::default(),
         };
         assert!(reader.has_asked_for(OWNER, &page));
         let none = PartitionSet::default();
@@ -181,6 +182,7 @@ mod tests {
             more: true,
             batch: Batch::received(OWNER, Vec::new(), Bytes::new()),
             heard: Vec::new(),
+            pruned: Default::default(),
         };
         reader.take(OWNER, &page, &partitions, Time::ZERO);
         assert_eq!(ask(&mut reader, &mut last_id, 0), None);
@@ -198,6 +200,7 @@ mod tests {
                 more: false,
                 batch: Batch::received(OWNER, Vec::new(), Bytes::new()),
                 heard: Vec::new(),
+                pruned: Default::default(),
             };
             let read = reader.take(OWNER, &page, &partitions, Time::from_secs(seconds));
             !read.is_empty()

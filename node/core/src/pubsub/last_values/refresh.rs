@@ -4,13 +4,14 @@
 //! this node never receives it. The second can happen when a partition gets another owner, when
 //! its owner merges two copies, when a session begins, and while this node is paused or lacks a
 //! rule. In all these cases the node reads the partitions again, once for all its subscribers, and
-//! sends each of them what it lacks (`compare`).
+//! sends each of them what it lacks (`compare`), or a deletion if no node has the value (`lost`).
 //!
 //! Published messages keep flowing meanwhile. An owner's pages travel in the same session, so they
 //! are never older than the messages before them.
 
 mod compare;
 mod first_read;
+mod lost;
 mod trust;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -75,6 +76,7 @@ struct Waiting {
 #[derive(Debug)]
 struct Request {
     id: u64,
+    prefix: Vec<u8>,
     partitions: PartitionSet,
     /// Those that were taken out of [`Refresh::unsure`].
     unsure: PartitionSet,
@@ -314,6 +316,7 @@ fn request(context: &mut Context, owner: Instance, partitions: PartitionSet) {
     };
     let request = Request {
         id: fetch.id,
+        prefix: fetch.prefix.clone(),
         partitions,
         unsure,
         sent_at: now,

@@ -6,8 +6,12 @@ use super::forgetting::is_kept;
 use super::{Values, has_expired};
 use crate::disk::Outcomes;
 use crate::mesh::Time;
+use crate::values::clock::nanos;
 use crate::values::topic::{self, Entry};
 use crate::wire::values::{Contents, TopicEntries};
+
+/// Stamps and ages come from different clocks, which may differ by this much.
+const TOLERANCE: Time = Time::from_secs(60);
 
 impl Values {
     /// Adds a topic, and counts the outcome. With `again`, its messages return under new ids if the
@@ -40,6 +44,7 @@ impl Values {
             outcomes.refused += 1;
             return false;
         }
+        backdate(&mut theirs, self.stamps.read(now));
         let partition = Partition::of_topic(&name).get();
         let of = |topic| Contents {
             topics: vec![topic],
@@ -65,5 +70,20 @@ impl Values {
     fn has_room_for(&self, topic: &TopicEntries) -> bool {
         let bytes = self.index.bytes() + topic::cost_of(topic);
         self.limit.is_none_or(|it| bytes <= it)
+    }
+}
+
+/// If a topic was stamped by a clock that is ahead of this mesh's, nobody knows which value is the
+/// later one. Halving its stamp puts it before all values here, and keeps two backups in order.
+fn backdate(topic: &mut TopicEntries, present: u64) {
+    let last = topic.entries.last().map_or(0, |it| it.stamp);
+    let age = Time::from_millis(topic.silent_ms).saturating_sub(TOLERANCE);
+    if last.saturating_add(nanos(age)) > present {
+        let end = (last / 2)
+            .min(present / 4 * 3)
+            .max(topic.entries.len() as u64);
+        for (entry, stamp) in topic.entries.iter_mut().rev().zip((1..=end).rev()) {
+            entry.stamp = stamp;
+        }
     }
 }

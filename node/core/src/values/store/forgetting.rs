@@ -163,14 +163,19 @@ impl Values {
         copy.forgotten = copy.forgotten.max(stamp);
     }
 
+    /// Other owners may know keys that this node lacks.
+    pub(crate) fn note_split(&mut self, now: Time) {
+        self.keys.note_split(clock(now));
+    }
+
     /// Forgets old deletions. Also forgets old keys, unless copies may arrive that have them, too.
-    pub(crate) fn expire_history(&mut self, may_be_split: bool, now: Time) {
+    pub(crate) fn expire_history(&mut self, now: Time) {
         while let Some((since, name)) = self.index.ended.oldest()
             && since + HISTORY <= clock(now)
         {
             self.remove_ended(&name);
         }
-        self.keys.expire(may_be_split, clock(now));
+        self.keys.expire(clock(now));
     }
 
     /// Forgets the topics of a partition that have been silent for too long, and its old ids.

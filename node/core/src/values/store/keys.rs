@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use foldhash::fast::FixedState;
 
+use super::overwritten::Overwritten;
 use crate::copies::{Id, KeyOrder, MOST_KEYS, REMEMBERED};
 use crate::memory::Shrink;
 use crate::mesh::Time;
@@ -26,6 +27,7 @@ pub(super) struct Keys {
     order: KeyOrder<(u16, u128)>,
     /// When the network was last found to be split.
     split_at: Time,
+    pub(super) overwritten: Overwritten,
     /// The keys that the disk lacks, if this node has one.
     pub(super) new: Option<BTreeSet<(u16, u128)>>,
 }
@@ -139,12 +141,16 @@ impl Keys {
         self.attempts.remove(&partition);
     }
 
-    /// Forgets old keys. Two attempts on two sides of a split meet only after it, so keys wait.
-    pub(super) fn expire(&mut self, may_be_split: bool, clock: Time) {
-        if may_be_split {
-            self.split_at = clock;
-        }
+    /// Two attempts on two sides of a split meet only after it, so keys wait.
+    pub(super) fn note_split(&mut self, clock: Time) {
+        self.split_at = clock;
+        self.overwritten.set_recording(true);
+    }
+
+    /// Forgets old keys.
+    pub(super) fn expire(&mut self, clock: Time) {
         if self.split_at + REMEMBERED <= clock {
+            self.overwritten.set_recording(false);
             while self.forget_oldest(clock - REMEMBERED) {}
         }
     }

@@ -4,15 +4,20 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use zmesh_partition::Partition;
 
 use super::keys::Attempt;
+use super::overwritten::Overwritten;
 use super::{Values, clock, keep_of};
 use crate::copies::{Id, Ids, STAND_IN};
 use crate::mesh::Time;
 use crate::values::clock::nanos;
 use crate::values::topic::{self, Entry, Topic};
 use crate::wire::values::{Contents, FinishedIds, Key, TopicEntries};
+
+/// Ages are too low by their time in transit, so a smaller difference corrects nothing.
+const AGE_ERROR: Time = Time::from_secs(5);
 
 /// The ids that decide which entries of two copies stay.
 struct Merge<'a> {
@@ -26,6 +31,8 @@ struct Merge<'a> {
     /// The stamps of the last two messages of each topic. A later merge may find that the winner is
     /// a duplicate, and must then know what it has beaten.
     last_two: Vec<(u64, u64)>,
+    overwritten: &'a mut Overwritten,
+    partition: u16,
     now: Time,
 }
 
@@ -88,6 +95,22 @@ impl Values {
         finished.collect()
     }
 
+    /// The values of a partition that resends may have overwritten, for another node.
+    pub(crate) fn overwritten_in(&self, partition: u16) -> Vec<TopicEntries> {
+        self.keys.overwritten.export(partition)
+    }
+
+    /// Takes those of another node, whose copy follows.
+    pub(crate) fn merge_overwritten(&mut self, partition: u16, topics: &[TopicEntries]) {
+        self.keys.overwritten.set_recording(true);
+        for topic in topics.iter().filter(|it| is_sound(it, partition)) {
+            let name = topic.name.clone().into();
+            for entry in &topic.entries {
+                self.keys.overwritten.note(partition, &name, &entry.into());
+            }
+        }
+    }
+
     /// Merges another copy of a partition into this node's. Returns whether it had anything new.
     pub(crate) fn merge(&mut self, partition: u16, other: Contents, now: Time) -> bool {
         let is_new = self.merge_copy(partition, other, now);
@@ -115,6 +138,8 @@ impl Values {
             duplicates: &duplicates,
             follows: &follows,
             last_two: Vec::new(),
+            overwritten: &mut self.keys.overwritten,
+            partition,
             now,
         };
         // Their ids can also finish entries of topics that they do not have.
@@ -138,7 +163,8 @@ impl Values {
                 }
             });
         }
-        self.keys.interleave(partition, &merge.last_two);
+        let last_two = merge.last_two;
+        self.keys.interleave(partition, &last_two);
         let arrived = arrived.into_iter();
         let arrived = arrived.map(|(origin, number)| (origin, number..=number, clock(now)));
         let mut ids: Vec<_> = finished.iter().chain(duplicates.iter()).collect();
@@ -201,14 +227,58 @@ impl Values {
 
 impl Merge<'_> {
     fn drops_ours(&self, entry: &Entry) -> bool {
-        self.finished.contains(entry.id()) || self.duplicates.contains(entry.id())
+        self.finished.contains(entry.id()) || self.is_duplicate(entry)
+    }
+
+    fn is_duplicate(&self, entry: &Entry) -> bool {
+        self.duplicates.contains(entry.id())
+    }
+
+    /// Whether both entries are duplicates, and what they have overwritten can take their place.
+    fn can_undo(&self, name: &[u8], both: [&Entry; 2]) -> bool {
+        let stamp = self
+            .overwritten_by(both[0])
+            .max(self.overwritten_by(both[1]));
+        both.iter().all(|it| self.is_duplicate(it))
+            && self.overwritten.get(self.partition, name, stamp).is_some()
+    }
+
+    /// The message with this stamp, which a duplicate has overwritten. If it is gone, the duplicate
+    /// takes its place, because the topic must not go back to an even older one.
+    fn restored(&self, name: &[u8], stamp: u64, duplicate: &Entry) -> Entry {
+        let (stamp, message) = match self.overwritten.get(self.partition, name, stamp) {
+            Some(message) => (stamp, message),
+            None => (stamp + 1, &duplicate.message),
+        };
+        // Its id must differ from that for another duplicate in the same place.
+        Entry {
+            stamp,
+            ..Entry::stand_in(stamp ^ duplicate.stamp, message.clone(), false)
+        }
+    }
+
+    /// Notes what the latest entry has beaten: the others, and what the duplicates had overwritten.
+    fn note_beaten(&mut self, name: &Bytes, united: &[Entry], overwritten: &[u64]) {
+        let stamps = || {
+            united
+                .iter()
+                .map(|it| &it.stamp)
+                .chain(overwritten)
+                .copied()
+        };
+        let latest = stamps().max();
+        let beaten = stamps().filter(|it| Some(*it) < latest).max();
+        self.last_two.extend(latest.zip(beaten));
+        if let Some(entry) = united.iter().find(|it| Some(it.stamp) == beaten) {
+            self.overwritten.note(self.partition, name, entry);
+        }
     }
 
     /// What stays of two entries if each has finished the other. The first owner's order counts:
     /// the later stamps are those of a resend, and must not beat messages that came in between.
     fn survivor(&self, one: &Entry, other: &Entry) -> Entry {
         let number = |it: &Entry| (one.origin == other.origin).then_some(it.number);
-        let rank = |it: &Entry| (!self.duplicates.contains(it.id()), number(it));
+        let rank = |it: &Entry| (!self.is_duplicate(it), number(it));
         let first = std::cmp::max_by_key(one, other, |it| (rank(it), Reverse(it.rank())));
         // Subscribers must not go back to a message that its own publisher has replaced.
         let successors = |it: &Entry| {
@@ -255,38 +325,24 @@ impl Merge<'_> {
         if let Some((one, other)) = ours.last().zip(theirs.last())
             && self.drops_ours(one)
             && drops_theirs(other)
+            && !self.can_undo(&topic.name, [one, other])
             && united
                 .iter()
                 .all(|it| it.stamp < one.stamp.min(other.stamp))
         {
             united.push(self.survivor(one, other));
         }
-        // A duplicate may have overwritten a later message than all that stay. It then takes that
-        // message's place, because the topic must not go back to an older one.
+        // A duplicate may have overwritten a later message than all that stay.
         let lasts = ours.last().into_iter().chain(theirs.last());
         let mut overwritten = Vec::new();
-        for last in lasts.filter(|it| self.duplicates.contains(it.id())) {
+        for last in lasts.filter(|it| self.is_duplicate(it)) {
             let stamp = self.overwritten_by(last);
             overwritten.extend((stamp > 0).then_some(stamp));
             if united.iter().all(|it| it.stamp < stamp) && stamp > 0 {
-                // Its id must differ from that of another duplicate in the same place.
-                united.push(Entry {
-                    stamp: stamp + 1,
-                    ..Entry::stand_in((stamp + 1) ^ last.stamp, last.message.clone(), false)
-                });
+                united.push(self.restored(&topic.name, stamp, last));
             }
         }
-        // The winner has also beaten what the duplicates had overwritten.
-        let stamps = || {
-            united
-                .iter()
-                .map(|it| &it.stamp)
-                .chain(&overwritten)
-                .copied()
-        };
-        let latest = stamps().max();
-        let beaten = stamps().filter(|it| Some(*it) < latest).max();
-        self.last_two.extend(latest.zip(beaten));
+        self.note_beaten(&topic.name, &united, &overwritten);
         // Another member's rule may keep more, and not have arrived yet.
         topic.set(united, keep.max(ours.len()).max(theirs.len()));
         let is_later = other.forgotten > topic.forgotten;
@@ -298,6 +354,13 @@ impl Merge<'_> {
         let is_replaced = last != ours.last().map(Entry::id) || last.is_none() && is_later;
         if is_replaced && !(theirs.is_empty() && other.forgotten == 0) {
             topic.touched = since(other.silent_ms, self.now);
+        }
+        // Each disk counts its own downtime. In doubt, less time has passed.
+        let touched = since(other.silent_ms, self.now);
+        let is_same = topic.messages() > 0 && last == theirs.last().map(Entry::id);
+        if is_same && touched > topic.touched + AGE_ERROR {
+            topic.correct_age(touched);
+            return true;
         }
         let ranks = topic.entries().iter().map(Entry::rank);
         is_replaced || !ranks.eq(ours.iter().map(Entry::rank))

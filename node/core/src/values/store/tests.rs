@@ -290,7 +290,7 @@ fn deletions_and_finished_ids_stay_for_a_week() {
     write(&mut values, (2, 1), TOPICS[0], "", 2);
     let mut after = |days| {
         let now = NOW + days * DAY;
-        values.expire_history(false, now);
+        values.expire_history(now);
         values.expire(partition(), now);
         let copy = values.export(partition(), now);
         let has_first = copy.finished.iter().any(|it| it.origin == Instance(1));
@@ -333,4 +333,40 @@ fn evicted_topics_neither_make_disks_stale_nor_pile_up_for_a_stuck_one() {
     let changed = values.index.changed.as_ref().unwrap().topics.len();
     assert_eq!(changed, values.topics_in(partition()));
     assert!(changed < 25_000, "{changed}");
+}
+
+#[test]
+fn two_copies_of_a_value_agree_on_the_lower_age() {
+    let mut right = keeping(1);
+    write(&mut right, (1, 1), TOPICS[0], "x", 1);
+    let mut ahead = merged(1, [right.export(partition(), NOW + DAY)]);
+    ahead.note_changes();
+    assert!(!right.merge(partition(), export(&ahead), NOW));
+    assert!(ahead.merge(partition(), export(&right), NOW));
+    assert_eq!(export(&ahead).topics, export(&right).topics);
+    assert_eq!(ahead.index.changed.unwrap().topics.len(), 1);
+}
+
+#[test]
+fn a_backup_from_a_fast_clock_replaces_only_an_earlier_backup() {
+    let (mut fast, mut values) = (keeping(1), keeping(1));
+    write(&mut values, (9, 1), TOPICS[1], "new", 1_000_000);
+    for day in 1..=2 {
+        for (number, topic) in (1..).zip(TOPICS) {
+            write(
+                &mut fast,
+                (day, number),
+                topic,
+                &day.to_string(),
+                1_000_000 + 86_400 * day,
+            );
+        }
+        for topic in export(&fast).topics {
+            values.add_topic(topic, false, &mut Default::default(), NOW);
+        }
+    }
+    assert_eq!(
+        TOPICS.map(|it| read_at(&mut values, it, NOW)),
+        [["2"], ["new"], ["2"]]
+    );
 }

@@ -4,6 +4,7 @@ use bincode::{Decode, Encode};
 use bytes::Bytes;
 
 use crate::mesh::Instance;
+use crate::wire::Trailing;
 use crate::wire::batch::Batch;
 use crate::wire::partitions::PartitionSet;
 
@@ -31,6 +32,9 @@ pub struct Page {
     pub batch: Batch,
     /// The last published messages in these partitions: partition, origin, and number there.
     pub heard: Vec<(u16, Instance, u64)>,
+    /// Partitions in which topics may be absent because they were evicted or have expired. Only for
+    /// values that subscribers may have missed.
+    pub pruned: Trailing<u16>,
 }
 
 impl Page {
@@ -43,6 +47,7 @@ impl Page {
             more: true,
             batch: Batch::received(owner, Vec::new(), Bytes::new()),
             heard: Vec::new(),
+            pruned: Default::default(),
         }
     }
 

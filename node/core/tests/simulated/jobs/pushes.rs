@@ -69,6 +69,9 @@ fn a_resend_is_one_task_after_a_long_partition_but_an_id_that_is_used_again_is_t
     jobs.mesh.separated.clear();
     all.iter().for_each(|it| jobs.mesh.view_of(*it, &all, &all));
     jobs.mesh.accept_links();
+    for (from, to) in jobs.mesh.pairs() {
+        jobs.mesh.link(from, to);
+    }
     jobs.pass(10);
     let worker = jobs.worker(alone, "9");
     let mut bodies = jobs.bodies(worker);

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use zmesh_core::core::{Core, Input};
 use zmesh_core::disk::Rows;
+use zmesh_core::wire::Carried;
+use zmesh_core::wire::values::Message;
 use zmesh_gossip::{Role, Standby};
 
 use super::{CLIENT, SECOND, TOPICS, costs, expect_acks, expect_values, joined, keeping, publish};
@@ -115,4 +117,20 @@ fn a_node_hands_its_values_off_without_its_failing_disk() {
         expect_values(&mut mesh, WEAK, "x", SECOND);
         assert_eq!(topics_at(&mesh, WEAK), 0);
     }
+}
+
+#[test]
+fn the_keys_of_values_expire_beside_an_unreachable_node() {
+    let mut mesh = joined(0, 3);
+    announce(&mut mesh, Some(Standby::Unreachable));
+    set(&mut mesh, FIT, "old");
+    mesh.pass(130 * SECOND);
+    mesh.intercept = |_, _, message| {
+        if let Carried::Kept(Message::Merge(piece)) = message {
+            assert_eq!(piece.contents.keys, []);
+        }
+    };
+    announce(&mut mesh, None);
+    mesh.pass(5 * SECOND);
+    assert!(topics_at(&mesh, WEAK) > 0);
 }

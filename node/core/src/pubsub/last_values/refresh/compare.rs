@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use zmesh_zmtp::frames::{FrameError, FrameLimits, Span};
 
-use super::{READ_AHEAD_BYTES, ask, choose};
+use super::{READ_AHEAD_BYTES, ask, choose, lost};
 use crate::memory::extract;
 use crate::mesh::{ClientId, Instance};
 use crate::names::{deletes, name_of};
@@ -78,13 +78,13 @@ impl PageTopics {
     }
 }
 
-impl Topic<'_> {
+impl<'page> Topic<'page> {
     pub(crate) fn key(&self) -> Key {
         (self.partition, Digest::of(self.name))
     }
 
-    pub(super) fn name(&self) -> Name<'_> {
-        (self.partition, self.name)
+    pub(super) fn name(&self) -> Name<'page> {
+        Name::new(self.partition, self.name, &self.spans[self.last()])
     }
 
     /// The position of the last message with this digest.
@@ -165,10 +165,19 @@ pub(crate) fn handle_page(
     context.clients.matcher.trim();
     let (heard, now) = (Heard::of(page), context.now);
     let (mut pass, mut trusted) = (Pass::default(), PartitionSet::default());
+    let pruned = BTreeSet::from_iter(page.pruned.iter());
     for partition in read.iter() {
-        let is_behind = received.is_ahead_of(&heard, partition);
+        let kept = partitions.remove(&partition).unwrap_or_default();
+        // Subscribers keep what was evicted or has expired. Older owners do not report that.
+        let lost = match context.mesh.speaks_13(from) && !pruned.contains(&partition) {
+            true => lost::values(context, partition, &request.prefix, &kept),
+            false => PageTopics::default(),
+        };
+        let deleted = lost::deletions(context, partition, &kept);
+        let is_behind = received.is_ahead_of(&heard, partition)
+            || lost.iter().any(|it| !it.subscribers(context, 0).is_empty());
         let is_trusted = context.refresh.trust.trusts(partition, is_behind, now);
-        let topics = partitions.remove(&partition).unwrap_or_default();
+        let topics = [kept, lost, deleted];
         let is_settled = pass.take_partition(context, partition, &topics, is_trusted);
         let refresh = &mut context.refresh;
         refresh.trust.note(partition, is_behind && !is_settled, now);
@@ -199,12 +208,12 @@ impl Pass {
         &mut self,
         context: &mut Context,
         partition: u16,
-        topics: &PageTopics,
+        topics: &[PageTopics],
         is_trusted: bool,
     ) -> bool {
         let waiting = self.take_waiting(context, partition);
         let mut is_settled = true;
-        for topic in topics.iter() {
+        for topic in topics.iter().flat_map(PageTopics::iter) {
             let mut clients = waiting.clone();
             if !topic.is_known(context.refresh.latest.get(topic.name)) {
                 if !is_trusted {

@@ -25,9 +25,9 @@ pub(crate) fn note_first_read(
     is_behind: bool,
 ) {
     let name = topic.name();
-    let known = context.refresh.latest.get(name.1).cloned();
+    let known = context.refresh.latest.get(name.bytes()).cloned();
     // A longer prefix matches only some messages of the topic, and maybe not the last one.
-    if of_names(prefix).len() > name.1.len() && known.is_some() {
+    if of_names(prefix).len() > name.bytes().len() && known.is_some() {
         return;
     }
     if topic.is_known(known.as_ref()) {
@@ -45,15 +45,15 @@ pub(crate) fn note_first_read(
     }
     let others = known
         .as_ref()
-        .map(|it| holders(context, client, prefix, name.1, it));
+        .map(|it| holders(context, client, prefix, name.bytes(), it));
     let others = others.unwrap_or_default();
     let latest = &mut context.refresh.latest;
     if others.is_empty() || known.map(|it| it.digest) == topic.value() {
         let ids: BTreeSet<u32> = others.iter().copied().chain([client.0]).collect();
         latest.set(name, topic.value());
-        latest.restrict(name.1, ids.into_iter().collect());
+        latest.restrict(name.bytes(), ids.into_iter().collect());
     } else if let Some(client) = context.clients.get_mut(client) {
-        latest.restrict(name.1, others);
+        latest.restrict(name.bytes(), others);
         let (message, end) = (topic.message(topic.last()), client.queue().end());
         let missed = client.missed_mut();
         missed.add(topic.key(), topic.value(), message, end);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::mesh::{Mesh, Time};
+use crate::mesh::{Coverage, Mesh, Time};
 use crate::pubsub::remote::Peers;
 
 /// After a cut, published messages may still be on their way from a former owner. They must arrive
@@ -22,8 +22,10 @@ pub(super) struct Trust {
     /// Since when a living member has been silent, or has only just returned.
     unsettled_since: Option<Time>,
     is_unsettled: bool,
-    /// When any node was last cut off.
+    /// When any node was last cut off, or awaited with its disk.
     cut_at: Time,
+    /// This node is cut off from all others, which probably still have what it lacks.
+    is_offline: bool,
     /// Since when the owner of a partition has lacked a message.
     behind: BTreeMap<u16, Time>,
 }
@@ -35,7 +37,8 @@ impl Trust {
         self.unsettled_since = is_in_doubt.then(|| self.unsettled_since.unwrap_or(now));
         let since = self.unsettled_since;
         self.is_unsettled = since.is_some_and(|it| now < it + MOST_UNSETTLED);
-        if mesh.is_split() {
+        self.is_offline = mesh.is_split() && mesh.live().is_empty();
+        if mesh.is_split() || mesh.coverage() != Coverage::Complete {
             self.cut_at = now;
         }
     }
@@ -56,7 +59,7 @@ impl Trust {
         let is_lost = self.behind.get(&partition).is_some_and(|since| {
             now >= self.cut_at.max(*since) + LOST_AFTER || now >= *since + LOST_DURING_CUT
         });
-        self.is_calm() && (!is_behind || is_lost)
+        self.is_calm() && (!is_behind || is_lost && !self.is_offline)
     }
 
     /// Notes whether subscribers wait for the owner of a partition to catch up.

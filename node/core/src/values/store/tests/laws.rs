@@ -144,3 +144,56 @@ fn with_repeated_keys_two_nodes_agree_and_no_order_of_merges_brings_an_acked_val
         }
     }
 }
+
+/// A node that knows that it is apart from others, after it has merged these.
+fn apart<'a>(others: impl IntoIterator<Item = &'a Values>) -> Values {
+    let mut values = keeping(1);
+    values.note_split(NOW);
+    for other in others {
+        values.merge_overwritten(partition(), &other.overwritten_in(partition()));
+        values.merge(partition(), export(other), NOW);
+    }
+    values
+}
+
+/// Keys are repeated at any time: all of them on two sides, or one on three. Any record can go to
+/// several owners.
+#[test]
+fn attempts_with_one_key_are_one_value_with_the_lowest_stamp_in_any_order_of_merges() {
+    let value = |key: u64| (!key.is_multiple_of(4)).then(|| key.to_string());
+    for seed in 0..3000 {
+        let (mut random, mut newest) = (dice(seed), 0);
+        let mut nodes = [(); 3].map(|()| apart([]));
+        let (sides, repeated) = (2 + seed % 2, 1 + random(3));
+        for step in 1..=4 + random(12) {
+            let is_new = newest < repeated || random(3) == 0;
+            newest += u64::from(is_new);
+            let key = if is_new {
+                newest
+            } else if sides == 3 {
+                repeated
+            } else {
+                1 + random(newest)
+            };
+            let text = value(key).unwrap_or_default();
+            let attempt = record((1 + random(3), step), Some(key), TOPICS[0], &text);
+            for _ in 0..=random(2) {
+                let at = random(sides) as usize;
+                nodes[at].store(&attempt, 1_000_003 * step, NOW);
+            }
+            if random(4) == 0 {
+                let [to, from] = [random(sides), random(sides)].map(|it| it as usize);
+                nodes[to] = apart([&nodes[to], &nodes[from]]);
+            }
+        }
+        let [a, b, c] = &nodes;
+        let orders = [
+            apart([a, b, c]),
+            apart([c, b, a, b, c]),
+            apart([b, &apart([c, a])]),
+        ];
+        for mut all in orders {
+            assert_eq!(read(&mut all).pop(), value(newest), "seed {seed}");
+        }
+    }
+}

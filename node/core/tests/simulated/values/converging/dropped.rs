@@ -187,3 +187,18 @@ fn dropped_values_that_lose_to_the_one_before_them_do_not_repeat_that_one() {
     assert_eq!(subscriber.history("S.0"), ["old"]);
     assert_eq!(subscriber.history("S.1"), ["old"]);
 }
+
+#[test]
+fn a_dropped_deletion_arrives_although_its_copies_are_lost() {
+    for way in WAYS {
+        let (mut mesh, mut subscriber) = start(way, 1);
+        flood(&mut mesh, 0..FLOOD);
+        mesh.set(3, 0..TOPICS, "");
+        flood(&mut mesh, FLOOD..2 * FLOOD);
+        mesh.run(2);
+        mesh.lose_others();
+        mesh.run(20);
+        subscriber.run(&mut mesh, 20);
+        assert_eq!(subscriber.state, mesh.current());
+    }
+}
