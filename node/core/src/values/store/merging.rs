@@ -2,7 +2,7 @@
 //! finished entries. Of the others, each topic keeps those with the latest stamps.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use zmesh_partition::Partition;
@@ -25,15 +25,28 @@ struct Merge<'a> {
     seen: &'a mut Ids,
     finished: &'a Ids,
     /// Later attempts of acked messages.
-    duplicates: &'a Ids,
+    duplicates: &'a BTreeSet<Id>,
     /// The stamp of each of them, and that of the message before it.
     follows: &'a BTreeMap<u64, u64>,
     /// The stamps of the last two messages of each topic. A later merge may find that the winner is
     /// a duplicate, and must then know what it has beaten.
     last_two: Vec<(u64, u64)>,
+    /// The duplicates whose copy has finished their first attempt, with its key.
+    refusers: &'a BTreeMap<Id, (u128, Attempt)>,
+    /// The keys whose first attempt continues under a new id.
+    renamed: Vec<(u128, Attempt)>,
     overwritten: &'a mut Overwritten,
     partition: u16,
     now: Time,
+}
+
+/// What the keys of another copy reveal. See the same fields of [`Merge`].
+#[derive(Default)]
+struct Revealed {
+    duplicates: BTreeSet<Id>,
+    follows: BTreeMap<u64, u64>,
+    refusers: BTreeMap<Id, (u128, Attempt)>,
+    is_new: bool,
 }
 
 fn age_ms(since: Time, now: Time) -> u64 {
@@ -124,19 +137,17 @@ impl Values {
     /// The same, but the result may exceed the limits.
     pub(super) fn merge_copy(&mut self, partition: u16, mut other: Contents, now: Time) -> bool {
         other.topics.retain(|it| is_sound(it, partition));
-        let (attempts, mut is_new) = self.merge_keys(partition, &other.keys, now);
-        let mut duplicates = Ids::default();
-        for (origin, number) in attempts.iter().map(|it| it.id) {
-            duplicates.insert(origin, number..=number, clock(now));
-        }
-        let follows = attempts.iter().map(|it| (it.stamp, it.follows)).collect();
         let finished = finished_of(&mut other.finished, now);
+        let revealed = self.merge_keys(partition, &other.keys, &finished, now);
+        let (duplicates, mut is_new) = (revealed.duplicates, revealed.is_new);
         let copy = self.copies.entry(partition).or_default();
         let mut merge = Merge {
             seen: &mut copy.seen,
             finished: &finished,
             duplicates: &duplicates,
-            follows: &follows,
+            follows: &revealed.follows,
+            refusers: &revealed.refusers,
+            renamed: Vec::new(),
             last_two: Vec::new(),
             overwritten: &mut self.keys.overwritten,
             partition,
@@ -163,11 +174,14 @@ impl Values {
                 }
             });
         }
-        let last_two = merge.last_two;
+        let (last_two, renamed) = (merge.last_two, merge.renamed);
+        for (key, attempt) in renamed {
+            self.keys.note(partition, key, attempt);
+        }
         self.keys.interleave(partition, &last_two);
-        let arrived = arrived.into_iter();
+        let arrived = arrived.into_iter().chain(duplicates);
         let arrived = arrived.map(|(origin, number)| (origin, number..=number, clock(now)));
-        let mut ids: Vec<_> = finished.iter().chain(duplicates.iter()).collect();
+        let mut ids: Vec<_> = finished.iter().collect();
         ids.extend(arrived);
         ids.sort_unstable_by_key(|(origin, numbers, _)| (*origin, *numbers.start()));
         for (origin, numbers, at) in ids {
@@ -182,9 +196,10 @@ impl Values {
         is_new
     }
 
-    /// Returns the duplicates that the keys reveal, and whether any key is new.
-    fn merge_keys(&mut self, partition: u16, keys: &[Key], now: Time) -> (Vec<Attempt>, bool) {
-        let (mut duplicates, mut is_new) = (Vec::new(), false);
+    /// Merges the keys of a copy that has finished these ids.
+    fn merge_keys(&mut self, partition: u16, keys: &[Key], finished: &Ids, now: Time) -> Revealed {
+        let mut revealed = Revealed::default();
+        let seen = &self.copies.entry(partition).or_default().seen;
         for it in keys {
             let attempt = Attempt {
                 stamp: it.stamp,
@@ -193,10 +208,25 @@ impl Values {
                 at: since(it.age_ms, now),
             };
             let noted = self.keys.note(partition, it.key, attempt);
-            is_new |= noted.is_new;
-            duplicates.extend(noted.duplicate);
+            revealed.is_new |= noted.is_new;
+            let Some((later, first)) = noted.duplicate.zip(self.keys.get(partition, it.key)) else {
+                continue;
+            };
+            revealed.duplicates.insert(later.id);
+            // With equal stamps, it is the first attempt under its former id.
+            if later.stamp != first.stamp {
+                revealed.follows.insert(later.stamp, later.follows);
+            }
+            let holder = if later.id == attempt.id {
+                finished
+            } else {
+                seen
+            };
+            if holder.contains(first.id) {
+                revealed.refusers.insert(later.id, (it.key, *first));
+            }
         }
-        (duplicates, is_new)
+        revealed
     }
 
     /// The highest stamp of a partition, and up to which stamp it has passed through older nodes.
@@ -231,7 +261,22 @@ impl Merge<'_> {
     }
 
     fn is_duplicate(&self, entry: &Entry) -> bool {
-        self.duplicates.contains(entry.id())
+        self.duplicates.contains(&entry.id())
+    }
+
+    /// An owner that has stored one attempt finishes all that arrive later. If the first one is
+    /// among them, both would be dropped. So it continues under a new id.
+    fn first_attempt_of(&mut self, duplicate: &Entry) -> Option<Entry> {
+        let (key, first) = *self.refusers.get(&duplicate.id())?;
+        let entry = Entry::stand_in(first.stamp, duplicate.message.clone(), false);
+        self.renamed.push((
+            key,
+            Attempt {
+                id: entry.id(),
+                ..first
+            },
+        ));
+        Some(entry)
     }
 
     /// Whether both entries are duplicates, and what they have overwritten can take their place.
@@ -306,26 +351,27 @@ impl Merge<'_> {
         if stamp < duplicate.stamp { stamp } else { 0 }
     }
 
-    /// Merges the entries of a topic. Returns whether this has changed it.
-    fn topic(&mut self, topic: &mut Topic, other: &TopicEntries, keep: usize) -> bool {
-        let ours: Vec<Entry> = topic.entries().iter().cloned().collect();
-        let theirs: Vec<Entry> = other.entries.iter().map(Entry::from).collect();
+    /// The entries of a topic that stay, before it is cut to its length.
+    fn unite(&mut self, name: &Bytes, ours: &[Entry], theirs: &[Entry]) -> Vec<Entry> {
+        let both = ours.iter().chain(theirs);
+        let firsts = Vec::from_iter(both.filter_map(|it| self.first_attempt_of(it)));
         let mut here: Vec<Id> = ours.iter().map(Entry::id).collect();
         here.sort_unstable();
         let drops_theirs = |it: &Entry| {
             let is_finished = self.seen.contains(it.id()) && here.binary_search(&it.id()).is_err();
             is_finished || self.drops_ours(it)
         };
-        let mut united: Vec<Entry> = ours.clone();
+        let mut united: Vec<Entry> = ours.to_vec();
         united.retain(|it| !self.drops_ours(it));
         united.extend(theirs.iter().filter(|it| !drops_theirs(it)).cloned());
+        united.extend(firsts);
         order_by_origin(&mut united);
         // Two owners can order the same messages differently, so that each has finished the last
         // one of the other. Unless a later message stays, one of them must, with a new id.
         if let Some((one, other)) = ours.last().zip(theirs.last())
             && self.drops_ours(one)
             && drops_theirs(other)
-            && !self.can_undo(&topic.name, [one, other])
+            && !self.can_undo(name, [one, other])
             && united
                 .iter()
                 .all(|it| it.stamp < one.stamp.min(other.stamp))
@@ -339,10 +385,18 @@ impl Merge<'_> {
             let stamp = self.overwritten_by(last);
             overwritten.extend((stamp > 0).then_some(stamp));
             if united.iter().all(|it| it.stamp < stamp) && stamp > 0 {
-                united.push(self.restored(&topic.name, stamp, last));
+                united.push(self.restored(name, stamp, last));
             }
         }
-        self.note_beaten(&topic.name, &united, &overwritten);
+        self.note_beaten(name, &united, &overwritten);
+        united
+    }
+
+    /// Merges the entries of a topic. Returns whether this has changed it.
+    fn topic(&mut self, topic: &mut Topic, other: &TopicEntries, keep: usize) -> bool {
+        let ours: Vec<Entry> = topic.entries().iter().cloned().collect();
+        let theirs: Vec<Entry> = other.entries.iter().map(Entry::from).collect();
+        let united = self.unite(&topic.name, &ours, &theirs);
         // Another member's rule may keep more, and not have arrived yet.
         topic.set(united, keep.max(ours.len()).max(theirs.len()));
         let is_later = other.forgotten > topic.forgotten;

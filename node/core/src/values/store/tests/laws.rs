@@ -197,3 +197,32 @@ fn attempts_with_one_key_are_one_value_with_the_lowest_stamp_in_any_order_of_mer
         }
     }
 }
+
+/// One publisher resends each value, and each owner gets some of its attempts, in any order.
+#[test]
+fn attempts_do_not_finish_each_other() {
+    for seed in 0..1000 {
+        let (mut random, mut stamp, mut copies) = (dice(seed), 0, Vec::new());
+        let mut nodes = [(); 3].map(|()| keeping(3));
+        for key in 1..=4 {
+            for _ in 0..=random(6) {
+                let attempt = record((1 + random(3), key), Some(key), TOPICS[0], &key.to_string());
+                stamp += 1_000_003;
+                nodes[random(3) as usize].store(&attempt, stamp, NOW);
+                if random(5) == 0 {
+                    let copy = export(&nodes[random(3) as usize]);
+                    nodes[random(3) as usize].merge(partition(), copy.clone(), NOW);
+                    copies.push(copy);
+                }
+            }
+        }
+        copies.extend(nodes.iter().map(export));
+        copies.sort_by_cached_key(|_| random(u64::MAX));
+        let mut all = merged(3, copies.clone());
+        assert_eq!(read(&mut all), ["2", "3", "4"], "seed {seed}");
+        for copy in copies {
+            all.merge(partition(), copy, NOW);
+        }
+        assert_eq!(read(&mut all), ["2", "3", "4"], "seed {seed}");
+    }
+}
