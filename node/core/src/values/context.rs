@@ -260,6 +260,12 @@ impl Context {
         self.messages.get(&to).is_some_and(|it| !it.is_empty())
     }
 
+    /// Whether a request to sync still waits for the link to a node.
+    pub(super) fn is_asking_to_sync(&self, to: Instance) -> bool {
+        let mut waiting = self.messages.get(&to).into_iter().flatten();
+        waiting.any(|it| matches!(it, Message::Sync(_)))
+    }
+
     /// Whether the answer to a node's claim still waits for its link.
     pub(super) fn is_answering(&self, to: Instance, claim: u64) -> bool {
         let mut waiting = self.messages.get(&to).into_iter().flatten();

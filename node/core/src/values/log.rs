@@ -112,7 +112,10 @@ impl Entry {
 
     /// Keeps it from being published.
     pub(super) fn skip(&mut self) {
-        self.progress = Progress::Skipped;
+        // A flight from before a change of owners may have acked it already.
+        if self.progress == Progress::Unfinished {
+            self.progress = Progress::Skipped;
+        }
     }
 
     /// Returns its ack, if it was skipped.

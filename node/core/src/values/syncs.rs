@@ -193,7 +193,7 @@ impl Syncs {
             self.replicas.retain(|node, _| context.live.contains(node));
         }
         for (node, it) in &mut self.replicas {
-            let is_free = it.answered >= it.sent || again && !context.is_sending(*node);
+            let is_free = it.answered >= it.sent || again && !context.is_asking_to_sync(*node);
             if it.needed > it.answered && is_free {
                 self.last_request += 1;
                 it.sent = self.last_request;

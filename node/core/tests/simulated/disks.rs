@@ -1,5 +1,6 @@
 //! Cores with disks: what acks wait for, and what happens over days and weeks.
 
+mod answers;
 mod clocks;
 mod full;
 mod stale;

@@ -1,0 +1,42 @@
+//! Values get their acks although a replica has considered their owner dead for a moment.
+
+use zmesh_core::mesh::Time;
+use zmesh_core::wire::Carried;
+use zmesh_core::wire::values::Message;
+
+use super::{CLIENT, Stored};
+
+const PUBLISH: [&str; 4] = ["$zmesh.publish", "id", "v", "x"];
+
+#[test]
+fn a_sync_whose_answer_is_lost_is_repeated_while_values_keep_coming() {
+    let mut it = Stored::new(2);
+    it.mesh.intercept = |_, _, message| {
+        if let Carried::Kept(Message::Synced(request)) = message {
+            *request = 0;
+        }
+    };
+    for is_acked in [false, true] {
+        for _ in 0..30 {
+            it.mesh.send_frames(1, CLIENT, &PUBLISH.map(str::as_bytes));
+            it.pass_in_steps(1, Time::from_millis(100));
+        }
+        assert_eq!(!it.mesh.read(1, CLIENT).is_empty(), is_acked);
+        it.mesh.intercept = |_, _, _| {};
+    }
+}
+
+#[test]
+fn a_replica_keeps_its_ack_for_an_owner_that_it_considers_dead() {
+    for (one, other) in [(1, 2), (2, 1)] {
+        let mut it = Stored::new(2);
+        it.mesh.separated.insert((other, one));
+        it.mesh
+            .send_frames(one, CLIENT, &PUBLISH.map(str::as_bytes));
+        it.mesh.carry_all();
+        it.mesh.view_of(other, &[other][..], &[1, 2]);
+        it.mesh.view_of(other, &[1, 2], &[1, 2]);
+        it.mesh.separated.clear();
+        assert_eq!(it.read(one), ["$zmesh.published id 0"]);
+    }
+}
