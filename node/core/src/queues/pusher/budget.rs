@@ -1,6 +1,6 @@
 //! Counts the uncommitted tasks of each pusher and of all, and decides who may add more.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use super::acked::Waiter;
 use super::outgoing::{Push, Source};
@@ -147,7 +147,7 @@ impl Budget {
             self.release_one(context, push, fullness);
         }
         if self.fullness(&context.limits) < fullness {
-            let pushers = self.pushers.keys().copied();
+            let pushers = BTreeSet::from_iter(self.pushers.keys().copied()).into_iter();
             context.outputs.extend(pushers.map(Output::Client));
         }
     }
