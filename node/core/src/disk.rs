@@ -77,6 +77,8 @@ pub(crate) struct Extension {
     pub(crate) floor_ms: u64,
     /// Other processes that were running. They can tell later how long this node was down.
     pub(crate) witnesses: Vec<u64>,
+    /// The space that the node had when its disk was full, until that shortage is over.
+    pub(crate) full_at_bytes: Option<u64>,
 }
 
 /// The clocks that times in rows refer to, in milliseconds.

@@ -16,7 +16,7 @@ pub use self::batch::Batch;
 use self::horizon::Horizon;
 pub use self::start::START_WAIT;
 use self::storage::Storage;
-use super::{Context, Patterns};
+use super::{Context, Core, Patterns};
 use crate::disk::{Rows, Scope, millis};
 use crate::mesh::{Instance, Time, Topology};
 use crate::output::Output;
@@ -50,6 +50,13 @@ enum Due {
     News,
     Status,
     Nothing,
+}
+
+impl Core {
+    /// Whether the disk is full, as it was before this node restarted. Waiting will not help then.
+    pub(crate) fn is_disk_full_again(&self) -> bool {
+        (self.disk.storage.as_ref()).is_some_and(|it| it.is_full_again())
+    }
 }
 
 impl Disk {

@@ -49,6 +49,11 @@ fn decode<T: DeserializeOwned>(value: &[u8]) -> Result<T, FormatError> {
     postcard::from_bytes(value).map_err(|_| FormatError::Malformed)
 }
 
+/// Decodes a value whose last field may be absent if it is 0 or `None`.
+fn decode_padded<T: DeserializeOwned>(value: &[u8]) -> Result<T, FormatError> {
+    decode(value).or_else(|_| decode(&[value, &[0]].concat()))
+}
+
 fn encode(value: &impl Serialize, buffer: Vec<u8>) -> Vec<u8> {
     postcard::to_extend(value, buffer).expect("rows have only lists of known length")
 }
@@ -168,7 +173,9 @@ impl Rows {
                 let header = postcard::take_from_bytes(value);
                 let (header, rest) = header.map_err(|_| FormatError::Malformed)?;
                 self.header = header;
-                self.header.extension = (!rest.is_empty()).then(|| decode(rest)).transpose()?;
+                self.header.extension = (!rest.is_empty())
+                    .then(|| decode_padded(rest))
+                    .transpose()?;
             }
             HORIZON => {
                 let scope = Scope(key.try_get_u64()?);
@@ -182,9 +189,7 @@ impl Rows {
             TASK => {
                 let queue = self.queue(take_name(&mut key)?);
                 let id = (key.try_get_u64()?, key.try_get_u64()?);
-                // A row may end before `retries`.
-                let task = decode(value).or_else(|_| decode(&[value, &[0]].concat()))?;
-                queue.tasks.push((id, Some(task)));
+                queue.tasks.push((id, Some(decode_padded(value)?)));
             }
             SEEN => {
                 let partition = u16::try_from(key.try_get_u64()?);

@@ -110,7 +110,8 @@ impl Fitness {
         if lasts(unlinked_since, UNREACHABLE_AFTER) || lasts(dialing_since, CANNOT_DIAL_AFTER) {
             Some(Standby::Unreachable)
         } else {
-            lasts(core.disk_failing_since(), DISK_FAILS_AFTER).then_some(Standby::DiskFailing)
+            let fails = lasts(core.disk_failing_since(), DISK_FAILS_AFTER);
+            (fails || core.is_disk_full_again()).then_some(Standby::DiskFailing)
         }
     }
 

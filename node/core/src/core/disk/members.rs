@@ -1,15 +1,19 @@
 //! The members that the disk remembers, so that the node can wait for them at its next start.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use zmesh_gossip::Member;
 
 use crate::disk::{Clocks, Header, millis};
-use crate::mesh::{Time, Topology};
+use crate::mesh::{Instance, Mesh, Time, Topology};
 
 /// How long a member is remembered after it was last alive, and how many are.
 const MEMBER_TIME: Time = Time::from_secs(3600);
 const MAX_MEMBERS: usize = 1024;
+
+/// If this node stops sooner after another has left, the whole mesh may be stopping. The other may
+/// then be the first to start again, and store data alone.
+const RETIRED_AFTER: Time = Time::from_secs(10);
 
 /// Other members, by name.
 ///
@@ -18,7 +22,9 @@ const MAX_MEMBERS: usize = 1024;
 pub(super) struct Members {
     /// Each with the running time at which it was last alive.
     remembered: BTreeMap<String, u64>,
-    live: BTreeSet<String>,
+    live: BTreeMap<String, Instance>,
+    /// Those that have just drained, each with the running time at which it counts as retired.
+    left: BTreeMap<String, u64>,
 }
 
 impl Members {
@@ -30,25 +36,44 @@ impl Members {
         }
         Self {
             remembered,
-            live: BTreeSet::new(),
+            live: BTreeMap::new(),
+            left: BTreeMap::new(),
         }
     }
 
     pub(super) fn is_live(&self, name: &str) -> bool {
-        self.live.contains(name)
+        self.live.contains_key(name)
     }
 
     /// Returns whether the live members have changed.
     pub(super) fn set_live(&mut self, topology: &Topology, clocks: Clocks) -> bool {
         let peers = topology.peers.iter();
-        let names = peers.filter_map(|it| Member::decode(&it.record).ok());
-        let live: BTreeSet<String> = names.map(|it| it.name).collect();
+        let names =
+            peers.filter_map(|it| Some((Member::decode(&it.record).ok()?.name, it.instance)));
+        let live = BTreeMap::from_iter(names);
         if live == self.live {
             return false;
         }
         self.remember(clocks);
-        self.live = live;
+        let retired_at = clocks.running.saturating_add(millis(RETIRED_AFTER));
+        let before = std::mem::replace(&mut self.live, live).into_iter();
+        let left = before.filter(|it| topology.left.contains(&it.1));
+        self.left.extend(left.map(|it| (it.0, retired_at)));
+        self.left.retain(|name, _| !self.live.contains_key(name));
         true
+    }
+
+    /// Forgets the members that have handed their data to other disks. Returns whether it has.
+    pub(super) fn forget_retired(&mut self, mesh: &Mesh, is_leaving: bool, clocks: Clocks) -> bool {
+        let count = self.remembered.len();
+        self.left.retain(|name, at| {
+            let may_retire = !is_leaving && mesh.live().iter().all(|it| mesh.has_disk(*it));
+            if may_retire && clocks.running >= *at {
+                self.remembered.remove(name);
+            }
+            clocks.running < *at
+        });
+        self.remembered.len() < count
     }
 
     /// The members for a header with these clocks.
@@ -60,7 +85,7 @@ impl Members {
     fn remember(&mut self, clocks: Clocks) {
         let members = &mut self.remembered;
         members.retain(|_, at| clocks.running < at.saturating_add(millis(MEMBER_TIME)));
-        for name in &self.live {
+        for name in self.live.keys() {
             if members.len() < MAX_MEMBERS || members.contains_key(name) {
                 members.insert(name.clone(), clocks.running);
             }

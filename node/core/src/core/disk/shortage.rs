@@ -37,6 +37,10 @@ impl Shortage {
         self.since
     }
 
+    pub(super) fn full_at_bytes(&self) -> u64 {
+        self.full_at_bytes
+    }
+
     pub(super) fn note_room(&mut self, bytes: u64) {
         self.room_bytes = bytes;
     }
@@ -48,14 +52,18 @@ impl Shortage {
     }
 
     pub(super) fn is_over(&self) -> bool {
-        let growth = self.room_bytes.saturating_sub(self.full_at_bytes);
         // A disk that other files have filled has no room for little data either.
         let was_backlog = self.peak_bytes >= self.full_at_bytes / 4;
-        growth >= MIN_GROWTH_BYTES.max(self.full_at_bytes / 4)
+        has_grown(self.full_at_bytes, self.room_bytes)
             || was_backlog && self.held_bytes() < self.peak_bytes / 3
     }
 
     fn held_bytes(&self) -> u64 {
         self.held.values().copied().fold(0, u64::saturating_add)
     }
+}
+
+/// Whether a disk has clearly more room than when it was full.
+pub(super) fn has_grown(full_at_bytes: u64, room_bytes: u64) -> bool {
+    room_bytes.saturating_sub(full_at_bytes) >= MIN_GROWTH_BYTES.max(full_at_bytes / 4)
 }

@@ -8,7 +8,7 @@ use super::groups::Groups;
 use super::horizon::Horizon;
 use super::members::Members;
 use super::recent::Recent;
-use super::shortage::Shortage;
+use super::shortage::{Shortage, has_grown};
 use super::start::{Meeting, Start};
 use crate::core::{Context, Patterns};
 use crate::disk::{Extension, Header, RecentIds, Rows};
@@ -44,6 +44,8 @@ pub(super) struct Storage {
     /// The rows that the first batch sets aside.
     stale: Option<Rows>,
     shortage: Option<Shortage>,
+    /// The room in a shortage that an earlier process has not seen end.
+    was_full_at_bytes: Option<u64>,
     is_leaving: bool,
     lazy_at: Time,
     header_at: Time,
@@ -70,6 +72,7 @@ impl Storage {
             members: Members::new(&rows.header, clocks),
             groups: Groups::new(rows.groups.clone().unwrap_or_default()),
             recent: Recent::of(&rows),
+            was_full_at_bytes: (rows.header.extension.as_ref()).and_then(|it| it.full_at_bytes),
             phase: Phase::Starting(Box::new(Start::new(rows, now))),
             stale: None,
             shortage: None,
@@ -93,6 +96,10 @@ impl Storage {
 
     pub(super) fn lacks_room(&self) -> bool {
         self.shortage.is_some()
+    }
+
+    pub(super) fn is_full_again(&self) -> bool {
+        self.lacks_room() && self.was_full_at_bytes.is_some()
     }
 
     pub(super) fn is_clock_behind(&self, wall: Time, now: Time) -> bool {
@@ -174,6 +181,7 @@ impl Storage {
     }
 
     pub(super) fn handle_room(&mut self, bytes: u64) {
+        self.was_full_at_bytes.take_if(|it| has_grown(*it, bytes));
         if let Some(shortage) = &mut self.shortage {
             shortage.note_room(bytes);
         }
@@ -189,6 +197,7 @@ impl Storage {
         let (mut rows, mut recent) = (Rows::default(), RecentIds::default());
         let clocks = self.clock.read(patterns.kept.wall(now), now);
         let (mesh_ms, forgotten_ms) = horizon.times(now);
+        let full_at_bytes = self.shortage.as_ref().map(Shortage::full_at_bytes);
         rows.header = Header {
             clocks,
             mesh_ms,
@@ -198,6 +207,7 @@ impl Storage {
             extension: Some(Extension {
                 floor_ms: horizon.floor_ms(),
                 witnesses: witnesses(mesh),
+                full_at_bytes: full_at_bytes.or(self.was_full_at_bytes),
             }),
         };
         rows.horizons = horizon.take_rows();
@@ -227,7 +237,9 @@ impl Storage {
         if matches!(self.phase, Phase::Writing(_)) {
             self.phase = Phase::Idle;
             let has_withdrawn = mesh.own_standby() == Some(Standby::DiskFailing);
-            self.shortage.take_if(|it| !has_withdrawn || it.is_over());
+            let ended = self.shortage.take_if(|it| !has_withdrawn || it.is_over());
+            self.was_full_at_bytes
+                .take_if(|_| has_withdrawn && ended.is_some());
             if self.lacks_room() {
                 self.header_at = self.header_at.min(now + SHORTAGE_EVERY);
             }
@@ -292,6 +304,12 @@ impl Storage {
             }
             patterns.kept.note_restored();
             self.phase = Phase::Idle;
+        }
+        if self
+            .members
+            .forget_retired(&context.mesh, self.is_leaving, clocks)
+        {
+            self.header_at = context.now;
         }
         self.groups.update(&patterns.router, self.is_leaving);
     }
