@@ -5,7 +5,9 @@
 //! ([`plan`]), [`world`] executes it, and [`watch`] checks it. A [`trial`] follows.
 
 pub mod agenda;
+pub mod budgets;
 pub mod clients;
+pub mod clocks;
 pub mod combined;
 pub mod data;
 pub mod detect;

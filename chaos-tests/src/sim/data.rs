@@ -55,7 +55,9 @@ pub struct Data {
     /// The disk, if the node has one.
     pub disk: Option<Disk>,
     /// The wall clock at the start of the process.
-    started_at: Time,
+    pub(super) started_at: Time,
+    /// When the node has joined.
+    pub(super) joined_at: Option<Time>,
     id: NodeId,
     /// The id of this process.
     pub me: Instance,
@@ -108,6 +110,7 @@ impl Data {
             life: Life::new(false),
             disk: None,
             started_at: wall,
+            joined_at: None,
             id: NodeId(me.id),
             links: Links::new(process, host, me, guard),
             me: instance,
@@ -292,7 +295,10 @@ impl Data {
             };
             let forced = self.overdue.then_some(Event::Drain(Act::Leave));
             match forced.or_else(|| self.life.poll(&mut self.core, connections, now)) {
-                Some(Event::Joined { .. }) => outside.watch.note_joined(self.process),
+                Some(Event::Joined { .. }) => {
+                    self.joined_at = Some(now);
+                    outside.watch.note_joined(self.process);
+                }
                 Some(Event::Role { new, .. }) => gossiper.machine.set_role(new, now),
                 Some(Event::Ready) => self.phase = Phase::Ready,
                 Some(Event::Drain(Act::AnnounceHandOff)) => gossiper.machine.set_handed_off(now),
@@ -310,8 +316,8 @@ impl Data {
     /// Whether the node leaves with messages, because its drain timed out. Some may have arrived
     /// after that.
     pub fn gave_up(&self) -> bool {
-        let stats = self.core.router().stats();
-        self.overdue && stats.undone_bytes + stats.unacked_bytes + stats.queued_bytes > 0
+        let stats = self.overdue.then(|| self.core.router().stats());
+        stats.is_some_and(|it| it.undone_bytes + it.unacked_bytes + it.queued_bytes > 0)
     }
 
     /// Whether its drain waits for that of another node.

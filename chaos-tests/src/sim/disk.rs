@@ -1,13 +1,13 @@
-//! Disks that lose unsynced writes, stall, return late or are damaged, and the faults that stop all
-//! nodes at once.
+//! Disks that lose unsynced writes, stall, fill up, return late or are damaged, and the faults that
+//! stop all nodes at once.
 
-use std::collections::BTreeMap;
-use std::convert::Infallible;
+mod volume;
 
 use zmesh_core::core::{Batch, Core};
-use zmesh_core::disk::{Rows, Write};
-use zmesh_core::wire::queues::TaskId;
+use zmesh_core::disk::Rows;
+use zmesh_core::mesh::Instance;
 
+pub use self::volume::Volume;
 use super::Time;
 use super::dice::Dice;
 use super::faults::Undo;
@@ -15,15 +15,11 @@ use super::network::HostId;
 use super::outside::Outside;
 use super::plan::Fault;
 use super::process::{Process, ProcessId};
-use super::watch::{Ended, Kind, Planted, Watch};
+use super::watch::{Ended, Kind, Planted, Strain, Watch};
 use super::world::World;
 
-/// The first bytes of the keys of finished ids and of tasks: see docs/storage-format.md.
-const FINISHED: u8 = 3;
-const TASK: u8 = 4;
-
-/// The synced rows of a disk.
-pub type Table = BTreeMap<Vec<u8>, Vec<u8>>;
+/// How often a batch that does not fit asks for later changes, as in the node's disk thread.
+const ERASE_EVERY: Time = Time::from_millis(200);
 
 /// The disks of a run.
 #[derive(Clone, Debug, Default)]
@@ -61,7 +57,12 @@ impl DiskPlan {
 /// The disk of a running process. Times are on the clock of the process.
 #[derive(Debug)]
 pub struct Disk {
-    table: Table,
+    volume: Volume,
+    process: ProcessId,
+    /// The members that were alive when the current batch was made.
+    witnesses: Vec<Instance>,
+    /// Whether the current batch has not fitted.
+    is_full: bool,
     sync: Time,
     /// The batch that is being written, and when it is synced.
     writing: Option<(Batch, Time)>,
@@ -79,11 +80,22 @@ impl Disk {
         self.writing.as_ref().map(|it| it.1.max(self.stalled_until))
     }
 
+    /// Whether acks wait longer than a sync takes.
+    pub fn is_slow(&self, now: Time) -> bool {
+        self.is_full || self.stalled_until > now
+    }
+
+    /// The process that has written last, and the members that it knew then.
+    pub(super) fn last_writer(&self) -> Option<&(ProcessId, Vec<Instance>)> {
+        self.volume.last_writer.as_ref()
+    }
+
     /// Takes the next batch of the core.
     pub fn begin(&mut self, core: &mut Core, now: Time, outside: &mut Outside<'_>) {
         let Some(batch) = core.take_batch(now) else {
             return;
         };
+        self.witnesses = core.mesh().live().iter().copied().collect();
         let mut synced_at = now + outside.dice.time(Time::ZERO, self.sync);
         if outside.watch.planted == Some(Planted::EarlySync) {
             if let Some((earlier, at)) = self.writing.take() {
@@ -97,56 +109,54 @@ impl Disk {
 
     /// Ends the current sync, if it is due by this time.
     pub fn end(&mut self, core: &mut Core, by: Time, now: Time, watch: &mut Watch) {
-        if self.deadline().is_some_and(|at| at <= by) {
-            self.write(watch);
-            core.handle_synced(now);
+        if self.deadline().is_none_or(|at| at > by) {
+            return;
         }
+        let rest = self.write(watch);
+        let rest = rest.filter(|_| watch.planted != Some(Planted::FullDiskSyncs));
+        let was_full = std::mem::replace(&mut self.is_full, rest.is_some());
+        if was_full != self.is_full {
+            watch.trace(|| format!("the disk of {:?} is full: {}", self.process, !was_full));
+        }
+        let Some(mut batch) = rest else {
+            core.handle_room(self.volume.room_bytes());
+            return core.handle_synced(now);
+        };
+        if !was_full {
+            watch.counts.note(Strain::DiskFull);
+        }
+        let later = core.handle_full(self.volume.room_bytes(), now);
+        batch.absorb(later.expect("the core waits for this batch"));
+        self.witnesses = core.mesh().live().iter().copied().collect();
+        self.writing = Some((batch, now + ERASE_EVERY));
     }
 
-    fn write(&mut self, watch: &mut Watch) {
-        let last = self.writing.take().filter(|_| !self.is_fake);
-        for batch in std::mem::take(&mut self.cached)
-            .into_iter()
-            .chain(last.map(|it| it.0))
-        {
-            self.write_batch(&batch, watch);
+    /// Writes the current batch. If that does not fit, writes its erasures and returns the rest.
+    fn write(&mut self, watch: &mut Watch) -> Option<Batch> {
+        for batch in std::mem::take(&mut self.cached) {
+            self.commit(&batch.rows, watch);
         }
-    }
-
-    fn write_batch(&mut self, batch: &Batch, watch: &mut Watch) {
-        if batch.stale.is_some() {
+        let (mut batch, _) = self.writing.take().filter(|_| !self.is_fake)?;
+        if batch.stale.take().is_some() {
             let text = "a disk was set aside, although no id is forgotten".into();
             watch.report(Kind::Erased, text);
         }
-        let loses_ends = watch.planted == Some(Planted::LostEnds);
-        let (table, mut added, mut erased) = (&mut self.table, Vec::new(), Vec::new());
-        let Ok(()) = batch.rows.write(|write| {
-            match write {
-                Write::Put([FINISHED, ..], _) | Write::Erase(_) if loses_ends => {}
-                Write::Put(key, value) => {
-                    let is_new = table.insert(key.to_vec(), value.to_vec()).is_none();
-                    added.extend(task_of(key).filter(|_| is_new));
-                }
-                Write::Erase(key) => erased.extend(table.remove(key).and(task_of(key))),
-                Write::EraseRange(from, to) => {
-                    let keys = table.range(from.to_vec()..to.to_vec());
-                    for key in Vec::from_iter(keys.map(|it| it.0.clone())) {
-                        table.remove(&key);
-                    }
-                }
+        if self.is_full || !self.volume.fits(&batch.rows) {
+            for rows in batch.take_erasures() {
+                self.commit(&rows, watch);
             }
-            Ok::<(), Infallible>(())
-        });
-        watch.stored(&added, &erased);
+            if batch.needs_room() && !self.volume.fits(&batch.rows) {
+                return Some(batch);
+            }
+        }
+        self.commit(&batch.rows, watch);
+        None
     }
-}
 
-fn task_of(key: &[u8]) -> Option<TaskId> {
-    let (rest, number) = key.strip_prefix(&[TASK])?.split_last_chunk()?;
-    Some(TaskId {
-        origin: u64::from_be_bytes(*rest.last_chunk()?),
-        number: u64::from_be_bytes(*number),
-    })
+    fn commit(&mut self, rows: &Rows, watch: &mut Watch) {
+        self.volume.commit(rows, watch);
+        self.volume.last_writer = Some((self.process, self.witnesses.clone()));
+    }
 }
 
 impl World {
@@ -158,13 +168,13 @@ impl World {
         let Some(data) = process.data.as_mut().filter(|_| has_disk) else {
             return;
         };
-        let (table, mut rows) = (self.disks.remove(&process.host), Rows::default());
-        for (key, value) in table.iter().flatten() {
-            rows.read(key, value).expect("a node reads its own rows");
-        }
-        data.core.open_disk(rows, Time::ZERO);
+        let volume = self.disks.remove(&process.host).unwrap_or_default();
+        data.core.open_disk(volume.read(), Time::ZERO);
         data.disk = Some(Disk {
-            table: table.unwrap_or_default(),
+            volume,
+            process: process.id,
+            witnesses: Vec::new(),
+            is_full: false,
             sync: self.plan.disks.sync,
             writing: None,
             stalled_until: Time::ZERO,
@@ -184,7 +194,7 @@ impl World {
         // A damaged file is set aside. After the faults, no node returns any more.
         let survives = !self.quiet && !self.dice.chance(self.plan.disks.damage);
         if survives {
-            self.disks.insert(process.host, disk.table);
+            self.disks.insert(process.host, disk.volume);
         }
         let id = process.id;
         self.watch
@@ -206,6 +216,32 @@ impl World {
         process.data.as_mut()?.disk.as_mut()?.stalled_until = until;
         self.watch
             .trace(|| format!("the disk of {id:?} stalls for {time:.3?}"));
+        Some(())
+    }
+
+    /// Leaves the disk of a host this many free bytes, or enough. A negative number means that
+    /// other files also take the first bytes that the node frees.
+    pub fn limit_disk(&mut self, host: HostId, free_bytes: Option<isize>) {
+        let process = self.processes.values_mut().find(|it| it.host == host);
+        let mounted = process.and_then(|it| it.data.as_mut()?.disk.as_mut());
+        if let Some(volume) = mounted
+            .map(|it| &mut it.volume)
+            .or(self.disks.get_mut(&host))
+        {
+            volume.leave_free(free_bytes);
+        }
+    }
+
+    pub(super) fn fill_disks(&mut self) -> Option<()> {
+        let mut hosts = self.plan.disks.hosts.clone();
+        hosts.retain(|it| self.process_at(*it).is_some());
+        let (one, are_all) = (self.dice.pick(&hosts)?, self.dice.chance(0.2));
+        for host in hosts.into_iter().filter(|it| are_all || *it == one) {
+            let free_bytes = self.dice.pick(&[isize::MIN, -500, 0, 2000]);
+            self.limit_disk(host, free_bytes);
+            let time = self.dice.time(Time::from_secs(1), Time::from_secs(40));
+            self.schedule(time, Undo::FreeDisk(host));
+        }
         Some(())
     }
 

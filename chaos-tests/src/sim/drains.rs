@@ -36,11 +36,12 @@ impl World {
             &self.plan,
             all.filter(|it| it.me == data.me || data.awaits(it)),
         );
+        let is_small = plan.tasks.is_small || plan.budgets.task_bytes.is_some();
         awaited.any(|it| {
             let stats = it.core.router().stats();
             let is_blocked = plan.may_block() && stats.undone_bytes + stats.unacked_bytes > 0;
             plan.slow_subscribers > 0.0 && (stats.queued_bytes > 0 || is_blocked)
-                || plan.tasks.is_small && !it.core.queues().uncommitted().is_empty()
+                || is_small && !it.core.queues().uncommitted().is_empty()
                 || plan.requests.late > 0.0 && !it.core.services().is_drained()
         })
     }

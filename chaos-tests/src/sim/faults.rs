@@ -9,6 +9,7 @@ use zmesh_gossip::{Member, State};
 pub use self::bad_nodes::Absence;
 use super::Time;
 use super::agenda::Event;
+use super::clocks::CORRECT;
 use super::data::Phase;
 use super::network::HostId;
 use super::plan::Fault;
@@ -35,6 +36,10 @@ pub enum Undo {
     OpenPort(HostId),
     /// The node of this host is away again, this many times.
     Flap(HostId, Absence, u64),
+    /// The disk of this host has enough room again.
+    FreeDisk(HostId),
+    /// The wall clock of this host is right again.
+    CorrectClock(HostId),
 }
 
 impl World {
@@ -167,6 +172,8 @@ impl World {
                 }
             }
             Undo::Kill(id) => drop(self.crash(id, Fault::Kill)),
+            Undo::FreeDisk(host) => self.limit_disk(host, None),
+            Undo::CorrectClock(host) => self.set_clock(host, CORRECT),
             Undo::OpenPort(host) => self.net.open_port(host),
             Undo::Flap(host, how, times) => self.flap(host, how, times),
         }
@@ -290,6 +297,9 @@ impl World {
                 let id = self.dice.pick(&ready).filter(|_| ready.len() > 1)?;
                 self.leave(id)
             }
+            Fault::FillDisk => self.fill_disks(),
+            Fault::WrongClock => self.inject_wrong_clock(),
+            Fault::ChangeBudget => self.change_budget(),
             Fault::Churn => self.churn(),
         }
     }
@@ -350,7 +360,7 @@ impl World {
                 self.watch.excuse_silence(id, self.now);
                 self.watch
                     .writes
-                    .note_clock(id, process.wall_ahead(), self.now);
+                    .note_clock(id, process.wall_error(), self.now);
             }
         }
         self.agenda.add(self.now, Event::Wake(id));

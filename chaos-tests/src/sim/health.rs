@@ -88,7 +88,7 @@ impl World {
 /// Whether a process or its disk is slow.
 fn is_slow(process: &Process, now: Time) -> bool {
     let disk = process.data.as_ref().and_then(|it| it.disk.as_ref());
-    process.slowness > Time::ZERO || disk.is_some_and(|it| it.stalled_until > process.clock(now))
+    process.slowness > Time::ZERO || disk.is_some_and(|it| it.is_slow(process.clock(now)))
 }
 
 /// Whether the link of a process to another one goes through a relay.

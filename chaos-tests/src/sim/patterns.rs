@@ -203,10 +203,11 @@ impl Data {
         outside: &mut Outside<'_>,
         mut what: impl FnMut(&mut dyn Program, &mut Node<'_, '_>),
     ) {
-        for (client, mut program) in std::mem::take(&mut self.programs) {
-            what(&mut *program, &mut self.seen_by(client, now, outside));
-            self.programs.insert(client, program);
+        let mut programs = std::mem::take(&mut self.programs);
+        for (client, program) in &mut programs {
+            what(&mut **program, &mut self.seen_by(*client, now, outside));
         }
+        self.programs = programs;
     }
 
     /// The node, as this client uses it.
@@ -268,6 +269,7 @@ impl World {
         self.open_requests(at);
         self.open_values(at);
         self.open_state_readers(at);
+        self.open_filler(at);
     }
 
     /// Disconnects a client, or connects some.

@@ -13,6 +13,7 @@ use zmesh_gossip::Config;
 pub use self::fault::Fault;
 use self::fault::draw_faults;
 use super::Time;
+use super::budgets::BudgetPlan;
 use super::clients::FRAMES;
 use super::dice::Dice;
 use super::disk::DiskPlan;
@@ -96,6 +97,8 @@ pub struct Plan {
     pub site: Site,
     /// The disks of the hosts.
     pub disks: DiskPlan,
+    /// Tight limits for tasks and values.
+    pub budgets: BudgetPlan,
     /// The operator's changes of keys.
     pub keys: KeyPlan,
     /// The fault of the trial that follows the run.
@@ -115,10 +118,13 @@ pub struct Plan {
 impl Plan {
     /// A random run. Without a given number, it has 2 to 16 nodes.
     pub fn of_seed(seed: u64, nodes: Option<usize>) -> Self {
-        Self::in_memory(seed, nodes).with_disks().with_bad_nodes()
+        Self::in_memory(seed, nodes)
+            .with_disks()
+            .with_bad_nodes()
+            .with_shortages()
     }
 
-    /// The same run without disks, bad nodes and a trial.
+    /// The same run without disks, bad nodes, shortages and a trial.
     pub fn in_memory(seed: u64, nodes: Option<usize>) -> Self {
         let dice = &mut Dice::new(seed ^ 0x5eed_0f91);
         let drawn = match dice.below(10) {
@@ -150,10 +156,9 @@ impl Plan {
             latency: dice.pick(&latency).unwrap_or(latency[0]),
             window: dice.pick(&WINDOWS).unwrap_or(WINDOWS[1]),
             publishers: dice.between(1, 2) as usize,
-            subscribers: if large {
-                1
-            } else {
-                dice.between(1, 3) as usize
+            subscribers: match large {
+                true => 1,
+                false => dice.between(1, 3) as usize,
             },
             publish_every: if large {
                 // The total rate does not depend on the number of nodes.
@@ -179,6 +184,7 @@ impl Plan {
             writes: WritePlan::none(),
             site: Site::default(),
             disks: DiskPlan::default(),
+            budgets: BudgetPlan::default(),
             keys: KeyPlan::draw(&mut Dice::new(seed ^ 0x0bad_cafe)),
             trial: None,
             planted: None,
@@ -317,6 +323,25 @@ impl Plan {
         self
     }
 
+    /// Adds tight budgets, full disks and wrong clocks.
+    fn with_shortages(mut self) -> Self {
+        let dice = &mut Dice::new(self.seed ^ 0x5407_7a6e);
+        self.budgets = BudgetPlan::draw(dice, &self);
+        let (has_disks, may_fail) = (!self.disks.hosts.is_empty(), !self.is_orderly());
+        let has_times = self.tasks.has_jobs || self.writes.writers > 0;
+        for (fault, share, is_possible) in [
+            (Fault::FillDisk, 0.4, may_fail && has_disks),
+            (Fault::WrongClock, 0.4, may_fail && has_times),
+            (Fault::ChangeBudget, 0.7, self.budgets.kept_size.is_some()),
+        ] {
+            let mean = dice.time(Duration::from_secs(8), Duration::from_secs(40));
+            if dice.chance(share) && is_possible {
+                self.faults.push((fault, mean));
+            }
+        }
+        self
+    }
+
     /// The longest time that a packet needs on a path without faults.
     pub fn longest_trip(&self) -> Time {
         let path = self.path();
@@ -394,24 +419,30 @@ impl Plan {
 
     /// The core of a new node.
     pub fn core(&self, me: Instance, host: HostId, now: Time) -> Core {
-        let router = self.limits();
         let limits = core::Limits {
-            router,
-            queues: self.tasks.limits(),
+            router: self.limits(),
+            queues: self.budgets.tighten(self.tasks.limits()),
             services: self.requests.limits(),
         };
+        let mut core = Core::new(me, limits, now);
+        self.load_rules(&mut core, host, self.budgets.kept_size, now);
+        core
+    }
+
+    /// Passes the rules of a host to its core. Without a `kept-size`, all values fit.
+    pub fn load_rules(&self, core: &mut Core, host: HostId, kept_size: Option<usize>, now: Time) {
+        let mut topics = self.site.topic_rules(host, self.values.keep);
+        self.budgets.add_rules(&mut topics, self.planted);
         let rules = Rules {
-            queue: router.queue,
-            queue_budget: router.queue_budget,
+            queue: self.queue,
+            queue_budget: self.queue_budget,
             queue_rules: &self.queue_rules,
-            topics: &self.site.topic_rules(host, self.values.keep),
-            kept_size: 16 << 20,
+            topics: &topics,
+            kept_size: kept_size.unwrap_or(16 << 20),
             services: &self.requests.node_rules(self.planted),
             queues: &self.tasks.rules(),
         };
-        let mut core = Core::new(me, limits, now);
         core.handle(Input::Rules(rules), now);
-        core
     }
 
     fn limits(&self) -> Limits {

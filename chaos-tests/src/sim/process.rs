@@ -10,6 +10,7 @@ use zmesh_gossip::{Config, Gossip, Me, NodeId};
 use zmesh_node::auth::Guard;
 
 use super::Time;
+use super::clocks::CORRECT;
 use super::data::Data;
 use super::gossiper::Gossiper;
 use super::network::{HostId, Service};
@@ -69,8 +70,8 @@ pub struct Process {
     born: Time,
     /// How far its clock is ahead of the world's time.
     ahead: Time,
-    /// How far its wall clock was ahead at the start.
-    skew: Time,
+    /// The setting of its host's wall clock.
+    wall: Time,
     /// The end of its current pause.
     pub frozen_until: Time,
     /// Security settings that it has not loaded yet.
@@ -82,6 +83,8 @@ pub struct Process {
     /// Maximum delay of each run, if the process is slow.
     pub slowness: Time,
     busy_until: Time,
+    /// The time of the one event that stands for all those during a pause.
+    pub resumes_at: Time,
     /// The time of its next event in the agenda. The agenda may contain later events of this
     /// process, which have no effect.
     wake_at: Time,
@@ -106,7 +109,8 @@ impl Process {
     pub fn new(start: Start, outside: &mut Outside<'_>) -> Self {
         let Start { id, name, host, .. } = start.clone();
         let site = start.plan.as_ref().map(|plan| &plan.site);
-        let skew = site.map_or(Time::ZERO, |site| site.skew(host));
+        let wall = site.map_or(CORRECT, |site| site.wall(host));
+        outside.watch.note_wall(id, wall);
         let has_zone = |_: &_| outside.watch.planted != Some(Planted::NoZones);
         let zone = site.filter(has_zone).map(|site| site.zone_name(host));
         let me = Me {
@@ -130,7 +134,7 @@ impl Process {
             outside.net.listen(host, Service::Link, id);
             let instance = Instance(start.nonce);
             let hello = Hello::new(CLUSTER.into(), name.clone(), node.0, instance);
-            let wall = Time::from_millis(EPOCH) + outside.now + skew;
+            let wall = wall + outside.now;
             let mut data = Data::new((id, host), hello, Arc::clone(&start.guard), &plan, wall);
             data.life = Life::new(plan.site.weightless.contains(&host));
             data
@@ -146,13 +150,14 @@ impl Process {
             data,
             born: outside.now,
             ahead: Time::ZERO,
-            skew,
+            wall,
             frozen_until: Time::ZERO,
             programs_wait: false,
             replaces: None,
             new_guard: None,
             slowness: Time::ZERO,
             busy_until: Time::ZERO,
+            resumes_at: Time::ZERO,
             wake_at: Time::MAX,
         }
     }
@@ -170,9 +175,17 @@ impl Process {
         })
     }
 
-    /// How far its wall clock is ahead of the world's time.
-    pub fn wall_ahead(&self) -> Time {
-        self.skew + self.ahead
+    /// How far its wall clock is from the world's time.
+    pub fn wall_error(&self) -> Time {
+        (self.wall + self.ahead).abs_diff(CORRECT)
+    }
+
+    /// Sets its wall clock, by what that would show at the world's time zero.
+    pub fn set_wall(&mut self, wall: Time) {
+        self.wall = wall;
+        if let Some(data) = &mut self.data {
+            data.started_at = wall + self.born;
+        }
     }
 
     /// Moves its clocks forward.

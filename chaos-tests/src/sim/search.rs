@@ -128,7 +128,8 @@ impl std::fmt::Display for Found {
             "{} seeds, {} with violations; {} faults injected, {} messages published, {} \
              delivered, {} promised; {} tasks pushed, {} dead letters; {} values written, {} gets; \
              {} requests, {} failed; {} false deaths; {} events; longest recovery {:.1} s\n\
-             {} operations judged beside a bad node or link: {:?}\n{}",
+             {} operations judged beside a bad node or link: {:?}\n\
+             shortages and wrong clocks: {:?}\n{}",
             self.seeds,
             self.broken.len(),
             it.faults.values().sum::<u64>(),
@@ -146,6 +147,7 @@ impl std::fmt::Display for Found {
             self.slowest.as_secs_f64(),
             it.judged.values().sum::<u64>(),
             it.judged,
+            it.strains,
             self.tally,
         )
     }

@@ -1,11 +1,13 @@
 //! How the hosts of a run differ: in their zones, weights, wall clocks and `[[topic]]` rules.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use zmesh_core::settings::{TopicOrder, TopicRule};
 
 use super::Time;
 use super::clients::ORDERED;
+use super::clocks::CORRECT;
 use super::dice::Dice;
 use super::network::HostId;
 use super::patterns::values::KEPT;
@@ -17,6 +19,8 @@ pub struct Site {
     pub zones: u16,
     /// How far the wall clock of each host is ahead. Without any, all are exact.
     pub skews: Vec<Time>,
+    /// The wall clocks that a fault has set since: see [`Site::wall`].
+    pub walls: BTreeMap<HostId, Time>,
     /// The `keep` of hosts whose rule differs, or `None` for those without any rule. The first host
     /// is never among them, and its node always restarts.
     pub rules: Vec<(HostId, Option<u32>)>,
@@ -59,10 +63,11 @@ impl Site {
         }
     }
 
-    /// How far the wall clock of a host is ahead.
-    pub fn skew(&self, host: HostId) -> Time {
+    /// What the wall clock of a host would show at the world's time zero.
+    pub fn wall(&self, host: HostId) -> Time {
         let skew = self.skews.get(usize::from(host.0));
-        skew.copied().unwrap_or_default()
+        let first = CORRECT + skew.copied().unwrap_or_default();
+        self.walls.get(&host).copied().unwrap_or(first)
     }
 
     /// Whether the node of a host has to return, because the others may lack its rules.

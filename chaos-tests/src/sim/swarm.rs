@@ -163,6 +163,7 @@ impl World {
             self.check_at_rest();
             self.watch.check_topic_order();
             self.watch.check_values();
+            self.squeeze();
             self.check_state();
         } else {
             let why = self.pending_work().unwrap_or_default();

@@ -49,7 +49,7 @@ fn plan_of(run: &Plan, defect: Defect) -> Plan {
         ..Site::default()
     };
     plan.site.weightless.retain(|_| dice.chance(0.2));
-    if defect == Defect::FailingDisk || !run.disks.hosts.is_empty() {
+    if matches!(defect, Defect::FailingDisk | Defect::FullDisk) || !run.disks.hosts.is_empty() {
         plan.disks = DiskPlan::everywhere(plan.hosts);
     }
     plan
@@ -91,7 +91,7 @@ impl<'a> Trial<'a> {
             // A new node must reach a seed.
             Defect::OnlyBridge => world.dice.below(SEEDS),
             // A node with weight 0 writes nothing.
-            Defect::FailingDisk => world.dice.below(WEIGHTED),
+            Defect::FailingDisk | Defect::FullDisk => world.dice.below(WEIGHTED),
             _ => world.dice.below(nodes),
         } as u16);
         let bad = world.process_at(host).filter(|_| defect.has_bad_node());
@@ -154,6 +154,7 @@ impl<'a> Trial<'a> {
                 id.unwrap_or_else(|| world.start(host, false));
             }
             Defect::FailingDisk => world.stall_disk(id?, length)?,
+            Defect::FullDisk => world.limit_disk(host, Some(isize::MIN)),
             Defect::CutPair => world.cut_for(vec![(host, other), (other, host)], length),
             Defect::CutOneWay => world.cut_for(vec![(host, other)], length),
             Defect::OnlyBridge => world.cut_for(world.paths_without(host), length),

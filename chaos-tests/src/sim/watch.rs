@@ -36,7 +36,7 @@ use disks::Disks;
 pub use excuses::Excuse;
 use groups::Groups;
 pub use health::{Exit, Health, Reach, Sight};
-pub use kinds::{Counts, Kind, Planted};
+pub use kinds::{Counts, Kind, Planted, Strain};
 use members::{Claim, Heard};
 use requests::Requests;
 pub use stamp::Stamp;
@@ -56,6 +56,7 @@ use zmesh_node::gossip::view::Membership;
 
 use super::Time;
 use super::clients::stamps;
+use super::clocks::Walls;
 use super::dice::Dice;
 use super::process::ProcessId;
 use super::tables::Tables;
@@ -95,6 +96,8 @@ pub struct Watch {
     pub contacts: Contacts,
     /// Which nodes could have replicas.
     pub health: Health,
+    /// The settings of the wall clocks.
+    pub walls: Walls,
     /// The acked values and deletions.
     pub writes: Writes,
     config: Option<Config>,

@@ -11,9 +11,10 @@ use zmesh_core::mesh::{ClientId, Instance};
 use super::Time;
 use super::agenda::{Agenda, Event};
 use super::clients::{PREFIXES, Publisher, Subscriber};
+use super::clocks::CORRECT;
 use super::data::{Data, Phase};
 use super::dice::Dice;
-use super::disk::Table;
+use super::disk::Volume;
 use super::faults::Undo;
 use super::gossiper::{Quiet, name_of};
 use super::keys::Rotation;
@@ -21,7 +22,7 @@ use super::network::{HostId, Network, Service};
 use super::outside::{Outside, address};
 use super::patterns::Program;
 use super::plan::Plan;
-use super::process::{EPOCH, Fate, Process, ProcessId, Start};
+use super::process::{Fate, Process, ProcessId, Start};
 use super::swarm::unreached;
 use super::tables::Tables;
 use super::watch::{Ended, Planted, Tally, Watch};
@@ -44,7 +45,7 @@ pub struct World {
     /// Running processes.
     pub processes: BTreeMap<ProcessId, Process>,
     /// The disks of the hosts without a process.
-    pub disks: BTreeMap<HostId, Table>,
+    pub disks: BTreeMap<HostId, Volume>,
     /// The checks.
     pub watch: Watch,
     /// The cache of partition tables.
@@ -177,15 +178,15 @@ impl World {
     pub fn start(&mut self, host: HostId, lost_clock: bool) -> ProcessId {
         self.started += 1;
         let id = ProcessId(self.started);
-        let since = self.now.as_millis() as u64;
-        let epoch = EPOCH + since;
+        let wall = self.plan.site.walls.get(&host).unwrap_or(&CORRECT);
+        let epoch = (*wall + self.now).as_millis() as u64;
         let nonce = self.dice.number();
         let start = Start {
             id,
             name: format!("n{}", host.0),
             host,
             epoch: if lost_clock {
-                epoch - 86_400_000
+                epoch.saturating_sub(86_400_000)
             } else {
                 epoch
             },
@@ -206,7 +207,7 @@ impl World {
             process.gossiper.quiet = Quiet::Lossless;
             data.links.quiet = true;
         }
-        let (node, ahead) = (process.node, process.wall_ahead());
+        let (node, ahead) = (process.node, process.wall_error());
         self.processes.insert(id, process);
         self.watch.began(id, Instance(nonce), node);
         self.watch.contacts.began(id, host);
@@ -256,12 +257,14 @@ impl World {
     }
 
     fn wake(&mut self, id: ProcessId) {
-        let Some(process) = self.processes.get(&id) else {
+        let Some(process) = self.processes.get_mut(&id) else {
             return;
         };
         let may = process.may_run_at();
         if self.now < may {
-            self.agenda.add(may, Event::Wake(id));
+            if std::mem::replace(&mut process.resumes_at, may) != may {
+                self.agenda.add(may, Event::Wake(id));
+            }
             return;
         }
         let (mut outside, processes) = self.outside();

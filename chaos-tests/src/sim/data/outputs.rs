@@ -11,7 +11,7 @@ use crate::sim::Time;
 use crate::sim::gossiper::Gossiper;
 use crate::sim::links::DialError;
 use crate::sim::outside::Outside;
-use crate::sim::watch::Planted;
+use crate::sim::watch::{Planted, Strain};
 
 /// Links and clients that the last outputs of the core affect.
 #[derive(Default)]
@@ -89,6 +89,10 @@ impl Data {
                 }
             }
             Output::Grouped(messages) => outside.watch.grouped(self.process, &messages),
+            Output::Dropped(_, text) if text.contains("kept-size") => {
+                outside.watch.counts.note(Strain::ValueRefused);
+            }
+            Output::Evicting => outside.watch.counts.note(Strain::Eviction),
             Output::Dropped(_, text) => outside.watch.refused(self.process, &text),
             Output::Disk => {
                 if let Some(disk) = &mut self.disk {
@@ -98,6 +102,7 @@ impl Data {
             Output::Restoring { .. } => {
                 let process = self.process;
                 outside.watch.trace(|| format!("{process:?}: {output:?}"));
+                self.note_downtime(now, outside.watch);
             }
             // No client has permissions here.
             Output::Denied(..)
@@ -109,7 +114,6 @@ impl Data {
             | Output::TooManyQueues(_)
             | Output::StrayQueue(_)
             | Output::BacklogDropped { .. }
-            | Output::Evicting
             | Output::Tunnel(_)
             | Output::DialTunnel(..)
             | Output::TaskTimeout(..)

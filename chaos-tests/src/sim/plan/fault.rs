@@ -65,6 +65,12 @@ pub enum Fault {
     Flap,
     /// A host gets another address.
     NewAddress,
+    /// One disk or all have little room left, or none.
+    FillDisk,
+    /// The wall clock of a host is set, while its node runs or restarts.
+    WrongClock,
+    /// A node reloads another `kept-size`.
+    ChangeBudget,
 }
 
 impl Fault {
@@ -88,11 +94,11 @@ impl Fault {
         Self::Churn,
     ];
 
-    /// Whether it only lets nodes or clients join and leave gracefully.
+    /// Whether it only changes settings, or lets nodes or clients join and leave gracefully.
     pub(super) fn is_orderly(self) -> bool {
         matches!(
             self,
-            Self::Join | Self::Leave | Self::Churn | Self::DrainDuringJoin
+            Self::Join | Self::Leave | Self::Churn | Self::DrainDuringJoin | Self::ChangeBudget
         )
     }
 }

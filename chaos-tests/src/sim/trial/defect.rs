@@ -29,11 +29,13 @@ pub enum Defect {
     LostRelay,
     /// A host gets another address.
     NewAddress,
+    /// A disk has no room for new data.
+    FullDisk,
 }
 
 impl Defect {
     /// All of them. Seeds take them in turn.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Away(Absence::Pause),
         Self::Away(Absence::Cut),
         Self::Away(Absence::Crash),
@@ -51,6 +53,7 @@ impl Defect {
         Self::OnlyBridge,
         Self::LostRelay,
         Self::NewAddress,
+        Self::FullDisk,
     ];
 
     /// The fault in the trial of a seed.
@@ -61,7 +64,7 @@ impl Defect {
     /// The time in which all healthy nodes must have detected it, on a network without latency.
     pub fn bound(self) -> Time {
         Time::from_secs(match self {
-            Self::FailingDisk => 12,
+            Self::FailingDisk | Self::FullDisk => 12,
             Self::Flaps(_) | Self::NewAddress => 10,
             _ => 5,
         })

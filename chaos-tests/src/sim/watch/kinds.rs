@@ -224,10 +224,29 @@ pub enum Planted {
     LostEnds,
     /// Nodes without a disk claim to have one.
     FakeDisk,
+    /// A full disk reports a batch as synced that does not fit.
+    FullDiskSyncs,
+    /// Nodes evict values whose rule says `refuse`.
+    Unprotected,
+    /// Delays follow the wall clock of a running node.
+    WallDelays,
     /// No node notices the fault of a trial.
     UnnoticedFault,
     /// The fault of a trial counts as detected while the nodes still wait for the bad one.
     IgnoredFault,
+}
+
+/// Evidence that a shortage or a wrong clock has had an effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Strain {
+    /// A batch did not fit on its disk.
+    DiskFull,
+    /// A node began to evict values.
+    Eviction,
+    /// A node dropped an unacked value because of `kept-size`.
+    ValueRefused,
+    /// A node merged its disk with a wall clock that had been set since its last start.
+    ClockChanged,
 }
 
 /// Statistics of a run.
@@ -243,6 +262,8 @@ pub struct Counts {
     pub false_deaths: u64,
     /// Faults injected, by kind.
     pub faults: BTreeMap<Fault, u64>,
+    /// Effects of shortages and wrong clocks, by kind.
+    pub strains: BTreeMap<Strain, u64>,
     /// Number of times that a host got other security settings.
     pub key_changes: u64,
     /// Pushed tasks.
@@ -264,6 +285,11 @@ pub struct Counts {
 }
 
 impl Counts {
+    /// Counts an effect.
+    pub fn note(&mut self, strain: Strain) {
+        *self.strains.entry(strain).or_default() += 1;
+    }
+
     /// Adds the statistics of another run.
     pub fn add(&mut self, other: &Self) {
         self.published += other.published;
@@ -272,6 +298,9 @@ impl Counts {
         self.false_deaths += other.false_deaths;
         for (fault, count) in &other.faults {
             *self.faults.entry(*fault).or_default() += count;
+        }
+        for (strain, count) in &other.strains {
+            *self.strains.entry(*strain).or_default() += count;
         }
         for (operation, count) in &other.judged {
             *self.judged.entry(*operation).or_default() += count;
