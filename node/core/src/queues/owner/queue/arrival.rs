@@ -107,9 +107,12 @@ impl Arrival {
     }
 
     /// The ring has changed. A completed hand-off to this node stays complete, whichever nodes have
-    /// joined or left since.
+    /// joined or left since. It can also arrive just before the ring that has caused it.
     pub(super) fn handle_ring(&mut self, context: &Context, queue: &Bytes) {
-        self.is_handed_off &= context.former_rings.owner_of(queue) == Some(context.me);
+        let (former, now) = (context.former_rings.owner_of(queue), context.now);
+        let is_new = self.arrived_at.is_some_and(|at| now < at + RETURN_DELAY);
+        self.is_handed_off &=
+            former.is_some_and(|it| it == context.me || is_new && self.is_recent_from(it, now));
     }
 
     /// A new replica has all pieces when it includes this change.
