@@ -55,7 +55,7 @@ impl Room {
     /// Removes the values from a copy if they do not fit. Returns whether it has done so.
     pub(super) fn skip(&mut self, copies: &mut Copies, whole: &mut Whole, now: Time) -> bool {
         // The first release keeps nothing that it has handed off.
-        if self.memory.is_none() || whole.is_converted {
+        if self.memory.is_none() && self.skipped.is_empty() || whole.is_converted {
             return false;
         }
         let (partition, topics) = (whole.partition, whole.contents.topics.iter());

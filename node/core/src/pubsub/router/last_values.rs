@@ -10,6 +10,9 @@ use crate::pubsub::publish::flight::Source;
 use crate::wire::Header;
 use crate::wire::values::Page;
 
+/// Subscribers get the values of all nodes, however few their own node keeps.
+const MIN_LATEST_BYTES: usize = 1 << 20;
+
 impl Router {
     /// Sets the stamp of a value at the monotonic time zero.
     pub(crate) fn set_clock_start(&mut self, stamp: u64) {
@@ -25,7 +28,7 @@ impl Router {
 
     /// Sets the memory for the values that this node's subscribers have.
     pub fn handle_kept_size(&mut self, bytes: usize) {
-        self.context.refresh.latest.limit = bytes;
+        self.context.refresh.latest.limit = bytes.max(MIN_LATEST_BYTES);
     }
 
     /// The values of a partition of this node have changed by a merge. All nodes with subscribers
