@@ -128,6 +128,8 @@ pub enum Message {
     DiskNews(Box<DiskNews>),
     /// The members whose data may be missing, each with the milliseconds until it counts as lost.
     Absent(Vec<(String, u64)>),
+    /// Answers [`Message::Reached`]: the origin has no room to keep records for dead nodes.
+    Overfull,
 }
 
 /// What link version 13 adds to [`DiskStatus`].

@@ -229,6 +229,38 @@ fn acks_do_not_wait_and_the_node_gets_everything_in_order_when_it_returns() {
 }
 
 #[test]
+fn ordered_messages_that_their_origin_has_no_room_to_keep_are_counted() {
+    let mut world = World::new();
+    world.subscribe(BAD, "O.");
+    world.fail(Fault::CutOff);
+    // Each owner has room for its share of them.
+    for topic in (0..TOPICS).map(|it| format!("O.{it}")) {
+        let frames: [&[u8]; 4] = [
+            b"$zmesh.publish",
+            topic.as_bytes(),
+            topic.as_bytes(),
+            &[1; 30_000],
+        ];
+        world.mesh.send_frames(1, WRITER, &frames);
+    }
+    world.pass(750);
+    assert_eq!(world.mesh.read(1, WRITER).len(), TOPICS);
+    world.view(&LIVING, &[1]);
+    world.publish(1, "O.", 2, 0);
+    world.mesh.cuts.retain(|ends, _| *ends != (1, BAD));
+    world.pass(500);
+    world.heal();
+    let reasons = [
+        DropReason::Unreachable,
+        DropReason::PassedOver,
+        InterestUnknown,
+    ];
+    let counted = LIVING.map(|node| reasons.map(|it| world.dropped(node, it)));
+    let counted: usize = counted.as_flattened().iter().sum();
+    assert!(world.mesh.read(BAD, READER).len() + counted >= 2 * TOPICS);
+}
+
+#[test]
 fn values_and_their_outdated_resends_are_acked_with_and_without_disks() {
     for has_disks in [false, true] {
         let mut world = World::of(&ALL, has_disks);

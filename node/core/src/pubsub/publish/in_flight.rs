@@ -31,6 +31,8 @@ pub(crate) struct InFlight {
     ring_version: u64,
     /// Records that must go to an owner before the current input is finished.
     due: VecDeque<(Instance, Undone)>,
+    /// Whether an origin waits for this node to give up on the dead ones.
+    is_overfull: bool,
 }
 
 /// Totals of the messages that this node matched itself.
@@ -237,7 +239,7 @@ impl InFlight {
 
     fn report_reached(&mut self, context: &mut Context, origin: Instance, record: (u16, u64, u32)) {
         if origin == context.me {
-            self.handle_reached(context, record);
+            self.handle_reached(context, origin, record);
         } else if let Some(peer) = context.peers.by_instance_mut(origin)
             && peer.is_member()
             && context.mesh.speaks_13(origin)
@@ -248,14 +250,37 @@ impl InFlight {
     }
 
     /// An owner reports that only dead nodes lack a record, so its publisher waits no longer. It
-    /// stays here if there is room, because the next owner must send it to them before newer ones.
-    pub(crate) fn handle_reached(&mut self, context: &mut Context, record: (u16, u64, u32)) {
+    /// stays here, because the next owner must send it to them before newer ones. Without room for
+    /// that, the owner has to drop and count it.
+    pub(crate) fn handle_reached(
+        &mut self,
+        context: &mut Context,
+        owner: Instance,
+        record: (u16, u64, u32),
+    ) {
         let (partition, last, receivers) = record;
         let max_bytes = context.limits.node_budget / PARKED;
         match self.outbox.reach(partition, last, max_bytes) {
             Some(record) => self.release_publisher(context, &record, receivers),
-            None => self.finish(context, partition, last, receivers),
+            None if !self.outbox.has(partition, last) => {}
+            None if owner == context.me => self.handle_overfull(),
+            None => {
+                if let Some(peer) = context.peers.by_instance_mut(owner) {
+                    peer.traffic.due.queue_overfull();
+                    context.outputs.push_back(Output::Link(owner));
+                }
+            }
         }
+    }
+
+    /// An origin has no room to keep records for dead nodes.
+    pub(crate) fn handle_overfull(&mut self) {
+        self.is_overfull = true;
+    }
+
+    /// Whether one has said so since the last call.
+    pub(crate) fn take_overfull(&mut self) -> bool {
+        std::mem::take(&mut self.is_overfull)
     }
 
     fn release_publisher(&mut self, context: &mut Context, record: &Undone, receivers: u32) {

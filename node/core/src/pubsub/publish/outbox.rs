@@ -185,6 +185,14 @@ impl Outbox {
         Some(before)
     }
 
+    /// Whether the record that ends with this sequence number is not done.
+    pub(crate) fn has(&self, partition: u16, last: u64) -> bool {
+        let find = |it: &Stream| it.undone.binary_search_by_key(&last, |it| it.header.last());
+        self.streams
+            .get(&partition)
+            .is_some_and(|it| find(it).is_ok())
+    }
+
     /// Whether the owner of a stream waits only for dead nodes.
     pub(crate) fn is_reached(&self, partition: u16) -> bool {
         let stream = self.streams.get(&partition);

@@ -28,6 +28,7 @@ pub(crate) struct Due {
     /// The digest of its members in that greeting.
     digest: Option<u64>,
     reached: Vec<(u16, u64, u32)>,
+    overfull: bool,
     done: Vec<(u16, u64, u32)>,
     /// Whether to send the list of publishers that have to wait.
     pause: bool,
@@ -60,6 +61,10 @@ impl Due {
 
     pub(crate) fn queue_reached(&mut self, record: (u16, u64, u32)) {
         self.reached.push(record);
+    }
+
+    pub(crate) fn queue_overfull(&mut self) {
+        self.overfull = true;
     }
 
     pub(crate) fn queue_pause(&mut self) {
@@ -135,6 +140,10 @@ impl Due {
         is_understood: impl FnOnce() -> bool,
     ) -> Option<PartitionSet> {
         (!self.merged.is_empty() && is_understood()).then(|| std::mem::take(&mut self.merged))
+    }
+
+    pub(super) fn take_overfull(&mut self) -> bool {
+        std::mem::take(&mut self.overfull)
     }
 
     pub(super) fn take_pause(&mut self) -> bool {

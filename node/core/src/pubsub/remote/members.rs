@@ -169,8 +169,9 @@ impl Members {
     /// Ends sessions to peers that are gone or silent. Before that, lets publishers continue
     /// without stalled peers.
     pub(crate) fn check_sessions(&mut self, context: &mut Context, in_flight: &mut InFlight) {
+        let is_overfull = in_flight.take_overfull();
         for slot in context.peers.slots() {
-            self.check_session(context, in_flight, slot);
+            self.check_session(context, in_flight, slot, is_overfull);
             self.review(context, in_flight, slot);
         }
         if context.peers.members().any(|it| it.liveness().is_stalled()) {
@@ -178,7 +179,13 @@ impl Members {
         }
     }
 
-    fn check_session(&mut self, context: &mut Context, in_flight: &mut InFlight, slot: Slot) {
+    fn check_session(
+        &mut self,
+        context: &mut Context,
+        in_flight: &mut InFlight,
+        slot: Slot,
+        is_overfull: bool,
+    ) {
         let now = context.now;
         let peer = context.peers.get_mut(slot);
         peer.check(peer.traffic.outgoing.is_empty(), now);
@@ -187,8 +194,10 @@ impl Members {
         }
         let is_silent = peer.liveness().is_silent(now);
         let (is_dead, is_stalled) = (!peer.state().is_awaited(), peer.liveness().is_stalled());
-        let delays_drain = context.clients.is_withdrawn() && peer.unacked_amount().messages > 0;
-        let is_in_the_way = is_stalled && (!context.park(slot) || delays_drain);
+        let has_messages = || peer.unacked_amount().messages > 0;
+        let delays_drain = context.clients.is_withdrawn() && has_messages();
+        let is_in_the_way = is_dead && is_overfull && has_messages()
+            || is_stalled && (!context.park(slot) || delays_drain);
         // A node that is probably dead must delay neither publishers nor a drain.
         if is_silent || is_dead && is_in_the_way {
             self.end_session(context, in_flight, slot);
@@ -272,6 +281,8 @@ impl Members {
         } else if let Some(mut partitions) = due.take_merged(|| mesh.speaks_12(instance)) {
             partitions.allow_list(mesh.speaks_13(instance));
             Message::Merged(partitions)
+        } else if due.take_overfull() {
+            Message::Overfull
         } else if due.take_pause() {
             blocked.pause_for(instance)
         } else if let Some(it) = peer

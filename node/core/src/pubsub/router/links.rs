@@ -248,9 +248,10 @@ impl Router {
             }
             Message::Reached { records } => {
                 for record in records {
-                    in_flight.handle_reached(context, record);
+                    in_flight.handle_reached(context, from, record);
                 }
             }
+            Message::Overfull => in_flight.handle_overfull(),
             Message::Pause {
                 publishers,
                 is_full,
