@@ -8,6 +8,8 @@ mod disks;
 mod scripts;
 #[path = "simulation/seeds.rs"]
 mod seeds;
+#[path = "simulation/shortages.rs"]
+mod shortages;
 #[path = "simulation/stamps.rs"]
 mod stamps;
 #[path = "simulation/state.rs"]

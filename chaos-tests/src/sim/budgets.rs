@@ -15,7 +15,7 @@ use super::watch::{Kind, Planted};
 use super::world::World;
 
 /// The prefix of topics that may be evicted.
-const CACHE: &str = "x.cache.";
+pub(super) const CACHE: &str = "w.";
 
 /// Room for one value, for a part of them, and for about all.
 const KEPT_SIZES: [usize; 4] = [500, 2000, 5000, 12_000];

@@ -6,6 +6,7 @@ use zmesh_core::mesh::ClientId;
 use zmesh_node::zmtp::frames::{FrameLimits, Item, Span, item_at, put_header};
 
 use super::Time;
+use super::budgets::CACHE;
 use super::outside::Outside;
 use super::patterns::values::KEPT;
 use super::process::ProcessId;
@@ -199,8 +200,8 @@ impl Subscriber {
         for span in spans(bytes) {
             let topic = span.topic(bytes);
             let body = &bytes[span.topic_end as usize + 2..span.end as usize];
-            if topic.starts_with(KEPT.as_bytes()) {
-                // `patterns/values.rs` checks these.
+            if topic.starts_with(KEPT.as_bytes()) || topic.starts_with(CACHE.as_bytes()) {
+                // `patterns/values.rs` checks values.
                 continue;
             }
             if topic == READY {

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use zmesh_core::mesh::Instance;
+
 use super::Time;
 use super::data::Data;
 use super::faults::Undo;
@@ -42,13 +44,20 @@ impl Data {
         let (stored, own) = (walls[writer].0, walls[&self.process].1);
         let live = self.core.mesh().live().iter();
         let met = Vec::from_iter(live.filter(|it| self.links.works(**it, now)));
-        let others = met.iter().filter_map(|it| watch.process_of(**it));
-        // A node whose clock is behind its disk keeps quiet about it.
-        let others = others
-            .map(|it| walls[&it].1)
-            .max()
-            .filter(|it| *it >= CORRECT);
-        let gain = own.min(others.unwrap_or(own)).saturating_sub(stored);
+        let process = |it: &Instance| watch.process_of(*it);
+        let others = met
+            .iter()
+            .filter_map(|it| process(it))
+            .map(|it| walls[&it].1);
+        let host = |it: &Instance| process(it).map(|it| watch.contacts.host_of(it));
+        let is_known = |one: &&Instance| witnesses.iter().any(|it| host(it) == host(one));
+        let believed = match others.max() {
+            // A node whose clock is behind its disk keeps quiet about it.
+            Some(others) if others >= CORRECT && met.iter().all(is_known) => own.min(others),
+            // Another mesh has run for longer, which counts as far as any wall clock supports it.
+            others => own.max(others.unwrap_or(own)),
+        };
+        let gain = believed.saturating_sub(stored);
         if own != stored {
             watch.counts.note(Strain::ClockChanged);
         }

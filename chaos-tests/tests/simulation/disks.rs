@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use chaos_tests::sim::disk::DiskPlan;
+use chaos_tests::sim::network::HostId;
 use chaos_tests::sim::patterns::tasks::TaskPlan;
 use chaos_tests::sim::plan::{Fault, Plan};
+use chaos_tests::sim::process::ProcessId;
 use chaos_tests::sim::watch::{Kind, Planted};
 
+use super::scripts::Mesh;
 use super::state::{survives, values, waiting_tasks};
 use super::{finds, little_traffic, with};
 
@@ -60,4 +63,17 @@ fn a_task_that_leaves_its_last_disk_is_found() {
         with(Fault::Leave)(plan);
         plan.disks = DiskPlan::everywhere(2);
     });
+}
+
+#[test]
+fn a_restart_misses_a_drained_member_only_if_it_stopped_with_the_others() {
+    for (seconds, awaited) in [(5.0, 1), (15.0, 0)] {
+        let mut mesh = Mesh::start(3, 3);
+        mesh.0.leave(ProcessId(3));
+        mesh.run(seconds);
+        mesh.0.ids().into_iter().for_each(|it| mesh.0.kill(it));
+        let [first, _] = [0, 1].map(|it| mesh.0.start(HostId(it), false));
+        mesh.run(15.0);
+        assert_eq!(mesh.node(first).core.absences().awaited().len(), awaited);
+    }
 }

@@ -92,6 +92,11 @@ impl Contacts {
         self.hosts.insert(process, host);
     }
 
+    /// The host of a process.
+    pub fn host_of(&self, process: ProcessId) -> HostId {
+        self.hosts[&process]
+    }
+
     /// Takes a look at all processes.
     pub fn observe(&mut self, sights: &BTreeMap<ProcessId, Sight>, now: Time) {
         let paused = sights.iter().filter(|(_, sight)| sight.is_paused);

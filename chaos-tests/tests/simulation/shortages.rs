@@ -1,0 +1,73 @@
+//! Tight budgets, full disks and wrong clocks, and planted bugs for their checks.
+
+use std::time::Duration;
+
+use chaos_tests::sim::disk::DiskPlan;
+use chaos_tests::sim::network::HostId;
+use chaos_tests::sim::patterns::tasks::TaskPlan;
+use chaos_tests::sim::plan::{Fault, Plan};
+use chaos_tests::sim::watch::{Kind, Planted};
+
+use super::scripts::{FIRST, Mesh, NAMES};
+use super::state::{survives, values, waiting_tasks};
+use super::{finds, little_traffic, with};
+
+#[test]
+fn an_evicted_value_with_the_rule_refuse_is_found() {
+    finds(&[(Planted::Unprotected, Kind::ValueLost)], |plan| {
+        little_traffic(plan);
+        values(plan);
+        plan.budgets.kept_size = Some(2000);
+    });
+}
+
+#[test]
+fn tasks_and_values_move_between_overfull_nodes() {
+    let budgets = |plan: &mut Plan| {
+        (plan.budgets.task_bytes, plan.budgets.squeezes) = (Some(3000), true);
+    };
+    survives(
+        &[0],
+        &[&values, &waiting_tasks, &budgets, &with(Fault::Join)],
+    );
+}
+
+#[test]
+fn an_ack_for_what_has_not_fitted_is_found() {
+    let bugs = [Kind::TaskLost, Kind::ValueLost].map(|it| (Planted::FullDiskSyncs, it));
+    finds(&bugs, |plan| {
+        little_traffic(plan);
+        values(plan);
+        waiting_tasks(plan);
+        with(Fault::PowerFailure)(plan);
+        plan.faults.push((Fault::FillDisk, Duration::from_secs(5)));
+        plan.longest_fault = Duration::from_secs(2);
+        plan.disks = DiskPlan::everywhere(plan.hosts);
+        plan.tasks.has_jobs = true;
+    });
+}
+
+#[test]
+fn a_delay_that_follows_the_wall_clock_is_found() {
+    finds(&[(Planted::WallDelays, Kind::EarlyTask)], |plan| {
+        little_traffic(plan);
+        with(Fault::WrongClock)(plan);
+        plan.disks = DiskPlan::everywhere(plan.hosts);
+        plan.tasks = TaskPlan::calm();
+        (plan.tasks.has_jobs, plan.tasks.burst) = (true, 1);
+    });
+}
+
+#[test]
+fn a_node_that_restarts_on_a_full_disk_hands_off_at_once() {
+    let (mut mesh, host) = (Mesh::start(3, 3), HostId(2));
+    mesh.0.limit_disk(host, Some(isize::MIN));
+    let client = mesh.send_without_acks(FIRST, "$zmesh.push", "first");
+    mesh.run(5.0);
+    assert!(mesh.0.receive(client).len() < NAMES);
+    mesh.run(15.0);
+    mesh.0.kill(mesh.0.process_at(host).unwrap());
+    mesh.0.start(host, false);
+    mesh.run(2.0);
+    mesh.send_to_all("$zmesh.push", "second");
+}
