@@ -64,6 +64,8 @@ pub struct Data {
     /// The current members and ring.
     pub view: Arc<View>,
     next_view: Option<(Time, Arc<Membership>)>,
+    /// A script can delay new rings by this much more.
+    pub view_lag: Time,
     /// The state of the node.
     pub phase: Phase,
     /// The time at which a draining node exits in any case.
@@ -116,6 +118,7 @@ impl Data {
             me: instance,
             view: Arc::new(View::empty(Arc::default())),
             next_view: None,
+            view_lag: Time::ZERO,
             phase: Phase::Joining,
             exit_at: None,
             withdrawn: false,
@@ -165,7 +168,7 @@ impl Data {
     pub fn run(&mut self, now: Time, gossiper: &mut Gossiper, outside: &mut Outside<'_>) {
         if let Some(membership) = gossiper.membership.take() {
             let at = self.next_view.take().map_or_else(
-                || now + outside.dice.time(Time::ZERO, VIEW_DELAY),
+                || now + self.view_lag + outside.dice.time(Time::ZERO, VIEW_DELAY),
                 |(at, _)| at,
             );
             self.next_view = Some((at, membership));

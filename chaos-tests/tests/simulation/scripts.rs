@@ -5,12 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use chaos_tests::sim::data::{Data, Phase};
 use chaos_tests::sim::disk::DiskPlan;
-use chaos_tests::sim::network::HostId;
+use chaos_tests::sim::network::{Firewall, HostId};
 use chaos_tests::sim::patterns::Socket;
 use chaos_tests::sim::plan::Plan;
 use chaos_tests::sim::process::ProcessId;
 use chaos_tests::sim::tables::Tables;
-use chaos_tests::sim::watch::ClientAt;
+use chaos_tests::sim::watch::{ClientAt, Planted};
 use chaos_tests::sim::world::World;
 use zmesh_partition::Partition;
 
@@ -125,6 +125,15 @@ impl Mesh {
             .skip(1)
             .for_each(|it| self.0.kill(it));
         self.run(20.0);
+    }
+
+    /// A worker for all names.
+    fn worker(&mut self, at: ProcessId) -> ClientAt {
+        let worker = self.connect(at, Socket::Dealer);
+        for name in names() {
+            self.send(worker, &[b"$zmesh.work", name.as_bytes(), b"10"]);
+        }
+        worker
     }
 
     fn waiting_tasks(&self) -> usize {
@@ -289,4 +298,35 @@ fn a_drain_does_not_wait_for_the_session_with_a_dead_node() {
     mesh.0.leave(FIRST);
     mesh.run(15.0);
     assert!(!mesh.0.ids().contains(&FIRST));
+}
+
+#[test]
+fn a_queue_that_arrives_before_its_ring_is_not_awaited() {
+    let mut mesh = Mesh::start(3, 0);
+    mesh.send_to_all("$zmesh.push", "task");
+    for id in [FIRST, ProcessId(2)] {
+        (mesh.0).with_data(id, |data, _, _| data.view_lag = Duration::from_millis(100));
+    }
+    // It stays alive after its hand-off.
+    mesh.0.watch.planted = Some(Planted::StuckDrain);
+    mesh.0.leave(ProcessId(3));
+    mesh.run(1.0);
+    let worker = mesh.worker(FIRST);
+    mesh.run(0.3);
+    assert_eq!(mesh.receive(worker).len(), NAMES);
+}
+
+#[test]
+fn workers_behind_a_closed_port_get_tasks_only_when_it_is_open_again() {
+    let (mut mesh, host) = (Mesh::start(3, 0), HostId(2));
+    let world = &mut mesh.0;
+    (world.net).close_port(host, Firewall::Drop, world.now, &mut world.agenda);
+    mesh.run(12.0);
+    mesh.send_to_all("$zmesh.push", "task");
+    let worker = mesh.worker(ProcessId(3));
+    mesh.run(0.1);
+    assert_eq!(mesh.waiting_tasks(), NAMES);
+    mesh.0.net.open_port(host);
+    mesh.run(15.0);
+    assert!(mesh.receive(worker).len() >= NAMES);
 }

@@ -19,6 +19,10 @@ impl QueueOwner {
         node: Instance,
         registration: Registration,
     ) {
+        // No task could reach its workers. They register again when it returns.
+        if !context.mesh.is_awaited(node) {
+            return;
+        }
         let (admission, queues) = (&mut self.admission, &mut self.queues);
         if admission.accepts_worker(context, queues, node, &registration) {
             let owned = queues.open(context, &registration.queue);
