@@ -155,7 +155,13 @@ impl Disk {
 
     fn commit(&mut self, rows: &Rows, watch: &mut Watch) {
         self.volume.commit(rows, watch);
-        self.volume.last_writer = Some((self.process, self.witnesses.clone()));
+        if self
+            .last_writer()
+            .is_none_or(|it| it.0 != self.process || it.1 != self.witnesses)
+        {
+            watch.stored_members(self.process, &self.witnesses);
+            self.volume.last_writer = Some((self.process, self.witnesses.clone()));
+        }
     }
 }
 

@@ -6,6 +6,7 @@ use zmesh_core::mesh::Instance;
 
 use super::Time;
 use super::data::Phase;
+use super::network::Firewall;
 use super::process::{Process, ProcessId};
 use super::watch::{Reach, Sight};
 use super::world::World;
@@ -39,6 +40,21 @@ impl World {
             }
         }
         self.watch.confirm_finished();
+        self.observe_refusals();
+    }
+
+    /// A silent node whose firewall rejects links looks like one that has crashed. The others end
+    /// their sessions with it, and count the losses, but have no output for that.
+    fn observe_refusals(&mut self) {
+        let all = self.processes.values();
+        let rejects = |it: &&Process| self.net.firewall(it.host) == Some(Firewall::Reject);
+        for peer in all.clone().filter(rejects).flat_map(|it| &it.data) {
+            for data in all.clone().flat_map(|it| &it.data) {
+                if !data.core.router().has_member(peer.me) {
+                    self.watch.note_no_session(data.process, peer.me);
+                }
+            }
+        }
     }
 
     fn sight(&mut self, id: ProcessId) -> Option<Sight> {

@@ -93,8 +93,8 @@ impl Contacts {
     }
 
     /// The host of a process.
-    pub fn host_of(&self, process: ProcessId) -> HostId {
-        self.hosts[&process]
+    pub fn host_of(&self, process: ProcessId) -> Option<HostId> {
+        self.hosts.get(&process).copied()
     }
 
     /// Takes a look at all processes.

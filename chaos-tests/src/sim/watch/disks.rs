@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use foldhash::fast::FixedState;
+use zmesh_core::mesh::Instance;
 use zmesh_core::wire::queues::TaskId;
 
 use super::health::Exposure;
@@ -23,6 +24,9 @@ pub(super) struct Disks {
     lost: BTreeSet<ProcessId>,
     /// Ends that would excuse more if another disk were lost.
     exposures: Vec<Exposure>,
+    /// The hosts of the members that the node of each host has met, and that its disk names.
+    met: BTreeMap<HostId, BTreeSet<HostId>>,
+    named: BTreeMap<HostId, BTreeSet<HostId>>,
     /// The number of rows that each task has on all disks, including damaged ones.
     rows: HashMap<u32, usize, FixedState>,
 }
@@ -38,7 +42,9 @@ impl Disks {
         self.exposures.extend(exposure);
         self.running.remove(&process);
         self.unmerged.insert(process, host);
+        self.met.remove(&host);
         if !has_disk {
+            self.named.remove(&host);
             let lost = self.unmerged.iter().filter(|(_, it)| **it == host);
             self.lost.extend(lost.map(|(process, _)| *process));
             self.unmerged.retain(|_, it| *it != host);
@@ -50,6 +56,11 @@ impl Disks {
         });
         self.forget_settled();
         open
+    }
+
+    fn knows(&self, host: HostId, other: HostId) -> bool {
+        let known = [&self.met, &self.named].map(|it| it.get(&host));
+        known.into_iter().flatten().any(|it| it.contains(&other))
     }
 
     fn forget_settled(&mut self) {
@@ -75,14 +86,39 @@ impl Watch {
             self.disks.unmerged.retain(|_, host| *host != sight.host);
         }
         self.disks.forget_settled();
+        for (_, sight) in ready() {
+            let peers = sight.peers.keys().filter_map(|it| sights.get(it));
+            let hosts = peers
+                .filter(|it| it.phase != Phase::Joining)
+                .map(|it| it.host);
+            self.disks.met.entry(sight.host).or_default().extend(hosts);
+        }
         let ended = self.disks.exposures.iter().flat_map(Exposure::processes);
         let hosts = ended.filter_map(|it| self.disks.unmerged.get(&it));
         for absent in hosts.filter(|host| ready().all(|(_, it)| it.host != **host)) {
             self.health.interrupt();
             for sight in sights.values().filter(|it| it.phase != Phase::Joining) {
+                // Nodes that have never heard of it form another mesh.
+                let peers = sight.peers.keys().filter_map(|it| sights.get(it));
+                let mut mesh = peers.filter(|it| it.phase != Phase::Joining).chain([sight]);
+                let obstacle = match mesh.any(|it| self.disks.knows(it.host, *absent)) {
+                    true => Obstacle::Absence,
+                    false => Obstacle::Split,
+                };
                 self.contacts
-                    .note([*absent, sight.host], Obstacle::Absence, self.now);
+                    .note([*absent, sight.host], obstacle, self.now);
             }
+        }
+    }
+
+    /// Notes the members that were alive when a process made the batch that its disk now has.
+    pub fn stored_members(&mut self, process: ProcessId, members: &[Instance]) {
+        let hosts = members
+            .iter()
+            .filter_map(|it| self.contacts.host_of(self.process_of(*it)?));
+        let hosts = Vec::from_iter(hosts);
+        if let Some(host) = self.contacts.host_of(process) {
+            self.disks.named.entry(host).or_default().extend(hosts);
         }
     }
 

@@ -91,6 +91,15 @@ impl Watch {
         }
     }
 
+    /// Notes the end of a session, unless that is known or the two have never met.
+    pub fn note_no_session(&mut self, process: ProcessId, peer: Instance) {
+        let key = (process, peer);
+        let last = self.passed_over.get(&key).and_then(|it| it.last());
+        if self.met.contains_key(&key) && last.is_none_or(|it| it.1 < Time::MAX) {
+            self.passed_over(process, peer);
+        }
+    }
+
     /// Removes all promises.
     pub fn forget_promises(&mut self) {
         for reader in self.readers.values_mut() {
