@@ -94,7 +94,12 @@ fn all_bytes_arrive_before_the_close_despite_broken_links_and_false_deaths() {
             }
             match world.0.rng.random_range(0..8) {
                 0 => world.0.reset_some_link(),
-                1 => world.0.misreport_some(),
+                1 => {
+                    let node = world.0.some_node();
+                    world.0.misreport_until(node, 3 - node, START);
+                    world.0.link(node, 3 - node);
+                    world.0.correct_expired();
+                }
                 2 => world.0.carry_all(),
                 3 => received.extend(world.receive(server)),
                 _ => _ = world.0.deliver(),
