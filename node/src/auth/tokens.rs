@@ -17,6 +17,9 @@ const FOR_TOKENS: &str = "zmesh client tokens 1";
 
 const HEADER: &str = r#"{"alg":"HS256","typ":"JWT"}"#;
 
+/// These concern only a subscriber itself, so a token does not take them away.
+const NOTICES: [&str; 2] = ["$zmesh.ready", "$zmesh.dropped"];
+
 /// What a token says.
 #[derive(Debug, PartialEq, Deserialize)]
 pub struct Claims {
@@ -47,7 +50,10 @@ impl Claims {
 
     /// What both the rule and the token permit, if the token narrows it.
     pub fn narrow(&self, rule: &ClientRule) -> Option<ClientRule> {
-        let rights = &self.zmesh.as_ref()?.rights;
+        let mut rights = self.zmesh.as_ref()?.rights.clone();
+        if let Some(prefixes) = rights.get_mut(Right::Subscribe.name()) {
+            prefixes.extend(NOTICES.map(String::from));
+        }
         let both = |right: Right| match (rule.prefixes(right), rights.get(right.name())) {
             (Some(own), Some(given)) => Some([within(own, given), within(given, own)].concat()),
             (own, given) => own.map(Vec::from).or(given.cloned()),
@@ -121,6 +127,9 @@ pub fn verify(keys: &[hmac::Key], token: &str) -> Result<Claims, &'static str> {
     let is_right = |name: &String| Right::ALL.iter().any(|it| it.name() == name);
     match &claims.zmesh {
         None if claims.sub.is_none() => Err(malformed),
+        Some(_) if claims.sub.is_some() => {
+            Err("remove `sub` beside `zmesh`, because earlier releases would grant its whole rule")
+        }
         Some(it) if !it.rights.keys().all(is_right) => {
             Err("the claim `zmesh` has client, publish, subscribe, request, serve, push and work")
         }
@@ -157,6 +166,14 @@ mod tests {
     }
 
     #[test]
+    fn a_narrowed_subscriber_keeps_its_notices() {
+        let json = r#"{"exp":1,"zmesh":{"client":"a","subscribe":["A"]}}"#;
+        let claims: Claims = serde_json::from_str(json).unwrap();
+        let rule = claims.narrow(&ClientRule::ANY).unwrap();
+        assert_eq!(rule.subscribe.unwrap(), ["A", NOTICES[0], NOTICES[1]]);
+    }
+
+    #[test]
     fn a_token_without_a_signature_or_an_end_is_invalid() {
         let key = hmac_key("own");
         let token = |header: &str, claims: &str| {
@@ -166,6 +183,7 @@ mod tests {
         };
         assert!(token(HEADER, r#"{"sub":"a","exp":1.5,"iat":1}"#).is_ok());
         assert!(token(HEADER, r#"{"sub":"a"}"#).is_err());
+        assert!(token(HEADER, r#"{"sub":"a","exp":1,"zmesh":{"client":"a"}}"#).is_err());
         assert!(token(r#"{"alg":"none"}"#, r#"{"sub":"a","exp":1}"#).is_err());
     }
 }

@@ -95,7 +95,9 @@ impl Fitness {
         let company = self.in_company_since.unwrap_or(now);
         self.in_company_since = members.is_any_alive().then_some(company);
         let targets = self.has_targets_since.unwrap_or(now);
-        self.has_targets_since = (members.linkable() >= 2).then_some(targets);
+        let is_proven = self.has_failed && self.has_targets_since.is_some();
+        let needed = if is_proven { 1 } else { 2 };
+        self.has_targets_since = (members.linkable() >= needed).then_some(targets);
         let resumed_at = mesh.pause().map_or(Time::ZERO, |it| it.resumed_at);
         // A pause of this node begins no failure, and ends none.
         let excused = if self.has_failed {

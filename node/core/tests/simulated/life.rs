@@ -135,6 +135,8 @@ fn a_node_that_can_dial_no_member_withdraws_unless_the_fault_may_be_theirs() {
         assert_eq!(node.pass(5), None);
         node.members[1].set_role(Role::new(other.is_none(), other, 0));
         assert_eq!([node.pass(2), node.pass(30)], [expected; 2]);
+        node.members[1].state = State::Suspect;
+        assert_eq!(node.pass(1), expected, "a suspicion is no link");
         node.reaches = true;
         assert_eq!(node.pass(1), None);
     }
