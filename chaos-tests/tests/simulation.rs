@@ -210,6 +210,27 @@ fn bugs_of_jobs_are_found() {
 }
 
 #[test]
+fn bugs_of_outages_pauses_and_time_limits_are_found() {
+    use chaos_tests::sim::patterns::job_control::Control;
+    for (control, planted, kind) in [
+        (Control::Outages, Planted::MissedOutage, Kind::NoProbing),
+        (Control::Pauses, Planted::LostPause, Kind::PauseIgnored),
+        (Control::TimeLimits, Planted::EndlessJob, Kind::JobOverran),
+    ] {
+        finds(&[(planted, kind)], |plan| {
+            little_traffic(plan);
+            plan.tasks = TaskPlan {
+                has_jobs: true,
+                control: Some(control),
+                time: Duration::from_secs(2),
+                ..TaskPlan::calm()
+            };
+            plan.trouble = Duration::from_secs(40);
+        });
+    }
+}
+
+#[test]
 fn long_jobs_run_once_while_nodes_are_killed() {
     let mut tables = Tables::default();
     for seed in 0..4 {

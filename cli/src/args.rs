@@ -72,7 +72,7 @@ pub(crate) enum Verb {
     /// List all work queues
     #[command(after_help = ask::queues::COLUMNS)]
     Queues(ask::AskArgs),
-    /// Show, purge or delete one work queue, or handle its dead letters
+    /// Show, pause, purge or delete one work queue, or handle its dead letters
     Queue(ask::queues::QueueArgs),
     /// Show the whole mesh live in the terminal
     Top(top::TopArgs),

@@ -316,6 +316,14 @@ groups:
           summary: "cluster {{ $labels.cluster }}: tasks in queues without a worker: {{ $value }}"
           description: "They have waited for a minute. No task is lost. Start workers: `zmesh queues` names the queues."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshtasksunattended'
+      - alert: ZmeshQueueOutage
+        expr: sum by (cluster) (zmesh_work_queues_stopped{reason="outage"}) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "cluster {{ $labels.cluster }}: work queues whose tasks all fail: {{ $value }}"
+          description: "These queues deliver only probes. Repair their workers before `outage` (1 h) ends, or tasks become dead letters. `zmesh queues` names the queues."
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshqueueoutage'
       - alert: ZmeshTasksDead
         expr: sum by (cluster) (increase(zmesh_tasks_ended_total{outcome="dead"}[5m])) > 0
         labels: { severity: ticket }

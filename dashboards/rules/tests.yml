@@ -802,6 +802,23 @@ tests:
       - { eval_time: 15m, alertname: ZmeshValuesEvicted, exp_alerts: [] }
 
   - interval: 15s
+    name: a short outage, a long one, and a paused queue
+    input_series:
+      - { series: 'zmesh_work_queues_stopped{cluster="m", node="a", instance="a", reason="outage"}', values: "0x3 1x2 0x12 1x20 0x30" }
+      - { series: 'zmesh_work_queues_stopped{cluster="m", node="a", instance="a", reason="paused"}', values: "1x70" }
+    alert_rule_test:
+      - { eval_time: 1m30s, alertname: ZmeshQueueOutage, exp_alerts: [] }
+      - eval_time: 8m
+        alertname: ZmeshQueueOutage
+        exp_alerts:
+          - exp_labels: { severity: page, cluster: m }
+            exp_annotations:
+              summary: "cluster m: work queues whose tasks all fail: 1"
+              description: "These queues deliver only probes. Repair their workers before `outage` (1 h) ends, or tasks become dead letters. `zmesh queues` names the queues."
+              runbook_url: "docs/runbook.md#zmeshqueueoutage"
+      - { eval_time: 15m, alertname: ZmeshQueueOutage, exp_alerts: [] }
+
+  - interval: 15s
     name: tasks become dead letters, and remain
     input_series:
       - { series: 'zmesh_tasks_ended_total{cluster="m", node="a", instance="a", outcome="dead"}', values: "2x20 2+1x4 6x60" }

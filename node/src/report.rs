@@ -9,6 +9,7 @@ mod differences;
 mod disk;
 mod endpoints;
 mod events;
+mod jobs;
 mod mesh;
 mod queues;
 mod services;
@@ -29,7 +30,7 @@ pub use self::mesh::{
     ReachAttempt, RequestStep, RequestTrace, Topic, Topics, Trace,
 };
 pub use self::queues::{
-    Changed, DeadTask, DeadTasks, Queue, Queues, Retried, Tasks, WaitingTask, WaitingTasks,
+    Changed, DeadTask, DeadTasks, Frame, Queue, Queues, Retried, Tasks, WaitingTask, WaitingTasks,
 };
 pub use self::services::{Asked, Requests, Service, Services, Worker, WorkerTotals};
 pub use self::values::{Deleted, Kept, Value, Values};

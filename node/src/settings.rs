@@ -18,7 +18,7 @@ use std::time::Duration;
 
 pub(crate) use zmesh_core::settings::SHOWN_BYTES;
 pub use zmesh_core::settings::{
-    ANY_CLIENT, ClientRule, MAX_DEADLINE, MAX_KEEP, MAX_RULES, MAX_TASK_TIME, QueueConfig,
+    ANY_CLIENT, ClientRule, JobRule, MAX_DEADLINE, MAX_KEEP, MAX_RULES, MAX_TASK_TIME, QueueConfig,
     QueuePolicy, QueueRule, Right, RuleSubject, ServiceRule, TopicOrder, TopicRule, WorkQueueRule,
     units,
 };
@@ -153,9 +153,9 @@ impl NodeConfig {
         for rule in &mut services {
             (rule.rep_port, rule.sets_in_flight) = (None, false);
         }
-        work_queues
-            .iter_mut()
-            .for_each(|rule| rule.pull_port = None);
+        for rule in &mut work_queues {
+            (rule.pull_port, rule.jobs.has_attempts) = (None, false);
+        }
         // Beside a rule for a prefix, such a rule restores the defaults.
         let is_prefix = |name: &str| matches!(RuleSubject::of(name), RuleSubject::Prefix(_));
         if !services.iter().any(|rule| is_prefix(&rule.name)) {
@@ -169,6 +169,7 @@ impl NodeConfig {
         // Released nodes lack these fields.
         let text = format!("{common:?}").replace(", absence: None", "");
         let text = text.replace(", sets_in_flight: false", "");
+        let text = text.replace(&format!(", jobs: {:?}", JobRule::default()), "");
         let hash = blake3::hash(text.replace(", is_protected: false", "").as_bytes());
         let mut first = [0; 8];
         first.copy_from_slice(&hash.as_bytes()[..8]);

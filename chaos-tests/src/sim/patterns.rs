@@ -2,6 +2,7 @@
 
 pub mod acked;
 pub mod groups;
+pub mod job_control;
 pub mod jobs;
 pub mod others;
 pub mod requests;
@@ -337,6 +338,7 @@ impl World {
 
     /// Connects clients that complete all remaining work.
     pub fn open_finishers(&mut self, at: ProcessId) {
+        self.open_pauser(at);
         if self.plan.tasks.pushers > 0 {
             let worker = Worker::of_all(&self.plan.tasks);
             self.open_program(at, Box::new(worker));

@@ -276,6 +276,7 @@ impl Plan {
     fn with_jobs(mut self) -> Self {
         let dice = &mut Dice::new(self.seed ^ 0x10b5_0000);
         self.tasks.has_jobs = self.tasks.pushers > 0 && dice.chance(0.6);
+        self.tasks.draw_control(dice);
         self
     }
 

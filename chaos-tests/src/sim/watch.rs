@@ -9,6 +9,7 @@ mod excuses;
 mod gets;
 mod groups;
 mod health;
+mod job_control;
 mod jobs;
 mod kinds;
 mod losses;

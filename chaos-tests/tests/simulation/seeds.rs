@@ -122,6 +122,7 @@ fn nightly_runs_whose_faults_have_no_directed_test_have_no_violation() {
             _ => Plan::in_memory(seed, None),
         };
         plan.tasks.has_jobs &= seed >= 124_000_000;
+        plan.tasks.control = None;
         assert_eq!(run(plan, &mut tables).violations, [], "{seed}: {cause}");
     }
 }

@@ -42,6 +42,7 @@ CRITICAL  the node does not respond, is not ready, or is alone although it has s
 WARNING   more members than --members; a suspect member; a joining member; a subscriber whose queue
           is full, or dropped messages within the last minute; messages dropped during the check
           because of a client's fault or a queue's policy; tasks in a work queue without workers;
+          a work queue that is paused, or whose tasks all fail;
           new dead letters during the check; a work queue without a complete replica for a minute;
           a drain that has used half of --drain-timeout; [[topic]] rules, [[work-queue]] rules or
           kept-size that differ between members; an endpoint that is down; a node without a data-dir

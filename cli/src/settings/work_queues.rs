@@ -12,6 +12,7 @@ use super::units;
 
 const TIMES: RangeInclusive<Duration> = Duration::from_millis(100)..=MAX_TASK_TIME;
 const ABSENCES: RangeInclusive<Duration> = ABSENCE..=MAX_TASK_TIME;
+const OUTAGES: RangeInclusive<Duration> = Duration::ZERO..=MAX_TASK_TIME;
 const ATTEMPTS: RangeInclusive<u64> = 1..=100;
 const TASKS: RangeInclusive<u64> = 1..=100_000_000;
 const SIZES: RangeInclusive<u64> = 1 << 10..=64 << 30;
@@ -21,8 +22,18 @@ impl Named for WorkQueueRule {
     const THING: &'static str = "a work queue";
     const EXAMPLE: &'static str = "thumbs:time=2m:attempts=3";
     const SUBJECTS: &'static [&'static str] = &["name", "prefix", "group"];
-    const KEYS: &'static [&'static str] =
-        &["time", "attempts", "tasks", "size", "pull-port", "absence"];
+    const KEYS: &'static [&'static str] = &[
+        "time",
+        "attempts",
+        "tasks",
+        "size",
+        "pull-port",
+        "absence",
+        "time-limit",
+        "retry-delay",
+        "max-retry-delay",
+        "outage",
+    ];
 
     fn of_file(given: &Given) -> Option<&Vec<Self>> {
         match given {
@@ -44,13 +55,22 @@ impl Named for WorkQueueRule {
     }
 
     fn set(&mut self, key: &str, given: &Given) -> Option<Result<(), Refusal>> {
+        let jobs = &mut self.jobs;
         Some(match key {
             "time" => given.duration(TIMES).map(|it| self.time = it),
-            "attempts" => given.number(ATTEMPTS).map(|it| self.attempts = it as u8),
+            "attempts" => given
+                .number(ATTEMPTS)
+                .map(|it| (self.attempts, jobs.has_attempts) = (it as u8, true)),
             "tasks" => given.number(TASKS).map(|it| self.tasks = Some(it as usize)),
             "size" => given.size(SIZES).map(|it| self.bytes = Some(it)),
             "pull-port" => given.port().map(|it| self.pull_port = Some(it)),
             "absence" => given.duration(ABSENCES).map(|it| self.absence = Some(it)),
+            "time-limit" => given.duration(TIMES).map(|it| jobs.time_limit = Some(it)),
+            "retry-delay" => given.duration(TIMES).map(|it| jobs.retry_delay = Some(it)),
+            "max-retry-delay" => given
+                .duration(TIMES)
+                .map(|it| jobs.max_retry_delay = Some(it)),
+            "outage" => given.duration(OUTAGES).map(|it| jobs.outage = Some(it)),
             _ => return None,
         })
     }
@@ -58,11 +78,15 @@ impl Named for WorkQueueRule {
     fn values(&self) -> Vec<Option<String>> {
         vec![
             Some(units::show_duration(self.time)),
-            Some(self.attempts.to_string()),
+            self.own_attempts().map(|it| it.to_string()),
             self.tasks.map(|tasks| tasks.to_string()),
             self.bytes.map(|bytes| units::show_size(bytes as u64)),
             self.pull_port.map(|port| port.to_string()),
             self.absence.map(units::show_duration),
+            self.jobs.time_limit.map(units::show_duration),
+            self.jobs.retry_delay.map(units::show_duration),
+            self.jobs.max_retry_delay.map(units::show_duration),
+            self.jobs.outage.map(units::show_duration),
         ]
     }
 }

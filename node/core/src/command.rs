@@ -14,6 +14,7 @@ pub(crate) use self::names::is_management;
 pub use self::names::{wrong_queue_name, wrong_service_name, wrong_worker_name};
 pub use self::push::MAX_DELAY;
 pub(crate) use self::push::{Push, is_push};
+use crate::mesh::Time;
 use crate::names::{MAX_PREFIX_BYTES, RESERVED_RULE, groups, is_reserved};
 use crate::text;
 use crate::wire::PartitionSet;
@@ -151,6 +152,15 @@ pub enum Command {
         /// The reason.
         reason: Bytes,
     },
+    /// Reports a task as failed, and delays its next attempt.
+    Retry {
+        /// The task id.
+        id: Bytes,
+        /// How long no worker gets it.
+        delay: Time,
+        /// The reason.
+        reason: Bytes,
+    },
 }
 
 /// An invalid command.
@@ -200,7 +210,7 @@ impl Command {
             other => Err(format!(
                 "{} is not a command: a DEALER socket can send $zmesh.request, request-all, get, \
                  serve, unserve, fail-request, publish, subscribe, unsubscribe, push, push-later, \
-                 work, unwork, working, done, failed or reject",
+                 work, unwork, working, done, failed, retry or reject",
                 text::of(&other[..other.len().min(64)])
             )
             .into()),
@@ -227,6 +237,7 @@ fn is_about_tasks(first: &[u8]) -> bool {
             | b"$zmesh.working"
             | b"$zmesh.done"
             | b"$zmesh.failed"
+            | b"$zmesh.retry"
             | b"$zmesh.reject"
     )
 }
@@ -327,14 +338,19 @@ fn task(message: &Parts<'_>) -> Result<Command, Wrong> {
             let reason = reason(&text);
             Ok(Command::Failed { id, reason })
         }
+        (b"$zmesh.retry", (Some(id), delay, 4)) => Ok(Command::Retry {
+            id,
+            delay: push::delay(delay, "[$zmesh.retry, task id, delay, reason]")?,
+            reason: reason(&message.get(3).unwrap_or_default()),
+        }),
         (b"$zmesh.reject", (Some(id), Some(text), 3)) => {
             let reason = reason(&text);
             Ok(Command::Reject { id, reason })
         }
         _ => Err(
             "the formats are [$zmesh.work, queue, credit], [$zmesh.unwork, queue], \
-             [$zmesh.working, task id], [$zmesh.done, task id], [$zmesh.failed, task id, reason] \
-             and [$zmesh.reject, task id, reason]"
+             [$zmesh.working, task id], [$zmesh.done, task id], [$zmesh.failed, task id, reason], \
+             [$zmesh.retry, task id, delay in ms, reason] and [$zmesh.reject, task id, reason]"
                 .into(),
         ),
     }

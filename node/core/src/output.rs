@@ -72,6 +72,8 @@ pub enum Output {
     /// A task of this queue was not done within this time, and is redelivered. Reported once for
     /// each queue.
     TaskTimeout(Bytes, Time),
+    /// All tasks of a queue fail, so it delivers only probes, for this time at most.
+    Outage(Bytes, Time),
     /// The disk must take a batch: see [`crate::core::Core::take_batch`].
     Disk,
     /// The node begins to merge what its disk has.

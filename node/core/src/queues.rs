@@ -37,7 +37,7 @@ mod worker;
 
 use self::context::Context;
 pub use self::limits::Limits;
-pub use self::operations::{Operated, Operation, WaitingTask};
+pub use self::operations::{Operated, Operation, RunningTask, WaitingTask};
 pub(crate) use self::owner::Cursor;
 use self::owner::QueueOwner;
 pub(crate) use self::pusher::AckedPush;

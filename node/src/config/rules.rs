@@ -181,6 +181,7 @@ impl From<WorkQueueRule> for settings::WorkQueueRule {
             bytes: rule.bytes,
             pull_port: rule.pull_port,
             absence: None,
+            jobs: settings::JobRule::default(),
         }
     }
 }

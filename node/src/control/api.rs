@@ -20,8 +20,8 @@ use super::elsewhere::pass_on;
 use super::explain::{explain, explain_here};
 use super::foreign::refuse_foreign;
 use super::mesh::{events, mesh, overview, stream, topics};
-use super::operations::{delete, discard, operate_here, purge, retry_one, waiting, waiting_here};
-use super::queues::{dead_here, dead_tasks, queues, queues_here, retry, retry_here};
+use super::operations::{delete, discard, operate_here, pause, purge, resume, retry_one};
+use super::queues::{dead, queues, queues_here, retry, retry_here, tasks};
 use super::reach::reach;
 use super::requests::{request, request_here};
 use super::scrape::metrics;
@@ -71,8 +71,8 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .merge(of_any_node(&shared))
         .method_not_allowed_fallback(|| async {
             let text = "wrong method: use GET to read, POST for actions (publish, push, request, \
-                        trace, reach, drain, dead-tasks, dead-task, restore, accept-loss), and \
-                        DELETE for queues, tasks, dead-task and values\n";
+                        trace, reach, drain, pause, resume, dead-tasks, dead-task, restore, \
+                        accept-loss), and DELETE for queues, tasks, dead-task and values\n";
             (StatusCode::METHOD_NOT_ALLOWED, text)
         })
         .fallback(|| async {
@@ -89,10 +89,14 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
 fn of_stored_data(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
     Router::new()
         .route("/api/v1/queues", get(queues).delete(delete))
-        .route("/api/v1/tasks", get(waiting).delete(purge))
+        .route("/api/v1/tasks", get(tasks::waiting).delete(purge))
+        .route("/api/v1/running-tasks", get(tasks::running))
+        .route("/api/v1/pause", post(pause))
+        .route("/api/v1/resume", post(resume))
+        .route("/api/v1/dead-task", get(dead::part))
         .route("/api/v1/dead-task", post(retry_one).delete(discard))
         .route("/api/v1/values", get(values).delete(delete_values))
-        .route("/api/v1/dead-tasks", get(dead_tasks).post(retry))
+        .route("/api/v1/dead-tasks", get(dead::list).post(retry))
         .layer(from_fn_with_state(
             Arc::clone(shared),
             missing::mark_partial,
@@ -117,8 +121,11 @@ fn of_any_node(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
         .route("/api/v1/services-here", get(services_here))
         .route("/api/v1/request-here", get(request_here))
         .route("/api/v1/queues-here", get(queues_here))
-        .route("/api/v1/dead-tasks-here", get(dead_here).post(retry_here))
-        .route("/api/v1/tasks-here", get(waiting_here).post(operate_here))
+        .route("/api/v1/dead-tasks-here", get(dead::here).post(retry_here))
+        .route("/api/v1/dead-task-here", get(dead::part_here))
+        .route("/api/v1/running-tasks-here", get(tasks::running_here))
+        .route("/api/v1/tasks-here", get(tasks::waiting_here))
+        .route("/api/v1/tasks-here", post(operate_here))
         .route("/api/v1/values-here", get(values_here))
         .route("/api/v1/reach", post(reach))
         .layer(from_fn_with_state(Arc::clone(shared), pass_on))

@@ -1,7 +1,7 @@
-//! What operators do with a work queue: list its waiting tasks, purge or delete it, and retry or
-//! discard a dead letter.
+//! What operators do with a work queue: pause, resume, purge or delete it, and retry or discard a
+//! dead letter.
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use axum::Json;
 use axum::extract::{Query, State};
@@ -10,14 +10,14 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use zmesh_core::command::NEEDS_UPGRADE;
-use zmesh_core::queues::{Operation, WaitingTask};
+use zmesh_core::mesh::Mesh;
+use zmesh_core::queues::Operation;
 use zmesh_core::text;
 use zmesh_core::wire::queues::TaskId;
 
 use super::Shared;
 use super::api::{Answer, Asked, Stopping};
 use super::elsewhere::{ask_all, with_query};
-use super::queues::{TASKS_LISTED, shown_frames};
 use crate::driver::Hub;
 use crate::report::current as report;
 
@@ -33,7 +33,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 #[derive(Deserialize)]
 pub(super) struct TaskQuery {
     queue: String,
-    limit: Option<usize>,
     id: Option<String>,
     action: Option<String>,
 }
@@ -45,49 +44,20 @@ struct NodeResult {
     /// Nothing is left to do, and the replica has the change.
     is_complete: bool,
     is_owner: bool,
+    #[serde(default)]
+    exists: bool,
     /// The instance of the queue's owner in this node's view.
     owner: Option<u64>,
 }
 
-/// Lists the waiting tasks of a queue at this node.
-pub(super) async fn waiting_here(State(shared): Asked, Query(query): Query<TaskQuery>) -> Answer {
-    Ok(Json(waiting_at(&shared, &query).await.ok_or(Stopping)?).into_response())
+/// Stops the deliveries of a queue.
+pub(super) async fn pause(State(shared): Asked, Query(query): Query<TaskQuery>) -> Answer {
+    operate(&shared, &query, "pause").await
 }
 
-/// Lists the waiting tasks of a queue at all nodes.
-pub(super) async fn waiting(State(shared): Asked, Query(query): Query<TaskQuery>) -> Answer {
-    if let Some(refusal) = refuse_with_older_nodes(&shared).await? {
-        return Ok(refusal);
-    }
-    let limit = query.limit().to_string();
-    let parts = [("queue", &query.queue), ("limit", &limit)];
-    let path = with_query("/api/v1/tasks-here", &parts);
-    let others = ask_all::<report::WaitingTasks>(shared.others(), Method::GET, path);
-    let (own, others) = tokio::join!(waiting_at(&shared, &query), others);
-    let mut all = own.ok_or(Stopping)?;
-    for (name, answer) in others {
-        match answer {
-            Ok(answer) => all.tasks.extend(answer.tasks),
-            Err(_) => all.silent.push(name),
-        }
-    }
-    all.tasks.truncate(query.limit());
-    Ok(Json(all).into_response())
-}
-
-async fn waiting_at(shared: &Shared, query: &TaskQuery) -> Option<report::WaitingTasks> {
-    let (name, limit) = (text::bytes(&query.queue), query.limit());
-    let ask = move |hub: &Hub| hub.read(|it| it.queues().waiting_tasks(&name, limit, hub.now()));
-    let shape = |task: WaitingTask| report::WaitingTask {
-        id: task.id.shown(0),
-        attempts: task.attempts,
-        delay_seconds: task.delay.as_secs_f64(),
-        frames: shown_frames(&task.body),
-    };
-    Some(report::WaitingTasks {
-        tasks: shared.data.ask(ask).await?.into_iter().map(shape).collect(),
-        silent: Vec::new(),
-    })
+/// Ends the pause of a queue.
+pub(super) async fn resume(State(shared): Asked, Query(query): Query<TaskQuery>) -> Answer {
+    operate(&shared, &query, "resume").await
 }
 
 /// Removes the waiting tasks of a queue.
@@ -129,7 +99,11 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
         Ok(operation) => operation,
         Err(text) => return Ok((StatusCode::BAD_REQUEST, text).into_response()),
     };
-    if let Some(refusal) = refuse_with_older_nodes(shared).await? {
+    let is_supported = match operation {
+        Operation::Pause(_) | Operation::Resume(_) => Mesh::all_speak_13,
+        _ => Mesh::all_speak_12,
+    };
+    if let Some(refusal) = refuse_unless(shared, is_supported).await? {
         return Ok(refusal);
     }
     let mut parts = vec![("queue", &query.queue[..]), ("action", action)];
@@ -142,15 +116,16 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
         all.push((shared.name.clone(), Ok(own.ok_or(Stopping)?)));
         let mut results = all.iter().filter_map(|it| it.1.as_ref().ok());
         let owner = results.find(|it| it.is_owner).and_then(|it| it.owner);
-        let mut open = Vec::new();
+        let (mut open, mut exists) = (Vec::new(), false);
         for (name, result) in all {
             let result = result.unwrap_or_default();
             tasks += result.tasks;
+            exists |= result.exists;
             open.extend((!result.is_complete || result.owner != owner).then_some(name));
         }
         let before = std::mem::replace(&mut complete_with, owner.filter(|_| open.is_empty()));
         if complete_with.is_some() && complete_with == before {
-            return Ok(Json(report::Changed { tasks }).into_response());
+            return Ok(completed(&query.queue, operation, tasks, exists));
         }
         if complete_with.is_some() {
             continue;
@@ -163,6 +138,20 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
         }
         tokio::time::sleep(10 * POLL_INTERVAL).await;
     }
+}
+
+fn completed(queue: &str, operation: Operation, tasks: u64, exists: bool) -> Response {
+    let paused = match operation {
+        Operation::Pause(_) => true,
+        Operation::Resume(_) => false,
+        _ => return Json(report::Changed { tasks }).into_response(),
+    };
+    if !exists {
+        let text = "there is no such queue: it has no tasks and no workers\n";
+        return (StatusCode::NOT_FOUND, text).into_response();
+    }
+    tracing::info!(queue, paused, "an operator has changed a queue");
+    Json(report::Paused { paused }).into_response()
 }
 
 async fn operate_at(shared: &Shared, queue: &str, operation: Operation) -> Option<NodeResult> {
@@ -180,6 +169,7 @@ async fn operate_at(shared: &Shared, queue: &str, operation: Operation) -> Optio
             };
             let (operated, me) = shared.data.ask(ask).await?;
             result.tasks += operated.tasks as u64;
+            result.exists = operated.exists;
             result.is_owner = operated.owner == Some(me);
             result.owner = operated.owner.map(|it| it.0);
             change = (!operated.is_partial).then_some(operated.change);
@@ -201,17 +191,21 @@ async fn operate_at(shared: &Shared, queue: &str, operation: Operation) -> Optio
 
 /// Older nodes lack these routes, and would bring removed tasks back.
 pub(super) async fn refuse_with_older_nodes(shared: &Shared) -> Result<Option<Response>, Stopping> {
-    let ask = |hub: &Hub| hub.read(|core| core.mesh().all_speak_12());
+    refuse_unless(shared, Mesh::all_speak_12).await
+}
+
+/// The refusal of a route that some nodes are too old for.
+pub(super) async fn refuse_unless(
+    shared: &Shared,
+    is_supported: fn(&Mesh) -> bool,
+) -> Result<Option<Response>, Stopping> {
+    let ask = move |hub: &Hub| hub.read(|core| is_supported(core.mesh()));
     let is_supported = shared.data.ask(ask).await.ok_or(Stopping)?;
     let refusal = || (StatusCode::BAD_REQUEST, format!("{NEEDS_UPGRADE}\n")).into_response();
     Ok((!is_supported).then(refusal))
 }
 
 impl TaskQuery {
-    fn limit(&self) -> usize {
-        self.limit.unwrap_or(TASKS_LISTED).clamp(1, TASKS_LISTED)
-    }
-
     fn operation(&self, action: &str) -> Result<Operation, &'static str> {
         let id = self.id.as_ref().and_then(|it| TaskId::parse(it.as_bytes()));
         let id = id.ok_or("this is no id of a task: the list of dead letters shows them\n");
@@ -219,11 +213,13 @@ impl TaskQuery {
             "purge" | "delete" if self.id.is_some() => {
                 Err("this removes all tasks, and takes no id: use /api/v1/dead-task for one\n")
             }
+            "pause" => Ok(Operation::Pause(UNIX_EPOCH.elapsed().unwrap_or_default())),
+            "resume" => Ok(Operation::Resume(UNIX_EPOCH.elapsed().unwrap_or_default())),
             "purge" => Ok(Operation::Purge),
             "delete" => Ok(Operation::Delete),
             "retry" => id.map(Operation::Retry),
             "discard" => id.map(Operation::Discard),
-            _ => Err("the action is purge, delete, retry or discard\n"),
+            _ => Err("the action is pause, resume, purge, delete, retry or discard\n"),
         }
     }
 }

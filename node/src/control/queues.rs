@@ -1,5 +1,8 @@
 //! `/api/v1/queues` and `/api/v1/dead-tasks`: the work queues, and their dead letters.
 
+pub(super) mod dead;
+pub(super) mod tasks;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -7,11 +10,9 @@ use axum::Json;
 use axum::extract::{Query, State};
 use axum::http::Method;
 use axum::response::IntoResponse;
-use bytes::Bytes;
 use serde::Deserialize;
 use zmesh_core::mesh::Time;
-use zmesh_core::pubsub::plain;
-use zmesh_core::queues::{DeadTask, QueueStats};
+use zmesh_core::queues::QueueStats;
 use zmesh_core::text;
 
 use super::Shared;
@@ -20,16 +21,9 @@ use super::elsewhere::{ask_all, with_query};
 use super::services::{name_in, staff};
 use crate::driver::Hub;
 use crate::report::current as report;
-use crate::zmtp::frames::frames;
 
 /// How many queues of one node are listed at most.
 const LISTED: usize = 10_000;
-
-/// How many tasks or dead letters are listed at most.
-pub(super) const TASKS_LISTED: usize = 1000;
-
-/// How many bytes of each frame of a task are shown.
-const FRAME_BYTES: usize = 1000;
 
 /// Lists the queues that this node owns.
 pub(super) async fn queues_here(State(shared): Asked) -> Answer {
@@ -91,6 +85,10 @@ pub(super) fn describe(
         copied: queue.replica.is_some_and(|(_, complete)| complete),
         uncopied_for_seconds: uncopied.map(|at| now.saturating_sub(at).as_secs_f64()),
         disks: queue.disks,
+        paused: queue.is_paused,
+        outage_for_seconds: queue
+            .outage_since
+            .map(|at| now.saturating_sub(at).as_secs_f64()),
         ready: queue.ready as u64,
         delayed: queue.delayed as u64,
         given: queue.given as u64,
@@ -109,27 +107,6 @@ pub(super) fn describe(
 #[derive(Deserialize)]
 pub(super) struct QueueQuery {
     queue: String,
-}
-
-/// Lists the dead letters of a queue at this node.
-pub(super) async fn dead_here(State(shared): Asked, Query(query): Query<QueueQuery>) -> Answer {
-    Ok(Json(dead_at(&shared, query.queue).await.ok_or(Stopping)?).into_response())
-}
-
-/// Lists the dead letters of a queue at all nodes.
-pub(super) async fn dead_tasks(State(shared): Asked, Query(query): Query<QueueQuery>) -> Answer {
-    let path = with_query("/api/v1/dead-tasks-here", &[("queue", &query.queue)]);
-    let others = ask_all::<report::DeadTasks>(shared.others(), Method::GET, path);
-    let (own, others) = tokio::join!(dead_at(&shared, query.queue), others);
-    let mut all = own.ok_or(Stopping)?;
-    for (name, answer) in others {
-        match answer {
-            Ok(report::DeadTasks { tasks, .. }) => all.tasks.extend(tasks),
-            Err(_) => all.silent.push(name),
-        }
-    }
-    all.tasks.truncate(TASKS_LISTED);
-    Ok(Json(all).into_response())
 }
 
 /// Gives the dead letters of a queue at this node to workers again.
@@ -163,33 +140,4 @@ async fn retry_at(shared: &Shared, queue: String) -> Option<report::Retried> {
         tasks: tasks as u64,
         silent: Vec::new(),
     })
-}
-
-async fn dead_at(shared: &Shared, queue: String) -> Option<report::DeadTasks> {
-    let name = text::bytes(&queue);
-    let ask = move |hub: &Hub| hub.read(|core| core.queues().dead_tasks(&name, TASKS_LISTED));
-    let tasks = shared.data.ask(ask).await?.into_iter();
-    let shape = |task: DeadTask| report::DeadTask {
-        id: task.id.shown(0),
-        attempts: task.attempts,
-        reason: shown(&task.reason),
-        frames: shown_frames(&task.body),
-    };
-    Some(report::DeadTasks {
-        tasks: tasks.map(shape).collect(),
-        silent: Vec::new(),
-    })
-}
-
-/// The frames of a task, as text.
-pub(super) fn shown_frames(body: &Bytes) -> Vec<String> {
-    // Messages of groups may have a deduplication mark.
-    let body = plain(body);
-    let all = frames(&body, 0..body.len());
-    all.filter_map(|(_, range)| body.get(range).map(shown))
-        .collect()
-}
-
-fn shown(frame: &[u8]) -> String {
-    String::from_utf8_lossy(&frame[..frame.len().min(FRAME_BYTES)]).into_owned()
 }

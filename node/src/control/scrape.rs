@@ -322,6 +322,9 @@ fn copy_queues(metrics: &Metrics, stats: &queues::Stats) {
     set(&catalogue::TASKS, &["dead"], stats.dead);
     set(&catalogue::GROUP_MESSAGES, &[], stats.of_groups);
     set(&catalogue::TASKS_UNATTENDED, &[], stats.unattended);
+    raise(&catalogue::JOBS_EXPIRED, &[], counts.expired);
+    set(&catalogue::QUEUES_STOPPED, &["paused"], stats.paused);
+    set(&catalogue::QUEUES_STOPPED, &["outage"], stats.outages);
     set(&catalogue::TASK_BYTES, &[], stats.bytes);
     set(
         &catalogue::QUEUES,

@@ -135,7 +135,13 @@ impl MeshWork {
         queues.sort_by_key(|it| {
             let unattended = if it.staff.workers == 0 { it.ready } else { 0 };
             let uncopied = it.uncopied_for_seconds.is_some();
-            Reverse((unattended, uncopied, it.ready + it.given + it.dead))
+            let is_stopped = it.paused || it.outage_for_seconds.is_some();
+            Reverse((
+                is_stopped,
+                unattended,
+                uncopied,
+                it.ready + it.given + it.dead,
+            ))
         });
         queues.truncate(OF_THE_MESH);
         queues.sort_by(|a, b| (&a.name, &a.owner).cmp(&(&b.name, &b.owner)));

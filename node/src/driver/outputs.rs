@@ -61,6 +61,7 @@ impl Hub {
                  socket = \"PUSH\" and a queue"
             ),
             Output::StrayQueue(_) => {}
+            Output::Outage(queue, limit) => log_outage(&queue, limit),
             Output::BacklogDropped {
                 queue,
                 messages,
@@ -219,4 +220,13 @@ fn log_task_timeout(queue: &[u8], time: Time) {
 
 fn log_peer(peer: Instance, text: &str) {
     tracing::warn!(instance = %format_args!("{:016x}", peer.0), "{text}");
+}
+
+fn log_outage(queue: &[u8], limit: std::time::Duration) {
+    tracing::warn!(
+        queue = ?text::of(queue),
+        limit = %show_duration(limit),
+        "all tasks of a queue fail, so it delivers only probes, and failures do not count. Check \
+         its workers and what they depend on"
+    );
 }

@@ -7,6 +7,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use super::jobs::{
+    DeadTask, DeadTaskPart, DeadTasks, Paused, Queue, Queues, RunningTask, RunningTasks,
+};
 pub use super::*;
 
 /// `GET /api/v1/mesh`: the overviews of all nodes.
@@ -26,8 +29,8 @@ pub struct Mesh {
     /// This includes services without workers that were requested.
     #[serde(default)]
     pub services: Vec<Service>,
-    /// Work queues of the mesh, sorted by name; at most 100: first those with tasks but without
-    /// workers, then those without a complete replica, then those with the most tasks.
+    /// Work queues of the mesh, sorted by name; at most 100: first those that are paused or in an
+    /// outage, then those that lack workers or a complete replica, then those with the most tasks.
     #[serde(default)]
     pub queues: Vec<Queue>,
     /// The latest events of all nodes, oldest first; at most 200.

@@ -1,5 +1,7 @@
 //! The JSON types of the routes for work queues, and of tasks in `/api/v1/overview`.
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Serialize};
 
 use super::{Worker, WorkerTotals};
@@ -147,6 +149,15 @@ pub struct WaitingTask {
     pub delay_seconds: f64,
     /// Its frames, as in [`DeadTask::frames`].
     pub frames: Vec<String>,
+    /// Its frames without loss, up to 1000 bytes of each.
+    #[serde(default)]
+    pub payload: Vec<Frame>,
+    /// The size of its whole frames.
+    #[serde(default)]
+    pub bytes: u64,
+    /// Whether a frame is cut.
+    #[serde(default)]
+    pub truncated: bool,
 }
 
 /// The answer if a queue is purged or deleted, or one dead letter is retried or discarded. The
@@ -156,4 +167,30 @@ pub struct WaitingTask {
 pub struct Changed {
     /// The number of tasks that it concerns.
     pub tasks: u64,
+}
+
+/// A frame without loss.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+#[non_exhaustive]
+pub enum Frame {
+    /// It is UTF-8.
+    Text(String),
+    /// It is not.
+    Binary {
+        /// Its bytes.
+        base64: String,
+    },
+}
+
+impl Frame {
+    /// The frame with these bytes.
+    pub fn of(bytes: &[u8]) -> Self {
+        match str::from_utf8(bytes) {
+            Ok(text) => Self::Text(text.into()),
+            Err(_) => Self::Binary {
+                base64: BASE64_STANDARD.encode(bytes),
+            },
+        }
+    }
 }

@@ -117,6 +117,7 @@ impl Data {
             | Output::Tunnel(_)
             | Output::DialTunnel(..)
             | Output::TaskTimeout(..)
+            | Output::Outage(..)
             | Output::Inner(_) => {}
             Output::PassedOver(peer) => outside.watch.passed_over(self.process, peer),
             Output::JoinedWithout(peer) => outside.watch.joined_without(self.process, peer),

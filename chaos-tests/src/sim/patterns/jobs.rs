@@ -4,8 +4,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use zmesh_core::mesh::ClientId;
 use zmesh_core::queues::Operation;
 
+use super::job_control::{Control, fail_in_outage};
 use super::tasks::{QUEUES, TaskPlan};
 use super::{Node, Program, Socket};
 use crate::sim::Time;
@@ -19,6 +21,9 @@ const GIVE_UP: Time = Time::from_secs(45);
 
 const MAX_UNACKED: usize = 20;
 const MAX_DELAY: Time = Time::from_secs(10);
+
+/// A worker must learn within this time that its job has exceeded the time limit.
+const GRACE: Time = Time::from_secs(10);
 
 /// Mean time between two purges of an operator.
 const PURGE_EVERY: Time = Time::from_secs(10);
@@ -183,12 +188,18 @@ struct Job {
     tag: u32,
     /// In the time of the world, because each node has its own clock.
     done_at: Time,
+    /// When it began, until it is reported as too long.
+    began_at: Option<Time>,
+    /// The connection that received it.
+    worker: (ProcessId, ClientId),
 }
 
 /// A worker that reports progress on one job at a time.
 struct LongWorker {
     queue: usize,
     time: Time,
+    time_limit: Option<Time>,
+    has_outages: bool,
     jobs: Vec<Job>,
     is_registered: bool,
     report_at: Time,
@@ -202,23 +213,53 @@ impl LongWorker {
             let (watch, worker) = (&mut node.outside.watch, (node.process, node.client));
             let tag = match &parts[..] {
                 [id, body] => watch.given(worker, id, body),
+                [_, code, _, id] if code == "time_limit" && self.time_limit.is_some() => {
+                    self.end(id, node);
+                    continue;
+                }
                 _ => None,
             };
             let Some(tag) = tag else {
                 watch.refused(node.process, &format!("{parts:?}"));
                 continue;
             };
-            let done_at = node.outside.now + node.outside.dice.time(self.time, 3 * self.time);
+            if self.has_outages && !self.quiet && fail_in_outage(node, &parts[0], tag) {
+                continue;
+            }
+            let done_at = match self.time_limit.is_some() && node.outside.dice.chance(0.3) {
+                true => Time::MAX,
+                false => node.outside.now + node.outside.dice.time(self.time, 3 * self.time),
+            };
             let id = parts[0].clone();
-            self.jobs.push(Job { id, tag, done_at });
+            self.jobs.push(Job {
+                id,
+                tag,
+                done_at,
+                began_at: Some(node.outside.now),
+                worker,
+            });
             self.report_at = node.now;
         }
+    }
+
+    /// Ends a job whose time is up.
+    fn end(&mut self, id: &Bytes, node: &mut Node<'_, '_>) {
+        if node.outside.watch.planted == Some(Planted::EndlessJob) {
+            return;
+        }
+        for job in self.jobs.extract_if(.., |it| it.id == id) {
+            node.outside
+                .watch
+                .failed((node.process, node.client), job.tag);
+            node.send(&[b"$zmesh.failed", id, b"too long"]);
+        }
+        self.report(node);
     }
 
     fn report(&mut self, node: &mut Node<'_, '_>) {
         self.report_at = node.now + self.time / 8;
         let (now, worker) = (node.outside.now, (node.process, node.client));
-        for job in std::mem::take(&mut self.jobs) {
+        for mut job in std::mem::take(&mut self.jobs) {
             if self.quiet || job.done_at <= now {
                 node.outside.watch.job_done(worker, job.tag);
                 node.send(&[b"$zmesh.done", &job.id]);
@@ -226,7 +267,15 @@ impl LongWorker {
             }
             node.outside
                 .watch
-                .job_reported(node.process, job.tag, self.time);
+                .job_reported(node.process, job.tag, self.time, self.time_limit);
+            if let Some(limit) = self.time_limit
+                && job.began_at.is_some_and(|at| now > at + limit + GRACE)
+                && let Some(began_at) = job.began_at.take()
+            {
+                node.outside
+                    .watch
+                    .job_overran(job.tag, began_at, job.worker == worker);
+            }
             if node.outside.watch.planted != Some(Planted::LostProgress) {
                 node.send(&[b"$zmesh.working", &job.id]);
             }
@@ -343,6 +392,8 @@ impl World {
         let worker = LongWorker {
             queue: self.dice.below(QUEUES.len()),
             time: plan.time,
+            time_limit: plan.job_rule().time_limit,
+            has_outages: plan.has(Control::Outages),
             jobs: Vec::new(),
             is_registered: false,
             report_at: Time::ZERO,
@@ -351,5 +402,6 @@ impl World {
         };
         self.open_program(at, Box::new(worker));
         self.open_program(at, Box::new(Operator(Some(Time::ZERO))));
+        self.open_pauser(at);
     }
 }

@@ -8,6 +8,7 @@ use zmesh_core::core::{ClientMessages, Input};
 use zmesh_core::queues::Limits;
 use zmesh_core::settings::WorkQueueRule;
 
+use super::job_control::{self, Control};
 use super::{Node, Program, Socket, message};
 use crate::sim::Time;
 use crate::sim::clients::spans;
@@ -39,6 +40,8 @@ pub struct TaskPlan {
     pub is_small: bool,
     /// Whether there are acked and delayed pushes, long jobs and purges.
     pub has_jobs: bool,
+    /// What else happens to jobs, if there are any.
+    pub control: Option<Control>,
 }
 
 impl TaskPlan {
@@ -56,6 +59,7 @@ impl TaskPlan {
             failures: dice.pick(&[0.0, 0.0, 0.1]).unwrap_or(0.0),
             is_small: dice.chance(0.2),
             has_jobs: false,
+            control: None,
         }
     }
 
@@ -72,6 +76,7 @@ impl TaskPlan {
             failures: 0.0,
             is_small: false,
             has_jobs: false,
+            control: None,
         }
     }
 
@@ -105,6 +110,7 @@ impl TaskPlan {
         let rule = |name| WorkQueueRule {
             time: self.time,
             attempts: self.attempts,
+            jobs: self.job_rule(),
             ..WorkQueueRule::named(name)
         };
         QUEUES.map(rule).into()
@@ -212,6 +218,8 @@ pub(super) struct InFlight {
     in_flight: BTreeMap<(Time, u64), (Bytes, u32)>,
     /// Number of received tasks.
     got: u64,
+    /// Whether it depends on a database that is sometimes away.
+    has_outages: bool,
 }
 
 impl InFlight {
@@ -223,6 +231,7 @@ impl InFlight {
             read_at: None,
             in_flight: BTreeMap::new(),
             got: 0,
+            has_outages: false,
         }
     }
 
@@ -255,6 +264,9 @@ impl InFlight {
             && entry.key().0 <= node.now
         {
             let (id, tag) = entry.remove();
+            if self.has_outages && job_control::fail_in_outage(node, &id, tag) {
+                continue;
+            }
             let watch = &mut node.outside.watch;
             if node.outside.dice.chance(self.failures) {
                 watch.failed((node.process, node.client), tag);
@@ -270,7 +282,7 @@ impl InFlight {
 
     /// Completes all current and future tasks immediately.
     pub(super) fn wind_down(&mut self, now: Time) {
-        (self.mean, self.failures) = (Time::ZERO, 0.0);
+        (self.mean, self.failures, self.has_outages) = (Time::ZERO, 0.0, false);
         let in_flight = std::mem::take(&mut self.in_flight).into_iter();
         self.in_flight = in_flight
             .map(|((_, number), it)| ((now, number), it))
@@ -290,7 +302,10 @@ impl Worker {
     pub fn new(plan: &TaskPlan) -> Self {
         Self {
             credits: BTreeMap::new(),
-            tasks: InFlight::new(plan.work, plan.failures),
+            tasks: InFlight {
+                has_outages: plan.has(Control::Outages),
+                ..InFlight::new(plan.work, plan.failures)
+            },
         }
     }
 

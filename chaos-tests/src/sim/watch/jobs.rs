@@ -21,6 +21,7 @@ pub(super) type Jobs = BTreeMap<u32, Job>;
 pub(super) struct Job {
     /// The queue's `time`.
     time: Time,
+    time_limit: Option<Time>,
     first_report: Time,
     last_report: Time,
 }
@@ -54,12 +55,19 @@ impl Watch {
     }
 
     /// Notes that a worker reports progress.
-    pub fn job_reported(&mut self, node: ProcessId, tag: u32, time: Time) {
+    pub fn job_reported(
+        &mut self,
+        node: ProcessId,
+        tag: u32,
+        time: Time,
+        time_limit: Option<Time>,
+    ) {
         let now = self.now;
         self.tasks.tasks[tag as usize].note_client(node);
         if self.tasks.tasks[tag as usize].given == 1 {
             let job = Job {
                 time,
+                time_limit,
                 first_report: now,
                 last_report: now,
             };
@@ -77,6 +85,7 @@ impl Watch {
     pub fn purged(&mut self, process: ProcessId, id: TaskId) {
         if let Some(tag) = self.tag_of(id) {
             self.trace(|| format!("{process:?} purges task {tag}"));
+            self.end_streak(tag);
             self.tasks.tasks[tag as usize].is_done = true;
             self.tasks.tasks[tag as usize].note_client(process);
             self.tasks.acks.push_back((self.now, process, tag));
@@ -85,6 +94,7 @@ impl Watch {
 
     /// Checks that a task may be delivered now.
     pub(super) fn check_due(&mut self, worker: ClientAt, tag: u32) {
+        self.check_pause(worker, tag);
         let (task, now) = (&self.tasks.tasks[tag as usize], self.now);
         // The clocks of the nodes drift.
         let due = task.at + task.delay.mul_f64(0.99);
@@ -96,6 +106,10 @@ impl Watch {
             });
         }
         let job = self.tasks.jobs.remove(&tag);
+        let job = job.filter(|job| {
+            job.time_limit
+                .is_none_or(|it| now < job.first_report + it.mul_f64(0.99))
+        });
         let Some(job) = job.filter(|it| now <= it.last_report + it.time / 4) else {
             return;
         };

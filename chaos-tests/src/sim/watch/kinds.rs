@@ -95,6 +95,12 @@ pub enum Kind {
     EarlyTask,
     /// A task was redelivered although its worker reported progress.
     JobRepeated,
+    /// A queue delivered more than probes although all its tasks failed.
+    NoProbing,
+    /// A paused queue delivered a task.
+    PauseIgnored,
+    /// A worker did not learn that its job had exceeded the time limit.
+    JobOverran,
     /// The last disk with an acked task erased it, although it was not finished.
     Erased,
     /// The healthy nodes did not detect a single fault in time.
@@ -216,6 +222,12 @@ pub enum Planted {
     LostProgress,
     /// A purge removes nothing.
     LostPurge,
+    /// Failures in an outage make dead letters.
+    MissedOutage,
+    /// A pause has no effect.
+    LostPause,
+    /// Workers do not learn of the time limit.
+    EndlessJob,
     /// Nodes do not know their zones.
     NoZones,
     /// A disk reports a sync before it has written.

@@ -16,6 +16,7 @@ use zmesh_core::wire::queues::TaskId;
 use super::Verdict::Violation;
 use super::copies::Acks;
 use super::groups::{is_shared, may_move};
+use super::job_control::JobControl;
 use super::jobs::Jobs;
 use super::task_order::TaskOrder;
 use super::{Excuse, Kind, Planted, Verdict, Watch};
@@ -111,6 +112,7 @@ pub(super) struct Tasks {
     unclaimed: u64,
     pub(super) acks: Acks,
     pub(super) jobs: Jobs,
+    pub(super) control: JobControl,
     pub(super) order: TaskOrder,
     /// Replicas of owners that have ended, at nodes that may not know this yet.
     orphans: Vec<(Instance, Instance, usize, Time)>,
@@ -281,6 +283,7 @@ impl Watch {
 
     /// Notes that a worker has done a task.
     pub fn done(&mut self, worker: ClientAt, tag: u32) {
+        self.end_streak(tag);
         self.remove_in_flight(worker, tag);
         if self.planted == Some(Planted::LostTask) && tag % 16 == 3 {
             return;

@@ -1,13 +1,16 @@
 //! `zmesh queues` and `zmesh queue`: the work queues and their tasks.
 
 mod change;
+mod save;
+mod tasks;
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
 
 use anyhow::{Result, bail};
-use zmesh_node::report::current::{DeadTasks, Queue, Queues, Retried, WaitingTasks};
+use zmesh_node::report::current::{Queue, Queues, Retried};
 
+use self::tasks::{dead_table, running_table, waiting_table};
 use super::{AskArgs, answer};
 use crate::confirm::Confirm;
 use crate::exit::Outcome;
@@ -21,10 +24,15 @@ const EXAMPLES: &str = "\
 Examples:
   zmesh queue thumbs                 its tasks, replica and workers
   zmesh queue tasks thumbs           the first 1000 waiting tasks
+  zmesh queue running thumbs         the oldest 1000 tasks in flight, with worker and age
+  zmesh queue pause thumbs           workers get no more tasks, but pushers can add some
+  zmesh queue resume thumbs          ends the pause
   zmesh queue purge thumbs           removes the waiting and delayed tasks
   zmesh queue delete thumbs          removes the queue, with tasks in flight and dead letters
-  zmesh queue dead thumbs            dead letters: the latest 1000, with the first 1000 bytes of
+  zmesh queue dead thumbs            dead letters: the oldest 1000, with the first 1000 bytes of
                                      each frame, as text
+  zmesh queue save thumbs > FILE     all dead letters, whole, each as a line of JSON
+  zmesh queue save thumbs ID --raw   the bytes of this one
   zmesh queue retry thumbs           puts dead letters back into the queue, as if they had failed
                                      once
   zmesh queue retry thumbs ID        only this one
@@ -32,7 +40,9 @@ Examples:
 
 The counts of delivered and completed tasks start when the present owner takes over the queue.";
 
-const ACTIONS: [&str; 6] = ["tasks", "purge", "delete", "dead", "retry", "discard"];
+const ACTIONS: [&str; 10] = [
+    "tasks", "running", "pause", "resume", "save", "purge", "delete", "dead", "retry", "discard",
+];
 
 /// What the table of all queues shows.
 pub(crate) const COLUMNS: &str = "\
@@ -44,6 +54,7 @@ DEAD       dead letters: tasks that failed too often
 DONE       tasks completed since the owner has had the queue
 AT         the nodes of the workers
 DISKS      how many of the owner and the replica store it; only shown if some queue is on a disk
+STATE      paused, or in an outage because all tasks fail; only shown if some queue is
 
 A queue named `$group.NAME PREFIX` contains the messages of a group.";
 
@@ -55,7 +66,11 @@ pub(crate) struct QueueArgs {
     pub(crate) ask: AskArgs,
     #[command(flatten)]
     confirm: Confirm,
-    /// Name of the queue. It can follow an action: tasks, purge, delete, dead, retry or discard
+    /// With `save QUEUE ID`: write the frames as they are, without anything between them
+    #[arg(long, conflicts_with = "json")]
+    raw: bool,
+    /// Name of the queue. It can follow an action: tasks, running, pause, resume, purge, delete,
+    /// dead, save, retry or discard
     #[arg(value_name = "[ACTION] QUEUE [ID]", required = true, num_args = 1..=3)]
     words: Vec<String>,
 }
@@ -71,18 +86,27 @@ pub(crate) fn one(args: &QueueArgs) -> Result<Outcome> {
         Vec::from_iter(args.words.iter().map(String::as_str)),
     );
     match words[..] {
+        ["save", name, id] => save::one(args, name, id),
+        _ if args.raw => bail!("--raw is for one dead letter: `zmesh queue save QUEUE ID --raw`"),
         [name] => show(ask, name),
-        ["tasks" | "dead" | "retry", name] if !is_there(ask, name)? => Ok(Outcome::Negative),
+        [
+            "tasks" | "running" | "pause" | "resume" | "dead" | "save" | "retry",
+            name,
+        ] if !is_there(ask, name)? => Ok(Outcome::Negative),
         ["tasks", name] => answer(ask, "tasks", &[("queue", name)], waiting_table),
         ["dead", name] => answer(ask, "dead-tasks", &[("queue", name)], dead_table),
+        ["running", name] => answer(ask, "running-tasks", &[("queue", name)], running_table),
+        ["save", name] => save::all(args, name),
+        [action @ ("pause" | "resume"), name] => change::switch(args, name, action),
         ["retry", name] => try_again(ask, name),
         [action @ ("purge" | "delete"), name] => change::remove(args, name, action == "delete"),
         [action @ ("retry" | "discard"), name, id] => {
             change::dead_letter(args, name, id, action == "retry")
         }
         _ => bail!(
-            "it is `zmesh queue QUEUE`, `zmesh queue tasks|purge|delete|dead|retry QUEUE` or \
-             `zmesh queue retry|discard QUEUE ID`"
+            "it is `zmesh queue QUEUE`, \
+             `zmesh queue tasks|running|pause|resume|purge|delete|dead|save|retry QUEUE` or \
+             `zmesh queue save|retry|discard QUEUE ID`"
         ),
     }
 }
@@ -181,6 +205,9 @@ fn described(queues: &[Queue]) -> String {
         ] {
             table.row([what.into(), value]);
         }
+        if let Some(state) = state(queue) {
+            table.row(["state".into(), state]);
+        }
         lines.push(table.to_string().trim_start().to_string());
         for worker in &queue.workers {
             lines.push(format!(
@@ -190,6 +217,15 @@ fn described(queues: &[Queue]) -> String {
         }
     }
     lines.join("\n")
+}
+
+/// Why it does not deliver as usual.
+fn state(queue: &Queue) -> Option<String> {
+    let outage = |seconds| format!("outage for {}", output::age(seconds));
+    match queue.paused {
+        true => Some("paused".into()),
+        false => queue.outage_for_seconds.map(outage),
+    }
 }
 
 fn disks(queue: &Queue) -> String {
@@ -230,6 +266,8 @@ fn rows(queues: &[Queue]) -> String {
         ("AT", Left),
     ];
     columns.extend(has_disks.then_some(("DISKS", Left)));
+    let has_states = queues.iter().any(|it| state(it).is_some());
+    columns.extend(has_states.then_some(("STATE", Left)));
     let mut table = Table::new(&columns);
     for queue in queues {
         let nodes: BTreeSet<&str> = queue.workers.iter().map(|it| it.node.as_str()).collect();
@@ -258,7 +296,8 @@ fn rows(queues: &[Queue]) -> String {
             thousands(queue.workers.len() as u64),
             nodes.join(", "),
         ];
-        table.row(cells.into_iter().chain(has_disks.then(|| disks(queue))));
+        let cells = cells.into_iter().chain(has_disks.then(|| disks(queue)));
+        table.row(cells.chain(has_states.then(|| state(queue).unwrap_or("-".into()))));
     }
     table.to_string()
 }
@@ -274,62 +313,16 @@ fn missing(silent: &[String], what: &str) -> String {
     }
 }
 
-fn waiting_table(report: &WaitingTasks) -> String {
-    let mut table = Table::new(&[
-        ("ID", Left),
-        ("FAILED", Right),
-        ("DUE IN", Right),
-        ("FRAMES", Left),
-    ]);
-    for task in &report.tasks {
-        let frames: Vec<String> = task.frames.iter().map(|it| printable(it)).collect();
-        let due = (task.delay_seconds > 0.0).then(|| output::age(task.delay_seconds.ceil()));
-        table.row([
-            task.id.clone(),
-            task.attempts.to_string(),
-            due.unwrap_or("-".into()),
-            frames.join("  "),
-        ]);
-    }
-    let text = match report.tasks.is_empty() {
-        true => "no waiting tasks".into(),
-        false => table.to_string(),
-    };
-    text + &missing(&report.silent, "tasks")
-}
-
-fn dead_table(report: &DeadTasks) -> String {
-    if report.tasks.is_empty() {
-        return "no dead letters".to_string() + &missing(&report.silent, "dead letters");
-    }
-    let mut table = Table::new(&[
-        ("ID", Left),
-        ("FAILED", Right),
-        ("REASON", Left),
-        ("FRAMES", Left),
-    ]);
-    for task in &report.tasks {
-        let frames: Vec<String> = task.frames.iter().map(|it| printable(it)).collect();
-        table.row([
-            task.id.clone(),
-            task.attempts.to_string(),
-            printable(&task.reason),
-            frames.join("  "),
-        ]);
-    }
-    table.to_string() + &missing(&report.silent, "dead letters")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use zmesh_node::report::current::Worker;
+    use zmesh_node::report::current::{DeadTasks, Worker};
 
     #[test]
     fn dead_letters_of_silent_nodes_are_reported_as_missing() {
         let report = DeadTasks {
-            tasks: Vec::new(),
             silent: vec!["d".into()],
+            ..DeadTasks::default()
         };
         assert_eq!(
             dead_table(&report),

@@ -14,7 +14,13 @@ const REPLICATION_SECONDS: f64 = 60.0;
 pub(super) fn problems_of(queue: &Queue) -> Vec<Finding> {
     let name = printable(&queue.name);
     let mut found = Vec::new();
-    if queue.ready > 0 && queue.staff.workers == 0 {
+    if queue.paused {
+        let text = format!("queue {name} is paused: `zmesh queue resume` ends that");
+        found.push(Finding::new("workers", Level::Warning, &queue.name, text));
+    } else if let Some(seconds) = queue.outage_for_seconds {
+        let text = format!("all tasks of {name} have failed for {seconds:.0} s: check its workers");
+        found.push(Finding::new("workers", Level::Warning, &queue.name, text));
+    } else if queue.ready > 0 && queue.staff.workers == 0 {
         let tasks = tasks(queue.ready, "waits", "wait");
         let text = format!("{tasks} in {name}, which has no workers");
         found.push(Finding::new("workers", Level::Warning, &queue.name, text));

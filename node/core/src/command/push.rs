@@ -12,6 +12,7 @@ pub const MAX_DELAY: Time = Time::from_secs(366 * 24 * 3600);
 const PUSH: &[u8] = b"$zmesh.push";
 const PUSH_LATER: &[u8] = b"$zmesh.push-later";
 
+const LATER: &str = "[$zmesh.push-later, id, queue, delay, body…]";
 const FORMATS: &str = "the formats are [$zmesh.push, id, queue, body…] and [$zmesh.push-later, id, \
      queue, delay in ms, body…], with an id of 1 to 255 bytes";
 
@@ -46,7 +47,10 @@ impl Push {
         }
         let (delay, body) = match message.first() {
             PUSH => (Time::ZERO, message.from(3)),
-            _ => (delay(message.get(3)).map_err(wrong)?, message.from(4)),
+            _ => (
+                delay(message.get(3), LATER).map_err(wrong)?,
+                message.from(4),
+            ),
         };
         Ok(Self {
             id,
@@ -57,14 +61,14 @@ impl Push {
     }
 }
 
-fn delay(frame: Option<Bytes>) -> Result<Time, String> {
+/// Parses the delay in a command of this format.
+pub(super) fn delay(frame: Option<Bytes>, format: &str) -> Result<Time, String> {
     let millis = frame.and_then(|it| str::from_utf8(&it).ok()?.parse().ok());
     let delay = millis.map(Time::from_millis).filter(|it| *it <= MAX_DELAY);
     delay.ok_or_else(|| {
         let most = MAX_DELAY.as_millis();
         format!(
-            "the delay in [$zmesh.push-later, id, queue, delay, body…] is a decimal number of \
-             milliseconds, from 0 to {most} (366 days)"
+            "the delay in {format} is a decimal number of milliseconds, from 0 to {most} (366 days)"
         )
     })
 }

@@ -245,6 +245,7 @@ impl Rights {
             Command::Done { id }
             | Command::Working { id }
             | Command::Failed { id, .. }
+            | Command::Retry { id, .. }
             | Command::Reject { id, .. } => {
                 let may = match patterns.queues.queue_of(client, id) {
                     Some(queue) => scope.as_ref().is_none_or(|it| it.allows(queue)),

@@ -156,6 +156,10 @@ impl Queues {
             Command::Failed { id, reason } => {
                 workers.handle_report(context, reporter, &id, Outcome::Failed(reason));
             }
+            Command::Retry { id, delay, reason } => {
+                let outcome = Outcome::Deferred(delay.as_millis() as u64, reason);
+                workers.handle_report(context, reporter, &id, outcome);
+            }
             Command::Reject { id, reason } => {
                 workers.handle_report(context, reporter, &id, Outcome::Rejected(reason));
             }

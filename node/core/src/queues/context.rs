@@ -75,7 +75,12 @@ impl Context {
     }
 
     pub(super) fn set_rules(&mut self, rules: &[WorkQueueRule]) {
-        let named = rules.iter().map(|it| (&it.name[..], it.clone()));
+        // This limits the jobs that report no progress.
+        let limited = |rule: &WorkQueueRule| WorkQueueRule {
+            time: rule.time.min(rule.jobs.time_limit.unwrap_or(Time::MAX)),
+            ..rule.clone()
+        };
+        let named = rules.iter().map(|it| (&it.name[..], limited(it)));
         self.rules = RuleSet::new(named, WorkQueueRule::named(""));
     }
 

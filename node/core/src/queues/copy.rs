@@ -7,6 +7,7 @@ mod buckets;
 mod deduplication;
 mod finished;
 mod notes;
+mod pause;
 mod store;
 mod table;
 mod task;

@@ -121,6 +121,7 @@ impl Queues {
                 tasks,
             } => owner.handle_holding(context, from, (queue, worker), tasks),
             Job::Recall { queue, worker } => workers.handle_recall(context, (from, queue, worker)),
+            Job::Expired { worker, task } => workers.handle_expired(context, worker, task),
             Job::Applied { worker, tasks } => workers.handle_applied(worker, &tasks),
         }
     }

@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 
+use crate::mesh::Time;
+use crate::settings::JobRule;
 use crate::wire::queues::{FailureKind, Outcome};
 
 /// The kind of a failure, and the text that a dead letter shows.
@@ -23,8 +25,29 @@ impl Failure {
         let (why, reason) = match outcome {
             Outcome::Failed(reason) => (FailureKind::Failed, reason.clone()),
             Outcome::Rejected(reason) => (FailureKind::Rejected, reason.clone()),
+            Outcome::Deferred(ms, reason) => (FailureKind::Deferred(*ms), reason.clone()),
             Outcome::Done | Outcome::Working => return None,
         };
         Some(Self { why, reason })
+    }
+}
+
+impl FailureKind {
+    /// Whether the worker itself has given the task back.
+    pub(super) fn is_reported(self) -> bool {
+        matches!(self, Self::Failed | Self::Deferred(_) | Self::Rejected)
+    }
+
+    /// Whether it uses up one of the task's attempts.
+    pub(super) fn is_counted(self) -> bool {
+        self.is_reported() || matches!(self, Self::Stuck | Self::CrashedAlone)
+    }
+
+    /// The delay that the worker or the rule asks for, if the task has these failures now.
+    pub(super) fn delay(self, rule: &JobRule, failures: u8) -> Option<Time> {
+        match self {
+            Self::Deferred(ms) => Some(Time::from_millis(ms)),
+            _ => (self.is_counted() && rule.has_delays()).then(|| rule.delay_after(failures)),
+        }
     }
 }

@@ -4,8 +4,8 @@
 use bytes::Bytes;
 
 use crate::wire::queues::{
-    Carried, Change, Entry, FailureKind, FirstTask, Message, MessageId, NewEntry, Piece, Pushed,
-    TaskId,
+    Carried, Change, Entry, FailureKind, FirstTask, Job, Message, MessageId, NewEntry, Note,
+    Outcome, Piece, Pushed, TaskId,
 };
 
 /// The number of a piece that needs no ack: an older node's message ids.
@@ -79,6 +79,35 @@ pub(super) fn message_ids(tasks: Vec<FirstTask>) -> Piece {
         ..MessageId::new(key, task)
     };
     Piece::of_message_ids(tasks.into_iter().map(closed).collect())
+}
+
+/// A message without what version 13 has added, if anything is left.
+pub(super) fn before_13(mut message: Message) -> Option<Message> {
+    match &mut message {
+        Message::Job(Job::Expired { .. }) => return None,
+        Message::Failed { why, .. } => match why {
+            FailureKind::Deferred(_) => *why = FailureKind::Failed,
+            FailureKind::Expired => *why = FailureKind::Unlucky,
+            _ => {}
+        },
+        Message::Handoff { piece, .. }
+        | Message::Replicate {
+            change: Change::Merge(piece),
+            ..
+        } => {
+            let is_new = |note: &Note| matches!(note, Note::Running(_) | Note::ExpiredBelow(_));
+            piece.notes.retain(|(_, note)| !is_new(note));
+        }
+        _ => {}
+    }
+    Some(message)
+}
+
+/// Drops the delay of a failure, which versions before 13 do not know.
+pub(super) fn drop_delay(outcome: &mut Outcome) {
+    if let Outcome::Deferred(_, reason) = outcome {
+        *outcome = Outcome::Failed(reason.clone());
+    }
 }
 
 /// The messages that tell an older node as much of a message as it understands.

@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use super::{Cursor, Queues};
 use crate::disk::{Clocks, QueueRows, Restored, Rows};
-use crate::mesh::{Instance, Time};
+use crate::mesh::{Instance, Time, WorkerId};
 use crate::wire::queues::TaskId;
 
 /// A change that an operator makes to a queue.
@@ -20,6 +20,10 @@ pub enum Operation {
     Discard(TaskId),
     /// Gives a dead letter to workers again.
     Retry(TaskId),
+    /// Stops deliveries. The time is that of the wall clock, since 1970.
+    Pause(Time),
+    /// Ends a pause.
+    Resume(Time),
 }
 
 /// The result of an [`Operation`] at one node.
@@ -28,6 +32,8 @@ pub enum Operation {
 pub struct Operated {
     /// The number of tasks that it has changed.
     pub tasks: usize,
+    /// Whether this node owns the queue, and has it.
+    pub exists: bool,
     /// It must be repeated, because the queue is moving or has more tasks than one call removes.
     pub is_partial: bool,
     /// The queue's owner in this node's view.
@@ -46,6 +52,24 @@ pub struct WaitingTask {
     pub attempts: u8,
     /// How long it is still held back.
     pub delay: Time,
+    /// Its frames with their headers.
+    pub body: Bytes,
+}
+
+/// A task in flight.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RunningTask {
+    /// The task.
+    pub id: TaskId,
+    /// How often it has failed.
+    pub attempts: u8,
+    /// Its worker, unless the task waits for that to return.
+    pub worker: Option<WorkerId>,
+    /// How long it has been in flight.
+    pub age: Time,
+    /// Whether its worker reports progress.
+    pub reports_progress: bool,
     /// Its frames with their headers.
     pub body: Bytes,
 }
@@ -77,6 +101,16 @@ impl Queues {
     /// The first waiting tasks of a queue, `max` at most.
     pub fn waiting_tasks(&self, queue: &[u8], max: usize, now: Time) -> Vec<WaitingTask> {
         self.owner.waiting_tasks(queue, max, now)
+    }
+
+    /// The delayed tasks of a queue that are due first, `max` at most.
+    pub fn delayed_tasks(&self, queue: &[u8], max: usize, now: Time) -> Vec<WaitingTask> {
+        self.owner.delayed_tasks(queue, max, now)
+    }
+
+    /// The oldest tasks in flight of a queue, `max` at most.
+    pub fn running_tasks(&self, queue: &[u8], max: usize, now: Time) -> Vec<RunningTask> {
+        self.owner.running_tasks(queue, max, now)
     }
 
     /// Whether each queue here is at its owner, and none is on its way.

@@ -27,6 +27,8 @@ pub struct Counts {
     pub refused: u64,
     /// Tasks that an operator has removed.
     pub purged: u64,
+    /// Jobs that have exceeded their time limit while they reported progress.
+    pub expired: u64,
 }
 
 /// Counters and sizes of a node.
@@ -58,6 +60,10 @@ pub struct Stats {
     pub stray_queues: usize,
     /// Queues without a complete replica.
     pub unreplicated: usize,
+    /// Queues that an operator has paused.
+    pub paused: usize,
+    /// Queues in an outage.
+    pub outages: usize,
     /// The outcomes of the tasks.
     pub counts: Counts,
 }
@@ -85,6 +91,10 @@ pub struct QueueStats {
     pub unreplicated_since: Option<Time>,
     /// How many of this node and the one with the replica have a disk.
     pub disks: u8,
+    /// Whether an operator has paused it.
+    pub is_paused: bool,
+    /// Since when it delivers only probes, because all tasks fail.
+    pub outage_since: Option<Time>,
     /// Node and client of each worker, its credit, and the number of its tasks.
     pub workers: Vec<(Instance, ClientId, u32, usize)>,
     /// The outcomes of its tasks.
@@ -110,8 +120,8 @@ impl Queues {
         self.owner.list(&self.context, max)
     }
 
-    /// At most `max` queues: first those without workers or replica, then those with the most
-    /// tasks.
+    /// At most `max` queues: first those that are stopped or lack workers or a replica, then those
+    /// with the most tasks.
     pub fn busiest(&self, max: usize) -> Vec<QueueStats> {
         self.owner.busiest(&self.context, max)
     }
@@ -134,6 +144,11 @@ impl Queues {
     /// The dead letters of a queue, oldest first, `max` at most.
     pub fn dead_tasks(&self, name: &[u8], max: usize) -> Vec<DeadTask> {
         self.owner.dead_tasks(name, max)
+    }
+
+    /// One of them.
+    pub fn dead_task(&self, name: &[u8], id: TaskId) -> Option<DeadTask> {
+        self.owner.dead_task(name, id)
     }
 
     /// Counters and sizes.
@@ -165,5 +180,6 @@ impl Counts {
         self.unclaimed += other.unclaimed;
         self.refused += other.refused;
         self.purged += other.purged;
+        self.expired += other.expired;
     }
 }

@@ -228,7 +228,7 @@ impl Workers {
             self.reports.update_all(context, client, worker);
         }
         for id in written {
-            self.end(context, client, id, &Outcome::Done);
+            self.end(context, client, id, None);
         }
     }
 
@@ -259,6 +259,19 @@ impl Workers {
         }
     }
 
+    /// An owner reports that a job has exceeded its time limit.
+    pub(super) fn handle_expired(
+        &mut self,
+        context: &mut Context,
+        client: ClientId,
+        task: ReportedTask,
+    ) {
+        self.unmatched.refuse_claim(client, task);
+        if let Some(worker) = self.clients.get_mut(&client) {
+            worker.expire(context, client, task);
+        }
+    }
+
     /// Passes a report about a task to the owner. Returns whether the client had the task.
     fn apply_report(
         &mut self,
@@ -267,12 +280,20 @@ impl Workers {
         task: ReportedTask,
         outcome: &Outcome,
     ) -> bool {
+        let Some(worker) = self.clients.get_mut(&client) else {
+            return false;
+        };
         let number = match outcome {
-            Outcome::Working => {
-                let worker = self.clients.get_mut(&client);
-                worker.and_then(|it| it.note_working(context, client, task))
+            Outcome::Working if worker.has_expired(task) || worker.is_overdue(context, task) => {
+                worker.expire(context, client, task);
+                return true;
             }
-            _ => self.end(context, client, task.id, outcome),
+            Outcome::Working => worker.note_working(context, client, task),
+            Outcome::Failed(_) | Outcome::Deferred(..) if worker.has_expired(task) => {
+                let expired = Failure::new(FailureKind::Expired, "");
+                self.end(context, client, task.id, Some(expired))
+            }
+            _ => self.end(context, client, task.id, Failure::of(outcome)),
         };
         number
             .inspect(|it| self.note_progress(context, client, *it))
@@ -285,9 +306,8 @@ impl Workers {
         context: &mut Context,
         client: ClientId,
         id: TaskId,
-        outcome: &Outcome,
+        failure: Option<Failure>,
     ) -> Option<u64> {
-        let failure = Failure::of(outcome);
         if failure.is_some() {
             let queue = self.clients.get(&client)?.queue_of(id)?.clone();
             let key = (context.owner_of(&queue), queue, client);

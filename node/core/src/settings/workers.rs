@@ -11,6 +11,16 @@ pub const MAX_DEADLINE: Duration = Duration::from_secs(3600);
 /// The longest time that a worker may have for a task.
 pub const MAX_TASK_TIME: Duration = Duration::from_secs(24 * 3600);
 
+/// The default of `attempts`.
+const ATTEMPTS: u8 = 5;
+
+/// The default of `outage`: enough for somebody to react to the alert.
+const OUTAGE: Duration = Duration::from_secs(3600);
+
+/// The defaults of `retry-delay` and, without that, of `max-retry-delay`.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
+
 /// A rule for the requests of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceRule {
@@ -90,6 +100,60 @@ pub struct WorkQueueRule {
     pub pull_port: Option<u16>,
     /// For how long a group gets new messages after its last member has gone; 30 s if unset.
     pub absence: Option<Duration>,
+    /// How its jobs are limited and retried.
+    pub jobs: JobRule,
+}
+
+/// How the jobs of a queue are limited and retried.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct JobRule {
+    /// An attempt fails after this time, whatever progress its worker reports.
+    pub time_limit: Option<Duration>,
+    /// How long a task waits after its first failure. The delay doubles with each further one.
+    pub retry_delay: Option<Duration>,
+    /// The longest of these delays.
+    pub max_retry_delay: Option<Duration>,
+    /// For how long failures do not count while all tasks fail.
+    pub outage: Option<Duration>,
+    /// Whether the rule sets `attempts`, if only to the default.
+    pub has_attempts: bool,
+}
+
+impl JobRule {
+    /// Whether it sets the delays between attempts.
+    pub(crate) fn has_delays(&self) -> bool {
+        self.retry_delay.or(self.max_retry_delay).is_some()
+    }
+
+    /// How long a task waits after this number of failures.
+    pub(crate) fn delay_after(&self, failures: u8) -> Duration {
+        let (first, max) = match self.retry_delay {
+            Some(first) => (first, MAX_TASK_TIME),
+            None => (RETRY_DELAY, MAX_RETRY_DELAY),
+        };
+        let factor = 2u32.saturating_pow(failures.saturating_sub(1).into());
+        first
+            .saturating_mul(factor)
+            .min(self.max_retry_delay.unwrap_or(max))
+    }
+
+    fn problem(&self) -> Option<&'static str> {
+        let times = [
+            self.time_limit,
+            self.retry_delay,
+            self.max_retry_delay,
+            self.outage,
+        ];
+        if times.into_iter().flatten().any(|it| it > MAX_TASK_TIME) {
+            Some("time-limit, retry-delay, max-retry-delay and outage are at most 24h")
+        } else if self.time_limit == Some(Duration::ZERO) {
+            Some("a time-limit is longer than 0")
+        } else if self.max_retry_delay.is_some() && self.max_retry_delay < self.retry_delay {
+            Some("max-retry-delay is at least as long as retry-delay")
+        } else {
+            None
+        }
+    }
 }
 
 impl WorkQueueRule {
@@ -98,12 +162,24 @@ impl WorkQueueRule {
         Self {
             name: name.into(),
             time: Duration::from_secs(30),
-            attempts: 5,
+            attempts: ATTEMPTS,
             tasks: None,
             bytes: None,
             pull_port: None,
             absence: None,
+            jobs: JobRule::default(),
         }
+    }
+
+    /// Its `attempts`, if it sets them.
+    pub fn own_attempts(&self) -> Option<u8> {
+        (self.jobs.has_attempts || self.attempts != ATTEMPTS).then_some(self.attempts)
+    }
+
+    /// The longest outage. A rule with `attempts` may rely on them, so it has none by default.
+    pub(crate) fn max_outage(&self) -> Duration {
+        let default = self.own_attempts().map_or(OUTAGE, |_| Duration::ZERO);
+        self.jobs.outage.unwrap_or(default)
     }
 
     /// Why the rule is not valid, if it is not.
@@ -127,7 +203,7 @@ impl WorkQueueRule {
         } else if self.tasks == Some(0) || self.bytes == Some(0) {
             "it holds at least 1 task, of at least 1 byte"
         } else {
-            return None;
+            self.jobs.problem()?
         };
         Some(format!("{subject}: {wrong}"))
     }

@@ -176,6 +176,10 @@ pub enum FailureKind {
     Crashed,
     /// The worker disconnected with only this task.
     CrashedAlone,
+    /// The worker has failed it, and asks for a delay of this many milliseconds.
+    Deferred(u64),
+    /// The worker has ended a job after its time limit. That failure is already counted.
+    Expired,
 }
 
 /// A change of a queue, for its replica.

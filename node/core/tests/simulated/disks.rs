@@ -3,6 +3,7 @@
 mod answers;
 mod clocks;
 mod full;
+mod jobs;
 mod stale;
 
 use std::cell::RefCell;

@@ -2,8 +2,10 @@
 //! whole cores.
 
 mod backlogs;
+mod control;
 mod crashes;
 mod operations;
+mod outages;
 mod progress;
 mod pushes;
 mod requests;
@@ -13,7 +15,7 @@ use std::sync::Arc;
 use zmesh_core::core::{ClientKind, Core, Input, Limits, Rules};
 use zmesh_core::mesh::{ClientId, Time};
 use zmesh_core::queues::QueueStats;
-use zmesh_core::settings::{ClientRule, WorkQueueRule};
+use zmesh_core::settings::{ClientRule, JobRule, WorkQueueRule};
 use zmesh_partition::Partition;
 
 use crate::mesh::{Mesh, START};
@@ -63,6 +65,15 @@ impl Jobs {
             };
             self.mesh.input(node, Input::Rules(rules));
         }
+    }
+
+    fn with_rule(rule: JobRule) -> Self {
+        let mut jobs = Self::new();
+        jobs.set_rules(&[WorkQueueRule {
+            jobs: rule,
+            ..WorkQueueRule::named(QUEUE)
+        }]);
+        jobs
     }
 
     /// Lets a node take all others for those of the previous release.

@@ -5,7 +5,6 @@ mod dead_nodes;
 mod dialing;
 mod disks;
 mod endpoints;
-mod job_control;
 mod jobs;
 mod life;
 mod local_requests;

@@ -53,7 +53,18 @@ pub(crate) const GROUP_MESSAGES: Metric = gauge(
 pub(crate) const TASKS_UNATTENDED: Metric = gauge(
     "zmesh_tasks_unattended",
     &[],
-    "Waiting tasks of queues without a worker.",
+    "Waiting tasks of queues that have no worker and are not paused.",
+);
+pub(crate) const JOBS_EXPIRED: Metric = counter(
+    "zmesh_jobs_expired_total",
+    &[],
+    "Jobs that exceeded the `time-limit` of their queue while they reported progress.",
+);
+pub(crate) const QUEUES_STOPPED: Metric = gauge(
+    "zmesh_work_queues_stopped",
+    &["reason"],
+    "Work queues of this node that an operator has paused (paused), or that deliver only probes \
+     because all their tasks fail (outage).",
 );
 pub(crate) const TASK_BYTES: Metric = gauge(
     "zmesh_tasks_bytes",

@@ -1,4 +1,4 @@
-//! `zmesh queue purge`, `delete`, `discard` and `retry` with an id.
+//! `zmesh queue pause`, `resume`, `purge`, `delete`, `discard` and `retry` with an id.
 
 use anyhow::{Result, bail};
 use zmesh_node::report::current::{Changed, Queue};
@@ -8,6 +8,18 @@ use crate::exit::Outcome;
 use crate::http::{self, Answer};
 use crate::missing::Missing;
 use crate::output::{self, counted, printable};
+
+/// Pauses or resumes a queue.
+pub(super) fn switch(args: &QueueArgs, name: &str, action: &str) -> Result<Outcome> {
+    let node = args.ask.target.node();
+    let body = match http::post(node, action, &[("queue", name)])? {
+        Answer::Yes(body) => body,
+        Answer::No(reason) => bail!("{node}: {}", printable(&reason)),
+    };
+    let text = format!("{} is {action}d", printable(name));
+    output::print(if args.ask.json { &body } else { &text })?;
+    Ok(Missing::of(&body).report())
+}
 
 /// Removes the waiting tasks of a queue, or with `is_whole` the queue itself.
 pub(super) fn remove(args: &QueueArgs, name: &str, is_whole: bool) -> Result<Outcome> {

@@ -33,9 +33,13 @@ pub(in crate::queues) struct Outbox {
 impl Outbox {
     pub(super) fn push(&mut self, mesh: &Mesh, to: Instance, message: Message) {
         let waiting = self.messages.entry(to).or_default();
-        match mesh.speaks_12(to) {
-            true => waiting.push_back(message),
-            false => waiting.extend(older::downgrade(message)),
+        if mesh.speaks_13(to) {
+            waiting.push_back(message);
+        } else if let Some(message) = older::before_13(message) {
+            match mesh.speaks_12(to) {
+                true => waiting.push_back(message),
+                false => waiting.extend(older::downgrade(message)),
+            }
         }
     }
 

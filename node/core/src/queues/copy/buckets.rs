@@ -49,15 +49,15 @@ impl Buckets {
         match before {
             State::Ready => drop(self.ready.remove(&(bucket, order))),
             State::Given(worker_id, _) => self.take(bucket, worker_id),
-            State::Later(_) | State::Reserved(..) => self.take(bucket, None),
-            State::Uncommitted | State::Delayed(_) | State::Dead => {}
+            State::Later(_) | State::Delayed(_) | State::Reserved(..) => self.take(bucket, None),
+            State::Uncommitted | State::Dead => {}
         }
         match now {
             State::Ready => drop(self.ready.insert((bucket, order), id)),
             State::Given(worker_id, _) => self.put(bucket, worker_id),
             // The next messages of its topic have to wait for it.
-            State::Later(_) | State::Reserved(..) => self.put(bucket, None),
-            State::Uncommitted | State::Delayed(_) | State::Dead => {}
+            State::Later(_) | State::Delayed(_) | State::Reserved(..) => self.put(bucket, None),
+            State::Uncommitted | State::Dead => {}
         }
     }
 

@@ -3,6 +3,7 @@
 //! Only tasks that are not finished separate the ranges, so there are few. Forgetting ids can cause
 //! a duplicate, but never a loss.
 
+use super::pause::{self, Switch};
 use crate::copies::Ids;
 use crate::mesh::{Instance, Time};
 use crate::wire::queues::{FinishedIds, TaskId};
@@ -16,46 +17,67 @@ const BATCH: usize = 16_384;
 /// Finished ids. Their times are those of their expiry, because they can be older than this
 /// process.
 #[derive(Debug, Default)]
-pub(in crate::queues) struct Finished(Ids);
+pub(in crate::queues) struct Finished {
+    ids: Ids,
+    switch: Option<Switch>,
+}
 
 impl Finished {
     pub(in crate::queues) fn is_empty(&self) -> bool {
-        self.0.len() == 0
+        self.ids.len() == 0 && self.switch.is_none()
+    }
+
+    pub(in crate::queues) fn is_paused(&self) -> bool {
+        self.switch.is_some_and(Switch::is_paused)
+    }
+
+    /// What must be merged to pause or resume the queue at this time of the wall clock.
+    pub(in crate::queues) fn switch(&self, pauses: bool, wall: Time) -> FinishedIds {
+        Switch::next(self.switch, pauses, wall).export(Time::ZERO)
     }
 
     /// The number of ranges.
     pub(in crate::queues) fn len(&self) -> usize {
-        self.0.len()
+        self.ids.len()
     }
 
     pub(in crate::queues) fn contains(&self, id: TaskId) -> bool {
-        self.0.contains((Instance(id.origin), id.number))
+        self.ids.contains((Instance(id.origin), id.number))
     }
 
     /// A task is done now. It stands for the numbers from `first` to its own.
     pub(in crate::queues) fn insert(&mut self, first: u64, id: TaskId, now: Time) {
         let origin = Instance(id.origin);
-        self.0.insert(origin, first..=id.number, now + REMEMBERED);
+        self.ids.insert(origin, first..=id.number, now + REMEMBERED);
     }
 
     /// Adds the ids from another copy. Moving does not make them younger.
     pub(in crate::queues) fn merge(&mut self, other: &FinishedIds, now: Time) {
         let expires_at = now + REMEMBERED.saturating_sub(Time::from_millis(other.age_ms));
         for (first, last) in &other.ranges {
-            self.0
-                .insert(Instance(other.origin), *first..=*last, expires_at);
+            match other.origin {
+                pause::ORIGIN => {
+                    self.switch = self.switch.max(Some(Switch::new(*last, expires_at)))
+                }
+                origin => {
+                    _ = self
+                        .ids
+                        .insert(Instance(origin), *first..=*last, expires_at)
+                }
+            }
         }
     }
 
-    /// How long ago the last task was done.
+    /// How long ago the last task was done, or the queue was last paused.
     pub(in crate::queues) fn age(&self, now: Time) -> Option<Time> {
-        self.0.newest().map(|it| age(it, now))
+        let switch = self.switch.map(Switch::expires_at);
+        self.ids.newest().max(switch).map(|it| age(it, now))
     }
 
     /// All ids, in lists of moderate size.
     pub(in crate::queues) fn export(&self, now: Time) -> Vec<Vec<FinishedIds>> {
         let mut lists = vec![Vec::<FinishedIds>::new(); self.len().div_ceil(BATCH)];
-        for (index, (Instance(origin), range, expires_at)) in self.0.iter().enumerate() {
+        for (index, (Instance(origin), range, expires_at)) in self.ids.iter().enumerate() {
             let (list, range) = (&mut lists[index / BATCH], range.into_inner());
             match list.last_mut() {
                 Some(ids) if ids.origin == origin => ids.ranges.push(range),
@@ -66,19 +88,23 @@ impl Finished {
                 }),
             }
         }
+        if let Some(switch) = self.switch {
+            lists.insert(0, vec![switch.export(age(switch.expires_at(), now))]);
+        }
         lists
     }
 
     /// Forgets the origins whose time is over. Returns their age, if there are any.
     pub(super) fn expire(&mut self, now: Time) -> Option<Time> {
         let before = self.len();
-        self.0.forget_until(now);
-        (self.len() < before).then_some(REMEMBERED)
+        self.ids.forget_until(now);
+        let switch = self.switch.take_if(|it| it.expires_at() <= now);
+        (self.len() < before || switch.is_some()).then_some(REMEMBERED)
     }
 
     /// Forgets this many ranges. Returns their least age.
     pub(super) fn forget_oldest(&mut self, count: usize, now: Time) -> Time {
-        age(self.0.forget_oldest(count), now)
+        age(self.ids.forget_oldest(count), now)
     }
 }
 

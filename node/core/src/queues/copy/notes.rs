@@ -22,12 +22,28 @@ pub(in crate::queues) struct TaskNotes {
     pub(in crate::queues) is_suspect: bool,
     pub(in crate::queues) free_mark: u8,
     pub(in crate::queues) retries: u8,
+    /// When the reports of progress were first noted here, and for how long the job had run then.
+    running: Option<(Time, Time)>,
+    expired_below: u8,
 }
 
 impl TaskNotes {
     /// Whether no progress is known, and no later worker than the one with this mark.
     pub(in crate::queues) fn is_first_report(self, mark: u8) -> bool {
-        self.progress.is_none() && mark.saturating_add(1) >= self.free_mark
+        self.progress.is_none()
+            && mark.saturating_add(1) >= self.free_mark
+            && !self.has_expired(mark)
+    }
+
+    /// The time since the first report of progress.
+    pub(in crate::queues) fn running_for(self, now: Time) -> Option<Time> {
+        self.running
+            .map(|(at, before)| before + now.saturating_sub(at))
+    }
+
+    /// Whether the job with this mark is over, because of the time limit.
+    pub(in crate::queues) fn has_expired(self, mark: u8) -> bool {
+        mark < self.expired_below
     }
 }
 
@@ -41,10 +57,19 @@ impl Notes {
         match *note {
             Note::Delay(0) => notes.due_at = None,
             Note::Delay(ms) => notes.due_at = Some(now + Time::from_millis(ms).min(MAX_DELAY)),
-            Note::Progress(mark) => notes.progress = mark,
+            Note::Progress(mark) if mark == notes.progress => {}
+            Note::Progress(mark) => {
+                notes.progress = mark;
+                notes.running = mark.map(|_| (now, Time::ZERO));
+            }
+            Note::Running(ms) => {
+                notes.running = notes.progress.map(|_| (now, Time::from_millis(ms)))
+            }
+            Note::ExpiredBelow(mark) => notes.expired_below = mark,
             Note::Suspect => notes.is_suspect = true,
             Note::FreeMark(mark) => notes.free_mark = mark,
-            Note::Retries(count) => notes.retries = count,
+            // Marks begin again with a retry.
+            Note::Retries(count) => (notes.retries, notes.expired_below) = (count, 0),
             Note::Reason(_) => {}
         }
         match notes == TaskNotes::default() {
@@ -68,7 +93,11 @@ impl Notes {
         let suspect = notes.is_suspect.then_some(Note::Suspect);
         let mark = (notes.free_mark > 0).then_some(Note::FreeMark(notes.free_mark));
         let retries = (notes.retries > 0).then_some(Note::Retries(notes.retries));
-        [delay, progress, suspect, mark, retries]
+        let running = notes
+            .running_for(now)
+            .map(|it| Note::Running(it.as_millis() as u64));
+        let expired = (notes.expired_below > 0).then_some(Note::ExpiredBelow(notes.expired_below));
+        [delay, progress, running, suspect, mark, retries, expired]
             .into_iter()
             .flatten()
     }

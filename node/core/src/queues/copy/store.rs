@@ -335,6 +335,29 @@ impl Store {
         self.at(redelivered.chain(fresh))
     }
 
+    /// The first ready task that no worker has had. Otherwise the next ready one after a position,
+    /// so that each gets its turn.
+    pub(in crate::queues) fn next_probe(&self, last: Order) -> Option<(TaskId, &Task)> {
+        let again = self
+            .redelivered
+            .after(last)
+            .into_iter()
+            .chain(self.redelivered.iter());
+        self.at(self.fresh.iter().chain(again)).next()
+    }
+
+    /// The tasks that a worker has, or may return to.
+    pub(in crate::queues) fn in_flight(&self) -> impl Iterator<Item = TaskId> {
+        self.given.iter().chain(&self.reserved).map(|(_, id)| *id)
+    }
+
+    /// The delayed tasks, in the order in which they are due.
+    pub(in crate::queues) fn delayed_tasks(&self) -> impl Iterator<Item = (TaskId, &Task)> {
+        self.delayed
+            .iter()
+            .filter_map(|(_, id)| Some((*id, self.get(*id)?)))
+    }
+
     pub(in crate::queues) fn first_dead(&self) -> Option<TaskId> {
         self.dead_tasks().next().map(|(id, _)| id)
     }

@@ -162,7 +162,16 @@ impl Positions {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = Order> {
-        self.masks.iter().flat_map(|(number, mask)| {
+        self.in_pages(0)
+    }
+
+    /// The first position after this one.
+    pub(super) fn after(&self, order: Order) -> Option<Order> {
+        self.in_pages(place(order).0).find(|it| *it > order)
+    }
+
+    fn in_pages(&self, first: u64) -> impl Iterator<Item = Order> {
+        self.masks.range(first..).flat_map(|(number, mask)| {
             let without_first = |mask: &u64| Some(mask & (mask - 1)).filter(|it| *it != 0);
             let masks = std::iter::successors(Some(*mask), without_first);
             masks.map(move |mask| number * PAGE + u64::from(mask.trailing_zeros()))

@@ -20,7 +20,7 @@ pub(in crate::queues) enum State {
     Ready,
     /// A worker has failed it. It becomes [`State::Ready`] again at this time.
     Later(Time),
-    /// Its pusher has delayed it until this time.
+    /// Its pusher, its last worker or a rule has delayed it until this time.
     Delayed(Time),
     /// Its worker was lost for this reason, and can claim it again until this time.
     Reserved(Time, FailureKind),
@@ -49,8 +49,8 @@ pub(in crate::queues) struct Task {
     earlier: u32,
     pub(in crate::queues) attempt: u8,
     is_ready: bool,
-    /// Its state, unless it is ready or uncommitted.
-    state: Option<Box<State>>,
+    /// Its state, unless it is ready or uncommitted, and [`Task::given_at`].
+    state: Option<Box<(State, Option<Time>)>>,
     /// The workers that had it and have not done it, if any.
     pub(in crate::queues) tried: Option<Box<Tried>>,
     pub(super) bucket: Bucket,
@@ -80,7 +80,7 @@ impl Task {
 
     pub(in crate::queues) fn state(&self) -> State {
         match &self.state {
-            Some(state) => **state,
+            Some(state) => state.0,
             None if self.is_ready => State::Ready,
             None => State::Uncommitted,
         }
@@ -89,7 +89,17 @@ impl Task {
     pub(super) fn set_state(&mut self, state: State) {
         self.is_ready = state == State::Ready;
         let is_rare = !self.is_ready && state != State::Uncommitted;
-        self.state = is_rare.then(|| Box::new(state));
+        let given_at = match state {
+            State::Given(_, since) => self.given_at().or(Some(since)),
+            State::Reserved(..) => self.given_at(),
+            _ => None,
+        };
+        self.state = is_rare.then(|| Box::new((state, given_at)));
+    }
+
+    /// Since when it is in flight. Reports do not restart this time.
+    pub(in crate::queues) fn given_at(&self) -> Option<Time> {
+        self.state.as_ref()?.1
     }
 
     /// Workers that had it and have not done it.

@@ -5,11 +5,11 @@ use std::cmp::Reverse;
 use bytes::Bytes;
 
 use super::QueueOwner;
-use super::queue::{OwnedQueue, is_arriving, waiting};
+use super::queue::{OwnedQueue, is_arriving, running, waiting};
 use crate::mesh::Time;
 use crate::queues::context::Context;
-use crate::queues::copy::Task;
-use crate::queues::{DeadTask, Operated, Operation, QueueStats, Stats, WaitingTask};
+use crate::queues::copy::{State, Task};
+use crate::queues::{DeadTask, Operated, Operation, QueueStats, RunningTask, Stats, WaitingTask};
 use crate::wire::queues::{TaskId, failures};
 
 impl QueueOwner {
@@ -54,9 +54,32 @@ impl QueueOwner {
     ) -> Vec<WaitingTask> {
         let owned = self.queues.get_active(queue).into_iter();
         owned
-            .flat_map(|it| waiting(it.store(), now))
+            .flat_map(|it| waiting(it.store().iter(), now))
             .take(max)
             .collect()
+    }
+
+    /// The delayed tasks of a queue that are due first, `max` at most.
+    pub(in crate::queues) fn delayed_tasks(
+        &self,
+        queue: &[u8],
+        max: usize,
+        now: Time,
+    ) -> Vec<WaitingTask> {
+        let owned = self.queues.get_active(queue).into_iter();
+        let tasks = owned.flat_map(|it| it.store().delayed_tasks());
+        waiting(tasks, now).take(max).collect()
+    }
+
+    /// The oldest tasks in flight of a queue, `max` at most.
+    pub(in crate::queues) fn running_tasks(
+        &self,
+        queue: &[u8],
+        max: usize,
+        now: Time,
+    ) -> Vec<RunningTask> {
+        let owned = self.queues.get_active(queue);
+        owned.map_or_else(Vec::new, |it| running(it.store(), max, now))
     }
 
     /// Gives the dead letters of a queue to workers again. Returns their number.
@@ -73,13 +96,13 @@ impl QueueOwner {
     pub(in crate::queues) fn dead_tasks(&self, name: &[u8], max: usize) -> Vec<DeadTask> {
         let owned = self.queues.get_active(name);
         let tasks = owned.into_iter().flat_map(|it| it.store().dead_tasks());
-        let describe = |(id, task): (TaskId, &Task)| DeadTask {
-            id,
-            attempts: failures(task.attempt),
-            body: task.body.clone(),
-            reason: task.reason(),
-        };
-        tasks.take(max).map(describe).collect()
+        tasks.take(max).map(dead_letter).collect()
+    }
+
+    /// One of them.
+    pub(in crate::queues) fn dead_task(&self, name: &[u8], id: TaskId) -> Option<DeadTask> {
+        let task = self.queues.get_active(name)?.store().get(id)?;
+        (task.state() == State::Dead).then(|| dead_letter((id, task)))
     }
 
     /// The queues that this node owns, sorted by name, `max` at most.
@@ -88,8 +111,8 @@ impl QueueOwner {
         queues.map(|it| it.stats(context)).collect()
     }
 
-    /// At most `max` queues: first those without workers or replica, then those with the most
-    /// tasks.
+    /// At most `max` queues: first those that are stopped or lack workers or a replica, then those
+    /// with the most tasks.
     pub(in crate::queues) fn busiest(&self, context: &Context, max: usize) -> Vec<QueueStats> {
         let mut queues: Vec<&OwnedQueue> = self.queues.active().collect();
         queues.sort_by_cached_key(|owned| Reverse(owned.urgency()));
@@ -130,5 +153,14 @@ impl QueueOwner {
         stats.counts.unclaimed += self.groups.unclaimed();
         self.queues.active().for_each(|it| it.add_to(&mut stats));
         stats
+    }
+}
+
+fn dead_letter((id, task): (TaskId, &Task)) -> DeadTask {
+    DeadTask {
+        id,
+        attempts: failures(task.attempt),
+        body: task.body.clone(),
+        reason: task.reason(),
     }
 }

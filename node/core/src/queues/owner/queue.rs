@@ -15,10 +15,13 @@ mod handoff;
 mod marks;
 mod merge;
 mod operations;
+mod outage;
+mod probes;
 mod redelivery;
 mod replicated;
 mod stats;
 mod sticky;
+mod time_limit;
 mod worker_pool;
 
 use bytes::Bytes;
@@ -31,8 +34,7 @@ use self::consumers::Consumers;
 use self::feed::Feeds;
 use self::handoff::Handoff;
 use self::merge::merge_piece;
-use self::operations::MAX_REMOVED;
-pub(super) use self::operations::waiting;
+pub(super) use self::operations::{running, waiting};
 pub(super) use self::redelivery::FailureReport;
 use self::redelivery::Redelivery;
 use self::replicated::ReplicatedCopy;
@@ -40,10 +42,10 @@ use self::worker_pool::WorkerPool;
 use super::capacity::Capacity;
 use super::releases::Releases;
 use crate::mesh::{Instance, Pause, Time, WorkerId};
+use crate::queues::Counts;
 use crate::queues::context::Context;
 use crate::queues::copy::{Ids, QueueCopy, Store};
 use crate::queues::replica::NO_REPLICA;
-use crate::queues::{Counts, Operated, Operation};
 use crate::wire::queues::{AckedTask, NewEntry, Piece, Registration, ReportedTask, TaskId};
 
 /// A queue at the node that owns it, or that still has to hand it off.
@@ -118,12 +120,17 @@ impl OwnedQueue {
         self.store().len() == 0 && !waits && self.handoff.is_staying()
     }
 
-    /// Whether it has no workers and no tasks. Dead letters only count during a hand-off, or if
+    /// Whether it has no workers, tasks or pause. Dead letters only count during a hand-off, or if
     /// the node does not need its slot.
     pub(super) fn is_empty(&self, is_slot_needed: bool) -> bool {
         let store = self.store();
         let only_dead = is_slot_needed && self.handoff.is_staying() && store.len() == store.dead();
-        (store.len() == 0 || only_dead) && self.workers().is_empty()
+        (store.len() == 0 || only_dead) && self.workers().is_empty() && !self.is_paused()
+    }
+
+    /// Whether an operator has stopped its deliveries.
+    pub(super) fn is_paused(&self) -> bool {
+        self.copy().finished.is_paused()
     }
 
     /// Whether no other node needs this one for the queue.
@@ -181,13 +188,14 @@ impl OwnedQueue {
 
     /// Gives tasks to workers, unless another node owns the queue or may have earlier tasks.
     fn give(&mut self, context: &mut Context) {
-        let is_idle = !self.store().has_ready() || self.workers().is_empty();
+        let is_idle = !self.store().has_ready() || self.workers().is_empty() || self.is_paused();
         if is_idle || context.cached_owner_of(self.name()) != context.me {
             return;
         }
         if !self.is_awaited(context) && !self.commits.is_held(context.now) {
+            let probes = self.redelivery.outage_mut().probes();
             self.consumers
-                .give(context, &mut self.copy, &mut self.counts);
+                .give(context, &mut self.copy, probes, &mut self.counts);
         }
     }
 
@@ -204,6 +212,7 @@ impl OwnedQueue {
     /// A worker has done these tasks.
     pub(super) fn handle_done(&mut self, context: &mut Context, by: WorkerId, tasks: Vec<TaskId>) {
         self.consumers.take_from(&by, &tasks);
+        self.redelivery.outage_mut().note_success(context.now);
         for id in &tasks {
             if let Some(state) = self.store().state(*id) {
                 self.consumers.release(*id, state);
@@ -398,33 +407,6 @@ impl OwnedQueue {
         self.commits.expire(context);
         self.redelivery
             .check(context, &mut self.copy, &mut self.consumers);
-    }
-
-    pub(super) fn operate(&mut self, context: &mut Context, operation: Operation) -> Operated {
-        let tasks = operations::select(self.store(), operation);
-        let count = tasks.len();
-        if matches!(operation, Operation::Retry(_)) {
-            self.revive(context, &tasks);
-        } else {
-            self.counts.purged += count as u64;
-            self.copy.finish(context, tasks);
-        }
-        Operated {
-            tasks: count,
-            is_partial: count == MAX_REMOVED || self.is_awaited(context),
-            owner: Some(context.me),
-            change: self.feeds().last_change(),
-        }
-    }
-
-    /// Gives these dead letters to workers again.
-    pub(super) fn revive(&mut self, context: &mut Context, dead: &[TaskId]) {
-        if !dead.is_empty() {
-            // A group without members keeps them for a while, like new messages.
-            self.activity.attend(context.now);
-        }
-        operations::revive(context, &mut self.copy, dead);
-        self.give(context);
     }
 
     /// Removes tasks from this copy, without finishing them.

@@ -24,6 +24,7 @@ use crate::output::Output;
 use crate::pubsub::plain;
 use crate::queues::Limits;
 use crate::queues::context::Context;
+use crate::queues::limits::MIN_REPORTED_TIME;
 use crate::wire::queues::{
     Carried, FailureKind, Job, Message, Registration, ReportedTask, TaskId, mark,
 };
@@ -243,7 +244,42 @@ impl Worker {
 
     /// Answers an invalid command with an error.
     pub(super) fn refuse(&mut self, context: &mut Context, client: ClientId, text: &str) {
-        if self.backlog.enqueue_error(text) {
+        self.send_error(context, client, ["bad_request", text, ""]);
+    }
+
+    /// Whether its job with this mark has exceeded the time limit.
+    pub(super) fn has_expired(&self, task: ReportedTask) -> bool {
+        let in_flight = self.in_flight.get(&task.id);
+        in_flight.is_some_and(|it| it.has_expired(task.mark))
+    }
+
+    /// Whether a job is so far beyond the time limit that no owner watches it: its task was
+    /// deleted, or has gone to another worker.
+    pub(super) fn is_overdue(&self, context: &Context, task: ReportedTask) -> bool {
+        let in_flight = self.in_flight.get(&task.id);
+        in_flight.is_some_and(|it| {
+            let limit = context.rule(&it.queue).jobs.time_limit;
+            let is_over = |limit| context.now >= it.began_at + limit + MIN_REPORTED_TIME;
+            it.reported == Some(task.mark) && limit.is_some_and(is_over)
+        })
+    }
+
+    /// Tells it that a job has exceeded the time limit.
+    pub(super) fn expire(&mut self, context: &mut Context, client: ClientId, task: ReportedTask) {
+        if let Some(in_flight) = self.in_flight.get_mut(&task.id) {
+            in_flight.expire(task.mark);
+        }
+        let text =
+            "the job has exceeded the time-limit of its queue: end it, and send $zmesh.failed";
+        self.send_error(
+            context,
+            client,
+            ["time_limit", text, &task.id.shown(task.mark)],
+        );
+    }
+
+    fn send_error(&mut self, context: &mut Context, client: ClientId, error: [&str; 3]) {
+        if self.backlog.enqueue_error(error) {
             context.outputs.push_back(Output::Client(client));
         }
         if self.backlog.unread() >= context.limits.client_bytes {
@@ -313,6 +349,9 @@ impl Worker {
             self.isolation.cancel(task.id);
         }
         (in_flight.at, in_flight.is_late) = (context.now, false);
+        if in_flight.reported != Some(task.mark) {
+            in_flight.began_at = context.now;
+        }
         // From the first report on, the task must survive the loss of this node.
         match in_flight.reported.replace(task.mark) {
             Some(_) => in_flight.is_unsent = true,

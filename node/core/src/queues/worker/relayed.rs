@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use crate::mesh::{ClientId, Instance};
 use crate::queues::context::Context;
+use crate::queues::older;
 use crate::wire::queues::{Job, Message, Outcome, Relayed, ReportedTask, TaskId};
 use crate::workers::relay::{Recent, Reporter};
 
@@ -80,6 +81,9 @@ impl Relay {
         let key = (key.0 == to).then(|| key.clone())?;
         let mut tasks = self.waiting.remove(&key)?;
         self.count -= tasks.len();
+        if !context.mesh.speaks_13(to) {
+            tasks.iter_mut().for_each(|it| older::drop_delay(&mut it.1));
+        }
         if !context.mesh.speaks_12(to) {
             tasks.retain(|(_, outcome)| !outcome.needs_jobs());
         }

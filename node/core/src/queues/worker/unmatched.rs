@@ -97,6 +97,15 @@ impl Unmatched {
         Some((ReportedTask { id, mark }, outcome))
     }
 
+    /// A client cannot get a task back with this mark. Its `done` still counts.
+    pub(super) fn refuse_claim(&mut self, client: ClientId, task: ReportedTask) {
+        let key = (client, task.id);
+        let is_claim = |it: &Report| it.mark == task.mark && it.outcome != Outcome::Done;
+        if self.0.get(&key).is_some_and(is_claim) {
+            self.0.remove(&key);
+        }
+    }
+
     /// Another connection of the worker had these tasks.
     pub(super) fn confirm(&mut self, client: ClientId, tasks: &[TaskId]) {
         for id in tasks {

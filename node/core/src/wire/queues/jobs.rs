@@ -1,4 +1,4 @@
-//! What version 12 adds to work queues: ids and delays of tasks, and reports of progress.
+//! What later versions add to work queues: ids and delays of tasks, and reports of progress.
 
 use std::sync::Arc;
 
@@ -35,6 +35,10 @@ pub enum Note {
     FreeMark(u8),
     /// How often it was retried as a dead letter. A copy with fewer retries has outdated attempts.
     Retries(u8),
+    /// Follows [`Note::Progress`]: the first report was this many milliseconds ago.
+    Running(u64),
+    /// Jobs with a lower mark than this are over, because one has exceeded the time limit.
+    ExpiredBelow(u8),
 }
 
 /// A message about the tasks of one worker.
@@ -98,5 +102,12 @@ pub enum Job {
         queue: Bytes,
         /// The worker.
         worker: ClientId,
+    },
+    /// Owner → worker's node: a job has exceeded its time limit.
+    Expired {
+        /// The worker.
+        worker: ClientId,
+        /// The task, with the mark that the worker has reported.
+        task: ReportedTask,
     },
 }

@@ -61,6 +61,8 @@ pub enum Outcome {
     Rejected(#[bincode(with_serde)] Bytes),
     /// The worker is still working on it.
     Working,
+    /// Like [`Outcome::Failed`], with a delay in milliseconds.
+    Deferred(u64, #[bincode(with_serde)] Bytes),
 }
 
 /// A task id from a worker, with its redelivery mark. Another worker may have the task by now, with

@@ -68,6 +68,10 @@ fn a_failed_task_goes_to_another_worker() {
 #[test]
 fn failed_tasks_that_wait_for_a_busy_worker_do_not_delay_others() {
     let mut net = Net::new(1, Limits::default());
+    // Without `attempts`, so many failures would be an outage.
+    let mut rule = WorkQueueRule::named("jobs");
+    rule.jobs.has_attempts = true;
+    net.at(1, |it, _| it.handle_rules(&[rule]));
     net.send(1, 8, &["$zmesh.work", "jobs", "1"]);
     net.push(1, 1, "jobs", b"long");
     net.send(1, 7, &["$zmesh.work", "jobs", "100"]);

@@ -84,7 +84,7 @@ impl World {
         while let Some((node, output)) = self.mesh.outputs.pop() {
             let client = match output {
                 Output::Client(client) => client,
-                Output::TaskTimeout(..) => continue,
+                Output::TaskTimeout(..) | Output::Outage(..) => continue,
                 _ => panic!("every worker reads, and no queue is refused: {output:?}"),
             };
             for message in self.mesh.read(node, client) {

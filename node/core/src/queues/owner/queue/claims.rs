@@ -4,9 +4,9 @@
 //! The worker's mark is in the notes of the task, so its claim survives the owner.
 
 use super::consumers::Consumers;
-use super::marks;
 use super::replicated::ReplicatedCopy;
 use super::worker_pool::Load;
+use super::{marks, time_limit};
 use crate::mesh::{Time, WorkerId};
 use crate::queues::context::Context;
 use crate::queues::copy::{State, Store};
@@ -25,6 +25,9 @@ pub(super) fn handle_working(
     consumers.note_on_time(&worker_id);
     for task in reported {
         let store = copy.store();
+        if time_limit::refuse(context, store, *task, worker_id) {
+            continue;
+        }
         let is_inherited = matches!(store.state(task.id), Some(State::Given(None, _)));
         let is_first = is_inherited && store.notes().of(task.id).progress.is_none();
         consumers.note_mark(&worker_id, *task);
@@ -71,7 +74,8 @@ pub(super) fn claim(
     task: ReportedTask,
     worker_id: WorkerId,
 ) -> bool {
-    let is_free = is_free_for(copy.store(), task, worker_id);
+    let is_free = !time_limit::refuse(context, copy.store(), task, worker_id)
+        && is_free_for(copy.store(), task, worker_id);
     if is_free {
         assign(context, copy, consumers, task, worker_id);
     }

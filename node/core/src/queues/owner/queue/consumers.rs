@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use bytes::Bytes;
 
 use super::delivery;
+use super::probes::Probes;
 use super::replicated::ReplicatedCopy;
 use super::sticky::Sticky;
 use super::worker_pool::{Load, Worker, WorkerPool};
@@ -174,9 +175,17 @@ impl Consumers {
         &mut self,
         context: &mut Context,
         copy: &mut ReplicatedCopy,
+        probes: Option<&mut Probes>,
         counts: &mut Counts,
     ) {
-        delivery::give(context, copy, &mut self.pool, &mut self.sticky, counts);
+        delivery::give(
+            context,
+            copy,
+            &mut self.pool,
+            &mut self.sticky,
+            probes,
+            counts,
+        );
     }
 
     /// A worker has claimed a task, with or without a credit.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::marks;
+use super::probes::Probes;
 use super::replicated::ReplicatedCopy;
 use super::sticky::{Round, Sticky};
 use super::worker_pool::{Load, WorkerPool};
@@ -18,18 +19,28 @@ const OTHER_WORKER_TIMEOUT: Time = Time::from_secs(10);
 /// How many redelivered tasks are examined to find one for the free workers.
 const MAX_TRIED_TASKS: usize = 64;
 
-/// Gives ready tasks to the workers with credit left.
+/// Gives ready tasks to the workers with credit left. In an outage, it gives one probe at most.
 pub(super) fn give(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
     workers: &mut WorkerPool,
     sticky: &mut Sticky,
+    mut probes: Option<&mut Probes>,
     counts: &mut Counts,
 ) {
     let mut given: BTreeMap<WorkerId, Vec<Carried>> = BTreeMap::new();
     let mut reserved = Vec::new();
     let mut round = sticky.begin_round(copy.store(), workers);
-    while let Some((id, worker_id)) = next(copy.store(), workers, &mut round, context.now) {
+    while let Some((id, worker_id)) = next(
+        copy.store(),
+        workers,
+        &mut round,
+        probes.as_deref(),
+        context.now,
+    ) {
+        if let Some(probes) = &mut probes {
+            probes.note_given(copy.store(), id, context.now);
+        }
         // Sequence numbers never repeat, so a worker that returns has only received lower ones.
         let (number, load) = (context.next_seq(), Load::of(copy.store(), id));
         workers.change(&worker_id, |it| it.give(id, number, load));
@@ -72,10 +83,17 @@ fn next(
     store: &Store,
     workers: &mut WorkerPool,
     round: &mut Option<Round<'_>>,
+    probes: Option<&Probes>,
     now: Time,
 ) -> Option<(TaskId, WorkerId)> {
+    if probes.is_some_and(|it| !it.is_due(store, now)) {
+        return None;
+    }
     if let Some(round) = round {
         return round.next(store, workers);
+    }
+    if let Some(probe) = probes.and_then(|it| it.choose(store, workers)) {
+        return Some(probe);
     }
     let mut is_draining = false;
     for (id, task) in store.next_ready(MAX_TRIED_TASKS) {

@@ -4,6 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use super::claims::reservation;
+use super::operations::is_waiting;
 use super::redelivery::Redelivery;
 use super::replicated::ReplicatedCopy;
 use super::worker_pool::WorkerPool;
@@ -32,6 +33,7 @@ pub(super) fn merge_piece(
     }
     let mut arrived: Vec<Carried> = Vec::new();
     let (retries, mut revived) = (retries_of(&piece), BTreeSet::new());
+    let mut outdated = BTreeSet::new();
     for entry in std::mem::take(&mut piece.tasks) {
         let id = entry.task.id;
         if copy.content().finished.contains(id) {
@@ -42,6 +44,7 @@ pub(super) fn merge_piece(
         if copy.store().contains(id) {
             let retries = retries.get(&id).copied().unwrap_or(0);
             revived.extend(follow_retries(context, copy, &mut task, retries).then_some(id));
+            outdated.extend(has_missed_failure(copy.content(), &task).then_some(id));
         } else {
             piece.tasks.push(entry);
         }
@@ -56,6 +59,7 @@ pub(super) fn merge_piece(
     let store = copy.store();
     piece.notes.retain(|(id, note)| match note {
         Note::FreeMark(mark) => *mark > store.notes().of(*id).free_mark,
+        Note::Delay(_) if outdated.contains(id) => true,
         _ => !store.contains(*id) || revived.contains(id),
     });
     // Even an empty change is sent. Its ack shows that the replica still exists.
@@ -121,6 +125,13 @@ fn follow_retries(
     is_revived
 }
 
+/// Whether a task waits in this copy, and has failed again in another one.
+fn has_missed_failure(copy: &QueueCopy, theirs: &Carried) -> bool {
+    copy.store.get(theirs.id).is_some_and(|task| {
+        is_waiting(task.state()) && failures(theirs.attempt) > failures(task.attempt)
+    })
+}
+
 /// Combines the state of a task with that in another copy.
 fn take_over(
     context: &mut Context,
@@ -136,8 +147,18 @@ fn take_over(
     let (state, attempt) = (task.state(), task.attempt);
     let failed = redelivery.take_early_failure(id);
     let has_failed = failed.is_some();
-    if state == State::Uncommitted && failed == Some(copy.store().notes().of(id).progress) {
-        copy.note_progress(context, id, None);
+    if state == State::Uncommitted
+        && let Some(failed) = failed
+    {
+        if failed.mark == copy.store().notes().of(id).progress {
+            copy.note_progress(context, id, None);
+        }
+        let delay = failed
+            .why
+            .delay(&context.rule(copy.name()).jobs, failures(attempt) + 1);
+        if delay.is_some() && theirs.standing == Standing::Given {
+            copy.note_delay(context, id, delay);
+        }
     }
     let reserved = reservation(copy.store(), id, FailureKind::Unlucky, context.now);
     // Both copies have the same retries by now. Older nodes count none, so beside them, a task with
@@ -151,6 +172,8 @@ fn take_over(
             reserved.unwrap_or(State::Given(None, context.now))
         }
         (State::Uncommitted, _) => reserved.unwrap_or(State::Ready),
+        // Its delay may have changed.
+        (State::Delayed(_), _) => State::Ready,
         (state, _) => state,
     };
     let is_continued = state == State::Uncommitted && next != State::Ready;

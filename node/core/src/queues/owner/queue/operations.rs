@@ -1,22 +1,74 @@
-//! The tasks that an operator lists, removes or retries.
+//! How an operator pauses a queue, and lists, removes or retries its tasks.
 
+use std::cmp::Reverse;
+
+use super::OwnedQueue;
 use super::replicated::ReplicatedCopy;
 use crate::mesh::Time;
 use crate::queues::context::Context;
-use crate::queues::copy::{State, Store};
-use crate::queues::{Operation, WaitingTask};
-use crate::wire::queues::{Change, Note, TaskId, failures};
+use crate::queues::copy::{State, Store, Task};
+use crate::queues::{Operated, Operation, RunningTask, WaitingTask};
+use crate::wire::queues::{Change, Note, Piece, TaskId, failures};
 
 /// How many tasks one call removes, so that it delays messages only for a moment.
-pub(super) const MAX_REMOVED: usize = 50_000;
+const MAX_REMOVED: usize = 50_000;
+
+impl OwnedQueue {
+    pub(in crate::queues::owner) fn operate(
+        &mut self,
+        context: &mut Context,
+        operation: Operation,
+    ) -> Operated {
+        let (tasks, exists) = (select(self.store(), operation), !self.activity.is_dormant());
+        let count = tasks.len();
+        if matches!(operation, Operation::Retry(_)) {
+            self.revive(context, &tasks);
+        } else {
+            self.counts.purged += count as u64;
+            self.copy.finish(context, tasks);
+        }
+        match operation {
+            Operation::Pause(wall) if exists => self.switch(context, true, wall),
+            Operation::Resume(wall) if exists => self.switch(context, false, wall),
+            Operation::Delete if self.is_paused() && count < MAX_REMOVED => {
+                self.switch(context, false, Time::ZERO)
+            }
+            _ => {}
+        }
+        Operated {
+            tasks: count,
+            exists,
+            is_partial: count == MAX_REMOVED || self.is_awaited(context),
+            owner: Some(context.me),
+            change: self.feeds().last_change(),
+        }
+    }
+
+    /// Gives these dead letters to workers again.
+    pub(in crate::queues::owner) fn revive(&mut self, context: &mut Context, dead: &[TaskId]) {
+        if !dead.is_empty() {
+            // A group without members keeps them for a while, like new messages.
+            self.activity.attend(context.now);
+        }
+        revive(context, &mut self.copy, dead);
+        self.give(context);
+    }
+
+    fn switch(&mut self, context: &mut Context, pauses: bool, wall: Time) {
+        let piece = Piece::of_finished(vec![self.copy().finished.switch(pauses, wall)]);
+        self.copy.change(context, Change::Merge(piece));
+        self.give(context);
+    }
+}
 
 /// The tasks that an operation changes now.
-pub(super) fn select(store: &Store, operation: Operation) -> Vec<TaskId> {
+fn select(store: &Store, operation: Operation) -> Vec<TaskId> {
     let those = |is_meant: fn(State) -> bool| -> Vec<TaskId> {
         let tasks = store.iter().filter(|(_, task)| is_meant(task.state()));
         tasks.map(|(id, _)| id).take(MAX_REMOVED).collect()
     };
     match operation {
+        Operation::Pause(_) | Operation::Resume(_) => Vec::new(),
         Operation::Purge => those(is_waiting),
         Operation::Delete => those(|state| state != State::Uncommitted),
         Operation::Discard(id) | Operation::Retry(id) => {
@@ -26,8 +78,9 @@ pub(super) fn select(store: &Store, operation: Operation) -> Vec<TaskId> {
 }
 
 /// Makes these dead letters ready again.
-pub(super) fn revive(context: &mut Context, copy: &mut ReplicatedCopy, dead: &[TaskId]) {
+fn revive(context: &mut Context, copy: &mut ReplicatedCopy, dead: &[TaskId]) {
     for id in dead {
+        copy.note_delay(context, *id, None);
         let (id, attempt, dead) = (*id, 1, false);
         copy.change(context, Change::Attempt { id, attempt, dead });
         let notes = copy.store().notes().of(id);
@@ -38,12 +91,36 @@ pub(super) fn revive(context: &mut Context, copy: &mut ReplicatedCopy, dead: &[T
     }
 }
 
-/// The tasks that wait, in order.
-pub(in crate::queues::owner) fn waiting(
-    store: &Store,
+/// The oldest tasks in flight, `max` at most.
+pub(in crate::queues::owner) fn running(store: &Store, max: usize, now: Time) -> Vec<RunningTask> {
+    let describe = |id| {
+        let task = store.get(id)?;
+        let given_for = task.given_at().map(|at| now.saturating_sub(at));
+        let running_for = store.notes().of(id).running_for(now);
+        Some(RunningTask {
+            id,
+            attempts: failures(task.attempt),
+            worker: match task.state() {
+                State::Given(by, _) => by,
+                _ => None,
+            },
+            age: given_for.max(running_for).unwrap_or_default(),
+            reports_progress: running_for.is_some(),
+            body: task.body.clone(),
+        })
+    };
+    let mut tasks = Vec::from_iter(store.in_flight().filter_map(describe));
+    tasks.sort_unstable_by_key(|it| (Reverse(it.age), it.id));
+    tasks.truncate(max);
+    tasks
+}
+
+/// Those of these tasks that wait.
+pub(in crate::queues::owner) fn waiting<'a>(
+    tasks: impl Iterator<Item = (TaskId, &'a Task)>,
     now: Time,
 ) -> impl Iterator<Item = WaitingTask> {
-    let tasks = store.iter().filter(|it| is_waiting(it.1.state()));
+    let tasks = tasks.filter(|it| is_waiting(it.1.state()));
     tasks.map(move |(id, task)| WaitingTask {
         id,
         attempts: failures(task.attempt),
@@ -55,6 +132,6 @@ pub(in crate::queues::owner) fn waiting(
     })
 }
 
-fn is_waiting(state: State) -> bool {
+pub(super) fn is_waiting(state: State) -> bool {
     matches!(state, State::Ready | State::Later(_) | State::Delayed(_))
 }

@@ -8,20 +8,17 @@ use foldhash::fast::FixedState;
 
 use super::claims::reservation;
 use super::consumers::{Consumers, Lost};
-use super::marks;
+use super::outage::Outage;
 use super::replicated::ReplicatedCopy;
 use super::worker_pool::Worker;
-use crate::mesh::{Instance, Time, WorkerId};
+use super::{marks, time_limit};
+use crate::mesh::{Instance, WorkerId};
 use crate::output::Output;
 use crate::queues::Counts;
 use crate::queues::context::Context;
 use crate::queues::copy::State;
 use crate::queues::failure::Failure;
 use crate::wire::queues::{AGAIN, Change, FailureKind, Note, TaskId, failures};
-
-/// How long a task pauses after its first failure. The pause doubles with each further one.
-const PAUSE: Time = Time::from_millis(100);
-const MAX_PAUSE: Time = Time::from_secs(10);
 
 /// How many failed tasks of one queue are remembered until the former owner hands them off.
 const MAX_FAILED_EARLY: usize = 100_000;
@@ -33,13 +30,22 @@ const MAX_FAILED_EARLY: usize = 100_000;
 #[derive(Debug, Default)]
 pub(super) struct Redelivery {
     /// Tasks that workers have failed while a hand-off was on its way.
-    /// Each has the mark with which this worker had reported it, if it gave the task back.
-    failed_early: HashMap<TaskId, Option<u8>, FixedState>,
+    failed_early: HashMap<TaskId, EarlyFailure, FixedState>,
+    outage: Outage,
     /// A task has timed out here.
     has_timed_out: bool,
-    /// See [`Counts::dead`] and [`Counts::dead_dropped`].
+    /// See [`Counts::dead`], [`Counts::dead_dropped`] and [`Counts::expired`].
     dead: u64,
     dead_dropped: u64,
+    expired: u64,
+}
+
+/// The failure of a task that has not arrived yet.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct EarlyFailure {
+    /// The mark with which the worker had reported the task, if it gave the task back.
+    pub(super) mark: Option<u8>,
+    pub(super) why: FailureKind,
 }
 
 /// A node's report that a worker has not done some tasks.
@@ -54,10 +60,19 @@ pub(in crate::queues::owner) struct FailureReport<'a> {
 }
 
 impl Redelivery {
+    pub(super) fn outage(&self) -> &Outage {
+        &self.outage
+    }
+
+    pub(super) fn outage_mut(&mut self) -> &mut Outage {
+        &mut self.outage
+    }
+
     /// These counts, with those of the dead letters.
     pub(super) fn add_to(&self, mut counts: Counts) -> Counts {
         counts.dead += self.dead;
         counts.dead_dropped += self.dead_dropped;
+        counts.expired += self.expired;
         counts
     }
 
@@ -66,8 +81,8 @@ impl Redelivery {
         self.failed_early.contains_key(&id)
     }
 
-    /// A task has arrived. If a worker has failed it before, returns the mark that it had.
-    pub(super) fn take_early_failure(&mut self, id: TaskId) -> Option<Option<u8>> {
+    /// A task has arrived. Returns how a worker has failed it before, if one has.
+    pub(super) fn take_early_failure(&mut self, id: TaskId) -> Option<EarlyFailure> {
         self.failed_early.remove(&id)
     }
 
@@ -79,9 +94,15 @@ impl Redelivery {
         consumers: &mut Consumers,
         report: FailureReport<'_>,
     ) {
-        let (worker_id, tasks, failure) = (report.worker_id, report.tasks, report.failure);
+        let (worker_id, mut tasks, failure) = (report.worker_id, report.tasks, report.failure);
+        if failure.why == FailureKind::Expired {
+            // The worker may have the next attempt by now.
+            let is_own = |state| matches!(state, State::Given(Some(by), _) if by == worker_id);
+            tasks.retain(|id| !copy.store().state(*id).is_some_and(is_own));
+            return consumers.take_from(&worker_id, &tasks);
+        }
         let is_unseen = failure.why == FailureKind::Unseen;
-        let is_given_back = matches!(failure.why, FailureKind::Failed | FailureKind::Rejected);
+        let is_given_back = failure.why.is_reported();
         let worker = consumers.pool().get(&worker_id).filter(|_| is_given_back);
         let marks = Vec::from_iter(tasks.iter().map(|id| worker.and_then(|it| it.mark(*id))));
         consumers.take_from(&worker_id, &tasks);
@@ -94,8 +115,12 @@ impl Redelivery {
             let state = copy.store().state(id);
             let is_early = report.is_passed_on || state.is_none_or(|it| it == State::Uncommitted);
             if is_early && self.failed_early.len() < MAX_FAILED_EARLY {
-                let known = self.failed_early.entry(id).or_default();
-                *known = mark.max(*known);
+                let why = failure.why;
+                let known = self
+                    .failed_early
+                    .entry(id)
+                    .or_insert(EarlyFailure { mark, why });
+                known.mark = mark.max(known.mark);
             }
             // If a former owner gave the task, it may have gone to other workers, too.
             let is_inherited = matches!(state, Some(State::Given(None, _)));
@@ -143,6 +168,14 @@ impl Redelivery {
         if !context.former_rings.is_recent(context.now) {
             // Unlike `HashMap::clear`, this frees its memory.
             self.failed_early = HashMap::default();
+        }
+        self.outage.check(context, copy);
+        for (task, by) in time_limit::exceeded(context, copy) {
+            time_limit::expire(context, copy, task, by);
+            consumers.note_late(&by, task.id);
+            self.expired += 1;
+            let failure = Failure::new(FailureKind::Stuck, "it exceeded the time-limit");
+            self.redeliver(context, copy, task.id, Some(by), &failure);
         }
         self.redeliver_late(context, copy, consumers);
         self.end_reservations(context, copy);
@@ -229,35 +262,43 @@ impl Redelivery {
         from: Option<WorkerId>,
         failure: &Failure,
     ) {
-        use FailureKind::{Crashed, CrashedAlone, Failed, Rejected, Stuck, Unlucky, Unseen};
+        use FailureKind::{Crashed, CrashedAlone, Failed, Rejected};
         let (now, why) = (context.now, failure.why);
         let Some(task) = copy.store().get(id) else {
             return;
         };
         let (state, attempt) = (task.state(), task.attempt);
-        let is_reported = matches!(why, Failed | Rejected);
+        let is_reported = why.is_reported();
         match state {
             State::Given(by, _) if by == from || by.is_none() || from.is_none() => {}
             State::Ready | State::Later(_) if why == Rejected => {}
+            State::Delayed(_) if why == Rejected && attempt > 0 => {}
             _ => return,
         }
         if let Some(reserved) = reservation(copy.store(), id, why, now).filter(|_| !is_reported) {
             return copy.states().set(id, reserved);
         }
-        let (attempt, dead) = match why {
-            Unseen | Unlucky | Crashed => (attempt | AGAIN, false),
-            Failed | Rejected | Stuck | CrashedAlone => {
-                let failed = (failures(attempt) + 1).min(failures(u8::MAX));
-                let is_last = why == Rejected || failed >= context.rule(copy.name()).attempts;
-                (failed | attempt & AGAIN, is_last)
+        let (failed, dead) = match why {
+            Rejected => {
+                self.outage.note_rejected(id);
+                ((failures(attempt) + 1).min(failures(u8::MAX)), true)
             }
+            _ if why.is_counted() => self.outage.count(context, copy, id),
+            _ => (failures(attempt), false),
         };
-        let pause = PAUSE * 2u32.pow(failures(attempt).clamp(1, 10).into()) / 2;
+        let attempt = match failed > failures(attempt) {
+            true => failed | attempt & AGAIN,
+            false => failed | AGAIN,
+        };
+        let rule = context.rule(copy.name()).jobs;
+        let delay = why.delay(&rule, failed).filter(|_| !dead);
         let next = match why {
             _ if dead => State::Dead,
-            Failed => State::Later(now + pause.min(MAX_PAUSE)),
+            // The default delay is too short to be worth replicating.
+            Failed if delay.is_none() => State::Later(now + rule.delay_after(failed)),
             _ => State::Ready,
         };
+        copy.note_delay(context, id, delay);
         copy.states().set(id, State::Uncommitted);
         copy.states().note_tried(id, from, &failure.reason, now);
         copy.states().set(id, next);
@@ -300,112 +341,11 @@ impl Redelivery {
         Counts {
             dead: std::mem::take(&mut self.dead),
             dead_dropped: std::mem::take(&mut self.dead_dropped) + dead.len() as u64,
+            expired: std::mem::take(&mut self.expired),
             ..Counts::default()
         }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use super::*;
-    use crate::command::Command;
-    use crate::mesh::{ClientId, Mesh, Peer, Topology};
-    use crate::output::Grouped;
-    use crate::queues::{Limits, Queues};
-    use crate::wire::PROTOCOL;
-    use crate::wire::queues::{Message, Registration};
-
-    fn message(queue: &Bytes) -> Grouped {
-        Grouped {
-            queue: queue.clone(),
-            body: Bytes::from_static(b"\0\x01A"),
-            receipt: None,
-        }
-    }
-
-    /// Passes the time between two seconds, with a check at each tick.
-    fn pass(queues: &mut Queues, from: u64, to: u64) {
-        (10 * from..=10 * to)
-            .for_each(|tenth| queues.handle_timeout(Time::from_millis(100 * tenth)));
-    }
-
-    #[test]
-    fn a_late_task_whose_worker_then_disconnects_counts_as_one_failure() {
-        let mut queues = Queues::new(Instance(1), Limits::default());
-        let (queue, client) = (Bytes::from_static(b"q"), ClientId(7));
-        let second = Time::from_secs;
-        let (name, credit) = (queue.clone(), 1);
-        queues.handle_command(
-            client,
-            Command::Work {
-                queue: name,
-                credit,
-            },
-            second(0),
-        );
-        queues.handle_grouped(&[message(&queue)], second(0));
-        let attempts = |queues: &Queues| {
-            let tasks = queues.owner.queues.all()[&queue].store().iter();
-            tasks.map(|(_, task)| task.attempt).collect::<Vec<_>>()
-        };
-        assert_eq!(attempts(&queues), [0]);
-        pass(&mut queues, 0, 31);
-        assert_eq!(attempts(&queues), [1]);
-        queues.handle_client_closed(client, second(32));
-        assert_eq!(attempts(&queues), [1]);
-    }
-
-    #[test]
-    fn a_silent_worker_that_returns_does_not_keep_tasks_that_it_never_got() {
-        let mut queues = Queues::new(Instance(1), Limits::default());
-        let (queue, node, client) = (Bytes::from_static(b"$group.g A"), Instance(2), ClientId(7));
-        let mut mesh = Mesh::new(Instance(1));
-        let peer = Peer {
-            instance: node,
-            record: Bytes::new(),
-            protocol: PROTOCOL,
-        };
-        let topology = Topology {
-            record: Bytes::new(),
-            peers: vec![peer],
-            dead: Default::default(),
-            left: Default::default(),
-            ring: Arc::clone(mesh.ring()),
-        };
-        mesh.handle_topology(&topology, Time::ZERO);
-        queues.handle_mesh(&mesh, Time::ZERO);
-        let busy = |queues: &Queues| {
-            let workers = queues.owner.queues.all()[&queue].workers();
-            workers.get(&(node, client)).map(|it| it.busy())
-        };
-        let register = |queues: &mut Queues, now| {
-            let registration = Registration {
-                credit: 9,
-                silent: true,
-                ..Registration::end(queue.clone(), client, Vec::new(), 0)
-            };
-            queues.handle_message(node, Message::Registration(registration), now);
-            busy(queues)
-        };
-        let second = Time::from_secs;
-        assert_eq!(register(&mut queues, second(0)), Some(0));
-        queues.handle_grouped(&[message(&queue)], second(0));
-        // A new owner waits for hand-offs before it delivers.
-        pass(&mut queues, 0, 10);
-        assert_eq!(busy(&queues), Some(1));
-        // The report that it did not take this task is lost, and that of another one arrives.
-        let unseen = Message::Failed {
-            queue: queue.clone(),
-            worker: (node, client),
-            tasks: Vec::new(),
-            why: FailureKind::Unseen,
-            reason: Bytes::new(),
-        };
-        queues.handle_message(node, unseen, second(10));
-        assert_eq!(register(&mut queues, second(10)), Some(0));
-        pass(&mut queues, 10, 50);
-        assert_eq!(busy(&queues), Some(1));
-    }
-}
+mod tests;

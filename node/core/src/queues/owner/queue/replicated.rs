@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::feed::Feeds;
-use crate::mesh::Instance;
+use crate::mesh::{Instance, Time};
 use crate::names::groups::GROUP;
 use crate::queues::context::Context;
 use crate::queues::copy::{Ids, QueueCopy, Store};
@@ -85,6 +85,14 @@ impl ReplicatedCopy {
     pub(super) fn note_progress(&mut self, context: &mut Context, id: TaskId, mark: Option<u8>) {
         if self.copy.store.notes().of(id).progress != mark {
             self.note(context, id, Note::Progress(mark));
+        }
+    }
+
+    /// Sets how long a task is held back when it next becomes ready.
+    pub(super) fn note_delay(&mut self, context: &mut Context, id: TaskId, delay: Option<Time>) {
+        if delay.is_some() || self.copy.store.notes().of(id).due_at.is_some() {
+            let millis = delay.unwrap_or_default().as_millis() as u64;
+            self.note(context, id, Note::Delay(millis));
         }
     }
 

@@ -6,18 +6,24 @@ use crate::queues::context::Context;
 use crate::queues::{QueueStats, Stats};
 
 impl OwnedQueue {
-    /// Ready tasks, if there are no workers.
+    /// Ready tasks, if there are no workers and the queue is not paused.
     fn unattended(&self) -> usize {
-        match self.workers().is_empty() {
+        match self.workers().is_empty() && !self.is_paused() {
             true => self.store().ready(),
             false => 0,
         }
     }
 
     /// Greater for queues that need attention sooner.
-    pub(in crate::queues::owner) fn urgency(&self) -> (usize, bool, usize) {
+    pub(in crate::queues::owner) fn urgency(&self) -> (bool, usize, bool, usize) {
+        let is_stopped = self.is_paused() || self.redelivery.outage().since().is_some();
         let is_unreplicated = self.feeds().missing_since().is_some();
-        (self.unattended(), is_unreplicated, self.store().len())
+        (
+            is_stopped,
+            self.unattended(),
+            is_unreplicated,
+            self.store().len(),
+        )
     }
 
     /// Adds its sizes and counts to those of the node.
@@ -31,6 +37,8 @@ impl OwnedQueue {
         stats.given += self.store().given();
         stats.dead += self.store().dead();
         stats.bytes += self.store().bytes();
+        stats.paused += usize::from(self.is_paused());
+        stats.outages += usize::from(self.redelivery.outage().since().is_some());
         stats.unreplicated += usize::from(!self.feeds().is_complete());
         stats.counts.add(self.redelivery.add_to(self.counts));
     }
@@ -52,6 +60,8 @@ impl OwnedQueue {
                 .replica()
                 .map(|to| (to, self.feeds().is_complete())),
             unreplicated_since: self.feeds().missing_since(),
+            is_paused: self.is_paused(),
+            outage_since: self.redelivery.outage().since(),
             disks: holders.filter(|it| context.mesh.has_disk(*it)).count() as u8,
             workers: workers.collect(),
             counts: self.redelivery.add_to(self.counts),

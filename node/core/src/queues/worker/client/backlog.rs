@@ -114,10 +114,10 @@ impl Backlog {
         Some(recalled)
     }
 
-    /// Adds the answer to an invalid command. Returns whether the driver must be notified.
-    pub(super) fn enqueue_error(&mut self, text: &str) -> bool {
-        let frames = [b"$zmesh.error", &b"bad_request"[..], text.as_bytes()];
-        self.out.push(&frames, &last_frame(b""))
+    /// Adds an error. Returns whether the driver must be notified.
+    pub(super) fn enqueue_error(&mut self, [code, text, id]: [&str; 3]) -> bool {
+        let frames = [b"$zmesh.error", code.as_bytes(), text.as_bytes()];
+        self.out.push(&frames, &last_frame(id.as_bytes()))
     }
 
     /// Marks the waiting tasks from some owners.

@@ -22,6 +22,8 @@ pub(super) struct InFlight {
     pub(super) times: u32,
     /// The redelivery marks that its id had, one bit for each.
     marks: u128,
+    /// Those of the jobs that have exceeded the time limit.
+    expired: u128,
     /// When its time began.
     pub(super) at: Time,
     /// When it came from the owner, or when it was no longer held.
@@ -33,6 +35,8 @@ pub(super) struct InFlight {
     pub(super) is_held: bool,
     /// The mark in the client's last report of progress.
     pub(super) reported: Option<u8>,
+    /// When it first reported this mark.
+    pub(super) began_at: Time,
     /// The owner has yet to learn of this report.
     pub(super) is_unsent: bool,
 }
@@ -44,11 +48,13 @@ impl InFlight {
             number,
             times: 0,
             marks: 0,
+            expired: 0,
             at: now,
             given_at: now,
             is_late: false,
             is_held: false,
             reported: None,
+            began_at: now,
             is_unsent: false,
         }
     }
@@ -59,11 +65,22 @@ impl InFlight {
     }
 
     pub(super) fn note_mark(&mut self, mark: u8) {
-        self.marks |= 1u128 << (mark & 127);
+        self.marks |= bit(mark);
+        // Marks begin again when a dead letter is retried.
+        self.expired &= !bit(mark);
+    }
+
+    pub(super) fn expire(&mut self, mark: u8) {
+        self.expired |= bit(mark);
+        self.reported.take_if(|it| *it == mark);
+    }
+
+    pub(super) fn has_expired(&self, mark: u8) -> bool {
+        self.expired & bit(mark) != 0
     }
 
     pub(super) fn had_mark(&self, mark: u8) -> bool {
-        self.marks & 1u128 << (mark & 127) != 0
+        self.marks & bit(mark) != 0
     }
 }
 
@@ -73,4 +90,8 @@ pub(super) fn mark_unwritten(tasks: &mut Tasks, task: &mut Carried) {
     if let Some(in_flight) = tasks.get_mut(&task.id) {
         in_flight.note_mark(mark(task.attempt));
     }
+}
+
+fn bit(mark: u8) -> u128 {
+    1 << (mark & 127)
 }

@@ -1,0 +1,154 @@
+//! Outages of the workers' database, operators who pause queues, and the rules for both and for
+//! time limits.
+
+use bytes::Bytes;
+use zmesh_core::queues::Operation;
+use zmesh_core::settings::JobRule;
+use zmesh_partition::Partition;
+
+use super::tasks::{QUEUES, TaskPlan};
+use super::{Node, Program, Socket};
+use crate::sim::Time;
+use crate::sim::dice::Dice;
+use crate::sim::process::ProcessId;
+use crate::sim::watch::Planted;
+use crate::sim::world::World;
+
+/// The database is away in the second half of each such period.
+const OUTAGE_PERIOD: Time = Time::from_secs(30);
+
+/// How often an operator looks at the queues, and the chance that it pauses or resumes one then.
+const LOOK_EVERY: Time = Time::from_millis(500);
+const SWITCHES: f64 = 0.05;
+
+/// What happens to the jobs of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Control {
+    /// At times, workers fail all tasks, and ask to delay some.
+    Outages,
+    /// Operators pause and resume queues.
+    Pauses,
+    /// Some jobs hang, and report progress until their time is up. Failed tasks are delayed.
+    TimeLimits,
+}
+
+impl TaskPlan {
+    /// Chooses what happens to jobs.
+    pub fn draw_control(&mut self, dice: &mut Dice) {
+        let all = [Control::Outages, Control::Pauses, Control::TimeLimits];
+        self.control = dice.pick(&all).filter(|_| dice.chance(0.6));
+    }
+
+    pub(super) fn has(&self, control: Control) -> bool {
+        self.has_jobs && self.control == Some(control)
+    }
+
+    pub(super) fn job_rule(&self) -> JobRule {
+        let has_limits = self.has(Control::TimeLimits);
+        JobRule {
+            outage: self
+                .has(Control::Outages)
+                .then_some(Time::from_secs(24 * 3600)),
+            time_limit: has_limits.then_some(2 * self.time),
+            max_retry_delay: has_limits.then_some(Time::from_secs(2)),
+            ..JobRule::default()
+        }
+    }
+}
+
+/// Fails a task if the database is away. Returns whether it is.
+pub(super) fn fail_in_outage(node: &mut Node<'_, '_>, id: &[u8], tag: u32) -> bool {
+    let (period, watch) = (OUTAGE_PERIOD.as_secs(), &mut node.outside.watch);
+    if node.outside.now.as_secs() % period < period / 2 {
+        return false;
+    }
+    let queue = QUEUES[watch.queue_of(tag)].as_bytes();
+    let owner = node.core.mesh().owner_of(Partition::of_topic(queue));
+    watch.failed_in_outage((node.process, node.client), tag, owner);
+    match watch.planted {
+        Some(Planted::MissedOutage) => node.send(&[b"$zmesh.reject", id, b"no database"]),
+        _ if tag.is_multiple_of(4) => node.send(&[b"$zmesh.retry", id, b"1500", b"no database"]),
+        _ => node.send(&[b"$zmesh.failed", id, b"no database"]),
+    }
+    true
+}
+
+/// Pauses and resumes the queues of its node. In the end, it only resumes them.
+#[derive(Default)]
+struct Pauser {
+    look_at: Time,
+    /// For each queue, the change of a pause that is not confirmed yet.
+    unconfirmed: [Option<u64>; QUEUES.len()],
+    quiet: bool,
+}
+
+impl Pauser {
+    fn look(&mut self, queue: usize, node: &mut Node<'_, '_>) {
+        let name = Bytes::from_static(QUEUES[queue].as_bytes());
+        let change = self.unconfirmed[queue].take();
+        let Some(stats) = node.core.queues().queue(&name) else {
+            return;
+        };
+        let (wall, watch) = (node.outside.now, &mut node.outside.watch);
+        if change.is_some_and(|it| node.core.queues().is_replicated(&name, it)) {
+            watch.pause_confirmed(node.process, queue);
+        }
+        let switches = node.outside.dice.chance(SWITCHES);
+        if stats.is_paused && (switches || self.quiet) {
+            watch.resumed(queue);
+            node.core.operate(&name, Operation::Resume(wall), node.now);
+        } else if switches && !self.quiet {
+            let operation = match watch.planted {
+                Some(Planted::LostPause) => Operation::Resume(wall),
+                _ => Operation::Pause(wall),
+            };
+            let operated = node.core.operate(&name, operation, node.now);
+            if operated.exists && !operated.is_partial {
+                watch.pause_requested(node.process, queue);
+                self.unconfirmed[queue] = Some(operated.change);
+            }
+        }
+    }
+}
+
+impl Program for Pauser {
+    fn socket(&self) -> Socket {
+        Socket::Dealer
+    }
+
+    fn begin(&mut self, node: &mut Node<'_, '_>) {
+        (self.look_at, self.unconfirmed) = (node.now, Default::default());
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        Some(self.look_at)
+    }
+
+    fn wake(&mut self, _: Time) {}
+
+    fn run(&mut self, node: &mut Node<'_, '_>) {
+        if self.look_at <= node.now {
+            self.look_at = node.now + LOOK_EVERY;
+            (0..QUEUES.len()).for_each(|queue| self.look(queue, node));
+        }
+    }
+
+    fn wind_down(&mut self, _: Time) {
+        self.quiet = true;
+    }
+
+    fn send_final_round(&mut self, _: &mut Node<'_, '_>) {}
+
+    fn outlives_connection(&self) -> bool {
+        true
+    }
+}
+
+impl World {
+    /// Connects such an operator to a node, if the run has pauses.
+    pub(super) fn open_pauser(&mut self, at: ProcessId) {
+        if self.plan.tasks.has(Control::Pauses) {
+            self.open_program(at, Box::new(Pauser::default()));
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Checks that a queue slows down in an outage, that a paused one delivers nothing, and that a job
+//! ends at its time limit.
+
+use std::collections::BTreeMap;
+
+use zmesh_core::mesh::Instance;
+
+use super::Verdict::Violation;
+use super::tasks::ClientAt;
+use super::{Excuse, Kind, Verdict, Watch};
+use crate::sim::Time;
+use crate::sim::process::ProcessId;
+
+/// Within this time, reports reach the owner, and workers fail the tasks that they have.
+const SETTLING: Time = Time::from_secs(2);
+
+/// After this many new tasks have failed, the owner must know of the outage.
+const NEW_TASKS: usize = 10;
+
+/// Failures that may exceed one a second, because workers take their time.
+const SPARE_FAILURES: u64 = 5;
+
+/// The pauses and the failures of each queue.
+#[derive(Debug, Default)]
+pub(super) struct JobControl {
+    pauses: BTreeMap<usize, Pause>,
+    streaks: BTreeMap<usize, Streak>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Pause {
+    by: ProcessId,
+    at: Time,
+    is_confirmed: bool,
+}
+
+/// The failures under one owner since a task was done.
+#[derive(Debug, Default)]
+struct Streak {
+    owner: Option<Instance>,
+    since: Time,
+    new_tasks: usize,
+    /// From when on there may only be probes, and the failures since.
+    probes_from: Option<Time>,
+    probes: u64,
+}
+
+impl Watch {
+    /// The index of a task's queue.
+    pub fn queue_of(&self, tag: u32) -> usize {
+        self.tasks.tasks[tag as usize].queue
+    }
+
+    /// Checks the rate at which workers fail tasks while their database is away.
+    pub fn failed_in_outage(&mut self, worker: ClientAt, tag: u32, owner: Option<Instance>) {
+        self.failed(worker, tag);
+        let (task, now) = (&self.tasks.tasks[tag as usize], self.now);
+        let streak = self.tasks.control.streaks.entry(task.queue).or_default();
+        if streak.owner != owner {
+            *streak = Streak {
+                owner,
+                since: now,
+                ..Streak::default()
+            };
+        }
+        streak.new_tasks += usize::from(task.given == 1 && now > streak.since + SETTLING);
+        if streak.new_tasks < NEW_TASKS {
+            return;
+        }
+        let from = *streak.probes_from.get_or_insert(now + SETTLING);
+        streak.probes += u64::from(now > from);
+        if streak.probes > now.saturating_sub(from).as_secs() + SPARE_FAILURES {
+            let (streak, nodes) = (std::mem::take(streak), task.nodes());
+            self.judge(
+                Kind::NoProbing,
+                self.why_unknown(&nodes, streak.since),
+                |watch| format!("{} is no probe: {streak:?}", watch.name_of(tag)),
+            );
+        }
+    }
+
+    /// Notes that a task is done or purged, which can end an outage.
+    pub(super) fn end_streak(&mut self, tag: u32) {
+        if let Some(task) = self.tasks.tasks.get(tag as usize) {
+            self.tasks.control.streaks.remove(&task.queue);
+        }
+    }
+
+    /// Notes that an owner has paused a queue.
+    pub fn pause_requested(&mut self, by: ProcessId, queue: usize) {
+        self.trace(|| format!("{by:?} pauses queue {queue}"));
+        let pause = Pause {
+            by,
+            at: self.now,
+            is_confirmed: false,
+        };
+        self.tasks.control.pauses.insert(queue, pause);
+    }
+
+    /// Notes that its replica has the pause.
+    pub fn pause_confirmed(&mut self, by: ProcessId, queue: usize) {
+        if let Some(pause) = self.tasks.control.pauses.get_mut(&queue) {
+            pause.is_confirmed |= pause.by == by;
+        }
+    }
+
+    /// Notes that an operator resumes a queue.
+    pub fn resumed(&mut self, queue: usize) {
+        self.trace(|| format!("queue {queue} is resumed"));
+        self.tasks.control.pauses.remove(&queue);
+    }
+
+    /// Checks that a delivered task was not pushed during the current pause of its queue.
+    pub(super) fn check_pause(&mut self, worker: ClientAt, tag: u32) {
+        let (task, pauses) = (
+            &self.tasks.tasks[tag as usize],
+            &mut self.tasks.control.pauses,
+        );
+        let pause = pauses.get(&task.queue).copied();
+        if let Some(pause) = pause.filter(|it| it.is_confirmed && it.at < task.at) {
+            pauses.remove(&task.queue);
+            let nodes = [task.nodes(), vec![pause.by]].concat();
+            self.judge(
+                Kind::PauseIgnored,
+                self.why_unknown(&nodes, pause.at),
+                |watch| format!("{worker:?} got {} in {pause:?}", watch.name_of(tag)),
+            );
+        }
+    }
+
+    /// Reports a job that runs long after its time limit. If its worker has lost the connection
+    /// that got the task, and the task is done, no node knows the job.
+    pub fn job_overran(&mut self, tag: u32, began_at: Time, is_connected: bool) {
+        let task = &self.tasks.tasks[tag as usize];
+        if is_connected || !task.is_done {
+            self.judge(
+                Kind::JobOverran,
+                self.why_unknown(&task.nodes(), began_at),
+                |watch| format!("{} has run since {began_at:?}", watch.name_of(tag)),
+            );
+        }
+    }
+
+    /// Why one of these nodes may not know what another one has learnt since this time.
+    fn why_unknown(&self, nodes: &[ProcessId], since: Time) -> Verdict {
+        let obstacles = self.contacts.between(nodes, since, self.now);
+        Violation
+            .unless(obstacles.were_apart(), Excuse::TaskOnBothSides)
+            .unless(self.health.was_exposed(nodes, since), Excuse::IdLost)
+            .unless(obstacles.any(), Excuse::ReportsDelayed)
+    }
+}

@@ -1,0 +1,89 @@
+//! The tables of waiting tasks, tasks in flight and dead letters.
+
+use zmesh_node::report::current::{DeadTasks, RunningTasks, WaitingTasks};
+
+use super::missing;
+use crate::output::Align::*;
+use crate::output::{self, Table, printable, thousands};
+
+pub(super) fn waiting_table(report: &WaitingTasks) -> String {
+    let mut table = Table::new(&[
+        ("ID", Left),
+        ("FAILED", Right),
+        ("DUE IN", Right),
+        ("FRAMES", Left),
+    ]);
+    for task in &report.tasks {
+        let due = (task.delay_seconds > 0.0).then(|| output::age(task.delay_seconds.ceil()));
+        table.row([
+            task.id.clone(),
+            task.attempts.to_string(),
+            due.unwrap_or("-".into()),
+            preview(&task.frames, task.truncated, task.bytes),
+        ]);
+    }
+    let text = match report.tasks.is_empty() {
+        true => "no waiting tasks".into(),
+        false => table.to_string(),
+    };
+    text + &missing(&report.silent, "tasks")
+}
+
+pub(super) fn dead_table(report: &DeadTasks) -> String {
+    if report.tasks.is_empty() {
+        return "no dead letters".to_string() + &missing(&report.silent, "dead letters");
+    }
+    let mut table = Table::new(&[
+        ("ID", Left),
+        ("FAILED", Right),
+        ("REASON", Left),
+        ("FRAMES", Left),
+    ]);
+    for task in &report.tasks {
+        table.row([
+            task.id.clone(),
+            task.attempts.to_string(),
+            printable(&task.reason),
+            preview(&task.frames, task.truncated, task.bytes),
+        ]);
+    }
+    let mut text = table.to_string();
+    if report.unlisted > 0 {
+        text += &format!("\nand {} more", thousands(report.unlisted));
+    }
+    if report.unlisted > 0 || report.tasks.iter().any(|it| it.truncated) {
+        text += "\n`zmesh queue save QUEUE` writes all dead letters whole";
+    }
+    text + &missing(&report.silent, "dead letters")
+}
+
+pub(super) fn running_table(report: &RunningTasks) -> String {
+    let mut table = Table::new(&[
+        ("ID", Left),
+        ("FAILED", Right),
+        ("AGE", Right),
+        ("WORKER", Left),
+        ("FRAMES", Left),
+    ]);
+    for task in &report.tasks {
+        let worker = task.worker.zip(task.node.as_ref());
+        table.row([
+            task.id.clone(),
+            task.attempts.to_string(),
+            output::age(task.age_seconds),
+            worker.map_or("awaited".into(), |(id, node)| format!("{id} at {node}")),
+            preview(&task.frames, task.truncated, task.bytes),
+        ]);
+    }
+    let text = match report.tasks.is_empty() {
+        true => "no tasks in flight".into(),
+        false => table.to_string(),
+    };
+    text + &missing(&report.silent, "tasks")
+}
+
+fn preview(frames: &[String], is_cut: bool, bytes: u64) -> String {
+    let mut parts = Vec::from_iter(frames.iter().map(|it| printable(it)));
+    parts.extend(is_cut.then(|| format!("(cut from {} bytes)", thousands(bytes))));
+    parts.join("  ")
+}

@@ -1,0 +1,55 @@
+//! Whether an operator has paused a queue.
+//!
+//! The last command travels among the finished ids, so it reaches every replica, disk and next
+//! owner before the tasks do. Its origin is one that no task has, so older nodes take no harm.
+
+use crate::mesh::Time;
+use crate::wire::queues::FinishedIds;
+
+/// The [`FinishedIds::origin`] of these commands.
+pub(super) const ORIGIN: u64 = 0;
+
+/// The last command to pause or resume a queue. Of two commands, the greater one wins.
+///
+/// **Invariant:** the number of a pause is odd. A pause never expires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Switch {
+    number: u64,
+    expires_at: Time,
+}
+
+impl Switch {
+    /// The command that follows the `last` one. The `wall` clock only orders the commands of owners
+    /// that do not know of each other.
+    pub(super) fn next(last: Option<Self>, pauses: bool, wall: Time) -> Self {
+        let step = last
+            .map_or(0, |it| it.number / 2 + 1)
+            .max(wall.as_millis() as u64);
+        Self::new((step.min(u64::MAX / 2) * 2) | u64::from(pauses), Time::MAX)
+    }
+
+    pub(super) fn new(number: u64, expires_at: Time) -> Self {
+        let expires_at = if number % 2 == 1 {
+            Time::MAX
+        } else {
+            expires_at
+        };
+        Self { number, expires_at }
+    }
+
+    pub(super) fn is_paused(self) -> bool {
+        self.number % 2 == 1
+    }
+
+    pub(super) fn expires_at(self) -> Time {
+        self.expires_at
+    }
+
+    pub(super) fn export(self, age: Time) -> FinishedIds {
+        FinishedIds {
+            origin: ORIGIN,
+            age_ms: age.as_millis() as u64,
+            ranges: vec![(self.number, self.number)],
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! Outages: if many different tasks fail and none is done, the workers are broken, not the tasks.
+//! The queue then delivers only probes, and failures do not count.
+
+use std::collections::BTreeMap;
+
+use super::probes::Probes;
+use super::replicated::ReplicatedCopy;
+use crate::mesh::Time;
+use crate::output::Output;
+use crate::queues::context::Context;
+use crate::queues::copy::State;
+use crate::wire::queues::{AGAIN, Change, Note, TaskId, failures};
+
+/// This many tasks must fail for their first time. The others are known to fail beside good ones.
+const MIN_TASKS: usize = 10;
+
+/// No task must be done for this long, because reports of failures overtake those of successes.
+const MIN_TIME: Time = Time::from_millis(200);
+
+/// A streak of this many tasks does not wait for that time, and remembers no further ones.
+const MAX_TASKS: usize = 10_000;
+
+/// Failures are unrelated if they are further apart than this, plus the `time` of a task.
+const MAX_GAP: Time = Time::from_secs(300);
+
+/// An outage that begins within this time after the last one continues it.
+const RELAPSE_WITHIN: Time = Time::from_secs(60);
+
+/// A batch of bad tasks causes a relapse after each good task. From this relapse on, the first
+/// failure of each task counts, so that it causes no further one.
+const MAX_RELAPSES: u8 = 2;
+
+/// Detects and ends the outages of one queue.
+///
+/// **Invariant:** there are only `probes` within an `episode`, and the `streak` is empty then.
+#[derive(Debug, Default)]
+pub(super) struct Outage {
+    streak: Streak,
+    failed_at: Time,
+    episode: Option<Episode>,
+    probes: Option<Probes>,
+}
+
+/// The tasks that have failed since the last one was done.
+#[derive(Debug, Default)]
+struct Streak {
+    tasks: BTreeMap<TaskId, FailedTask>,
+    /// How many of them had never failed before.
+    new_tasks: usize,
+    began_at: Option<Time>,
+}
+
+#[derive(Debug)]
+struct FailedTask {
+    failures_before: u8,
+    /// The streak has used up its attempts.
+    is_exhausted: bool,
+}
+
+/// An outage with its relapses. They share one time limit.
+#[derive(Clone, Copy, Debug)]
+struct Episode {
+    began_at: Time,
+    relapses: u8,
+    recovered_at: Option<Time>,
+}
+
+impl Outage {
+    /// When the current outage began, if there is one.
+    pub(super) fn since(&self) -> Option<Time> {
+        self.probes.as_ref().and(self.episode).map(|it| it.began_at)
+    }
+
+    pub(super) fn probes(&mut self) -> Option<&mut Probes> {
+        self.probes.as_mut()
+    }
+
+    /// A worker has done a task.
+    pub(super) fn note_success(&mut self, now: Time) {
+        (self.streak, self.probes) = (Streak::default(), None);
+        if let Some(episode) = &mut self.episode {
+            episode.recovered_at.get_or_insert(now);
+        }
+    }
+
+    /// A task is rejected, so it must stay a dead letter.
+    pub(super) fn note_rejected(&mut self, id: TaskId) {
+        if let Some(task) = self.streak.tasks.get_mut(&id) {
+            task.is_exhausted = false;
+        }
+    }
+
+    /// A task fails. Returns its failures from now on, and whether it becomes a dead letter.
+    pub(super) fn count(
+        &mut self,
+        context: &mut Context,
+        copy: &mut ReplicatedCopy,
+        id: TaskId,
+    ) -> (u8, bool) {
+        let before = failures_of(copy, id);
+        let is_last = before + 1 >= context.rule(copy.name()).attempts;
+        self.failed_at = context.now;
+        if self.probes.is_none() && !context.rule(copy.name()).max_outage().is_zero() {
+            self.streak.add(id, before, is_last, context.now);
+            self.detect(context, copy, is_last);
+        }
+        match self.probes {
+            Some(_) => (failures_of(copy, id).max(self.min_failures()), false),
+            None => ((before + 1).min(failures(u8::MAX)), is_last),
+        }
+    }
+
+    /// Begins or ends an outage whose time has come.
+    pub(super) fn check(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
+        let (rule, now) = (context.rule(copy.name()), context.now);
+        let is_over = match self.since() {
+            Some(since) if now >= since + rule.max_outage() => return self.probes = None,
+            Some(_) => copy.store().open().0 == 0,
+            None if self.episode.is_none() && self.streak.tasks.is_empty() => return,
+            None => now >= self.failed_at + MAX_GAP + rule.time,
+        };
+        if is_over || !context.owns(copy.name()) {
+            *self = Self::default();
+        }
+        self.detect(context, copy, false);
+    }
+
+    /// Begins an outage if the streak shows one. That `is_urgent` if a task is about to die.
+    fn detect(&mut self, context: &mut Context, copy: &mut ReplicatedCopy, is_urgent: bool) {
+        let now = context.now;
+        if self.streak.new_tasks < MIN_TASKS || !is_urgent && !self.streak.is_long(now) {
+            return;
+        }
+        let is_recent = |it: &Episode| it.recovered_at.is_none_or(|at| now < at + RELAPSE_WITHIN);
+        let last = self.episode.filter(is_recent);
+        let began_at = last.map_or(now, |it| it.began_at);
+        self.episode = Some(Episode {
+            began_at,
+            relapses: last.map_or(0, |it| it.relapses.saturating_add(1)),
+            recovered_at: None,
+        });
+        let (streak, limit) = (
+            std::mem::take(&mut self.streak),
+            context.rule(copy.name()).max_outage(),
+        );
+        if now >= began_at + limit {
+            return;
+        }
+        if last.is_none() {
+            context
+                .outputs
+                .push_back(Output::Outage(copy.name().clone(), limit));
+        }
+        self.probes = Some(Probes::new(now));
+        streak.undo(context, copy, self.min_failures());
+    }
+
+    /// The failures of a task that count in spite of the outage.
+    fn min_failures(&self) -> u8 {
+        u8::from(self.episode.is_some_and(|it| it.relapses >= MAX_RELAPSES))
+    }
+}
+
+impl Streak {
+    fn add(&mut self, id: TaskId, failures_before: u8, is_exhausted: bool, now: Time) {
+        self.began_at.get_or_insert(now);
+        if let Some(task) = self.tasks.get_mut(&id) {
+            task.is_exhausted = is_exhausted;
+            return;
+        }
+        self.new_tasks += usize::from(failures_before == 0);
+        if self.tasks.len() < MAX_TASKS {
+            self.tasks.insert(
+                id,
+                FailedTask {
+                    failures_before,
+                    is_exhausted,
+                },
+            );
+        }
+    }
+
+    fn is_long(&self, now: Time) -> bool {
+        self.tasks.len() >= MAX_TASKS || self.began_at.is_some_and(|at| now >= at + MIN_TIME)
+    }
+
+    /// Takes its failures back. In a quiet queue, they have made dead letters by now.
+    fn undo(self, context: &mut Context, copy: &mut ReplicatedCopy, min_failures: u8) {
+        for (id, task) in self.tasks {
+            match copy.store().state(id) {
+                Some(State::Dead) if task.is_exhausted => {
+                    let retries = copy.store().notes().of(id).retries.saturating_add(1);
+                    copy.note(context, id, Note::Retries(retries));
+                }
+                Some(State::Dead) | None => continue,
+                Some(_) => {}
+            }
+            let failures = failures_of(copy, id).min(task.failures_before.max(min_failures));
+            let (attempt, dead) = (failures | AGAIN, false);
+            copy.change(context, Change::Attempt { id, attempt, dead });
+        }
+    }
+}
+
+fn failures_of(copy: &ReplicatedCopy, id: TaskId) -> u8 {
+    copy.store().get(id).map_or(0, |it| failures(it.attempt))
+}

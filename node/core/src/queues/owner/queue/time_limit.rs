@@ -1,0 +1,58 @@
+//! The limit of a job's whole time, which begins with its first report of progress.
+
+use super::replicated::ReplicatedCopy;
+use crate::mesh::WorkerId;
+use crate::queues::context::Context;
+use crate::queues::copy::{State, Store};
+use crate::wire::queues::{Job, Message, Note, ReportedTask, failures};
+
+/// The jobs that have exceeded the limit, and their workers.
+pub(super) fn exceeded(context: &Context, copy: &ReplicatedCopy) -> Vec<(ReportedTask, WorkerId)> {
+    let limit = context.rule(copy.name()).jobs.time_limit;
+    let Some(limit) = limit.filter(|_| context.owns(copy.name())) else {
+        return Vec::new();
+    };
+    let job = |id| {
+        let notes = copy.store().notes().of(id);
+        let mark = notes
+            .progress
+            .filter(|_| notes.running_for(context.now) >= Some(limit))?;
+        match copy.store().state(id)? {
+            State::Given(by, _) => Some((ReportedTask { id, mark }, by?)),
+            _ => None,
+        }
+    };
+    copy.store().in_flight().filter_map(job).collect()
+}
+
+/// Ends a job, so that its worker cannot claim the task again.
+pub(super) fn expire(
+    context: &mut Context,
+    copy: &mut ReplicatedCopy,
+    task: ReportedTask,
+    by: WorkerId,
+) {
+    // All further workers share the highest mark.
+    let next = task.mark.saturating_add(1).min(failures(u8::MAX));
+    copy.note(context, task.id, Note::ExpiredBelow(next));
+    copy.note_progress(context, task.id, None);
+    notify(context, task, by);
+}
+
+/// Returns whether a report is about a job that is over, and tells its worker if so.
+pub(super) fn refuse(
+    context: &mut Context,
+    store: &Store,
+    task: ReportedTask,
+    by: WorkerId,
+) -> bool {
+    let has_expired = store.notes().of(task.id).has_expired(task.mark);
+    if has_expired {
+        notify(context, task, by);
+    }
+    has_expired
+}
+
+fn notify(context: &mut Context, task: ReportedTask, (node, worker): WorkerId) {
+    context.send(node, Message::Job(Job::Expired { worker, task }));
+}

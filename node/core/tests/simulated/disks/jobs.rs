@@ -1,0 +1,61 @@
+//! Pauses and the delays of retries on disks.
+
+use zmesh_core::mesh::Time;
+use zmesh_core::queues::Operation;
+
+use super::{DAY, Stored};
+
+impl Stored {
+    fn switch(&mut self, operation: fn(Time) -> Operation) {
+        for node in self.mesh.ids() {
+            self.mesh.at(node, |it, now| {
+                it.operate(&"jobs".into(), operation(now), now)
+            });
+        }
+        self.pass(1);
+    }
+
+    fn paused(&self) -> usize {
+        self.mesh
+            .nodes
+            .values()
+            .map(|it| it.queues().stats().paused)
+            .sum()
+    }
+}
+
+#[test]
+fn an_empty_queue_stays_paused_for_weeks_and_after_restarts() {
+    let mut stored = Stored::new(1);
+    stored.send(1, &["$zmesh.push", "1", "jobs", "task"]);
+    stored.finish(1);
+    stored.switch(Operation::Pause);
+    stored.pass_in_steps(20, DAY);
+    let node = stored.restart(1);
+    stored.restart(node);
+    assert_eq!(stored.paused(), 1);
+}
+
+#[test]
+fn a_resume_and_a_delay_hold_after_a_restart_and_when_a_disk_has_missed_them() {
+    for (away, stays) in [(1, 2), (2, 1)] {
+        let mut stored = Stored::new(2);
+        stored.send(1, &["$zmesh.push", "1", "jobs", "task"]);
+        stored.switch(Operation::Pause);
+        let outdated = stored.kill(away);
+        stored.pass(3);
+        assert_eq!(stored.paused(), 1);
+        stored.switch(Operation::Resume);
+        let task = stored.send(stays, &["$zmesh.work", "jobs", "1"]).remove(0);
+        let id = task.split(' ').next().unwrap();
+        stored.send(stays, &["$zmesh.retry", id, "3600000", "busy"]);
+        let mut tables = [stored.kill(stays), outdated];
+        tables.rotate_left(away as usize - 1);
+        let nodes = tables.map(|mut table| {
+            // They would wait for each other.
+            table.remove(&[1][..]);
+            stored.start(table)
+        });
+        assert_eq!((stored.paused(), stored.state(nodes[0]).0), (0, [0, 1]));
+    }
+}

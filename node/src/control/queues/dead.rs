@@ -1,0 +1,165 @@
+//! The list of dead letters, and their whole content.
+
+use axum::Json;
+use axum::extract::{Query, State};
+use axum::http::{Method, StatusCode};
+use axum::response::IntoResponse;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use serde::Deserialize;
+use zmesh_core::mesh::Mesh;
+use zmesh_core::queues::DeadTask;
+use zmesh_core::text;
+use zmesh_core::wire::queues::TaskId;
+
+use super::tasks::{ListQuery, Preview, frames_of};
+use crate::control::Shared;
+use crate::control::api::{Answer, Asked, Stopping};
+use crate::control::elsewhere::{ask_all, with_query};
+use crate::control::operations::refuse_unless;
+use crate::driver::Hub;
+use crate::report::current as report;
+
+/// A dead letter is read in parts of this size, so that no node holds a large one twice.
+const PART_BYTES: usize = 256 << 10;
+
+#[derive(Deserialize)]
+pub(in crate::control) struct PartQuery {
+    queue: String,
+    id: String,
+    #[serde(default)]
+    offset: usize,
+}
+
+/// Lists the dead letters of a queue at this node.
+pub(in crate::control) async fn here(
+    State(shared): Asked,
+    Query(query): Query<ListQuery>,
+) -> Answer {
+    Ok(Json(list_at(&shared, &query).await.ok_or(Stopping)?).into_response())
+}
+
+/// Lists the dead letters of a queue at all nodes.
+pub(in crate::control) async fn list(
+    State(shared): Asked,
+    Query(query): Query<ListQuery>,
+) -> Answer {
+    let path = query.at("/api/v1/dead-tasks-here");
+    let others = ask_all::<report::DeadTasks>(shared.others(), Method::GET, path);
+    let (own, others) = tokio::join!(list_at(&shared, &query), others);
+    let mut all = own.ok_or(Stopping)?;
+    for (name, answer) in others {
+        match answer {
+            Ok(answer) => {
+                all.tasks.extend(answer.tasks);
+                all.unlisted += answer.unlisted;
+                all.unlisted_ids.extend(answer.unlisted_ids);
+            }
+            Err(_) => all.silent.push(name),
+        }
+    }
+    for task in all.tasks.split_off(query.limit().min(all.tasks.len())) {
+        all.unlisted += 1;
+        all.unlisted_ids.extend(query.ids.then_some(task.id));
+    }
+    Ok(Json(all).into_response())
+}
+
+async fn list_at(shared: &Shared, query: &ListQuery) -> Option<report::DeadTasks> {
+    let name = text::bytes(&query.queue);
+    let ask = move |hub: &Hub| hub.read(|core| core.queues().dead_tasks(&name, usize::MAX));
+    let tasks = shared.data.ask(ask).await?;
+    let (listed, unlisted) = tasks.split_at(query.limit().min(tasks.len()));
+    let shape = |task: &DeadTask| {
+        let preview = Preview::of(&task.body);
+        report::DeadTask {
+            id: task.id.shown(0),
+            attempts: task.attempts,
+            reason: String::from_utf8_lossy(&task.reason).into(),
+            frames: preview.frames,
+            payload: preview.payload,
+            bytes: preview.bytes,
+            truncated: preview.truncated,
+        }
+    };
+    let ids = unlisted.iter().filter(|_| query.ids);
+    Some(report::DeadTasks {
+        tasks: listed.iter().map(shape).collect(),
+        silent: Vec::new(),
+        unlisted: unlisted.len() as u64,
+        unlisted_ids: ids.map(|it| it.id.shown(0)).collect(),
+    })
+}
+
+/// A part of a dead letter at this node, or `null`.
+pub(in crate::control) async fn part_here(
+    State(shared): Asked,
+    Query(query): Query<PartQuery>,
+) -> Answer {
+    Ok(Json(part_at(&shared, &query).await?).into_response())
+}
+
+/// A part of a dead letter at any node.
+pub(in crate::control) async fn part(
+    State(shared): Asked,
+    Query(query): Query<PartQuery>,
+) -> Answer {
+    if let Some(part) = part_at(&shared, &query).await? {
+        return Ok(Json(part).into_response());
+    }
+    if let Some(refusal) = refuse_unless(&shared, Mesh::all_speak_13).await? {
+        return Ok(refusal);
+    }
+    let parts = [
+        ("queue", query.queue),
+        ("id", query.id),
+        ("offset", query.offset.to_string()),
+    ];
+    let path = with_query("/api/v1/dead-task-here", &parts);
+    let others = ask_all::<Option<report::DeadTaskPart>>(shared.others(), Method::GET, path);
+    let text = "there is no such dead letter: `zmesh queue dead` lists them\n";
+    let mut refusal = (StatusCode::NOT_FOUND, text.to_owned());
+    for (name, answer) in others.await {
+        match answer {
+            Ok(Some(part)) => return Ok(Json(part).into_response()),
+            Ok(None) => {}
+            Err(_) => {
+                let text = format!("no answer from {name}, which may have it: try again\n");
+                refusal = (StatusCode::SERVICE_UNAVAILABLE, text);
+            }
+        }
+    }
+    Ok(refusal.into_response())
+}
+
+async fn part_at(
+    shared: &Shared,
+    query: &PartQuery,
+) -> Result<Option<report::DeadTaskPart>, Stopping> {
+    let (name, id) = (
+        text::bytes(&query.queue),
+        TaskId::parse(query.id.as_bytes()),
+    );
+    let ask = move |hub: &Hub| hub.read(|core| core.queues().dead_task(&name, id?));
+    let task = shared.data.ask(ask).await.ok_or(Stopping)?;
+    Ok(task.map(|it| part_of(&it, query.offset)))
+}
+
+fn part_of(task: &DeadTask, offset: usize) -> report::DeadTaskPart {
+    let (frames, mut data, mut total) = (frames_of(&task.body), Vec::new(), 0);
+    for frame in &frames {
+        let rest = frame
+            .get(offset.saturating_sub(total)..)
+            .unwrap_or_default();
+        data.extend_from_slice(&rest[..rest.len().min(PART_BYTES - data.len())]);
+        total += frame.len();
+    }
+    report::DeadTaskPart {
+        id: task.id.shown(0),
+        attempts: task.attempts,
+        reason: String::from_utf8_lossy(&task.reason).into(),
+        frame_bytes: frames.iter().map(|it| it.len()).collect(),
+        next: Some(offset + data.len()).filter(|it| *it < total),
+        data: BASE64_STANDARD.encode(data),
+    }
+}

@@ -1,0 +1,169 @@
+//! The current JSON types of work queues and their tasks.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Frame, Worker, WorkerTotals};
+
+/// `GET /api/v1/queues`: the work queues of the whole mesh, as their owners know them.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Queues {
+    /// Sorted by name; at most 10,000 of each owner.
+    pub queues: Vec<Queue>,
+    /// Names of members that did not answer: their queues are missing.
+    #[serde(default)]
+    pub silent: Vec<String>,
+}
+
+/// One queue.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Queue {
+    /// Its name; bytes that are not text are written as `\xff`.
+    pub name: String,
+    /// The node that owns the queue. During a hand-off, two nodes can have some of its tasks.
+    pub owner: String,
+    /// The node that has the replica, if there is another node.
+    pub copy: Option<String>,
+    /// Whether the replica is complete. If so, no task is lost when the owner dies.
+    pub copied: bool,
+    /// For how many seconds the replica has been incomplete, although there is another node.
+    #[serde(default)]
+    pub uncopied_for_seconds: Option<f64>,
+    /// How many of the owner and the replica store it on a disk.
+    #[serde(default)]
+    pub disks: u8,
+    /// Tasks that wait for a worker.
+    pub ready: u64,
+    /// Tasks that wait for the end of their delay.
+    #[serde(default)]
+    pub delayed: u64,
+    /// Tasks in flight.
+    pub given: u64,
+    /// Dead letters.
+    pub dead: u64,
+    /// Uncommitted tasks, which wait for the replica or for room in the queue. Their pushers may
+    /// have to wait, too.
+    pub untaken: u64,
+    /// Bytes of all tasks, with 128 for each.
+    pub bytes: u64,
+    /// Deliveries of tasks to workers, since this node became the owner.
+    pub given_total: u64,
+    /// Redeliveries among them.
+    pub again_total: u64,
+    /// Tasks that were done, since this node became the owner.
+    pub done_total: u64,
+    /// Tasks that became dead letters, since this node became the owner.
+    #[serde(default)]
+    pub dead_total: u64,
+    /// Totals of its workers.
+    #[serde(default)]
+    pub staff: WorkerTotals,
+    /// Each worker, sorted by the node's instance and the worker's id; empty in `/api/v1/mesh`.
+    pub workers: Vec<Worker>,
+    /// Whether an operator has paused it.
+    #[serde(default)]
+    pub paused: bool,
+    /// For how many seconds it has delivered only probes, because all its tasks fail.
+    #[serde(default)]
+    pub outage_for_seconds: Option<f64>,
+}
+
+/// `GET /api/v1/dead-tasks?queue=NAME`: the dead letters of a queue.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct DeadTasks {
+    /// Oldest first; at most 1000.
+    pub tasks: Vec<DeadTask>,
+    /// Names of members that did not answer: their dead letters are missing.
+    #[serde(default)]
+    pub silent: Vec<String>,
+    /// How many further dead letters there are.
+    #[serde(default)]
+    pub unlisted: u64,
+    /// Their ids, with `ids=true`.
+    #[serde(default)]
+    pub unlisted_ids: Vec<String>,
+}
+
+/// One dead letter.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct DeadTask {
+    /// Its id.
+    pub id: String,
+    /// How often it has failed.
+    pub attempts: u8,
+    /// The reason that its last worker gave, or the node if the worker disconnected or took too
+    /// long.
+    #[serde(default)]
+    pub reason: String,
+    /// Its frames, each cut at 1000 bytes; bytes that are not UTF-8 are shown as U+FFFD.
+    pub frames: Vec<String>,
+    /// Its frames without loss, up to 1000 bytes of each.
+    #[serde(default)]
+    pub payload: Vec<Frame>,
+    /// The size of its whole frames.
+    #[serde(default)]
+    pub bytes: u64,
+    /// Whether a frame is cut.
+    #[serde(default)]
+    pub truncated: bool,
+}
+
+/// `GET /api/v1/dead-task?queue=NAME&id=ID&offset=N`: a part of a dead letter, byte for byte.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct DeadTaskPart {
+    /// Its id.
+    pub id: String,
+    /// How often it has failed.
+    pub attempts: u8,
+    /// The reason of its last failure.
+    pub reason: String,
+    /// The size of each frame.
+    pub frame_bytes: Vec<usize>,
+    /// Up to 256 KiB of its joined frames from `offset` on, in Base64.
+    pub data: String,
+    /// The `offset` of the next part, if there is one.
+    pub next: Option<usize>,
+}
+
+/// `GET /api/v1/running-tasks?queue=NAME`: the tasks in flight of a queue.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct RunningTasks {
+    /// Oldest first; at most `limit` or 1000.
+    pub tasks: Vec<RunningTask>,
+    /// Names of members that did not answer: their tasks are missing.
+    pub silent: Vec<String>,
+}
+
+/// One task in flight.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct RunningTask {
+    /// Its id.
+    pub id: String,
+    /// How often it has failed.
+    pub attempts: u8,
+    /// The node of its worker, unless the task waits for a lost worker to return.
+    pub node: Option<String>,
+    /// The worker's id in that node's `connections`.
+    pub worker: Option<u64>,
+    /// How long it has been in flight.
+    pub age_seconds: f64,
+    /// Whether its worker sends `$zmesh.working`.
+    pub reports_progress: bool,
+    /// Its frames as text, each cut at 1000 bytes.
+    pub frames: Vec<String>,
+    /// Its frames without loss, up to 1000 bytes of each.
+    #[serde(default)]
+    pub payload: Vec<Frame>,
+    /// The size of its whole frames.
+    #[serde(default)]
+    pub bytes: u64,
+    /// Whether a frame is cut.
+    #[serde(default)]
+    pub truncated: bool,
+}
+
+/// The answer if a queue is paused or resumed. The owner and its replica have the change.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Paused {
+    /// Whether the queue is paused now.
+    pub paused: bool,
+}
