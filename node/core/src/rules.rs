@@ -15,8 +15,8 @@ use zmesh_gossip::Member;
 
 pub use self::differences::{Difference, SettingValue};
 use crate::mesh::{Instance, Time};
-use crate::settings::TopicRule;
-use crate::wire::rules::{MemberRules, Settings, Topic};
+use crate::settings::{MAX_RULES, TopicRule};
+use crate::wire::rules::{MemberRules, Protected, Settings, Topic};
 
 /// How long the rules of an absent member count. A host can reboot and be repaired in this time.
 /// It must end, because a replaced node can have a new name, so that the old one never returns.
@@ -39,6 +39,7 @@ type Id = [u8; 16];
 #[derive(Debug)]
 pub struct MeshRules {
     own: MemberRules,
+    own_protected: BTreeSet<String>,
     others: BTreeMap<Id, Known>,
     /// For each session, the members whose rules the peer still has to get.
     due: BTreeMap<Instance, Due>,
@@ -52,6 +53,8 @@ pub struct MeshRules {
 #[derive(Debug)]
 struct Known {
     rules: MemberRules,
+    /// The prefixes with `when-full = refuse`.
+    protected: BTreeSet<String>,
     /// Until when they count, if the member is absent.
     until: Option<Time>,
 }
@@ -67,6 +70,7 @@ impl MeshRules {
     pub(crate) fn new(me: Instance) -> Self {
         Self {
             own: MemberRules::unnamed(me),
+            own_protected: BTreeSet::new(),
             others: BTreeMap::new(),
             due: BTreeMap::new(),
             merged: Vec::new(),
@@ -77,6 +81,29 @@ impl MeshRules {
     /// The topic rules that apply: the merge of those of all members.
     pub fn merged(&self) -> &[TopicRule] {
         &self.merged
+    }
+
+    /// The prefixes for which any member has `when-full = refuse`.
+    pub(crate) fn protected(&self) -> Vec<Vec<u8>> {
+        let others = self.others.values().flat_map(|it| &it.protected);
+        let all = BTreeSet::from_iter(others.chain(&self.own_protected));
+        all.into_iter().map(|it| it.clone().into_bytes()).collect()
+    }
+
+    /// Those of each member in a message, unless none has any.
+    pub(crate) fn protected_of(&self, members: &[MemberRules]) -> Vec<Protected> {
+        let all = Vec::from_iter(members.iter().map(|member| {
+            let known = self.others.get(&member.id);
+            let prefixes = known.map_or(&self.own_protected, |it| &it.protected);
+            let topics = (0..).zip(&member.settings.topics);
+            Vec::from_iter(
+                topics.filter_map(|(at, it)| prefixes.contains(&it.prefix).then_some(at)),
+            )
+        }));
+        match all.iter().all(Vec::is_empty) {
+            true => Vec::new(),
+            false => all,
+        }
     }
 
     /// This node's `kept-size`, which is not merged: a node cannot use another one's memory.
@@ -96,8 +123,9 @@ impl MeshRules {
     }
 
     /// Replaces this node's settings.
-    pub(crate) fn handle_settings(&mut self, settings: Settings) {
-        if settings != self.own.settings {
+    pub(crate) fn handle_settings(&mut self, settings: Settings, protected: BTreeSet<String>) {
+        if settings != self.own.settings || protected != self.own_protected {
+            self.own_protected = protected;
             self.own.settings = settings;
             self.announce();
             self.merge();
@@ -161,16 +189,22 @@ impl MeshRules {
         &mut self,
         from: Instance,
         members: Vec<MemberRules>,
+        protected: &[Protected],
         is_present: impl Fn(Instance) -> bool,
         now: Time,
     ) -> bool {
         let (mut news, mut needs_merge) = (Vec::new(), false);
-        for rules in members {
-            if !self.is_new(&rules) {
+        for (at, rules) in members.into_iter().enumerate() {
+            let protected = protected.get(at).map_or(&[][..], Vec::as_slice);
+            // An older node relays rules without their protection.
+            let is_bare = |it: &Known| it.rules.version == rules.version && it.protected.is_empty();
+            let completes =
+                !protected.is_empty() && self.others.get(&rules.id).is_some_and(is_bare);
+            if !self.is_new(&rules) && !completes {
                 continue;
             }
             let (id, instance) = (rules.id, rules.version.instance);
-            let known = Known::new(rules, is_present(instance), now);
+            let known = Known::new(rules, protected, is_present(instance), now);
             let differs = known.differs_from(&self.own);
             news.push((id, differs && instance == from));
             let before = self.others.insert(id, known);
@@ -268,11 +302,19 @@ impl MeshRules {
 }
 
 impl Known {
-    fn new(mut rules: MemberRules, is_present: bool, now: Time) -> Self {
+    fn new(mut rules: MemberRules, protected: &[u32], is_present: bool, now: Time) -> Self {
         rules.make_valid();
         let absent = Time::from_millis(std::mem::take(&mut rules.absent_ms).into());
         let until = (!is_present).then_some(now + REMEMBERED.saturating_sub(absent));
-        Self { rules, until }
+        let topics = protected
+            .iter()
+            .filter_map(|at| rules.settings.topics.get(*at as usize));
+        let protected = topics.take(MAX_RULES).map(|it| it.prefix.clone()).collect();
+        Self {
+            rules,
+            protected,
+            until,
+        }
     }
 
     /// Whether the member has other topic rules than this one.

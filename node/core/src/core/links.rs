@@ -61,7 +61,9 @@ impl Core {
             Some(Carried::Kept(message)) => patterns.kept.handle_message(peer, message, now),
             Some(Carried::Tunnel(message)) => self.tunnels(now).handle_message(peer, message),
             Some(Carried::Core(Message::Absent(members))) => self.take_absent(members),
-            Some(Carried::Core(Message::Rules(members))) => self.take_member_rules(peer, members),
+            Some(Carried::Core(Message::Rules(members, protected))) => {
+                self.take_member_rules(peer, members, protected.0)
+            }
             Some(Carried::Core(Message::DiskNews(news))) => {
                 self.disk.handle_news(context, patterns, peer, *news)
             }

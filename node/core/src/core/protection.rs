@@ -1,8 +1,8 @@
 //! Topics with `when-full = refuse`: their values stay, and new ones are refused while a node is
 //! full.
 //!
-//! Members announce their prefixes, and that they are full. So one member's rule protects the
-//! values at all of them, and a message is refused before any subscriber gets it.
+//! The prefixes travel with the rules of members, and these announce that they are full. So one
+//! rule protects the values at all nodes, and a message is refused before any subscriber gets it.
 
 use std::borrow::Cow;
 
@@ -12,20 +12,20 @@ use zmesh_zmtp::frames::Span;
 use super::Patterns;
 use crate::mesh::Mesh;
 use crate::names::{deletes, stem};
-use crate::settings::TopicRule;
+use crate::rules::MeshRules;
 
-const PROTECTED: &str = "protected ";
 const FULL: &str = "values full";
 
 pub(super) const REFUSAL: &str = "the protected last values fill the kept-size of a node: \
                                   delete some, raise kept-size, or add nodes";
 
-/// Invariant: this node announces exactly its own prefixes, and whether it is full.
+/// Invariant: this node announces that it is full exactly while `is_full` holds.
 #[derive(Debug, Default)]
 pub(super) struct Protection {
-    own: Vec<String>,
-    /// Those of all members, at this version of their announcements.
+    /// Those of all members.
     prefixes: Vec<Vec<u8>>,
+    /// The versions of the rules and of the announcements that were last followed.
+    rules_version: u64,
     version: u64,
     is_full: bool,
     is_any_full: bool,
@@ -37,12 +37,16 @@ impl Protection {
         self.refused
     }
 
-    pub(super) fn handle_rules(&mut self, patterns: &mut Patterns, rules: &[TopicRule]) {
-        let protected = rules.iter().filter(|it| it.is_protected);
-        let new = Vec::from_iter(protected.map(|it| format!("{PROTECTED}{}", it.prefix)));
-        new.iter().for_each(|it| patterns.router.announce(it));
-        let old = std::mem::replace(&mut self.own, new);
-        old.iter().for_each(|it| patterns.router.retract(it));
+    pub(super) fn handle_rules(&mut self, patterns: &mut Patterns, mesh: &Mesh, rules: &MeshRules) {
+        if std::mem::replace(&mut self.rules_version, rules.changes()) == rules.changes() {
+            return;
+        }
+        let prefixes = rules.protected();
+        if prefixes != self.prefixes {
+            patterns.kept.handle_protected(prefixes.clone());
+            self.prefixes = prefixes;
+            self.review(patterns, mesh);
+        }
     }
 
     /// Follows the announcements, and this node's values. It is cheap if neither has changed.
@@ -55,11 +59,10 @@ impl Protection {
                 false => router.retract(FULL),
             }
         }
-        if let Some(prefixes) = router.changed_announcements(PROTECTED, &mut self.version) {
-            if prefixes != self.prefixes {
-                kept.handle_protected(prefixes.clone());
-                self.prefixes = prefixes;
-            }
+        if router
+            .changed_announcements(FULL, &mut self.version)
+            .is_some()
+        {
             self.review(patterns, mesh);
         }
     }

@@ -4,9 +4,9 @@
 use super::{Core, Rules};
 use crate::mesh::Instance;
 use crate::output::Output;
-use crate::wire::Carried;
 use crate::wire::pubsub::Message;
-use crate::wire::rules::{MemberRules, Settings};
+use crate::wire::rules::{MemberRules, Protected, Settings};
+use crate::wire::{Carried, Trailing};
 
 impl Core {
     /// This node's settings have changed.
@@ -18,21 +18,25 @@ impl Core {
         self.patterns.services.handle_rules(rules.services);
         self.patterns.queues.handle_rules(rules.queues);
         self.patterns.router.handle_group_rules(rules.queues);
-        self.context
-            .protection
-            .handle_rules(&mut self.patterns, rules.topics);
         let settings = Settings::new(rules.topics, rules.kept_size, rules.queues);
-        self.rules.handle_settings(settings);
+        let protected = rules.topics.iter().filter(|it| it.is_protected);
+        let protected = protected.map(|it| it.prefix.clone()).collect();
+        self.rules.handle_settings(settings, protected);
         self.finish_rules(true);
     }
 
     /// A peer has sent rules of members.
-    pub(super) fn take_member_rules(&mut self, from: Instance, members: Vec<MemberRules>) {
+    pub(super) fn take_member_rules(
+        &mut self,
+        from: Instance,
+        members: Vec<MemberRules>,
+        protected: Vec<Protected>,
+    ) {
         let (mesh, router) = (&self.context.mesh, &self.patterns.router);
         let is_present = |it| mesh.is_live(it) || router.has_member(it);
-        let has_changed = self
-            .rules
-            .handle_message(from, members, is_present, self.context.now);
+        let has_changed =
+            self.rules
+                .handle_message(from, members, &protected, is_present, self.context.now);
         self.finish_rules(has_changed);
     }
 
@@ -51,7 +55,11 @@ impl Core {
             return None;
         }
         let members = self.rules.take_message(peer, self.context.now)?;
-        Some(Carried::Core(Message::Rules(members)))
+        let protected = match self.context.mesh.speaks_13(peer) {
+            true => self.rules.protected_of(&members),
+            false => Vec::new(),
+        };
+        Some(Carried::Core(Message::Rules(members, Trailing(protected))))
     }
 
     /// Whether a peer understands rules. The mesh only knows the versions of live nodes.
@@ -66,6 +74,10 @@ impl Core {
                 self.context.outputs.push_back(Output::Link(peer));
             }
         }
+        let context = &mut self.context;
+        context
+            .protection
+            .handle_rules(&mut self.patterns, &context.mesh, &self.rules);
         if has_changed {
             let (topics, kept_size) = (self.rules.merged(), self.rules.kept_size());
             self.patterns.router.handle_topic_rules(topics);

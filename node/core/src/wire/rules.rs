@@ -29,6 +29,9 @@ pub struct MemberRules {
     pub settings: Settings,
 }
 
+/// The positions of a member's topic rules that have `when-full = refuse`.
+pub type Protected = Vec<u32>;
+
 /// The version of a member's rules. Processes have the same precedence as in gossip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct Version {

@@ -181,7 +181,7 @@ fn a_node_of_the_last_release_is_told_no_rules() {
     let mut world = World::of(&[("a", &[keep("S.", 1)])]);
     world.older.insert(OLDER);
     world.mesh.intercept = |_, (_, to), message| {
-        assert!(to != OLDER || !matches!(message, Carried::Core(Message::Rules(_))));
+        assert!(to != OLDER || !matches!(message, Carried::Core(Message::Rules(..))));
     };
     world.join("b", &[]);
     world.reload("a", &[keep("S.", 2)]);

@@ -215,7 +215,7 @@ impl Router {
             Arrival::Part => Ok(()),
             Arrival::Whole(
                 it @ Carried::Core(
-                    Message::Rules(_)
+                    Message::Rules(..)
                     | Message::Absent(_)
                     | Message::Disk(_)
                     | Message::DiskNews(_),

@@ -132,3 +132,18 @@ fn one_members_rule_refuses_new_values_instead_of_evicting() {
         assert_eq!(answer(&mut mesh, topic, value), "$zmesh.published");
     }
 }
+
+#[test]
+fn the_rule_of_an_absent_member_protects_values_also_at_a_new_node() {
+    let mut mesh = filled(2, 70);
+    limit(&mut mesh, 2, 70, true);
+    mesh.pass(SECOND);
+    end(&mut mesh, 2);
+    mesh.pass(30 * SECOND);
+    join(&mut mesh);
+    limit(&mut mesh, 3, 70, false);
+    mesh.pass(2 * SECOND);
+    (0..20).for_each(|it| write(&mut mesh, &format!("cache{it}"), &value()));
+    assert!(mesh.nodes[&3].kept().stats().evicted > 0);
+    assert_eq!(get(&mut mesh, 3), Some(TOPICS));
+}

@@ -34,7 +34,7 @@ fn absent(number: u8, prefix: &str) -> MemberRules {
 
 fn rules_in(message: &mut Carried) -> Option<&mut Vec<MemberRules>> {
     match message {
-        Carried::Core(Message::Rules(members)) => Some(members),
+        Carried::Core(Message::Rules(members, _)) => Some(members),
         _ => None,
     }
 }
