@@ -40,3 +40,8 @@ fn it_lives_in_forks_threads_and_loops() {
 fn it_has_groups_timeouts_and_a_connection_state() {
     passes("tests/test_messaging.py");
 }
+
+#[test]
+fn its_jobs_ask_for_retries_and_end_at_their_time_limit() {
+    passes("tests/test_jobs.py");
+}
