@@ -58,6 +58,16 @@ fn the_children_of_a_command_end_with_its_worker() {
 }
 
 #[test]
+fn a_hung_command_is_ended_at_the_time_limit_and_its_worker_continues() {
+    let mesh = Mesh::start_with(1, &["--work-queue", "jobs:time-limit=1s:attempts=1"]);
+    let script = format!("grep next && exit; {HANGS}");
+    let (worker, pid) = busy(&mesh.nodes[0], "pull", "jobs", &script);
+    printed(&mesh.nodes[0], &["push", "jobs", "next"]);
+    assert_eq!(worker.read_line(), "next");
+    wait::until_true("the end of the child", || !is_running(&pid));
+}
+
+#[test]
 fn a_failed_command_gives_its_requester_an_error() {
     let mesh = Mesh::start(1);
     let node = &mesh.nodes[0];
