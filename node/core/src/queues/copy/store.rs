@@ -335,15 +335,15 @@ impl Store {
         self.at(redelivered.chain(fresh))
     }
 
-    /// The first ready task that no worker has had. Otherwise the next ready one after a position,
-    /// so that each gets its turn.
-    pub(in crate::queues) fn next_probe(&self, last: Order) -> Option<(TaskId, &Task)> {
-        let again = self
-            .redelivered
-            .after(last)
-            .into_iter()
-            .chain(self.redelivered.iter());
-        self.at(self.fresh.iter().chain(again)).next()
+    /// The first ready task that no worker has had.
+    pub(in crate::queues) fn first_fresh(&self) -> Option<(TaskId, &Task)> {
+        self.at(self.fresh.iter()).next()
+    }
+
+    /// Of the other ready tasks, the next one after a position, or else the first.
+    pub(in crate::queues) fn next_redelivered(&self, last: Order) -> Option<(TaskId, &Task)> {
+        let next = self.redelivered.after(last).into_iter();
+        self.at(next.chain(self.redelivered.iter())).next()
     }
 
     /// The tasks that a worker has, or may return to.

@@ -212,7 +212,9 @@ impl OwnedQueue {
     /// A worker has done these tasks.
     pub(super) fn handle_done(&mut self, context: &mut Context, by: WorkerId, tasks: Vec<TaskId>) {
         self.consumers.take_from(&by, &tasks);
-        self.redelivery.outage_mut().note_success(context.now);
+        self.redelivery
+            .outage_mut()
+            .note_done(self.copy.store(), &tasks, context.now);
         for id in &tasks {
             if let Some(state) = self.store().state(*id) {
                 self.consumers.release(*id, state);

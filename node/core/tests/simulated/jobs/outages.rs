@@ -93,10 +93,57 @@ fn a_batch_of_bad_tasks_lets_good_ones_pass_and_then_dies() {
     for done in 1..=3 {
         assert!(jobs.is_in_outage());
         jobs.push(QUEUE, &["good"]);
-        jobs.serve(worker, 4, false);
+        jobs.serve(worker, 5, false);
         assert_eq!(jobs.stats().unwrap().counts.done, done);
     }
     assert_eq!(jobs.counts(), [0, 0, 0, 30]);
+}
+
+#[test]
+fn new_bad_tasks_do_not_prolong_an_outage() {
+    let (mut jobs, worker) = start(JobRule::default(), &["good"; 12]);
+    jobs.serve(worker, 1, true);
+    jobs.push(QUEUE, &["bad"; 9]);
+    jobs.serve(worker, 3, false);
+    assert_eq!(jobs.stats().unwrap().counts.done, 12);
+}
+
+#[test]
+fn jobs_that_began_before_an_outage_neither_hide_nor_end_it() {
+    let (mut jobs, worker) = start(JobRule::default(), &["long"; 5]);
+    let running = jobs.ids(worker);
+    jobs.push(QUEUE, &["good"; 20]);
+    for id in jobs.ids(worker) {
+        jobs.send(worker, &["$zmesh.failed", &id, "no"]);
+    }
+    for id in running {
+        jobs.send(worker, &["$zmesh.done", &id]);
+        jobs.serve(worker, 2, true);
+    }
+    assert_eq!(jobs.serve(worker, 2, false), 20);
+}
+
+#[test]
+fn bad_tasks_that_fail_sooner_than_good_ones_end_are_no_outage() {
+    let (mut jobs, worker) = start(JobRule::default(), &["long"; 12]);
+    for id in jobs.ids(worker) {
+        jobs.push(QUEUE, &["bad"]);
+        jobs.serve(worker, 2, false);
+        jobs.send(worker, &["$zmesh.done", &id]);
+    }
+    assert_eq!(jobs.counts(), [0, 0, 0, 12]);
+}
+
+#[test]
+fn dead_letters_that_are_retried_in_an_outage_survive_it() {
+    let (mut jobs, worker) = start(JobRule::default(), &["good"; 12]);
+    for id in jobs.ids(worker) {
+        jobs.send(worker, &["$zmesh.reject", &id, "no"]);
+    }
+    jobs.mesh
+        .at(jobs.owner, |it, now| it.retry_dead(&QUEUE.into(), now));
+    jobs.serve(worker, 5, true);
+    assert_eq!(jobs.serve(worker, 2, false), 12);
 }
 
 #[test]

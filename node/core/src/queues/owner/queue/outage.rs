@@ -1,14 +1,14 @@
 //! Outages: if many different tasks fail and none is done, the workers are broken, not the tasks.
 //! The queue then delivers only probes, and failures do not count.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::probes::Probes;
 use super::replicated::ReplicatedCopy;
 use crate::mesh::Time;
 use crate::output::Output;
 use crate::queues::context::Context;
-use crate::queues::copy::State;
+use crate::queues::copy::{Order, State, Store};
 use crate::wire::queues::{AGAIN, Change, Note, TaskId, failures};
 
 /// This many tasks must fail for their first time. The others are known to fail beside good ones.
@@ -30,9 +30,12 @@ const RELAPSE_WITHIN: Time = Time::from_secs(60);
 /// failure of each task counts, so that it causes no further one.
 const MAX_RELAPSES: u8 = 2;
 
+/// Orders the deliveries of tasks.
+type Delivery = (Time, Order);
+
 /// Detects and ends the outages of one queue.
 ///
-/// **Invariant:** there are only `probes` within an `episode`, and the `streak` is empty then.
+/// **Invariant:** there are only `probes` within an `episode`, and the `streak` has no tasks then.
 #[derive(Debug, Default)]
 pub(super) struct Outage {
     streak: Streak,
@@ -41,12 +44,14 @@ pub(super) struct Outage {
     probes: Option<Probes>,
 }
 
-/// The tasks that have failed since the last one was done.
+/// The tasks that have failed since the workers were last known to be healthy.
 #[derive(Debug, Default)]
 struct Streak {
     tasks: BTreeMap<TaskId, FailedTask>,
-    /// How many of them had never failed before.
-    new_tasks: usize,
+    /// The deliveries of its first new tasks. A job that began earlier can succeed in an outage.
+    deliveries: Vec<Delivery>,
+    /// The first new tasks that have failed since any task was done, and when failures began.
+    in_a_row: BTreeSet<TaskId>,
     began_at: Option<Time>,
 }
 
@@ -75,8 +80,15 @@ impl Outage {
         self.probes.as_mut()
     }
 
-    /// A worker has done a task.
-    pub(super) fn note_success(&mut self, now: Time) {
+    /// A worker has done these tasks.
+    pub(super) fn note_done(&mut self, store: &Store, tasks: &[TaskId], now: Time) {
+        let failed = self.streak.deliveries.iter().max();
+        let is_earlier = |id: &TaskId| delivery(store, *id).is_some_and(|it| Some(&it) < failed);
+        if failed.is_some() && tasks.iter().all(is_earlier) {
+            // The row still begins again, because bad tasks fail sooner than good ones end.
+            (self.streak.in_a_row, self.streak.began_at) = Default::default();
+            return;
+        }
         (self.streak, self.probes) = (Streak::default(), None);
         if let Some(episode) = &mut self.episode {
             episode.recovered_at.get_or_insert(now);
@@ -101,11 +113,14 @@ impl Outage {
         let is_last = before + 1 >= context.rule(copy.name()).attempts;
         self.failed_at = context.now;
         if self.probes.is_none() && !context.rule(copy.name()).max_outage().is_zero() {
-            self.streak.add(id, before, is_last, context.now);
+            self.streak.add(copy, id, is_last, context.now);
             self.detect(context, copy, is_last);
         }
         match self.probes {
-            Some(_) => (failures_of(copy, id).max(self.min_failures()), false),
+            Some(_) => (
+                failures_of(copy, id).max(min_failures(copy, id, self.is_doubted())),
+                false,
+            ),
             None => ((before + 1).min(failures(u8::MAX)), is_last),
         }
     }
@@ -128,7 +143,7 @@ impl Outage {
     /// Begins an outage if the streak shows one. That `is_urgent` if a task is about to die.
     fn detect(&mut self, context: &mut Context, copy: &mut ReplicatedCopy, is_urgent: bool) {
         let now = context.now;
-        if self.streak.new_tasks < MIN_TASKS || !is_urgent && !self.streak.is_long(now) {
+        if self.streak.in_a_row.len() < MIN_TASKS || !is_urgent && !self.streak.is_long(now) {
             return;
         }
         let is_recent = |it: &Episode| it.recovered_at.is_none_or(|at| now < at + RELAPSE_WITHIN);
@@ -139,11 +154,9 @@ impl Outage {
             relapses: last.map_or(0, |it| it.relapses.saturating_add(1)),
             recovered_at: None,
         });
-        let (streak, limit) = (
-            std::mem::take(&mut self.streak),
-            context.rule(copy.name()).max_outage(),
-        );
+        let limit = context.rule(copy.name()).max_outage();
         if now >= began_at + limit {
+            self.streak = Streak::default();
             return;
         }
         if last.is_none() {
@@ -152,24 +165,28 @@ impl Outage {
                 .push_back(Output::Outage(copy.name().clone(), limit));
         }
         self.probes = Some(Probes::new(now));
-        streak.undo(context, copy, self.min_failures());
+        self.streak.undo(context, copy, self.is_doubted());
     }
 
-    /// The failures of a task that count in spite of the outage.
-    fn min_failures(&self) -> u8 {
-        u8::from(self.episode.is_some_and(|it| it.relapses >= MAX_RELAPSES))
+    /// Whether it has relapsed so often that the tasks are probably bad.
+    fn is_doubted(&self) -> bool {
+        self.episode.is_some_and(|it| it.relapses >= MAX_RELAPSES)
     }
 }
 
 impl Streak {
-    fn add(&mut self, id: TaskId, failures_before: u8, is_exhausted: bool, now: Time) {
+    fn add(&mut self, copy: &ReplicatedCopy, id: TaskId, is_exhausted: bool, now: Time) {
         self.began_at.get_or_insert(now);
-        if let Some(task) = self.tasks.get_mut(&id) {
-            task.is_exhausted = is_exhausted;
-            return;
+        let known = self.tasks.get(&id).map(|it| it.failures_before);
+        let failures_before = known.unwrap_or_else(|| failures_of(copy, id));
+        let is_new = failures_before <= initial_failures(copy, id);
+        if is_new && self.in_a_row.len() < MIN_TASKS {
+            self.in_a_row.insert(id);
         }
-        self.new_tasks += usize::from(failures_before == 0);
-        if self.tasks.len() < MAX_TASKS {
+        if is_new && known.is_none() && self.deliveries.len() < MIN_TASKS {
+            self.deliveries.extend(delivery(copy.store(), id));
+        }
+        if known.is_some() || self.tasks.len() < MAX_TASKS {
             self.tasks.insert(
                 id,
                 FailedTask {
@@ -185,8 +202,9 @@ impl Streak {
     }
 
     /// Takes its failures back. In a quiet queue, they have made dead letters by now.
-    fn undo(self, context: &mut Context, copy: &mut ReplicatedCopy, min_failures: u8) {
-        for (id, task) in self.tasks {
+    fn undo(&mut self, context: &mut Context, copy: &mut ReplicatedCopy, is_doubted: bool) {
+        self.in_a_row.clear();
+        for (id, task) in std::mem::take(&mut self.tasks) {
             match copy.store().state(id) {
                 Some(State::Dead) if task.is_exhausted => {
                     let retries = copy.store().notes().of(id).retries.saturating_add(1);
@@ -195,7 +213,8 @@ impl Streak {
                 Some(State::Dead) | None => continue,
                 Some(_) => {}
             }
-            let failures = failures_of(copy, id).min(task.failures_before.max(min_failures));
+            let kept = task.failures_before.max(min_failures(copy, id, is_doubted));
+            let failures = failures_of(copy, id).min(kept);
             let (attempt, dead) = (failures | AGAIN, false);
             copy.change(context, Change::Attempt { id, attempt, dead });
         }
@@ -204,4 +223,22 @@ impl Streak {
 
 fn failures_of(copy: &ReplicatedCopy, id: TaskId) -> u8 {
     copy.store().get(id).map_or(0, |it| failures(it.attempt))
+}
+
+/// A retried dead letter begins with one failure.
+fn initial_failures(copy: &ReplicatedCopy, id: TaskId) -> u8 {
+    u8::from(copy.store().notes().of(id).retries > 0)
+}
+
+/// The failures of a task that count in spite of the outage.
+fn min_failures(copy: &ReplicatedCopy, id: TaskId, is_doubted: bool) -> u8 {
+    match is_doubted {
+        true => initial_failures(copy, id) + 1,
+        false => 0,
+    }
+}
+
+fn delivery(store: &Store, id: TaskId) -> Option<Delivery> {
+    let task = store.get(id)?;
+    Some((task.given_at()?, task.order))
 }

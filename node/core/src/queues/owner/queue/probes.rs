@@ -17,6 +17,8 @@ const BUSY_INTERVAL: Time = Time::from_secs(10);
 #[derive(Debug)]
 pub(super) struct Probes {
     last: Option<TaskId>,
+    was_fresh: bool,
+    /// The position of the last one that had failed before.
     order: Order,
     given_at: Time,
 }
@@ -25,6 +27,7 @@ impl Probes {
     pub(super) fn new(now: Time) -> Self {
         Self {
             last: None,
+            was_fresh: false,
             order: 0,
             given_at: now,
         }
@@ -37,13 +40,18 @@ impl Probes {
         }
     }
 
-    /// Another task than the last time, because that one may be bad, and its worker.
+    /// The next probe and its worker. New and failed tasks take turns: the failed ones may all be
+    /// bad, and new ones may all need a second attempt.
     pub(super) fn choose(
         &self,
         store: &Store,
         workers: &mut WorkerPool,
     ) -> Option<(TaskId, WorkerId)> {
-        let (id, task) = store.next_probe(self.order)?;
+        let (fresh, failed) = (store.first_fresh(), store.next_redelivered(self.order));
+        let (id, task) = match self.was_fresh {
+            true => failed.or(fresh)?,
+            false => fresh.or(failed)?,
+        };
         Some((
             id,
             workers.pick(Load::of(store, id), task.tried_by(), false)?,
@@ -52,6 +60,8 @@ impl Probes {
 
     pub(super) fn note_given(&mut self, store: &Store, id: TaskId, now: Time) {
         (self.last, self.given_at) = (Some(id), now);
-        self.order = store.get(id).map_or(0, |it| it.order);
+        let failed = store.get(id).filter(|it| it.tried.is_some());
+        self.was_fresh = failed.is_none();
+        self.order = failed.map_or(self.order, |it| it.order);
     }
 }
