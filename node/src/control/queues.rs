@@ -3,8 +3,10 @@
 pub(super) mod dead;
 pub(super) mod tasks;
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use axum::Json;
 use axum::extract::{Query, State};
@@ -21,6 +23,10 @@ use super::elsewhere::{ask_all, with_query};
 use super::services::{name_in, staff};
 use crate::driver::Hub;
 use crate::report::current as report;
+
+/// How long a retry waits for the replica and the disks. The node that has asked waits longer.
+const COMMIT_TIMEOUT: Duration = Duration::from_millis(1500);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How many queues of one node are listed at most.
 const LISTED: usize = 10_000;
@@ -42,8 +48,16 @@ pub(super) async fn queues(State(shared): Asked) -> Answer {
             Err(_) => all.silent.push(name),
         }
     }
-    let key = |it: &report::Queue| (it.name.clone(), it.owner.clone());
-    all.queues.sort_by_key(key);
+    // Both nodes of a hand-off list the queue. The fuller copy counts, or else the one in use.
+    all.queues.sort_by_cached_key(|it| {
+        let tasks = it.ready + it.delayed + it.given + it.dead;
+        (
+            it.name.clone(),
+            Reverse((tasks, it.workers.len())),
+            it.owner.clone(),
+        )
+    });
+    all.queues.dedup_by(|one, other| one.name == other.name);
     Ok(Json(all).into_response())
 }
 
@@ -122,22 +136,42 @@ pub(super) async fn retry(State(shared): Asked, Query(query): Query<QueueQuery>)
     let mut all = own.ok_or(Stopping)?;
     for (name, answer) in others {
         match answer {
-            Ok(report::Retried { tasks, .. }) => all.tasks += tasks,
+            Ok(report::Retried { tasks, silent }) => {
+                all.tasks += tasks;
+                all.silent.extend(silent);
+            }
             Err(_) => all.silent.push(name),
         }
     }
     Ok(Json(all).into_response())
 }
 
+/// This node counts as silent unless the change survives a crash.
 async fn retry_at(shared: &Shared, queue: String) -> Option<report::Retried> {
     let name = text::bytes(&queue).into();
-    let retry = move |hub: &Hub| hub.input(|core, now| core.retry_dead(&name, now));
-    let tasks = shared.data.ask(retry).await?;
+    let retry = move |hub: &Hub| {
+        hub.input(|core, now| {
+            (
+                core.retry_dead(&name, now),
+                core.queues().last_change(&name),
+            )
+        })
+    };
+    let (tasks, change) = shared.data.ask(retry).await?;
     if tasks > 0 {
         tracing::info!(queue, tasks, "dead letters are given to workers again");
     }
+    let (start, mut uncommitted) = (Instant::now(), change);
+    while let Some(change) = uncommitted
+        && start.elapsed() < COMMIT_TIMEOUT
+    {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let name = text::bytes(&queue);
+        let ask = move |hub: &Hub| hub.read(|core| core.queues().is_replicated(&name, change));
+        uncommitted = (!shared.data.ask(ask).await?).then_some(change);
+    }
     Some(report::Retried {
         tasks: tasks as u64,
-        silent: Vec::new(),
+        silent: Vec::from_iter(uncommitted.map(|_| shared.name.clone())),
     })
 }

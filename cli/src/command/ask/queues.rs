@@ -122,11 +122,13 @@ fn try_again(args: &AskArgs, name: &str) -> Result<Outcome> {
     let tasks = thousands(tasks);
     output::print(&match args.json {
         true => body,
-        false => {
-            format!("dead letters put back into the queue: {tasks}")
-                + &missing(&silent, "dead letters")
-        }
+        false => format!("dead letters put back into the queue: {tasks}"),
     })?;
+    if absent.is_empty() && !silent.is_empty() {
+        let silent = printable(&silent.join(", "));
+        eprintln!("not confirmed by {silent}: try again");
+        return Ok(Outcome::Negative);
+    }
     Ok(absent.report())
 }
 

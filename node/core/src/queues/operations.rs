@@ -93,6 +93,11 @@ impl Queues {
         count
     }
 
+    /// The change that includes all earlier ones of a queue, if this node has it.
+    pub fn last_change(&self, queue: &[u8]) -> Option<u64> {
+        self.owner.last_change(queue)
+    }
+
     /// Whether the replica of a queue includes this change, and the disks of both nodes do.
     pub fn is_replicated(&self, queue: &[u8], change: u64) -> bool {
         self.owner.is_replicated(&self.context, queue, change)

@@ -109,6 +109,11 @@ impl QueueOwner {
             }
             self.append(context, queue, task_pieces(new, clocks));
         }
+        self.last_change(queue)
+    }
+
+    /// The change that includes all earlier ones of a queue.
+    pub(in crate::queues) fn last_change(&self, queue: &[u8]) -> Option<u64> {
         self.queues.get(queue).map(|it| it.feeds().last_change())
     }
 
