@@ -156,3 +156,91 @@ fn nodes_that_stop_together_report_their_values_unless_they_have_disks() {
         assert_eq!(reported.min(NAMES), NAMES * usize::from(disks == 0));
     }
 }
+
+/// Kills the nodes from this position on, and empties the disks of some hosts.
+fn crash(mesh: &mut Mesh, first: usize, emptied: &[u16]) {
+    let ids = mesh.0.ids().into_iter().skip(first);
+    ids.for_each(|it| mesh.0.kill(it));
+    mesh.0.disks.retain(|host, _| !emptied.contains(&host.0));
+    mesh.run(5.0);
+}
+
+/// What each node thinks.
+fn coverages(mesh: &Mesh) -> Vec<Coverage> {
+    let ids = mesh.0.ids().into_iter();
+    ids.map(|it| mesh.node(it).core.mesh().coverage()).collect()
+}
+
+#[test]
+fn a_node_that_remembers_nobody_does_not_end_the_wait() {
+    for disks in [2, 3] {
+        let mut mesh = with_values(3, disks);
+        crash(&mut mesh, 0, &[2]);
+        start(&mut mesh, &[2]);
+        start(&mut mesh, &[0]);
+        assert_eq!(coverages(&mesh), [Coverage::Partial; 2]);
+        start(&mut mesh, &[1]);
+        assert_eq!(get(&mut mesh), Ok(NAMES));
+    }
+}
+
+#[test]
+fn a_node_that_returns_to_a_running_mesh_waits_for_nobody() {
+    let mut mesh = with_values(4, 4);
+    for id in [4, 3] {
+        mesh.0.kill(ProcessId(id));
+        mesh.run(15.0);
+    }
+    // No process that has seen them go is left, and no disk.
+    for (host, id) in (0..).zip(mesh.0.ids()) {
+        mesh.0.kill(id);
+        mesh.0.disks.remove(&HostId(host));
+        start(&mut mesh, &[host]);
+    }
+    start(&mut mesh, &[3]);
+    assert_eq!(coverages(&mesh), [Coverage::Complete; 3]);
+}
+
+#[test]
+fn the_loss_of_both_copies_is_named_until_it_is_accepted() {
+    for (disks, first) in [(3, 0), (3, 1), (2, 0), (2, 1)] {
+        let mut mesh = with_values(3, disks);
+        let named = |mesh: &Mesh, id| mesh.node(id).core.absences().disks().len();
+        crash(&mut mesh, first, &[1, 2]);
+        start(&mut mesh, &[0, 1, 2][first..]);
+        assert_eq!(coverages(&mesh), [Coverage::Partial; 3], "{disks} {first}");
+        assert!(get(&mut mesh).is_err());
+        for id in mesh.0.ids() {
+            assert_eq!(named(&mesh, id), disks - 1);
+            (mesh.0).with_data(id, |data, now, _| data.core.accept_loss(now));
+        }
+        crash(&mut mesh, 2, &[]);
+        start(&mut mesh, &[2]);
+        assert_eq!(coverages(&mesh), [Coverage::Complete; 3]);
+        assert!(mesh.0.ids().into_iter().all(|id| named(&mesh, id) == 0));
+    }
+}
+
+#[test]
+fn a_disk_brings_its_groups_to_a_node_that_has_started_empty() {
+    let mut mesh = Mesh::start(2, 2);
+    mesh.command(FIRST, &[b"$zmesh.subscribe", b"v.", b"desk", b"1"]);
+    crash(&mut mesh, 0, &[0]);
+    start(&mut mesh, &[0]);
+    start(&mut mesh, &[1]);
+    let client = mesh.command(
+        mesh.0.ids()[0],
+        &[b"$zmesh.publish", b"id", b"v.new", b"17"],
+    );
+    assert_eq!(mesh.0.receive(client)[0], ["$zmesh.published", "id", "1"]);
+}
+
+#[test]
+fn a_loss_stays_named_when_reads_work_again() {
+    let mut mesh = with_values(3, 3);
+    crash(&mut mesh, 1, &[1, 2]);
+    start(&mut mesh, &[1, 2]);
+    mesh.run(600.0);
+    assert!(get(&mut mesh).is_ok());
+    assert_eq!(mesh.node(FIRST).core.absences().disks().len(), 2);
+}

@@ -302,6 +302,7 @@ impl Core {
     /// before the node meets others.
     pub fn open_disk(&mut self, rows: Rows, now: Time) {
         self.enter(now);
+        self.absences.note_stored(rows.stored());
         self.disk.open(&mut self.context, &mut self.patterns, rows);
     }
 
@@ -417,6 +418,6 @@ impl Core {
         }
         self.patterns.handle_timeout(now);
         self.disk
-            .handle_timeout(&mut self.context, &mut self.patterns);
+            .handle_timeout(&mut self.context, &mut self.patterns, &mut self.absences);
     }
 }

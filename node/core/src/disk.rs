@@ -14,7 +14,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 pub use self::format::{FormatError, Write};
-use crate::mesh::Time;
+use crate::mesh::{Stored, Time};
 use crate::names::groups::GROUP;
 
 /// The version of the format. Newer ones are refused.
@@ -37,6 +37,9 @@ pub struct Rows {
     /// Up to which running time of the mesh finished ids are forgotten. `None` erases the row.
     #[serde(skip)]
     pub(crate) horizons: BTreeMap<Scope, Option<u64>>,
+    /// Set if the node has synced more than these rows.
+    #[serde(skip)]
+    pub(crate) loss: Option<Stored>,
 }
 
 /// A partition of last values, or a queue.
@@ -279,6 +282,24 @@ impl Rows {
         let mut rows = Self::default();
         rows.header.members = names.into_iter().map(|name| (name, 0)).collect();
         rows
+    }
+
+    /// The disk has lost rows that were synced. Other disks may have replicas of them, or not.
+    pub fn note_loss(&mut self, is_replicated: bool) {
+        self.loss = Some(if is_replicated {
+            Stored::Empty
+        } else {
+            Stored::Lost
+        });
+    }
+
+    pub(crate) fn stored(&self) -> Stored {
+        let is_new = self.header.clocks == Clocks::default();
+        self.loss.unwrap_or(if is_new {
+            Stored::Empty
+        } else {
+            Stored::Intact
+        })
     }
 
     pub(crate) fn has_group_messages(&self) -> bool {

@@ -22,8 +22,7 @@ impl Core {
     /// the same, their copies are merged.
     pub fn accept_loss(&mut self, now: Time) -> Vec<String> {
         self.enter(now);
-        let names = self.absences.awaited().keys().cloned().collect();
-        self.absences.give_up();
+        let names = self.absences.give_up();
         self.review_absences();
         names
     }

@@ -18,7 +18,7 @@ pub use self::start::START_WAIT;
 use self::storage::Storage;
 use super::{Context, Core, Patterns};
 use crate::disk::{Rows, Scope, millis};
-use crate::mesh::{Instance, Time, Topology};
+use crate::mesh::{Absences, Instance, Time, Topology};
 use crate::output::Output;
 use crate::values::Kept;
 use crate::wire::Carried;
@@ -131,7 +131,12 @@ impl Disk {
     }
 
     /// Does everything whose time has come.
-    pub(super) fn handle_timeout(&mut self, context: &mut Context, patterns: &mut Patterns) {
+    pub(super) fn handle_timeout(
+        &mut self,
+        context: &mut Context,
+        patterns: &mut Patterns,
+        absences: &mut Absences,
+    ) {
         let now = context.now;
         for (queue, age) in patterns.queues.take_forgotten() {
             self.horizon
@@ -141,14 +146,14 @@ impl Disk {
             self.horizon
                 .note_forgotten(Scope::of_partition(partition), age, now);
         }
-        if self.horizon.take_news(now) {
+        if self.horizon.take_news(now) | absences.take_news() {
             self.announce(context, patterns);
         }
         let Some(storage) = &mut self.storage else {
             return;
         };
         let was_restoring = storage.is_restoring();
-        storage.handle_timeout(context, patterns, &self.horizon);
+        storage.handle_timeout(context, patterns, &self.horizon, absences);
         if was_restoring && !storage.is_restoring() {
             self.announce(context, patterns);
         }
@@ -202,6 +207,7 @@ impl Disk {
         &mut self,
         context: &Context,
         patterns: &Patterns,
+        absences: &Absences,
         peer: Instance,
     ) -> Option<Carried> {
         let told = self.peers.get_mut(&peer)?;
@@ -219,6 +225,7 @@ impl Disk {
                 wall_ms: (!is_behind).then_some(millis(wall)),
                 held_bytes: (queues.held_bytes() + kept.stats().bytes) as u64,
                 lacks_room: self.lacks_room(),
+                history: absences.news(context.now),
             }))));
         }
         told.due = Due::Nothing;

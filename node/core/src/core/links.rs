@@ -19,7 +19,10 @@ impl Core {
         }
         // The peer must know the rules before it gets anything that they apply to.
         let rules = self.next_rules(peer);
-        let status = || self.disk.take_status(&self.context, &self.patterns, peer);
+        let status = || {
+            self.disk
+                .take_status(&self.context, &self.patterns, &self.absences, peer)
+        };
         if let Some(first) = rules.or_else(status).or_else(|| self.next_absent(peer)) {
             return self.patterns.router.number(peer, first);
         }
@@ -65,6 +68,8 @@ impl Core {
                 self.take_member_rules(peer, members, protected.0)
             }
             Some(Carried::Core(Message::DiskNews(news))) => {
+                self.absences
+                    .handle_news(&mut context.mesh, peer, &news.history, now);
                 self.disk.handle_news(context, patterns, peer, *news)
             }
             Some(Carried::Core(Message::Disk(status))) => {

@@ -1,11 +1,18 @@
-//! The one place that knows whether tasks or values may be missing: because two nodes are away that
-//! can have both copies, or because this node has not met its mesh.
+//! The one place that knows whether tasks or values may be missing: because two nodes that can have
+//! both copies are away or have lost them, or because this node has not met its mesh.
+
+mod history;
+mod losses;
+mod roster;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use zmesh_gossip::{Member, Standby};
 
+pub use self::history::{History, Stored};
+use self::losses::Losses;
+use self::roster::Roster;
 use super::placement::Site;
 use super::{DOUBT, Instance, Mesh, Standing, Time, Topology};
 
@@ -47,6 +54,8 @@ pub struct Absences {
     /// The silent seeds of a node that has met nobody, and until when it waits for them.
     seeds: Option<(Vec<String>, Time)>,
     own_name: String,
+    roster: Roster,
+    losses: Losses,
     /// The results of the last review.
     awaited: BTreeMap<String, Time>,
     disks: BTreeSet<String>,
@@ -67,6 +76,8 @@ struct Process {
     gone_at: Option<Time>,
     /// A later process of its node has joined.
     is_succeeded: bool,
+    /// What the next process of its node has found.
+    successor: Option<Stored>,
     /// An operator has accepted the loss of its data.
     is_given_up: bool,
 }
@@ -84,7 +95,7 @@ impl Absences {
         &self.awaited
     }
 
-    /// The absent members whose disks may have last copies, also if they are no longer awaited.
+    /// The members whose absent or lost disks had last copies, also if they are no longer awaited.
     pub fn disks(&self) -> &BTreeSet<String> {
         &self.disks
     }
@@ -110,7 +121,9 @@ impl Absences {
         let live = self.processes.iter().filter(|it| mesh.is_live(*it.0));
         let joined = live.filter(|it| it.1.has_joined);
         let joined = BTreeMap::from_iter(joined.map(|(node, it)| (it.name.clone(), *node)));
-        self.unmet.retain(|name, _| !joined.contains_key(name));
+        for (name, node) in &joined {
+            self.roster.note(name, Some(*node), now);
+        }
         for (node, it) in &mut self.processes {
             it.is_succeeded |= joined.get(&it.name).is_some_and(|it| it != node);
         }
@@ -126,6 +139,70 @@ impl Absences {
     pub(crate) fn note_silent_seeds(&mut self, seeds: &[String], now: Time) {
         let (names, _) = self.seeds.get_or_insert((Vec::new(), now + LOST_AFTER));
         *names = seeds.to_vec();
+    }
+
+    /// This node has opened its disk.
+    pub(crate) fn note_stored(&mut self, stored: Stored) {
+        self.losses.note_own(stored);
+    }
+
+    /// Whether the running mesh has met a member, or has already waited for it.
+    pub(crate) fn knows(&self, name: &str) -> bool {
+        self.roster.contains(name)
+    }
+
+    /// Whether the mesh has run ever since an earlier process of this node was in it.
+    pub(crate) fn knows_predecessor(&self, mesh: &Mesh) -> bool {
+        let first = self.roster.first_process(&self.own_name);
+        first.is_some_and(|it| it != mesh.me())
+    }
+
+    /// This node begins to merge a disk that remembers these members.
+    pub(crate) fn note_remembered(&mut self, names: &[String], is_reboot: bool, now: Time) {
+        for name in names {
+            self.roster.note(name, None, now);
+        }
+        if is_reboot {
+            self.losses.expect(&self.own_name, names);
+        }
+    }
+
+    /// Whether this node has found a loss since the last call.
+    pub(crate) fn take_news(&mut self) -> bool {
+        self.losses.take_news()
+    }
+
+    /// Its part of the news for a peer.
+    pub(crate) fn news(&self, now: Time) -> History {
+        let lost = self.losses.lost().iter();
+        let lost =
+            lost.map(|(name, until)| (name.clone(), until.saturating_sub(now).as_millis() as u64));
+        History {
+            stored: self.losses.own(),
+            roster: self.roster.to_list(),
+            lost: lost.collect(),
+        }
+    }
+
+    pub(crate) fn handle_news(
+        &mut self,
+        mesh: &mut Mesh,
+        from: Instance,
+        news: &History,
+        now: Time,
+    ) {
+        self.losses.note_peer(from, news.stored);
+        for (name, process) in news.roster.iter().take(MAX_REMEMBERED) {
+            self.roster.note(name, *process, Time::ZERO);
+        }
+        if self.knows_predecessor(mesh) {
+            self.losses.expect_nobody();
+        }
+        for (name, left_ms) in &news.lost {
+            let left = Time::from_millis(*left_ms).min(LOST_AFTER);
+            self.losses.note_lost(name, now + left);
+        }
+        self.review(mesh, now);
     }
 
     /// The whole mesh has restarted without these members. One is enough: it may have run alone.
@@ -158,8 +235,11 @@ impl Absences {
         }
     }
 
-    /// Stops waiting for the members that are away now.
-    pub(crate) fn give_up(&mut self) {
+    /// Stops waiting for the members that are away, and accepts the losses. Returns their names.
+    pub(crate) fn give_up(&mut self) -> Vec<String> {
+        let mut names = std::mem::take(&mut self.awaited);
+        names.extend(self.losses.lost().clone());
+        self.losses.accept();
         self.processes
             .values_mut()
             .for_each(|it| it.is_given_up = it.gone_at.is_some());
@@ -167,7 +247,7 @@ impl Absences {
             .values_mut()
             .for_each(|it| it.awaited_until = Time::ZERO);
         self.seeds = Some(Default::default());
-        self.awaited.clear();
+        names.into_keys().collect()
     }
 
     pub(crate) fn handle_timeout(&mut self, mesh: &mut Mesh, now: Time) {
@@ -194,6 +274,12 @@ impl Absences {
                 *until = (at + LOST_AFTER).max(*until);
             }
             disks.extend(it.has_disk.then(|| it.name.clone()));
+        }
+        self.losses.review(&mut self.processes, mesh, now);
+        for (name, lost_until) in self.losses.lost() {
+            let until = awaited.entry(name.clone()).or_default();
+            *until = (*lost_until).max(*until);
+            disks.insert(name.clone());
         }
         awaited.retain(|_, until| now < *until);
         if awaited.is_empty() && self.awaited.values().any(|until| now < *until) {
@@ -247,6 +333,10 @@ impl Absences {
                 }
                 _ => true,
             });
+        let live = self.processes.values().filter(|it| it.gone_at.is_none());
+        for it in live.filter(|it| it.has_joined) {
+            self.unmet.remove(&it.name);
+        }
         self.unmet
             .retain(|_, it| now < it.awaited_until.max(it.named_until));
     }

@@ -14,7 +14,7 @@ use super::partitions::PartitionSet;
 use super::rules::MemberRules;
 use super::trailing::Trailing;
 use super::values::Page;
-use crate::mesh::Instance;
+use crate::mesh::{History, Instance};
 use crate::settings::QueuePolicy;
 
 /// A message between two nodes. All except [`Message::Begin`] and [`Message::Ack`] have sequence
@@ -145,6 +145,8 @@ pub struct DiskNews {
     pub floor_ms: u64,
     /// Partitions and hashes of queues with a later such time, if it is new in this session.
     pub horizons: Vec<(u64, u64)>,
+    /// What it knows about earlier members and their data.
+    pub history: History,
 }
 
 /// What nodes tell each other once one of them has a disk.

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use super::horizon::Horizon;
 use super::members::Members;
 use crate::core::Patterns;
-use crate::disk::{Clocks, KeyRow, MessageIdRow, Rows};
-use crate::mesh::{Instance, Mesh, Time};
+use crate::disk::{Clocks, Header, KeyRow, MessageIdRow, Rows};
+use crate::mesh::{Absences, Instance, Mesh, Time};
 
 /// How long a node waits for the members that it remembers.
 pub const START_WAIT: Time = Time::from_secs(10);
@@ -37,9 +37,9 @@ pub(super) struct Start {
 
 /// How the wait has ended.
 pub(super) struct Meeting {
-    /// No member was running, so the whole mesh has restarted.
+    /// The whole mesh has restarted since this node was in it.
     pub(super) is_reboot: bool,
-    /// The remembered members that have not returned from that restart.
+    /// The remembered members that have not returned, and that no running one knows.
     pub(super) missing: Vec<String>,
 }
 
@@ -84,10 +84,22 @@ impl Start {
         self.check_at = Some(now);
     }
 
-    /// Whether a member runs. It has met the others, or has waited for them.
-    fn has_met_running(&self, mesh: &Mesh) -> bool {
-        let mut live = mesh.live().iter();
-        live.any(|it| !mesh.speaks_12(*it) || self.heard.get(it) == Some(&false))
+    /// The members that have ended their own wait.
+    fn running<'a>(&'a self, mesh: &'a Mesh) -> impl Iterator<Item = Instance> {
+        let live = mesh.live().iter().copied();
+        live.filter(|it| !mesh.speaks_12(*it) || self.heard.get(it) == Some(&false))
+    }
+
+    /// A running member alone does not disprove a restart of the whole mesh: it may be new, or have
+    /// an empty or older disk. Members of earlier releases cannot say whom they know.
+    fn is_reboot(&self, mesh: &Mesh, absences: &Absences) -> bool {
+        let is_new = self.rows.header == Header::default() && self.rows.loss.is_none();
+        let is_known = is_new || absences.knows_predecessor(mesh);
+        let extension = self.rows.header.extension.as_ref();
+        let is_witness =
+            |node: Instance| extension.is_some_and(|it| it.witnesses.contains(&node.0));
+        let mut running = self.running(mesh);
+        !running.any(|it| is_known || is_witness(it) || !mesh.speaks_13(it))
     }
 
     /// Ends the wait, if the node has met the members or the time is over.
@@ -95,16 +107,19 @@ impl Start {
         &mut self,
         mesh: &Mesh,
         members: &Members,
+        absences: &Absences,
         now: Time,
     ) -> Option<Meeting> {
         let until = self.waits_until.filter(|_| self.knows_members)?;
         let remembered = self.rows.header.members.keys();
-        let is_reboot = !self.has_met_running(mesh);
-        let missing = remembered.filter(|it| is_reboot && !members.is_live(it));
+        let is_reboot = self.is_reboot(mesh, absences);
+        let is_running = self.running(mesh).next().is_some();
+        let is_known = |name: &str| members.is_live(name) || is_running && absences.knows(name);
+        let missing = remembered.filter(|it| is_reboot && !is_known(it));
         let missing = Vec::from_iter(missing.cloned());
         let is_heard = |it: &Instance| !mesh.speaks_12(*it) || self.heard.contains_key(it);
         let mut awaited = mesh.live().iter().filter(|it| mesh.is_awaited(**it));
-        let has_met = awaited.all(is_heard) && missing.is_empty();
+        let has_met = awaited.all(is_heard) && (is_running || missing.is_empty());
         if !has_met && now < until {
             return None;
         }

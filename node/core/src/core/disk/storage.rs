@@ -12,7 +12,7 @@ use super::shortage::{Shortage, has_grown};
 use super::start::{Meeting, Start};
 use crate::core::{Context, Patterns};
 use crate::disk::{Extension, Header, RecentIds, Rows};
-use crate::mesh::{Instance, Mesh, Time, Topology};
+use crate::mesh::{Absences, Instance, Mesh, Time, Topology};
 use crate::output::Output;
 use crate::wire::pubsub::DiskNews;
 
@@ -291,9 +291,10 @@ impl Storage {
         context: &mut Context,
         patterns: &mut Patterns,
         horizon: &Horizon,
+        absences: &mut Absences,
     ) {
         if !self.is_leaving {
-            self.end_wait(context, patterns, horizon);
+            self.end_wait(context, patterns, horizon, absences);
         }
         let clocks = self
             .clock
@@ -315,11 +316,17 @@ impl Storage {
     }
 
     /// Ends the wait for the members if it is over, and decides what time it is and what is stale.
-    fn end_wait(&mut self, context: &mut Context, patterns: &mut Patterns, horizon: &Horizon) {
+    fn end_wait(
+        &mut self,
+        context: &mut Context,
+        patterns: &mut Patterns,
+        horizon: &Horizon,
+        absences: &mut Absences,
+    ) {
         let (Phase::Starting(start), now) = (&mut self.phase, context.now) else {
             return;
         };
-        let Some(meeting) = start.end_wait(&context.mesh, &self.members, now) else {
+        let Some(meeting) = start.end_wait(&context.mesh, &self.members, absences, now) else {
             return;
         };
         let (mesh_ms, wall) = (horizon.times(now).0, patterns.kept.wall(now));
@@ -329,6 +336,7 @@ impl Storage {
         let rows = start.rows();
         let (tasks, topics) = (rows.tasks(), rows.topics());
         let Meeting { is_reboot, missing } = meeting;
+        absences.note_remembered(&rows.members(), is_reboot, now);
         if is_reboot {
             patterns
                 .router
