@@ -41,5 +41,8 @@ impl Missing {
 
 /// The problem and its remedy.
 pub(crate) fn text(members: &str) -> String {
-    format!("data may be missing without {members} (bring them back, or run `zmesh accept-loss`)")
+    format!(
+        "data may be missing without {members} (bring them back with their disks, or restore a \
+         backup and run `zmesh accept-loss`)"
+    )
 }

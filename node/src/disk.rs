@@ -2,6 +2,7 @@
 //!
 //! The core decides what is stored (`zmesh_core::disk`). A backup is a database, too.
 
+mod anchor;
 mod checksums;
 mod file;
 mod folder;

@@ -203,3 +203,43 @@ fn a_node_that_has_lost_its_disk_and_starts_alone_replaces_no_backup() {
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     assert_eq!(fs::read(&file).unwrap(), earlier);
 }
+
+#[test]
+fn a_mesh_that_has_lost_all_copies_replaces_no_backup_until_that_is_accepted() {
+    for count in [1, 2] {
+        let folder = tempfile::tempdir().unwrap();
+        let (file, mut stored) = (folder.path().join("backup"), StoredMesh::start(count, &[]));
+        let file = file.to_str().unwrap();
+        fill(&stored.mesh.nodes[0]);
+        printed(&stored.mesh.nodes[0], &["backup", file]);
+        stored.kill_all();
+        fs::remove_file(stored.folder(0).join("zmesh.redb")).unwrap();
+        (1..count).for_each(|it| fs::write(stored.folder(it).join("zmesh.redb"), "x").unwrap());
+        stored.start_all(0..count);
+        let node = &stored.mesh.nodes[0];
+        for command in [["backup", file], ["get", "STATE."]] {
+            assert_eq!(run(node, &command).status.code(), Some(1));
+        }
+        let check = String::from_utf8(run(node, &["check"]).stdout).unwrap();
+        assert!(check.contains("returned without data"), "{check}");
+        printed(node, &["restore", file]);
+        printed(node, &["accept-loss"]);
+        assert!(printed(node, &["backup", file]).contains("10 tasks"));
+    }
+}
+
+#[test]
+fn nightly_a_stuck_hand_off_is_saved_and_counted_once() {
+    let folder = tempfile::tempdir().unwrap();
+    let (file, stored) = (folder.path().join("backup"), StoredMesh::start(1, &[]));
+    let node = &stored.mesh.nodes[0];
+    fill(node);
+    (0..20).for_each(|it| _ = printed(node, &["push", &format!("r{it}"), "x", "--ack"]));
+    // The first node becomes the replica of what it hands off, and cannot sync that.
+    fs::rename(stored.folder(0), stored.folder(0).with_extension("old")).unwrap();
+    let _other = Node::start(stored.mesh.next_options());
+    let output = run(node, &["backup", file.to_str().unwrap()]);
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert!(output.stdout.starts_with(b"saved 30 tasks"), "{output:?}");
+    assert_eq!(node.queues().len(), 30);
+}

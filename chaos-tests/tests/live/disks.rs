@@ -395,3 +395,41 @@ fn the_benchmark_measures_both_meshes_and_leaves_no_file() {
     }
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
 }
+
+#[test]
+fn a_running_node_writes_a_removed_or_replaced_file_again() {
+    let mut stored = StoredMesh::start(1, &[]);
+    let [file, older] = ["zmesh.redb", "older"].map(|it| stored.folder(0).join(it));
+    let node = &stored.mesh.nodes[0];
+    fs::copy(&file, &older).unwrap();
+    fill(node);
+    fs::remove_file(&file).unwrap();
+    node.logged("was written again");
+    printed(node, &["push", "q0", "second", "--ack"]);
+    fs::rename(older, file).unwrap();
+    printed(node, &["push", "q0", "third", "--ack"]);
+    stored.kill_all();
+    stored.start_all([0]);
+    wait_for(&stored.mesh.nodes[0], 12, 10);
+    assert!(stored.folder(0).join("stale-1.redb").exists());
+}
+
+#[test]
+fn a_node_without_its_folder_advises_a_backup_and_confirms_no_retry() {
+    let stored = StoredMesh::start(1, &[]);
+    let node = &stored.mesh.nodes[0];
+    let reject = || {
+        run(
+            node,
+            &["pull", "jobs", "--command", "exit 65", "--count", "1"],
+        );
+        wait::until_true("the dead letter", || node.queues()[0].dead == 1);
+    };
+    printed(node, &["push", "jobs", "task", "--ack"]);
+    reject();
+    printed(node, &["queue", "retry", "jobs"]);
+    reject();
+    fs::rename(stored.folder(0), stored.folder(0).with_extension("old")).unwrap();
+    node.logged("save the data with `zmesh backup`");
+    assert!(!run(node, &["queue", "retry", "jobs"]).status.success());
+}

@@ -15,7 +15,8 @@ Examples:
   zmesh accept-loss                    continues without them
 
 While data may be missing, gets, lists and purges fail for up to ten minutes. This command ends that
-at once. It removes nothing: if the members return, their data is merged.
+at once. It removes nothing: if the members return, their data is merged. It also ends the warnings
+about members that have returned without their data.
 
 Exit code 1 means that some nodes have not confirmed it.";
 

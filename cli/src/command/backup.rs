@@ -28,7 +28,7 @@ The file gets everything that exists from the start to the end of the command: t
 messages of groups and last values. The nodes need no --data-dir. An earlier backup of this name is
 replaced when the new one is complete.
 
-Exit code 1 means that members are missing which may have data that the others lack.
+Exit code 1 means that data may be missing: members are away, have lost it, or cannot hand it off.
 An earlier backup then stays, and the new one gets the name FILE.incomplete.";
 
 const RESTORE_HELP: &str = "\
@@ -85,7 +85,12 @@ pub(crate) fn backup(args: &BackupArgs) -> Result<Outcome> {
         "a backup needs a file: name one instead of -"
     );
     let partial = path.with_extension(format!("{}.part", std::process::id()));
-    let saved = patiently(|| save(node, &partial, path));
+    let saved = patiently(|| save(node, &partial, path, false));
+    // Hand-offs to full disks never end, and that is when a backup is needed most.
+    let saved = match saved {
+        Err(error) if error.is::<NotNow>() => save(node, &partial, path, true),
+        saved => saved,
+    };
     // It is gone if the backup is complete.
     let _ = std::fs::remove_file(&partial);
     let saved = saved.with_context(|| format!("{} is not written", path.display()))?;
@@ -116,16 +121,18 @@ impl Saved {
         if !self.missing.is_empty() {
             let names = Vec::from_iter(self.missing.iter().cloned()).join(", ");
             let names = printable(&names);
-            text +=
-                &format!("\nIt may be incomplete. Repeat it when these nodes are back: {names}");
+            text += &format!(
+                "\nIt may be incomplete. Run `zmesh check` to see what is wrong with {names}"
+            );
         }
         text
     }
 }
 
-/// Writes all pages of all nodes.
-fn save(node: &Address, partial: &Path, path: &Path) -> Result<Saved> {
-    let plan = || read::<BackupPlan>(node, http::get(node, "backup", &[])?);
+/// Writes all pages of all nodes. The last attempt also reads nodes whose data is moving.
+fn save(node: &Address, partial: &Path, path: &Path, is_last: bool) -> Result<Saved> {
+    let query = [("partial", if is_last { "true" } else { "false" })];
+    let plan = || read::<BackupPlan>(node, http::get(node, "backup", &query)?);
     let (before, file) = (plan()?, DataFile::create(partial)?);
     let bar = progress_bar(before.nodes.iter().map(|it| it.size).sum());
     let (mut tasks, mut topics) = (0, 0);
@@ -146,18 +153,16 @@ fn save(node: &Address, partial: &Path, path: &Path) -> Result<Saved> {
     if members(&plan()?) != members(&before) {
         bail!(NotNow("the members keep changing".into()));
     }
-    let mut missing = BTreeSet::from_iter(before.nodes.iter().flat_map(|it| it.missing.clone()));
-    missing.retain(|name| before.nodes.iter().all(|it| it.name != *name));
-    // The replicas have everything of one node, unless it has outlived them.
-    let mut not_returned = before.nodes.iter().flat_map(|it| &it.not_returned);
-    if missing.len() == 1 && !not_returned.any(|it| missing.contains(it)) {
-        missing.clear();
-    }
+    let missing = missing_in(&before);
     let mut path = path.to_path_buf();
     if path.exists() && !missing.is_empty() {
         path.as_mut_os_string().push(".incomplete");
     }
     file.finish(partial, &path)?;
+    if is_last {
+        // Both nodes of a hand-off have sent its tasks.
+        tasks = DataFile::load(&path)?.tasks() as u64;
+    }
     let file = path.display().to_string();
     Ok(Saved {
         tasks,
@@ -165,6 +170,18 @@ fn save(node: &Address, partial: &Path, path: &Path) -> Result<Saved> {
         file,
         missing,
     })
+}
+
+/// The members whose data a backup may lack.
+fn missing_in(plan: &BackupPlan) -> BTreeSet<String> {
+    let mut missing = BTreeSet::from_iter(plan.nodes.iter().flat_map(|it| it.missing.clone()));
+    missing.retain(|name| plan.nodes.iter().all(|it| it.name != *name));
+    // The replicas have everything of one node, unless it had last copies.
+    if missing.len() == 1 {
+        missing.clear();
+    }
+    missing.extend(plan.nodes.iter().flat_map(|it| it.not_returned.clone()));
+    missing
 }
 
 pub(crate) fn restore(args: &RestoreArgs) -> Result<Outcome> {

@@ -44,6 +44,13 @@ struct Accepted {
 }
 
 #[derive(Deserialize)]
+pub(super) struct PlanQuery {
+    /// A node whose data is moving takes part, and names itself as missing.
+    #[serde(default)]
+    partial: bool,
+}
+
+#[derive(Deserialize)]
 pub(super) struct PageQuery {
     node: Option<String>,
     #[serde(default)]
@@ -66,12 +73,13 @@ fn malformed(text: impl std::fmt::Display) -> Response {
 }
 
 /// Lists the nodes of a backup, if no tasks or values are moving between them.
-pub(super) async fn plan(State(shared): Asked) -> Answer {
+pub(super) async fn plan(State(shared): Asked, Query(query): Query<PlanQuery>) -> Answer {
     if let Some(refusal) = refuse_with_older_nodes(&shared).await? {
         return Ok(refusal);
     }
-    let others = ask_all(shared.others(), Method::GET, "/api/v1/backup-here".into());
-    let (own, mut all) = tokio::join!(own_plan(&shared), others);
+    let path = format!("/api/v1/backup-here?partial={}", query.partial);
+    let others = ask_all(shared.others(), Method::GET, path);
+    let (own, mut all) = tokio::join!(own_plan(&shared, query.partial), others);
     let own = own?;
     let members = own.as_ref().map(|it| it.members_hash.clone());
     all.insert(0, (shared.name.clone(), Ok(own)));
@@ -79,18 +87,18 @@ pub(super) async fn plan(State(shared): Asked) -> Answer {
     for (name, answer) in all {
         match answer {
             Ok(Some(node)) if Some(&node.members_hash) == members.as_ref() => plan.nodes.push(node),
-            Ok(_) => return Ok(unavailable(format!("the members are changing at {name}"))),
+            Ok(_) => return Ok(unavailable(format!("members or data are moving at {name}"))),
             Err(error) => return Ok(unavailable(format!("no answer from {name}: {error}"))),
         }
     }
     Ok(Json(plan).into_response())
 }
 
-pub(super) async fn plan_here(State(shared): Asked) -> Answer {
-    Ok(Json(own_plan(&shared).await?).into_response())
+pub(super) async fn plan_here(State(shared): Asked, Query(query): Query<PlanQuery>) -> Answer {
+    Ok(Json(own_plan(&shared, query.partial).await?).into_response())
 }
 
-async fn own_plan(shared: &Shared) -> Result<Option<report::BackupNode>, Stopping> {
+async fn own_plan(shared: &Shared, partial: bool) -> Result<Option<report::BackupNode>, Stopping> {
     let view = Arc::clone(&shared.view.borrow());
     let members = view.membership.members.iter().map(|it| &it.member);
     let is_unreachable = |it: &Member| it.is_live() && it.standby() == Some(Standby::Unreachable);
@@ -112,7 +120,11 @@ async fn own_plan(shared: &Shared) -> Result<Option<report::BackupNode>, Stoppin
             (core.backup_size(now), Vec::from_iter(absent))
         })
     };
-    let (size, not_returned) = shared.data.ask(ask).await.ok_or(Stopping)?;
+    let (mut size, mut not_returned) = shared.data.ask(ask).await.ok_or(Stopping)?;
+    if partial && size.is_none() {
+        size = Some(0);
+        not_returned.push(shared.name.clone());
+    }
     missing.extend(not_returned.clone());
     missing.sort_unstable();
     missing.dedup();

@@ -1,6 +1,6 @@
 //! A redb database with the rows of a node or a backup: see docs/storage-format.md.
 
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
@@ -122,10 +122,7 @@ impl DataFile {
     }
 
     pub(super) fn create_with(path: &Path, checked: Checked) -> Result<Self, FileError> {
-        let mut options = OpenOptions::new();
-        #[cfg(unix)]
-        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-        options.write(true).create(true).truncate(true).open(path)?;
+        create_private(path)?;
         let database = builder().create(path).map_err(redb::Error::from)?;
         Ok(Self { database, checked })
     }
@@ -231,6 +228,14 @@ impl DataFile {
     }
 }
 
+/// Creates or empties a file that only this user can read.
+pub(super) fn create_private(path: &Path) -> io::Result<File> {
+    let mut options = OpenOptions::new();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options.write(true).create(true).truncate(true).open(path)
+}
+
 fn builder() -> Builder {
     let mut builder = Builder::new();
     builder
@@ -300,7 +305,7 @@ fn rows_of(database: &dyn ReadableDatabase, memory: Option<u64>) -> Result<Loade
 /// Makes the name of a file survive a power failure. Windows cannot open folders, and needs none.
 pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
     match std::path::absolute(path)?.parent() {
-        Some(folder) if cfg!(unix) => std::fs::File::open(folder)?.sync_all(),
+        Some(folder) if cfg!(unix) => File::open(folder)?.sync_all(),
         _ => Ok(()),
     }
 }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use zmesh_core::core::Batch;
 use zmesh_core::disk::Rows;
 
+use super::anchor::{Anchor, is_at};
 use super::checksums::Checked;
 use super::file::{DataFile, FileError, Loaded, Stamp, sync_parent};
 use super::reserve::Reserve;
@@ -44,6 +45,7 @@ pub(crate) struct Folder {
     path: PathBuf,
     /// It is opened again after an error.
     file: Option<DataFile>,
+    anchor: Option<Anchor>,
     /// The size of the database, and of the keys and values in it.
     file_bytes: u64,
     row_bytes: u64,
@@ -67,6 +69,7 @@ impl Folder {
         let mut folder = Self {
             path: path.into(),
             file: None,
+            anchor: None,
             lock: lock(path)?,
             file_bytes: 0,
             row_bytes: 0,
@@ -81,14 +84,17 @@ impl Folder {
         };
         let data = path.join(DATA);
         let memory = memory.map(|it| it as u64);
-        let rows = match folder.with_reserve(|_| read(&data, memory)) {
+        let commits = witnessed(&folder.lock);
+        let mut rows = Rows::of_members(folder.members.clone());
+        let opened = match folder.with_reserve(|_| read(&data, memory)) {
             Ok((file, stamp, loaded)) => {
-                folder.adopt(stamp)?;
+                folder.adopt(stamp, commits)?;
                 (folder.file, folder.row_bytes) = (Some(file), loaded.bytes);
-                return Ok((folder, loaded.rows));
+                rows = loaded.rows;
+                Ok(())
             }
             Err(FileError::Io(error)) if error.kind() == io::ErrorKind::NotFound => {
-                if witnessed(&folder.lock) > 0 {
+                if commits > 0 {
                     tracing::error!(
                         file = %data.display(),
                         "the data file is gone, so this node starts empty. Unless other nodes have \
@@ -107,13 +113,16 @@ impl Folder {
             }
             Err(error) => Err(error),
         };
-        rows.map_err(|error| unusable(&data, &error))?;
-        let rows = Rows::of_members(folder.members.clone());
+        let anchor = opened.and_then(|()| Ok(Anchor::open(&data)?));
+        folder.anchor = Some(anchor.map_err(|error| unusable(&data, &error))?);
+        if folder.stamp.commits < commits {
+            rows.note_loss(folder.is_replicated);
+        }
         Ok((folder, rows))
     }
 
     /// Checks that a database is this node's, and that it has all commits.
-    fn adopt(&mut self, found: Option<Stamp>) -> Result<(), FolderError> {
+    fn adopt(&mut self, found: Option<Stamp>, commits: u64) -> Result<(), FolderError> {
         let (folder, own) = (self.path.display(), &self.stamp);
         let Some(found) = found else {
             return Err(FolderError(format!(
@@ -128,7 +137,7 @@ impl Folder {
                 found.name, found.cluster
             )));
         }
-        let missing = witnessed(&self.lock).saturating_sub(found.commits);
+        let missing = commits.saturating_sub(found.commits);
         if missing > 0 && !self.is_replicated {
             return Err(FolderError(format!(
                 "{DATA} in {folder} lacks its last {missing} commits: it is damaged, or an older \
@@ -226,6 +235,9 @@ impl Folder {
         change: impl FnOnce(&mut DataFile) -> Result<T, FileError>,
     ) -> Result<T, FileError> {
         let data = self.path.join(DATA);
+        if self.file.is_none() {
+            self.put_back()?;
+        }
         let file = self.file.take().map_or_else(|| DataFile::open(&data), Ok);
         let mut file = file?.upgraded();
         if file
@@ -235,9 +247,41 @@ impl Folder {
             return Err(FileError::Damaged("it lacks its last commits".into()));
         }
         let result = change(&mut file)?;
-        // This also notices a file that was removed, to which writes still succeed.
-        (self.file_bytes, self.file) = (fs::metadata(&data)?.len(), Some(file));
+        self.file = Some(file);
+        // Writes to a file that was removed still succeed.
+        self.put_back()?;
+        self.file_bytes = fs::metadata(&data)?.len();
         Ok(result)
+    }
+
+    /// Writes the database again if it was removed or replaced, while the folder is still locked.
+    pub(super) fn put_back(&mut self) -> io::Result<()> {
+        let data = self.path.join(DATA);
+        if self
+            .anchor
+            .as_ref()
+            .map_or(Ok(true), |it| it.is_at(&data))?
+        {
+            return Ok(());
+        }
+        if !is_at(&self.lock, &self.path.join(LOCK))? {
+            return Err(io::Error::new(
+                io::ErrorKind::NotFound,
+                "its files were removed",
+            ));
+        }
+        if data.exists() {
+            fs::rename(&data, self.unused_name(STALE))?;
+        }
+        self.file = None;
+        if let Some(anchor) = &mut self.anchor {
+            anchor.copy(&self.path.join(NEW), &data)?;
+        }
+        tracing::warn!(
+            file = %data.display(),
+            "the data file was removed or replaced while this node ran, so it was written again"
+        );
+        Ok(())
     }
 
     /// Repeats a write that finds the disk full, with the space of the reserve.

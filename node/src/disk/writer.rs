@@ -144,9 +144,17 @@ impl DiskThread {
                 false => LOOK_EVERY,
             };
             match self.jobs.recv_timeout(pause).map(|job| self.complete(job)) {
-                Ok(None) | Err(RecvTimeoutError::Disconnected) => return,
+                Ok(None) | Err(RecvTimeoutError::Disconnected) => break,
                 _ => self.look_if_due(),
             }
+        }
+        self.put_back();
+    }
+
+    /// An idle node must notice a removed file, too.
+    fn put_back(&mut self) {
+        if let Err(error) = self.folder.put_back() {
+            self.note_failure(&error.into());
         }
     }
 
@@ -252,7 +260,7 @@ impl DiskThread {
             FileError::Io(error) if error.kind() != io::ErrorKind::NotFound => {
                 "free some space, or repair the disk"
             }
-            _ => "restart the node",
+            _ => "save the data with `zmesh backup`, restart the node, and run `zmesh restore`",
         };
         let mut status = lock(&self.status);
         status.report.failures_total += 1;
@@ -272,6 +280,7 @@ impl DiskThread {
 
     fn look(&mut self) {
         self.looked_at = Instant::now();
+        self.put_back();
         self.folder.complete();
         self.room_bytes = self.folder.room_bytes();
         let free = self.folder.free_bytes();

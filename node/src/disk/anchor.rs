@@ -1,0 +1,49 @@
+//! Holds a file open, so that its content outlives its name.
+
+use std::fs::{self, File};
+use std::io::{self, Seek};
+use std::path::Path;
+
+use super::file::{create_private, sync_parent};
+
+/// Invariant: it is the file that was opened or copied last, whatever its path names now.
+#[derive(Debug)]
+pub(super) struct Anchor(File);
+
+impl Anchor {
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
+        File::open(path).map(Self)
+    }
+
+    pub(super) fn is_at(&self, path: &Path) -> io::Result<bool> {
+        is_at(&self.0, path)
+    }
+
+    /// Copies the file to a path durably, by way of a temporary one. Nobody may write it meanwhile.
+    pub(super) fn copy(&mut self, temporary: &Path, path: &Path) -> io::Result<()> {
+        let mut copy = create_private(temporary)?;
+        self.0.rewind()?;
+        let copied = io::copy(&mut self.0, &mut copy).and_then(|_| copy.sync_all());
+        copied.inspect_err(|_| _ = fs::remove_file(temporary))?;
+        let next = Self::open(temporary)?;
+        fs::rename(temporary, path)?;
+        sync_parent(path)?;
+        *self = next;
+        Ok(())
+    }
+}
+
+/// Whether a path still names an open file. Only Unix can tell it from another file of this name.
+pub(super) fn is_at(file: &File, path: &Path) -> io::Result<bool> {
+    #[cfg(unix)]
+    let identity = |it: fs::Metadata| {
+        use std::os::unix::fs::MetadataExt;
+        (it.dev(), it.ino())
+    };
+    #[cfg(not(unix))]
+    let identity = |it: fs::Metadata| it.file_type();
+    match fs::metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        named => Ok(identity(named?) == identity(file.metadata()?)),
+    }
+}
