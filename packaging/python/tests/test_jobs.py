@@ -1,4 +1,4 @@
-"""Retries after a given time, and the time limit of jobs."""
+"""Retries after a given time, reports of failures, and the time limit of jobs."""
 
 import asyncio
 import threading
@@ -8,6 +8,17 @@ import zmq
 from conftest import TIMEOUT, Mesh, until
 
 import pyzmesh
+
+
+def fake_node() -> zmq.Socket[bytes]:
+    node = zmq.Context.instance().socket(zmq.ROUTER)
+    node.rcvtimeo, node.linger = TIMEOUT * 1000, 0
+    node.bind("tcp://127.0.0.1:0")
+    return node
+
+
+def expect(node: zmq.Socket[bytes], verb: bytes) -> list[bytes]:
+    return list(until(lambda: (it := node.recv_multipart())[1] == verb and it))
 
 
 def retry(task: pyzmesh.Task) -> None:
@@ -34,21 +45,46 @@ def test_a_task_waits_for_the_time_of_its_retry(mesh: Mesh) -> None:
 
 
 def test_a_retry_is_a_failure_at_an_older_node() -> None:
-    with zmq.Context() as context, context.socket(zmq.ROUTER) as node:
-        node.rcvtimeo, node.linger = TIMEOUT * 1000, 0
-        node.bind("tcp://127.0.0.1:0")
+    with fake_node() as node, pyzmesh.Client(node.get_string(zmq.LAST_ENDPOINT)) as client:
+        threading.Thread(target=client.work, args=["jobs", retry], daemon=True).start()
+        worker = expect(node, b"$zmesh.work")[0]
+        node.send_multipart([worker, b"17", b"60"])
+        assert expect(node, b"$zmesh.retry")[2:] == [b"17", b"60000", b"not yet"]
+        text = b"$zmesh.retry is not a command: a DEALER socket can send $zmesh.request"
+        node.send_multipart([worker, b"$zmesh.error", b"bad_request", text, b""])
+        assert expect(node, b"$zmesh.failed")[2:] == [b"17", b"not yet"]
 
-        def expect(verb: bytes) -> list[bytes]:
-            return list(until(lambda: (it := node.recv_multipart())[1] == verb and it))
 
-        with pyzmesh.Client(node.get_string(zmq.LAST_ENDPOINT)) as client:
-            threading.Thread(target=client.work, args=["jobs", retry], daemon=True).start()
-            worker = expect(b"$zmesh.work")[0]
-            node.send_multipart([worker, b"17", b"60"])
-            assert expect(b"$zmesh.retry")[2:] == [b"17", b"60000", b"not yet"]
-            text = b"$zmesh.retry is not a command: a DEALER socket can send $zmesh.request"
-            node.send_multipart([worker, b"$zmesh.error", b"bad_request", text, b""])
-            assert expect(b"$zmesh.failed")[2:] == [b"17", b"not yet"]
+def test_a_rejection_is_repeated_at_the_next_node_unless_its_task_has_run_again(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def reject(task: pyzmesh.Task) -> None:
+        if not task.redelivered:
+            raise pyzmesh.Reject("no")
+
+    monkeypatch.setattr("pyzmesh.workers.RESEND_SECONDS", TIMEOUT)
+    with fake_node() as first, fake_node() as second:
+        nodes = [it.get_string(zmq.LAST_ENDPOINT) for it in (first, second)]
+        with pyzmesh.Client(nodes) as client:
+            threading.Thread(target=client.work, args=["jobs", reject], daemon=True).start()
+            worker = expect(first, b"$zmesh.work")[0]
+            for id, verb in [(b"17", b"reject"), (b"18", b"reject"), (b"17.1", b"done")]:
+                first.send_multipart([worker, id, b""])
+                expect(first, b"$zmesh." + verb)
+            first.close()
+            assert expect(second, b"$zmesh.reject")[2] == b"18"
+
+
+@pytest.mark.parametrize("base", [Exception, RuntimeError, StopIteration, pyzmesh.Reject])
+def test_an_unprintable_exception_is_reported(base: type[Exception]) -> None:
+    def fail(_: pyzmesh.Task) -> None:
+        raise type("Broken", (base,), {"__str__": None, "__repr__": None})
+
+    with fake_node() as node, pyzmesh.Client(node.get_string(zmq.LAST_ENDPOINT)) as client:
+        threading.Thread(target=client.work, args=["jobs", fail], daemon=True).start()
+        node.send_multipart([expect(node, b"$zmesh.work")[0], b"17", b""])
+        verb = b"$zmesh.reject" if base is pyzmesh.Reject else b"$zmesh.failed"
+        assert b"<unprintable Broken>" in expect(node, verb)[3]
 
 
 @pytest.mark.parametrize("handler", [hang_in_loop, hang_in_thread])

@@ -30,6 +30,7 @@ EXTRA_RESENDS = 100
 FLUSH_SECONDS = 10.0
 MAX_REASON_BYTES = 1024
 RETRY = b"$zmesh.retry"
+REJECT = b"$zmesh.reject"
 
 # The worker whose handler is running.
 in_handler: contextvars.ContextVar[object] = contextvars.ContextVar("in_handler", default=None)
@@ -167,7 +168,7 @@ class Worker:
             raise
         except BaseException as error:
             self._stop_with(error)
-            raise RuntimeError(f"the handler has raised {error!r}") from error
+            raise RuntimeError(f"the handler has raised {_text_of(error, repr)}") from error
         finally:
             self._slots.release()
             self._running.discard(task)
@@ -177,10 +178,10 @@ class Worker:
             return self._handler(argument)
         except (StopIteration, GeneratorExit, SystemExit) as error:
             # A coroutine cannot pass on the first two. In a thread, the third ends no program.
-            raise RuntimeError(f"the handler has raised {error!r}") from error
+            raise RuntimeError(f"the handler has raised {_text_of(error, repr)}") from error
 
     def _reason(self, error: Exception) -> bytes:
-        text = str(error)
+        text = _text_of(error)
         if not isinstance(error, Failed | Reject | Retry):
             log.error("the handler of %r has failed", self._name, exc_info=error)
             text = f"{type(error).__name__}: {text}"
@@ -220,6 +221,8 @@ class QueueWorker(Worker):
         self._held: dict[bytes, Job] = {}
         self._unsent: deque[Frames] = deque()
         self._acked: deque[tuple[float, Frames]] = deque(maxlen=concurrency + EXTRA_RESENDS)
+        # The last rejections, by their ids without a mark.
+        self._rejected: dict[bytes, tuple[float, Frames]] = {}
         self._retries: deque[Frames] = deque(maxlen=concurrency + EXTRA_RESENDS)
 
     def _begin(self, id: bytes, body: Frames) -> Coroutine[Any, Any, None] | None:
@@ -227,6 +230,8 @@ class QueueWorker(Worker):
         if job := self._held.get(plain):
             job.id = id
             return None
+        # A repeated rejection would override the outcome of this run.
+        self._rejected.pop(plain, None)
         self._held[plain] = job = Job(id)
         return self._do(plain, job, Task(plain.decode(), body, bool(mark)))
 
@@ -237,7 +242,7 @@ class QueueWorker(Worker):
         except Retry as retry:
             outcome = [RETRY, job.id, b"%d" % round(retry.after * 1000), self._reason(retry)]
         except Exception as error:
-            verb = b"$zmesh.reject" if isinstance(error, Reject) else b"$zmesh.failed"
+            verb = REJECT if isinstance(error, Reject) else b"$zmesh.failed"
             outcome = [verb, job.id, self._reason(error)]
         finally:
             if not job.is_expired:
@@ -275,6 +280,10 @@ class QueueWorker(Worker):
             outcome = self._unsent.popleft()
             if outcome[0] == RETRY:
                 self._retries.append(outcome)
+            elif outcome[0] == REJECT:
+                self._rejected[outcome[1].partition(b".")[0]] = (time.monotonic(), outcome)
+                if len(self._rejected) > self._concurrency + EXTRA_RESENDS:
+                    del self._rejected[next(iter(self._rejected))]
             # A repeated `failed` would count twice.
             elif outcome[0] != b"$zmesh.failed":
                 self._acked.append((time.monotonic(), outcome))
@@ -289,8 +298,10 @@ class QueueWorker(Worker):
 
     def _handle_loss(self) -> None:
         since = time.monotonic() - RESEND_SECONDS
-        self._unsent.extend(outcome for at, outcome in self._acked if at >= since)
+        sent = [*self._acked, *self._rejected.values()]
+        self._unsent.extend(outcome for at, outcome in sent if at >= since)
         self._acked.clear()
+        self._rejected.clear()
         self._retries.clear()
 
 
@@ -306,7 +317,15 @@ class GroupWorker(QueueWorker):
         self._leaving = encode(self.leave, prefix, group)
 
 
+def _text_of(error: BaseException, show: Callable[[object], str] = str) -> str:
+    """A failure must be reported even if the methods of its exception are broken."""
+    try:
+        return show(error)
+    except Exception:
+        return f"<unprintable {type(error).__name__}>"
+
+
 def _is_about_shutdown(error: BaseException) -> bool:
     """Executors refuse all work once the main thread has ended, so every task would fail."""
-    is_refusal = isinstance(error, RuntimeError) and "shutdown" in str(error)
+    is_refusal = isinstance(error, RuntimeError) and "shutdown" in _text_of(error)
     return is_refusal and not threading.main_thread().is_alive()
