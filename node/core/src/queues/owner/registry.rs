@@ -157,6 +157,8 @@ impl Registry {
 
     /// A node has a new link to this one, so that it can receive lists and hand-offs again.
     pub(super) fn handle_linked_back(&mut self, context: &mut Context, peer: Instance) {
+        // It drops its acks for a node that it considers dead.
+        self.releases.repeat(context, peer);
         self.list_replicas(context, peer);
         for owned in self.queues.values_mut() {
             owned.repeat_handoff(context, peer);
@@ -271,6 +273,17 @@ mod tests {
     use super::*;
     use crate::queues::Limits;
     use crate::wire::queues::{Carried, Entry, Standing, TaskId};
+
+    #[test]
+    fn a_release_is_repeated_when_its_ack_may_be_lost() {
+        let node = Instance(1);
+        let (mut context, mut queues) =
+            (Context::new(node, Limits::default()), Registry::default());
+        queues.releases.release(&mut context, node, &"jobs".into());
+        let release = context.outbox.take_message(node);
+        queues.handle_linked_back(&mut context, node);
+        assert_eq!(context.outbox.take_message(node), release);
+    }
 
     #[test]
     fn idle_queues_are_checked_in_turn() {
