@@ -330,3 +330,24 @@ fn workers_behind_a_closed_port_get_tasks_only_when_it_is_open_again() {
     mesh.run(15.0);
     assert!(mesh.receive(worker).len() >= NAMES);
 }
+
+#[test]
+fn a_task_behind_a_long_backlog_does_not_time_out() {
+    let mut mesh = Mesh::start_with(2, |plan| {
+        (plan.window, plan.tasks.time) = (32 << 10, Duration::from_secs(1));
+    });
+    let [owner, replica] = mesh.holders("orders");
+    let pusher = mesh.command(owner, &[b"$zmesh.push", b"first", b"orders", b"job"]);
+    let [from, to] = [owner, replica].map(|it| mesh.0.processes[&it].host);
+    mesh.0.net.path(from, to).bandwidth = 200_000;
+    for id in (0..6000_u32).map(u32::to_be_bytes) {
+        mesh.send(
+            pusher,
+            &[b"$zmesh.push-later", &id, b"orders", b"60000", &[0; 200]],
+        );
+    }
+    let far = mesh.command(replica, &[b"$zmesh.work", b"orders", b"1"]);
+    let near = mesh.command(owner, &[b"$zmesh.work", b"orders", b"1"]);
+    mesh.run(3.0);
+    assert_eq!([far, near].map(|it| mesh.receive(it).len()), [0, 0]);
+}

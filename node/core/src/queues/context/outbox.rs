@@ -1,6 +1,6 @@
 //! The messages and acks that wait for links, and for the other roles of this node.
 
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
 use bytes::Bytes;
 
@@ -28,11 +28,16 @@ pub(in crate::queues) struct Outbox {
     committed: Acks,
     /// Given tasks that may not have reached their worker's node yet.
     in_transit: HashSet<TaskId>,
+    /// Given tasks behind a long backlog, where no search looks, with the nodes of their workers.
+    far_back: HashMap<TaskId, Instance>,
 }
 
 impl Outbox {
     pub(super) fn push(&mut self, mesh: &Mesh, to: Instance, message: Message) {
         let waiting = self.messages.entry(to).or_default();
+        if waiting.len() >= LONG_BACKLOG {
+            self.far_back.extend(given(&message).map(|id| (id, to)));
+        }
         if mesh.speaks_13(to) {
             waiting.push_back(message);
         } else if let Some(message) = older::before_13(message) {
@@ -56,6 +61,7 @@ impl Outbox {
     pub(super) fn keep_nodes(&mut self, mesh: &Mesh) {
         let live = mesh.live();
         self.messages.retain(|node, _| mesh.is_live(*node));
+        self.far_back.retain(|_, node| mesh.is_live(*node));
         self.replicated.retain(|(node, _), _| live.contains(node));
         self.committed.retain(|(node, _), _| mesh.is_live(*node));
     }
@@ -63,6 +69,9 @@ impl Outbox {
     /// The next message for a node. Acks come last, because one can replace many.
     pub(in crate::queues) fn take_message(&mut self, to: Instance) -> Option<Message> {
         if let Some(message) = self.messages.get_mut(&to).and_then(VecDeque::pop_front) {
+            if !self.far_back.is_empty() {
+                given(&message).for_each(|id| _ = self.far_back.remove(&id));
+            }
             return Some(message);
         }
         if let Some((queue, seq)) = take_ack(&mut self.replicated, to) {
@@ -74,6 +83,7 @@ impl Outbox {
 
     /// Removes and returns all waiting messages for a node.
     pub(in crate::queues) fn take_messages(&mut self, to: Instance) -> VecDeque<Message> {
+        self.far_back.retain(|_, node| *node != to);
         self.messages.remove(&to).unwrap_or_default()
     }
 
@@ -83,15 +93,13 @@ impl Outbox {
         mesh: &Mesh,
         unacked: impl Iterator<Item = &'a Message>,
     ) {
-        let tasks = |message: &Message| match message {
-            Message::Give { tasks, .. } => tasks.iter().map(|it| it.id).collect(),
-            _ => Vec::new(),
-        };
         let linked = self.messages.iter().filter(|it| mesh.is_linked(*it.0));
         let waiting = linked
             .flat_map(|it| it.1.iter().take(LONG_BACKLOG))
-            .flat_map(tasks);
-        self.in_transit = unacked.flat_map(tasks).chain(waiting).collect();
+            .flat_map(given);
+        let far_back = self.far_back.iter().filter(|it| mesh.is_linked(*it.1));
+        let waiting = waiting.chain(far_back.map(|it| *it.0));
+        self.in_transit = unacked.flat_map(given).chain(waiting).collect();
     }
 
     /// Whether messages wait for a node.
@@ -118,6 +126,15 @@ impl Outbox {
     pub(in crate::queues) fn is_in_transit(&self, id: TaskId) -> bool {
         self.in_transit.contains(&id)
     }
+}
+
+/// The tasks that a message gives to a worker.
+fn given(message: &Message) -> impl Iterator<Item = TaskId> {
+    let tasks = match message {
+        Message::Give { tasks, .. } => &tasks[..],
+        _ => &[],
+    };
+    tasks.iter().map(|it| it.id)
 }
 
 fn take_ack(acks: &mut Acks, to: Instance) -> Option<(Bytes, u64)> {
