@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chaos_tests::sim::disk::DiskPlan;
 use chaos_tests::sim::faults::Absence;
 use chaos_tests::sim::network::HostId;
 use chaos_tests::sim::process::ProcessId;
@@ -243,4 +244,42 @@ fn a_loss_stays_named_when_reads_work_again() {
     mesh.run(600.0);
     assert!(get(&mut mesh).is_ok());
     assert_eq!(mesh.node(FIRST).core.absences().disks().len(), 2);
+}
+
+/// Runs until a process is in the ring of another, and for no longer.
+fn await_entry(mesh: &mut Mesh, at: ProcessId, of: ProcessId) {
+    let (end, id) = (
+        mesh.0.now + Duration::from_secs(20),
+        mesh.0.processes[&of].node,
+    );
+    while !mesh.node(at).view.membership.view.contains(&id) {
+        assert!(mesh.0.step(end));
+    }
+}
+
+#[test]
+fn a_zone_that_has_just_joined_has_no_replicas_yet() {
+    let mut mesh = Mesh::start_with(1, |plan| {
+        (plan.site.zones, plan.disks) = (2, DiskPlan::everywhere(3));
+    });
+    start(&mut mesh, &[2]);
+    mesh.send_to_all("$zmesh.publish", "value");
+    let (old, new) = (mesh.0.ids(), mesh.0.start(HostId(1), false));
+    await_entry(&mut mesh, new, new);
+    old.into_iter().for_each(|it| mesh.0.kill(it));
+    mesh.run(15.0);
+    assert!(get(&mut mesh).is_err());
+}
+
+#[test]
+fn a_disk_that_goes_again_just_after_a_restart_is_awaited() {
+    let mut mesh = with_values(2, 1);
+    mesh.0.ids().into_iter().for_each(|it| mesh.0.kill(it));
+    let [disk, other] = [0, 1].map(|it| mesh.0.start(HostId(it), false));
+    await_entry(&mut mesh, other, disk);
+    mesh.0.kill(disk);
+    mesh.run(15.0);
+    assert!(get(&mut mesh).is_err());
+    start(&mut mesh, &[0]);
+    assert_eq!(get(&mut mesh), Ok(NAMES));
 }

@@ -54,6 +54,7 @@ pub struct Absences {
     /// The silent seeds of a node that has met nobody, and until when it waits for them.
     seeds: Option<(Vec<String>, Time)>,
     own_name: String,
+    own_entry: Entry,
     roster: Roster,
     losses: Losses,
     /// The results of the last review.
@@ -70,6 +71,8 @@ struct Process {
     has_disk: bool,
     /// It has merged its disk, and joined.
     has_joined: bool,
+    entry: Entry,
+    stored: Stored,
     is_leaving: bool,
     heard_at: Option<Time>,
     /// When it was reported dead, or replaced.
@@ -80,6 +83,14 @@ struct Process {
     successor: Option<Stored>,
     /// An operator has accepted the loss of its data.
     is_given_up: bool,
+}
+
+/// How a process has entered the ring.
+#[derive(Debug, Default)]
+struct Entry {
+    /// When this node first saw it there, and whether it had seen it outside before.
+    at: Option<Time>,
+    was_outside: bool,
 }
 
 #[derive(Debug)]
@@ -105,6 +116,7 @@ impl Absences {
         self.observe(mesh, now);
         mesh.handle_topology(topology, now);
         if let Ok(own) = Member::decode(&topology.record) {
+            self.own_entry.note(&own, now);
             self.own_name = own.name;
         }
         for peer in &topology.peers {
@@ -114,6 +126,7 @@ impl Absences {
                 let is_reserve = member
                     .standby()
                     .is_some_and(|it| it != Standby::Unreachable);
+                process.entry.note(&member, now);
                 process.has_joined |= member.in_view() || is_reserve;
                 (process.name, process.is_leaving) = (member.name, member.leaving);
             }
@@ -191,6 +204,7 @@ impl Absences {
         news: &History,
         now: Time,
     ) {
+        (self.processes.entry(from)).and_modify(|it| it.stored = news.stored);
         self.losses.note_peer(from, news.stored);
         for (name, process) in news.roster.iter().take(MAX_REMEMBERED) {
             self.roster.note(name, *process, Time::ZERO);
@@ -303,10 +317,34 @@ impl Absences {
             let mut others = gone
                 .iter()
                 .filter(|it| *it.0 != node && one.went_with(it.1));
-            may_return && others.any(|(_, other)| mesh.sites.may_share(&one.site, &other.site))
+            let has_replicas = |peer: Option<Instance>| {
+                let peer = peer.and_then(|it| self.processes.get(&it));
+                peer.map_or(&self.own_entry, |it| &it.entry)
+                    .is_settled(one.heard_at)
+            };
+            let may_share =
+                |other: &Process| mesh.sites.may_share(&one.site, &other.site, has_replicas);
+            may_return && (others.any(|it| may_share(it.1)) || self.went_unmerged(one))
         };
         let found = gone.iter().filter(|it| has_last_copies(*it.0, it.1));
         found.map(|it| it.1).collect()
+    }
+
+    /// Whether a process has gone just after it brought its disk, to a mesh in which all
+    /// have just started, and some without their copies.
+    fn went_unmerged(&self, one: &Process) -> bool {
+        let is_new = |it: &Entry| !it.is_settled(one.heard_at);
+        let others = self
+            .processes
+            .values()
+            .filter(|it| it.name != one.name && it.gone_at.is_none());
+        let mut others = others.map(|it| &it.entry).chain([&self.own_entry]);
+        let has_brought = one.entry.at.is_some() && one.stored == Stored::Intact;
+        has_brought
+            && one.entry.was_outside
+            && is_new(&one.entry)
+            && others.all(is_new)
+            && self.losses.has_empty_member()
     }
 
     fn observe(&mut self, mesh: &Mesh, now: Time) {
@@ -339,6 +377,18 @@ impl Absences {
         }
         self.unmet
             .retain(|_, it| now < it.awaited_until.max(it.named_until));
+    }
+}
+
+impl Entry {
+    fn note(&mut self, member: &Member, now: Time) {
+        self.at = self.at.or(member.in_view().then_some(now));
+        self.was_outside |= self.at.is_none();
+    }
+
+    /// Whether it has had the time to exchange copies by then.
+    fn is_settled(&self, then: Option<Time>) -> bool {
+        self.at.is_some_and(|at| Some(at + REPAIR) <= then)
     }
 }
 

@@ -139,13 +139,19 @@ impl Sites {
     }
 
     /// Whether one of two nodes can have replicas of the other, because no live node is farther
-    /// from it.
-    pub(super) fn may_share(&self, one: &Option<Arc<Site>>, other: &Option<Arc<Site>>) -> bool {
+    /// from it. A peer counts only if it `has_replicas` already, and so does this node, as `None`.
+    pub(super) fn may_share(
+        &self,
+        one: &Option<Arc<Site>>,
+        other: &Option<Arc<Site>>,
+        has_replicas: impl Fn(Option<Instance>) -> bool,
+    ) -> bool {
         let (Some(one), Some(other)) = (one, other) else {
             return true;
         };
         let live = self.peers.iter().filter(|it| self.standby(*it.0).is_none());
-        let own = Some(&self.own).filter(|it| !it.is_empty);
+        let live = live.filter(|it| has_replicas(Some(*it.0)));
+        let own = Some(&self.own).filter(|it| !it.is_empty && has_replicas(None));
         let mut live = live.map(|(_, it)| &*it.0).chain(own);
         !one.is_empty && !other.is_empty && live.all(|it| one.distance(it) <= one.distance(other))
     }

@@ -38,6 +38,14 @@ impl Losses {
         &self.lost
     }
 
+    /// Whether this node or a peer has started without data.
+    pub(super) fn has_empty_member(&self) -> bool {
+        self.peers
+            .values()
+            .chain([&self.own])
+            .any(|it| *it != Stored::Intact)
+    }
+
     pub(super) fn take_news(&mut self) -> bool {
         std::mem::take(&mut self.has_news)
     }
@@ -156,5 +164,5 @@ fn lost_while_running(processes: &BTreeMap<Instance, Process>, mesh: &Mesh) -> V
 }
 
 fn may_share(mesh: &Mesh, one: &Option<Arc<Site>>, other: &Option<Arc<Site>>) -> bool {
-    mesh.sites.may_share(one, other) || mesh.sites.may_share(other, one)
+    mesh.sites.may_share(one, other, |_| true) || mesh.sites.may_share(other, one, |_| true)
 }
