@@ -55,7 +55,7 @@ pub struct World {
     /// The next time of each kind of fault.
     pub next_faults: Vec<Time>,
     /// Messages that nodes had dropped because others were unreachable, counted over all nodes that
-    /// have left.
+    /// have ended.
     pub unreached_before: u64,
     /// Clients that have to connect to another node.
     pub reconnecting: Vec<Box<dyn Program>>,
@@ -341,10 +341,12 @@ impl World {
         let exit = self.exit_of(&process, how);
         let has_disk = self.unmount(&mut process);
         self.watch.copies_ended((id, process.host), exit, has_disk);
-        if let Some(data) = process.data.filter(|_| how == Ended::Departed) {
+        if let Some(data) = process.data {
             let stats = data.core.router().stats();
             self.unreached_before += unreached(&stats);
-            self.watch.check_counts(id, &stats, data.delivered());
+            if how == Ended::Departed {
+                self.watch.check_counts(id, &stats, data.delivered());
+            }
         }
         self.watch.ended(id, how);
         if !self.watch.health.loses_zone {

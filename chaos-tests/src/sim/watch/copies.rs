@@ -11,7 +11,7 @@ use zmesh_node::zmtp::frames::frames;
 use super::Verdict::Violation;
 use super::health::Exposure;
 use super::tasks::ClientAt;
-use super::{Excuse, Exit, Kind, Obstacle, Watch};
+use super::{Excuse, Exit, Kind, Watch};
 use crate::sim::Time;
 use crate::sim::clients::{spans, stamps};
 use crate::sim::network::HostId;
@@ -181,7 +181,6 @@ impl Watch {
         let verdict = Violation
             .unless(obstacles.were_apart(), Excuse::TaskOnBothSides)
             .unless(self.health.was_lost(&nodes, finished_at), Excuse::IdLost)
-            .unless(obstacles.has(Obstacle::Pause), Excuse::TaskAfterPause)
             .unless(task.again && self.has_id_expired(task), Excuse::ClockJumped);
         self.judge(Kind::TaskReturned, verdict, |watch| {
             format!("{} the finished {}", place(), watch.name_of(tag))

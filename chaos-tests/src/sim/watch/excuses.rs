@@ -29,10 +29,6 @@ pub enum Excuse {
     ///
     /// The same choice applies, because subscribers send no acks.
     AckedMessageDropped,
-    /// Fewer drops are counted than happened, after a crash.
-    ///
-    /// The counters of a process end with it.
-    CountersLost,
     /// An ack precedes the delivery at a node that had no session, or was reported dead.
     ///
     /// The sender cannot know that this node will return.
@@ -89,10 +85,6 @@ pub enum Excuse {
     ///
     /// Neither side can know what the other has delivered or finished.
     TaskOnBothSides,
-    /// A finished task comes again, because one of its nodes was paused.
-    ///
-    /// A process can be paused between its last check and the delivery.
-    TaskAfterPause,
     /// A resend counts as new, or a finished or running task returns, after its nodes have died.
     ///
     /// Ids have no more copies than the data.
@@ -135,7 +127,8 @@ pub enum Excuse {
     ValueRestored,
     /// A delay, a timeout or the memory of an id ends early, because a clock of its nodes jumped.
     ///
-    /// A process cannot tell a jump of its monotonic clock from time that has passed.
+    /// A process cannot tell a jump of its monotonic clock from time that has passed. Nor can it
+    /// check its wall clock after a restart, if no node has kept running.
     ClockJumped,
     /// A drain times out, because clients do not read, reply or make room in a full queue.
     ///

@@ -44,11 +44,8 @@ impl Watch {
         let is_hidden = self.planted == Some(Planted::LostCount);
         let unreached = if is_hidden { 0 } else { unreached };
         if missed.values().sum::<u64>() > unreached {
-            let has_crash = self.ended.values().any(|it| *it == Ended::Crashed);
-            let verdict = Violation.unless(has_crash, Excuse::CountersLost);
-            self.judge(Kind::Uncounted, verdict, |_| {
-                format!("nodes missed {missed:?}, but {unreached} were counted")
-            });
+            let text = format!("nodes missed {missed:?}, but {unreached} were counted");
+            self.report(Kind::Uncounted, text);
         }
     }
 
