@@ -66,7 +66,6 @@ mod standby;
 mod trading;
 mod tunnels;
 mod two_nodes;
-mod unchanged_programs;
 mod unread_log;
 mod web;
 mod work_queues;

@@ -1,7 +1,8 @@
 //! Tunnels between real nodes, with plain TCP and with ZeroMQ sockets.
 
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::time::Duration;
 use std::{fs, thread};
 
 use chaos_tests::live::keys::write_secret;
@@ -125,6 +126,60 @@ fn ends_resets_and_deaths_follow_the_last_byte() {
         let printed = || String::from_utf8(run(near, &[command]).stdout).unwrap();
         wait::until_true(text, || printed().contains(text));
     }
+}
+
+#[test]
+fn a_program_that_ends_loses_no_bytes_to_a_reply_and_its_peer_cannot_write_for_ever() {
+    let (listener, offer) = server();
+    let mesh = start(&[BIND, &offer]);
+    let near = &mesh.nodes[0];
+    let pair = || (connect(near, 0), accept(&listener));
+    let bytes: Vec<u8> = (0..150_000_u32).flat_map(u32::to_le_bytes).collect();
+
+    let (mut client, mut server) = pair();
+    near.signal("STOP");
+    server.write_all(b"reply").unwrap();
+    client.write_all(&bytes).unwrap();
+    drop(client);
+    near.signal("CONT");
+    assert!(rest(&server) == bytes);
+
+    let (mut client, mut server) = pair();
+    client
+        .set_write_timeout(Some(Duration::from_millis(500)))
+        .unwrap();
+    while client.write_all(&bytes).is_ok() {}
+    drop(client);
+    let error = (0..200).find_map(|_| server.write_all(&bytes).err());
+    assert_ne!(error.expect("a reset").kind(), ErrorKind::WouldBlock);
+}
+
+#[test]
+fn a_tunnel_that_connects_to_its_own_bound_end_names_the_remedy() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("zmesh.toml");
+    fs::write(&file, "").unwrap();
+    let ipc = format!(
+        "--tunnel=name=ipc,bind=ipc://{}/app",
+        folder.path().display()
+    );
+    let config = format!("--config={}", file.display());
+    let flags: [&[&str]; 2] = [&[BIND, &ipc], &[&config]];
+    let mesh = Mesh::start_each(2, |node, it| it.flags(flags[node]));
+    let addresses =
+        [0, 1].map(|end| wait_end(&mesh.nodes[0], end, |it| it.last_error.is_some()).address);
+    let tables = ["app", "ipc"].iter().zip(&addresses);
+    let tables =
+        tables.map(|(name, to)| format!("[[tunnel]]\nname = '{name}'\nconnect = '{to}'\n"));
+    fs::write(&file, String::from_iter(tables)).unwrap();
+    mesh.nodes[1].signal("HUP");
+    let _client = socket::connect(&zmq::Context::new(), zmq::DEALER, &addresses);
+    for end in 0..2 {
+        wait_end(&mesh.nodes[1], end, |it| {
+            format!("{:?}", it.last_error).contains("its own bound end")
+        });
+    }
+    assert_eq!(rest(&connect(&mesh.nodes[0], 0)), b"");
 }
 
 #[test]

@@ -87,8 +87,11 @@ pub enum Output {
     },
     /// The status of a connection through a tunnel has changed.
     Tunnel(TunnelId),
-    /// The driver must connect to the server of the tunnel with this name.
-    DialTunnel(TunnelId, String),
+    /// The driver must connect to the server of the tunnel with this name. The last field is the
+    /// fingerprint of the client's connection.
+    DialTunnel(TunnelId, String, String),
+    /// A ROUTER socket of this service gets no requests until it answers one that nobody waits for.
+    RouterBlocked(Bytes),
     /// For another part of the core, which never passes it to the driver.
     Inner(Inner),
 }

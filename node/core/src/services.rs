@@ -145,6 +145,7 @@ impl Services {
         };
         // First the messages that were never sent, because their requests are not lost.
         for node in &gone {
+            self.report_interruption(*node);
             for message in self.context.links.forget(*node, now) {
                 self.take_back(message);
             }
@@ -203,6 +204,7 @@ impl Services {
         });
         context.send(peer, Message::TellRegistrations);
         self.workers.release_again(context, peer);
+        self.report_interruption(peer);
         self.recover_waiting(peer);
         self.dispatch_local();
     }

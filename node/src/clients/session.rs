@@ -79,6 +79,8 @@ struct Session<'a> {
     is_stalled: bool,
     /// See [`Shaken::successor`].
     successor: Option<oneshot::Sender<()>>,
+    /// How many messages a dialed ROUTER socket had sent when it got its last request.
+    replies_before: Option<u64>,
     /// Set for a publisher at an endpoint with `failover`.
     contested: Option<String>,
     /// Whether the last read left nothing.
@@ -191,6 +193,7 @@ impl<'a> Session<'a> {
             written_by_tick: 0,
             is_stalled: false,
             successor: None,
+            replies_before: None,
             contested: endpoint
                 .filter(|_| info.kind == ClientKind::Publisher)
                 .and_then(|it| it.config.contested(&hub.me.host)),
@@ -268,7 +271,7 @@ impl<'a> Session<'a> {
                 _ = arrival.tick(), if self.is_arriving() => self.check_arrival(),
                 () = until(self.close_at.or(self.last_message.and_then(|it| it.1))) => {}
             }
-            if self.handle.closing.get() {
+            if self.handle.closing.get() && !self.is_finishing() {
                 return Ok(());
             }
         }
@@ -290,7 +293,7 @@ impl<'a> Session<'a> {
     /// reads everything. Call this only if no messages wait in the core, or the pipe is full.
     fn half_close(&mut self, may_read: bool) -> Result<(), CloseReason> {
         let is_removed = self.endpoint.as_ref().is_some_and(|it| it.is_removed.get());
-        let phase = if is_removed {
+        let phase = if is_removed || self.is_finishing() {
             DrainPhase::Withdrawn
         } else {
             self.hub.drain_phase.get()
@@ -424,6 +427,7 @@ impl<'a> Session<'a> {
             }
         });
         if any && matches!(self.kind, ClientKind::DialedRouter { .. }) {
+            self.replies_before = Some(self.handle.received_messages.get());
             self.ask_for_successor();
         }
         any

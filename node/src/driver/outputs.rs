@@ -38,7 +38,8 @@ impl Hub {
             Output::Slow(client, change) => self.report_slow(client, &change),
             Output::Hop(id, hop) => self.note_hop(id, hop),
             Output::Tunnel(id) => self.tunnels.wake(id),
-            Output::DialTunnel(id, name) => self.tunnels.dial(id, name),
+            Output::DialTunnel(id, name, client) => self.tunnels.dial(id, name, client),
+            Output::RouterBlocked(service) => self.log_blocked_router(&service),
             Output::Disk => self.storage.iter().for_each(|it| it.due.notify_one()),
             Output::Restoring {
                 tasks,
@@ -121,6 +122,16 @@ impl Hub {
                 right = right.name(),
                 name = denied.names[0],
                 "a client has no permission: see [[client]] in the settings"
+            );
+        }
+    }
+
+    fn log_blocked_router(&self, service: &[u8]) {
+        if self.should_log("blocked router") {
+            tracing::warn!(
+                service = ?text::of(service),
+                "a ROUTER socket has left a request unanswered, and gets no others until it \
+                 replies: give its endpoint a credit above 1, or let the node connect to it"
             );
         }
     }

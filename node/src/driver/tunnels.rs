@@ -14,7 +14,10 @@ use super::Hub;
 #[derive(Debug, Default)]
 pub(crate) struct TunnelTasks {
     wakers: RefCell<BTreeMap<TunnelId, Rc<Notify>>>,
-    dials: RefCell<VecDeque<(TunnelId, String)>>,
+    dials: RefCell<VecDeque<(TunnelId, String, String)>>,
+    /// The fingerprints of the connections that this node has dialed.
+    dialed: RefCell<BTreeMap<TunnelId, String>>,
+    ahead_bytes: Cell<usize>,
     dial_due: Notify,
     bytes: Cell<[u64; 2]>,
 }
@@ -26,10 +29,24 @@ impl TunnelTasks {
 
     pub(crate) fn unregister(&self, id: TunnelId) {
         self.wakers.borrow_mut().remove(&id);
+        self.dialed.borrow_mut().remove(&id);
     }
 
-    /// The next connection that this node must dial, and the name of its tunnel.
-    pub(crate) async fn next_dial(&self) -> (TunnelId, String) {
+    pub(crate) fn note_dialed(&self, id: TunnelId, fingerprint: String) {
+        self.dialed.borrow_mut().insert(id, fingerprint);
+    }
+
+    pub(crate) fn has_dialed(&self, fingerprint: &str) -> bool {
+        self.dialed.borrow().values().any(|it| it == fingerprint)
+    }
+
+    /// The memory that connections use for reading ahead.
+    pub(crate) fn ahead_bytes(&self) -> &Cell<usize> {
+        &self.ahead_bytes
+    }
+
+    /// The next connection that this node must dial, its tunnel, and its client's fingerprint.
+    pub(crate) async fn next_dial(&self) -> (TunnelId, String, String) {
         loop {
             if let Some(dial) = self.dials.borrow_mut().pop_front() {
                 return dial;
@@ -58,8 +75,8 @@ impl TunnelTasks {
         }
     }
 
-    pub(super) fn dial(&self, id: TunnelId, name: String) {
-        self.dials.borrow_mut().push_back((id, name));
+    pub(super) fn dial(&self, id: TunnelId, name: String, client: String) {
+        self.dials.borrow_mut().push_back((id, name, client));
         self.dial_due.notify_one();
     }
 }

@@ -1,6 +1,8 @@
 //! The two ends of a tunnel: one accepts clients, and the other connects to the server for each.
 
+mod ahead;
 mod connection;
+mod loops;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -12,6 +14,7 @@ use tokio::time::{interval, sleep};
 use zmesh_core::output::TunnelId;
 
 use self::connection::carry;
+use self::loops::{LOOP, fingerprint};
 use super::{REMOVAL_TIMEOUT, bind, connect};
 use crate::driver::{EndpointState, Hub, Phase, State};
 use crate::listen::Bound;
@@ -62,10 +65,10 @@ pub(super) async fn run(
 /// Connects to a server whenever the core asks for it.
 pub(crate) async fn dial_tunnels(hub: Rc<Hub>) {
     loop {
-        let (id, name) = hub.tunnels.next_dial().await;
+        let (id, name, client) = hub.tunnels.next_dial().await;
         let hub = Rc::clone(&hub);
         spawn_local(async move {
-            if let Err(error) = dial(&hub, id, &name).await {
+            if let Err(error) = dial(&hub, id, &name, &client).await {
                 hub.tunnel(|it| {
                     it.close(id, Some(&format!("at {}: {error}", hub.me.name)));
                     it.remove(id)
@@ -75,7 +78,7 @@ pub(crate) async fn dial_tunnels(hub: Rc<Hub>) {
     }
 }
 
-async fn dial(hub: &Hub, id: TunnelId, name: &str) -> Result<(), String> {
+async fn dial(hub: &Hub, id: TunnelId, name: &str, client: &str) -> Result<(), String> {
     let is_it =
         |it: &&Rc<EndpointState>| it.connects() && it.config.tunnel.as_deref() == Some(name);
     let tunnel = hub.endpoints.borrow().iter().find(is_it).cloned();
@@ -85,6 +88,10 @@ async fn dial(hub: &Hub, id: TunnelId, name: &str) -> Result<(), String> {
     )?;
     if tunnel.is_removed.get() {
         return Err("the node is stopping".into());
+    } else if hub.tunnels.has_dialed(client) {
+        tunnel.enter(State::Down, hub.now());
+        report(hub, &tunnel, LOOP);
+        return Err(LOOP.into());
     }
     let _permit = permit(hub).inspect_err(|error| report(hub, &tunnel, error))?;
     let connected = connect::dial(&tunnel.config.address, &mut Vec::new()).await;
@@ -94,6 +101,9 @@ async fn dial(hub: &Hub, id: TunnelId, name: &str) -> Result<(), String> {
         tunnel.enter(State::Down, hub.now());
         report(hub, &tunnel, error);
     })?;
+    if let Some(own) = fingerprint(hub, name, &stream, true) {
+        hub.tunnels.note_dialed(id, own);
+    }
     tunnel.enter(State::Connected, hub.now());
     carry(hub, &tunnel, id, stream, peer).await;
     Ok(())
@@ -149,7 +159,9 @@ async fn accept(
         return Err(NEEDS_KEY);
     }
     let _permit = permit(hub)?;
-    let id = hub.tunnel(|it| it.open(name_of(tunnel))).ok_or(NO_SERVER)?;
+    let name = name_of(tunnel);
+    let client = fingerprint(hub, name, &stream, false).unwrap_or_default();
+    let id = hub.tunnel(|it| it.open(name, client)).ok_or(NO_SERVER)?;
     carry(hub, tunnel, id, stream, peer).await;
     Ok(())
 }

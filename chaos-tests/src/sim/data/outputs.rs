@@ -114,6 +114,7 @@ impl Data {
             | Output::TooManyQueues(_)
             | Output::StrayQueue(_)
             | Output::BacklogDropped { .. }
+            | Output::RouterBlocked(_)
             | Output::Tunnel(_)
             | Output::DialTunnel(..)
             | Output::TaskTimeout(..)

@@ -1,8 +1,10 @@
 //! Requests at endpoints: credit, waiting, errors and lost workers.
 
 use std::collections::BTreeSet;
+use std::io::{Read, Write};
+use std::net::TcpListener;
 
-use chaos_tests::live::raw::{Raw, frame};
+use chaos_tests::live::raw::{Raw, frame, greeting, ready};
 use chaos_tests::live::service::worker;
 use chaos_tests::live::socket::Message;
 use chaos_tests::live::wait;
@@ -165,4 +167,33 @@ fn the_log_names_a_tunnel_for_refused_pair_and_router_sockets() {
         let line = site.node(0).logged(&format!("a {kind:?} socket needs"));
         assert!(line.contains("[[tunnel]]"), "{line}");
     }
+}
+
+#[test]
+fn a_paused_router_gets_the_whole_request_of_a_requester_that_has_left() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let address = format!("tcp://{}", listener.local_addr().unwrap());
+    let both = [
+        endpoint("bind", ANY_PORT, REQ, SERVICE),
+        endpoint("connect", &address, ROUTER, SERVICE),
+    ];
+    let site = Site::start(&[&both.concat()]);
+    // The node gives the first connection up before it uses the third.
+    let [mut first, ..] = [6_000_000, 1000, 1000].map(|size| {
+        let mut stream = wait::until("a connection", || listener.accept().ok()).0;
+        stream.set_read_timeout(Some(wait::TIMEOUT)).unwrap();
+        stream
+            .write_all(&[&greeting(0)[..], &ready("ROUTER")].concat())
+            .unwrap();
+        let requester = connected(REQ, &site.address(0, 0));
+        requester.send(vec![7_u8; size], 0).unwrap();
+        wait::until_true("the request", || {
+            stream.peek(&mut [0; 1000]).unwrap() == 1000
+        });
+        stream
+    });
+    let mut bytes = Vec::new();
+    first.read_to_end(&mut bytes).unwrap();
+    assert!(bytes.ends_with(&vec![7; 6_000_000]));
 }

@@ -78,13 +78,13 @@ impl Tunnels<'_> {
     }
 
     /// A program has connected to this node. Returns `None` if no node serves the name.
-    pub fn open(&mut self, name: &str) -> Option<TunnelId> {
+    pub fn open(&mut self, name: &str, fingerprint: String) -> Option<TunnelId> {
         let peer = self.server_of(name).filter(|it| self.check_sessions(*it))?;
         self.state.last_number += 2;
         let id = TunnelId(peer, self.state.last_number);
         let connection = Connection::new(name.into(), peer);
         self.state.connections.insert(id, connection);
-        self.post(id, |to| Message::Open(to, name.into()));
+        self.post(id, |to| Message::Open(to, name.into(), fingerprint));
         Some(id)
     }
 
@@ -114,6 +114,11 @@ impl Tunnels<'_> {
         Some(self.state.connections.get_mut(&id)?.status(is_waiting))
     }
 
+    /// The bytes of credit that all connections share. The driver may read as many ahead.
+    pub fn budget(&self) -> usize {
+        SHARED_CREDIT_BYTES.min(self.state.memory.unwrap_or(usize::MAX) / MEMORY_DIVISOR)
+    }
+
     /// The program has sent bytes, at most [`TunnelStatus::room`].
     pub fn handle_read(&mut self, id: TunnelId, bytes: Bytes) {
         let connection = self.state.connections.get_mut(&id);
@@ -132,7 +137,7 @@ impl Tunnels<'_> {
 
     /// This many bytes of [`TunnelStatus::unwritten`] were written to the program.
     pub fn handle_written(&mut self, id: TunnelId, bytes: usize) {
-        let share = self.state.credit_share();
+        let share = self.budget() / self.state.connections.len().max(1);
         let connection = self.state.connections.get_mut(&id);
         if let Some(credit) = connection.and_then(|it| it.handle_written(bytes, share)) {
             self.post(id, |to| Message::Credit(to, credit));
@@ -164,7 +169,9 @@ impl Tunnels<'_> {
                 Ok(()) => self.context.outputs.push_back(Output::Tunnel(id)),
                 Err(error) => self.close(id, Some(error)),
             },
-            (None, Message::Open(number, name)) if number % 2 == 1 => self.accept(id, name),
+            (None, Message::Open(number, name, fingerprint)) if number % 2 == 1 => {
+                self.accept(id, name, fingerprint);
+            }
             (None, _) => {}
         }
     }
@@ -198,14 +205,16 @@ impl Tunnels<'_> {
         }
     }
 
-    fn accept(&mut self, id: TunnelId, name: String) {
+    fn accept(&mut self, id: TunnelId, name: String, fingerprint: String) {
         let me = self.context.mesh.me();
         if self.server_of(&name) != Some(me) {
             return self.post(id, |to| Message::Close(to, Some(MOVED.into())));
         }
         let connection = Connection::new(name.clone(), me);
         self.state.connections.insert(id, connection);
-        self.context.outputs.push_back(Output::DialTunnel(id, name));
+        self.context
+            .outputs
+            .push_back(Output::DialTunnel(id, name, fingerprint));
     }
 
     /// Closes the connections with a peer if a session has ended since the last call. Returns
@@ -271,10 +280,5 @@ impl State {
     pub(super) fn is_drained(&self, mesh: &Mesh) -> bool {
         let mut awaited = self.outboxes.iter().filter(|it| mesh.is_awaited(*it.0));
         !self.is_withdrawn || self.connections.is_empty() && awaited.all(|it| it.1.is_empty())
-    }
-
-    fn credit_share(&self) -> usize {
-        let shared = self.memory.unwrap_or(usize::MAX) / MEMORY_DIVISOR;
-        shared.min(SHARED_CREDIT_BYTES) / self.connections.len().max(1)
     }
 }

@@ -107,6 +107,15 @@ impl Services {
         self.asks.search_after(&mut self.context, &[peer].into());
     }
 
+    /// Messages to a peer may be lost. Third nodes would not notice that their requests are.
+    pub(super) fn report_interruption(&mut self, peer: Instance) {
+        for node in self.context.links.take_requesters(peer) {
+            if node != peer && node != self.context.me {
+                self.context.tell(node, Waiting::Interrupted(peer));
+            }
+        }
+    }
+
     pub(super) fn dispatch_waiting(&mut self, from: Instance, waiting: Waiting) {
         let (context, asks, workers) = (&mut self.context, &mut self.asks, &mut self.workers);
         match waiting {
@@ -118,6 +127,7 @@ impl Services {
             }
             Waiting::Abandoned(requests) => workers.abandon(context, requests),
             Waiting::PassedOn { id, to } => asks.handle_passed_on(context, from, id, to),
+            Waiting::Interrupted(to) => asks.handle_interrupted(context, to),
             Waiting::Claim { id, service } => asks.handle_claim(context, from, id, service),
             Waiting::Claimed {
                 id,

@@ -1,6 +1,6 @@
 //! Messages that wait for the links to other nodes.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::mesh::{Instance, Time};
 use crate::wire::services::Message;
@@ -17,6 +17,8 @@ struct Link {
     /// A registration was dropped, because the link was full. All of them are sent when nothing
     /// else waits.
     registrations_due: bool,
+    /// The nodes whose requests without a deadline its session has carried.
+    requesters: BTreeSet<Instance>,
 }
 
 /// A queue for each node.
@@ -65,12 +67,15 @@ impl Links {
                 {
                     continue;
                 }
-                Message::Ask { patience, .. }
-                | Message::Work { patience, .. }
-                | Message::AskBy { patience, .. }
-                | Message::WorkBy { patience, .. }
-                | Message::WorkFor { patience, .. } => {
+                Message::Ask { id, patience, .. }
+                | Message::Work { id, patience, .. }
+                | Message::AskBy { id, patience, .. }
+                | Message::WorkBy { id, patience, .. }
+                | Message::WorkFor { id, patience, .. } => {
                     patience.0 = patience.0.saturating_sub(waited);
+                    if patience.is_endless() {
+                        link.requesters.insert(Instance(id.requester));
+                    }
                 }
                 _ => {}
             }
@@ -82,7 +87,17 @@ impl Links {
     pub(super) fn forget(&mut self, peer: Instance, now: Time) -> Vec<Message> {
         let waiting = std::iter::from_fn(|| self.pop(peer, now)).collect();
         self.links.remove(&peer);
+        for link in self.links.values_mut() {
+            link.requesters.remove(&peer);
+        }
         waiting
+    }
+
+    /// The nodes whose requests without a deadline were sent to a peer since the last call.
+    pub(super) fn take_requesters(&mut self, peer: Instance) -> BTreeSet<Instance> {
+        let link = self.links.get_mut(&peer);
+        link.map(|it| std::mem::take(&mut it.requesters))
+            .unwrap_or_default()
     }
 
     pub(super) fn peers(&self) -> impl Iterator<Item = Instance> {

@@ -9,8 +9,8 @@ use super::{Body, Frame};
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub enum Message {
-    /// A program has connected to the tunnel of this name.
-    Open(u64, String),
+    /// A program has connected to the tunnel of this name, with this fingerprint of its connection.
+    Open(u64, String, String),
     /// The next bytes of the sender's program.
     Data(u64, Body),
     /// The receiver may send this many more bytes.
@@ -24,7 +24,7 @@ pub enum Message {
 impl Message {
     pub(crate) fn number(&self) -> u64 {
         match self {
-            Self::Open(number, _)
+            Self::Open(number, ..)
             | Self::Data(number, _)
             | Self::Credit(number, _)
             | Self::End(number)

@@ -39,10 +39,12 @@ impl World {
 
     fn connect(&mut self, name: &str, is_running: bool) -> [End; 2] {
         self.0.outputs.clear();
-        let client = self.at(1, |it| it.open(name)).expect("a server");
+        let client = self
+            .at(1, |it| it.open(name, String::new()))
+            .expect("a server");
         self.0.carry_all();
         let dial = self.0.outputs.iter().find_map(|it| match it {
-            (node, Output::DialTunnel(id, _)) => Some((*node, *id)),
+            (node, Output::DialTunnel(id, ..)) => Some((*node, *id)),
             _ => None,
         });
         let (node, id) = dial.expect("a node dials");

@@ -37,6 +37,14 @@ impl Session<'_> {
         may_publish == Some(true)
     }
 
+    /// Whether the core has given up a connection whose request the program may not have read. It
+    /// ends after its last byte. A paused program accepts no new ones, which limits their number.
+    pub(super) fn is_finishing(&self) -> bool {
+        self.handle.closing.get()
+            && self.handle.refused.get().is_none()
+            && self.replies_before == Some(self.handle.received_messages.get())
+    }
+
     /// Lets the endpoint open its next connection while this one stays.
     pub(super) fn ask_for_successor(&mut self) {
         if let Some(successor) = self.successor.take() {

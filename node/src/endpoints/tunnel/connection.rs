@@ -1,16 +1,17 @@
 //! Copies the bytes of one connection between a program's socket and the core.
 
-use std::io::ErrorKind::WouldBlock;
+use std::io::{self, ErrorKind::WouldBlock};
 use std::net::Shutdown;
 use std::time::Duration;
 
-use bytes::BufMut;
+use bytes::{BufMut, Bytes};
 use socket2::TcpKeepalive;
 use tokio::io::Interest;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use zmesh_core::core::TunnelStatus;
 use zmesh_core::output::TunnelId;
 
+use super::ahead::Ahead;
 use super::{NEEDS_KEY, admits, report};
 use crate::driver::{EndpointState, Hub};
 use crate::endpoints::REMOVAL_TIMEOUT;
@@ -32,6 +33,16 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
 /// closed its socket first, a reset could discard them.
 const LINGER: Duration = Duration::from_secs(5);
 
+/// A program may finish a write before it reads the last bytes of a peer that is gone. If it only
+/// writes on, it gets an error. The limit includes what was read ahead or waited in sockets.
+const MAX_DISCARDED_BYTES: usize = 16 << 20;
+
+/// After a longer read, more bytes may have waited for room in the socket.
+const BACKLOG_BYTES: usize = 16 << 10;
+
+/// How many reads ahead of the credit one connection may do before others get their turn.
+const READS_PER_TURN: usize = 8;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Writing {
     Open,
@@ -41,11 +52,15 @@ enum Writing {
     Failed,
 }
 
-/// Invariant: it ends only after the program's last byte, unless the other end has closed.
+/// Invariant: it ends only after the program's last byte, unless the other end has closed or
+/// only writes.
 struct Connection<'a> {
     hub: &'a Hub,
     id: TunnelId,
     stream: Stream,
+    ahead: Ahead<'a>,
+    /// The bytes that were discarded since the last one was passed on.
+    discarded: usize,
     is_reading: bool,
     writing: Writing,
     /// Whether bytes have passed since the last check.
@@ -71,6 +86,8 @@ pub(super) async fn carry(
         hub,
         id,
         stream,
+        ahead: Ahead::new(hub.tunnels.ahead_bytes()),
+        discarded: 0,
         is_reading: true,
         writing: Writing::Open,
         is_active: true,
@@ -91,7 +108,7 @@ impl Connection<'_> {
         let wake = hub.tunnels.register(id);
         let mut checks = interval_at(Instant::now() + CHECK_EVERY, CHECK_EVERY);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        while self.is_reading || self.writing == Writing::Open {
+        while !self.is_done() {
             let Some(status) = hub.tunnel(|it| it.status(id)) else {
                 break;
             };
@@ -106,10 +123,15 @@ impl Connection<'_> {
                 !status.unwritten.is_empty(),
             );
             tokio::select! {
-                _ = self.stream.ready(Interest::READABLE), if reads => {
-                    turn_bytes += self.read(status.room);
+                _ = self.stream.ready(Interest::READABLE), if reads && self.ahead.is_empty() => {
+                    turn_bytes += self.read(&status);
+                }
+                () = std::future::ready(()), if reads && !self.ahead.is_empty() => {
+                    let bytes = self.ahead.take(status.room);
+                    turn_bytes += self.pass_on(bytes, &status);
                 }
                 _ = self.stream.ready(Interest::WRITABLE), if writes => {
+                    self.read_ahead().await;
                     turn_bytes += self.write(&status.unwritten);
                 }
                 () = wake.notified() => {}
@@ -128,23 +150,53 @@ impl Connection<'_> {
         hub.tunnels.unregister(id);
     }
 
-    fn read(&mut self, room: usize) -> usize {
-        let mut intake = Intake::default();
-        let read = intake.read(&mut self.hub.arena.borrow_mut(), |buffer| {
+    fn is_done(&self) -> bool {
+        !self.is_reading && self.writing != Writing::Open || self.discarded > MAX_DISCARDED_BYTES
+    }
+
+    fn receive(&self, room: usize) -> io::Result<Read> {
+        let read = Intake::default().read(&mut self.hub.arena.borrow_mut(), |buffer| {
             self.stream.try_read_buf(&mut buffer.limit(room))
         });
-        match read {
-            Ok(Read::Data(bytes)) => {
-                let count = bytes.len();
-                if intake.is_drained() && count < room {
-                    self.stream.clear_readable();
-                }
-                self.hub
-                    .tunnel(|it| it.handle_read(self.id, bytes.freeze()));
-                self.hub.tunnels.count(count, 0);
-                self.is_active = true;
-                return count;
+        if matches!(&read, Ok(Read::Data(bytes)) if bytes.len() < room.min(BACKLOG_BYTES)) {
+            self.stream.clear_readable();
+        }
+        read
+    }
+
+    /// Empties the socket before a write. If the program has ended, the write makes its host
+    /// discard all that it has not sent yet.
+    async fn read_ahead(&mut self) {
+        let budget = self.hub.tunnel(|it| it.budget());
+        let mut reads = 0;
+        // The next read finds an end or a broken connection again.
+        while let room @ 1.. = self.ahead.room(budget)
+            && let Ok(Read::Data(bytes)) = self.receive(room)
+        {
+            self.ahead.push(&bytes);
+            reads += 1;
+            if reads % READS_PER_TURN == 0 {
+                tokio::task::yield_now().await;
             }
+        }
+    }
+
+    fn pass_on(&mut self, bytes: Bytes, status: &TunnelStatus) -> usize {
+        let count = bytes.len();
+        self.hub.tunnel(|it| it.handle_read(self.id, bytes));
+        self.hub.tunnels.count(count, 0);
+        self.discarded = if status.is_closed {
+            self.discarded + count
+        } else {
+            0
+        };
+        self.is_active = true;
+        count
+    }
+
+    fn read(&mut self, status: &TunnelStatus) -> usize {
+        match self.receive(status.room) {
+            Ok(Read::Data(bytes)) => return self.pass_on(bytes.freeze(), status),
             Ok(Read::Blocked | Read::More) => {}
             Ok(Read::Closed) => {
                 self.is_reading = false;
@@ -160,6 +212,7 @@ impl Connection<'_> {
         let count = match written {
             Some(Ok(count)) => {
                 self.hub.tunnels.count(0, count);
+                self.discarded = 0;
                 count
             }
             Some(Err(error)) if error.kind() == WouldBlock => return 0,
@@ -167,6 +220,7 @@ impl Connection<'_> {
             _ => {
                 let _ = self.stream.socket().shutdown(Shutdown::Write);
                 self.writing = Writing::Failed;
+                self.discarded += bytes.len();
                 bytes.len()
             }
         };

@@ -89,6 +89,14 @@ impl Asks {
         }
     }
 
+    /// Requests that another node has sent to this one may not have arrived.
+    pub(in crate::services) fn handle_interrupted(&mut self, context: &mut Context, to: Instance) {
+        let unsure = self.attempts(|ask| {
+            ask.worker == Some(to) || ask.patient.as_ref().is_some_and(|it| it.is_passed_on)
+        });
+        self.search(context, unsure.into_iter().map(|it| it.number));
+    }
+
     /// A node of an earlier release may get any request that is on its way.
     pub(in crate::services) fn handle_older_node(&mut self) {
         let all = self.open.values_mut().filter_map(|it| it.patient.as_mut());

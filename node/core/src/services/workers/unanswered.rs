@@ -63,8 +63,6 @@ impl Workers {
                 request.requester_seen = now;
             }
             if age < CHECK_EVERY || is_serial && !is_due {
-                // libzmq sends a late reply over its next connection, to another requester. So a
-                // socket that connects gets all its time.
                 continue;
             } else if request.until.min(request.requester_seen + ABSENCE) <= now {
                 abandoned.push(*id);
@@ -96,8 +94,11 @@ impl Workers {
             if let Some(dialed) = self.dialed.get_mut(&worker) {
                 dialed.abandon(id, context.now);
             } else if is_serial(context, worker) {
-                self.retire(context, worker);
-                context.outputs.push_back(Output::CloseClient(worker));
+                // A late reply would count for the next request. A new connection does not help,
+                // because libzmq would send the reply over that.
+                let service = self.workers[&worker].in_flight[&id].service.clone();
+                context.outputs.push_back(Output::RouterBlocked(service));
+                continue;
             }
             self.release(context, worker, id);
         }

@@ -58,6 +58,8 @@ pub enum Waiting {
         /// The requests, or `None` if the node cannot tell which ones have run there.
         requests: Option<Vec<RequestId>>,
     },
+    /// Any node → requester's node: the requests that it has sent to this node may be lost.
+    Interrupted(Instance),
 }
 
 impl Waiting {

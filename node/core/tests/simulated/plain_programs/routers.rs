@@ -2,6 +2,7 @@
 
 use zmesh_core::core::{ClientKind, Input};
 use zmesh_core::mesh::ClientId;
+use zmesh_core::output::Output;
 
 use super::{At, NAME, World};
 use crate::endpoints::seconds;
@@ -124,16 +125,23 @@ fn a_router_with_ids_regains_its_credit_and_keeps_its_connection() {
 }
 
 #[test]
-fn a_router_that_connects_without_ids_is_disconnected_after_the_deadline() {
-    let mut world = World::new(0);
-    let old = world.router(1);
-    let (first, _) = (world.ask("a"), world.ask("b"));
-    world.leave(first);
-    assert!(!world.is_closed(old));
-    world.mesh.pass(seconds(5));
-    assert!(world.is_closed(old));
-    let new = world.router(1);
-    assert_eq!([world.read(old), world.read(new)], [["a"], ["b"]]);
+fn a_router_that_connects_without_ids_keeps_its_request_and_is_reported() {
+    for errors in [false, true] {
+        let mut world = World::new(0);
+        let (router, first) = (world.router(1), world.requester(errors));
+        world.send(first, &["", "a"]);
+        let second = world.ask("b");
+        world.leave(first);
+        let report = (router.0, Output::RouterBlocked(NAME.into()));
+        assert!(!world.mesh.outputs.contains(&report));
+        world.mesh.pass(seconds(30));
+        assert!(world.mesh.outputs.contains(&report) && !world.is_closed(router));
+        for body in ["a", "b"] {
+            assert_eq!(world.read(router), [body]);
+            world.send(router, &["", body]);
+        }
+        assert_eq!(world.read(second), ["b"]);
+    }
 }
 
 #[test]

@@ -2,12 +2,13 @@
 
 use rand::RngExt;
 use zmesh_core::core::Input;
-use zmesh_core::mesh::Time;
+use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::output::Output;
 
 use super::{At, World};
 use crate::each_seed;
 use crate::endpoints::seconds;
+use crate::mesh::Machine;
 
 impl World {
     /// Answers the request that waits for a worker, and returns it.
@@ -148,4 +149,40 @@ fn a_request_that_was_passed_on_without_a_notice_survives_the_next_owner() {
         world.mesh.pass(seconds(1));
     }
     assert_eq!(world.echo_for(&[worker], seconds(1)), ["a", "b"]);
+}
+
+#[test]
+fn a_request_runs_once_if_only_the_session_from_its_owner_to_its_worker_ends() {
+    for is_lost in [true, false] {
+        let mut world = World::new(0);
+        let (worker, requester) = (world.rep(world.far), world.requester(false));
+        let (owner, far) = (world.owner, Instance(world.far));
+        world
+            .mesh
+            .separated
+            .extend(is_lost.then_some((owner, far.0)));
+        world.send(requester, &["a"]);
+        let mesh = &mut world.mesh;
+        while mesh
+            .at(owner, |it, _| Machine::take_message(it, far))
+            .is_some()
+        {}
+        mesh.separated.clear();
+        mesh.input(owner, Input::LinkDown(far));
+        for _ in 0..250 {
+            mesh.wait(seconds(1) / 10);
+            for node in mesh.ids() {
+                for peer in mesh.ids().into_iter().map(Instance) {
+                    if node != peer.0 && (node, peer) != (owner, far) {
+                        mesh.at(node, |it, now| it.handle_pong(peer, now));
+                    }
+                }
+            }
+            mesh.carry_all();
+        }
+        mesh.link(owner, far.0);
+        mesh.pass(seconds(10));
+        assert_eq!(world.echo_for(&[worker], seconds(3)), ["a"]);
+        assert_eq!(world.read(requester), ["a"]);
+    }
 }

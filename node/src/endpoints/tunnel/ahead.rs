@@ -1,0 +1,76 @@
+//! Bytes that were read from a program before there was credit for them.
+
+use std::cell::Cell;
+use std::collections::VecDeque;
+
+use bytes::{Buf, Bytes};
+
+use crate::zmtp::intake::ARENA_BYTES;
+
+/// Twice the largest send buffer that Linux gives a socket by default.
+const MAX_BYTES: usize = 8 << 20;
+
+/// Invariant: `used` is the capacity of all such buffers of the node. An empty one has none.
+pub(super) struct Ahead<'a> {
+    bytes: VecDeque<u8>,
+    used: &'a Cell<usize>,
+}
+
+impl<'a> Ahead<'a> {
+    pub(super) fn new(used: &'a Cell<usize>) -> Self {
+        let bytes = VecDeque::new();
+        Self { bytes, used }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.bytes.is_empty()
+    }
+
+    /// How many more bytes fit, if all connections share this budget.
+    pub(super) fn room(&self, budget: usize) -> usize {
+        let most = self.bytes.capacity() + budget.saturating_sub(self.used.get());
+        let most = most.min(MAX_BYTES).checked_ilog2().map_or(0, |it| 1 << it);
+        usize::saturating_sub(most, self.bytes.len())
+    }
+
+    pub(super) fn push(&mut self, bytes: &[u8]) {
+        let (length, others) = (self.bytes.len(), self.used.get() - self.bytes.capacity());
+        self.bytes
+            .reserve_exact((length + bytes.len()).next_power_of_two() - length);
+        self.bytes.extend(bytes);
+        self.used.set(others + self.bytes.capacity());
+    }
+
+    pub(super) fn take(&mut self, most: usize) -> Bytes {
+        let taken = self
+            .bytes
+            .copy_to_bytes(self.bytes.len().min(most).min(ARENA_BYTES));
+        if self.bytes.is_empty() {
+            *self = Self::new(self.used);
+        }
+        taken
+    }
+}
+
+impl Drop for Ahead<'_> {
+    fn drop(&mut self) {
+        self.used.set(self.used.get() - self.bytes.capacity());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_share_the_budget_and_return_it() {
+        let used = Cell::new(0);
+        let [mut first, mut second] = [(); 2].map(|()| Ahead::new(&used));
+        first.push(&[1; 60]);
+        assert_eq!([first.room(100), second.room(100)], [4, 32]);
+        second.push(&[2; 32]);
+        assert_eq!(first.take(100), [1; 60][..]);
+        drop(second);
+        assert_eq!((used.get(), first.room(1 << 30)), (0, MAX_BYTES));
+    }
+}
