@@ -193,9 +193,9 @@ impl OwnedQueue {
             return;
         }
         if !self.is_awaited(context) && !self.commits.is_held(context.now) {
-            let probes = self.redelivery.outage_mut().probes();
+            let outage = self.redelivery.outage_mut();
             self.consumers
-                .give(context, &mut self.copy, probes, &mut self.counts);
+                .give(context, &mut self.copy, outage, &mut self.counts);
         }
     }
 

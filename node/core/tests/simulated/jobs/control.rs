@@ -19,7 +19,7 @@ impl Jobs {
         self.mesh.carry_all();
     }
 
-    fn operate_everywhere(&mut self, operation: Operation) {
+    pub(super) fn operate_everywhere(&mut self, operation: Operation) {
         for node in self.mesh.ids() {
             self.mesh
                 .at(node, |it, now| it.operate(&QUEUE.into(), operation, now));

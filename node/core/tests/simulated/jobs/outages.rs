@@ -1,6 +1,7 @@
 //! Workers that fail every task, and tasks that fail at every worker.
 
 use zmesh_core::mesh::Time;
+use zmesh_core::queues::Operation;
 use zmesh_core::settings::JobRule;
 
 use super::{At, Jobs, QUEUE};
@@ -160,4 +161,37 @@ fn an_outage_has_a_limit_which_is_zero_if_a_rule_sets_only_attempts() {
         jobs.serve(worker, 5, true);
         assert_eq!((jobs.counts()[3], jobs.is_in_outage()), (20, false));
     }
+}
+
+#[test]
+fn slow_failures_kill_no_task_before_they_show_an_outage() {
+    let mut jobs = Jobs::new();
+    jobs.push(QUEUE, &["good"; 30]);
+    let worker = jobs.worker(jobs.third, "1");
+    for owner in [jobs.owner, jobs.replica] {
+        for _ in 0..15 {
+            jobs.pass(1);
+            for id in jobs.ids(worker) {
+                jobs.send(worker, &["$zmesh.failed", &id, "no"]);
+            }
+        }
+        assert!(jobs.is_in_outage());
+        assert_eq!(jobs.stats().unwrap().counts.dead, 0);
+        jobs.kill(owner);
+    }
+}
+
+#[test]
+fn a_pause_does_not_use_up_the_time_of_an_outage() {
+    let rule = JobRule {
+        outage: Some(Time::from_secs(10)),
+        ..JobRule::default()
+    };
+    let (mut jobs, worker) = start(rule, &["good"; 12]);
+    jobs.serve(worker, 5, true);
+    jobs.operate_everywhere(Operation::Pause(Time::ZERO));
+    jobs.serve(worker, 20, true);
+    jobs.operate_everywhere(Operation::Resume(Time::ZERO));
+    jobs.serve(worker, 8, true);
+    assert_eq!(jobs.serve(worker, 2, false), 12);
 }

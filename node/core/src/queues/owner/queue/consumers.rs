@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use bytes::Bytes;
 
 use super::delivery;
-use super::probes::Probes;
+use super::outage::Outage;
 use super::replicated::ReplicatedCopy;
 use super::sticky::Sticky;
 use super::worker_pool::{Load, Worker, WorkerPool};
@@ -175,7 +175,7 @@ impl Consumers {
         &mut self,
         context: &mut Context,
         copy: &mut ReplicatedCopy,
-        probes: Option<&mut Probes>,
+        outage: &mut Outage,
         counts: &mut Counts,
     ) {
         delivery::give(
@@ -183,7 +183,7 @@ impl Consumers {
             copy,
             &mut self.pool,
             &mut self.sticky,
-            probes,
+            outage,
             counts,
         );
     }

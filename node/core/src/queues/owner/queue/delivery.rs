@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::marks;
-use super::probes::Probes;
+use super::outage::Outage;
 use super::replicated::ReplicatedCopy;
 use super::sticky::{Round, Sticky};
 use super::worker_pool::{Load, WorkerPool};
@@ -25,20 +25,14 @@ pub(super) fn give(
     copy: &mut ReplicatedCopy,
     workers: &mut WorkerPool,
     sticky: &mut Sticky,
-    mut probes: Option<&mut Probes>,
+    outage: &mut Outage,
     counts: &mut Counts,
 ) {
     let mut given: BTreeMap<WorkerId, Vec<Carried>> = BTreeMap::new();
     let mut reserved = Vec::new();
     let mut round = sticky.begin_round(copy.store(), workers);
-    while let Some((id, worker_id)) = next(
-        copy.store(),
-        workers,
-        &mut round,
-        probes.as_deref(),
-        context.now,
-    ) {
-        if let Some(probes) = &mut probes {
+    while let Some((id, worker_id)) = next(copy.store(), workers, &mut round, outage, context.now) {
+        if let Some(probes) = outage.probes_mut() {
             probes.note_given(copy.store(), id, context.now);
         }
         // Sequence numbers never repeat, so a worker that returns has only received lower ones.
@@ -83,9 +77,10 @@ fn next(
     store: &Store,
     workers: &mut WorkerPool,
     round: &mut Option<Round<'_>>,
-    probes: Option<&Probes>,
+    outage: &Outage,
     now: Time,
 ) -> Option<(TaskId, WorkerId)> {
+    let probes = outage.probes();
     if probes.is_some_and(|it| !it.is_due(store, now)) {
         return None;
     }
@@ -94,6 +89,13 @@ fn next(
     }
     if let Some(probe) = probes.and_then(|it| it.choose(store, workers)) {
         return Some(probe);
+    }
+    // New tasks show whether the workers are broken, while retries only use up attempts.
+    if outage.is_suspected()
+        && let Some((id, _)) = store.first_fresh()
+        && let Some(worker_id) = workers.pick(Load::of(store, id), &[], false)
+    {
+        return Some((id, worker_id));
     }
     let mut is_draining = false;
     for (id, task) in store.next_ready(MAX_TRIED_TASKS) {

@@ -76,7 +76,16 @@ impl Outage {
         self.probes.as_ref().and(self.episode).map(|it| it.began_at)
     }
 
-    pub(super) fn probes(&mut self) -> Option<&mut Probes> {
+    /// Whether several new tasks have failed since any task was done.
+    pub(super) fn is_suspected(&self) -> bool {
+        self.streak.in_a_row.len() > 1
+    }
+
+    pub(super) fn probes(&self) -> Option<&Probes> {
+        self.probes.as_ref()
+    }
+
+    pub(super) fn probes_mut(&mut self) -> Option<&mut Probes> {
         self.probes.as_mut()
     }
 
@@ -128,6 +137,11 @@ impl Outage {
     /// Begins or ends an outage whose time has come.
     pub(super) fn check(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
         let (rule, now) = (context.rule(copy.name()), context.now);
+        if copy.content().finished.is_paused() {
+            // The whole time of an outage is left when the queue is resumed.
+            self.failed_at = now;
+            self.episode.iter_mut().for_each(|it| it.began_at = now);
+        }
         let is_over = match self.since() {
             Some(since) if now >= since + rule.max_outage() => return self.probes = None,
             Some(_) => copy.store().open().0 == 0,

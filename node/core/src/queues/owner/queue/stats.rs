@@ -1,6 +1,7 @@
 //! What one queue contributes to the statistics.
 
 use super::OwnedQueue;
+use crate::mesh::Time;
 use crate::names::groups::GROUP;
 use crate::queues::context::Context;
 use crate::queues::{QueueStats, Stats};
@@ -14,9 +15,17 @@ impl OwnedQueue {
         }
     }
 
+    /// A paused queue sends no probes, so it cannot tell whether its outage goes on.
+    fn outage_since(&self) -> Option<Time> {
+        self.redelivery
+            .outage()
+            .since()
+            .filter(|_| !self.is_paused())
+    }
+
     /// Greater for queues that need attention sooner.
     pub(in crate::queues::owner) fn urgency(&self) -> (bool, usize, bool, usize) {
-        let is_stopped = self.is_paused() || self.redelivery.outage().since().is_some();
+        let is_stopped = self.is_paused() || self.outage_since().is_some();
         let is_unreplicated = self.feeds().missing_since().is_some();
         (
             is_stopped,
@@ -38,7 +47,7 @@ impl OwnedQueue {
         stats.dead += self.store().dead();
         stats.bytes += self.store().bytes();
         stats.paused += usize::from(self.is_paused());
-        stats.outages += usize::from(self.redelivery.outage().since().is_some());
+        stats.outages += usize::from(self.outage_since().is_some());
         stats.unreplicated += usize::from(!self.feeds().is_complete());
         stats.counts.add(self.redelivery.add_to(self.counts));
     }
@@ -61,7 +70,7 @@ impl OwnedQueue {
                 .map(|to| (to, self.feeds().is_complete())),
             unreplicated_since: self.feeds().missing_since(),
             is_paused: self.is_paused(),
-            outage_since: self.redelivery.outage().since(),
+            outage_since: self.outage_since(),
             disks: holders.filter(|it| context.mesh.has_disk(*it)).count() as u8,
             workers: workers.collect(),
             counts: self.redelivery.add_to(self.counts),
