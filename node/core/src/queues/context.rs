@@ -1,5 +1,6 @@
 //! State that the roles share: the other nodes, and the messages for them. It makes no decisions.
 
+mod abandoned;
 mod outbox;
 mod rings;
 
@@ -9,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use zmesh_partition::Partition;
 
+use self::abandoned::AbandonedJobs;
 pub(super) use self::outbox::Acks;
 use self::outbox::Outbox;
 use self::rings::FormerRings;
@@ -48,6 +50,7 @@ pub(super) struct Context {
     seq: u64,
     /// Only a node with a disk has one.
     pub(super) journal: Option<Box<Journal>>,
+    pub(super) abandoned: AbandonedJobs,
     pub(super) parked: Parked,
     /// The least age of the finished ids that were forgotten lately, by queue.
     forgotten_age: BTreeMap<Bytes, Time>,
@@ -69,6 +72,7 @@ impl Context {
             next_tick: None,
             seq: 0,
             journal: None,
+            abandoned: AbandonedJobs::default(),
             parked: Parked::default(),
             forgotten_age: BTreeMap::new(),
         }

@@ -35,6 +35,12 @@ impl TaskNotes {
             && !self.has_expired(mark)
     }
 
+    /// Whether a report is from before the task was a dead letter. Each later delivery has a mark,
+    /// and reserves it.
+    pub(in crate::queues) fn precedes_retry(self, mark: u8) -> bool {
+        self.retries > 0 && self.progress != Some(mark) && !(1..=self.free_mark).contains(&mark)
+    }
+
     /// The time since the first report of progress.
     pub(in crate::queues) fn running_for(self, now: Time) -> Option<Time> {
         self.running

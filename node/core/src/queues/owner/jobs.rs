@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::QueueOwner;
 use crate::mesh::{Instance, WorkerId};
 use crate::queues::context::Context;
-use crate::queues::copy::Store;
+use crate::queues::copy::{State, Store};
 use crate::settings::Scope;
 use crate::wire::queues::{Job, Message, ReportedTask, TaskId};
 
@@ -65,6 +65,7 @@ impl QueueOwner {
     ) {
         let mut sought: Sought = claimed.iter().map(|it| (it.id, Some(it.mark))).collect();
         sought.extend(done.into_iter().map(|id| (id, None)));
+        self.expire_abandoned(context, worker_id, &sought);
         let all = self.queues.all().iter();
         let found = all.map(|(queue, it)| (queue, delivered(it.store(), &sought)));
         let found = found.filter(|(queue, tasks)| {
@@ -90,6 +91,21 @@ impl QueueOwner {
                 };
                 context.send(node, Message::Job(found));
             }
+        }
+    }
+
+    /// Ends the claimed jobs that are beyond their time limit, if their tasks are gone or dead.
+    fn expire_abandoned(&self, context: &mut Context, (node, worker): WorkerId, sought: &Sought) {
+        let mut expired = Vec::new();
+        for (task, queue) in context.abandoned.overdue(context.now) {
+            if sought.get(&task.id) == Some(&Some(task.mark)) && context.owns(queue) {
+                let owned = self.queues.all().get(queue);
+                let state = owned.and_then(|it| it.store().state(task.id));
+                expired.extend(matches!(state, None | Some(State::Dead)).then_some(task));
+            }
+        }
+        for task in expired {
+            context.send(node, Message::Job(Job::Expired { worker, task }));
         }
     }
 }

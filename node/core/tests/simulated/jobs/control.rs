@@ -165,6 +165,51 @@ fn the_limit_holds_for_a_job_whose_task_is_gone() {
 }
 
 #[test]
+fn the_limit_holds_for_a_worker_that_returns_after_another_has_done_its_task() {
+    for seconds in [1, 21] {
+        let mut jobs = limited();
+        let (worker, id) = jobs.begin_job("1");
+        let other = jobs.worker(jobs.replica, "1");
+        jobs.hang(worker, &id, seconds);
+        jobs.close(worker);
+        jobs.pass(16);
+        let again = jobs.ids(other).remove(0);
+        jobs.send(other, &["$zmesh.done", &again]);
+        let returned = jobs.dealer(jobs.third);
+        assert_eq!(jobs.hang(returned, &id, 1).is_empty(), seconds == 1);
+        let error = jobs.hang(returned, &id, 5).remove(0);
+        assert_eq!([&error[1], &error[3]], ["time_limit", &id]);
+    }
+}
+
+#[test]
+fn a_repeated_rejection_does_not_undo_a_retry_under_any_owner() {
+    for change in CHANGES {
+        let mut jobs = Jobs::new();
+        let (worker, id) = jobs.begin_job("1");
+        jobs.send(worker, &["$zmesh.reject", &id, "no"]);
+        jobs.close(worker);
+        jobs.mesh
+            .at(jobs.owner, |it, now| it.retry_dead(&QUEUE.into(), now));
+        jobs.mesh.carry_all();
+        change(&mut jobs);
+        let returned = jobs.dealer(jobs.third);
+        jobs.send(returned, &["$zmesh.reject", &id, "no"]);
+        jobs.pass(5);
+        assert_eq!(jobs.counts(), [1, 0, 0, 0]);
+
+        // The rejection of the next run counts, also over another connection.
+        jobs.send(returned, &["$zmesh.work", QUEUE, "1"]);
+        jobs.pass(3);
+        let id = jobs.ids(returned).remove(0);
+        jobs.close(returned);
+        let last = jobs.dealer(jobs.third);
+        jobs.send(last, &["$zmesh.reject", &id, "no"]);
+        assert_eq!(jobs.counts(), [0, 0, 0, 1]);
+    }
+}
+
+#[test]
 fn the_limit_holds_without_reports() {
     let mut jobs = limited();
     jobs.begin_job("1");

@@ -226,7 +226,7 @@ impl Redelivery {
     /// Redelivers the tasks whose workers have not returned.
     fn end_reservations(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
         while let Some((id, why)) = copy.store().reserved_until(context.now) {
-            copy.note_progress(context, id, None);
+            time_limit::abandon(context, copy, id);
             copy.states().set(id, State::Given(None, context.now));
             let reason = Bytes::from_static(b"its worker was lost");
             self.redeliver(context, copy, id, None, &Failure { why, reason });
@@ -246,7 +246,7 @@ impl Redelivery {
             let timeout = Output::TaskTimeout(copy.name().clone(), context.rule(copy.name()).time);
             context.outputs.push_back(timeout);
         }
-        copy.note_progress(context, id, None);
+        time_limit::abandon(context, copy, id);
         // The task uses the worker's credit until the worker reports something.
         let failure = Failure::new(why, "it was not done in time");
         self.redeliver(context, copy, id, by, &failure);

@@ -4,7 +4,7 @@ use super::replicated::ReplicatedCopy;
 use crate::mesh::WorkerId;
 use crate::queues::context::Context;
 use crate::queues::copy::{State, Store};
-use crate::wire::queues::{Job, Message, Note, ReportedTask, failures};
+use crate::wire::queues::{Job, Message, Note, ReportedTask, TaskId, failures};
 
 /// The jobs that have exceeded the limit, and their workers.
 pub(super) fn exceeded(context: &Context, copy: &ReplicatedCopy) -> Vec<(ReportedTask, WorkerId)> {
@@ -35,8 +35,20 @@ pub(super) fn expire(
     // All further workers share the highest mark.
     let next = task.mark.saturating_add(1).min(failures(u8::MAX));
     copy.note(context, task.id, Note::ExpiredBelow(next));
-    copy.note_progress(context, task.id, None);
+    abandon(context, copy, task.id);
     notify(context, task, by);
+}
+
+/// Stops waiting for the reports of a job. Its limit still holds if its worker returns.
+pub(super) fn abandon(context: &mut Context, copy: &mut ReplicatedCopy, id: TaskId) {
+    let (notes, now) = (copy.store().notes().of(id), context.now);
+    let limit = context.rule(copy.name()).jobs.time_limit;
+    if let Some((limit, mark)) = limit.zip(notes.progress) {
+        let left = limit.saturating_sub(notes.running_for(now).unwrap_or_default());
+        let task = ReportedTask { id, mark };
+        context.abandoned.add(task, copy.name().clone(), now + left);
+    }
+    copy.note_progress(context, id, None);
 }
 
 /// Returns whether a report is about a job that is over, and tells its worker if so.

@@ -1,0 +1,37 @@
+//! Jobs with a time limit that have lost their tasks. A worker that was cut off may still run such
+//! a job when its task is gone, and an id alone names neither a queue nor a limit.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use crate::mesh::Time;
+use crate::wire::queues::ReportedTask;
+
+const MAX_JOBS: usize = 1000;
+
+/// Each job with its queue and the end of its time limit.
+///
+/// **Invariant:** it has only the last [`MAX_JOBS`].
+#[derive(Debug, Default)]
+pub(in crate::queues) struct AbandonedJobs(VecDeque<(ReportedTask, Bytes, Time)>);
+
+impl AbandonedJobs {
+    pub(in crate::queues) fn add(&mut self, task: ReportedTask, queue: Bytes, deadline: Time) {
+        if self.0.len() >= MAX_JOBS {
+            self.0.pop_front();
+        }
+        self.0.push_back((task, queue, deadline));
+    }
+
+    pub(in crate::queues) fn overdue(
+        &self,
+        now: Time,
+    ) -> impl Iterator<Item = (ReportedTask, &Bytes)> {
+        let overdue = self
+            .0
+            .iter()
+            .filter(move |(_, _, deadline)| *deadline <= now);
+        overdue.map(|(task, queue, _)| (*task, queue))
+    }
+}
