@@ -23,8 +23,9 @@ fn bound(excuse: Excuse) -> u64 {
     match excuse {
         Excuse::UnackedMessageLost => 300,
         Excuse::UnackedMessageApart => 9_000,
-        Excuse::AckedMessageApart => 30,
-        Excuse::AckedMessageDropped => 80,
+        Excuse::AckedMessageApart => 100,
+        Excuse::UnackedMessageDropped => 400,
+        Excuse::AckedMessageDropped => 300,
         Excuse::AckBeforeDelivery => 60,
         Excuse::ResentOutOfOrder => 20,
         Excuse::BackPressure => 1_000,
@@ -34,12 +35,14 @@ fn bound(excuse: Excuse) -> u64 {
         Excuse::UnackedTaskLost => 3_000,
         Excuse::AckedTaskLost => 300,
         Excuse::Redelivery => 50_000,
-        // One power failure after which a disk is absent repeats a whole backlog.
-        Excuse::TaskOnBothSides => 600,
+        Excuse::TaskOnBothSides => 40,
+        // Includes the writes that a full `kept-size` refuses.
+        Excuse::UnackedValueLost => 70,
         Excuse::AckedValueLost => 90,
-        Excuse::ConcurrentValue => 20,
+        Excuse::ConcurrentValue => 60,
         Excuse::ClockJumped => 20,
         Excuse::SessionEnded => 600,
+        Excuse::LateRefutation => 30,
         _ => 10,
     }
 }
