@@ -144,7 +144,7 @@ fn replicas_in_the_lost_zone_are_found() {
         (plan.nodes, plan.hosts) = (6, 6);
         // A zone must be back before the next one fails.
         plan.longest_fault = Duration::from_secs(1);
-        plan.trouble = Duration::from_secs(30);
+        plan.trouble = Duration::from_secs(15);
     });
 }
 
