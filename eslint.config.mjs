@@ -5,7 +5,6 @@ import html from "eslint-plugin-html";
 import globals from "globals";
 
 const OLDER = [
-  "node/src/control/console/{detail,draw,happened,links,main,page,rates,work}.js",
   "chaos-tests/clients/{client,majordomo}.js",
   "examples/node/{acked_publisher,exchange,group_subscriber,positions,publisher,push,request}.js",
   "examples/node/{secure_subscriber,subscriber,task_worker,trader,worker}.js",

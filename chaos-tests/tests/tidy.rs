@@ -44,8 +44,8 @@ const LAYERS: [(&str, &str); 2] = [
     ),
     (
         "node/src/",
-        "clock keys offload zmtp settings config report metrics events listen auth gossip disk \
-         driver link clients endpoints drain control node compat lib",
+        "clock keys offload zmtp settings config report check metrics events listen auth gossip \
+         disk driver link clients endpoints drain control node compat lib",
     ),
 ];
 

@@ -26,7 +26,6 @@ mod service_manager;
 mod settings;
 mod shell;
 mod signals;
-mod standby;
 mod stderr;
 mod target;
 mod text;

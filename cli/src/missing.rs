@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde::Deserialize;
+use zmesh_node::check::words::missing_data;
 
 use crate::exit::Outcome;
 use crate::output::printable;
@@ -33,16 +34,8 @@ impl Missing {
         }
         eprintln!(
             "{}",
-            text(&printable(&Vec::from_iter(self.missing).join(", ")))
+            missing_data(&printable(&Vec::from_iter(self.missing).join(", ")))
         );
         Outcome::Negative
     }
-}
-
-/// The problem and its remedy.
-pub(crate) fn text(members: &str) -> String {
-    format!(
-        "data may be missing without {members} (bring them back with their disks, or restore a \
-         backup and run `zmesh accept-loss`)"
-    )
 }

@@ -4,6 +4,7 @@ use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
 use std::sync::mpsc::{Receiver, channel};
 
 use anyhow::{Context, Result};
+pub(crate) use zmesh_node::check::words::{bytes, counted, printable, thousands};
 
 use crate::stderr::TIMEOUT;
 
@@ -167,42 +168,6 @@ impl std::fmt::Display for Table {
     }
 }
 
-/// A whole number with thousands separators.
-pub(crate) fn thousands(number: u64) -> String {
-    let digits = number.to_string();
-    let mut text = String::with_capacity(digits.len() + digits.len() / 3);
-    for (position, digit) in digits.chars().enumerate() {
-        if position > 0 && (digits.len() - position).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
-}
-
-/// A number with a noun: `1 message`, `2,345 messages`.
-pub(crate) fn counted(number: u64, noun: &str) -> String {
-    let plural = if number == 1 { "" } else { "s" };
-    format!("{} {noun}{plural}", thousands(number))
-}
-
-/// A number of bytes in three or four digits, such as `4.2 MiB`.
-pub(crate) fn bytes(bytes: u64) -> String {
-    let mut value = bytes as f64;
-    let mut unit = "B";
-    for next in ["KiB", "MiB", "GiB", "TiB"] {
-        if value < 1024.0 {
-            break;
-        }
-        value /= 1024.0;
-        unit = next;
-    }
-    match unit {
-        "B" => format!("{bytes} B"),
-        _ => format!("{value:.1} {unit}"),
-    }
-}
-
 /// A time span in its two largest units, such as `3h 12m`.
 pub(crate) fn age(seconds: f64) -> String {
     // The conversion saturates, so very large values cannot overflow.
@@ -213,19 +178,6 @@ pub(crate) fn age(seconds: f64) -> String {
         3600..86_400 => format!("{}h {}m", whole / 3600, whole / 60 % 60),
         _ => format!("{}d {}h", whole / 86_400, whole / 3600 % 24),
     }
-}
-
-/// The text with control characters escaped, because they could move a terminal's cursor.
-pub(crate) fn printable(text: &str) -> String {
-    let mut clean = String::with_capacity(text.len());
-    for c in text.chars() {
-        if c.is_control() {
-            clean.extend(c.escape_default())
-        } else {
-            clean.push(c)
-        }
-    }
-    clean
 }
 
 /// Bytes as one line of text: UTF-8 as it is, control characters and other bytes escaped.

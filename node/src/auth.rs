@@ -31,6 +31,7 @@ pub(crate) const SEALED_BYTES: usize = 1 + 24 + 16;
 
 /// The purposes of derived keys: for gossip packets, and for the HTTP API.
 const FOR_GOSSIP: &str = "zmesh gossip packets 1";
+const FOR_READERS: &str = "zmesh read-only password 1";
 const FOR_HTTP: &str = "zmesh HTTP token 1";
 
 /// The current guard, for all threads. It changes when the settings are reloaded.
@@ -315,6 +316,11 @@ pub fn http_token(key: &crate::keys::KeyPair) -> String {
     blake3::Hash::from_bytes(key.derive(FOR_HTTP))
         .to_hex()
         .to_string()
+}
+
+/// The read-only password that belongs to a password of the HTTP API.
+pub fn read_only_password(password: &str) -> String {
+    blake3::Hash::from_bytes(blake3::derive_key(FOR_READERS, password.as_bytes())).to_string()
 }
 
 #[cfg(test)]

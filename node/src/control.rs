@@ -23,8 +23,10 @@ mod reach;
 mod requests;
 mod runbook;
 mod scrape;
+mod search;
 mod services;
 mod socket;
+mod summary;
 mod token;
 mod trace;
 mod values;
@@ -59,6 +61,7 @@ pub(crate) struct Shared {
     pub(crate) gossip: String,
     pub(crate) link: String,
     pub(crate) start: std::time::Instant,
+    pub(crate) memory_limit: Option<usize>,
     pub(crate) drain: Drain,
     pub(crate) data: DataHandle,
     pub(crate) view: watch::Receiver<Arc<View>>,

@@ -54,6 +54,8 @@ pub mod report;
 #[doc(hidden)]
 pub mod auth;
 #[doc(hidden)]
+pub mod check;
+#[doc(hidden)]
 pub mod clients;
 #[doc(hidden)]
 pub mod disk;

@@ -204,13 +204,31 @@ impl Metrics {
     }
 }
 
+/// The resident memory of this process, on Linux.
+pub(crate) fn resident_bytes() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let value = status.lines().find_map(|it| it.strip_prefix("VmRSS:"))?;
+    Some(value.split_whitespace().next()?.parse::<u64>().ok()? << 10)
+}
+
+/// The processor time of this process.
+#[cfg(target_os = "linux")]
+pub(crate) fn cpu_time() -> Option<Duration> {
+    use rustix::time::{ClockId, clock_gettime};
+    Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).ok()
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn cpu_time() -> Option<std::time::Duration> {
+    None
+}
+
 /// The `prometheus` crate counts whole seconds, whose rate is 0 with spikes.
 #[cfg(target_os = "linux")]
 fn with_exact_cpu_time(
     mut families: Vec<prometheus::proto::MetricFamily>,
 ) -> Vec<prometheus::proto::MetricFamily> {
-    use rustix::time::{ClockId, clock_gettime};
-    let used = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
+    let used = cpu_time().unwrap_or_default();
     let cpu = families.iter_mut();
     let cpu = cpu.filter(|it| it.name() == "process_cpu_seconds_total");
     for metric in cpu.flat_map(|it| it.mut_metric()) {

@@ -296,6 +296,7 @@ fn spawn_control(
     let (name, timeout) = (config.name.clone(), config.drain_timeout);
     let shared = Shared {
         config_hash: AtomicU64::new(config.digest()),
+        memory_limit: config.memory_limit,
         name: config.name,
         cluster: config.cluster,
         id: me.id,

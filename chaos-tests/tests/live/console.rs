@@ -14,7 +14,8 @@ use chaos_tests::live::wait::{self, TIMEOUT};
 use chaos_tests::live::{Mesh, Node, http};
 use made_up::made_up;
 use serde_json::{Value, json};
-use zmesh_node::report;
+use zmesh_node::check::{Snapshot, notices};
+use zmesh_node::report::current as report;
 
 const ESCAPE: &str = "\u{e00c}";
 const ENTER: &str = "\u{e007}";
@@ -45,9 +46,14 @@ fn number(browser: &Browser, selector: &str) -> f64 {
     digits.parse().unwrap_or(0.0)
 }
 
-fn render(browser: &Browser, mesh: &report::Mesh) {
-    let mesh = serde_json::to_value(mesh).expect("a shape becomes JSON");
-    browser.run("render(arguments[0])", &[mesh]);
+/// Shows this data, with the findings that a node would add.
+pub(crate) fn render(browser: &Browser, data: &report::Mesh) {
+    let (mesh, drains) = (data.clone(), Vec::new());
+    let findings = notices::with_findings(data, &Snapshot { mesh, drains });
+    browser.run(
+        "render(arguments[0])",
+        &[json!({"mesh": data, "findings": findings})],
+    );
 }
 
 #[test]
@@ -71,9 +77,9 @@ fn every_node_shows_all_three_and_a_killed_one_turns_dead() {
     for node in &mesh.nodes[1..] {
         let browser = looking_at(node);
         wait::until_true("three members", || browser.count("#members tbody tr") == 3);
-        browser.wait_text("#fact-members", "3 members alive");
-        browser.wait_text("#fact-views", "all 3 have the same view");
-        browser.wait_text("#fact-links", "6 links up");
+        browser.wait_text("#fact-alive", "3 members alive");
+        browser.wait_text("#fact-view", "all 3 have the same view");
+        browser.wait_text("#fact-linked", "6 links up");
         assert_eq!(browser.count("#ring path"), 3);
         browser.run("document.querySelector('summary').click()", &[]);
         let legend = browser.text("#ring .legend");
@@ -86,12 +92,17 @@ fn every_node_shows_all_three_and_a_killed_one_turns_dead() {
     }
     let browser = looking_at(&mesh.nodes[0]);
     mesh.nodes.remove(2).kill();
-    browser.wait_text("#fact-dead", "dead: n3");
+    browser.wait_text("#health li:first-child", "n3 is dead");
+    assert_eq!(browser.count("#health .good"), 0);
+    assert_eq!(browser.count("#picture > svg .down"), 2);
     browser.wait_text("#members tbody tr:first-child", "✕ dead");
     // An event that both nodes report is shown once.
     browser.wait_text("#events", "member n3 is dead – seen by n1, n2");
     wait::until_true("a ring of two", || browser.count("#ring path") == 2);
     expect_no_complaints(&browser);
+    browser.run("location.hash = 'node=n3'", &[]);
+    browser.wait_text("#detail-health", "n3 is dead");
+    browser.wait_text("#detail-body", "member n3 is dead");
 }
 
 #[test]
@@ -154,7 +165,7 @@ fn services_and_queues_are_shown_with_their_workers_and_problems() {
         }
         browser.wait_text("#services tbody", "! none");
         browser.wait_text("#services tbody", "no_worker");
-        browser.wait_text("#fact-failing", "requests fail: typo");
+        browser.wait_text("#fact-requests", "requests fail: typo");
         wait::until_true("requests and their time", || {
             number(&browser, "#rates .chart:nth-child(6) strong") > 0.0
                 && number(&browser, "#rates .chart:nth-child(8) strong") > 0.0
@@ -162,7 +173,7 @@ fn services_and_queues_are_shown_with_their_workers_and_problems() {
     });
     browser.wait_text("#queues tbody", "1: n3");
     browser.wait_text("#queues tbody", "! 2");
-    browser.wait_text("#fact-unattended", "2 tasks without workers: nightly");
+    browser.wait_text("#fact-workers", "2 tasks wait in nightly, which has no");
     assert_eq!(browser.text("#rates .chart:nth-child(10) strong"), "2");
     let task = receive(&worker, TIMEOUT).expect("a task comes");
     let done = [&b"$zmesh.done"[..], &task[0]];
@@ -292,8 +303,8 @@ fn the_runbook_and_made_up_data_are_shown() {
 
 fn an_endpoint_that_is_down_comes_first(browser: &Browser) {
     render(browser, &made_up(3));
-    let fact = "! 1 endpoint down: tcp://feed:1 at node001";
-    assert_eq!(browser.text("#fact-endpoints.bad"), fact);
+    let fact = "! endpoint connect tcp://feed:1 of node001 is down: connection refused";
+    assert_eq!(browser.text("#fact-endpoints.warning"), fact);
     assert_eq!(browser.count("#endpoints tbody tr"), 3);
     let first = browser.text("#endpoints tbody tr:first-child");
     assert!(first.contains("ago: connection refused"), "{first}");
@@ -342,6 +353,8 @@ fn the_page_is_usable_with_a_hundred_nodes(browser: &Browser) {
     render(browser, &data);
     assert_eq!(browser.count("#members tbody tr"), 100);
     assert_eq!(browser.count("#ring path"), 100);
+    assert_eq!(browser.count("#picture > svg .zone"), 2);
+    assert_eq!(browser.count("#picture > svg .slow"), 98);
     // Members with problems are shown first, and different views are reported.
     let first = browser.text("#members tbody tr:first-child");
     assert!(
@@ -349,8 +362,8 @@ fn the_page_is_usable_with_a_hundred_nodes(browser: &Browser) {
         "{first}"
     );
     let views = browser.text("#fact-views");
-    assert!(views.contains("2 different views"), "{views}");
-    assert!(views.contains("bad0ba at node007"), "{views}");
+    assert!(views.contains("views differ"), "{views}");
+    assert!(views.contains("/ node007"), "{views}");
     let events = browser.text("#events");
     assert!(
         events.contains("seen by node001, node002, node003"),
@@ -359,7 +372,7 @@ fn the_page_is_usable_with_a_hundred_nodes(browser: &Browser) {
     assert_eq!(browser.count("#services tbody tr"), 100);
     // Queues and services with problems are shown first, and names have their natural order.
     let queue = browser.text("#queues tbody tr:first-child");
-    assert!(queue.starts_with("queue10"), "{queue}");
+    assert!(queue.starts_with("queue1\t"), "{queue}");
     let second = browser.text("#services tbody tr:nth-child(2)");
     assert!(second.starts_with("service2"), "{second}");
     browser.run("document.querySelector('#filter').focus()", &[]);
@@ -387,18 +400,19 @@ fn the_runbook_opens_at_the_section_of_an_alert(browser: &Browser, page: &str) {
 }
 
 #[test]
-fn a_lost_stream_is_reported_and_reconnects() {
+fn a_lost_connection_is_reported_and_returns() {
     let mut mesh = Mesh::start(2);
     let browser = looking_at(&mesh.nodes[0]);
     mesh.nodes[0].kill();
-    browser.wait_text("#live", "Stream lost");
+    browser.wait_text("#live", "Connection lost");
+    assert_eq!(browser.count("#health .good"), 0);
     mesh.nodes[0].restart();
     browser.wait_text("#live", "live, seen from n1");
     mesh.nodes[1].signal("STOP");
     browser.wait_text("#members tbody tr:first-child", "n2");
     browser.wait_text("#health", "n2");
     mesh.nodes[1].signal("CONT");
-    browser.wait_text("#fact-members", "2 members alive");
+    browser.wait_text("#fact-alive", "2 members alive");
 }
 
 /// Finds text with a contrast below 4.5, the minimum of WCAG 2.2.

@@ -184,12 +184,15 @@ fn a_member_with_weight_0_is_healthy_and_the_console_shows_faults() {
     let mut faulty: Value = node.ask("/api/v1/mesh").unwrap();
     faulty["members"][2]["standby"] = "disk_failing".into();
     faulty["nodes"][0]["overview"]["links_relayed"]["n2"] = "n3".into();
-    let shown = browser.run(
-        "render(arguments[0]); return document.body.innerText",
-        &[faulty],
-    );
-    for text in ["1 relayed", "via n3", "disk failing: n3 (free space"] {
-        assert!(shown.as_str().unwrap().contains(text), "{text}: {shown}");
+    crate::console::render(&browser, &serde_json::from_value(faulty).unwrap());
+    assert_eq!(browser.count("#picture > svg .relayed"), 1);
+    let shown = browser.text("body");
+    for text in [
+        "1 relayed",
+        "via n3",
+        "n3 is on standby: its disk keeps failing (free",
+    ] {
+        assert!(shown.contains(text), "{text}: {shown}");
     }
 }
 

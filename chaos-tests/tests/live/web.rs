@@ -5,6 +5,8 @@ mod browser;
 mod http;
 mod limits;
 mod openapi;
+mod operators;
+mod proxy;
 mod tls;
 mod websocket;
 

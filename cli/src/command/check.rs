@@ -1,21 +1,13 @@
 //! `zmesh check`: the health of the mesh, as one line and an exit code for monitoring programs.
 
-mod absences;
-mod disks;
-mod endpoints;
-mod findings;
 mod format;
-mod members;
-mod queues;
-mod values;
 
 use std::thread;
 use std::time::Duration;
 
 use anyhow::Result;
 use clap::ValueEnum;
-use findings::{Finding, Snapshot};
-use serde::Serialize;
+use zmesh_node::check::{Finding, Level, Snapshot, findings};
 use zmesh_node::report::current::{Drain, Mesh};
 
 use crate::address::Address;
@@ -38,7 +30,8 @@ CRITICAL  the node does not respond, is not ready, or is alone although it has s
           than --members, or without this flag, a dead member; views differ; a member does not
           respond to the node; a link is down; messages were lost between nodes during the check; a
           drain has exceeded --drain-timeout; a disk fails, or a sync has taken 5 s; a member is on
-          standby because of its link port or its disk; data may be missing
+          standby because of its link port or its disk; data may be missing; a TLS certificate has
+          expired
 WARNING   more members than --members; a suspect member; a joining member; a subscriber whose queue
           is full, or dropped messages within the last minute; messages dropped during the check
           because of a client's fault or a queue's policy; tasks in a work queue without workers;
@@ -47,7 +40,8 @@ WARNING   more members than --members; a suspect member; a joining member; a sub
           a drain that has used half of --drain-timeout; [[topic]] rules, [[work-queue]] rules or
           kept-size that differ between members; an endpoint that is down; a node without a data-dir
           beside nodes with one; a disk that is almost full; a file that a node has set aside; a
-          relayed link; a member that is on standby because it flaps; an absent disk
+          relayed link; a member that is on standby because it flaps; an absent disk; a TLS
+          certificate that expires within a week
 UNKNOWN   the address is not that of a zmesh node of this version, the arguments are invalid, or a
           key file cannot be read
 
@@ -91,26 +85,6 @@ enum Format {
     Prometheus,
     /// One JSON object
     Json,
-}
-
-/// A severity, in the order of Nagios's exit codes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "UPPERCASE")]
-enum Level {
-    Ok,
-    Warning,
-    Critical,
-    Unknown,
-}
-
-impl Level {
-    fn code(self) -> u8 {
-        self as u8
-    }
-
-    fn name(self) -> &'static str {
-        ["OK", "WARNING", "CRITICAL", "UNKNOWN"][self as usize]
-    }
 }
 
 /// The result of the checks.

@@ -5,12 +5,12 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use zmesh_node::auth::{http_token, token_key};
+use zmesh_node::auth::{http_token, read_only_password, token_key};
 use zmesh_node::keys::KeyPair;
 
 use crate::exit::Outcome;
 use crate::output;
-use crate::settings::security::read_secret;
+use crate::settings::security::{read_secret, read_token};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -27,11 +27,14 @@ mesh's public key as ZMQ_CURVE_SERVERKEY, and a key pair of their own.";
 #[command(after_help = EXAMPLES)]
 pub(crate) struct KeyArgs {
     /// Path of the new files, without extension
-    #[arg(required_unless_present_any = ["http_password", "token_key"])]
+    #[arg(required_unless_present_any = ["http_password", "read_only_password", "token_key"])]
     name: Option<PathBuf>,
     /// Print the password of the HTTP API and the console, for any user name
     #[arg(long, value_name = "FILE", conflicts_with = "name")]
     http_password: Option<PathBuf>,
+    /// Print the password that can only read. FILE is the secret key, or the nodes' --http-token
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["name", "http_password", "token_key"])]
+    read_only_password: Option<PathBuf>,
     /// Print the secret with which a web server can sign tokens
     #[arg(long, value_name = "FILE", conflicts_with_all = ["name", "http_password"])]
     token_key: Option<PathBuf>,
@@ -40,6 +43,13 @@ pub(crate) struct KeyArgs {
 pub(crate) fn run(args: &KeyArgs) -> Result<Outcome> {
     if let Some(path) = &args.http_password {
         output::print(&format!("{}\n", http_token(&read_secret(path)?)))?;
+    }
+    if let Some(path) = &args.read_only_password {
+        let password = match read_secret(path) {
+            Ok(key) => http_token(&key),
+            Err(error) => read_token(path).map_err(|_| error)?,
+        };
+        output::print(&format!("{}\n", read_only_password(&password)))?;
     }
     if let Some(path) = &args.token_key {
         output::print(&format!("{}\n", token_key(&read_secret(path)?)))?;

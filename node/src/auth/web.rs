@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use zmesh_core::text;
 
-use super::{Guard, tokens};
+use super::{Guard, read_only_password, tokens};
 use crate::clock;
 use crate::settings::{ClientRule, Tls};
 
@@ -45,11 +45,15 @@ pub(crate) struct Grant {
 impl Guard {
     /// Whether this is the password of the HTTP API.
     pub(crate) fn is_password(&self, given: &str) -> bool {
-        // Hashes are compared, so that the time that this takes reveals nothing.
-        let (given, passwords) = (blake3::hash(given.as_bytes()), self.http_tokens());
-        passwords
+        self.http_tokens()
             .iter()
-            .any(|it| blake3::hash(it.as_bytes()) == given)
+            .any(|it| is_same_secret(it, given))
+    }
+
+    pub(crate) fn is_read_only_password(&self, given: &str) -> bool {
+        self.http_tokens()
+            .iter()
+            .any(|it| is_same_secret(&read_only_password(it), given))
     }
 
     /// Whether scripts from this origin of another site may use the node.
@@ -107,6 +111,11 @@ impl Guard {
             valid_for: Duration::try_from_secs_f64(left).ok(),
         })
     }
+}
+
+/// Hashes are compared, so that the time that this takes reveals nothing.
+fn is_same_secret(one: &str, other: &str) -> bool {
+    blake3::hash(one.as_bytes()) == blake3::hash(other.as_bytes())
 }
 
 impl fmt::Debug for Credential {

@@ -14,7 +14,7 @@ use zmesh_core::pubsub::{DropReason, Stats};
 use zmesh_core::text;
 use zmesh_partition::{PARTITIONS, Partition};
 
-use super::connections::{connections, endpoints};
+use super::connections::{connections, disconnect, endpoints};
 use super::drain::{begin_drain, drain};
 use super::elsewhere::pass_on;
 use super::explain::{explain, explain_here};
@@ -25,7 +25,9 @@ use super::queues::{dead, queues, queues_here, retry, retry_here, tasks};
 use super::reach::reach;
 use super::requests::{request, request_here};
 use super::scrape::metrics;
+use super::search::search;
 use super::services::{services, services_here};
+use super::summary::summary;
 use super::token::require_password;
 use super::trace::{hops, trace};
 use super::values::{delete_values, values, values_here};
@@ -49,6 +51,8 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
         .route("/api/v1/mesh", get(mesh))
+        .route("/api/v1/summary", get(summary))
+        .route("/api/v1/tail", get(web::tail))
         .route("/api/v1/stream", get(stream))
         .route("/api/v1/explain", get(explain))
         .route("/api/v1/services", get(services))
@@ -72,7 +76,8 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .method_not_allowed_fallback(|| async {
             let text = "wrong method: use GET to read, POST for actions (publish, push, request, \
                         trace, reach, drain, pause, resume, dead-tasks, dead-task, restore, \
-                        accept-loss), and DELETE for queues, tasks, dead-task and values\n";
+                        accept-loss), and DELETE for queues, tasks, dead-task, values and \
+                        connections\n";
             (StatusCode::METHOD_NOT_ALLOWED, text)
         })
         .fallback(|| async {
@@ -89,6 +94,7 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
 fn of_stored_data(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
     Router::new()
         .route("/api/v1/queues", get(queues).delete(delete))
+        .route("/api/v1/search", get(search))
         .route("/api/v1/tasks", get(tasks::waiting).delete(purge))
         .route("/api/v1/running-tasks", get(tasks::running))
         .route("/api/v1/pause", post(pause))
@@ -111,7 +117,7 @@ fn of_any_node(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
         .route("/api/v1/ring", get(ring))
         .route("/api/v1/owner", get(owner))
         .route("/api/v1/links", get(links))
-        .route("/api/v1/connections", get(connections))
+        .route("/api/v1/connections", get(connections).delete(disconnect))
         .route("/api/v1/endpoints", get(endpoints))
         .route("/api/v1/subscriptions", get(subscriptions))
         .route("/api/v1/overview", get(overview))

@@ -6,15 +6,14 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::auth::Guard;
+use crate::check::certificates::{NOTICE, REMEDY};
 use crate::clock;
 
-/// Automatic renewals happen earlier than this.
-const NOTICE: Duration = Duration::from_secs(7 * 24 * 3600);
 const REPEAT_EVERY: Duration = Duration::from_secs(6 * 3600);
 
 /// Checks at the start, after each reload, and several times a day.
 pub(super) async fn watch_expiry(mut guards: watch::Receiver<Arc<Guard>>) {
-    let remedy = "renew tls-cert and tls-key, and send SIGHUP";
+    let remedy = REMEDY;
     loop {
         let end = guards
             .borrow_and_update()

@@ -47,6 +47,18 @@ impl Connection {
         }
     }
 
+    /// Stands for the same client, in a session that outlasts this connection.
+    pub(super) fn detached(&self, account: Arc<Account>) -> Self {
+        Self {
+            peer: self.peer,
+            is_tls: self.is_tls,
+            socket: Weak::new(),
+            permit: Arc::clone(&self.permit),
+            account,
+            held: Mutex::default(),
+        }
+    }
+
     fn held(&self) -> MutexGuard<'_, Held> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use axum::Json;
-use axum::extract::State;
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
 use axum::response::IntoResponse;
+use serde::Deserialize;
 use zmesh_core::core::ClientKind;
 use zmesh_core::mesh::{ClientId, Time};
 use zmesh_core::pubsub::{ClientStats, LaneStats};
@@ -14,6 +16,7 @@ use zmesh_core::workers::OutboundStats;
 use super::api::{Answer, Asked, Stopping};
 use crate::driver::{ClientInfo, Hub};
 use crate::report::current as report;
+use crate::zmtp::CloseReason;
 
 /// How many slow connections an overview lists at most.
 const SLOW_LISTED: usize = 10;
@@ -27,6 +30,29 @@ pub(super) async fn connections(State(shared): Asked) -> Answer {
         endpoints: hub.endpoint_reports(),
     };
     Ok(Json(shared.data.ask(ask).await.ok_or(Stopping)?).into_response())
+}
+
+#[derive(Deserialize)]
+pub(super) struct ClientQuery {
+    id: u32,
+}
+
+/// Closes a client's connection, and returns its last state.
+pub(super) async fn disconnect(State(shared): Asked, Query(query): Query<ClientQuery>) -> Answer {
+    let id = ClientId(query.id);
+    let close = move |hub: &Hub| {
+        let stats = hub.read(|core| core.router().client_stats(id))?;
+        let connection = describe(hub, id, hub.clients.borrow().get(&id)?, &stats);
+        hub.disconnect_client(id, CloseReason::Operator);
+        Some(connection)
+    };
+    Ok(match shared.data.ask(close).await.ok_or(Stopping)? {
+        Some(connection) => Json(connection).into_response(),
+        None => {
+            let text = "no such client: `zmesh connections` lists those of a node\n";
+            (StatusCode::NOT_FOUND, text).into_response()
+        }
+    })
 }
 
 pub(super) async fn endpoints(State(shared): Asked) -> Answer {
@@ -56,7 +82,7 @@ pub(super) fn slow_connections(hub: &Hub) -> Vec<report::Connection> {
     slow
 }
 
-fn list_connections(hub: &Hub) -> Vec<report::Connection> {
+pub(super) fn list_connections(hub: &Hub) -> Vec<report::Connection> {
     let clients = hub.clients.borrow();
     let described = clients.iter().filter_map(|(id, info)| {
         let stats = hub.read(|core| core.router().client_stats(*id))?;

@@ -9,20 +9,23 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
     connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 /// The files of the page, with their text.
-const FILES: [(&str, &str); 18] = [
+const FILES: [(&str, &str); 21] = [
     ("client.js", include_str!("console/client.js")),
     ("console.css", include_str!("console/console.css")),
     ("detail.js", include_str!("console/detail.js")),
     ("draw.js", include_str!("console/draw.js")),
     ("endpoints.js", include_str!("console/endpoints.js")),
     ("happened.js", include_str!("console/happened.js")),
+    ("health.js", include_str!("console/health.js")),
     ("icon.svg", include_str!("console/icon.svg")),
     ("links.js", include_str!("console/links.js")),
+    ("lists.js", include_str!("console/lists.js")),
     ("main.js", include_str!("console/main.js")),
     ("messages.js", include_str!("console/messages.js")),
     ("page.js", include_str!("console/page.js")),
     ("pages.js", include_str!("console/pages.js")),
     ("parts.js", include_str!("console/parts.js")),
+    ("picture.js", include_str!("console/picture.js")),
     ("queue.js", include_str!("console/queue.js")),
     ("rates.js", include_str!("console/rates.js")),
     ("send.js", include_str!("console/send.js")),

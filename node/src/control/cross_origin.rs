@@ -5,14 +5,12 @@ use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
+/// With this header, a proxy names the address that the browser has used.
+pub(super) const FORWARDED_HOST: &str = "x-forwarded-host";
+
 /// The answer to a preflight request.
-const ALLOWED: [(&str, &str); 4] = [
+const ALLOWED: [(&str, &str); 3] = [
     ("access-control-allow-methods", "GET, POST"),
-    (
-        "access-control-allow-headers",
-        // Libraries add headers of their own. The star does not include Authorization.
-        "Authorization, Content-Type, Idempotency-Key, *",
-    ),
     ("access-control-allow-private-network", "true"),
     ("access-control-max-age", "600"),
 ];
@@ -32,7 +30,7 @@ pub(super) async fn allow(origin: HeaderValue, mut request: Request, next: Next)
     let listed = Listed(origin.to_str().unwrap_or_default().into());
     request.extensions_mut().insert(listed);
     let mut response = match request.method() == Method::OPTIONS {
-        true => (StatusCode::NO_CONTENT, ALLOWED).into_response(),
+        true => preflight(&request),
         false => next.run(request).await,
     };
     let headers = response.headers_mut();
@@ -43,4 +41,17 @@ pub(super) async fn allow(origin: HeaderValue, mut request: Request, next: Next)
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     headers.insert(header::VARY, HeaderValue::from_static("Origin"));
     response
+}
+
+/// Libraries add headers of their own. Only one is refused: it would pass the page off as ours.
+fn preflight(request: &Request) -> Response {
+    let asked = request
+        .headers()
+        .get(header::ACCESS_CONTROL_REQUEST_HEADERS);
+    let asked = asked.and_then(|it| it.to_str().ok()).unwrap_or_default();
+    let mut names = vec!["Authorization", "Content-Type", "Idempotency-Key"];
+    names.extend(asked.split(',').map(str::trim));
+    names.retain(|it| !it.is_empty() && !it.eq_ignore_ascii_case(FORWARDED_HOST));
+    let names = [(header::ACCESS_CONTROL_ALLOW_HEADERS, names.join(", "))];
+    (StatusCode::NO_CONTENT, ALLOWED, names).into_response()
 }

@@ -13,12 +13,15 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
+use super::Shared;
 use super::api::Asked;
-use super::cross_origin;
+use super::cross_origin::{self, FORWARDED_HOST};
 use super::web::{is_for_messages, is_upgrade};
 
 /// With this header, a browser says whether the request comes from a page of the same site.
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+
+const PROXY: &str = ". If it is the console behind a proxy, that must pass Host with its port\n";
 
 /// Why a request is refused.
 #[derive(Debug, PartialEq, Eq)]
@@ -41,6 +44,8 @@ pub(super) async fn refuse_foreign(State(shared): Asked, request: Request, next:
     // Only the node's own pages may operate it.
     if let Some(origin) = other.filter(is_listed)
         && (is_for_clients || request.method().is_safe())
+        && !request.uri().path().starts_with("/console/")
+        && verdict(&shared, request.headers(), false).is_err()
     {
         return cross_origin::allow(origin, request, next).await;
     }
@@ -54,17 +59,6 @@ pub(super) async fn refuse_foreign(State(shared): Asked, request: Request, next:
     if is_safe && (is_probe || has_password() || !is_browser(request.headers())) {
         return next.run(request).await;
     }
-    let result = {
-        let hosts = shared.http_hosts.lock();
-        let hosts = hosts.unwrap_or_else(PoisonError::into_inner);
-        let own = [&shared.name, host_of(&shared.client)];
-        let names = own.into_iter().chain(hosts.iter().map(String::as_str));
-        match is_safe {
-            // The browser does not let a page read the answers of other sites.
-            true => check_host(request.headers(), names),
-            false => check(request.headers(), names),
-        }
-    };
     let verb = match request.uri().path().rsplit('/').next().unwrap_or_default() {
         "reach" => "doctor",
         "dead-tasks" => "queue retry",
@@ -72,12 +66,12 @@ pub(super) async fn refuse_foreign(State(shared): Asked, request: Request, next:
         "values" => "delete",
         verb => verb,
     };
-    let text = match result {
+    let text = match verdict(&shared, request.headers(), is_safe) {
         Ok(()) => return next.run(request).await,
         Err(Foreign::Page) if is_for_clients || request.method().is_safe() => {
-            "asked by a page of another site: list its origin with --http-origin\n".into()
+            format!("asked by a page of another site: list its origin with --http-origin{PROXY}")
         }
-        Err(Foreign::Page) => format!("asked by a page of another site; use `zmesh {verb}`\n"),
+        Err(Foreign::Page) => format!("asked by a page of another site; use `zmesh {verb}`{PROXY}"),
         Err(Foreign::Host(host)) if is_safe || is_for_clients => format!(
             "asked by a browser under the name {host}, which is not known to be this node's: use \
              the node's IP address, or start the node with --http-host {host}\n"
@@ -90,25 +84,56 @@ pub(super) async fn refuse_foreign(State(shared): Asked, request: Request, next:
     (StatusCode::FORBIDDEN, text).into_response()
 }
 
+fn verdict(shared: &Shared, headers: &HeaderMap, is_safe: bool) -> Result<(), Foreign> {
+    let hosts = shared.http_hosts.lock();
+    let hosts = hosts.unwrap_or_else(PoisonError::into_inner);
+    let own = [&shared.name, host_of(&shared.client)];
+    let names = own.into_iter().chain(hosts.iter().map(String::as_str));
+    match is_safe {
+        // The browser does not let a page read the answers of other sites.
+        true => check_host(address(headers), names),
+        false => check(headers, names),
+    }
+}
+
 /// Checks that the request comes from no browser, or from a page of this node, which has these
 /// names.
 fn check<'a>(headers: &HeaderMap, names: impl Iterator<Item = &'a str>) -> Result<(), Foreign> {
     if !headers.contains_key(header::ORIGIN) && !headers.contains_key(SEC_FETCH_SITE) {
         return Ok(());
     }
-    if other_origin(headers).is_some() || is_of_other_site(headers) {
+    if other_origin(headers).is_some() && !is_own_behind_proxy(headers) || is_of_other_site(headers)
+    {
         return Err(Foreign::Page);
     }
-    check_host(headers, names)
+    check_host(page_address(headers).unwrap_or(address(headers)), names)
+}
+
+fn address(headers: &HeaderMap) -> &str {
+    let address = headers.get(header::HOST).and_then(|it| it.to_str().ok());
+    address.unwrap_or_default()
+}
+
+fn page_address(headers: &HeaderMap) -> Option<&str> {
+    let origin = headers.get(header::ORIGIN)?.to_str().ok()?;
+    Some(origin.split_once("://")?.1)
+}
+
+/// A proxy may change `Host`. Then it or the browser must say that the page has asked its own
+/// address. A page of another origin can set neither header.
+fn is_own_behind_proxy(headers: &HeaderMap) -> bool {
+    let forwarded = headers.get(FORWARDED_HOST).and_then(|it| it.to_str().ok());
+    let first = forwarded.and_then(|it| it.split(',').next());
+    let is_same_origin = headers
+        .get(SEC_FETCH_SITE)
+        .is_some_and(|it| it == "same-origin");
+    page_address(headers).is_some_and(|page| is_same_origin || first == Some(page))
 }
 
 /// The origin of a request, if it is not the address that the request was sent to.
 fn other_origin(headers: &HeaderMap) -> Option<&HeaderValue> {
     let origin = headers.get(header::ORIGIN)?;
-    let page = origin.to_str().ok().and_then(|it| it.split_once("://"));
-    let pair = page.zip(headers.get(header::HOST));
-    pair.is_none_or(|((_, page), address)| address != page)
-        .then_some(origin)
+    (page_address(headers) != Some(address(headers))).then_some(origin)
 }
 
 fn is_of_other_site(headers: &HeaderMap) -> bool {
@@ -138,12 +163,8 @@ fn is_browser(headers: &HeaderMap) -> bool {
 }
 
 /// Checks that the request uses an address, or one of these names.
-fn check_host<'a>(
-    headers: &HeaderMap,
-    mut names: impl Iterator<Item = &'a str>,
-) -> Result<(), Foreign> {
-    let address = headers.get(header::HOST).and_then(|it| it.to_str().ok());
-    let host = host_of(address.unwrap_or_default());
+fn check_host<'a>(address: &str, mut names: impl Iterator<Item = &'a str>) -> Result<(), Foreign> {
+    let host = host_of(address);
     let is_address = host.parse::<IpAddr>().is_ok();
     match is_address || is_same(host, "localhost") || names.any(|name| is_same(host, name)) {
         true => Ok(()),

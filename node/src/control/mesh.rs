@@ -1,6 +1,6 @@
 //! The state of the whole mesh, as one answer and as a stream of answers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,6 +13,7 @@ use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
+use zmesh_core::mesh::Instance;
 use zmesh_core::pubsub::{PeerStats, Router, Stats, TopicStats};
 use zmesh_core::{text, values};
 
@@ -21,9 +22,11 @@ use super::api::{Answer, Asked, Stopping, describe_node, list_members};
 use super::connections::slow_connections;
 use super::elsewhere::ask_all;
 use super::work::{MeshWork, WorkSnapshot, latency};
+use crate::check::{self, Finding, notices};
 use crate::driver::Hub;
 use crate::events::wall_clock_ms;
 use crate::report::current as report;
+use crate::{clock, metrics};
 
 /// How many streams there may be at the same time. Each gets an answer a second.
 const STREAMS: usize = 64;
@@ -42,16 +45,31 @@ const NODE_EVENTS: usize = 50;
 /// How many endpoints an overview lists at most.
 const NODE_ENDPOINTS: usize = 100;
 
-/// The last answer about the whole mesh, and the permits for streams.
+/// For how long drops and new dead letters remain among the findings.
+const LOOK_BACK: Duration = Duration::from_secs(5);
+
+/// A link is slow from this round trip on, or if so many bytes wait for it.
+const SLOW_ROUND_TRIP: Duration = Duration::from_millis(250);
+const SLOW_PENDING_BYTES: usize = 1 << 20;
+
+/// The whole mesh at one moment.
+pub(super) struct Gathered {
+    at: Instant,
+    json: Bytes,
+    pub(super) mesh: report::Mesh,
+    pub(super) findings: Vec<Finding>,
+}
+
+/// The recent answers about the whole mesh, and the permits for streams.
 pub(crate) struct MeshCache {
-    last: Mutex<Option<(Instant, Bytes)>>,
+    recent: Mutex<VecDeque<Arc<Gathered>>>,
     streams: Arc<Semaphore>,
 }
 
 impl Default for MeshCache {
     fn default() -> Self {
         Self {
-            last: Mutex::default(),
+            recent: Mutex::default(),
             streams: Arc::new(Semaphore::new(STREAMS)),
         }
     }
@@ -62,6 +80,7 @@ struct Snapshot {
     stats: Stats,
     connections: usize,
     peers: Vec<PeerStats>,
+    slow_peers: Vec<Instance>,
     relayed: BTreeMap<String, String>,
     slow: Vec<report::Connection>,
     topics: Vec<TopicStats>,
@@ -76,11 +95,12 @@ struct Snapshot {
 
 impl Snapshot {
     fn at(hub: &Hub) -> Self {
-        let of_router = |it: &Router| (it.peer_stats().collect(), it.topics());
+        let of_router = |it: &Router| (Vec::from_iter(it.peer_stats()), it.topics());
         let (peers, topics) = hub.read(|core| of_router(core.router()));
         Self {
             stats: hub.stats(),
             connections: hub.clients.borrow().len(),
+            slow_peers: slow_peers(hub, &peers),
             peers,
             relayed: hub.relayed_links(),
             slow: slow_connections(hub),
@@ -94,6 +114,15 @@ impl Snapshot {
             endpoints: hub.endpoint_reports(),
         }
     }
+}
+
+fn slow_peers(hub: &Hub, peers: &[PeerStats]) -> Vec<Instance> {
+    let rtts = hub.link_rtts();
+    let slow = peers.iter().filter(|it| {
+        let is_far = rtts.get(&it.instance) >= Some(&SLOW_ROUND_TRIP);
+        it.up && (is_far || it.pending_bytes >= SLOW_PENDING_BYTES)
+    });
+    slow.map(|it| it.instance).collect()
 }
 
 pub(super) async fn overview(State(shared): Asked) -> Answer {
@@ -127,11 +156,18 @@ async fn own_overview(shared: &Shared) -> Option<report::Overview> {
     endpoints.sort_by_key(|it| !it.is_down());
     let unlisted_endpoints = endpoints.len().saturating_sub(NODE_ENDPOINTS) as u32;
     endpoints.truncate(NODE_ENDPOINTS);
+    let slow = snapshot.slow_peers.iter().filter_map(|it| names.get(&it.0));
+    let expiry = shared.guard.borrow().tls().and_then(|it| it.expires_at());
     let mut overview = report::Overview {
         node: describe_node(shared, &view, &snapshot.stats, snapshot.connections),
         links_up: snapshot.peers.iter().filter(|peer| peer.up).count() as u32,
         links_down,
         links_relayed: snapshot.relayed,
+        links_slow: slow.map(|it| (*it).into()).collect(),
+        memory_bytes: metrics::resident_bytes(),
+        memory_limit_bytes: shared.memory_limit.map(|it| it as u64),
+        cpu_seconds: metrics::cpu_time().map(|it| it.as_secs_f64()),
+        certificate_valid_seconds: expiry.map(|it| it.saturating_sub(clock::wall()).as_secs()),
         link_pending_bytes: pending.sum(),
         queued_bytes: snapshot.stats.queued_bytes as u64,
         publishers_throttled: snapshot.stats.throttled as u32,
@@ -172,22 +208,40 @@ fn describe_topic(topic: &TopicStats) -> report::Topic {
 }
 
 pub(super) async fn mesh(State(shared): Asked) -> Answer {
-    let json = mesh_json(&shared).await.ok_or(Stopping)?;
+    let json = latest(&shared).await.ok_or(Stopping)?.json.clone();
     Ok(([(header::CONTENT_TYPE, "application/json")], json).into_response())
 }
 
 /// The answer about the whole mesh. Requests that arrive while it is being built wait for it.
-async fn mesh_json(shared: &Shared) -> Option<Bytes> {
-    let mut last = shared.mesh.last.lock().await;
-    if let Some((at, json)) = &*last
-        && at.elapsed() < FRESH
-    {
-        return Some(json.clone());
+pub(super) async fn latest(shared: &Shared) -> Option<Arc<Gathered>> {
+    let mut recent = shared.mesh.recent.lock().await;
+    if let Some(last) = recent.back().filter(|it| it.at.elapsed() < FRESH) {
+        return Some(Arc::clone(last));
     }
+    recent.retain(|it| it.at.elapsed() < LOOK_BACK);
     let mesh = gather(shared).await?;
-    let json = Bytes::from(serde_json::to_vec(&mesh).ok()?);
-    *last = Some((Instant::now(), json.clone()));
-    Some(json)
+    let drains = drains(shared, &mesh).await;
+    let snapshot = check::Snapshot { mesh, drains };
+    let earlier = recent.front().map_or(&snapshot.mesh, |it| &it.mesh);
+    let findings = notices::with_findings(earlier, &snapshot);
+    recent.push_back(Arc::new(Gathered {
+        at: Instant::now(),
+        json: serde_json::to_vec(&snapshot.mesh).ok()?.into(),
+        mesh: snapshot.mesh,
+        findings,
+    }));
+    recent.back().cloned()
+}
+
+/// The drains of other nodes. This node is a finding as soon as it leaves.
+async fn drains(shared: &Shared, mesh: &report::Mesh) -> Vec<report::Drain> {
+    let mut leaving = shared.living_others();
+    leaving.retain(|other| {
+        let mut nodes = check::findings::overviews(mesh).map(|it| &it.node);
+        nodes.any(|it| it.state == "leaving" && it.name == other.name)
+    });
+    let answers = ask_all(leaving, Method::GET, "/api/v1/drain".into()).await;
+    answers.into_iter().filter_map(|it| it.1.ok()).collect()
 }
 
 async fn gather(shared: &Shared) -> Option<report::Mesh> {
@@ -255,7 +309,8 @@ pub(super) async fn stream(State(shared): Asked) -> Response {
         let message = watching.next().await?;
         Some((Ok::<_, Infallible>(message), watching))
     });
-    Sse::new(answers).into_response()
+    // Otherwise nginx holds events back.
+    ([("x-accel-buffering", "no")], Sse::new(answers)).into_response()
 }
 
 struct MeshStream {
@@ -277,7 +332,7 @@ impl MeshStream {
             return None;
         }
         self.due = Instant::now() + STREAM_EVERY;
-        let json = mesh_json(&self.shared).await?;
+        let json = latest(&self.shared).await?.json.clone();
         let event = Event::default().event("mesh").retry(STREAM_EVERY);
         Some(event.data(str::from_utf8(&json).ok()?))
     }

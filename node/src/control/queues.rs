@@ -20,6 +20,7 @@ use zmesh_core::text;
 use super::Shared;
 use super::api::{Answer, Asked, Stopping};
 use super::elsewhere::{ask_all, with_query};
+use super::search::Filter;
 use super::services::{name_in, staff};
 use crate::driver::Hub;
 use crate::report::current as report;
@@ -32,15 +33,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const LISTED: usize = 10_000;
 
 /// Lists the queues that this node owns.
-pub(super) async fn queues_here(State(shared): Asked) -> Answer {
-    Ok(Json(here(&shared).await.ok_or(Stopping)?).into_response())
+pub(super) async fn queues_here(State(shared): Asked, Query(filter): Query<Filter>) -> Answer {
+    Ok(Json(here(&shared, &filter).await.ok_or(Stopping)?).into_response())
 }
 
 /// Lists the queues of all nodes.
 pub(super) async fn queues(State(shared): Asked) -> Answer {
-    let path = "/api/v1/queues-here".into();
+    Ok(Json(gather(&shared, &Filter::default()).await?).into_response())
+}
+
+/// Older nodes ignore the filter.
+pub(super) async fn gather(shared: &Shared, filter: &Filter) -> Result<report::Queues, Stopping> {
+    let path = filter.at("/api/v1/queues-here");
     let others = ask_all(shared.others(), Method::GET, path);
-    let (own, others) = tokio::join!(here(&shared), others);
+    let (own, others) = tokio::join!(here(shared, filter), others);
     let mut all = own.ok_or(Stopping)?;
     for (name, answer) in others {
         match answer {
@@ -58,11 +64,23 @@ pub(super) async fn queues(State(shared): Asked) -> Answer {
         )
     });
     all.queues.dedup_by(|one, other| one.name == other.name);
-    Ok(Json(all).into_response())
+    Ok(all)
 }
 
-async fn here(shared: &Shared) -> Option<report::Queues> {
-    let ask = |hub: &Hub| (hub.read(|core| core.queues().list(LISTED)), hub.now());
+async fn here(shared: &Shared, filter: &Filter) -> Option<report::Queues> {
+    let name = filter.name.as_deref().map(text::bytes);
+    let searched = if filter.is_empty() {
+        LISTED
+    } else {
+        usize::MAX
+    };
+    let ask = move |hub: &Hub| {
+        let listed = hub.read(|core| match &name {
+            Some(name) => Vec::from_iter(core.queues().queue(name)),
+            None => core.queues().list(searched),
+        });
+        (listed, hub.now())
+    };
     let (listed, now) = shared.data.ask(ask).await?;
     let view = Arc::clone(&shared.view.borrow());
     let names = view.names();
@@ -70,6 +88,8 @@ async fn here(shared: &Shared) -> Option<report::Queues> {
     Some(report::Queues {
         queues: listed
             .map(|it| describe(it, &shared.name, &names, now))
+            .filter(|it| filter.matches(it))
+            .take(LISTED)
             .collect(),
         silent: Vec::new(),
     })

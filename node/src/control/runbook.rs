@@ -18,8 +18,8 @@ const HEAD: &str = "<!doctype html>
 <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">
 <meta name=\"color-scheme\" content=\"light dark\">
 <title>zmesh runbook</title>
-<link rel=\"icon\" href=\"/console/icon.svg\" type=\"image/svg+xml\">
-<link rel=\"stylesheet\" href=\"/console/console.css\">
+<link rel=\"icon\" href=\"console/icon.svg\" type=\"image/svg+xml\">
+<link rel=\"stylesheet\" href=\"console/console.css\">
 </head>
 <body class=\"document\">
 <main>

@@ -33,9 +33,13 @@ pub(super) async fn services_here(State(shared): Asked) -> Answer {
 
 /// Lists the services of all nodes.
 pub(super) async fn services(State(shared): Asked) -> Answer {
+    Ok(Json(gather(&shared).await?).into_response())
+}
+
+pub(super) async fn gather(shared: &Shared) -> Result<report::Services, Stopping> {
     let path = "/api/v1/services-here".into();
     let others = ask_all(shared.others(), Method::GET, path);
-    let (own, others) = tokio::join!(here(&shared), others);
+    let (own, others) = tokio::join!(here(shared), others);
     let mut all = own.ok_or(Stopping)?;
     for (name, answer) in others {
         match answer {
@@ -49,7 +53,7 @@ pub(super) async fn services(State(shared): Asked) -> Answer {
         }
     }
     all.services = join(all.services, std::mem::take(&mut all.asked));
-    Ok(Json(all).into_response())
+    Ok(all)
 }
 
 async fn here(shared: &Shared) -> Option<report::Services> {

@@ -26,6 +26,10 @@ const OPEN: [&str; 3] = ["/livez", "/readyz", "/metrics"];
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Unauthenticated;
 
+/// Marks requests with the read-only password.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReadOnly;
+
 /// Refuses requests without the password. It can be a bearer token, or that of a browser's login
 /// dialog, with any user name. For messages and values, the token of a client will do.
 pub(super) async fn require_password(
@@ -35,6 +39,9 @@ pub(super) async fn require_password(
 ) -> Response {
     let guard = Arc::clone(&shared.guard.borrow());
     let credential = credential(&guard, &request);
+    if matches!(&credential, Credential::Password(it) if guard.is_read_only_password(it)) {
+        return read_only(request, next).await;
+    }
     let is_token = matches!(credential, Credential::Token(_));
     let reads_values = (request.method(), request.uri().path()) == (&Method::GET, "/api/v1/values");
     let connection = request.extensions().get::<Arc<Connection>>();
@@ -60,6 +67,18 @@ pub(super) async fn require_password(
         false => NEEDS_PASSWORD,
     };
     unauthorized(&shared, peer, &credential, why).await
+}
+
+/// A subscriber can block publishers, so this password opens no route for messages.
+async fn read_only(mut request: Request, next: Next) -> Response {
+    let path = request.uri().path();
+    let is_closed = path == "/api/v1/subscribe" || path.starts_with("/api/v1/backup");
+    if !request.method().is_safe() || is_for_messages(&request) || is_closed {
+        let text = "this password is read-only: use the one from `zmesh key --http-password`\n";
+        return (StatusCode::FORBIDDEN, text).into_response();
+    }
+    request.extensions_mut().insert(ReadOnly);
+    next.run(request).await
 }
 
 async fn unauthorized(

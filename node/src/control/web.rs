@@ -4,6 +4,7 @@
 mod events;
 pub(super) mod json;
 mod posts;
+mod tail;
 mod uploads;
 mod websocket;
 mod zws;
@@ -21,6 +22,8 @@ use zmesh_core::text;
 
 pub(super) use self::events::subscribe;
 pub(super) use self::posts::{publish, push, request};
+use self::tail::Tails;
+pub(super) use self::tail::tail;
 use self::uploads::Uploads;
 pub(super) use self::websocket::{is_upgrade, upgrade};
 use super::connection::Connection;
@@ -61,6 +64,7 @@ pub(crate) struct Web {
     pub(super) max_connections: usize,
     pub(super) unread: Arc<Unread>,
     uploads: Uploads,
+    tails: Tails,
     /// The large answers that are being gathered, and are not counted yet.
     gathering: Semaphore,
 }
@@ -94,6 +98,7 @@ impl Web {
             max_connections: limits.max_connections,
             unread: Unread::new(budget),
             uploads: Uploads::new(budget / 4),
+            tails: Tails::default(),
             gathering: Semaphore::new(budget / largest),
         };
         (web, clients)

@@ -25,7 +25,7 @@ impl Hub {
         match output {
             Output::Client(id) => self.wake_client(id, false),
             Output::CloseClient(id) => self.wake_client(id, true),
-            Output::Replaced(id) => self.replace_client(id),
+            Output::Replaced(id) => self.disconnect_client(id, CloseReason::Replaced),
             Output::Link(peer) => self.wake_link(peer, Side::Dialed),
             Output::Accepted(peer) => self.wake_link(peer, Side::Accepted),
             Output::Learned(record) => match Member::decode(&record) {
@@ -90,10 +90,9 @@ impl Hub {
         }
     }
 
-    /// Disconnects a client whose name another connection has taken.
-    fn replace_client(&self, id: ClientId) {
+    pub(crate) fn disconnect_client(&self, id: ClientId, reason: CloseReason) {
         if let Some(client) = self.clients.borrow().get(&id) {
-            client.handle.refused.set(Some(CloseReason::Replaced));
+            client.handle.refused.set(Some(reason));
         }
         self.wake_client(id, true);
     }

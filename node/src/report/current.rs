@@ -117,6 +117,21 @@ pub struct Overview {
     /// For each peer whose link is relayed, the name of the relay.
     #[serde(default)]
     pub links_relayed: BTreeMap<String, String>,
+    /// The peers whose link has a round trip of 250 ms or more, or 1 MiB waiting.
+    #[serde(default)]
+    pub links_slow: Vec<String>,
+    /// The resident memory of its process; only on Linux.
+    #[serde(default)]
+    pub memory_bytes: Option<u64>,
+    /// The memory that it may use, if that is limited.
+    #[serde(default)]
+    pub memory_limit_bytes: Option<u64>,
+    /// The processor time of its process since start; only on Linux.
+    #[serde(default)]
+    pub cpu_seconds: Option<f64>,
+    /// For how long its TLS certificate is still valid, if it has one; 0 if that has expired.
+    #[serde(default)]
+    pub certificate_valid_seconds: Option<u64>,
 }
 
 /// `GET /api/v1/members`: all members that the answering node knows.

@@ -40,6 +40,7 @@ pub(crate) enum CloseReason {
     IncompleteMessage,
     WrongPort,
     Tls,
+    Operator,
 }
 
 /// Reasons that can occur on every port.
@@ -133,6 +134,7 @@ impl CloseReason {
             Self::IncompleteMessage,
             Self::WrongPort,
             Self::Tls,
+            Self::Operator,
         ];
         EVERYWHERE.into_iter().chain(own)
     }
@@ -189,6 +191,7 @@ impl CloseReason {
             Self::IncompleteMessage => "incomplete_message",
             Self::WrongPort => "wrong_port",
             Self::Tls => "tls",
+            Self::Operator => "operator",
         }
     }
 

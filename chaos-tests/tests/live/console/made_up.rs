@@ -1,15 +1,15 @@
 //! The data of a mesh of any size, for tests of the console.
 
-use zmesh_node::report;
+use zmesh_node::report::current as report;
 
 /// The data of a mesh with this number of nodes, in the format that a node sends.
 pub(crate) fn made_up(count: u32) -> report::Mesh {
-    let name = |number: u32| format!("node{number:03}");
     let members = (0..count).map(|number| report::Member {
         name: name(number),
         id: format!("{number:032x}"),
         state: if number == 60 { "suspect" } else { "alive" }.into(),
         in_view: true,
+        zone: format!("z{}", number % 2),
         me: number == 0,
         partitions: 16384 / count,
         rtt_us: (number > 0).then_some(300 + 7 * u64::from(number)),
@@ -27,6 +27,7 @@ pub(crate) fn made_up(count: u32) -> report::Mesh {
             },
             links_up: count.saturating_sub(2),
             links_down: vec![name(60)],
+            links_slow: vec![name(1)],
             endpoints: vec![endpoint(number == 1)],
             ..report::Overview::default()
         }),
@@ -38,11 +39,6 @@ pub(crate) fn made_up(count: u32) -> report::Mesh {
         at_ms: 1_700_000_000_000 + u64::from(number),
         subject: name(60),
         ..report::Event::default()
-    };
-    let staff = |workers: u32| report::WorkerTotals {
-        workers: workers.into(),
-        at: (0..workers).map(|number| (name(number), 1)).collect(),
-        ..report::WorkerTotals::default()
     };
     let services = (0..count).map(|number| report::Service {
         name: format!("service{number}"),
@@ -70,6 +66,19 @@ pub(crate) fn made_up(count: u32) -> report::Mesh {
         services: services.collect(),
         queues: queues.collect(),
         events: [1, 2, 3].map(event).into(),
+        differences: Vec::new(),
+    }
+}
+
+fn name(number: u32) -> String {
+    format!("node{number:03}")
+}
+
+fn staff(workers: u32) -> report::WorkerTotals {
+    report::WorkerTotals {
+        workers: workers.into(),
+        at: (0..workers).map(|number| (name(number), 1)).collect(),
+        ..report::WorkerTotals::default()
     }
 }
 

@@ -321,3 +321,29 @@ fn no_origin_is_served_for_a_star_while_the_api_has_no_password() {
         assert_eq!(request.send().status, status);
     }
 }
+
+#[test]
+fn the_read_only_password_reads_and_changes_nothing() {
+    let secured = Secured::start();
+    let password = format!("Bearer {}", secured.run(&["key", "--read-only-password"]));
+    let ask = |line| call(&secured.node, line).header("Authorization", &password);
+    for line in [
+        "GET summary",
+        "GET search",
+        "GET tail?prefix=",
+        "GET values?prefix=",
+    ] {
+        assert_eq!(ask(line).send().status, 200, "{line}");
+    }
+    for line in [
+        "POST push?queue=a",
+        "POST pause?queue=a",
+        "POST drain",
+        "DELETE connections?id=1",
+        "GET subscribe?prefix=",
+        "GET backup",
+    ] {
+        assert_eq!(ask(line).send().status, 403, "{line}");
+    }
+    assert_eq!(ask("GET node").upgrade().status, 403);
+}

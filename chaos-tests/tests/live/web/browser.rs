@@ -32,7 +32,7 @@ fn serve_example() -> String {
     origin
 }
 
-fn click(browser: &Browser, selector: &str) {
+pub(super) fn click(browser: &Browser, selector: &str) {
     wait::until_true(selector, || browser.count(selector) > 0);
     browser.run(
         "document.querySelector(arguments[0]).click()",
@@ -40,7 +40,7 @@ fn click(browser: &Browser, selector: &str) {
     );
 }
 
-fn fill(browser: &Browser, selector: &str, text: &str) {
+pub(super) fn fill(browser: &Browser, selector: &str, text: &str) {
     let script = "document.querySelector(arguments[0]).value = arguments[1]";
     browser.run(script, &[selector.into(), text.into()]);
 }
@@ -109,7 +109,7 @@ fn a_dead_letter_is_found_from_its_warning_and_markup_stays_text() {
     worker
         .send_multipart([b"$zmesh.reject", &id[..], reason.as_bytes()], 0)
         .unwrap();
-    click(&browser, "#fact-died a, #fact-dead-letters a");
+    click(&browser, "#fact-dead_letters a");
     browser.wait_text("#dead tbody th", HOSTILE);
     browser.wait_text("#dead tbody td", &reason);
     click(&browser, "#dead .actions button");

@@ -137,7 +137,14 @@ fn fill_queue(node: &Node) -> String {
 
 /// Calls an operation with its required parameters, and checks the response.
 fn check(node: &Node, document: &Value, (method, path, operation): (&str, &str, &Value)) {
+    let _client;
     let id = match path {
+        "/api/v1/connections" => {
+            _client = super::subscribe(node, "prefix=b");
+            let all: Value = node.ask(path).unwrap();
+            let streams = items(&all["connections"]).filter(|it| it["socket_type"] == "SUB");
+            streams.last().unwrap()["id"].to_string()
+        }
         "/api/v1/trace" => "1".into(),
         _ => fill_queue(node),
     };

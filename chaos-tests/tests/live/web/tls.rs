@@ -11,7 +11,7 @@ use chaos_tests::live::running::Program;
 use super::root;
 
 /// Writes NAME.crt and NAME.key, with the command of the manual.
-fn certify(folder: &Path, name: &str) {
+pub(super) fn certify(folder: &Path, name: &str) {
     let flags = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=zmesh \
                  -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1";
     let files = format!("-days 2 -out {name}.crt -keyout {name}.key");
@@ -44,6 +44,9 @@ fn a_certificate_serves_https_and_wss_and_is_reloaded() {
     let mesh = Mesh::start_with(1, &["--tls-cert", &path("crt"), "--tls-key", &path("key")]);
     let node = &mesh.nodes[0];
     node.logged("the TLS certificate expires soon");
+    let checked = crate::jobs::run(node, &["check"]);
+    let warning = b"ZMESH WARNING - the TLS certificate of n1 expires within 48 hours";
+    assert!(checked.stdout.starts_with(warning), "{checked:?}");
     let status = |trusted: &str| {
         let words = ["status", "--node", &node.client, "--tls-ca", &path(trusted)];
         zmesh().args(words).output().unwrap()

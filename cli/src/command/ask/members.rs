@@ -1,13 +1,13 @@
 //! `zmesh members`: who is in the mesh, as one node sees it.
 
 use anyhow::Result;
+use zmesh_node::check::standby::{self, Severity};
 use zmesh_node::report::current::Members;
 
 use super::{AskArgs, answer};
 use crate::exit::Outcome;
 use crate::output::Align::*;
 use crate::output::{Table, age, printable, thousands};
-use crate::standby::{self, Severity};
 
 pub(crate) fn run(args: &AskArgs) -> Result<Outcome> {
     answer(args, "members", &[], table)

@@ -4,10 +4,11 @@ use std::fmt::Write;
 
 use anyhow::Result;
 use serde_json::json;
+use zmesh_node::check::findings::{CHECKS, by_view, living, overviews};
+use zmesh_node::check::{Finding, Level};
 use zmesh_node::report::current::{Mesh, Overview};
 
-use super::findings::{CHECKS, Finding, by_view, living, overviews};
-use super::{Checked, Level};
+use super::Checked;
 use crate::output::printable;
 
 /// Maximum number of findings in the Nagios line.

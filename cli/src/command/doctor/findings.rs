@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use zmesh_node::check::standby::{self, Severity};
 use zmesh_node::report::current::Difference;
 
 use super::survey::Survey;
 use super::{Diagnosis, Finding};
-use crate::standby::{self, Severity};
 
 /// Seconds between two clocks that are reported. HTTP dates have whole seconds.
 const APART: i64 = 3;

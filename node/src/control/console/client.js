@@ -1,7 +1,7 @@
 // The page of one client connection.
 
 import { bytes, count, make, nodeLink, rows, seconds, slowness, table } from "./draw.js";
-import { api, call, linkCell, right, terms } from "./parts.js";
+import { acting, api, button, call, linkCell, outcome, right, terms, toolbar } from "./parts.js";
 
 const PROTOCOLS = { http: "HTTP", websocket: "WebSocket" };
 
@@ -10,6 +10,7 @@ export class ClientPage {
   constructor(name, parent) {
     const [id, ...node] = name.split("@");
     [this.id, this.node] = [Number(id), node.join("@")];
+    this.name = name;
     this.title = `Client ${id} at ${this.node}`;
     this.facts = make("dl");
     const part = (title, headings) => {
@@ -20,20 +21,30 @@ export class ClientPage {
     this.work = part("Works for", ["Name", "Kind", ">In flight", ">Credit"]);
     this.denied = part("Refused", ["Right", ">Times", "First names"]);
     const place = make("p", {}, "Connected to ", nodeLink(this.node));
-    parent.append(place, this.facts, this.queue.section, this.work.section, this.denied.section);
+    const { line, report } = outcome();
+    const question = "Disconnect this client? Its waiting messages are lost, and it may connect again.";
+    const disconnect = button("Disconnect", () => confirm(question) && report(() => this.disconnect()));
+    parent.append(toolbar(place, acting(disconnect)), line, this.facts, this.queue.section, this.work.section, this.denied.section);
   }
 
-  async ask() {
-    const paths = [api("connections", { node: this.node }), api("services"), api("queues")];
-    const [{ connections }, { services }, { queues }] = await Promise.all(paths.map((path) => call(path)));
-    const client = connections.find((it) => it.id === this.id);
+  async disconnect() {
+    await call(api("connections", { node: this.node, id: this.id }), { method: "DELETE" });
+    return "disconnected";
+  }
+
+  ask() {
+    const { name, node } = this;
+    const queries = [{ kind: "clients", name, node }, { kind: "services", worker: name }, { kind: "queues", worker: name }];
+    return Promise.all(queries.map((it) => call(api("search", it))));
+  }
+
+  show([clients, services, queues]) {
+    const client = clients.items[0]?.connection;
+    if (!client && clients.silent.includes(this.node)) throw new Error(`${this.node} does not answer`);
     if (!client) throw new Error("this connection has ended");
     const own = (kind) => ({ name, workers }) =>
       workers.filter((it) => it.node === this.node && it.id === this.id).map((it) => ({ ...it, kind, name }));
-    return { client, work: [...services.flatMap(own("service")), ...queues.flatMap(own("queue"))] };
-  }
-
-  show({ client, work }) {
+    const work = [...services.items.flatMap(own("service")), ...queues.items.flatMap(own("queue"))];
     const protocol = PROTOCOLS[client.protocol] ?? `ZMTP ${client.zmtp}`;
     const role = client.delivers ? "active" : "standby";
     terms(this.facts, [

@@ -4,11 +4,12 @@
 import {
   byId, bytes, clock, count, make, micros, nodeLink, plural, rows, seconds, setText, slowness, table,
 } from "./draw.js";
+import { fold } from "./happened.js";
 import { PAGES } from "./pages.js";
-import { call as ask, clientName, href, linkCell, right, terms as facts } from "./parts.js";
+import { api, call as ask, href, linkCell, pause, right, terms as facts } from "./parts.js";
 
 const EVERY_MS = 2000;
-const CLIENTS = 200;
+const CLIENTS = 50;
 const PREFIXES = 100;
 
 const heading = (text) => make("h3", {}, text);
@@ -43,7 +44,7 @@ export class Detail {
     }
     byId("detail-body").replaceChildren();
     byId("detail-body").classList.remove("old");
-    if (PAGES[what]) this.page = new PAGES[what](name, byId("detail-body"), () => this.look((this.turn += 1)));
+    if (PAGES[what]) this.page = new PAGES[what](name, byId("detail-body"), () => this.look((this.turn += 1)), what);
     else this.parts = what === "node" ? this.nodeParts() : this.topicParts();
     setText(byId("detail-title"), this.page?.title ?? `${what === "node" ? "Node" : "Topic"} ${name}`);
     const asks = !this.page || this.page.ask;
@@ -58,11 +59,12 @@ export class Detail {
       setTimeout(() => turn === this.turn && this.look(turn), EVERY_MS);
       return;
     }
-    let said = "";
+    let [said, delay] = ["", this.page?.everyMs ?? EVERY_MS];
     try {
       const answer = await (this.page?.ask() ?? (this.what === "node" ? this.askNode() : this.askTopic()));
       if (turn !== this.turn) return;
       byId("detail-body").classList.remove("old");
+      delay = pause(answer, delay, this.page?.longestPauseMs);
       if (this.page) this.page.show(answer);
       else if (this.what === "node") this.showNode(answer);
       else this.showTopic(answer);
@@ -72,7 +74,7 @@ export class Detail {
       said = `✕ No data: ${error.message}. Retrying.`;
     }
     setText(byId("detail-say"), said);
-    setTimeout(() => turn === this.turn && this.look(turn), EVERY_MS);
+    setTimeout(() => turn === this.turn && this.look(turn), delay);
   }
 
   nodeParts() {
@@ -86,21 +88,50 @@ export class Detail {
       prefixes: table("Subscriptions of the node", ["Prefix", ">Clients", "Known to all members"]),
       prefixesTitle: heading("Subscriptions"),
     };
-    byId("detail-body").append(
-      parts.facts, heading("Links"), parts.links.frame, parts.clientsTitle, parts.clients.frame,
+    parts.live = make(
+      "div", { hidden: "" }, heading("Links"), parts.links.frame, parts.clientsTitle, parts.clients.frame,
       parts.prefixesTitle, parts.prefixes.frame,
     );
+    parts.absent = make("div");
+    byId("detail-body").append(parts.facts, parts.live, parts.absent);
     return parts;
   }
 
   askNode() {
-    const node = `?node=${encodeURIComponent(this.name)}`;
-    const paths = ["node", "links", "connections", "subscriptions"];
-    return Promise.all(paths.map((path) => ask(`/api/v1/${path}${node}`)));
+    const node = this.name;
+    const isKnown = this.mesh?.members.some((it) => it.name === node);
+    if (isKnown && !this.mesh.nodes.some((it) => it.name === node && it.overview)) return null;
+    const paths = ["node", "links", "subscriptions"].map((path) => api(path, { node }));
+    return Promise.all([...paths, api("search", { kind: "clients", node, limit: CLIENTS })].map((it) => ask(it)));
   }
 
-  showNode([node, { links }, { connections }, { subscriptions }]) {
+  /// What the others know about a node that does not answer.
+  showAbsent() {
+    const { parts, mesh, name } = this;
+    const member = mesh.members.find((it) => it.name === name);
+    const error = mesh.nodes.find((it) => it.name === name)?.error;
+    facts(parts.facts, [
+      ["State", error ? `${member.state}, no response: ${error}` : member.state],
+      ["Started", new Date(member.epoch).toLocaleString()],
+      ["Clients and HTTP", member.client],
+      ["Gossip", member.gossip],
+      ["Links", member.link],
+      ["Weight, zone", `${member.weight}, ${member.zone || "none"}`],
+    ]);
+    const events = fold(mesh.events.filter((it) => it.subject === name));
+    parts.live.hidden = true;
+    parts.absent.replaceChildren(
+      make("p", {}, make("a", { href: "runbook#zmeshnodedown" }, "What to do if a node is down")),
+      heading("Events"), ...events.map((it) => make("div", {}, make("time", {}, clock(it.at)), ` ${it.text}`)),
+    );
+  }
+
+  showNode(answers) {
+    if (!answers) return this.showAbsent();
+    const [node, { links }, { subscriptions }, clients] = answers;
     const { parts } = this;
+    parts.live.hidden = false;
+    parts.absent.replaceChildren();
     const dropped = Object.entries(node.dropped_messages).map(([why, many]) => `${many} ${why}`);
     const member = this.mesh?.members.find((it) => it.name === this.name);
     facts(parts.facts, [
@@ -126,7 +157,7 @@ export class Detail {
       right(bytes(it.pending_bytes)),
       right(it.sessions),
     ]);
-    this.showClients(connections);
+    this.showClients(clients);
     const listed = subscriptions.slice(0, PREFIXES);
     this.heads(parts.prefixesTitle, "Subscriptions", subscriptions.length, listed.length);
     rows(parts.prefixes.body, listed, (it) => it.prefix, (it) => [
@@ -148,7 +179,7 @@ export class Detail {
       ["Tasks in queues here", `${count(tasks.ready)} waiting, ${count(tasks.given)} in flight`],
       ["Dead letters here", count(tasks.dead)],
       ["Uncommitted tasks", count(tasks.untaken)],
-      ["Last values here", `${count(kept.topics)} topics, ${bytes(kept.bytes)} of ${bytes(kept.limit_bytes)}`],
+      ["Last values here", `${plural(kept.topics, "topic", "topics")}, ${bytes(kept.bytes)} of ${bytes(kept.limit_bytes)}`],
       ["Last values evicted", count(kept.evicted_total)],
       ["Disk", disk ? (disk.error ?? `${bytes(disk.file_bytes)} used`) : "none"],
     ];
@@ -159,18 +190,13 @@ export class Detail {
     setText(title, `${what} (${all}${most})`);
   }
 
-  showClients(connections) {
+  showClients({ items, total }) {
     const { clients, clientsTitle } = this.parts;
-    const worst = [...connections].sort(
-      (one, other) =>
-        other.queue_bytes - one.queue_bytes || other.dropped_messages - one.dropped_messages,
-    );
-    const listed = worst.slice(0, CLIENTS);
-    this.heads(clientsTitle, "Clients", connections.length, listed.length);
-    rows(clients.body, listed, (it) => String(it.id), (it) => {
+    this.heads(clientsTitle, "Clients", total, items.length);
+    rows(clients.body, items, (it) => it.name, ({ name, connection: it }) => {
       const state = slowness(it) || (it.paused ? "! throttled" : "");
       return [
-        { ...linkCell("client", clientName(this.name, it.id), it.peer), class: "" },
+        { ...linkCell("client", name, it.peer), class: "" },
         it.socket_type,
         { text: state || "✓", class: state ? "bad" : "" },
         right(bytes(it.queue_bytes)),
@@ -202,7 +228,7 @@ export class Detail {
   }
 
   askTopic() {
-    return ask(`/api/v1/explain?topic=${encodeURIComponent(this.name)}`);
+    return ask(api("explain", { topic: this.name }));
   }
 
   showTopic(explain) {

@@ -22,7 +22,8 @@ export const natural = (one, other) => order(one, other) || (one < other ? -1 : 
 export const make = (tag, attributes = {}, ...children) =>
   fill(document.createElement(tag), attributes, children);
 
-const svg = (tag, attributes = {}, ...children) =>
+/// A new element of a picture.
+export const svg = (tag, attributes = {}, ...children) =>
   fill(document.createElementNS(SVG, tag), attributes, children);
 
 /// Sets the text only if it has changed, to keep selections and not to disturb screen readers.
@@ -44,7 +45,7 @@ function draw(cell, content) {
   const wanted = typeof content === "object" ? content : { text: content };
   const name = wanted.class ?? "";
   if (cell.className !== name) cell.className = name;
-  if (wanted.title && cell.title !== wanted.title) cell.title = wanted.title;
+  if (cell.title !== (wanted.title ?? "")) cell.title = wanted.title ?? "";
   const text = String(wanted.text ?? "");
   if (wanted.make) {
     if (cell.made !== text) cell.replaceChildren(wanted.make());

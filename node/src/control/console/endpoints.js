@@ -1,14 +1,11 @@
 // The endpoints of all nodes, with their state and last error.
 
-import { byId, count, nodeLink, plural, rows, seconds, setText, table } from "./draw.js";
+import { byId, count, nodeLink, rows, seconds, setText, table } from "./draw.js";
 
 const HEADINGS = ["Node", "Endpoint", "Socket", "Name", "State", ">Connections", "Last error"];
 
 /// Maximum number of rows.
 const LISTED = 200;
-
-/// Maximum number of endpoints that the top of the page names.
-const NAMED = 3;
 
 const isDown = (endpoint) => endpoint.state === "down";
 
@@ -51,15 +48,5 @@ export class Endpoints {
     const more = all > shown.length ? ` (${shown.length} of ${count(all)})` : "";
     setText(byId("endpoints-title"), `Endpoints${more}`);
     rows(this.body, shown, (it) => it.key, cells);
-  }
-
-  /// The facts for the top of the page: whether each is good, its id, and its text.
-  facts(mesh) {
-    const [down, all] = [listed(mesh).filter(isDown), total(mesh)];
-    if (!down.length) return all ? [[true, "endpoints", plural(all, "endpoint", "endpoints")]] : [];
-    const named = down.slice(0, NAMED).map((it) => `${it.address} at ${it.node}`);
-    if (down.length > NAMED) named.push("…");
-    const many = plural(down.length, "endpoint", "endpoints");
-    return [[false, "endpoints", [{ text: `${many} down: ${named.join(", ")}`, href: "#endpoints-title" }]]];
   }
 }

@@ -1,6 +1,7 @@
 // The links between nodes: all of them in a small mesh, only those with problems in a large one.
 
-import { byId, bytes, count, make, micros, nodeLink, plural, rows, setText, table } from "./draw.js";
+import { byId, bytes, count, micros, nodeLink, plural, rows, setText, table } from "./draw.js";
+import { api, call } from "./parts.js";
 
 /// Maximum number of nodes for a table with a column for each node.
 const MATRIX = 6;
@@ -49,7 +50,7 @@ export class Links {
     const { faulty, text } = this.say(mesh);
     const more = faulty || small ? "" : ". Select a node to see its links.";
     byId("links").hidden = false;
-    setText(byId("links-say"), `${faulty ? "! " : "✓ "}${text}${more}`);
+    setText(byId("links-say"), names.length < 2 ? "There is no other live node." : `${faulty ? "! " : "✓ "}${text}${more}`);
     byId("links-say").className = faulty ? "bad" : "";
     if (small) this.matrix(mesh, names);
     else this.list(mesh);
@@ -69,6 +70,7 @@ export class Links {
     if (overview.links_down.includes(peer)) return { text: "✕ down", class: "bad" };
     const relay = new Map(relaysOf(overview)).get(peer);
     if (relay) return { text: `! via ${relay}`, class: "bad", title: "the direct link fails: see zmesh doctor" };
+    if (overview.links_slow?.includes(peer)) return "! slow";
     const link = this.known.get(name)?.find((it) => it.peer === peer);
     if (!link) return "✓";
     const wait = link.pending_bytes ? `, ${bytes(link.pending_bytes)}` : "";
@@ -102,9 +104,7 @@ export class Links {
     await Promise.all(
       names.map(async (name) => {
         try {
-          const answer = await fetch(`/api/v1/links?node=${encodeURIComponent(name)}`);
-          if (answer.ok) this.known.set(name, (await answer.json()).links);
-          else this.known.delete(name);
+          this.known.set(name, (await call(api("links", { node: name }))).links);
         } catch {
           this.known.delete(name);
         }

@@ -1,82 +1,71 @@
-// The entry point: receives the stream of data, and opens the details that the URL names.
+// The entry point: polls the state of the mesh, and opens the details that the URL names.
+//
+// The console has no streams, because all tabs of a browser share six connections to a node.
 
 import { Detail } from "./detail.js";
 import { byId, natural, seconds, setText } from "./draw.js";
+import { showHealth, showUnknown } from "./health.js";
 import { Page } from "./page.js";
+import { api, call } from "./parts.js";
 import { Rates } from "./rates.js";
 
-/// After this time without data, the stream is lost. A node sends every second, or every three
-/// seconds while it waits for a node that does not respond.
+const EVERY_MS = 1000;
+
+/// After this time without data, the connection is lost. A node answers within three seconds, even
+/// while it waits for a node that does not respond.
 const SILENT_MS = 6000;
-
-/// After an error, the stream is lost if it does not return within this time. Nodes end the stream
-/// regularly.
-const BACK_BY_MS = 2500;
-
-/// Time before the next attempt, and time-out of an attempt.
-const AGAIN_MS = 2000;
-const GIVE_UP_MS = 10_000;
 
 const rates = new Rates();
 const page = new Page(rates);
 const detail = new Detail();
 
-const stream = { source: null, opened: 0, heard: 0, failed: false, ended: false };
+const polling = { last: null, heard: Date.now(), error: null, ended: false };
 
-function show(mesh) {
+function show(summary) {
+  const { mesh } = summary;
   for (const list of [mesh.members, mesh.nodes, mesh.services, mesh.queues]) {
     list.sort((one, other) => natural(one.name, other.name));
   }
+  document.body.classList.toggle("read-only", Boolean(summary.read_only));
   rates.take(mesh);
   detail.mesh = mesh;
   page.show(mesh, detail.node);
+  showHealth(summary);
 }
 
-function open() {
-  stream.source?.close();
-  stream.opened = Date.now();
-  const source = new EventSource("/api/v1/stream");
-  stream.source = source;
-  source.addEventListener("mesh", (message) => {
-    stream.heard = Date.now();
-    stream.failed = false;
-    show(JSON.parse(message.data));
-    tell();
-  });
-  source.addEventListener("error", () => {
-    stream.failed = true;
-    source.close();
-    tell();
-  });
+async function poll() {
+  const { last } = polling;
+  const asked = call(api("summary", { events_hash: last?.events_hash ?? "" }));
+  const summary = await asked.catch((error) => void (polling.error = error.message));
+  if (polling.ended) return;
+  setTimeout(poll, EVERY_MS);
+  if (summary) {
+    if (summary.events_hash === last?.events_hash) summary.mesh.events = last.mesh.events;
+    Object.assign(polling, { last: summary, heard: Date.now(), error: null });
+    show(summary);
+  }
+  tell();
 }
 
 /// Shows whether the data is live.
 function tell() {
-  const silent = Date.now() - stream.heard;
-  const lost = silent > SILENT_MS || (stream.failed && silent > BACK_BY_MS);
-  document.body.classList.toggle("lost", stream.heard > 0 && lost);
+  if (polling.ended) return;
+  const silent = Date.now() - polling.heard;
+  const lost = silent > SILENT_MS || polling.error !== null;
+  document.body.classList.toggle("lost", lost);
   const live = byId("live");
-  live.classList.toggle("bad", lost && (stream.heard > 0 || stream.failed));
-  if (!stream.heard) {
-    const failed = "✕ This node does not respond, or too many consoles are open. Retrying";
-    setText(live, stream.failed ? failed : "Connecting…");
-  } else if (lost) {
-    const ago = seconds(silent / 1000);
-    setText(live, `✕ Stream lost: no data from this node for ${ago}. Retrying`);
-  } else {
-    setText(live, `● live, seen from ${page.node}`);
+  live.classList.toggle("bad", lost);
+  if (lost) {
+    const why = polling.error ? ` (${polling.error})` : "";
+    setText(live, `✕ Connection lost: no data from this node for ${seconds(silent / 1000)}${why}. Retrying`);
+    showUnknown();
+  } else if (polling.last) {
+    setText(live, `● live, seen from ${page.node}${polling.last.read_only ? ", read-only" : ""}`);
   }
 }
 
-function watch() {
-  if (stream.ended) return;
-  const since = Date.now() - Math.max(stream.opened, stream.heard);
-  if (since > (stream.failed ? AGAIN_MS : GIVE_UP_MS)) open();
-  tell();
-}
-
 function openWhatTheAddressSays() {
-  const [, what, name] = /^#(node|topic|queue|service|client|messages|values)=(.*)$/.exec(location.hash) ?? [];
+  const [, what, name] = /^#(node|topic|queues?|services?|clients?|messages|values)=(.*)$/.exec(location.hash) ?? [];
   try {
     detail.open(what, decodeURIComponent(name ?? ""));
   } catch (error) {
@@ -97,16 +86,15 @@ document.addEventListener("keydown", (event) => {
 });
 addEventListener("hashchange", openWhatTheAddressSays);
 
-/// Shows a saved response of /api/v1/mesh instead of the stream.
-window.render = (mesh) => {
-  if (!stream.ended) rates.clear();
-  stream.ended = true;
-  stream.source?.close();
+/// Shows a saved response of /api/v1/summary instead of live data.
+window.render = (summary) => {
+  if (!polling.ended) rates.clear();
+  polling.ended = true;
   byId("live").classList.remove("bad");
   setText(byId("live"), "saved data, not live");
-  show(mesh);
+  show(summary);
 };
 
 openWhatTheAddressSays();
-open();
-setInterval(watch, 500);
+poll();
+setInterval(tell, 500);

@@ -1,81 +1,54 @@
 // The live tail of a prefix, with a form to send messages.
 
 import { clock, count, make, plural, rows, setText, table } from "./draw.js";
-import { SHOWN, api, button, frameText, linkCell, payload, prefixForm, toolbar } from "./parts.js";
+import { api, button, call, frameText, linkCell, payload, prefixForm, toolbar } from "./parts.js";
 import { sendForm } from "./send.js";
 
 /// How many messages stay on the page.
 const KEPT = 100;
 
-const DRAW_EVERY_MS = 200;
-
-/// The topic and the payload of an event, shortened.
-function read(data) {
-  const { topic, frames } = JSON.parse(data);
-  return { topic: frameText(topic).slice(0, SHOWN), body: payload(frames) };
-}
-
 export class MessagesPage {
-  constructor(prefix, parent) {
+  constructor(prefix, parent, refresh) {
+    // The node ends a tail five seconds after its last request.
+    [this.everyMs, this.longestPauseMs] = [500, 3000];
     this.title = "Messages";
     this.prefix = prefix;
     this.latest = [];
-    [this.received, this.dropped] = [0, 0];
+    [this.received, this.skipped] = [0, 0];
     this.status = make("p", { id: "tail-say", role: "status" });
     this.counts = make("h3");
-    this.toggle = button("Pause", () => (this.source ? this.pause("Paused.") : this.listen()));
+    this.toggle = button("Pause", () => {
+      this.isPaused = !this.isPaused;
+      setText(this.toggle, this.isPaused ? "Continue" : "Pause");
+      refresh();
+    });
     this.list = table("Messages, the newest first", ["Time", "Topic", "Payload"]);
     this.list.frame.id = "tail";
     parent.append(
-      make("h3", {}, "Send"), sendForm(null, prefix),
+      make("h3", { class: "acts" }, "Send"), sendForm(null, prefix),
       make("h3", {}, "Live tail"), prefixForm("messages", prefix, "Follow"), this.status,
       toolbar(this.counts, this.toggle), this.list.frame,
     );
-    this.timer = setInterval(() => this.draw(), DRAW_EVERY_MS);
-    this.listen();
   }
 
-  listen() {
-    const source = new EventSource(api("subscribe", { prefix: this.prefix }));
-    this.source = source;
-    setText(this.toggle, "Pause");
-    setText(this.status, "Subscribing…");
-    source.addEventListener("message", ({ data }) => this.add(data));
-    source.addEventListener("ready", () => setText(this.status, "● Subscribed at all nodes."));
-    source.addEventListener("dropped", ({ data }) => (this.dropped += JSON.parse(data).count));
-    source.addEventListener("error", () => {
-      if (source.readyState === EventSource.CLOSED) this.pause("✕ The node refuses this prefix.");
-      else setText(this.status, "✕ The stream is lost, so messages are missing. Retrying.");
-    });
+  ask() {
+    return this.isPaused ? Promise.resolve(null) : call(api("tail", { prefix: this.prefix, id: this.id ?? "" }));
   }
 
-  /// A paused page is no subscriber, so that it cannot slow publishers down.
-  pause(why) {
-    this.source?.close();
-    this.source = null;
-    setText(this.toggle, "Continue");
-    setText(this.status, why);
-  }
-
-  /// At high rates, most messages are never shown. So only large ones are parsed at once.
-  add(data) {
-    this.received += 1;
-    const content = data.length > SHOWN ? read(data) : { data };
-    this.latest.push({ number: this.received, at: Date.now(), ...content });
-    if (this.latest.length > 2 * KEPT) this.latest.splice(0, KEPT);
-  }
-
-  draw() {
-    const dropped = this.dropped ? `, ${count(this.dropped)} dropped because this page is too slow` : "";
-    setText(this.counts, `${plural(this.received, "message", "messages")}${dropped}`);
-    rows(this.list.body, this.latest.slice(-KEPT).reverse(), (it) => it.number, (it) => {
-      const { topic, body } = it.data ? read(it.data) : it;
-      return [clock(it.at), linkCell("topic", topic), body];
-    });
-  }
-
-  close() {
-    this.pause("");
-    clearInterval(this.timer);
+  show(sample) {
+    if (!sample) return setText(this.status, "Paused.");
+    const { id, ready, received, messages } = sample;
+    if (this.id !== undefined && id !== this.id) this.gap = ` Messages before ${clock(Date.now())} may be missing.`;
+    this.id = id;
+    setText(this.status, ready ? `● Subscribed at all nodes.${this.gap ?? ""}` : "Subscribing…");
+    const added = messages.map((it, at) => ({ ...it, number: this.received + at, at: Date.now() }));
+    this.latest = [...added.reverse(), ...this.latest].slice(0, KEPT);
+    this.received += received;
+    this.skipped += received - messages.length;
+    const skipped = this.skipped ? `, ${count(this.skipped)} of them skipped` : "";
+    setText(this.counts, `${plural(this.received, "message", "messages")}${skipped}`);
+    rows(this.list.body, this.latest, (it) => it.number, ({ at, frames: [topic, ...rest], truncated }) => [
+      clock(at), linkCell("topic", frameText(topic)), payload(rest, truncated),
+    ]);
   }
 }

@@ -1,10 +1,11 @@
-// The main page: health, rates, members, ring, links, topics, slow subscribers, events.
+// The main page: rates, members, ring, links, topics, slow subscribers, events.
 
 import * as draw from "./draw.js";
 import { Endpoints } from "./endpoints.js";
 import { fold } from "./happened.js";
 import { Links } from "./links.js";
-import { clientName, href, linkCell, linked } from "./parts.js";
+import { clientName, linkCell } from "./parts.js";
+import { showPicture } from "./picture.js";
 import { LOOK_BACK_MS } from "./rates.js";
 import { Work } from "./work.js";
 
@@ -44,12 +45,6 @@ const WORK_CHARTS = [
   ["waiting", "Tasks waiting", count],
 ];
 
-/// From this part of their memory on, last values may soon be evicted.
-const KEPT_FULL = 0.9;
-
-/// More differing settings would push the rest of the page out of sight.
-const MOST_DIFFERENCES = 4;
-
 /// Charts in which anything above zero is bad.
 const BAD = new Set(["dropped", "failed"]);
 
@@ -78,6 +73,7 @@ export class Page {
       return made.body;
     };
     this.members = put("members", "Members", MEMBERS);
+    this.resources = put("resources", "Resources", ["Node", "Zone", ">Memory", ">Processor", ">Disk used", ">Disk free"]);
     this.topics = put("topics", "Topics", ["Topic", "Publishers at", ">Messages/s", ">Bytes/s"]);
     this.slow = put("slow", "Slow subscribers", [
       "Client", "At", "State", ">Waiting", ">Messages", ">Dropped", "When full",
@@ -126,7 +122,8 @@ export class Page {
     this.views = this.groupViews();
     this.work.show(mesh);
     this.endpoints.show(mesh);
-    this.showHealth();
+    showPicture(mesh);
+    this.showResources();
     this.showCharts();
     this.showMembers();
     draw.ring(byId("ring"), mesh.members, this.selected);
@@ -145,85 +142,6 @@ export class Page {
       views.set(hash, [...(views.get(hash) ?? []), name]);
     }
     return [...views].sort(([, one], [, other]) => other.length - one.length);
-  }
-
-  showHealth() {
-    const { members, nodes } = this.mesh;
-    const some = (list) => (list.length > 5 ? `${list.slice(0, 5).join(", ")}, …` : list.join(", "));
-    const named = (state) => members.filter((it) => it.state === state).map((it) => it.name);
-    const alive = named("alive").length;
-    const [suspect, dead] = [named("suspect"), named("dead")];
-    const silent = nodes.filter((node) => node.error).map((node) => node.name);
-    const slowOnes = nodes.flatMap((node) => node.overview?.slow.map((it) => clientName(node.name, it.id)) ?? []);
-    const slow = slowOnes.length;
-    const those = (has) => linked("node", nodes.filter((it) => it.overview && has(it.overview)).map((it) => it.name), 5);
-    const link = (text, target) => [{ text, href: target }];
-    const paused = nodes.reduce((sum, it) => sum + (it.overview?.publishers_throttled ?? 0), 0);
-    const facts = [[true, "members", `${alive} ${alive === 1 ? "member" : "members"} alive`]];
-    const missing = [...new Set(nodes.flatMap((node) => node.overview?.missing ?? []))];
-    if (missing.length) facts.push([false, "missing", `data may be missing without ${some(missing)}`]);
-    if (suspect.length) facts.push([false, "suspect", ["suspected: ", ...linked("node", suspect, 5)]]);
-    if (dead.length) facts.push([false, "dead", link(`dead: ${some(dead)}`, "#events-title")]);
-    if (silent.length) facts.push([false, "silent", ["no response from: ", ...linked("node", silent, 5)]]);
-    const [first, ...others] = this.views;
-    if (!others.length) {
-      const who = nodes.length - silent.length;
-      const text = who > 1 ? `all ${who} have the same view` : "one view";
-      if (first) facts.push([true, "views", text]);
-    } else {
-      const apart = this.views.map(([hash, names]) => `${hash.slice(0, 6)} at ${some(names)}`);
-      facts.push([false, "views", link(`${apart.length} different views: ${apart.join("; ")}`, "#members-title")]);
-    }
-    const { faulty, text } = this.links.say(this.mesh);
-    facts.push([!faulty, "links", faulty ? link(text, "#links-title") : text]);
-    const many = (number, what) => `${number || "no"} ${what}${number === 1 ? "" : "s"}`;
-    const slowText = many(slow, "slow subscriber");
-    const slowAt = slow === 1 ? href("client", slowOnes[0]) : "#slow-title";
-    facts.push([!slow, "slow", slow ? link(slowText, slowAt) : slowText]);
-    const throttling = those((it) => it.publishers_throttled);
-    if (paused) facts.push([false, "paused", [`${many(paused, "publisher")} throttled at `, ...throttling]]);
-    const failing = those((it) => it.disk?.error);
-    if (failing.length) facts.push([false, "disks", ["the disk fails at ", ...failing]]);
-    for (const [reason, remedy] of STANDBY_FAULTS) {
-      const names = members.filter((it) => it.standby === reason).map((it) => it.name);
-      const said = `${spaced(reason)}: ${some(names)} (${remedy})`;
-      if (names.length) facts.push([false, reason, link(said, "/runbook#zmeshstandby")]);
-    }
-    facts.push(...this.endpoints.facts(this.mesh));
-    facts.push(...this.work.facts(this.mesh), ...this.keptFacts(), ...this.settingsFacts());
-    for (const [good, name, said] of facts) this.fact(name, good, said);
-    const told = new Set(facts.map(([, name]) => `fact-${name}`));
-    for (const item of [...byId("health").children]) if (!told.has(item.id)) item.remove();
-  }
-
-  /// How much of their memory the last values take, at the node where this is most.
-  keptFacts() {
-    const used = this.mesh.nodes
-      .filter(({ overview }) => overview?.kept.topics)
-      .map(({ name, overview: { kept } }) => ({ name, part: kept.bytes / kept.limit_bytes }));
-    if (!used.length) return [];
-    const { name, part } = used.reduce((one, other) => (other.part > one.part ? other : one));
-    return [[part < KEPT_FULL, "kept", [`last values take ${percent(part)} of their memory at `, ...linked("node", [name])]]];
-  }
-
-  /// The settings that differ between members.
-  settingsFacts() {
-    const all = this.mesh.differences ?? [];
-    const texts = all.slice(0, MOST_DIFFERENCES).map((it) => it.text);
-    if (all.length > texts.length) texts.push("more settings differ: see zmesh doctor");
-    return texts.map((text, at) => [false, `settings-${at}`, [{ text, href: "/runbook#zmeshconfigdrift" }]]);
-  }
-
-  /// The text may have parts, of which some are links: { text, href }.
-  fact(name, good, text) {
-    const id = `fact-${name}`;
-    const item = byId(id) ?? byId("health").appendChild(make("li", { id }));
-    item.className = good ? "good" : "bad";
-    const parts = [good ? "✓ " : "! ", text].flat();
-    const drawn = JSON.stringify(parts);
-    if (item.drawn === drawn) return;
-    item.drawn = drawn;
-    item.replaceChildren(...parts.map((it) => (it.href ? make("a", { href: it.href }, it.text) : it)));
   }
 
   showCharts() {
@@ -299,6 +217,23 @@ export class Page {
       number(links ?? "–", down),
       number(overview ? seconds(overview.node.uptime_seconds) : "–"),
     ];
+  }
+
+  showResources() {
+    const size = (value) => (Number.isFinite(value) ? bytes(value) : "–");
+    const zones = new Map(this.mesh.members.map((it) => [it.name, it.zone]));
+    rows(this.resources, this.mesh.nodes, (it) => it.name, ({ name, overview }) => {
+      const { memory_bytes: memory, memory_limit_bytes: limit, disk } = overview ?? {};
+      const cpu = this.rates.nodes.get(name)?.cpu;
+      return [
+        { text: name, make: () => draw.nodeLink(name) },
+        zones.get(name) || "–",
+        number(`${size(memory)}${limit ? ` of ${bytes(limit)}` : ""}`),
+        { ...number(Number.isFinite(cpu) ? percent(cpu) : "–"), title: "100 % is one core" },
+        number(disk?.error ? "! failing" : size(disk?.file_bytes), disk?.error),
+        number(size(disk?.free_bytes)),
+      ];
+    });
   }
 
   showTopics() {

@@ -2,16 +2,36 @@
 
 import { make, setText } from "./draw.js";
 
-/// A path of the API with its query.
-export const api = (path, query = {}) => `/api/v1/${path}?${new URLSearchParams(query)}`;
+/// A request is given up after this time. A service may take longer to reply.
+const READ_TIMEOUT_MS = 10_000;
+
+/// An open page reads about so many bytes a millisecond, but does not pause for longer than this.
+const BYTES_PER_MS = 20;
+const LONGEST_PAUSE_MS = 30_000;
+
+const sizes = new WeakMap();
+
+/// The time until the next request after these answers. Large ones are repeated less often.
+export function pause(answers, least, most = LONGEST_PAUSE_MS) {
+  const size = [answers].flat().reduce((all, it) => all + (sizes.get(it) ?? 0), 0);
+  return Math.max(least, Math.min(size / BYTES_PER_MS, most));
+}
+
+/// A URL of the API with its query. Behind a proxy, the page can have any path.
+export const api = (path, query = {}) =>
+  new URL(`api/v1/${path}?${new URLSearchParams(query)}`, location.origin + location.pathname);
 
 /// Sends a request. Throws the node's reason if it fails. An answer with `missing` has only a part
 /// of the data.
-export async function call(path, options) {
+export async function call(path, options = { signal: AbortSignal.timeout(READ_TIMEOUT_MS), cache: "no-store" }) {
   const response = await fetch(path, options);
-  const isPartial = response.status === 503 && response.headers.get("content-type") === "application/json";
-  if (!response.ok && !isPartial) throw new Error((await response.text()).trim() || `status ${response.status}`);
-  return response.json();
+  const [kind, text] = [response.headers.get("content-type") ?? "", await response.text()];
+  const isPartial = response.status === 503 && kind === "application/json";
+  // The error page of a proxy is HTML.
+  if (!response.ok && !isPartial) throw new Error((kind.startsWith("text/plain") && text.trim()) || `status ${response.status}`);
+  const answer = JSON.parse(text);
+  sizes.set(answer, text.length);
+  return answer;
 }
 
 export const href = (page, name) => `#${page}=${encodeURIComponent(name)}`;
@@ -25,24 +45,18 @@ export const linkCell = (page, name, text = name) => ({
 
 export const clientName = (node, id) => `${id}@${node}`;
 
-/// Some names with links to their pages, as the parts of a warning.
-export function linked(page, names, most = 3) {
-  const links = names.slice(0, most).flatMap((name) => [", ", { text: name, href: href(page, name) }]);
-  return [...links.slice(1), ...(names.length > most ? [", …"] : [])];
-}
-
 export const right = (text) => ({ text, class: "number" });
 
 /// The most characters of a payload that are shown.
-export const SHOWN = 2000;
+const SHOWN = 2000;
 
 /// A frame as text. Binary frames come as Base64.
 export const frameText = (frame) => (typeof frame === "string" ? frame : `base64:${frame.base64}`);
 
 /// A cell with the frames of a message, one on each line.
-export function payload(frames) {
+export function payload(frames, truncated = false) {
   const text = frames.map(frameText).join("\n");
-  return { text: text.length > SHOWN ? `${text.slice(0, SHOWN)}…` : text, class: "payload" };
+  return { text: truncated || text.length > SHOWN ? `${text.slice(0, SHOWN)}…` : text, class: "payload" };
 }
 
 /// Fills a list of terms and their values.
@@ -57,6 +71,12 @@ export function terms(list, pairs) {
 export function button(text, action) {
   const element = make("button", { type: "button" }, text);
   element.addEventListener("click", action);
+  return element;
+}
+
+/// Marks an element that changes something. A read-only login does not see it.
+export function acting(element) {
+  element.classList.add("acts");
   return element;
 }
 

@@ -2,12 +2,16 @@
 
 import { bytes, count, make, nodeLink, plural, rows, seconds, setText, table } from "./draw.js";
 import {
-  api, button, call, clientName, linkCell, outcome, payload, right, terms, toolbar,
+  acting, api, button, call, clientName, linkCell, outcome, payload, right, terms, toolbar,
 } from "./parts.js";
 import { sendForm } from "./send.js";
+import { queueState } from "./work.js";
 
 /// How many tasks of each kind are listed.
 const LISTED = 100;
+
+/// Older nodes send only the frames as text.
+const taskCell = (it) => ({ ...payload(it.payload?.length ? it.payload : it.frames, it.truncated), title: it.id });
 
 /// A table with a heading that counts its rows. An empty one is hidden.
 class Listing {
@@ -61,14 +65,27 @@ export class QueuePage {
     this.dead = new Listing("dead", "Dead letters", ["Payload", "Reason", ">Failures", "Actions"], retry);
     this.waiting = new Listing("waiting", "Waiting tasks", ["Payload", ">Failures", ">Due in"], purge);
     this.workers = new Workers();
-    parent.append(this.facts, this.outcome.line, this.dead.element, this.waiting.element, this.workers.element);
+    this.running = new Listing("running", "Tasks in flight", ["Payload", "Worker", ">Failures", ">Running for"]);
+    this.delayed = new Listing("delayed", "Delayed among them", ["Payload", ">Failures", ">Due in"]);
+    this.state = make("p", { id: "queue-state" });
+    this.toggle = acting(button("Pause", () => this.pauseOrResume()));
+    const lists = [this.dead, this.running, this.waiting, this.delayed, this.workers].map((it) => it.element);
+    parent.append(toolbar(this.state, this.toggle), this.facts, this.outcome.line, ...lists);
     // Only publishers fill the queue of a group.
-    if (!name.startsWith("$group.")) parent.append(make("h3", {}, "Push a task"), sendForm("push", name));
+    if (!name.startsWith("$group.")) parent.append(make("h3", { class: "acts" }, "Push a task"), sendForm("push", name));
+  }
+
+  async pauseOrResume() {
+    await this.outcome.report(async () => {
+      const { paused } = await call(api(this.isPaused ? "resume" : "pause", { queue: this.name }), { method: "POST" });
+      return paused ? "paused" : "resumed";
+    });
+    this.refresh();
   }
 
   /// A button that changes the queue. One that removes tasks asks first.
   action(text, method, path, done, query, question) {
-    return button(text, async () => {
+    return acting(button(text, async () => {
       if (question && !confirm(question)) return;
       await this.outcome.report(async () => {
         const { tasks, missing } = await call(api(path, { queue: this.name, ...query }), { method });
@@ -77,23 +94,27 @@ export class QueuePage {
         return result;
       });
       this.refresh();
-    });
+    }));
   }
 
   ask() {
-    const queue = this.name;
-    const paths = [api("queues"), api("dead-tasks", { queue }), api("tasks", { queue, limit: LISTED })];
-    return Promise.all(paths.map((path) => call(path)));
+    const list = (path, more) => call(api(path, { queue: this.name, limit: LISTED, ...more }));
+    // A mesh with older nodes refuses these lists, and the rest of the page must still work.
+    const newer = [list("running-tasks"), list("tasks", { delayed: true })].map((it) => it.catch(() => ({ tasks: [] })));
+    return Promise.all([call(api("search", { name: this.name })), list("dead-tasks"), list("tasks"), ...newer]);
   }
 
-  show([{ queues, silent }, dead, waiting]) {
-    // While the queue moves, two owners have parts of it.
-    const parts = queues.filter((it) => it.name === this.name);
+  show([{ items: parts, silent }, dead, waiting, running, delayed]) {
     const sum = (field) => parts.reduce((all, it) => all + it[field], 0);
     const [queue] = parts;
     const doubt = silent.length ? `tasks may be missing without ${silent.join(", ")}` : null;
-    terms(this.facts, !queue ? [["State", doubt ?? "no tasks and no workers"]] : [
-      ...(doubt ? [["State", doubt]] : []),
+    const problem = [queue && queueState(queue), doubt].filter(Boolean).join("; ");
+    setText(this.state, problem || (queue ? "✓ fine" : "no tasks and no workers"));
+    this.state.classList.toggle("bad", Boolean(problem));
+    this.isPaused = queue?.paused;
+    this.toggle.disabled = !queue;
+    setText(this.toggle, this.isPaused ? "Resume" : "Pause");
+    terms(this.facts, !queue ? [] : [
       ["Owner", parts.map((it) => it.owner).join(", ")],
       ["Replica", replica(queue)],
       ["Waiting", `${count(sum("ready"))}, and ${count(sum("delayed"))} delayed`],
@@ -104,15 +125,19 @@ export class QueuePage {
       ["Redelivered", count(sum("again_total"))],
     ]);
     this.dead.show(dead.tasks, sum("dead"), (it) => it.id, (it) => [
-      { ...payload(it.frames), title: it.id },
+      taskCell(it),
       payload([it.reason]),
       right(it.attempts),
       { text: it.id, make: () => this.deadActions(it.id) },
     ]);
-    this.waiting.show(waiting.tasks, sum("ready") + sum("delayed"), (it) => it.id, (it) => [
-      { ...payload(it.frames), title: it.id },
+    const due = (it) => [taskCell(it), right(it.attempts), right(it.delay_seconds ? seconds(it.delay_seconds) : "now")];
+    this.waiting.show(waiting.tasks, sum("ready") + sum("delayed"), (it) => it.id, due);
+    this.delayed.show(delayed.tasks, sum("delayed"), (it) => it.id, due);
+    this.running.show(running.tasks, sum("given"), (it) => `${it.id} ${it.node}`, (it) => [
+      taskCell(it),
+      it.node ? linkCell("client", clientName(it.node, it.worker)) : "lost",
       right(it.attempts),
-      right(it.delay_seconds ? seconds(it.delay_seconds) : "now"),
+      right(seconds(it.age_seconds)),
     ]);
     this.workers.list(parts.flatMap((it) => it.workers));
   }
@@ -130,15 +155,14 @@ export class ServicePage {
     this.name = name;
     this.facts = make("dl");
     this.workers = new Workers();
-    parent.append(this.facts, this.workers.element, make("h3", {}, "Send a request"), sendForm("request", name));
+    parent.append(this.facts, this.workers.element, make("h3", { class: "acts" }, "Send a request"), sendForm("request", name));
   }
 
   ask() {
-    return call(api("services"));
+    return call(api("search", { kind: "services", name: this.name }));
   }
 
-  show({ services }) {
-    const service = services.find((it) => it.name === this.name);
+  show({ items: [service] }) {
     const failed = Object.entries(service?.failed_total ?? {}).map(([code, many]) => `${count(many)} ${code}`);
     terms(this.facts, !service ? [["State", "no workers and no recent requests"]] : [
       ["Owner", service.owner],

@@ -22,13 +22,13 @@ export function quantile(bounds, counts, part) {
   return null;
 }
 
-/// The counters of a node: messages, requests of its clients, and tasks.
-const COUNTERS = ["taken", "delivered", "dropped", "requests", "failed", "pushed", "tasks"];
+/// The counters of a node: messages, requests of its clients, tasks, and processor time.
+const COUNTERS = ["taken", "delivered", "dropped", "requests", "failed", "pushed", "tasks", "cpu"];
 
 /// The histograms of a node: the latency of messages and of requests.
 const TIMES = ["done", "answered"];
 
-function counters({ node, done, requests, tasks }) {
+function counters({ node, done, requests, tasks, cpu_seconds: cpu }) {
   const failed = sum(Object.values(requests.failed_total));
   return {
     uptime: node.uptime_seconds,
@@ -37,6 +37,7 @@ function counters({ node, done, requests, tasks }) {
     dropped: sum(Object.values(node.dropped_messages)),
     requests: sum(requests.answered.counts) + failed,
     failed,
+    cpu: cpu ?? NaN,
     pushed: tasks.pushed_total,
     tasks: tasks.done_total,
     done: done.counts,

@@ -28,7 +28,7 @@ export function sendForm(route, name) {
   const { line, report } = outcome();
   const choice = make("div", { class: "row", hidden: route ? "" : null }, kind, target);
   const submit = make("button", {}, route ? ROUTES[route].verb : "Send");
-  const form = make("form", { id: "send" }, choice, make("div", { class: "row" }, body, submit), line);
+  const form = make("form", { id: "send", class: "acts" }, choice, make("div", { class: "row" }, body, submit), line);
   [kind.value, target.value] = [route ?? "publish", name];
   form.addEventListener("submit", (event) => {
     event.preventDefault();

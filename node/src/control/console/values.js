@@ -38,10 +38,10 @@ export class ValuesPage {
     const page = this.cursors.length || next !== null ? ` on page ${this.cursors.length + 1}` : "";
     const missing = silent.length ? `, without those of ${silent.join(", ")}` : "";
     setText(this.heading, `${plural(values.length, "topic", "topics")}${page}${missing}`);
-    rows(this.list.body, values, (it) => it.topic, ({ topic, messages }) => {
-      const [first, ...rest] = messages.at(-1) ?? [""];
+    rows(this.list.body, values, (it) => it.topic, ({ topic, messages, payloads }) => {
+      const [first, ...rest] = (payloads ?? messages).at(-1) ?? [""];
       // In a message of one frame, the value follows the topic and a space.
-      const value = rest.length ? rest : [first.slice(topic.length + 1)];
+      const value = rest.length ? rest : [first.base64 ? first : first.slice(topic.length + 1)];
       return [linkCell("messages", topic), payload(value), { text: messages.length, class: "number" }];
     });
   }

@@ -1,9 +1,9 @@
 // Services and work queues: their workers, waiting requests and tasks, and failures.
 
 import * as draw from "./draw.js";
-import { linkCell, linked } from "./parts.js";
+import { linkCell } from "./parts.js";
 
-const { byId, count, natural, plural, rows, seconds, setText } = draw;
+const { byId, count, natural, rows, seconds, setText } = draw;
 
 const SERVICES = [
   "Service", "Owner", "Workers", ">In flight", ">Waiting", ">Requests/s", ">Failed/s", "Failed since start",
@@ -15,12 +15,6 @@ const QUEUES = [
 
 /// An incomplete replica is a problem after this time. It is normal when nodes join or leave.
 const COPY_LATE_S = 10;
-
-/// In longer lists, items with problems come first.
-const SEEN_AT_ONCE = 12;
-
-/// How long new dead letters are reported at the top.
-const DEAD_NEWS_MS = 60_000;
 
 const number = (text, bad) => ({ text, class: bad ? "number bad" : "number" });
 
@@ -36,8 +30,16 @@ const isOrphaned = (queue) => queue.ready > 0 && !queue.staff.workers;
 const isLate = (queue) => queue.uncopied_for_seconds >= COPY_LATE_S;
 const fails = (service) => service.failed_per_second > 0;
 
+/// The worst problem of a queue, if it has one.
+export function queueState(queue) {
+  if (queue.paused) return "! paused";
+  if (Number.isFinite(queue.outage_for_seconds)) return "! all tasks fail";
+  if (queue.dead) return "! dead letters";
+  if (isOrphaned(queue)) return "! no workers";
+  return isLate(queue) ? "! no replica" : "";
+}
+
 function troubledFirst(list, inTrouble) {
-  if (list.length <= SEEN_AT_ONCE) return list;
   return [...list.filter(inTrouble), ...list.filter((it) => !inTrouble(it))];
 }
 
@@ -81,13 +83,13 @@ export class Work {
     this.title("services", "Services", services, sum((it) => it.requests.services));
     this.title("queues", "Work queues", queues, sum((it) => it.tasks.queues));
     rows(this.services, troubledFirst(services, fails), key, (it) => this.service(it));
-    const sorted = troubledFirst(queues, (it) => isOrphaned(it) || isLate(it));
+    const sorted = troubledFirst(queues, queueState);
     rows(this.queues, sorted, key, (it) => this.queue(it, this.seen.get(key(it))));
   }
 
   title(id, name, listed, all) {
     byId(id).classList.toggle("empty", !listed.length);
-    const more = all > listed.length ? ` (the busiest ${listed.length} of ${count(all)})` : "";
+    const more = all > listed.length ? ` (${listed.length} of ${count(all)})` : "";
     setText(byId(`${id}-title`), `${name}${more}`);
   }
 
@@ -109,7 +111,7 @@ export class Work {
     const orphaned = isOrphaned(it);
     const none = { text: orphaned ? "! none" : "none", class: orphaned ? "bad" : "off" };
     return [
-      linkCell("queue", it.name),
+      linkCell("queue", it.name, it.paused ? `${it.name} (paused)` : it.name),
       { text: it.owner, make: () => draw.nodeLink(it.owner) },
       this.copy(it),
       it.staff.workers ? { text: staffText(it.staff), class: "long" } : none,
@@ -125,30 +127,5 @@ export class Work {
     if (it.copied) return `✓ ${it.copy}`;
     const late = seconds(it.uncopied_for_seconds ?? 0);
     return { text: `${it.copy}, incomplete for ${late}`, class: isLate(it) ? "bad" : "" };
-  }
-
-  /// The facts for the top of the page: whether each is good, its id, and its text.
-  facts({ services, queues }) {
-    const facts = [];
-    const say = (name, list, text, page = "queue") =>
-      list.length && facts.push([false, name, [`${text}: `, ...linked(page, list.map((it) => it.name))]]);
-    const orphaned = queues.filter(isOrphaned);
-    const tasks = orphaned.reduce((all, it) => all + it.ready, 0);
-    say("unattended", orphaned, `${plural(tasks, "task", "tasks")} without workers`);
-    const died = queues.filter((it) => {
-      const { at, died } = this.seen.get(key(it)) ?? {};
-      return it.dead && died && at - died < DEAD_NEWS_MS;
-    });
-    say("died", died, "new dead letters");
-    say("dead-letters", queues.filter((it) => it.dead && !died.includes(it)), "dead letters");
-    say("copies", queues.filter(isLate), "incomplete replica");
-    say("failing", services.filter(fails), "requests fail", "service");
-    if (!facts.length && services.length + queues.length) {
-      const parts = [];
-      if (services.length) parts.push(plural(services.length, "service", "services"));
-      if (queues.length) parts.push(plural(queues.length, "work queue", "work queues"));
-      facts.push([true, "work", parts.join(", ")]);
-    }
-    return facts;
   }
 }

@@ -91,7 +91,7 @@ pub(in crate::control) async fn subscribe(
     Ok((HEADERS, Body::from_stream(chunks)).into_response())
 }
 
-fn asked_prefixes(uri: &Uri) -> Result<Vec<Vec<u8>>, Failure> {
+pub(super) fn asked_prefixes(uri: &Uri) -> Result<Vec<Vec<u8>>, Failure> {
     let asked = Vec::from_iter(parameters(uri, "prefix"));
     let has_group = parameters(uri, "group").next().is_some();
     let problem = if asked.is_empty() {
@@ -108,7 +108,7 @@ fn asked_prefixes(uri: &Uri) -> Result<Vec<Vec<u8>>, Failure> {
 }
 
 /// The parts of these prefixes that a rule permits. Fails if one of them has none.
-fn permitted(
+pub(super) fn permitted(
     shared: &Shared,
     rule: Option<&ClientRule>,
     asked: &[Vec<u8>],

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use zmesh_node::report::current::Mesh;
-
-use super::Level;
-use super::findings::{Finding, overviews, some_of};
-use crate::missing;
+use super::findings::{overviews, some_of};
+use super::words::missing_data;
+use super::{Finding, Level};
+use crate::report::current::Mesh;
 
 /// All findings share it, so that one counts as lasting if it has just followed another.
 const SUBJECT: &str = "absent members";
@@ -30,7 +29,7 @@ pub(super) fn problems_of(mesh: &Mesh) -> impl Iterator<Item = Finding> {
         Finding::new("copies", level, SUBJECT, text)
     });
     let awaited = names(&awaited)
-        .map(|it| Finding::new("copies", Level::Critical, SUBJECT, missing::text(&it)));
+        .map(|it| Finding::new("copies", Level::Critical, SUBJECT, missing_data(&it)));
     let disks = names(&disks).map(|it| {
         let text = format!("the disks of {it} may have data that the mesh lacks");
         Finding::new("copies", Level::Warning, SUBJECT, text)

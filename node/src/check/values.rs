@@ -1,10 +1,9 @@
 //! Nodes that lack room for their last values, or would after the loss of another node.
 
-use zmesh_node::report::current::{Mesh, Overview};
-
-use super::Level;
-use super::findings::{Finding, overviews};
-use crate::output::bytes;
+use super::findings::overviews;
+use super::words::bytes;
+use super::{Finding, Level};
+use crate::report::current::{Mesh, Overview};
 
 pub(super) fn problems_of(mesh: &Mesh) -> Vec<Finding> {
     let owners = mesh.members.iter().filter(|it| it.in_view).count();

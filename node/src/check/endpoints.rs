@@ -1,10 +1,8 @@
 //! The problems of endpoints.
 
-use zmesh_node::report::current::Overview;
-
-use super::Level;
-use super::findings::Finding;
-use crate::output::printable;
+use super::words::printable;
+use super::{Finding, Level};
+use crate::report::current::Overview;
 
 /// The endpoints of one node that are down. They are warnings, because the mesh itself works.
 pub(super) fn problems_of(overview: &Overview) -> impl Iterator<Item = Finding> {
@@ -26,7 +24,7 @@ pub(super) fn problems_of(overview: &Overview) -> impl Iterator<Item = Finding> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use zmesh_node::report::current::Endpoint;
+    use crate::report::current::Endpoint;
 
     #[test]
     fn only_an_endpoint_that_is_down_is_a_warning() {

@@ -1,24 +1,31 @@
 //! Explains why a member should own no data.
 
-use zmesh_node::report::current::{Member, Mesh, Node};
+use crate::report::current::{Member, Mesh, Node};
 
 /// A member's reason, for people.
-pub(crate) struct Explanation {
-    pub(crate) text: String,
-    pub(crate) remedy: &'static str,
-    pub(crate) severity: Severity,
+#[derive(Debug)]
+pub struct Explanation {
+    /// Its state and the reason.
+    pub text: String,
+    /// What an operator can do.
+    pub remedy: &'static str,
+    /// How bad it is.
+    pub severity: Severity,
 }
 
+/// How bad a reason is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Severity {
+pub enum Severity {
+    /// An operator wants it.
     Intended,
     /// It ends by itself.
     Passing,
+    /// It needs a repair.
     Failure,
 }
 
 /// Returns `None` for a member without a reason.
-pub(crate) fn explain(member: &Member) -> Option<Explanation> {
+pub fn explain(member: &Member) -> Option<Explanation> {
     let (severity, why, remedy) = match member.standby.as_deref()? {
         "weight_0" => (
             Severity::Intended,
@@ -54,7 +61,7 @@ pub(crate) fn explain(member: &Member) -> Option<Explanation> {
 }
 
 /// Whether a node knows no other member. Its view lacks those on standby.
-pub(crate) fn is_alone(mesh: &Mesh, node: &Node) -> bool {
+pub fn is_alone(mesh: &Mesh, node: &Node) -> bool {
     node.view_size <= 1
         && mesh
             .members

@@ -1,10 +1,9 @@
 //! The faults that the mesh works around: relayed links, and members on standby.
 
-use zmesh_node::report::current::{Member, Mesh, Overview};
-
-use super::Level;
-use super::findings::{Finding, overviews, some_of};
-use crate::standby::{self, Severity};
+use super::findings::{overviews, some_of};
+use super::standby::{self, Severity};
+use super::{Finding, Level};
+use crate::report::current::{Member, Mesh, Overview};
 
 pub(super) fn problems_of(mesh: &Mesh) -> impl Iterator<Item = Finding> {
     let members = mesh.members.iter().filter_map(on_standby);

@@ -1,10 +1,9 @@
 //! The problems of work queues.
 
-use zmesh_node::report::current::{Mesh, Queue};
-
-use super::Level;
-use super::findings::{Finding, overviews};
-use crate::output::{printable, thousands};
+use super::findings::overviews;
+use super::words::{printable, thousands};
+use super::{Finding, Level};
+use crate::report::current::{Mesh, Queue};
 
 /// Time for a new replica to complete after a node has joined or left. If it takes longer,
 /// something is wrong.
@@ -34,6 +33,15 @@ pub(super) fn problems_of(queue: &Queue) -> Vec<Finding> {
         found.push(Finding::new("copies", Level::Warning, &queue.name, text));
     }
     found
+}
+
+/// All tasks without workers, if some are in queues that the snapshot does not list.
+pub(super) fn unattended(mesh: &Mesh) -> Option<Finding> {
+    let all: u64 = overviews(mesh).map(|it| it.tasks.unattended).sum();
+    let listed = mesh.queues.iter().filter(|it| it.staff.workers == 0);
+    let text = format!("{} in queues without workers", tasks(all, "waits", "wait"));
+    (all > listed.map(|it| it.ready).sum::<u64>())
+        .then(|| Finding::new("workers", Level::Warning, "", text))
 }
 
 /// New dead letters between two snapshots.

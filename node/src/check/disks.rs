@@ -1,10 +1,9 @@
 //! The problems of disks.
 
-use zmesh_node::report::current::{Disk, Mesh};
-
-use super::Level;
-use super::findings::{Finding, overviews};
-use crate::output::{bytes, counted, printable};
+use super::findings::overviews;
+use super::words::{bytes, counted, printable};
+use super::{Finding, Level};
+use crate::report::current::{Disk, Mesh};
 
 /// Pushers time out if a sync takes this long.
 const STALLED_SECONDS: f64 = 5.0;

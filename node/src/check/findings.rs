@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Serialize;
-use zmesh_node::report::current::{Difference, Drain, Mesh, Node, Overview};
-
-use super::{Level, absences, disks, endpoints, members, queues, values};
-use crate::output::{bytes, counted, thousands};
-use crate::standby;
+use super::standby;
+use super::words::{bytes, counted, thousands};
+use super::{
+    Finding, Level, Snapshot, absences, certificates, disks, endpoints, members, queues, values,
+};
+use crate::report::current::{Difference, Drain, Mesh, Node, Overview};
 
 /// All checks, in the order of the output.
-pub(super) const CHECKS: [&str; 14] = [
+pub const CHECKS: [&str; 15] = [
     "node",
     "members",
     "views",
@@ -25,6 +25,7 @@ pub(super) const CHECKS: [&str; 14] = [
     "drains",
     "settings",
     "endpoints",
+    "certificates",
 ];
 
 /// Drop reasons that neither a client nor a queue's policy causes.
@@ -33,45 +34,9 @@ const LOST: [&str; 3] = ["unreachable", "passed_over", "interest_unknown"];
 /// The drop reason of messages queued for a client that disconnected, which is normal.
 const ORDINARY: &str = "subscriber_gone";
 
-/// A snapshot of the mesh.
-pub(super) struct Snapshot {
-    pub(super) mesh: Mesh,
-    /// The drains of the nodes that are leaving.
-    pub(super) drains: Vec<Drain>,
-}
-
-/// A problem.
-#[derive(Clone, Debug, Serialize)]
-pub(super) struct Finding {
-    /// One of [`CHECKS`].
-    pub(super) check: &'static str,
-    #[serde(rename = "status")]
-    pub(super) level: Level,
-    /// The node, queue or other thing that has the problem.
-    pub(super) subject: String,
-    /// The description for the user.
-    pub(super) text: String,
-}
-
-impl Finding {
-    pub(super) fn new(
-        check: &'static str,
-        level: Level,
-        subject: impl Into<String>,
-        text: impl Into<String>,
-    ) -> Self {
-        Self {
-            check,
-            level,
-            subject: subject.into(),
-            text: text.into(),
-        }
-    }
-}
-
 /// The problems that exist in both snapshots, as the second describes them, and the drops between
 /// the snapshots.
-pub(super) fn both(first: &Snapshot, second: &Snapshot, members: Option<u32>) -> Vec<Finding> {
+pub fn both(first: &Snapshot, second: &Snapshot, members: Option<u32>) -> Vec<Finding> {
     let before = now(first, members);
     let before: BTreeSet<(&str, &str)> = before
         .iter()
@@ -79,13 +44,18 @@ pub(super) fn both(first: &Snapshot, second: &Snapshot, members: Option<u32>) ->
         .collect();
     let mut found = now(second, members);
     found.retain(|finding| before.contains(&(finding.check, &*finding.subject)));
-    found.extend(drops(&first.mesh, &second.mesh));
-    found.extend(queues::died(&first.mesh, &second.mesh));
+    found.extend(between(&first.mesh, &second.mesh));
     found.sort_by_key(|finding| CHECKS.iter().position(|check| *check == finding.check));
     found
 }
 
-fn now(snapshot: &Snapshot, members: Option<u32>) -> Vec<Finding> {
+pub(super) fn between(first: &Mesh, second: &Mesh) -> impl Iterator<Item = Finding> {
+    drops(first, second)
+        .into_iter()
+        .chain(queues::died(first, second))
+}
+
+pub(super) fn now(snapshot: &Snapshot, members: Option<u32>) -> Vec<Finding> {
     let mesh = &snapshot.mesh;
     let mut found = phases(mesh);
     found.extend(count(mesh, members));
@@ -99,19 +69,22 @@ fn now(snapshot: &Snapshot, members: Option<u32>) -> Vec<Finding> {
         found.extend(alone(mesh, &overview.node));
         found.extend(links(overview));
         found.extend(slow(overview));
+        found.extend(certificates::problem_of(overview));
         found.extend(endpoints::problems_of(overview));
     }
     found.extend(members::problems_of(mesh));
     found.extend(values::problems_of(mesh));
     found.extend(absences::problems_of(mesh));
     found.extend(disks::problems_of(mesh));
+    found.extend(queues::unattended(mesh));
     found.extend(mesh.queues.iter().flat_map(queues::problems_of));
     found.extend(snapshot.drains.iter().filter_map(hanging));
     found.extend(snapshot.mesh.differences.iter().map(differing));
     found
 }
 
-pub(super) fn overviews(mesh: &Mesh) -> impl Iterator<Item = &Overview> {
+/// The overviews of the nodes that have answered.
+pub fn overviews(mesh: &Mesh) -> impl Iterator<Item = &Overview> {
     mesh.nodes.iter().filter_map(|node| node.overview.as_ref())
 }
 
@@ -164,7 +137,7 @@ fn count(mesh: &Mesh, wanted: Option<u32>) -> Vec<Finding> {
 }
 
 /// Number of living members, including suspect ones.
-pub(super) fn living(mesh: &Mesh) -> u64 {
+pub fn living(mesh: &Mesh) -> u64 {
     let states = mesh.members.iter().map(|member| member.state.as_str());
     states
         .filter(|state| ["alive", "suspect"].contains(state))
@@ -172,7 +145,7 @@ pub(super) fn living(mesh: &Mesh) -> u64 {
 }
 
 /// Nodes by their view. A leaving node still has a view, although no view contains it.
-pub(super) fn by_view(mesh: &Mesh) -> BTreeMap<&str, Vec<&str>> {
+pub fn by_view(mesh: &Mesh) -> BTreeMap<&str, Vec<&str>> {
     let mut views: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for overview in overviews(mesh) {
         let node = &overview.node;
@@ -253,7 +226,7 @@ fn differing(difference: &Difference) -> Finding {
 }
 
 /// Messages dropped between two snapshots, by reason. A counter that fell belongs to a new process.
-pub(super) fn dropped_between(first: &Mesh, second: &Mesh) -> BTreeMap<String, u64> {
+pub fn dropped_between(first: &Mesh, second: &Mesh) -> BTreeMap<String, u64> {
     let mut dropped = BTreeMap::new();
     for overview in overviews(second) {
         let now = &overview.node;
@@ -300,7 +273,7 @@ pub(super) fn some_of(names: &[&str]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use zmesh_node::report::current::{Connection, Member, MeshNode, Queue};
+    use crate::report::current::{Connection, Member, MeshNode, Queue};
 
     fn snapshot(names: &[&str]) -> Snapshot {
         let member = |name: &&str| Member {

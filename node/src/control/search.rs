@@ -1,0 +1,317 @@
+//! `/api/v1/search`: one sorted page of the queues, services or clients of the whole mesh.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use axum::Json;
+use axum::extract::{Query, State};
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse, Response};
+use serde::{Deserialize, Serialize};
+
+use super::api::{Answer, Asked, Stopping};
+use super::connections::list_connections;
+use super::elsewhere::{ask_all, with_query};
+use super::{Shared, queues, services};
+use crate::report::current as report;
+
+/// The default and the maximum number of items on a page.
+const PAGE_ITEMS: usize = 50;
+const MAX_PAGE_ITEMS: usize = 1000;
+
+/// Which items are wanted. Owners of queues apply it, too, so that they send only those.
+#[derive(Default, Deserialize)]
+pub(super) struct Filter {
+    /// A part of any text of the item, in any case.
+    text: Option<String>,
+    pub(super) name: Option<String>,
+    /// Its owner, or the node of a client.
+    node: Option<String>,
+    /// One of its workers, as `ID@NODE`.
+    worker: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct PageQuery {
+    kind: Kind,
+    sort: Option<String>,
+    reverse: bool,
+    offset: usize,
+    limit: Option<usize>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Kind {
+    #[default]
+    Queues,
+    Services,
+    Clients,
+}
+
+#[derive(Serialize)]
+struct Page<T> {
+    items: Vec<T>,
+    /// The number of items on all pages, and the sums of their columns.
+    total: usize,
+    sums: BTreeMap<&'static str, f64>,
+    silent: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct Client {
+    /// `ID@NODE`.
+    name: String,
+    node: String,
+    connection: report::Connection,
+}
+
+/// The name and the value of a number by which items can be sorted.
+type Column<T> = (&'static str, fn(&T) -> f64);
+
+/// A queue, a service or a client.
+pub(super) trait Listed: Serialize + Sized + 'static {
+    const COLUMNS: &'static [Column<Self>];
+
+    fn name(&self) -> &str;
+    fn node(&self) -> &str;
+    fn workers(&self) -> &[report::Worker];
+    /// Whether it has a grave problem, and whether it has a lesser one.
+    fn problems(&self) -> (bool, bool);
+    fn backlog(&self) -> u64;
+
+    fn texts(&self) -> impl Iterator<Item = &str> {
+        [self.name(), self.node()].into_iter()
+    }
+}
+
+pub(super) async fn search(
+    State(shared): Asked,
+    Query(filter): Query<Filter>,
+    Query(query): Query<PageQuery>,
+) -> Answer {
+    let Some(_room) = shared.web.room_for_answer().await else {
+        let text = "busy: too many large answers are under way, try again\n";
+        return Ok((StatusCode::SERVICE_UNAVAILABLE, text).into_response());
+    };
+    Ok(match query.kind {
+        Kind::Queues => {
+            let all = queues::gather(&shared, &filter).await?;
+            query.page(&filter, all.queues, all.silent)
+        }
+        Kind::Services => {
+            let all = services::gather(&shared).await?;
+            query.page(&filter, all.services, all.silent)
+        }
+        Kind::Clients => {
+            let (all, silent) = clients(&shared, &filter).await?;
+            query.page(&filter, all, silent)
+        }
+    })
+}
+
+/// The clients of the nodes that can have a match, and the nodes that have not answered.
+async fn clients(shared: &Shared, filter: &Filter) -> Result<(Vec<Client>, Vec<String>), Stopping> {
+    let mut others = shared.living_others();
+    others.retain(|other| filter.node.as_ref().is_none_or(|it| *it == other.name));
+    let others = ask_all::<report::Connections>(others, Method::GET, "/api/v1/connections".into());
+    let (own, others) = tokio::join!(shared.data.ask(list_connections), others);
+    let (mut lists, mut silent) = (
+        vec![(shared.name.clone(), own.ok_or(Stopping)?)],
+        Vec::new(),
+    );
+    for (node, answer) in others {
+        match answer {
+            Ok(answer) => lists.push((node, answer.connections)),
+            Err(_) => silent.push(node),
+        }
+    }
+    let all = lists.into_iter().flat_map(|(node, list)| {
+        list.into_iter().map(move |connection| Client {
+            name: format!("{}@{node}", connection.id),
+            node: node.clone(),
+            connection,
+        })
+    });
+    Ok((all.collect(), silent))
+}
+
+impl Filter {
+    pub(super) fn is_empty(&self) -> bool {
+        self.pairs().is_empty()
+    }
+
+    /// A path with this filter, for another node. That would forward a request with `node`.
+    pub(super) fn at(&self, path: &str) -> String {
+        with_query(path, &self.pairs())
+    }
+
+    fn pairs(&self) -> Vec<(&str, &String)> {
+        let all = [
+            ("text", &self.text),
+            ("name", &self.name),
+            ("worker", &self.worker),
+        ];
+        all.into_iter()
+            .filter_map(|it| Some((it.0, it.1.as_ref()?)))
+            .collect()
+    }
+
+    pub(super) fn matches(&self, item: &impl Listed) -> bool {
+        let has_text = |part: String| item.texts().any(|it| it.to_lowercase().contains(&part));
+        let mut workers = item
+            .workers()
+            .iter()
+            .map(|it| format!("{}@{}", it.id, it.node));
+        self.name.as_ref().is_none_or(|it| it == item.name())
+            && self.node.as_ref().is_none_or(|it| it == item.node())
+            && self
+                .text
+                .as_deref()
+                .map(str::to_lowercase)
+                .is_none_or(has_text)
+            && self
+                .worker
+                .as_ref()
+                .is_none_or(|name| workers.any(|it| it == *name))
+    }
+}
+
+impl PageQuery {
+    fn page<T: Listed>(&self, filter: &Filter, mut all: Vec<T>, silent: Vec<String>) -> Response {
+        all.retain(|it| filter.matches(it));
+        all.sort_by(|a, b| a.name().cmp(b.name()));
+        match self.sort.as_deref() {
+            None => all.sort_by_key(|it| Reverse(it.problems())),
+            Some("name") => {}
+            Some("node") => all.sort_by(|a, b| a.node().cmp(b.node())),
+            Some(name) => {
+                let Some((_, value)) = T::COLUMNS.iter().find(|it| it.0 == name) else {
+                    let names = Vec::from_iter(T::COLUMNS.iter().map(|it| it.0)).join(", ");
+                    let text = format!("sort must be one of name, node, {names}\n");
+                    return (StatusCode::BAD_REQUEST, text).into_response();
+                };
+                all.sort_by(|a, b| value(b).total_cmp(&value(a)));
+            }
+        }
+        if self.reverse {
+            all.reverse();
+        }
+        let sum = |it: &Column<T>| (it.0, all.iter().map(it.1).fold(0.0, |a, b| a + b));
+        let limit = self.limit.unwrap_or(PAGE_ITEMS).min(MAX_PAGE_ITEMS);
+        let page = Page {
+            total: all.len(),
+            sums: T::COLUMNS.iter().map(sum).collect(),
+            items: all.iter().skip(self.offset).take(limit).collect(),
+            silent,
+        };
+        Json(page).into_response()
+    }
+}
+
+impl Listed for report::Queue {
+    const COLUMNS: &'static [Column<Self>] = &[
+        ("workers", |it| it.staff.workers as f64),
+        ("waiting", |it| it.ready as f64),
+        ("delayed", |it| it.delayed as f64),
+        ("in_flight", |it| it.given as f64),
+        ("dead", |it| it.dead as f64),
+        ("bytes", |it| it.bytes as f64),
+    ];
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn node(&self) -> &str {
+        &self.owner
+    }
+
+    fn workers(&self) -> &[report::Worker] {
+        &self.workers
+    }
+
+    fn problems(&self) -> (bool, bool) {
+        (
+            self.paused || self.outage_for_seconds.is_some() || self.dead > 0,
+            self.ready > 0 && self.staff.workers == 0 || self.uncopied_for_seconds.is_some(),
+        )
+    }
+
+    fn backlog(&self) -> u64 {
+        self.ready + self.given
+    }
+}
+
+impl Listed for report::Service {
+    const COLUMNS: &'static [Column<Self>] = &[
+        ("workers", |it| it.staff.workers as f64),
+        ("waiting", |it| it.waiting as f64),
+        ("in_flight", |it| it.staff.outstanding as f64),
+        ("requests", |it| it.requests_per_second),
+        ("failed", |it| it.failed_per_second),
+    ];
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn node(&self) -> &str {
+        &self.owner
+    }
+
+    fn workers(&self) -> &[report::Worker] {
+        &self.workers
+    }
+
+    fn problems(&self) -> (bool, bool) {
+        (self.failed_per_second > 0.0, self.staff.workers == 0)
+    }
+
+    fn backlog(&self) -> u64 {
+        self.waiting + self.staff.outstanding
+    }
+}
+
+impl Listed for Client {
+    const COLUMNS: &'static [Column<Self>] = &[
+        ("sent", |it| it.connection.taken_messages as f64),
+        ("received", |it| it.connection.delivered_messages as f64),
+        ("bytes", |it| it.connection.queue_bytes as f64),
+        ("dropped", |it| it.connection.dropped_messages as f64),
+        ("age", |it| it.connection.age_seconds),
+    ];
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn node(&self) -> &str {
+        &self.node
+    }
+
+    fn workers(&self) -> &[report::Worker] {
+        &[]
+    }
+
+    fn problems(&self) -> (bool, bool) {
+        let it = &self.connection;
+        (
+            it.full_for_seconds.is_some(),
+            it.paused || it.dropped_messages > 0,
+        )
+    }
+
+    fn backlog(&self) -> u64 {
+        self.connection.queue_messages
+    }
+
+    fn texts(&self) -> impl Iterator<Item = &str> {
+        let it = &self.connection;
+        let names = [&it.client, &it.name, &it.endpoint].into_iter().flatten();
+        names
+            .chain([&self.name, &it.peer, &it.socket_type, &it.protocol])
+            .map(String::as_str)
+    }
+}

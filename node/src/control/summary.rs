@@ -1,0 +1,74 @@
+//! `/api/v1/summary`: the findings and a short form of the mesh, which the console polls.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use axum::extract::{Query, State};
+use axum::response::IntoResponse;
+use axum::{Extension, Json};
+use serde::{Deserialize, Serialize};
+
+use super::api::{Answer, Asked, Stopping};
+use super::mesh::latest;
+use super::search::Listed;
+use super::token::ReadOnly;
+use crate::check::Finding;
+use crate::report::current as report;
+
+/// How many queues, and how many services, it lists.
+const LISTED: usize = 12;
+
+/// How many findings of one check it lists. More would push the others out of sight.
+const FINDINGS_LISTED: usize = 4;
+
+#[derive(Deserialize)]
+pub(super) struct SummaryQuery {
+    /// That of the last answer. The events are left out if it is still the same.
+    events_hash: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Summary<'a> {
+    mesh: report::Mesh,
+    findings: Vec<&'a Finding>,
+    /// The checks with further findings.
+    truncated: Vec<&'a str>,
+    events_hash: String,
+    read_only: bool,
+}
+
+pub(super) async fn summary(
+    State(shared): Asked,
+    Query(query): Query<SummaryQuery>,
+    read_only: Option<Extension<ReadOnly>>,
+) -> Answer {
+    let gathered = latest(&shared).await.ok_or(Stopping)?;
+    let mut mesh = gathered.mesh.clone();
+    shorten(&mut mesh.queues);
+    shorten(&mut mesh.services);
+    let events = serde_json::to_vec(&mesh.events).unwrap_or_default();
+    let events_hash = blake3::hash(&events).to_string();
+    if query.events_hash.as_ref() == Some(&events_hash) {
+        mesh.events.clear();
+    }
+    let (mut findings, mut counts) = (Vec::new(), BTreeMap::new());
+    for finding in &gathered.findings {
+        let count = counts.entry(finding.check).or_insert(0);
+        *count += 1;
+        findings.extend((*count <= FINDINGS_LISTED).then_some(finding));
+    }
+    counts.retain(|_, count| *count > FINDINGS_LISTED);
+    let summary = Summary {
+        mesh,
+        findings,
+        truncated: counts.into_keys().collect(),
+        events_hash,
+        read_only: read_only.is_some(),
+    };
+    Ok(Json(summary).into_response())
+}
+
+fn shorten(list: &mut Vec<impl Listed>) {
+    list.sort_by_key(|it| Reverse((it.problems(), it.backlog())));
+    list.truncate(LISTED);
+}
