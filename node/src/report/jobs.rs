@@ -109,6 +109,7 @@ pub struct DeadTask {
 
 /// `GET /api/v1/dead-task?queue=NAME&id=ID&offset=N`: a part of a dead letter, byte for byte.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct DeadTaskPart {
     /// Its id.
     pub id: String,
@@ -126,6 +127,7 @@ pub struct DeadTaskPart {
 
 /// `GET /api/v1/running-tasks?queue=NAME`: the tasks in flight of a queue.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct RunningTasks {
     /// Oldest first; at most `limit` or 1000.
     pub tasks: Vec<RunningTask>,
@@ -135,6 +137,7 @@ pub struct RunningTasks {
 
 /// One task in flight.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct RunningTask {
     /// Its id.
     pub id: String,
@@ -163,6 +166,7 @@ pub struct RunningTask {
 
 /// The answer if a queue is paused or resumed. The owner and its replica have the change.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Paused {
     /// Whether the queue is paused now.
     pub paused: bool,

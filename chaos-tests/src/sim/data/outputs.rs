@@ -61,9 +61,7 @@ impl Data {
         outside: &mut Outside<'_>,
     ) {
         match output {
-            Output::Link(peer) => {
-                self.dirty.links.insert(peer);
-            }
+            Output::Link(peer) => _ = self.dirty.links.insert(peer),
             Output::Accepted(peer) => {
                 self.dirty.accepted.insert(peer);
             }
