@@ -85,6 +85,15 @@ impl Disk {
         self.is_full || self.stalled_until > now
     }
 
+    /// Whether the current batch waits for room, or for the end of a stall.
+    pub fn is_stuck(&self) -> bool {
+        self.is_full
+            || self
+                .writing
+                .as_ref()
+                .is_some_and(|it| it.1 < self.stalled_until)
+    }
+
     /// The process that has written last, and the members that it knew then.
     pub(super) fn last_writer(&self) -> Option<&(ProcessId, Vec<Instance>)> {
         self.volume.last_writer.as_ref()

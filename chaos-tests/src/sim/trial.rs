@@ -14,7 +14,7 @@ use self::probes::Probes;
 pub use self::probes::{GROUP, Operation};
 use super::Time;
 use super::dice::Dice;
-use super::disk::DiskPlan;
+use super::disk::{Disk, DiskPlan};
 use super::faults::Undo;
 use super::network::HostId;
 use super::plan::Plan;
@@ -33,6 +33,9 @@ const WEIGHTED: usize = 3;
 
 /// A fault lasts for up to this long after its detection, so that some outlast a session.
 const LONGEST: Time = Time::from_secs(28);
+
+/// Within this time, the clients give each node something to store.
+const FIRST_WRITE: Time = Time::from_secs(10);
 
 /// The mesh for the trial of a run. It has the network, the disks and the zones of that run.
 fn plan_of(run: &Plan, defect: Defect) -> Plan {
@@ -123,6 +126,7 @@ impl<'a> Trial<'a> {
         let length = self.bound() + held;
         let end = self.world.now + length;
         self.inject(length)?;
+        self.await_write();
         if self.world.plan.planted != Some(Planted::IgnoredFault) {
             self.detect(&[])?;
         }
@@ -153,7 +157,7 @@ impl<'a> Trial<'a> {
                 world.schedule(length, Undo::OpenPort(host));
                 id.unwrap_or_else(|| world.start(host, false));
             }
-            Defect::FailingDisk => world.stall_disk(id?, length)?,
+            Defect::FailingDisk => world.stall_disk(id?, length + FIRST_WRITE)?,
             Defect::FullDisk => world.limit_disk(host, Some(isize::MIN)),
             Defect::CutPair => world.cut_for(vec![(host, other), (other, host)], length),
             Defect::CutOneWay => world.cut_for(vec![(host, other)], length),
@@ -162,6 +166,19 @@ impl<'a> Trial<'a> {
         }
         world.enter_script();
         Some(())
+    }
+
+    /// A bad disk harms nobody, and cannot be noticed, until its node has something to store.
+    fn await_write(&mut self) {
+        if !matches!(self.defect, Defect::FailingDisk | Defect::FullDisk) {
+            return;
+        }
+        self.probes.judge_only(&[]);
+        self.world.run_until(FIRST_WRITE, |world| {
+            self.probes.run(world);
+            let mut nodes = world.processes.values().flat_map(|it| &it.data);
+            nodes.any(|it| it.disk.as_ref().is_some_and(Disk::is_stuck))
+        });
     }
 
     /// Cuts two healthy nodes apart. Until the bad node relays their links, no other one can.
