@@ -188,17 +188,23 @@ mod tests {
 
     #[test]
     fn closing_connections_that_are_being_tried_leaves_the_others_alone() {
+        let (silent, _listener, _waiting) = silent();
+        for _ in 0..5 {
+            send_after_closing(silent);
+        }
+    }
+
+    /// Uses a context of its own. libzmq frees closed sockets in the background, and until then,
+    /// they count against the context's limit of 1023.
+    fn send_after_closing(silent: SocketAddr) {
         let context = Context::new();
         let inbox = context.socket(zmq::ROUTER).unwrap();
         inbox.set_linger(0).unwrap();
         inbox.bind("tcp://127.0.0.1:*").unwrap();
         let bound = inbox.get_last_endpoint().unwrap().unwrap();
         let works = bound.strip_prefix("tcp://").unwrap().parse().unwrap();
-        let (silent, _listener, _waiting) = silent();
-        for round in 0..5 {
-            close_while_trying(&context, silent, 100 * round..100 * (round + 1));
-        }
-        let other = Dealer::open(&context, works, 500).unwrap();
+        close_while_trying(&context, silent, 0..100);
+        let other = Dealer::open(&context, works, 100).unwrap();
         let start = Instant::now();
         while !other.send(b"packet").unwrap() {
             assert!(start.elapsed() < TIMEOUT, "nothing is sent any more");
