@@ -345,6 +345,24 @@ fn pages_of_the_manual_are_short() {
 }
 
 #[test]
+fn the_first_pages_of_a_new_user_are_shorter() {
+    for (page, limit) in [
+        ("README.md", 900),
+        ("docs/publish-subscribe.md", 1200),
+        ("docs/last-values.md", 1200),
+        ("docs/acked-publishing.md", 1200),
+        ("docs/request-reply.md", 1200),
+        ("docs/work-queues.md", 1200),
+        ("docs/groups.md", 1200),
+        ("docs/failover.md", 1200),
+    ] {
+        let text = fs::read_to_string(root().join(page)).unwrap();
+        let words = text.split_whitespace().count();
+        assert!(words <= limit, "{page}: {words} words, at most {limit}");
+    }
+}
+
+#[test]
 fn every_link_works() {
     let mut complaints = Vec::new();
     for Source { path, text } in files("", ".md") {
