@@ -178,12 +178,8 @@ impl Tunnels<'_> {
 
     /// A peer has acked messages of its session.
     pub(super) fn handle_ack(&mut self, peer: Instance) {
-        let unacked = || {
-            let is_tunnel = |it: &&Carried| matches!(it, Carried::Tunnel(_));
-            self.router.unacked_by(peer).filter(is_tunnel).count()
-        };
         let outbox = self.state.outboxes.get_mut(&peer);
-        if outbox.is_some_and(|it| it.handle_ack(unacked, self.context.now)) {
+        if outbox.is_some_and(|it| it.handle_ack(self.router.unacked_by(peer), self.context.now)) {
             self.context.outputs.push_back(Output::Link(peer));
         }
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::window::Window;
 use crate::mesh::Time;
+use crate::wire::Carried;
 use crate::wire::tunnels::Message;
 
 /// Invariant: connections take turns, and only credit overtakes the data of its connection.
@@ -59,9 +60,13 @@ impl Outbox {
     }
 
     /// Returns whether the link has something to take now.
-    pub(super) fn handle_ack(&mut self, unacked: impl FnOnce() -> usize, now: Time) -> bool {
+    pub(super) fn handle_ack<'a>(
+        &mut self,
+        unacked: impl Iterator<Item = &'a Carried>,
+        now: Time,
+    ) -> bool {
         if !self.window.is_empty() {
-            self.window.handle_ack(unacked(), now);
+            self.window.handle_ack(unacked, now);
         }
         !self.queues.is_empty() && self.window.piece_bytes().is_some()
     }

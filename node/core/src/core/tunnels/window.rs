@@ -1,11 +1,15 @@
 //! Limits the unacked bytes of all tunnels on a link, because other messages wait behind them.
 //!
 //! As in LEDBAT (RFC 6817), the window grows while acks take little longer than the fastest one,
-//! and shrinks otherwise.
+//! and shrinks otherwise. If other messages fill the link, tunnels keep a share of it.
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
+
 use crate::mesh::Time;
+use crate::wire::Carried;
+use crate::wire::pubsub::Message;
 
 /// How long a queue on the link may delay an ack.
 const TARGET_DELAY: Time = Time::from_millis(25);
@@ -14,10 +18,14 @@ const TARGET_DELAY: Time = Time::from_millis(25);
 const MIN_BYTES: usize = 4 << 10;
 const MAX_BYTES: usize = 8 << 20;
 
+/// Tunnels may have one unacked byte for this many of other messages: a fifth of a full link.
+const SHARE_DIVISOR: usize = 4;
+
 /// Invariant: `unacked_bytes` is the sum of `unacked`, which is in the order of the session.
 #[derive(Debug)]
 pub(super) struct Window {
     bytes: usize,
+    share_bytes: usize,
     unacked: VecDeque<(usize, Time)>,
     unacked_bytes: usize,
     base_delay: Time,
@@ -27,6 +35,7 @@ impl Default for Window {
     fn default() -> Self {
         Self {
             bytes: 4 * MIN_BYTES,
+            share_bytes: 0,
             unacked: VecDeque::new(),
             unacked_bytes: 0,
             base_delay: Time::MAX,
@@ -41,7 +50,8 @@ impl Window {
 
     /// The size limit of the next message, unless the window is full.
     pub(super) fn piece_bytes(&self) -> Option<usize> {
-        (self.unacked_bytes < self.bytes).then_some(self.bytes / 4)
+        let bytes = self.bytes.max(self.share_bytes);
+        (self.unacked_bytes < bytes).then_some(bytes / 4)
     }
 
     pub(super) fn add(&mut self, bytes: usize, now: Time) {
@@ -49,8 +59,16 @@ impl Window {
         self.unacked_bytes += bytes;
     }
 
-    /// All messages are acked, except for this many.
-    pub(super) fn handle_ack(&mut self, left: usize, now: Time) {
+    /// All messages are acked, except for these.
+    pub(super) fn handle_ack<'a>(&mut self, unacked: impl Iterator<Item = &'a Carried>, now: Time) {
+        let (mut left, mut other_bytes) = (0, 0);
+        for message in unacked {
+            match message {
+                Carried::Tunnel(_) => left += 1,
+                _ => other_bytes += body_bytes(message),
+            }
+        }
+        self.share_bytes = (other_bytes / SHARE_DIVISOR).min(MAX_BYTES);
         // A window that is hardly used says nothing about the link.
         let is_used = 2 * self.unacked_bytes >= self.bytes;
         let acked = self.unacked.len().saturating_sub(left);
@@ -67,5 +85,46 @@ impl Window {
                 self.bytes = (self.bytes + bytes / 2).min(MAX_BYTES);
             }
         }
+    }
+}
+
+fn body_bytes(message: &Carried) -> usize {
+    let sum = |slices: &[Bytes]| slices.iter().map(Bytes::len).sum();
+    match message {
+        Carried::Core(Message::Publish(batch, _) | Message::Deliver(batch)) => sum(&batch.body),
+        Carried::Core(Message::Page(page)) => sum(&page.batch.body),
+        Carried::Core(Message::Part(part)) => sum(&part.body),
+        Carried::Request(it) => it.body().map_or(0, |body| body.len()),
+        Carried::Queue(it) => it.bodies().map(|body| body.len()).sum(),
+        Carried::Kept(it) => it.bodies().map(|body| body.len()).sum(),
+        _ => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::pubsub::Part;
+
+    /// Fills the window, and acks it late. Returns its bytes.
+    fn round(window: &mut Window, number: u64, other_bytes: usize) -> usize {
+        while let Some(bytes) = window.piece_bytes() {
+            window.add(bytes, Time::from_secs(number * number));
+        }
+        let (sent, body) = (window.unacked_bytes, vec![vec![0; other_bytes].into()]);
+        let other = Carried::Core(Message::Part(Part { last: true, body }));
+        window.handle_ack([other].iter(), Time::from_secs((number + 1).pow(2)));
+        sent
+    }
+
+    #[test]
+    fn tunnels_keep_their_share_only_while_other_messages_fill_the_link() {
+        let mut window = Window::default();
+        round(&mut window, 0, 400_000);
+        for number in 1..10 {
+            assert_eq!(round(&mut window, number, 400_000), 100_000);
+        }
+        round(&mut window, 10, 0);
+        assert!(round(&mut window, 11, 0) < 100_000);
     }
 }
