@@ -9,6 +9,7 @@ mod error;
 mod pieces;
 pub(crate) mod relay;
 mod session;
+mod socket;
 pub mod timing;
 
 pub use zmesh_core::wire;

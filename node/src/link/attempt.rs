@@ -138,7 +138,7 @@ async fn reach(hub: &Hub, attempt: Attempt, direct: &[SocketAddr]) -> Result<Tcp
             })?
         }
     };
-    stream.set_nodelay(true)?;
+    super::socket::configure(&stream)?;
     match stream.peek(&mut [0]).await? {
         0 => Err(HandshakeError::Closed("it is full, or a proxy cannot reach it").into()),
         _ => Ok(stream),

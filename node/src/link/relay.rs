@@ -56,7 +56,7 @@ pub(crate) async fn connect(
     port: Port,
 ) -> Result<TcpStream, HandshakeError> {
     let mut stream = TcpStream::connect(relay.address).await?;
-    stream.set_nodelay(true)?;
+    super::socket::configure(&stream)?;
     let target = target.0.to_le_bytes();
     let request = [(TARGET, &target[..]), (PORT, port.name())];
     handshake::connect_with(&mut stream, RELAY, &request, relay.keys).await?;
@@ -91,7 +91,7 @@ pub(super) async fn serve(hub: &Hub, mut dialer: TcpStream, to: SocketAddr) -> i
     hub.relaying.set(hub.relaying.get() + 1);
     let copied = async {
         let mut target = within(CONNECT_TIMEOUT, TcpStream::connect(to)).await?;
-        target.set_nodelay(true)?;
+        super::socket::configure(&target)?;
         let (dialer, target) = (dialer.split(), target.split());
         tokio::try_join!(copy(hub, dialer.0, target.1), copy(hub, target.0, dialer.1))
     };

@@ -1,0 +1,17 @@
+//! The options of a socket that sends the messages of a link.
+
+use std::io;
+
+use tokio::net::TcpStream;
+
+/// The core takes turns between patterns, but the system's queue does not. Without a limit, it
+/// grows to 4 MiB, and a request waits 8 s behind a publisher on a link of 4 Mbit/s.
+#[cfg(target_os = "linux")]
+const UNSENT_BYTES: u32 = 256 << 10;
+
+pub(super) fn configure(stream: &TcpStream) -> io::Result<()> {
+    // Some sandboxes lack this option, and the link works without it.
+    #[cfg(target_os = "linux")]
+    let _ = socket2::SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_BYTES);
+    stream.set_nodelay(true)
+}
