@@ -12,7 +12,7 @@ export PROPTEST_RNG_SEED = $(TEST_SEED)
 .PHONY: help setup build fmt lint lint-python lint-js lint-shell lint-windows check test test-long \
 	test-nightly live chaos soak test-memory test-power sim detect fuzz console performance \
 	deb test-deb test-chart test-image test-upgrade windows wheels dist test-dist \
-	test-gunicorn python-performance
+	test-gunicorn python-performance test-three-hosts
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -28,6 +28,9 @@ deb: build target/tools/bin/cargo-deb ## Build the Debian package: target/debian
 
 test-deb: deb ## Install, upgrade and remove the Debian package, in an overlay over this system
 	packaging/test-deb
+
+test-three-hosts: setup deb ## Follow docs/three-hosts.md with the package, in namespaces
+	packaging/test-three-hosts
 
 test-chart: ## Render the Helm chart, and check it against the schemas of Kubernetes
 	packaging/test-chart

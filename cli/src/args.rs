@@ -6,7 +6,7 @@ use clap::{Parser, Subcommand};
 
 use crate::command::{
     accept_loss, ask, backup, bench, check, completions, delete, dev, doctor, drain, events,
-    explain, get, key, man, node, publish, pull, push, reply, request, subscribe, token, top,
+    explain, get, init, key, man, node, publish, pull, push, reply, request, subscribe, token, top,
     trace,
 };
 use crate::settings::units;
@@ -40,6 +40,8 @@ pub(crate) enum Verb {
     Service(crate::windows::Action),
     /// Run a whole mesh on this machine
     Dev(dev::DevArgs),
+    /// Write the key and the settings for a mesh of several hosts
+    Init(init::InitArgs),
     /// Generate the keys of a mesh or a client
     Key(key::KeyArgs),
     /// Make a token with which a web page has the rights of a client

@@ -13,6 +13,7 @@ pub(crate) mod drain;
 pub(crate) mod events;
 pub(crate) mod explain;
 pub(crate) mod get;
+pub(crate) mod init;
 pub(crate) mod key;
 pub(crate) mod man;
 pub(crate) mod node;
@@ -42,6 +43,7 @@ pub(crate) fn run(cli: Cli, access: Result<()>) -> Result<Outcome> {
         #[cfg(windows)]
         Verb::Service(action) => crate::windows::run(action),
         Verb::Dev(args) => dev::run(&args),
+        Verb::Init(args) => init::run(&args),
         Verb::Key(args) => key::run(&args),
         Verb::Token(args) => token::run(&args),
         Verb::Pub(args) => publish::run(&args),

@@ -80,7 +80,7 @@ pub(crate) fn run(args: &KeyArgs) -> Result<Outcome> {
 }
 
 /// Writes a new file. Fails if the file exists, because programs may use the old key.
-fn write(path: &Path, text: &str, is_secret: bool) -> Result<()> {
+pub(super) fn write(path: &Path, text: &str, is_secret: bool) -> Result<()> {
     let mut options = OpenOptions::new();
     options.write(true).create_new(true);
     #[cfg(unix)]

@@ -3,6 +3,7 @@
 mod encodings;
 mod errors;
 #[cfg(unix)]
+mod init;
 mod mesh;
 mod settings;
 mod support;

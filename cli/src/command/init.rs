@@ -1,0 +1,176 @@
+//! `zmesh init`: writes the key and the settings for a mesh of several hosts.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail, ensure};
+use toml::Value;
+use zmesh_node::auth::{http_token, read_only_password};
+use zmesh_node::keys::KeyPair;
+
+use super::key::write;
+use crate::exit::Outcome;
+use crate::output;
+
+const EXAMPLES: &str = "\
+Examples:
+  zmesh init 10.0.0.5 10.0.0.6 10.0.0.7
+  zmesh init --out staging --port 6000 mq1.example.com mq2.example.com
+
+It writes only to a new folder, and does not connect to the hosts.";
+
+/// One reachable seed is enough, so a large mesh does not list all hosts.
+const SEEDS: usize = 5;
+
+const SECRET: &str = "mesh.key_secret";
+
+/// `zmesh init`
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct InitArgs {
+    /// Names or IP addresses at which the hosts reach each other
+    #[arg(required = true, value_name = "HOST", value_parser = host)]
+    hosts: Vec<String>,
+    /// The new folder
+    #[arg(long, value_name = "FOLDER", default_value = "mesh")]
+    out: PathBuf,
+    /// Port for clients and HTTP. Nodes also use the next two
+    #[arg(long, default_value_t = 5555, value_parser = clap::value_parser!(u16).range(1..=65533))]
+    port: u16,
+    /// Folder for tasks and last values on each host
+    #[arg(long, value_name = "FOLDER", default_value = "/var/lib/zmesh")]
+    data_dir: String,
+}
+
+pub(crate) fn run(args: &InitArgs) -> Result<Outcome> {
+    for (index, host) in args.hosts.iter().enumerate() {
+        let mut earlier = args.hosts[..index].iter();
+        let is_new = !earlier.any(|it| it.eq_ignore_ascii_case(host));
+        ensure!(is_new, "{host} is listed twice: name each host once");
+    }
+    let shown = args.out.display();
+    match fs::create_dir(&args.out) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+            bail!("{shown} exists, and may have the key of a mesh: name a new folder with --out")
+        }
+        created => created.with_context(|| format!("cannot create {shown}"))?,
+    }
+    // Half a folder would block the next attempt.
+    write_files(args).inspect_err(|_| drop(fs::remove_dir_all(&args.out)))?;
+    output::print(&next_steps(args))?;
+    Ok(Outcome::Done)
+}
+
+/// Parses a host. The result is safe in file names, TOML, YAML and shell commands.
+fn host(text: &str) -> Result<String, String> {
+    let ip = text.parse::<IpAddr>().ok();
+    let is_own = ip.is_some_and(|it| it.is_loopback() || it.is_unspecified());
+    if is_own || text.eq_ignore_ascii_case("localhost") {
+        return Err("other hosts cannot reach it. For one machine, use `zmesh dev`".into());
+    }
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c);
+    let is_name = text.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && text.contains(|c: char| c.is_ascii_alphabetic())
+        && text.chars().all(is_allowed);
+    match is_name || ip.is_some() {
+        true => Ok(text.into()),
+        false => Err("give a host name or an IP address, without a user or a port".into()),
+    }
+}
+
+fn address(host: &str, port: u16) -> String {
+    match host.contains(':') {
+        true => format!("[{host}]:{port}"),
+        false => format!("{host}:{port}"),
+    }
+}
+
+/// A list in TOML, which is also one in YAML.
+fn addresses<'a>(hosts: impl Iterator<Item = &'a String>, port: u16) -> Value {
+    Value::Array(hosts.map(|it| address(it, port).into()).collect())
+}
+
+fn write_files(args: &InitArgs) -> Result<()> {
+    let (out, pair) = (&args.out, KeyPair::generate());
+    write(&out.join("mesh.key"), &pair.public_file(), false)?;
+    write(&out.join(SECRET), &pair.secret_file(), true)?;
+    let password = read_only_password(&http_token(&pair));
+    write(&out.join("read-only-password"), &(password + "\n"), true)?;
+    write(&out.join("prometheus.yml"), &scrape_config(args), false)?;
+    for host in &args.hosts {
+        let path = out.join(format!("{host}.toml"));
+        write(&path, &settings(args, host), false)?;
+    }
+    Ok(())
+}
+
+/// The node keeps its default name and cluster, because the package has already started it with
+/// these, and its data folder remembers them.
+fn settings(args: &InitArgs, host: &str) -> String {
+    let others = args.hosts.iter().filter(|it| *it != host).take(SEEDS);
+    let (port, seeds) = (args.port, addresses(others, args.port + 1));
+    let bind = if host.contains(':') { "::" } else { "0.0.0.0" };
+    let data_dir = Value::from(args.data_dir.as_str());
+    format!(
+        r#"# The zmesh node on {host}. `zmesh node --help` lists all settings.
+bind = "{bind}"
+port = {port}
+advertise = "{host}"
+seed = {seeds}
+key = ["{SECRET}"]
+data-dir = {data_dir}
+"#
+    )
+}
+
+fn scrape_config(args: &InitArgs) -> String {
+    let targets = addresses(args.hosts.iter(), args.port);
+    format!(
+        "# Scrapes the mesh. Copy the folder dashboards/rules of zmesh beside this file.
+global:
+  scrape_interval: 5s
+  evaluation_interval: 5s
+
+rule_files: [rules/recording.yml, rules/alerts.yml]
+
+scrape_configs:
+  - job_name: zmesh
+    authorization:
+      credentials_file: read-only-password
+    static_configs:
+      - targets: {targets}
+"
+    )
+}
+
+fn quoted(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    shlex::try_quote(&text).map_or_else(|_| text.to_string(), String::from)
+}
+
+fn next_steps(args: &InitArgs) -> String {
+    let (out, port, count) = (quoted(&args.out), args.port, args.hosts.len());
+    let (last_port, first) = (port + 2, address(&args.hosts[0], port));
+    format!(
+        "{out}/HOST.toml            the settings of each host
+{out}/{SECRET}      the secret key, for nodes and operators
+{out}/mesh.key             the public key, for clients
+{out}/prometheus.yml       the scrape configuration, which uses read-only-password
+
+1. On each host, install zmesh, and open the TCP ports {port} to {last_port}.
+   Copy its settings and the secret key there, and run:
+     sudo install -m 644 HOST.toml /etc/zmesh/zmesh.toml
+     sudo install -o zmesh -m 600 {SECRET} /etc/zmesh/
+     sudo systemctl restart zmesh
+2. Check the mesh:
+     zmesh check --node {first} --key {out}/{SECRET} --members {count}
+3. Monitor it:
+     cp -r dashboards/rules {out}/
+     prometheus --config.file={out}/prometheus.yml --storage.tsdb.path={out}/metrics
+
+docs/three-hosts.md has the whole procedure.
+"
+    )
+}

@@ -1,0 +1,48 @@
+//! `zmesh init`: the files that it writes, and those that it leaves alone.
+
+use std::fs;
+
+use crate::support::run;
+
+#[test]
+fn nodes_accept_the_settings_and_a_second_run_keeps_the_key() {
+    let folder = tempfile::tempdir().unwrap();
+    let out = format!("{}/my mesh", folder.path().display());
+    let hosts = ["192.0.2.1", "b.example", "2001:db8::3"];
+    let init = || run(&[&["init", "--out", &out, "--port", "6000"], &hosts[..]].concat());
+    let first = init();
+    assert_eq!(first.code, Some(0), "{}", first.stderr);
+    for host in hosts {
+        let file = format!("{out}/{host}.toml");
+        let printed = run(&["node", "--config", &file, "--print-config"]);
+        assert_eq!((printed.code, &*printed.stderr), (Some(0), ""));
+        let mut lines = printed.stdout.lines();
+        let seeds = lines.find(|it| it.starts_with("seed = ")).unwrap();
+        assert!(seeds.matches(":6001").count() == 2 && !seeds.contains(host));
+    }
+    let password = fs::read_to_string(format!("{out}/read-only-password")).unwrap();
+    let second = init();
+    assert!(second.code == Some(2) && second.stderr.contains("--out"));
+    let key = format!("{out}/mesh.key_secret");
+    assert_eq!(run(&["key", "--read-only-password", &key]).stdout, password);
+}
+
+#[test]
+fn a_wrong_host_is_named_before_anything_is_written() {
+    let folder = tempfile::tempdir().unwrap();
+    let out = folder.path().join("mesh");
+    for host in [
+        "A",
+        "localhost",
+        "::1",
+        "b:5555",
+        "root@b",
+        "../b",
+        "b,c",
+        "10.0.0",
+    ] {
+        let refused = run(&["init", "--out", out.to_str().unwrap(), "a", host]);
+        assert!(refused.code == Some(2) && refused.stderr.contains(host));
+        assert!(!out.exists());
+    }
+}
