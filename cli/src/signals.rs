@@ -109,17 +109,22 @@ impl Signals {
 }
 
 #[cfg(not(unix))]
-struct Signals;
+struct Signals {
+    /// Windows ends the process 5 s after its console was closed.
+    close: tokio::signal::windows::CtrlClose,
+}
 
 #[cfg(not(unix))]
 impl Signals {
     fn listen() -> Result<Self> {
-        Ok(Self)
+        let close = tokio::signal::windows::ctrl_close().context("cannot listen for signals")?;
+        Ok(Self { close })
     }
 
     async fn next(&mut self) {
         tokio::select! {
             Ok(()) = tokio::signal::ctrl_c() => {}
+            Some(()) = self.close.recv() => {}
             () = crate::windows::service::stop_requested() => {}
         }
     }

@@ -10,7 +10,6 @@ pub(crate) mod service;
 use anyhow::Result;
 use clap::Subcommand;
 
-use crate::command::node::NodeArgs;
 use crate::exit::Outcome;
 
 /// The name of the service unless another one is given.
@@ -36,7 +35,7 @@ pub(crate) enum Action {
     Status(Named),
     /// The command that Windows starts, with the options of `zmesh node`
     #[command(hide = true)]
-    Run(NodeArgs),
+    Run(run::RunArgs),
 }
 
 /// An installed service.

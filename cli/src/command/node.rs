@@ -138,6 +138,11 @@ fn flag(setting: &Setting) -> Arg {
 }
 
 impl NodeArgs {
+    #[cfg(windows)]
+    pub(crate) fn add_flag(&mut self, name: &'static str, value: String) {
+        self.flags.push((name, Given::Text(value)));
+    }
+
     /// The sources of the node's settings.
     pub(crate) fn sources(&self, variables: Vec<(OsString, OsString)>) -> Sources {
         Sources {

@@ -44,7 +44,7 @@ fn absolute_pair(pair: &str) -> Result<String> {
         return Ok(pair.into());
     };
     let is_file = match key.trim() {
-        "key" => true,
+        "key" | "password-file" => true,
         "server-key" => !endpoints::is_key(value),
         _ => false,
     };

@@ -72,7 +72,10 @@ pub(super) fn install(args: &InstallArgs) -> Result<Outcome> {
     let mut data_dir = settings.node.data_dir.clone();
     if data_dir.is_none() && !is_given {
         let folder = log::folder(name).join("data");
-        arguments.push(arguments::option(DATA_DIR, data_dir.insert(folder)));
+        arguments.push(arguments::option(
+            "default-data-dir",
+            data_dir.insert(folder),
+        ));
     }
     let service = create(name, &program, arguments)?;
     configure(&service, &settings);
@@ -81,7 +84,7 @@ pub(super) fn install(args: &InstallArgs) -> Result<Outcome> {
     warn("create the log folder", fs::create_dir_all(&folder));
     permit(name, &folder, "(OI)(CI)M");
     if let Some(folder) = &data_dir {
-        warn("create the data folder", fs::create_dir_all(folder));
+        warn("create a private data folder", create_private(folder));
         permit(name, folder, "(OI)(CI)M");
     }
     permit(name, &program, "RX");
@@ -187,6 +190,19 @@ fn warn<T>(what: &str, result: Result<T, impl Into<anyhow::Error>>) {
 /// The account that Windows creates for each service. It has no rights of its own.
 fn account(service: &str) -> String {
     format!(r"NT SERVICE\{service}")
+}
+
+/// Creates a folder for only the system and the administrators. Otherwise, all users could read
+/// the messages in it. An existing folder keeps the rights that its owner chose.
+fn create_private(folder: &Path) -> Result<()> {
+    if folder.exists() {
+        return Ok(());
+    }
+    fs::create_dir_all(folder)?;
+    let mut icacls = Command::new("icacls");
+    icacls.arg(folder).args(["/inheritance:r", "/grant"]);
+    // The names of these accounts depend on the language of Windows.
+    run(icacls.args(["*S-1-5-18:(OI)(CI)F", "*S-1-5-32-544:(OI)(CI)F"]))
 }
 
 /// Gives the service a right to a file or folder.

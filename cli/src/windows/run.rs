@@ -9,15 +9,33 @@ use windows_service::service_dispatcher;
 use super::{SERVICE, log, service};
 use crate::command::node::{self, NodeArgs};
 use crate::exit::Outcome;
+use crate::settings::Settings;
+use crate::settings::catalogue::DATA_DIR;
 use crate::stderr;
 
 static ARGS: OnceLock<NodeArgs> = OnceLock::new();
 
 windows_service::define_windows_service!(entry, main);
 
+/// `zmesh service run`
+#[derive(Debug, clap::Args)]
+pub(crate) struct RunArgs {
+    #[command(flatten)]
+    node: NodeArgs,
+    /// Data folder if the settings name none
+    #[arg(long)]
+    default_data_dir: Option<String>,
+}
+
 /// Runs the service, and returns when it has stopped.
-pub(super) fn run(args: NodeArgs) -> Result<Outcome> {
-    let _ = ARGS.set(args);
+pub(super) fn run(mut args: RunArgs) -> Result<Outcome> {
+    // The node reports wrong settings, once it has a log.
+    let settings = Settings::without_files(&args.node.sources(std::env::vars_os().collect()));
+    let has_folder = settings.is_ok_and(|it| it.node.data_dir.is_some());
+    if let Some(folder) = args.default_data_dir.filter(|_| !has_folder) {
+        args.node.add_flag(DATA_DIR, folder);
+    }
+    let _ = ARGS.set(args.node);
     service_dispatcher::start(SERVICE, entry).context(
         "only Windows can start a service: use `zmesh service install` and `zmesh service start`, \
          or run `zmesh node`",

@@ -7,9 +7,8 @@ use pulldown_cmark::{Event, Options, Parser, Tag, html};
 
 use super::console;
 
-/// The text of docs/runbook.md. This crate contains a symbolic link to it, so that it is part of
-/// the package.
-const TEXT: &str = include_str!("../../runbook.md");
+/// The text of docs/runbook.md.
+const TEXT: &str = include_str!(concat!("../../", env!("RUNBOOK")));
 
 const HEAD: &str = "<!doctype html>
 <html lang=\"en\">

@@ -30,6 +30,9 @@ spec:
           action: replace
           replacement: {{ include "zmesh.text" ((.Values.settings).cluster | default (printf "%s.%s" .Release.Name .Release.Namespace | trunc 64)) | quote }}
 {{- end }}
+{{- if and (or $monitoring.rules $monitoring.dashboards) (.Files.Get "files/alerts.yml" | hasPrefix "../") }}
+{{- fail "this checkout has no symbolic links: use the packaged chart, or clone with `git clone -c core.symlinks=true`" }}
+{{- end }}
 {{- if $monitoring.rules }}
 ---
 apiVersion: monitoring.coreos.com/v1
