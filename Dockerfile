@@ -19,6 +19,6 @@ ENV ZMESH_BIND=0.0.0.0
 EXPOSE 5555 5556 5557
 # For a mesh with a key, set ZMESH_KEY: this check needs it, too.
 HEALTHCHECK --interval=5s --timeout=3s --start-period=10s --retries=3 \
-    CMD ["zmesh", "status"]
+    CMD zmesh status --node "${ZMESH_NODE:-127.0.0.1:${ZMESH_PORT:-5555}}"
 ENTRYPOINT ["zmesh"]
 CMD ["node"]

@@ -1,4 +1,5 @@
-# Publishes the wheels, archives and packages of a version when its tag, such as v0.2.0, is pushed.
+# Publishes the wheels, archives, packages, image and chart of a version when its tag, such as
+# v0.2.0, is pushed.
 name: Release
 on:
   push:
@@ -68,8 +69,52 @@ jobs:
           path: target/dist
           if-no-files-found: error
 
+  windows:
+    needs: build
+    runs-on: windows-latest
+    timeout-minutes: 60
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - run: git config --global core.symlinks true
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          name: dist
+          path: dist
+      - name: Run the program of the archive, which MinGW has built
+        run: python -m zipfile -e dist/*.zip . && .ci/smoke ./zmesh-*/zmesh.exe
+      - run: pip install -r requirements.txt && maturin build --release --locked --out ../../wheel
+        working-directory: packaging/wheel
+      - run: pip install wheel/*.whl && .ci/smoke "$(command -v zmesh)"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist-windows
+          path: wheel
+          if-no-files-found: error
+
+  image:
+    needs: version
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - run: |
+          version=${GITHUB_REF_NAME#v}
+          helm package packaging/helm/zmesh --destination dist
+          docker build -t "zmesh:$version" .
+          docker run --rm "zmesh:$version" --version
+          docker save "zmesh:$version" | gzip >"dist/zmesh-$version-image-x86_64.tar.gz"
+        shell: bash
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist-image
+          path: dist
+          if-no-files-found: error
+
   publish:
-    needs: [test, trials, build, other-systems]
+    needs: [test, trials, build, other-systems, windows, image]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -84,3 +129,20 @@ jobs:
       - run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --generate-notes dist/*
         env:
           GH_TOKEN: ${{ github.token }}
+
+  # PyPI must list this workflow as a trusted publisher of zmesh-node and pyzmesh. Then set the
+  # variable in the repository.
+  pypi:
+    if: vars.PUBLISH_TO_PYPI == 'true'
+    needs: publish
+    runs-on: ubuntu-24.04
+    permissions:
+      id-token: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: dist*
+          merge-multiple: true
+          path: all
+      - run: mkdir dist && mv all/*.whl dist
+      - uses: pypa/gh-action-pypi-publish@release/v1

@@ -157,10 +157,6 @@ fn the_image_runs_the_program_without_privileges_and_exposes_its_ports() {
     assert_eq!(dockerfile("EXPOSE "), [["5555", "5556", "5557"]]);
     assert_eq!(dockerfile("USER "), [["zmesh"]]);
     assert_eq!(dockerfile("ENTRYPOINT "), [["[\"zmesh\"]"]]);
-    let check = dockerfile("HEALTHCHECK ").concat().join(" ");
-    assert!(check.ends_with("CMD [\"zmesh\", \"status\"]"), "{check}");
-    let verb = zmesh().args(["status", "--help"]).output();
-    assert!(verb.is_ok_and(|output| output.status.success()));
     let mut command = zmesh();
     command
         .args(["node", "--print-config"])
@@ -169,6 +165,20 @@ fn the_image_runs_the_program_without_privileges_and_exposes_its_ports() {
     let printed = String::from_utf8_lossy(&printed).into_owned();
     assert_eq!(dockerfile("ENV "), [["ZMESH_BIND=0.0.0.0"]]);
     assert!(printed.contains("bind = \"0.0.0.0\""), "{printed}");
+}
+
+#[test]
+fn the_health_check_of_the_image_follows_the_port() {
+    let check = dockerfile("HEALTHCHECK ").concat().join(" ");
+    let (_, command) = check.split_once("CMD ").expect("a command");
+    for (variable, port) in [("", 5555), ("6000", 6000)] {
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", &format!("echo {command}")]);
+        shell.env_remove("ZMESH_NODE").env("ZMESH_PORT", variable);
+        let printed = shell.output().expect("a shell").stdout;
+        let expected = format!("zmesh status --node 127.0.0.1:{port}\n");
+        assert_eq!(String::from_utf8_lossy(&printed), expected);
+    }
 }
 
 #[test]
