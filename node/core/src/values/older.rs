@@ -82,6 +82,11 @@ pub(super) fn reconcile(
     if whole.is_converted {
         contents.converted = contents.converted.max(latest);
     }
+    // Without a common origin, a log may only seem to continue another, such as an empty one.
+    let mut origins = whole.end.last_records.iter().map(|it| it.origin);
+    let related = known.filter(|log| origins.any(|it| log.next_of(it).is_some()));
+    let guessed = related.map_or(0, |_| converted.max(contents.converted));
+    let has_stored_ours = related.is_some_and(|log| whole.end.stored >= log.stored);
     let mut stored = whole.end.stored;
     match lineage {
         Some(Lineage::Behind | Lineage::Same) if whole.is_converted => {
@@ -89,12 +94,21 @@ pub(super) fn reconcile(
         }
         Some(Lineage::Behind) if converted > 0 => {
             for topic in &mut contents.topics {
-                topic.entries.retain(|it| it.stamp > converted);
+                topic.entries.retain(|it| it.stamp > converted.max(guessed));
             }
         }
         Some(Lineage::Ahead) if takes_log && contents.converted > 0 => {
+            contents.converted = contents.converted.max(guessed);
             values.give_way(partition, contents);
         }
+        _ if guessed == 0 => {}
+        Some(Lineage::Ahead | Lineage::Same) if takes_log => {
+            values.prefer_theirs(partition, contents, guessed);
+        }
+        Some(Lineage::Ahead) if has_stored_ours => {
+            values.prefer_theirs(partition, contents, guessed)
+        }
+        Some(Lineage::Behind | Lineage::Same) => values.prefer_ours(contents, guessed, context.now),
         _ => {}
     }
     stored

@@ -5,6 +5,7 @@
 //! keeps them within their limits.
 
 mod backup;
+mod converted;
 mod forgetting;
 mod index;
 mod keys;
@@ -154,11 +155,6 @@ impl Values {
 
     pub(super) fn clock_mut(&mut self) -> &mut StampClock {
         &mut self.stamps
-    }
-
-    /// Stamps a record of an older node, as the latest of its partition.
-    pub(super) fn stamp(&mut self, record: &Record, now: Time) -> u64 {
-        self.give_stamp(record, self.next_stamp(record.partition(), now), now)
     }
 
     fn next_stamp(&self, partition: u16, now: Time) -> u64 {

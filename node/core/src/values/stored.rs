@@ -102,6 +102,11 @@ impl Kept {
         !self.is_active() || self.readable() == self.context.mine && partitions.all(is_placed)
     }
 
+    /// Whether no claim of this node lacks an answer.
+    pub(crate) fn has_claimed(&self) -> bool {
+        !self.is_active() || self.context.mine.is_subset(self.owned())
+    }
+
     /// The number of topics that this node owns, with deleted ones.
     pub(crate) fn owned_topics(&self) -> usize {
         let owned = self.copies.partitions().filter(|it| self.copies.owns(*it));

@@ -234,25 +234,6 @@ impl Values {
         let copy = self.copies.get(&partition);
         copy.map_or((0, 0), |it| (it.latest, it.converted))
     }
-
-    /// Makes way for a successor of this copy that has passed through an older node: removes the
-    /// entries up to its stamp `converted`. Deletions stay, unless it has their topics.
-    pub(crate) fn give_way(&mut self, partition: u16, successor: &Contents) {
-        let Some(copy) = self.copies.get_mut(&partition) else {
-            return;
-        };
-        let live = copy.topics.values().filter(|it| it.messages() > 0);
-        let mut names: Vec<Vec<u8>> = live.map(|it| it.name.to_vec()).collect();
-        names.extend(successor.topics.iter().map(|it| it.name.clone()));
-        for name in names {
-            self.index.change(&mut copy.topics, &name, |topic| {
-                let entries = topic.entries().iter();
-                let old = entries.take_while(|it| it.stamp <= successor.converted);
-                let old = old.inspect(|it| copy.seen.remove(it.id())).count();
-                topic.trim(topic.entries().len() - old);
-            });
-        }
-    }
 }
 
 impl Merge<'_> {
@@ -450,7 +431,7 @@ fn without_entries(name: &[u8]) -> TopicEntries {
     }
 }
 
-fn finished_of(ranges: &mut [FinishedIds], now: Time) -> Ids {
+pub(super) fn finished_of(ranges: &mut [FinishedIds], now: Time) -> Ids {
     ranges.sort_unstable_by_key(|it| (it.origin, it.first));
     let mut ids = Ids::default();
     for it in ranges {

@@ -3,12 +3,12 @@
 use std::cell::RefCell;
 
 use zmesh_core::mesh::{Instance, Time};
-use zmesh_core::wire::values::{End, LastRecord, Message, State, Values};
+use zmesh_core::wire::values::{End, LastRecord, Logged, Message, State, Values};
 use zmesh_core::wire::{Carried, decode, encode_carried};
 use zmesh_partition::Partition;
 
 use super::returning::{ALL, OTHER, others};
-use super::{ORIGIN, Owners, SECOND, owners};
+use super::{ORIGIN, Owners, SECOND, owners, record};
 use crate::support;
 
 /// The state of a log with this many messages of one origin, and of the topic's last values.
@@ -78,6 +78,50 @@ fn states_are_merged_in_any_order() {
     for (one, other, expected) in cases {
         assert_eq!(claimed(vec![one.clone(), other.clone()]), expected);
         assert_eq!(claimed(vec![other, one]), expected);
+    }
+}
+
+/// An older owner makes a node its replica. Its state has `stored` values, and records follow.
+fn replicate(mesh: &mut Owners, node: u64, values: &[&str], stored: usize) {
+    let kept = &values[stored.saturating_sub(2)..stored];
+    let state = State {
+        is_replica: true,
+        ..state(9, (ORIGIN, stored as u64), kept, Time::ZERO)
+    };
+    let records = (1..).zip(values).skip(stored).map(|(first, value)| {
+        let record = record(
+            ORIGIN,
+            b"a",
+            first,
+            support::message(&[b"a", value.as_bytes()]),
+        );
+        Logged { first, record }
+    });
+    for message in [Message::State(state), Message::Replicate(records.collect())] {
+        mesh.now += Time::from_millis(20);
+        mesh.at(node, |it, now| {
+            it.handle_message(Instance(owners(&ALL)[0]), message, now)
+        });
+    }
+}
+
+#[test]
+fn a_copy_that_has_arrived_late_from_an_older_owner_changes_no_order() {
+    let (values, owner) = (["1", "2", "3", "4"], owners(&ALL)[0]);
+    let copies = || (1..=4).flat_map(|last| (1..=last).map(move |stored| (last, stored)));
+    let pairs = copies().flat_map(|early| copies().map(move |late| [early, late]));
+    for pair in pairs.filter(|it| it[0].0 == 4 && it[1].0 > 2) {
+        for first in 0..2 {
+            let (mut mesh, mut nodes) = (Owners::new(3), others(owner));
+            nodes.rotate_left(first);
+            for (node, (last, stored)) in nodes.into_iter().zip(pair) {
+                replicate(&mut mesh, node, &values[..last], stored);
+            }
+            let next = mesh.kill(owner);
+            assert_eq!(mesh.values(next), ["3", "4"], "{pair:?} {first}");
+            let last = mesh.kill(next);
+            assert_eq!(mesh.values(last), ["3", "4"], "{pair:?} {first}");
+        }
     }
 }
 
