@@ -11,6 +11,7 @@ use super::context::Context;
 use super::copies::Copies;
 use super::log::Log;
 use crate::mesh::{Coverage, Instance, Time};
+use crate::names::stem;
 use crate::output::Inner;
 use crate::wire::values::{FIRST_GET, Fetch, KEPT, Page, is_refresh};
 use crate::wire::{Batch, Header, PartitionSet, Trailing};
@@ -205,7 +206,9 @@ fn read_partition(
             length: (builder.body.len() - start) as u32,
         });
     }
-    if count > 0 || is_refresh {
+    // The next owner may publish the messages of a deleted or expired topic again, too.
+    let is_asked = |name: &Bytes| name.starts_with(stem(&fetch.prefix));
+    if is_refresh || names.iter().any(is_asked) {
         let heard = heard_in(context, copies, partition).into_iter();
         let heard = heard.map(|(origin, number)| (partition, origin, number));
         builder.heard.extend(heard);

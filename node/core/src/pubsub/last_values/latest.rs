@@ -155,11 +155,10 @@ impl Latest {
         Some(None)
     }
 
-    /// Only these subscribers have the value of a topic.
+    /// Only these subscribers have the value of a topic. Without any, it still shows that the
+    /// others have got no deletion.
     pub(crate) fn restrict(&mut self, name: &[u8], clients: Rc<[u32]>) {
-        if clients.is_empty() {
-            self.remove(name);
-        } else if let Some(value) = self.topics.get_mut(name) {
+        if let Some(value) = self.topics.get_mut(name) {
             value.only_at = Some(clients);
         }
     }

@@ -214,6 +214,10 @@ impl Missed {
         self.whole = PartitionSet::all();
     }
 
+    pub(crate) fn contains(&self, key: Key) -> bool {
+        self.topics.contains_key(&key)
+    }
+
     /// Whether the subscriber may have missed any value of this partition.
     pub(crate) fn lacks_whole(&self, partition: u16) -> bool {
         self.whole.contains(partition)

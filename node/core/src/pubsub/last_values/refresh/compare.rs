@@ -112,6 +112,14 @@ impl<'page> Topic<'page> {
         is_at_all && known.map(|it| it.digest) == self.value()
     }
 
+    /// Notes that a subscriber has this value, which may not be the current one.
+    pub(super) fn note_gap(&self, context: &mut Context, id: ClientId, value: Option<Digest>) {
+        if let Some(client) = context.clients.get_mut(id) {
+            let (message, end) = (self.message(self.last()), client.queue().end());
+            client.missed_mut().add(self.key(), value, message, end);
+        }
+    }
+
     /// The position of the first message that fills a gap. It is past the last one if none does.
     fn first_of(&self, start: Start) -> usize {
         match start {
@@ -218,6 +226,7 @@ impl Pass {
             if !topic.is_known(context.refresh.latest.get(topic.name)) {
                 if !is_trusted {
                     is_settled &= topic.subscribers(context, topic.last()).is_empty();
+                    self.serve_newcomers(context, &topic);
                     continue;
                 }
                 let lacking = pass_on(context, &topic, None).into_iter();
@@ -239,6 +248,31 @@ impl Pass {
             is_settled &= !missed.lacks(partition, start);
         }
         is_settled
+    }
+
+    /// Gives the messages of an owner that is behind to the subscribers that have got nothing of
+    /// the topic. They cannot go back, and a new subscriber would get these, too.
+    fn serve_newcomers(&mut self, context: &mut Context, topic: &Topic<'_>) {
+        let known = context.refresh.latest.get(topic.name).cloned();
+        let is_due = context.refresh.trust.is_calm() && topic.value().is_some();
+        let Some(known) = known.filter(|_| is_due) else {
+            return;
+        };
+        let ids = topic.subscribers(context, topic.last()).iter();
+        let mut ids = Vec::from_iter(ids.filter(|it| !known.is_at(**it)).map(|it| ClientId(*it)));
+        ids.retain(|id| {
+            let client = context.clients.get(*id);
+            client.is_some_and(|it| !it.queue().missed.contains(topic.key()))
+                && !context.refresh.read_elsewhere.contains_key(id)
+                && topic.is_for(context, topic.last(), *id)
+                && self.has_room(context, *id)
+        });
+        ids.iter().for_each(|id| topic.note_gap(context, *id, None));
+        refill(context, topic, &ids, |_| false);
+        // The next trusted page corrects them.
+        for id in ids {
+            topic.note_gap(context, id, topic.value());
+        }
     }
 
     /// The subscribers that wait for a partition and have room for it, in ascending order.

@@ -52,11 +52,9 @@ pub(crate) fn note_first_read(
         let ids: BTreeSet<u32> = others.iter().copied().chain([client.0]).collect();
         latest.set(name, topic.value());
         latest.restrict(name.bytes(), ids.into_iter().collect());
-    } else if let Some(client) = context.clients.get_mut(client) {
+    } else {
         latest.restrict(name.bytes(), others);
-        let (message, end) = (topic.message(topic.last()), client.queue().end());
-        let missed = client.missed_mut();
-        missed.add(topic.key(), topic.value(), message, end);
+        topic.note_gap(context, client, topic.value());
     }
 }
 

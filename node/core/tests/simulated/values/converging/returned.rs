@@ -260,3 +260,52 @@ fn a_subscriber_of_one_topic_with_one_frame_gets_its_value_after_a_cut() {
     mesh.run(5);
     assert_eq!(first + mesh.read(HERE, client).len(), TOPICS);
 }
+
+#[test]
+fn a_subscriber_without_a_value_does_not_wait_for_an_owner_that_is_behind() {
+    for has_earlier in [true, false] {
+        let (mut mesh, earlier) = start();
+        if !has_earlier {
+            mesh.input(HERE, Input::ClientClosed(earlier.client));
+        }
+        mesh.intercept = |_, _, message| {
+            if let Carried::Core(Message::Page(page)) = message {
+                page.batch = Batch::received(page.batch.origin, Vec::new(), Bytes::new());
+                page.heard.clear();
+            }
+        };
+        let mut later = Subscriber::new(&mut mesh, 11);
+        mesh.intercept = |_, _, message| {
+            if let Carried::Core(Message::Page(page)) = message {
+                page.heard.clear();
+            }
+        };
+        for seconds in [3, 15] {
+            later.run(&mut mesh, seconds);
+            later.check(&state(0..TOPICS, "old"));
+        }
+    }
+}
+
+#[test]
+fn a_new_owner_repeats_nothing_that_was_deleted_before_the_subscription() {
+    let mut mesh = Nodes::with_settings(Settings::keeping(1), 1, false);
+    // The records stay unfinished, because this subscriber does not get them.
+    mesh.open(3, ClientId(10), ClientKind::Subscriber);
+    mesh.subscribe(3, ClientId(10), b"S.");
+    mesh.run(1);
+    let view = |mesh: &mut Nodes, members: &[u64]| {
+        (ALL[..2].iter()).for_each(|it| mesh.view_of(*it, &ALL[..2], members));
+    };
+    mesh.cut_off(3, &ALL[..2], std::time::Duration::MAX);
+    view(&mut mesh, &ALL[..2]);
+    mesh.run(1);
+    for value in ["old", ""] {
+        mesh.set(2, 0..TOPICS, value);
+    }
+    let mut subscriber = Subscriber::new(&mut mesh, 10);
+    subscriber.run(&mut mesh, 1);
+    view(&mut mesh, &ALL[..1]);
+    subscriber.run(&mut mesh, 3);
+    assert_eq!((subscriber.ready, subscriber.received), (1, Vec::new()));
+}
