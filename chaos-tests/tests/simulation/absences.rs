@@ -283,3 +283,66 @@ fn a_disk_that_goes_again_just_after_a_restart_is_awaited() {
     start(&mut mesh, &[0]);
     assert_eq!(get(&mut mesh), Ok(NAMES));
 }
+
+/// Runs until a process has heard that another has a disk, and for no longer.
+fn await_status(mesh: &mut Mesh, at: ProcessId, of: ProcessId) {
+    let (end, of) = (
+        mesh.0.now + Duration::from_secs(20),
+        mesh.node(of).core.mesh().me(),
+    );
+    while !mesh.node(at).core.mesh().has_disk(of) {
+        assert!(mesh.0.step(end));
+    }
+}
+
+#[test]
+fn a_disk_that_goes_again_before_it_has_joined_is_awaited() {
+    let mut mesh = with_values(2, 2);
+    crash(&mut mesh, 0, &[1]);
+    let [disk, other] = [0, 1].map(|it| mesh.0.start(HostId(it), false));
+    await_status(&mut mesh, other, disk);
+    mesh.0.kill(disk);
+    mesh.run(15.0);
+    assert!(get(&mut mesh).is_err());
+    start(&mut mesh, &[0]);
+    assert_eq!(get(&mut mesh), Ok(NAMES));
+}
+
+#[test]
+fn the_only_node_is_awaited_if_it_goes_while_another_joins() {
+    let mut mesh = with_values(1, 1);
+    let new = mesh.0.start(HostId(1), false);
+    await_status(&mut mesh, new, FIRST);
+    mesh.0.kill(FIRST);
+    mesh.run(15.0);
+    assert_eq!(get(&mut mesh), Err(0));
+}
+
+#[test]
+fn an_awaited_disk_that_returns_only_for_a_moment_stays_awaited() {
+    let mut mesh = with_values(3, 3);
+    crash(&mut mesh, 1, &[]);
+    start(&mut mesh, &[1]);
+    let last = mesh.0.start(HostId(2), false);
+    await_entry(&mut mesh, FIRST, last);
+    mesh.0.kill(last);
+    mesh.run(15.0);
+    assert!(get(&mut mesh).is_err());
+}
+
+#[test]
+fn a_node_that_starts_while_the_mesh_stops_awaits_the_stopped_disks() {
+    let mut mesh = with_values(4, 4);
+    // The last node cannot finish its drain.
+    mesh.0.stall_disk(ProcessId(4), Duration::from_secs(8));
+    mesh.0.ids().into_iter().for_each(|it| _ = mesh.0.leave(it));
+    let end = mesh.0.now + Duration::from_secs(7);
+    while mesh.0.ids().len() > 1 {
+        assert!(mesh.0.step(end));
+    }
+    assert_eq!(coverages(&mesh), [Coverage::Complete]);
+    start(&mut mesh, &[0]);
+    assert!(get(&mut mesh).is_err());
+    start(&mut mesh, &[1, 2, 3]);
+    assert_eq!(get(&mut mesh), Ok(NAMES));
+}

@@ -45,7 +45,7 @@ impl Core {
 
     /// A peer may have started after the awaited members went.
     pub(super) fn announce_absent(&mut self, peer: Instance) {
-        if !self.absences.awaited().is_empty() {
+        if self.absences.for_newcomers().next().is_some() {
             let (mesh, router) = (&self.context.mesh, &self.patterns.router);
             self.uninformed
                 .retain(|it| mesh.is_live(*it) || router.has_member(*it));
@@ -59,8 +59,8 @@ impl Core {
             return None;
         }
         self.uninformed.remove(&peer);
-        let left_ms = |until: &Time| millis(until.saturating_sub(self.context.now));
-        let awaited = self.absences.awaited().iter();
+        let left_ms = |until: Time| millis(until.saturating_sub(self.context.now));
+        let awaited = self.absences.for_newcomers();
         let members = awaited.map(|(name, until)| (name.clone(), left_ms(until)));
         Some(Carried::Core(Message::Absent(members.collect())))
     }

@@ -31,6 +31,9 @@ impl Core {
         self.disk
             .handle_topology(&patterns.kept, &topology, context.now);
         let before = context.mesh.live().clone();
+        if patterns.kept.has_claimed() {
+            self.absences.note_claimed(&context.mesh);
+        }
         self.absences
             .handle_topology(&mut context.mesh, &topology, context.now);
         let live: &HashSet<Instance> = context.mesh.live();

@@ -1,9 +1,10 @@
-//! The one place that knows whether tasks or values may be missing: because two nodes that can have
-//! both copies are away or have lost them, or because this node has not met its mesh.
+//! The one place that knows whether tasks or values may be missing: because the nodes that can have
+//! all copies are away or have lost them, or because this node has not met its mesh.
 
 mod history;
 mod losses;
 mod roster;
+mod unreplicated;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -49,12 +50,14 @@ pub enum Coverage {
 pub struct Absences {
     /// The processes that this node has seen alive, unless they have left.
     processes: BTreeMap<Instance, Process>,
-    /// Members that only this node's disk or a peer has named.
+    /// Members that have left, or that only this node's disk or a peer has named.
     unmet: BTreeMap<String, Unmet>,
     /// The silent seeds of a node that has met nobody, and until when it waits for them.
     seeds: Option<(Vec<String>, Time)>,
     own_name: String,
     own_entry: Entry,
+    /// This node has got the copies of its first partitions.
+    has_claimed: bool,
     roster: Roster,
     losses: Losses,
     /// The results of the last review.
@@ -77,6 +80,10 @@ struct Process {
     heard_at: Option<Time>,
     /// When it was reported dead, or replaced.
     gone_at: Option<Time>,
+    /// No other node could have its replicas then.
+    went_alone: bool,
+    /// Its node was awaited when it started.
+    was_awaited: bool,
     /// A later process of its node has joined.
     is_succeeded: bool,
     /// What the next process of its node has found.
@@ -91,12 +98,16 @@ struct Entry {
     /// When this node first saw it there, and whether it had seen it outside before.
     at: Option<Time>,
     was_outside: bool,
+    /// Whether it takes replicas now, if only as a reserve.
+    stays: bool,
 }
 
 #[derive(Debug)]
 struct Unmet {
     awaited_until: Time,
     named_until: Time,
+    /// This node has seen it stop with its copies on its disk.
+    has_stopped: bool,
 }
 
 impl Absences {
@@ -104,6 +115,14 @@ impl Absences {
     /// that has met nobody names its seeds.
     pub fn awaited(&self) -> &BTreeMap<String, Time> {
         &self.awaited
+    }
+
+    /// The members that a node must await if it starts now.
+    pub(crate) fn for_newcomers(&self) -> impl Iterator<Item = (&String, Time)> {
+        let stopped = self.unmet.iter().filter(|it| it.1.has_stopped);
+        let stopped = stopped.map(|(name, it)| (name, it.awaited_until));
+        let awaited = self.awaited.iter().map(|(name, until)| (name, *until));
+        awaited.chain(stopped.filter(|it| !self.awaited.contains_key(it.0)))
     }
 
     /// The members whose absent or lost disks had last copies, also if they are no longer awaited.
@@ -123,11 +142,10 @@ impl Absences {
             let process = self.processes.entry(peer.instance).or_default();
             process.name = format!("{:016x}", peer.instance.0);
             if let Ok(member) = Member::decode(&peer.record) {
-                let is_reserve = member
-                    .standby()
-                    .is_some_and(|it| it != Standby::Unreachable);
+                process.was_awaited |=
+                    !process.has_joined && self.awaited.contains_key(&member.name);
                 process.entry.note(&member, now);
-                process.has_joined |= member.in_view() || is_reserve;
+                process.has_joined |= member.in_view() || is_reserve(&member);
                 (process.name, process.is_leaving) = (member.name, member.leaving);
             }
         }
@@ -222,14 +240,8 @@ impl Absences {
     /// The whole mesh has restarted without these members. One is enough: it may have run alone.
     pub(crate) fn note_not_returned(&mut self, names: &[String], now: Time) {
         for name in names {
-            let (awaited_until, named_until) = (now + LOST_AFTER, now + NAMED_FOR);
-            self.unmet.insert(
-                name.clone(),
-                Unmet {
-                    awaited_until,
-                    named_until,
-                },
-            );
+            self.unmet
+                .insert(name.clone(), Unmet::with_disk(false, now));
         }
     }
 
@@ -245,6 +257,7 @@ impl Absences {
             self.unmet.entry(name).or_insert(Unmet {
                 awaited_until,
                 named_until,
+                has_stopped: false,
             });
         }
     }
@@ -278,7 +291,9 @@ impl Absences {
         if let Some((seeds, until)) = &self.seeds {
             awaited.extend(seeds.iter().map(|it| (it.clone(), *until)));
         }
-        for (name, it) in &self.unmet {
+        // A mesh that stops as a whole misses nothing. Only the nodes that start meanwhile do.
+        let unmet = self.unmet.iter();
+        for (name, it) in unmet.filter(|it| !(it.1.has_stopped && mesh.is_leaving)) {
             awaited.insert(name.clone(), it.awaited_until);
             disks.extend((now < it.named_until).then(|| name.clone()));
         }
@@ -308,8 +323,8 @@ impl Absences {
         (self.awaited, self.disks, self.review_at) = (awaited, disks, now + REVIEW_EVERY);
     }
 
-    /// The processes that went together with one that can have their replicas, and whose copies
-    /// still exist: on a disk, or in the memory of a node that is only cut off.
+    /// The processes that went without replicas, or together with one that can have these, and
+    /// whose copies still exist: on a disk, or in the memory of a node that is only cut off.
     fn with_last_copies(&self, mesh: &Mesh) -> Vec<&Process> {
         let gone = Vec::from_iter(self.processes.iter().filter(|it| it.1.gone_at.is_some()));
         let has_last_copies = |node: Instance, one: &Process| {
@@ -324,31 +339,16 @@ impl Absences {
             };
             let may_share =
                 |other: &Process| mesh.sites.may_share(&one.site, &other.site, has_replicas);
-            may_return && (others.any(|it| may_share(it.1)) || self.went_unmerged(one))
+            may_return && (others.any(|it| may_share(it.1)) || self.went_unreplicated(one))
         };
         let found = gone.iter().filter(|it| has_last_copies(*it.0, it.1));
         found.map(|it| it.1).collect()
     }
 
-    /// Whether a process has gone just after it brought its disk, to a mesh in which all
-    /// have just started, and some without their copies.
-    fn went_unmerged(&self, one: &Process) -> bool {
-        let is_new = |it: &Entry| !it.is_settled(one.heard_at);
-        let others = self
-            .processes
-            .values()
-            .filter(|it| it.name != one.name && it.gone_at.is_none());
-        let mut others = others.map(|it| &it.entry).chain([&self.own_entry]);
-        let has_brought = one.entry.at.is_some() && one.stored == Stored::Intact;
-        has_brought
-            && one.entry.was_outside
-            && is_new(&one.entry)
-            && others.all(is_new)
-            && self.losses.has_empty_member()
-    }
-
     fn observe(&mut self, mesh: &Mesh, now: Time) {
+        let mut gone = Vec::new();
         for (node, it) in &mut self.processes {
+            gone.extend((it.gone_at.is_none() && !mesh.is_live(*node)).then_some(*node));
             if let Some(contact) = mesh.contacts.get(node) {
                 it.site = contact.site.clone().or(it.site.take());
                 it.heard_at = contact.heard_at().or(it.heard_at);
@@ -357,20 +357,24 @@ impl Absences {
             it.gone_at = (!mesh.is_live(*node)).then(|| it.gone_at.unwrap_or(now));
             it.is_given_up &= it.gone_at.is_some();
         }
+        gone.into_iter().for_each(|it| self.note_gone(mesh, it));
     }
 
     fn forget(&mut self, mesh: &Mesh, now: Time) {
         let is_full = self.processes.len() > mesh.standings.len() + MAX_REMEMBERED;
         let memory = if is_full { REPAIR } else { NAMED_FOR };
-        self.processes
-            .retain(|node, it| match mesh.state_of(*node).standing() {
-                Standing::Left => false,
-                // After a quick restart, no view may have shown that it had left.
-                Standing::Unknown => {
-                    !it.is_leaving && it.gone_at.is_some_and(|at| now < at + memory)
-                }
-                _ => true,
-            });
+        self.processes.retain(|node, it| {
+            let standing = mesh.state_of(*node).standing();
+            if !it.has_left(standing) {
+                return standing.is_current() || it.gone_at.is_some_and(|at| now < at + memory);
+            }
+            let is_awaited = it.went_alone && it.has_disk && !it.is_given_up;
+            if is_awaited && self.unmet.len() < MAX_REMEMBERED {
+                self.unmet
+                    .insert(it.name.clone(), Unmet::with_disk(true, now));
+            }
+            false
+        });
         let live = self.processes.values().filter(|it| it.gone_at.is_none());
         for it in live.filter(|it| it.has_joined) {
             self.unmet.remove(&it.name);
@@ -380,10 +384,27 @@ impl Absences {
     }
 }
 
+fn is_reserve(member: &Member) -> bool {
+    member
+        .standby()
+        .is_some_and(|it| it != Standby::Unreachable)
+}
+
+impl Unmet {
+    fn with_disk(has_stopped: bool, now: Time) -> Self {
+        Self {
+            awaited_until: now + LOST_AFTER,
+            named_until: now + NAMED_FOR,
+            has_stopped,
+        }
+    }
+}
+
 impl Entry {
     fn note(&mut self, member: &Member, now: Time) {
         self.at = self.at.or(member.in_view().then_some(now));
         self.was_outside |= self.at.is_none();
+        self.stays = member.in_view() || is_reserve(member) && !member.leaving;
     }
 
     /// Whether it has had the time to exchange copies by then.
@@ -393,6 +414,11 @@ impl Entry {
 }
 
 impl Process {
+    /// After a quick restart, no view may have shown that.
+    fn has_left(&self, standing: Standing) -> bool {
+        standing == Standing::Left || standing == Standing::Unknown && self.is_leaving
+    }
+
     /// Whether both are gone, and neither could replace the copies of the other. Two processes of
     /// one node have the same copies.
     fn went_with(&self, other: &Self) -> bool {
