@@ -11,10 +11,11 @@ use std::process::{Child, Command, Stdio};
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The crates of the workspace, each after its dependencies.
-const MEMBERS: [&str; 7] = [
+const MEMBERS: [&str; 8] = [
     "zmesh-gossip",
     "zmesh-partition",
     "zmesh-zmtp",
+    "zmesh-handshake",
     "zmesh-core",
     "zmesh-node",
     "zmesh",

@@ -47,7 +47,6 @@
 #![warn(clippy::print_stderr, clippy::print_stdout)]
 
 pub mod config;
-pub mod keys;
 pub mod report;
 
 // These are public only for the program `zmesh` and for the simulation.
@@ -81,6 +80,9 @@ mod events;
 mod listen;
 mod node;
 mod offload;
+
+#[doc(inline)]
+pub use zmesh_handshake::keys;
 
 pub use self::compat::*;
 pub use self::config::{Config, NodeConfig};

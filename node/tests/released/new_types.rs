@@ -8,7 +8,7 @@ const MODULES: [&str; 7] = [
     "../gossip/src",
     "../partition/src",
     "src/config",
-    "src/keys",
+    "handshake/src/keys",
     "src/node",
     "src/report",
     "src/settings",

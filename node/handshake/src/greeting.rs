@@ -1,9 +1,7 @@
 //! The messages at the start of a ZMTP connection (RFC 23, "Greeting" and "The NULL Security
 //! Mechanism"): greeting, READY and ERROR.
 
-use zmesh_core::text;
-
-use super::frames::{FrameLimits, command_parts, put_command};
+use zmesh_zmtp::frames::{FrameLimits, command_parts, put_command};
 
 /// Length of the greeting.
 pub const GREETING_BYTES: usize = 64;
@@ -89,7 +87,7 @@ pub fn check_greeting(bytes: &[u8; GREETING_BYTES]) -> Result<(u8, Mechanism), G
     let mechanism = Mechanism::ALL.into_iter().find(|it| it.field() == field);
     let mechanism = mechanism.ok_or_else(|| {
         let name = field.split(|byte| *byte == 0).next();
-        GreetingError::Mechanism(text::of(name.unwrap_or_default()))
+        GreetingError::Mechanism(crate::printable(name.unwrap_or_default()))
     })?;
     // A later major or minor version must be able to speak this one.
     let minor = if bytes[10] > 3 { 1 } else { bytes[11].min(1) };
@@ -114,16 +112,18 @@ pub const TOPIC: &str = "X-Topic";
 pub const QUEUE: &str = "X-Queue";
 
 /// A node's endpoint has this property. Another node answers with its cluster and its instance.
-pub(crate) const ENDPOINT: &str = "X-Endpoint";
-pub(crate) const CLUSTER: &str = "X-Cluster";
-pub(crate) const INSTANCE: &str = "X-Instance";
+pub const ENDPOINT: &str = "X-Endpoint";
+/// See [`ENDPOINT`].
+pub const CLUSTER: &str = "X-Cluster";
+/// See [`ENDPOINT`].
+pub const INSTANCE: &str = "X-Instance";
 
 /// The maximum length of a name in these properties, because READY is limited.
-const MAX_NAME_BYTES: usize = 1024;
+pub const MAX_NAME_BYTES: usize = 1024;
 
 /// The properties of a socket of this type, with the limits of messages if the other side is to
 /// know them.
-pub(super) fn metadata(socket_type: &str, limits: Option<FrameLimits>) -> Vec<u8> {
+pub fn metadata(socket_type: &str, limits: Option<FrameLimits>) -> Vec<u8> {
     let mut data = Vec::new();
     put_property(&mut data, "Socket-Type", socket_type.as_bytes());
     if matches!(socket_type, "DEALER" | "ROUTER") {
@@ -168,7 +168,8 @@ pub fn error(reason: &str) -> Vec<u8> {
     out
 }
 
-pub(super) fn put_property(out: &mut Vec<u8>, name: &str, value: &[u8]) {
+/// Appends a property to the metadata of a socket.
+pub fn put_property(out: &mut Vec<u8>, name: &str, value: &[u8]) {
     out.push(name.len() as u8);
     out.extend_from_slice(name.as_bytes());
     out.extend_from_slice(&(value.len() as u32).to_be_bytes());
@@ -196,7 +197,7 @@ pub fn property(body: &[u8], wanted: &str) -> Option<Vec<u8>> {
 }
 
 /// A property in the metadata of a socket; `None` also if they are malformed.
-pub(crate) fn property_of(mut data: &[u8], wanted: &str) -> Option<Vec<u8>> {
+pub fn property_of(mut data: &[u8], wanted: &str) -> Option<Vec<u8>> {
     let mut found = None;
     while !data.is_empty() {
         let (name, rest) = command_parts(data)?;
@@ -214,14 +215,14 @@ pub(crate) fn property_of(mut data: &[u8], wanted: &str) -> Option<Vec<u8>> {
 pub fn error_reason(body: &[u8]) -> Option<String> {
     let (name, data) = command_parts(body)?;
     let (reason, _) = command_parts(data)?;
-    (name == b"ERROR").then(|| text::of(reason))
+    (name == b"ERROR").then(|| crate::printable(reason))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::zmtp::frames::WIDEST;
     use proptest::prelude::*;
+    use zmesh_zmtp::frames::WIDEST;
 
     #[test]
     fn a_ready_names_its_socket_type() {

@@ -6,13 +6,11 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use zmesh_core::text;
+use zmesh_zmtp::frames::{FrameLimits, command_parts, put_command_body};
 
-pub use self::connect::connect;
-pub(crate) use self::connect::{Security, connect_as, connect_with};
+pub use self::connect::{Security, connect, connect_as, connect_with};
 use super::curve::cipher::Cipher;
 use super::curve::{CurveError, server};
-use super::frames::{FrameLimits, command_parts, put_command_body};
 use super::greeting::{
     GREETING_BYTES, GreetingError, MAX_READY_BYTES, Mechanism, SIGNATURE_BYTES, answers_pings,
     check_greeting, check_signature, error, error_reason, greeting, metadata, property_of,
@@ -61,7 +59,7 @@ pub enum HandshakeError {
 
 impl HandshakeError {
     /// Whether an operator can fix it with a key or a setting, without restarting the client.
-    pub(crate) fn is_about_keys(&self) -> bool {
+    pub fn is_about_keys(&self) -> bool {
         matches!(
             self,
             Self::Encryption
@@ -121,7 +119,7 @@ pub struct Keys {
 }
 
 /// Names and values for the metadata of a socket.
-pub(crate) type Properties<'a> = [(&'a str, &'a [u8])];
+pub type Properties<'a> = [(&'a str, &'a [u8])];
 
 /// What the security mechanism has found out about the peer.
 struct Credentials {
@@ -133,7 +131,7 @@ struct Credentials {
 }
 
 /// A client that waits for the last command of the handshake: READY or ERROR.
-pub(crate) struct Pending {
+pub struct Pending {
     minor: u8,
     answers_pings: bool,
     credentials: Credentials,
@@ -141,7 +139,7 @@ pub(crate) struct Pending {
 
 impl Pending {
     /// Receives the client's part of the handshake.
-    pub(crate) async fn receive(
+    pub async fn receive(
         stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
         policy: &Policy<'_>,
     ) -> Result<Self, HandshakeError> {
@@ -150,7 +148,7 @@ impl Pending {
     }
 
     /// The same after [`send_signature`].
-    pub(crate) async fn receive_after_signature(
+    pub async fn receive_after_signature(
         stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
         policy: &Policy<'_>,
     ) -> Result<Self, HandshakeError> {
@@ -168,26 +166,27 @@ impl Pending {
     }
 
     /// The metadata of the client's socket.
-    pub(super) fn metadata(&self) -> &[u8] {
+    pub fn metadata(&self) -> &[u8] {
         &self.credentials.metadata
     }
 
-    pub(super) fn username(&self) -> Option<&[u8]> {
+    /// The client's user name, with the mechanism PLAIN.
+    pub fn username(&self) -> Option<&[u8]> {
         self.credentials.username.as_deref()
     }
 
     /// The client's public key, if the connection is encrypted.
-    pub(crate) fn key(&self) -> Option<&PublicKey> {
+    pub fn key(&self) -> Option<&PublicKey> {
         self.credentials.key.as_ref()
     }
 
     /// A property in the metadata of the client's socket.
-    pub(crate) fn property(&self, name: &str) -> Option<Vec<u8>> {
+    pub fn property(&self, name: &str) -> Option<Vec<u8>> {
         property_of(&self.credentials.metadata, name)
     }
 
     /// Completes the handshake, as [`accept`] describes.
-    pub(crate) async fn accept(
+    pub async fn accept(
         self,
         stream: &mut (impl AsyncWrite + Unpin),
         limits: Option<FrameLimits>,
@@ -202,14 +201,14 @@ impl Pending {
             }
             Err(reason) => {
                 self.refuse(stream, &reason).await?;
-                let socket_type = text::of(socket_type.as_bytes());
+                let socket_type = crate::printable(socket_type.as_bytes());
                 Err(HandshakeError::SocketType(socket_type, reason))
             }
         }
     }
 
     /// Accepts the client. `metadata` describes the socket of this side.
-    pub(super) async fn answer(
+    pub async fn answer(
         mut self,
         stream: &mut (impl AsyncWrite + Unpin),
         metadata: &[u8],
@@ -232,7 +231,7 @@ impl Pending {
     }
 
     /// Refuses the client with an ERROR command, which its program may show.
-    pub(crate) async fn refuse(
+    pub async fn refuse(
         self,
         stream: &mut (impl AsyncWrite + Unpin),
         reason: &str,
@@ -271,7 +270,7 @@ fn with(mut metadata: Vec<u8>, properties: &Properties<'_>) -> Vec<u8> {
 }
 
 /// Sends the start of the greeting, which is the same for all mechanisms.
-pub(crate) async fn send_signature(stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+pub async fn send_signature(stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
     let greeting = greeting(Mechanism::Null);
     stream.write_all(&greeting[..SIGNATURE_BYTES]).await
 }
@@ -332,7 +331,7 @@ async fn read_greeting(
 }
 
 /// Reads the first [`SIGNATURE_BYTES`] of a greeting.
-pub(crate) async fn read_signature(
+pub async fn read_signature(
     stream: &mut (impl AsyncRead + Unpin),
     signature: &mut [u8],
 ) -> Result<(), HandshakeError> {

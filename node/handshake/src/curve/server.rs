@@ -145,7 +145,7 @@ mod tests {
     use salsabox::hsalsa20;
 
     use super::*;
-    use crate::zmtp::curve::client;
+    use crate::curve::client;
 
     /// Runs a handshake of a client with this key pair, and returns the key that it has proved.
     /// `change` modifies the state of the server before the proof arrives.

@@ -8,17 +8,19 @@ use super::{
     HandshakeError, Keys, Properties, Remote, command, null, read_command, read_greeting, refusal,
     socket_type_of, with,
 };
-use crate::zmtp::curve::cipher::Cipher;
-use crate::zmtp::curve::client;
-use crate::zmtp::greeting::{
+use crate::curve::cipher::Cipher;
+use crate::curve::client;
+use crate::greeting::{
     GREETING_BYTES, Mechanism, answers_pings, check_greeting, greeting, metadata,
 };
 
 /// The mechanism of an outgoing connection.
-pub(crate) enum Security<'a> {
+pub enum Security<'a> {
+    /// No encryption.
     Null,
     /// The user name and the password, of at most 255 bytes each.
     Plain([&'a str; 2]),
+    /// Encryption with these keys.
     Curve(Keys),
 }
 
@@ -39,7 +41,7 @@ pub async fn connect(
 }
 
 /// Like [`connect`], with further properties. Also returns the metadata of the server's socket.
-pub(crate) async fn connect_with<'a>(
+pub async fn connect_with<'a>(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     own: &'static str,
     properties: &Properties<'_>,
@@ -65,7 +67,7 @@ pub(crate) async fn connect_with<'a>(
 }
 
 /// Opens a connection as a socket with this metadata. Returns the metadata of the server's socket.
-pub(crate) async fn connect_as(
+pub async fn connect_as(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     metadata: &[u8],
     keys: Option<Keys>,

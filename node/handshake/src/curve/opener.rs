@@ -4,23 +4,25 @@ use std::io;
 use std::ops::Range;
 
 use bytes::{Buf, BytesMut};
+use zmesh_zmtp::frames::{COMMAND, FrameError, LONG, MAX_COMMAND_BYTES, frame_at};
 
 use super::cipher::{Cipher, OVERHEAD_BYTES};
-use crate::zmtp::frames::{COMMAND, FrameError, LONG, MAX_COMMAND_BYTES, frame_at};
 
+/// The receiving half of an encrypted connection.
 #[derive(Debug)]
-pub(super) struct Opener {
+pub struct Opener {
     cipher: Cipher,
     /// Received bytes that are still encrypted.
-    pub(super) incoming: BytesMut,
+    pub incoming: BytesMut,
     /// Decrypted frames, which come before them.
-    pub(super) open: BytesMut,
+    pub open: BytesMut,
     /// An error after these frames.
-    pub(super) failed: Option<io::Error>,
+    pub failed: Option<io::Error>,
 }
 
 impl Opener {
-    pub(super) fn new(cipher: Cipher) -> Self {
+    /// Decrypts with this cipher, which must not be used to seal.
+    pub fn new(cipher: Cipher) -> Self {
         Self {
             cipher,
             incoming: BytesMut::new(),
@@ -30,7 +32,7 @@ impl Opener {
     }
 
     /// Moves decrypted bytes to a buffer, within its capacity.
-    pub(super) fn take(&mut self, buffer: &mut BytesMut) {
+    pub fn take(&mut self, buffer: &mut BytesMut) {
         let count = self.open.len().min(buffer.capacity() - buffer.len());
         buffer.extend_from_slice(&self.open[..count]);
         self.open.advance(count);
@@ -42,13 +44,14 @@ impl Opener {
         }
     }
 
-    pub(super) fn has_open(&self) -> bool {
+    /// Whether decrypted bytes or an error wait.
+    pub fn has_open(&self) -> bool {
         !self.open.is_empty() || self.failed.is_some()
     }
 
     /// Length of the frame at a position with its header, or 0 if the header is incomplete. Its
     /// content may have `most` bytes.
-    pub(super) fn need(&self, at: usize, most: usize) -> io::Result<usize> {
+    pub fn need(&self, at: usize, most: usize) -> io::Result<usize> {
         let Some(frame) = frame_at(&self.incoming, at) else {
             return Ok(0);
         };
@@ -64,7 +67,7 @@ impl Opener {
     }
 
     /// Decrypts all complete frames. Earlier ones must have been taken.
-    pub(super) fn open_all(&mut self, most: usize) {
+    pub fn open_all(&mut self, most: usize) {
         let (mut at, mut open) = (0, 0..0);
         loop {
             let frame = match self.open_at(at, most) {

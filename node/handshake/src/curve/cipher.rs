@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
 use salsabox::BoxKey;
+use zmesh_zmtp::frames::{COMMAND, LONG, MORE, header_bytes, put_header};
 
 use super::{CurveError, Prefix, TAG_BYTES, counted};
-use crate::zmtp::frames::{COMMAND, LONG, MORE, header_bytes, put_header};
 
 const NAME: &[u8; 8] = b"\x07MESSAGE";
 const FROM_CLIENT: &Prefix = b"CurveZMQMESSAGEC";
@@ -54,7 +54,7 @@ impl Cipher {
 
     /// One cipher to seal and one to open, which can work at the same time. Each must be used for
     /// its direction only, or nonces would repeat.
-    pub(super) fn split(self) -> (Self, Self) {
+    pub fn split(self) -> (Self, Self) {
         let key = Arc::clone(&self.key);
         (Self { key, ..self }, self)
     }

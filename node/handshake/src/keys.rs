@@ -103,7 +103,8 @@ impl KeyPair {
     }
 
     /// A key for another purpose, which does not reveal the secret half.
-    pub(crate) fn derive(&self, purpose: &str) -> [u8; 32] {
+    #[doc(hidden)]
+    pub fn derive(&self, purpose: &str) -> [u8; 32] {
         blake3::derive_key(purpose, self.secret.as_bytes())
     }
 

@@ -1,0 +1,24 @@
+//! The start of a ZMTP connection: greeting, keys, handshake, and the cipher that results.
+//!
+//! It is a part of `zmesh-node` and `zmesh-client`, and follows their needs. It is separate from
+//! `zmesh-zmtp`, because the core must not depend on a runtime or on random numbers.
+
+pub mod curve;
+pub mod greeting;
+pub mod handshake;
+pub mod keys;
+
+/// The words of a peer, without characters that could control a terminal or forge a line of a log.
+pub fn printable(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for c in chunk.valid().chars() {
+            match c.is_control() {
+                true => text += &format!("\\x{:02x}", u32::from(c)),
+                false => text.push(c),
+            }
+        }
+        text.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    text
+}
