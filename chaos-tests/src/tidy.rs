@@ -5,7 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Words that look like metrics, but are libraries of this workspace.
-const NOT_METRICS: [&str; 5] = [
+const NOT_METRICS: [&str; 6] = [
+    "zmesh_client",
     "zmesh_core",
     "zmesh_gossip",
     "zmesh_node",

@@ -11,11 +11,12 @@ use std::process::{Child, Command, Stdio};
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The crates of the workspace, each after its dependencies.
-const MEMBERS: [&str; 8] = [
+const MEMBERS: [&str; 9] = [
     "zmesh-gossip",
     "zmesh-partition",
     "zmesh-zmtp",
     "zmesh-handshake",
+    "zmesh-client",
     "zmesh-core",
     "zmesh-node",
     "zmesh",

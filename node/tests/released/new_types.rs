@@ -4,9 +4,10 @@ use std::fs;
 use std::path::Path;
 
 /// The modules that define documented types.
-const MODULES: [&str; 7] = [
+const MODULES: [&str; 8] = [
     "../gossip/src",
     "../partition/src",
+    "client/src",
     "src/config",
     "handshake/src/keys",
     "src/node",

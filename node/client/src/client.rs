@@ -1,0 +1,137 @@
+//! The client, and its life from the first connection to the last.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use tokio::sync::{Semaphore, watch};
+
+use crate::link::{Dialer, Link, Nodes, Phase};
+use crate::requests::Requests;
+use crate::sender::Unacked;
+use crate::{ErrorKind, Options, Result};
+
+/// A node accepts 100 gets of a client, and 1000 in all.
+const MAX_GETS: usize = 32;
+
+/// A client of the mesh, which fails over between its nodes. Clones share their connections.
+///
+/// Dropping the future of an operation is safe: its message is sent whole or not at all.
+#[derive(Clone, Debug)]
+pub struct Client {
+    pub(crate) session: Arc<Session>,
+    pub(crate) timeout: Duration,
+}
+
+/// Each kind of operation has its own connection, because a node stops reading from a client that
+/// it throttles.
+#[derive(Clone, Copy)]
+pub(crate) enum Lane {
+    Calls,
+    Acks,
+    Gets,
+}
+
+/// What the clones of a client share. Connections open at their first use.
+#[derive(Debug)]
+pub(crate) struct Session {
+    pub(crate) nodes: Arc<Nodes>,
+    pub(crate) name: String,
+    pub(crate) gets: Semaphore,
+    /// Each running `work` and `serve` has a receiver.
+    pub(crate) workers: watch::Sender<()>,
+    pub(crate) unacked: OnceLock<Link<Unacked>>,
+    lanes: [OnceLock<Arc<Link<Requests>>>; 3],
+    random: u64,
+    ids: AtomicU64,
+}
+
+impl Session {
+    pub(crate) fn lane(&self, lane: Lane) -> &Arc<Link<Requests>> {
+        self.lanes[lane as usize].get_or_init(|| {
+            let dialer = Dialer::new(&self.nodes, "DEALER").with("Identity", self.name.as_bytes());
+            Arc::new(Link::open(dialer, Requests::default()))
+        })
+    }
+
+    pub(crate) fn new_id(&self) -> u128 {
+        u128::from(self.random) << 64 | u128::from(self.ids.fetch_add(1, Ordering::Relaxed))
+    }
+}
+
+impl Client {
+    /// Connects without keys to one of these nodes, such as `"a:5555,b:5555"`. See [`Options`].
+    pub async fn connect(nodes: impl Into<String>) -> Result<Self> {
+        Options::new(nodes).connect().await
+    }
+
+    pub(crate) fn new(nodes: Nodes, name: String, timeout: Duration) -> Self {
+        let session = Arc::new(Session {
+            nodes: Arc::new(nodes),
+            name,
+            gets: Semaphore::new(MAX_GETS),
+            workers: watch::Sender::new(()),
+            unacked: OnceLock::new(),
+            lanes: Default::default(),
+            random: rand::random(),
+            ids: AtomicU64::new(0),
+        });
+        Self { session, timeout }
+    }
+
+    /// A clone with another [timeout](Options::timeout). It cannot extend a service's deadline.
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        let session = Arc::clone(&self.session);
+        Self { session, timeout }
+    }
+
+    /// Waits for a connection. Other operations connect by themselves.
+    pub async fn connected(&self) -> Result<()> {
+        self.session.lane(Lane::Calls).connected(self.timeout).await
+    }
+
+    /// The address of the node that gets the client's calls, while it answers.
+    pub fn node(&self) -> Option<String> {
+        self.session
+            .lane(Lane::Calls)
+            .lock()
+            .node()
+            .map(String::from)
+    }
+
+    /// Lets all workers finish what they have received, and return. Later ones return at once.
+    pub fn stop(&self) {
+        self.session.nodes.advance(Phase::Stopped);
+    }
+
+    /// Stops, waits for [`Self::work`] and [`Self::serve`], and closes the connections of all
+    /// clones. Fails like [`Self::flush`].
+    pub async fn close(&self) -> Result<()> {
+        if self.is_in_handler() {
+            let text = "a handler cannot wait for its own worker: call `stop` instead of `close`";
+            return Err(ErrorKind::BadRequest.because(text));
+        }
+        self.stop();
+        self.session.workers.closed().await;
+        self.session.nodes.advance(Phase::Closed);
+        self.session.nodes.ended().await;
+        self.flush().await
+    }
+
+    pub(crate) fn dialer(&self, socket_type: &'static str) -> Dialer {
+        Dialer::new(&self.session.nodes, socket_type)
+    }
+}
+
+/// A node would read such a name as a command, or drop the message.
+#[inline]
+pub(crate) fn check_name(name: &[u8]) -> Result<()> {
+    let reserved = ["$zmesh.", "$group.", "$client."];
+    if name.starts_with(b"$") && reserved.iter().any(|it| name.starts_with(it.as_bytes())) {
+        let rule =
+            "names that begin with $zmesh., $group. or $client. are reserved: choose another";
+        return Err(ErrorKind::BadRequest.because(rule));
+    }
+    Ok(())
+}

@@ -1,0 +1,118 @@
+//! The errors of the client and of the mesh.
+
+use zmesh_handshake::printable;
+
+use crate::Frames;
+
+/// The first frame of an error.
+pub(crate) const ERROR: &[u8] = b"$zmesh.error";
+
+/// The result of an operation.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// Why an operation has failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{code}: {text}")]
+pub struct Error {
+    code: String,
+    text: String,
+    id: Option<String>,
+}
+
+/// The kinds of errors. Most are error codes of the mesh.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// The message is invalid or over the limits.
+    BadRequest,
+    /// The client lacks the permission.
+    Denied,
+    /// A limit is reached, or the node is about to stop.
+    Busy,
+    /// The service has no worker.
+    NoWorker,
+    /// The worker was lost. It may have executed the request.
+    WorkerLost,
+    /// The worker has reported a failure.
+    Failed,
+    /// No answer has arrived in time. The operation may still take effect.
+    Timeout,
+    /// The connection has ended. The operation may have taken effect.
+    NodeLost,
+    /// The nodes refuse the client's keys, or need one.
+    WrongKey,
+    /// An address, a name or a key file is invalid.
+    BadOption,
+    /// The client is closed, or its runtime has ended.
+    Closed,
+    /// Another code: see [`Error::code`].
+    Other,
+}
+
+const CODES: [(ErrorKind, &str); 11] = [
+    (ErrorKind::BadRequest, "bad_request"),
+    (ErrorKind::Denied, "denied"),
+    (ErrorKind::Busy, "busy"),
+    (ErrorKind::NoWorker, "no_worker"),
+    (ErrorKind::WorkerLost, "worker_lost"),
+    (ErrorKind::Failed, "failed"),
+    (ErrorKind::Timeout, "timeout"),
+    (ErrorKind::NodeLost, "node_lost"),
+    (ErrorKind::WrongKey, "wrong_key"),
+    (ErrorKind::BadOption, "bad_option"),
+    (ErrorKind::Closed, "closed"),
+];
+
+impl ErrorKind {
+    pub(crate) fn because(self, text: impl Into<String>) -> Error {
+        let code = CODES.iter().find(|it| it.0 == self);
+        Error {
+            code: code.map_or("error", |it| it.1).into(),
+            text: text.into(),
+            id: None,
+        }
+    }
+}
+
+impl Error {
+    /// The kind, to decide what to do.
+    pub fn kind(&self) -> ErrorKind {
+        let known = CODES.iter().find(|it| it.1 == self.code);
+        known.map_or(ErrorKind::Other, |it| it.0)
+    }
+
+    /// The code, such as `no_worker`.
+    pub fn code(&self) -> &str {
+        &self.code
+    }
+
+    /// The explanation for people. After `failed`, it is the worker's reason.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// Set if a node has sent the error, but possibly empty. For a call, it is the id that
+    /// `zmesh trace` takes.
+    pub fn id(&self) -> Option<&str> {
+        self.id.as_deref()
+    }
+
+    /// Reads code, text and id after the first frame.
+    pub(crate) fn of(frames: &Frames) -> Self {
+        Self {
+            code: printable(frames.at(1)),
+            text: frames.text(2).into(),
+            id: Some(printable(frames.at(3))),
+        }
+    }
+
+    pub(crate) fn closed() -> Self {
+        ErrorKind::Closed.because("the client is closed, or its runtime has ended")
+    }
+
+    /// The command that a node of an earlier release does not know.
+    pub(crate) fn unknown_command(&self) -> Option<&[u8]> {
+        let (command, _) = self.text.split_once(" is not a command")?;
+        Some(command.as_bytes())
+    }
+}

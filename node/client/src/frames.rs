@@ -1,0 +1,283 @@
+//! The frames of messages: what a program can send, and what it receives.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::ops::Index;
+
+use bytes::{Buf, Bytes, BytesMut};
+use zmesh_zmtp::frames::{MORE, frame_at, frames, put_header};
+
+/// Frames to send. Text and bytes are one frame. Arrays, slices, vectors and tuples of them are
+/// several frames, and `()` is none.
+pub trait Body {
+    #[doc(hidden)]
+    fn put(&self, encoder: &mut Encoder<'_>);
+}
+
+/// Appends frames to a buffer. Other crates cannot name it, which seals [`Body`].
+pub struct Encoder<'a> {
+    out: &'a mut BytesMut,
+    /// The position of the last header.
+    last: usize,
+    count: usize,
+}
+
+impl Encoder<'_> {
+    #[inline]
+    fn frame(&mut self, frame: &[u8]) {
+        self.last = self.out.len();
+        self.count += 1;
+        put_header(self.out, true, frame.len());
+        self.out.extend_from_slice(frame);
+    }
+}
+
+/// Appends a message. Returns the number of its frames.
+pub(crate) fn encode(message: &impl Body, out: &mut BytesMut) -> usize {
+    let (last, count) = (0, 0);
+    let mut encoder = Encoder { out, last, count };
+    message.put(&mut encoder);
+    if encoder.count > 0 {
+        encoder.out[encoder.last] &= !MORE;
+    }
+    encoder.count
+}
+
+/// Received frames. `frames[0]` is the first one. A clone shares the bytes.
+#[derive(Clone, Default)]
+pub struct Frames(Bytes);
+
+impl Frames {
+    /// Copies a body.
+    pub fn new(body: impl Body) -> Self {
+        let mut out = BytesMut::with_capacity(256);
+        encode(&body, &mut out);
+        Self(out.freeze())
+    }
+
+    /// Wraps whole frames with their headers.
+    pub(crate) fn encoded(bytes: Bytes) -> Self {
+        Self(bytes)
+    }
+
+    /// The frames, in order.
+    #[inline]
+    pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
+        frames(&self.0, 0..self.0.len()).map(|(_, body)| &self.0[body])
+    }
+
+    /// One frame, if there are so many.
+    #[inline]
+    pub fn get(&self, index: usize) -> Option<&[u8]> {
+        self.iter().nth(index)
+    }
+
+    /// One frame as text, with U+FFFD for invalid UTF-8. A missing frame is empty.
+    pub fn text(&self, index: usize) -> Cow<'_, str> {
+        String::from_utf8_lossy(self.at(index))
+    }
+
+    /// The number of frames.
+    pub fn len(&self) -> usize {
+        self.iter().count()
+    }
+
+    /// Whether there is no frame.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Copies the frames.
+    pub fn to_vec(&self) -> Vec<Vec<u8>> {
+        self.iter().map(<[u8]>::to_vec).collect()
+    }
+
+    /// A missing frame is empty.
+    #[inline]
+    pub(crate) fn at(&self, index: usize) -> &[u8] {
+        self.get(index).unwrap_or_default()
+    }
+
+    pub(crate) fn number(&self, index: usize) -> u64 {
+        self.text(index).parse().unwrap_or(0)
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Removes the first frame.
+    pub(crate) fn take_first(&mut self) -> Bytes {
+        frame_at(&self.0, 0).map_or_else(Bytes::new, |frame| {
+            self.0.advance(frame.header);
+            self.0.split_to(frame.length as usize)
+        })
+    }
+
+    /// The frames after the first ones.
+    pub(crate) fn skip(mut self, count: usize) -> Self {
+        let start = frames(&self.0, 0..self.0.len()).nth(count);
+        self.0.advance(start.map_or(self.0.len(), |it| it.0));
+        self
+    }
+}
+
+impl Index<usize> for Frames {
+    type Output = [u8];
+
+    /// Panics if there is no such frame.
+    #[track_caller]
+    fn index(&self, index: usize) -> &[u8] {
+        self.get(index).expect("the index is below `len()`")
+    }
+}
+
+impl PartialEq for Frames {
+    fn eq(&self, other: &Self) -> bool {
+        self.iter().eq(other.iter())
+    }
+}
+
+impl Eq for Frames {}
+
+impl fmt::Debug for Frames {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let frames = self.iter().map(|it| self.0.slice_ref(it));
+        f.debug_list().entries(frames).finish()
+    }
+}
+
+/// A published message. It can share a read buffer of 256 KiB with others, so copy what you keep.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Message(pub(crate) Frames);
+
+impl Message {
+    /// The first frame.
+    #[inline]
+    pub fn topic(&self) -> &[u8] {
+        self.0.at(0)
+    }
+
+    /// The second frame, or nothing.
+    #[inline]
+    pub fn payload(&self) -> &[u8] {
+        self.0.at(1)
+    }
+
+    /// All frames, including the topic.
+    pub fn frames(&self) -> &Frames {
+        &self.0
+    }
+}
+
+impl Body for str {
+    #[inline]
+    fn put(&self, encoder: &mut Encoder<'_>) {
+        encoder.frame(self.as_ref());
+    }
+}
+
+impl Body for String {
+    #[inline]
+    fn put(&self, encoder: &mut Encoder<'_>) {
+        encoder.frame(self.as_ref());
+    }
+}
+
+impl Body for [u8] {
+    #[inline]
+    fn put(&self, encoder: &mut Encoder<'_>) {
+        encoder.frame(self.as_ref());
+    }
+}
+
+impl Body for Vec<u8> {
+    #[inline]
+    fn put(&self, encoder: &mut Encoder<'_>) {
+        encoder.frame(self.as_ref());
+    }
+}
+
+impl Body for Bytes {
+    #[inline]
+    fn put(&self, encoder: &mut Encoder<'_>) {
+        encoder.frame(self.as_ref());
+    }
+}
+
+impl<const N: usize> Body for [u8; N] {
+    fn put(&self, encoder: &mut Encoder<'_>) {
+        encoder.frame(self.as_ref());
+    }
+}
+
+impl Body for Frames {
+    #[inline]
+    fn put(&self, encoder: &mut Encoder<'_>) {
+        self.iter().for_each(|it| it.put(encoder));
+    }
+}
+
+impl<T: Body> Body for [T] {
+    fn put(&self, encoder: &mut Encoder<'_>) {
+        self.iter().for_each(|it| it.put(encoder));
+    }
+}
+
+impl<T: Body> Body for Vec<T> {
+    fn put(&self, encoder: &mut Encoder<'_>) {
+        self.iter().for_each(|it| it.put(encoder));
+    }
+}
+
+impl<T: Body> Body for Option<T> {
+    fn put(&self, encoder: &mut Encoder<'_>) {
+        self.iter().for_each(|it| it.put(encoder));
+    }
+}
+
+impl<T: Body, const N: usize> Body for [T; N] {
+    fn put(&self, encoder: &mut Encoder<'_>) {
+        self.iter().for_each(|it| it.put(encoder));
+    }
+}
+
+impl<T: Body + ?Sized> Body for &T {
+    fn put(&self, encoder: &mut Encoder<'_>) {
+        (**self).put(encoder);
+    }
+}
+
+impl<T: Body + ToOwned + ?Sized> Body for Cow<'_, T> {
+    fn put(&self, encoder: &mut Encoder<'_>) {
+        (**self).put(encoder);
+    }
+}
+
+impl<A: Body, B: Body> Body for (A, B) {
+    fn put(&self, encoder: &mut Encoder<'_>) {
+        self.0.put(encoder);
+        self.1.put(encoder);
+    }
+}
+
+impl<A: Body, B: Body, C: Body> Body for (A, B, C) {
+    fn put(&self, encoder: &mut Encoder<'_>) {
+        self.0.put(encoder);
+        self.1.put(encoder);
+        self.2.put(encoder);
+    }
+}
+
+impl<A: Body, B: Body, C: Body, D: Body> Body for (A, B, C, D) {
+    fn put(&self, encoder: &mut Encoder<'_>) {
+        self.0.put(encoder);
+        self.1.put(encoder);
+        self.2.put(encoder);
+        self.3.put(encoder);
+    }
+}
+
+impl Body for () {
+    fn put(&self, _: &mut Encoder<'_>) {}
+}

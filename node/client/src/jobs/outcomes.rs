@@ -1,0 +1,111 @@
+//! The replies and acks of a worker, on their way to a node.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use super::unmarked;
+use crate::error::ERROR;
+use crate::link::Outbox;
+use crate::{Error, Frames, Result};
+
+pub(crate) const DONE: &[u8] = b"$zmesh.done";
+pub(crate) const FAILED: &[u8] = b"$zmesh.failed";
+pub(crate) const RETRY: &[u8] = b"$zmesh.retry";
+pub(crate) const REJECT: &[u8] = b"$zmesh.reject";
+pub(crate) const FAIL_REQUEST: &[u8] = b"$zmesh.fail-request";
+
+/// A node that dies takes its last acks with it. Those of this time go to the next node again.
+const RESEND_TIME: Duration = Duration::from_secs(10);
+/// How many outcomes are remembered beyond the credit.
+const EXTRA: usize = 100;
+
+type Recent = VecDeque<(Instant, Frames)>;
+
+/// Invariant: no list of sent outcomes is longer than `limit`.
+#[derive(Default)]
+pub(super) struct Outcomes {
+    unsent: VecDeque<Frames>,
+    done: Recent,
+    rejected: Recent,
+    /// Commands that nodes of earlier releases refuse.
+    newer: Recent,
+    limit: usize,
+}
+
+impl Outcomes {
+    pub(super) fn new(credit: usize) -> Self {
+        Self {
+            limit: credit + EXTRA,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn push(&mut self, outcome: Frames) {
+        self.unsent.push_back(outcome);
+    }
+
+    pub(super) fn has_unsent(&self) -> bool {
+        !self.unsent.is_empty()
+    }
+
+    /// Stops at an outcome that is over the limits of the node, and replaces it.
+    pub(super) fn send(&mut self, outbox: &mut Outbox) -> Result<()> {
+        while outbox.has_room()
+            && let Some(outcome) = self.unsent.pop_front()
+        {
+            if let Err(error) = outbox.send(&outcome) {
+                self.unsent.extend(shortened(&outcome, &error));
+                return Err(error);
+            }
+            let recent = match outcome.at(0) {
+                DONE => &mut self.done,
+                REJECT => &mut self.rejected,
+                RETRY | FAIL_REQUEST => &mut self.newer,
+                // A repeated failure would count twice.
+                _ => continue,
+            };
+            if recent.len() == self.limit {
+                recent.pop_front();
+            }
+            recent.push_back((Instant::now(), outcome));
+        }
+        Ok(())
+    }
+
+    pub(super) fn handle_loss(&mut self) {
+        let sent = self.done.drain(..).chain(self.rejected.drain(..));
+        let recent = sent.filter(|it| it.0.elapsed() < RESEND_TIME);
+        self.unsent.extend(recent.map(|it| it.1));
+        self.newer.clear();
+    }
+
+    /// A task runs again. Repeating its rejection would override the new outcome.
+    pub(super) fn forget_rejection(&mut self, task: &[u8]) {
+        self.rejected.retain(|it| unmarked(it.1.at(1)) != task);
+    }
+
+    /// Returns whether the error refuses a newer command, which is then sent in an older form. Such
+    /// a node refuses each of them, in order.
+    pub(super) fn fall_back(&mut self, error: &Error) -> bool {
+        let is_newer = matches!(error.unknown_command(), Some(RETRY | FAIL_REQUEST));
+        if is_newer && let Some((_, refused)) = self.newer.pop_front() {
+            let id = refused.at(1);
+            self.push(match refused.at(0) {
+                RETRY => Frames::new([FAILED, id, refused.at(3)]),
+                _ => Frames::new([id, ERROR, b"failed", refused.at(2), id]),
+            });
+        }
+        is_newer
+    }
+}
+
+/// A reply becomes a failure, and a failure loses its reason.
+fn shortened(outcome: &Frames, error: &Error) -> Option<Frames> {
+    if !outcome.at(0).starts_with(b"$") {
+        let reason = format!("the reply is {}", error.text());
+        return Some(Frames::new((FAIL_REQUEST, outcome.at(0), reason)));
+    }
+    let mut frames = Vec::from_iter(outcome.iter());
+    let reason = frames.pop()?;
+    (!reason.is_empty()).then(|| Frames::new((frames, "")))
+}

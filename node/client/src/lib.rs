@@ -1,0 +1,36 @@
+//! An async client of zmesh, on tokio and without libzmq. It sends the same frames as any ZeroMQ
+//! program, and handles keys, failover, resends and progress reports.
+//!
+//! ```no_run
+#![doc = include_str!("../examples/worker.rs")]
+//! ```
+//!
+//! Begin at [`Options`] and [`Client`]. The connections are tasks of the runtime, so do not block
+//! it: use `spawn_blocking` for long computations.
+
+mod client;
+mod error;
+mod frames;
+mod handlers;
+mod jobs;
+mod link;
+mod operations;
+mod options;
+mod requests;
+mod sender;
+mod server;
+mod subscription;
+mod worker;
+
+#[doc(inline)]
+pub use zmesh_handshake::keys::{KeyError, KeyPair, PublicKey};
+
+pub use self::client::Client;
+pub use self::error::{Error, ErrorKind, Result};
+pub use self::frames::{Body, Frames, Message};
+pub use self::operations::{Kept, PushOptions, Replies};
+pub use self::options::{Event, Options};
+pub use self::sender::Sender;
+pub use self::server::{Reply, Server};
+pub use self::subscription::Subscription;
+pub use self::worker::{Ack, Failure, Source, Task, Worker};

@@ -1,0 +1,220 @@
+//! A connection to one node at a time, which a task moves to the next node when that one is lost.
+//!
+//! Callers and the task share a [`State`]. A caller writes to the socket itself, so an idle
+//! connection wakes no other thread. What the messages mean is up to a [`Protocol`].
+
+mod dial;
+mod driver;
+mod inbox;
+mod outbox;
+
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Waker;
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+pub(crate) use self::dial::{Dialer, Nodes, Phase};
+pub(crate) use self::inbox::Batch;
+pub(crate) use self::outbox::Outbox;
+use crate::{Error, ErrorKind, Event, Result};
+
+/// How often a protocol gets a tick. A time is counted in ticks, so a pause of this process does
+/// not look like a silent node.
+pub(crate) const TICKS_PER_SECOND: u32 = 4;
+
+/// The meaning of a connection. The methods run under the lock of the state.
+pub(crate) trait Protocol: Send + 'static {
+    /// Whether a node must have read all messages before the link ends.
+    const LINGERS: bool = false;
+
+    fn handle_connect(&mut self, _outbox: &mut Outbox) {}
+
+    fn handle_batch(&mut self, _batch: Batch) {}
+
+    fn handle_tick(&mut self, _outbox: &mut Outbox) {}
+
+    /// The connection has ended.
+    fn handle_loss(&mut self, _error: &Error) {}
+
+    /// The link has ended, or the nodes refuse it.
+    fn handle_failure(&mut self, _error: &Error) {}
+
+    /// Sends what has waited for a connection, or for room in it.
+    fn fill(&mut self, _outbox: &mut Outbox) {}
+
+    fn has_unsent(&self) -> bool {
+        false
+    }
+
+    /// Whether the connection may be read. Call [`State::wake`] when this becomes true.
+    fn has_room(&self) -> bool {
+        true
+    }
+
+    fn poll_event(&mut self) -> Option<Event> {
+        None
+    }
+}
+
+/// Invariant: while there is a connection, `outbox` is set.
+pub(crate) struct State<P> {
+    pub(crate) protocol: P,
+    pub(crate) outbox: Option<Outbox>,
+    /// Why no node was reached, or why the link has ended.
+    failure: Option<Error>,
+    /// Whether it is still unknown if the last connection has lost messages.
+    is_in_doubt: bool,
+    /// Set if a connection has lost messages, until that is reported.
+    loss: Option<Error>,
+    is_dropped: bool,
+    driver: Waker,
+}
+
+impl<P: Protocol> State<P> {
+    pub(crate) fn wake(&self) {
+        self.driver.wake_by_ref();
+    }
+
+    /// Lets the protocol send, if there is a connection.
+    pub(crate) fn fill(&mut self) {
+        if let Some(outbox) = &mut self.outbox {
+            self.protocol.fill(outbox);
+        }
+    }
+
+    /// The address of the node, while it answers.
+    pub(crate) fn node(&self) -> Option<&str> {
+        let outbox = self.outbox.as_ref().filter(|it| !it.is_silent());
+        outbox.map(Outbox::node)
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failure.is_some()
+    }
+
+    /// Fails if waiting for a connection would not help.
+    pub(crate) fn check(&self) -> Result<()> {
+        let lasting = self.failure.as_ref();
+        let lasting = lasting.filter(|it| it.kind() != ErrorKind::Timeout);
+        lasting.cloned().map_or(Ok(()), Err)
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        (self.failure.as_ref()).is_some_and(|it| it.kind() == ErrorKind::Closed)
+    }
+
+    pub(crate) fn take_loss(&mut self) -> Option<Error> {
+        self.loss.take()
+    }
+
+    /// Whether no message is on its way to a node. If one is, asks for a receipt.
+    pub(crate) fn settle(&mut self) -> bool {
+        let outbox = self.outbox.as_mut();
+        let is_read = outbox.is_none_or(|it| it.confirm(it.sent()));
+        is_read && !self.is_in_doubt && !self.protocol.has_unsent()
+    }
+
+    pub(crate) fn timeout(&self, time: Duration) -> Error {
+        ErrorKind::Timeout.because(match (&self.failure, &self.outbox) {
+            (Some(failure), _) => format!("after {time:?}, {}", failure.text()),
+            (_, Some(outbox)) => format!("{} has not answered within {time:?}", outbox.node()),
+            _ => format!("no node has accepted the client within {time:?}: check the nodes"),
+        })
+    }
+}
+
+struct Shared<P> {
+    state: Mutex<State<P>>,
+    /// Notified after each turn of the task.
+    changed: Notify,
+}
+
+impl<P> Shared<P> {
+    fn lock(&self) -> MutexGuard<'_, State<P>> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The handle of a link. When it is dropped, the task writes what is left, and ends.
+pub(crate) struct Link<P: Protocol>(Arc<Shared<P>>);
+
+impl<P: Protocol> Link<P> {
+    pub(crate) fn open(dialer: Dialer, protocol: P) -> Self {
+        let state = Mutex::new(State {
+            protocol,
+            outbox: None,
+            failure: None,
+            is_in_doubt: false,
+            loss: None,
+            is_dropped: false,
+            driver: Waker::noop().clone(),
+        });
+        let changed = Notify::new();
+        let shared = Arc::new(Shared { state, changed });
+        driver::spawn(dialer, Arc::clone(&shared));
+        Self(shared)
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, State<P>> {
+        self.0.lock()
+    }
+
+    /// Waits until `attempt` returns something.
+    pub(crate) async fn until<T>(&self, mut attempt: impl FnMut(&mut State<P>) -> Option<T>) -> T {
+        loop {
+            let changed = self.0.changed.notified();
+            if let Some(result) = attempt(&mut self.lock()) {
+                return result;
+            }
+            changed.await;
+        }
+    }
+
+    /// Like [`Self::until`], but fails after this time, or if there is no hope.
+    pub(crate) async fn within<T>(
+        &self,
+        time: Duration,
+        mut attempt: impl FnMut(&mut State<P>) -> Option<Result<T>>,
+    ) -> Result<T> {
+        let until = pin!(self.until(|it| attempt(it).or_else(|| it.check().err().map(Err))));
+        let result = tokio::time::timeout(time, until).await;
+        result.unwrap_or_else(|_| Err(self.lock().timeout(time)))
+    }
+
+    pub(crate) async fn connected(&self, time: Duration) -> Result<()> {
+        self.within(time, |it| it.node().map(|_| Ok(()))).await
+    }
+
+    /// Waits until the messages so far are read by a node, or lost. Later ones do not delay it.
+    pub(crate) async fn flush(&self, time: Duration) -> Result<()> {
+        let mut goal = None;
+        self.within(time, |state| {
+            if state.is_in_doubt || state.protocol.has_unsent() {
+                return None;
+            }
+            let Some(outbox) = &mut state.outbox else {
+                return Some(Ok(()));
+            };
+            goal.take_if(|(connection, _)| *connection != outbox.number());
+            let (_, count) = *goal.get_or_insert((outbox.number(), outbox.sent()));
+            outbox.confirm(count).then_some(Ok(()))
+        })
+        .await
+    }
+}
+
+impl<P: Protocol> Drop for Link<P> {
+    fn drop(&mut self) {
+        let mut state = self.lock();
+        state.is_dropped = true;
+        state.wake();
+    }
+}
+
+impl<P: Protocol> std::fmt::Debug for Link<P> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Link").field(&self.lock().node()).finish()
+    }
+}

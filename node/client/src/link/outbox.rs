@@ -1,0 +1,233 @@
+//! The writing half of a connection. It writes at once when idle, and in batches under load.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
+use std::time::{Duration, Instant};
+
+use bytes::{Buf, BytesMut};
+use tokio::io::AsyncWrite;
+use zmesh_handshake::curve::cipher::Cipher;
+use zmesh_zmtp::frames::{command_parts, frames};
+use zmesh_zmtp::heartbeat::{numbered_ping, pong, pong_number};
+
+use super::TICKS_PER_SECOND;
+use super::dial::{Peer, Writer};
+use crate::frames::encode;
+use crate::{Body, Error, ErrorKind, Result};
+
+/// A full batch. Senders wait while one is queued behind another that is being written.
+const BATCH_BYTES: usize = 128 << 10;
+
+/// A message that follows a write sooner than this waits for the task, so that others can join it.
+/// A write takes about as long.
+const BURST: Duration = Duration::from_micros(20);
+
+/// A node that has answered none of three PINGs gets no new messages.
+pub(super) const SILENT_TICKS: u32 = 4 * TICKS_PER_SECOND;
+
+/// Invariant: `confirmed <= asked <= sent`. While bytes wait, the task is woken or waits for the
+/// socket.
+pub(crate) struct Outbox {
+    writer: Writer,
+    cipher: Option<Cipher>,
+    peer: Peer,
+    number: u64,
+    driver: Waker,
+    /// Whole messages and commands.
+    queued: BytesMut,
+    /// The rest of the batch before them, encrypted if there is a key.
+    writing: BytesMut,
+    is_oversized: bool,
+    written_at: Instant,
+    is_broken: bool,
+    /// Counts of messages. A PING carries one, and its PONG confirms that the node has read them.
+    sent: u64,
+    asked: u64,
+    confirmed: u64,
+    quiet_ticks: u32,
+}
+
+impl Outbox {
+    pub(super) fn new(
+        writer: Writer,
+        cipher: Option<Cipher>,
+        peer: Peer,
+        number: u64,
+        driver: Waker,
+    ) -> Self {
+        Self {
+            writer,
+            cipher,
+            peer,
+            number,
+            driver,
+            queued: BytesMut::new(),
+            writing: BytesMut::new(),
+            is_oversized: false,
+            written_at: Instant::now(),
+            is_broken: false,
+            sent: 0,
+            asked: 0,
+            confirmed: 0,
+            quiet_ticks: 0,
+        }
+    }
+
+    pub(crate) fn node(&self) -> &str {
+        &self.peer.address
+    }
+
+    /// Differs between the connections of a link.
+    pub(super) fn number(&self) -> u64 {
+        self.number
+    }
+
+    pub(crate) fn sent(&self) -> u64 {
+        self.sent
+    }
+
+    pub(super) fn confirmed(&self) -> u64 {
+        self.confirmed
+    }
+
+    pub(super) fn quiet_ticks(&self) -> u32 {
+        self.quiet_ticks
+    }
+
+    #[inline]
+    pub(super) fn is_silent(&self) -> bool {
+        self.quiet_ticks >= SILENT_TICKS
+    }
+
+    #[inline]
+    pub(crate) fn has_room(&self) -> bool {
+        self.queued.len() < BATCH_BYTES && !self.is_broken && !self.is_silent()
+    }
+
+    pub(super) fn is_written(&self) -> bool {
+        self.queued.is_empty() && self.writing.is_empty()
+    }
+
+    /// Sends a message, also without room. Fails if the node would drop it.
+    pub(crate) fn send(&mut self, message: &impl Body) -> Result<()> {
+        let start = self.queued.len();
+        let count = encode(message, &mut self.queued);
+        let bytes = self.queued.len() - start;
+        if bytes > self.peer.limits.message_bytes || count > self.peer.limits.frames {
+            self.queued = BytesMut::from(&self.queued[..start]);
+            return Err(self.excess(bytes, count));
+        }
+        self.sent += 1;
+        if self.queued.len() >= BATCH_BYTES || start == 0 && self.written_at.elapsed() >= BURST {
+            self.write();
+        } else if start == 0 {
+            self.driver.wake_by_ref();
+        }
+        Ok(())
+    }
+
+    fn excess(&self, bytes: usize, count: usize) -> Error {
+        let limits = self.peer.limits;
+        let (has, unit, most, flag) = match bytes > limits.message_bytes {
+            true => (bytes, "bytes", limits.message_bytes, "--max-message"),
+            false => (count, "frames", limits.frames, "--max-frames"),
+        };
+        let text = format!("a message of {has} {unit}, and the node takes {most} ({flag})");
+        ErrorKind::BadRequest.because(text)
+    }
+
+    /// Whether the node has read so many messages. If not, asks it.
+    pub(crate) fn confirm(&mut self, count: u64) -> bool {
+        if self.asked < count {
+            self.ping();
+            self.write();
+        }
+        self.confirmed >= count
+    }
+
+    /// Queues a PING, for the next write.
+    pub(super) fn ping(&mut self) {
+        self.asked = self.sent;
+        if self.peer.answers_pings {
+            self.queued.extend_from_slice(&numbered_ping(self.sent));
+        }
+    }
+
+    pub(super) fn handle_command(&mut self, body: &[u8]) {
+        if let Some(count) = pong_number(body) {
+            self.confirmed = count.clamp(self.confirmed, self.asked);
+        } else if let Some((b"PING", data)) = command_parts(body)
+            && self.queued.len() < BATCH_BYTES
+        {
+            self.queued.extend_from_slice(&pong(data));
+        }
+    }
+
+    /// The node has shown that it runs.
+    pub(super) fn heard(&mut self) {
+        self.quiet_ticks = 0;
+    }
+
+    /// Call it only while the connection is read, or a slow reader would blame its node.
+    pub(super) fn tick(&mut self, is_ping_due: bool) {
+        let is_in_doubt = self.quiet_ticks > 0 || self.confirmed < self.sent;
+        // A throttled client gets PONGs without asking.
+        if is_ping_due && is_in_doubt && self.queued.len() < BATCH_BYTES {
+            self.ping();
+        }
+        self.quiet_ticks = self
+            .quiet_ticks
+            .saturating_add(self.peer.answers_pings.into());
+    }
+
+    /// Writes as much as the socket takes. After an error, the reader finds the end.
+    pub(super) fn write(&mut self) {
+        while !self.is_written() && !self.is_broken {
+            let was_blocked = !self.writing.is_empty();
+            if !was_blocked {
+                self.begin_batch();
+            }
+            let context = &mut Context::from_waker(&self.driver);
+            match Pin::new(&mut self.writer).poll_write(context, &self.writing) {
+                Poll::Pending => return,
+                Poll::Ready(Ok(0) | Err(_)) => self.is_broken = true,
+                Poll::Ready(Ok(count)) => self.writing.advance(count),
+            }
+            self.written_at = Instant::now();
+            if self.is_oversized {
+                // On a slow line, no PING can pass a large message.
+                if was_blocked {
+                    self.heard();
+                }
+                if self.writing.is_empty() {
+                    self.writing = BytesMut::new();
+                }
+            }
+        }
+    }
+
+    fn begin_batch(&mut self) {
+        self.is_oversized = self.queued.len() > 4 * BATCH_BYTES;
+        let Some(cipher) = &mut self.cipher else {
+            return std::mem::swap(&mut self.queued, &mut self.writing);
+        };
+        for (start, body) in frames(&self.queued, 0..self.queued.len()) {
+            let (flags, body) = (self.queued[start], &self.queued[body]);
+            cipher.seal(flags, body.len(), &mut self.writing, |it| {
+                it.extend_from_slice(body)
+            });
+        }
+        match self.is_oversized {
+            true => self.queued = BytesMut::new(),
+            false => self.queued.clear(),
+        }
+    }
+
+    /// Whether the node's host has refused data. After the end of a stream, only a write tells.
+    pub(super) fn is_reset(&mut self) -> bool {
+        let context = &mut Context::from_waker(&self.driver);
+        let written = Pin::new(&mut self.writer).poll_write(context, &[]);
+        self.is_broken |= matches!(written, Poll::Ready(Err(_)));
+        self.is_broken
+    }
+}

@@ -1,0 +1,127 @@
+//! Messages and tasks without an ack.
+
+use std::time::Duration;
+
+use tokio::task::coop::consume_budget;
+use zmesh_handshake::greeting::{QUEUE, TOPIC};
+
+use crate::client::check_name;
+use crate::link::{Link, Protocol, State};
+use crate::{Body, Client, Result};
+
+/// So many messages use one unit of a task's budget in tokio. A loop of sends then lets other tasks
+/// run after a full batch of small messages.
+pub(crate) const MESSAGES_PER_UNIT: u64 = 8;
+
+/// A connection that only sends.
+pub(crate) struct Unacked;
+
+impl Protocol for Unacked {
+    const LINGERS: bool = true;
+}
+
+impl Link<Unacked> {
+    async fn send(&self, message: impl Body, time: Duration) -> Result<()> {
+        let attempt = |state: &mut State<Unacked>| {
+            let outbox = state.outbox.as_mut().filter(|it| it.has_room())?;
+            Some(outbox.send(&message))
+        };
+        {
+            let mut state = self.lock();
+            let sent = state.outbox.as_ref().map_or(0, |it| it.sent());
+            if !sent.is_multiple_of(MESSAGES_PER_UNIT)
+                && let Some(result) = attempt(&mut state)
+            {
+                return result;
+            }
+        }
+        consume_budget().await;
+        if let Some(result) = attempt(&mut self.lock()) {
+            return result;
+        }
+        // The box keeps the future of each message small.
+        Box::pin(self.within(time, attempt)).await
+    }
+
+    async fn confirm(&self, time: Duration) -> Result<()> {
+        self.flush(time).await?;
+        self.lock().take_loss().map_or(Ok(()), Err)
+    }
+}
+
+impl Client {
+    /// Publishes like a PUB socket, but waits for a connection and for room in it. Call
+    /// [`Self::flush`] or [`Self::close`] before the program ends.
+    pub async fn publish_unacked(&self, topic: impl AsRef<[u8]>, body: impl Body) -> Result<()> {
+        check_name(topic.as_ref())?;
+        let open = || Link::open(self.dialer("XPUB"), Unacked);
+        let link = self.session.unacked.get_or_init(open);
+        link.send((topic.as_ref(), body), self.timeout).await
+    }
+
+    /// Waits until a node has read the messages of [`Self::publish_unacked`]. Fails with
+    /// [`NodeLost`](crate::ErrorKind::NodeLost) if some since the last flush may not have arrived.
+    pub async fn flush(&self) -> Result<()> {
+        match self.session.unacked.get() {
+            Some(link) => link.confirm(self.timeout).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Opens a connection that publishes on one topic without acks. Fails without the permission.
+    pub async fn publisher(&self, topic: impl AsRef<[u8]>) -> Result<Sender> {
+        self.sender("PUB", TOPIC, topic.as_ref()).await
+    }
+
+    /// Opens a connection that pushes to one queue without acks. Fails without the permission.
+    pub async fn pusher(&self, queue: impl AsRef<[u8]>) -> Result<Sender> {
+        self.sender("PUSH", QUEUE, queue.as_ref()).await
+    }
+
+    async fn sender(
+        &self,
+        socket: &'static str,
+        kind: &'static str,
+        name: &[u8],
+    ) -> Result<Sender> {
+        check_name(name)?;
+        let link = Link::open(self.dialer(socket).with(kind, name), Unacked);
+        link.connected(self.timeout).await?;
+        let (name, timeout) = (name.to_vec(), self.timeout);
+        Ok(Sender {
+            link,
+            name,
+            timeout,
+        })
+    }
+}
+
+/// Sends to one topic or queue, without acks.
+#[derive(Debug)]
+pub struct Sender {
+    link: Link<Unacked>,
+    name: Vec<u8>,
+    timeout: Duration,
+}
+
+impl Sender {
+    /// Like [`Client::publish_unacked`].
+    pub async fn send(&self, body: impl Body) -> Result<()> {
+        self.link.send((&self.name, body), self.timeout).await
+    }
+
+    /// Like [`Client::flush`].
+    pub async fn flush(&self) -> Result<()> {
+        self.link.confirm(self.timeout).await
+    }
+
+    /// Fails like [`Self::flush`] if a loss is already known, without waiting.
+    pub fn check(&self) -> Result<()> {
+        self.link.lock().take_loss().map_or(Ok(()), Err)
+    }
+
+    /// Whether there is a connection whose node answers.
+    pub fn is_connected(&self) -> bool {
+        self.link.lock().node().is_some()
+    }
+}

@@ -1,0 +1,97 @@
+//! Workers of services.
+
+use std::sync::Arc;
+
+use crate::jobs::{FAIL_REQUEST, Job, Jobs, Registration};
+use crate::link::Link;
+use crate::worker::FLUSH_TIMEOUT;
+use crate::{Body, Client, Failure, Frames, Result};
+
+impl Client {
+    /// Connects a worker that takes up to `credit` requests at a time. [`Self::serve`] runs one.
+    pub async fn server(&self, service: impl AsRef<[u8]>, credit: usize) -> Result<Server> {
+        let server = Server::open(self, service.as_ref(), credit)?;
+        server.0.connected(self.timeout).await?;
+        Ok(server)
+    }
+}
+
+/// Receives the requests of a service. Dropping it is like [`Self::close`], without waiting.
+#[derive(Debug)]
+pub struct Server(Arc<Link<Jobs>>);
+
+impl Server {
+    pub(crate) fn open(client: &Client, service: &[u8], credit: usize) -> Result<Self> {
+        let registration = Registration {
+            joining: vec![Frames::new(("$zmesh.serve", service, credit.to_string()))],
+            leaving: vec![Frames::new(("$zmesh.unserve", service))],
+            credit,
+            reports_progress: false,
+        };
+        Jobs::open(client, registration).map(Self)
+    }
+
+    /// The body of the next request, or `None` after a stop. Cancelling it loses no request. It
+    /// fails if the node refuses the worker.
+    pub async fn receive(&self) -> Result<Option<(Frames, Reply)>> {
+        Ok(self.0.next_job().await?.map(|(job, body)| {
+            let (link, job) = (Arc::clone(&self.0), Some(job));
+            (body, Reply { link, job })
+        }))
+    }
+
+    /// Asks for no more requests. [`Self::receive`] still returns those that are on their way.
+    pub fn stop(&self) {
+        self.0.stop();
+    }
+
+    /// Stops, and waits up to 10 s until a node has read the replies so far.
+    pub async fn close(self) -> Result<()> {
+        self.stop();
+        self.0.flush(FLUSH_TIMEOUT).await
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+/// Answers a request. Dropping it fails the request.
+#[derive(Debug)]
+#[must_use = "dropping it fails the request"]
+pub struct Reply {
+    link: Arc<Link<Jobs>>,
+    job: Option<Job>,
+}
+
+impl Reply {
+    /// The id of the request.
+    pub fn id(&self) -> &[u8] {
+        self.job.as_ref().map_or(&[], |it| &it.id)
+    }
+
+    /// Replies. If the body is over the limits of the node, the request fails.
+    pub fn send(mut self, body: impl Body) {
+        self.finish(|id| Frames::new((id, body)));
+    }
+
+    /// Gives the requester the error `failed`.
+    pub fn fail(mut self, failure: impl Into<Failure>) {
+        let failure = failure.into();
+        self.finish(|id| Frames::new((FAIL_REQUEST, id, failure.reason())));
+    }
+
+    fn finish(&mut self, outcome: impl FnOnce(&[u8]) -> Frames) {
+        if let Some(job) = self.job.take() {
+            self.link.finish(job, outcome);
+        }
+    }
+}
+
+impl Drop for Reply {
+    fn drop(&mut self) {
+        self.finish(|id| Frames::new((FAIL_REQUEST, id, "the worker has dropped the request")));
+    }
+}

@@ -1,0 +1,241 @@
+//! Workers of queues and groups.
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::jobs::{DONE, FAILED, Job, Jobs, REJECT, RETRY, Registration, unmarked};
+use crate::link::Link;
+use crate::{Client, Frames, Result};
+
+/// How long a worker that ends looks for a node that takes its outcomes.
+pub(crate) const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
+/// Nodes keep no more of a reason.
+const MAX_REASON_BYTES: usize = 1024;
+/// The longest delay that nodes accept.
+const MAX_DELAY: Duration = Duration::from_secs(366 * 86_400);
+
+/// Where tasks come from. The name of a queue converts to it.
+#[derive(Clone, Debug)]
+pub struct Source {
+    /// The queue, or the prefixes of the group.
+    names: Vec<Vec<u8>>,
+    group: Option<Vec<u8>>,
+    is_sticky: bool,
+}
+
+impl<T: AsRef<[u8]>> From<T> for Source {
+    fn from(queue: T) -> Self {
+        Self {
+            names: vec![queue.as_ref().to_vec()],
+            group: None,
+            is_sticky: false,
+        }
+    }
+}
+
+impl Source {
+    /// The messages of these prefixes, shared within a group. Each body is `[topic, frames…]`.
+    pub fn group(
+        prefixes: impl IntoIterator<Item = impl AsRef<[u8]>>,
+        group: impl AsRef<[u8]>,
+    ) -> Self {
+        Self {
+            names: Vec::from_iter(prefixes.into_iter().map(|it| it.as_ref().to_vec())),
+            group: Some(group.as_ref().to_vec()),
+            is_sticky: false,
+        }
+    }
+
+    /// Like [`Self::group`], but the messages of a topic go to the same member, in order.
+    pub fn sticky_group(
+        prefixes: impl IntoIterator<Item = impl AsRef<[u8]>>,
+        group: impl AsRef<[u8]>,
+    ) -> Self {
+        Self {
+            is_sticky: true,
+            ..Self::group(prefixes, group)
+        }
+    }
+
+    fn registration(&self, credit: usize) -> Registration {
+        let (join, leave) = match self.group {
+            Some(_) => ("$zmesh.subscribe", "$zmesh.unsubscribe"),
+            None => ("$zmesh.work", "$zmesh.unwork"),
+        };
+        let terms = (credit.to_string(), self.is_sticky.then_some("sticky"));
+        let subjects = || self.names.iter().map(|name| (name, &self.group));
+        Registration {
+            joining: subjects()
+                .map(|it| Frames::new((join, it, &terms)))
+                .collect(),
+            leaving: subjects().map(|it| Frames::new((leave, it))).collect(),
+            credit,
+            reports_progress: true,
+        }
+    }
+}
+
+/// A task of a queue, or a message of a group.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Task {
+    /// The same for each delivery.
+    pub id: String,
+    /// The frames that were pushed.
+    pub body: Frames,
+    /// Whether a worker may have had it before.
+    pub redelivered: bool,
+}
+
+/// Why a task or request has failed. Any error or text converts to it, so `?` works in handlers.
+#[derive(Clone, Debug)]
+pub struct Failure {
+    command: &'static [u8],
+    delay: Option<Duration>,
+    reason: String,
+}
+
+impl<T: Display> From<T> for Failure {
+    fn from(reason: T) -> Self {
+        let mut reason = format!("{reason:#}");
+        let end = (0..=MAX_REASON_BYTES).rfind(|it| reason.is_char_boundary(*it));
+        reason.truncate(end.unwrap_or(0));
+        Self {
+            command: FAILED,
+            delay: None,
+            reason,
+        }
+    }
+}
+
+impl Failure {
+    /// The task can never be done, and becomes a dead letter at once.
+    pub fn reject(reason: impl Display) -> Self {
+        Self {
+            command: REJECT,
+            ..reason.into()
+        }
+    }
+
+    /// The attempt has failed, and the task waits for this time, at most 366 days.
+    pub fn retry(after: Duration, reason: impl Display) -> Self {
+        Self {
+            command: RETRY,
+            delay: Some(after.min(MAX_DELAY)),
+            ..reason.into()
+        }
+    }
+
+    /// The reason, cut to 1024 bytes.
+    pub fn reason(&self) -> &str {
+        &self.reason
+    }
+}
+
+impl Client {
+    /// Connects a worker that takes up to `credit` tasks at a time. [`Self::work`] runs one.
+    pub async fn worker(&self, source: impl Into<Source>, credit: usize) -> Result<Worker> {
+        let worker = Worker::open(self, &source.into(), credit)?;
+        worker.0.connected(self.timeout).await?;
+        Ok(worker)
+    }
+}
+
+/// Receives tasks. Dropping it is like [`Self::close`], without waiting.
+#[derive(Debug)]
+pub struct Worker(Arc<Link<Jobs>>);
+
+impl Worker {
+    pub(crate) fn open(client: &Client, source: &Source, credit: usize) -> Result<Self> {
+        if source.names.is_empty() {
+            let text = "a group needs a prefix: \"\" matches all topics";
+            return Err(crate::ErrorKind::BadRequest.because(text));
+        }
+        Jobs::open(client, source.registration(credit)).map(Self)
+    }
+
+    /// Sends no progress reports, so a task goes to another worker after the `time` of its queue.
+    #[must_use]
+    pub fn without_progress_reports(self) -> Self {
+        self.0.lock().protocol.set_progress_reports(false);
+        self
+    }
+
+    /// The next task, or `None` after a stop. Cancelling it loses no task. It fails if the node
+    /// refuses the worker.
+    pub async fn receive(&self) -> Result<Option<(Task, Ack)>> {
+        Ok(self.0.next_job().await?.map(|(job, body)| {
+            let task = Task {
+                id: String::from_utf8_lossy(unmarked(&job.id)).into(),
+                redelivered: job.id.contains(&b'.'),
+                body,
+            };
+            let (link, job) = (Arc::clone(&self.0), Some(job));
+            (task, Ack { link, job })
+        }))
+    }
+
+    /// Asks for no more tasks. [`Self::receive`] still returns those that are on their way.
+    pub fn stop(&self) {
+        self.0.stop();
+    }
+
+    /// Stops, and waits up to 10 s until a node has read the acks so far. Tasks that were not
+    /// received go to other workers when the last [`Ack`] is gone.
+    pub async fn close(self) -> Result<()> {
+        self.stop();
+        self.0.flush(FLUSH_TIMEOUT).await
+    }
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+/// Ends a task. Until then, the client reports progress. Dropping it fails the task.
+#[derive(Debug)]
+#[must_use = "dropping it fails the task"]
+pub struct Ack {
+    link: Arc<Link<Jobs>>,
+    job: Option<Job>,
+}
+
+impl Ack {
+    /// The id of this delivery: that of the task, with any redelivery mark.
+    pub fn id(&self) -> &[u8] {
+        self.job.as_ref().map_or(&[], |it| &it.id)
+    }
+
+    /// The task is done.
+    pub fn done(mut self) {
+        self.finish(|id| Frames::new([DONE, id]));
+    }
+
+    /// The attempt has failed.
+    pub fn fail(mut self, failure: impl Into<Failure>) {
+        let failure = failure.into();
+        let delay = failure.delay.map(|it| it.as_millis().to_string());
+        self.finish(|id| Frames::new((failure.command, id, delay, failure.reason)));
+    }
+
+    /// Waits until the task has exceeded the `time-limit` of its queue.
+    pub async fn expired(&self) {
+        let job = self.job.as_ref().expect("only its end takes the job");
+        self.link.expiry(job).await;
+    }
+
+    fn finish(&mut self, outcome: impl FnOnce(&[u8]) -> Frames) {
+        if let Some(job) = self.job.take() {
+            self.link.finish(job, outcome);
+        }
+    }
+}
+
+impl Drop for Ack {
+    fn drop(&mut self) {
+        self.finish(|id| Frames::new((FAILED, id, "the worker has dropped the task")));
+    }
+}
