@@ -15,10 +15,12 @@ const MAX_FUNCTION_LINES: usize = 70;
 const MAX_COLUMNS: usize = 100;
 
 /// The permitted dependencies of each crate within this workspace.
-const ARROWS: [(&str, &[&str]); 6] = [
+const ARROWS: [(&str, &[&str]); 8] = [
     ("gossip", &[]),
     ("partition", &[]),
     ("node/zmtp", &[]),
+    ("node/handshake", &["zmesh-zmtp"]),
+    ("node/client", &["zmesh-handshake", "zmesh-zmtp"]),
     (
         "node/core",
         &["zmesh-gossip", "zmesh-partition", "zmesh-zmtp"],
@@ -26,13 +28,16 @@ const ARROWS: [(&str, &[&str]); 6] = [
     (
         "node",
         &[
+            // For an example.
+            "zmesh-client",
             "zmesh-core",
             "zmesh-gossip",
+            "zmesh-handshake",
             "zmesh-partition",
             "zmesh-zmtp",
         ],
     ),
-    ("cli", &["zmesh-core", "zmesh-node"]),
+    ("cli", &["zmesh-client", "zmesh-core", "zmesh-node"]),
 ];
 
 /// The top-level modules of a crate. Each may only use those before it.
@@ -359,6 +364,18 @@ fn the_first_pages_of_a_new_user_are_shorter() {
         let text = fs::read_to_string(root().join(page)).unwrap();
         let words = text.split_whitespace().count();
         assert!(words <= limit, "{page}: {words} words, at most {limit}");
+    }
+}
+
+#[test]
+fn the_programs_of_the_page_on_rust_are_examples_that_cargo_compiles() {
+    let page = fs::read_to_string(root().join("docs/rust.md")).unwrap();
+    let examples = ["node/examples", "node/client/examples"].map(|it| files(it, ".rs"));
+    assert!(page.contains("```rust\n"));
+    for below in page.split("```rust\n").skip(1) {
+        let (program, _) = below.split_once("```").expect("its end");
+        let mut examples = examples.iter().flatten();
+        assert!(examples.any(|it| it.text.ends_with(program)), "{program}");
     }
 }
 
