@@ -131,3 +131,24 @@ fn a_replica_stays_until_the_next_one_is_complete() {
         }
     }
 }
+
+#[test]
+fn a_returned_owner_holds_a_resent_task_while_its_successor_may_deliver_it() {
+    let mut net = Net::new(3, Limits::default());
+    let [owner, next, other] = roles();
+    net.send(owner, 7, &["$zmesh.work", "jobs", "1"]);
+    net.pass(Duration::from_secs(1));
+    pause(&mut net, owner, |_| {});
+    net.push(other, 1, "jobs", b"a");
+    net.carry(other, next);
+    // The successor has not handed the queue back when the pusher's node resends the task.
+    net.view(other, &nodes(3));
+    net.view_of(next, &nodes(3), &BTreeSet::from([next, other]));
+    net.link(other, owner);
+    net.link(next, owner);
+    net.carry(other, owner);
+    net.pass(Duration::from_millis(500));
+    assert_eq!(net.nodes[&owner].stats().ready, 1);
+    net.view(next, &nodes(3));
+    assert_eq!(net.finish_all(owner, 7).len(), 1);
+}

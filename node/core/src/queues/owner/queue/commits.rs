@@ -8,7 +8,7 @@ use super::replicated::ReplicatedCopy;
 use crate::memory::Shrink;
 use crate::mesh::{Instance, Time};
 use crate::names::groups::GROUP;
-use crate::queues::context::Context;
+use crate::queues::context::{Context, HANDOFF_TIMEOUT};
 use crate::queues::copy::{State, Store, key_in};
 use crate::queues::owner::capacity::Capacity;
 use crate::wire::queues::{
@@ -56,9 +56,13 @@ impl Commits {
         self.unacked.len()
     }
 
-    /// Whether deliveries wait for the ids that another owner took while this node was paused.
+    /// Whether deliveries wait for the copy of another owner, which has replaced this node.
     pub(super) fn is_held(&self, now: Time) -> bool {
         now < self.held_until
+    }
+
+    fn hold(&mut self, until: Time) {
+        self.held_until = self.held_until.max(until);
     }
 
     /// A new replica has all tasks when it includes this change.
@@ -109,7 +113,7 @@ impl Commits {
         if !acked.is_empty() {
             // During a pause, another owner may have taken the same ids. Its copy is about to
             // arrive. The whole queue waits for it, so that no later task overtakes these.
-            self.held_until = context.now + context.mesh.doubt_after_pause(context.now);
+            self.hold(context.now + context.mesh.doubt_after_pause(context.now));
         }
         for NewEntry { previous, task } in tasks {
             let (copy, number) = (copy.content(), task.number);
@@ -117,6 +121,11 @@ impl Commits {
             self.unacked.push_back((id, 0));
             if copy.store.contains(id) || copy.finished.contains(id) {
                 continue;
+            }
+            if task.again && context.mesh.may_be_replaced(context.now) {
+                // The other owner may not know yet that this node is back, and would deliver the
+                // task without a mark after this node has.
+                self.hold(context.now + HANDOFF_TIMEOUT);
             }
             let mut is_again = task.again || is_in_doubt;
             let acked = acked
