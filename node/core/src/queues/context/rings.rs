@@ -40,18 +40,19 @@ impl FormerRings {
         self.0.back().and_then(|(ring, _)| first_owner(ring, queue))
     }
 
-    /// The last owner other than this node, if known, and until when. `None` if this node has owned
-    /// the queue for long. It need not be in the last ring, since several nodes may join in a row.
-    pub(in crate::queues) fn last_other_owner_of(
+    /// The recent owners other than this node, if known, and until when, beginning with the last.
+    /// There can be several, since nodes may join in a row.
+    pub(in crate::queues) fn other_owners_of(
         &self,
         me: Instance,
         queue: &[u8],
-    ) -> Option<(Option<Instance>, Time)> {
-        let mut changes = self.0.iter().rev();
-        changes.find_map(|(ring, until)| match first_owner(ring, queue) {
-            Some(owner) if owner == me => None,
-            owner => Some((owner, *until)),
-        })
+        now: Time,
+    ) -> impl Iterator<Item = (Option<Instance>, Time)> {
+        let rings = self.0.iter().rev();
+        rings
+            .take_while(move |(_, until)| now < *until + HANDOFF_TIMEOUT)
+            .map(|(ring, until)| (first_owner(ring, queue), *until))
+            .filter(move |(owner, _)| *owner != Some(me))
     }
 }
 

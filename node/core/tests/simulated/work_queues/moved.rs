@@ -259,3 +259,35 @@ fn acks_to_the_old_owner_reach_the_new_one() {
         }
     }
 }
+
+#[test]
+fn an_outdated_copy_waits_for_the_finished_ids_of_each_former_owner() {
+    for former_owners in [&[OLD][..], &[OLD, REPLICA]] {
+        let (_, queue, mut part) = expecting();
+        let (mut node, here) = (start(ME, Limits::default()), HashSet::from([OLD, REPLICA]));
+        for owner in former_owners {
+            node.handle_members(here.clone(), ring(&BTreeSet::from([owner.0])), NOW);
+        }
+        node.handle_members(here, ring(&BTreeSet::from([ME.0, REPLICA.0])), NOW);
+        let registration = Registration {
+            queue: queue.clone(),
+            worker: WORKER,
+            credit: 10,
+            sticky: false,
+            silent: false,
+            leaves: false,
+            holding: Vec::new(),
+            heard: 0,
+        };
+        node.handle_message(WORKERS, Message::Registration(registration), NOW);
+        if let Message::Move { tasks, .. } = &mut part {
+            tasks
+                .iter_mut()
+                .for_each(|it| it.standing = Standing::Ready);
+        }
+        for (from, given) in [(REPLICA, 0), (OLD, 2)] {
+            node.handle_message(from, part.clone(), NOW + Duration::from_millis(900));
+            assert_eq!(node.queue(&queue).expect("it is here").given, given);
+        }
+    }
+}

@@ -1,6 +1,6 @@
 //! How a queue arrives at a new owner, and the acks for the pieces of its hand-off.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
@@ -24,8 +24,9 @@ const RETURN_DELAY: Time = Time::from_secs(1);
 pub(super) struct Arrival {
     /// Unacked pieces of hand-offs to this node, in order.
     unacked: VecDeque<UnackedPiece>,
-    /// The former owner has handed off everything.
-    is_handed_off: bool,
+    /// The live nodes that have handed off everything. Not only former owners do so, but also nodes
+    /// that return with an outdated copy.
+    handed_off: BTreeSet<Instance>,
     /// When a whole copy last arrived, from a former owner or from a replica.
     arrived_at: Option<Time>,
 }
@@ -58,25 +59,22 @@ impl Arrival {
         if context.journal.is_some() && context.mesh.ring().members().next().is_none() {
             return true;
         }
-        let Some((former, since)) = context.former_rings.last_other_owner_of(context.me, queue)
-        else {
+        let (live, now) = (context.mesh.live(), context.now);
+        let mut owners = context.former_rings.other_owners_of(context.me, queue, now);
+        let Some((last, since)) = owners.next() else {
             return false;
         };
-        // A node that has just started does not know who owned the queue before.
-        let is_live = former.map_or(!context.mesh.live().is_empty(), |it| {
-            context.mesh.live().contains(&it)
-        });
-        // The replica of a dead owner can be at a third node.
-        let has_arrived = (self.arrived_at).is_some_and(|at| since < at + HANDOFF_TIMEOUT);
-        let is_missing = match is_live {
-            true => !self.is_handed_off,
-            false => !has_arrived && !context.mesh.live().is_empty(),
+        let is_due = |node| live.contains(&node) && !self.handed_off.contains(&node);
+        let is_missing = match last {
+            _ if live.is_empty() => false,
+            Some(node) if live.contains(&node) => is_due(node),
+            // The replica of a dead owner can be at a third node.
+            Some(_) => (self.arrived_at).is_none_or(|at| at + HANDOFF_TIMEOUT <= since),
+            // A node that has just started does not know who owned the queue before.
+            None => self.handed_off.is_empty(),
         };
-        let timeout = match is_missing {
-            true => HANDOFF_TIMEOUT,
-            false => REGISTRATION_TIMEOUT,
-        };
-        context.now < since + timeout
+        // The last owner may have passed the queue on before it had that of an earlier one.
+        is_missing || now < since + REGISTRATION_TIMEOUT || owners.filter_map(|it| it.0).any(is_due)
     }
 
     /// A piece of a hand-off was just merged, with this `change`.
@@ -89,7 +87,8 @@ impl Arrival {
         now: Time,
     ) {
         if last {
-            (self.is_handed_off, self.arrived_at) = (true, Some(now));
+            self.handed_off.insert(from);
+            self.arrived_at = Some(now);
         }
         if seq != UNACKED {
             self.unacked.push_back(UnackedPiece {
@@ -111,8 +110,10 @@ impl Arrival {
     pub(super) fn handle_ring(&mut self, context: &Context, queue: &Bytes) {
         let (former, now) = (context.former_rings.owner_of(queue), context.now);
         let is_new = self.arrived_at.is_some_and(|at| now < at + RETURN_DELAY);
-        self.is_handed_off &=
+        let stays =
             former.is_some_and(|it| it == context.me || is_new && self.is_recent_from(it, now));
+        self.handed_off
+            .retain(|it| stays && context.mesh.is_live(*it));
     }
 
     /// A new replica has all pieces when it includes this change.
