@@ -40,8 +40,8 @@ pub(super) struct Contact {
     /// When the last cut ended.
     returned_at: Option<Time>,
     /// When the last bytes arrived on the link that it dials, and the end and the length of
-    /// that link's last stall.
-    received_at: Option<Time>,
+    /// that link's last stall. A link that comes up late has stalled, too.
+    received_at: Time,
     stall: Option<(Time, Time)>,
     /// Until when the backlog of a stall may still arrive, and the length of that stall.
     backlog: Option<(Time, Time)>,
@@ -58,7 +58,7 @@ impl Contact {
             dialing_since: Some(now),
             heard_at: None,
             returned_at: None,
-            received_at: None,
+            received_at: now,
             stall: None,
             backlog: None,
         }
@@ -111,7 +111,7 @@ impl Contact {
             LinkEvent::Heard => it.heard_at = Some(now),
             LinkEvent::Received => {
                 it.heard_at = Some(now);
-                let length = now.saturating_sub(it.received_at.replace(now).unwrap_or(now));
+                let length = now.saturating_sub(std::mem::replace(&mut it.received_at, now));
                 if length >= STALLED_AFTER {
                     it.stall = Some((now, length.max(it.stall(now).unwrap_or_default())));
                     let until = now + length.clamp(DOUBT, MAX_CATCH_UP);
