@@ -51,6 +51,14 @@ fn cut(mesh: &mut Mesh<Core>, ends: (u64, u64)) {
     }
 }
 
+/// Lets a link carry pings until no earlier silence counts.
+fn receive_pings(mesh: &mut Mesh<Core>, (from, to): (u64, u64)) {
+    for _ in 0..10 {
+        mesh.pass(Duration::from_secs(1));
+        mesh.input(to, Input::LinkReceived(Instance(from)));
+    }
+}
+
 #[test]
 fn an_owner_marks_its_tasks_only_if_it_has_lost_contact_to_a_node_that_may_pass_them_on() {
     // The third node has pushed the tasks, and may have missed the last acks.
@@ -127,16 +135,20 @@ fn tasks_that_wait_for_a_worker_or_on_a_link_are_marked_after_a_pause_or_a_cut()
 }
 
 #[test]
-fn tasks_are_marked_after_a_stall_of_the_link_that_carries_them() {
-    let (mut mesh, [owner, _, other]) = with_tasks();
-    mesh.input(other, Input::LinkReceived(Instance(owner)));
-    mesh.separated.insert((owner, other));
-    work(&mut mesh, other);
-    // The other link between the two nodes still answers pings.
-    mesh.pass(Duration::from_secs(3));
-    mesh.separated.clear();
-    mesh.input(other, Input::LinkReceived(Instance(owner)));
-    assert_eq!(marks(&mut mesh, other), [true; 3]);
+fn tasks_are_marked_if_the_link_that_carries_them_stalls_or_comes_up_late() {
+    for was_up in [true, false] {
+        let (mut mesh, [owner, _, other]) = with_tasks();
+        if was_up {
+            receive_pings(&mut mesh, (owner, other));
+        }
+        mesh.separated.insert((owner, other));
+        work(&mut mesh, other);
+        // The other link between the two nodes still answers pings.
+        mesh.pass(Duration::from_secs(3));
+        mesh.separated.clear();
+        mesh.input(other, Input::LinkReceived(Instance(owner)));
+        assert_eq!(marks(&mut mesh, other), [true; 3]);
+    }
 }
 
 #[test]
@@ -152,7 +164,7 @@ fn a_short_stall_marks_tasks_if_it_outlasts_their_time() {
             ..plain_rules(&wide_limits())
         };
         mesh.input(other, Input::Rules(rules));
-        mesh.input(other, Input::LinkReceived(Instance(owner)));
+        receive_pings(&mut mesh, (owner, other));
         mesh.separated.insert((owner, other));
         work(&mut mesh, other);
         mesh.pass(Duration::from_millis(1500));
@@ -175,7 +187,7 @@ fn tasks_are_marked_while_the_backlog_of_a_long_stall_trickles_in() {
             ..plain_rules(&wide_limits())
         };
         mesh.input(other, Input::Rules(rules));
-        mesh.input(other, Input::LinkReceived(Instance(owner)));
+        receive_pings(&mut mesh, (owner, other));
         for pause in [9].into_iter().chain(vec![1; seconds]) {
             mesh.pass(Duration::from_secs(pause));
             mesh.input(other, Input::LinkReceived(Instance(owner)));
@@ -207,4 +219,30 @@ fn a_task_does_not_time_out_before_it_has_reached_the_node_of_its_worker() {
     assert_eq!(marks(&mut mesh, other), [false; 3]);
     mesh.pass(Duration::from_millis(400));
     assert_eq!(marks(&mut mesh, owner), [true; 3]);
+}
+
+#[test]
+fn a_timeout_behind_a_cut_uses_no_attempt() {
+    for is_cut in [true, false] {
+        let (mut mesh, [owner, _, other]) = with_tasks();
+        let rule = WorkQueueRule {
+            time: Duration::from_millis(3500),
+            attempts: 1,
+            ..WorkQueueRule::named("jobs")
+        };
+        let rules = Rules {
+            queues: &[rule],
+            ..plain_rules(&wide_limits())
+        };
+        mesh.input(owner, Input::Rules(rules));
+        work(&mut mesh, other);
+        mesh.pass(Duration::from_secs(1));
+        assert_eq!(marks(&mut mesh, other), [false; 3]);
+        match is_cut {
+            true => cut(&mut mesh, (owner, other)),
+            false => mesh.pass(Duration::from_secs(3)),
+        }
+        let stats = mesh.nodes[&owner].queues().queue(b"jobs").unwrap();
+        assert_eq!(stats.dead, usize::from(!is_cut));
+    }
 }

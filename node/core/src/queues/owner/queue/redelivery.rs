@@ -208,13 +208,20 @@ impl Redelivery {
                 copy.states().set(id, State::Given(by, now));
                 continue;
             }
-            let why = by.map_or(FailureKind::Stuck, |by| {
-                let first = first.entry(by);
-                match *first.or_insert_with(|| worker.and_then(Worker::first)) == Some(id) {
-                    true => FailureKind::Stuck,
-                    false => FailureKind::Unlucky,
+            // Silence behind a cut says nothing about the task, so it uses no attempt.
+            let is_stuck = match by {
+                Some(by) => {
+                    let first = first
+                        .entry(by)
+                        .or_insert_with(|| worker.and_then(Worker::first));
+                    *first == Some(id) && !context.mesh.is_cut_off_from(by.0)
                 }
-            });
+                None => !context.mesh.may_hide_clients(),
+            };
+            let why = match is_stuck {
+                true => FailureKind::Stuck,
+                false => FailureKind::Unlucky,
+            };
             if let Some(by) = by {
                 consumers.note_late(&by, id);
             }
