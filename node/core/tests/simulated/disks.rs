@@ -77,6 +77,17 @@ impl Stored {
 
     /// Starts a node with this disk, and returns its number.
     fn start(&mut self, table: Table) -> u64 {
+        let node = self.boot(table);
+        self.pass(2);
+        assert!(!self.mesh.nodes[&node].is_restoring());
+        self.mesh.input(node, Input::Joined);
+        self.mesh.open(node, CLIENT, ClientKind::Dealer);
+        self.pass(6);
+        node
+    }
+
+    /// The same, but the node has not merged its disk yet.
+    fn boot(&mut self, table: Table) -> u64 {
         let (mut rows, now) = (Rows::default(), self.mesh.now);
         table.iter().for_each(|it| rows.read(it.0, it.1).unwrap());
         self.next.replace((rows, now, self.wall + now));
@@ -84,11 +95,6 @@ impl Stored {
         let node = *self.mesh.ids().last().unwrap();
         self.tables.insert(node, table);
         self.mesh.accept_links();
-        self.pass(2);
-        assert!(!self.mesh.nodes[&node].is_restoring());
-        self.mesh.input(node, Input::Joined);
-        self.mesh.open(node, CLIENT, ClientKind::Dealer);
-        self.pass(6);
         node
     }
 
@@ -351,4 +357,17 @@ fn the_messages_of_groups_stay_although_an_empty_node_starts_first() {
     let node = stored.start(table);
     stored.pass(120);
     assert_eq!(stored.state(node).0, [1, 0]);
+}
+
+#[test]
+fn a_node_that_drains_before_it_has_merged_its_disk_delays_no_claim() {
+    let mut stored = Stored::new(2);
+    stored.send(1, &["$zmesh.publish", "1", "v", "old"]);
+    stored.mesh.leaving.insert(3);
+    let leaving = stored.boot(Table::new());
+    stored.mesh.input(leaving, Input::Leaving);
+    stored.kill(2);
+    stored.pass(3);
+    assert!(stored.mesh.nodes[&leaving].is_restoring());
+    assert_eq!(stored.state(1).1.len(), 1);
 }

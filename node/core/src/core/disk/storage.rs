@@ -300,6 +300,10 @@ impl Storage {
             .clock
             .read(patterns.kept.wall(context.now), context.now);
         if let Phase::Starting(start) = &mut self.phase {
+            if self.is_leaving && start.is_waiting() {
+                // It will merge nothing, so no claim must wait for its copies.
+                patterns.kept.note_restored();
+            }
             if !start.merge_some(patterns, clocks, context.now) {
                 return;
             }
