@@ -167,10 +167,18 @@ impl Watch {
         let served_without = visits.any(|visit| was(&self.joined_without, visit, here));
         let is_counted =
             served_without || self.applied_on_route(&[&self.passed_over], process, stamp, expected);
-        // A node that the subscription has not waited for counts when it returns.
+        // A node that the subscription has not waited for counts when it returns. The subscriber's
+        // node asks it to, which it cannot do if it had not heard of that node.
         let mut unaware = self.unaware_nodes(process, stamp, expected).peekable();
-        let has_returned =
-            unaware.peek().is_some() && unaware.all(|it| !self.ended.contains_key(&it));
+        let was_known = |it| {
+            let deaths = self.not_alive.get(&(process, self.mine[&it].0));
+            deaths
+                .into_iter()
+                .flatten()
+                .any(|it| it.0 <= expected.ready_at)
+        };
+        let has_returned = unaware.peek().is_some()
+            && unaware.all(|it| !self.ended.contains_key(&it) && was_known(it));
         has_returned || is_counted && !self.was_reported_dead(process, stamp, expected)
     }
 
