@@ -189,6 +189,9 @@ impl Workers {
             if is_in_doubt {
                 task.mark();
             }
+            if task.attempt > 0 {
+                self.unmatched.forget_failure(client, task.id);
+            }
             wakes |= worker.give(from, &queue, task, context.now);
         }
         if wakes {

@@ -33,6 +33,7 @@ impl TaskNotes {
         self.progress.is_none()
             && mark.saturating_add(1) >= self.free_mark
             && !self.has_expired(mark)
+            && !self.precedes_retry(mark)
     }
 
     /// Whether a report is from before the task was a dead letter. Each later delivery has a mark,

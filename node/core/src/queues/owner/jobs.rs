@@ -75,6 +75,15 @@ impl QueueOwner {
         let (node, worker) = worker_id;
         for (queue, mut tasks) in found {
             let owned = self.queues.open(context, &queue);
+            // Workers repeat their last rejections after a reconnect. Their nodes must stop asking,
+            // because the marks of a retried task begin again.
+            let notes = owned.store().notes();
+            let is_old =
+                |id: &mut TaskId| sought[id].is_some_and(|it| notes.of(*id).precedes_retry(it));
+            let old = Vec::from_iter(tasks.extract_if(.., is_old));
+            if !old.is_empty() && context.owns(&queue) {
+                context.send(node, Message::Job(Job::Applied { worker, tasks: old }));
+            }
             tasks.retain(|id| match sought[id] {
                 Some(mark) => owned.claim(context, ReportedTask { id: *id, mark }, worker_id),
                 None => true,

@@ -259,10 +259,6 @@ impl OwnedQueue {
         task: ReportedTask,
         by: WorkerId,
     ) -> bool {
-        // Workers repeat their last rejections after a reconnect.
-        if self.store().notes().of(task.id).precedes_retry(task.mark) {
-            return false;
-        }
         let (is_owner, copy) = (context.owns(self.name()), &mut self.copy);
         let is_claimed = is_owner && claims::claim(context, copy, &mut self.consumers, task, by);
         claims::note_early_claim(context, copy, task);

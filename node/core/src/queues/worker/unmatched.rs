@@ -106,6 +106,14 @@ impl Unmatched {
         }
     }
 
+    /// A client gets a task again. The failure of an earlier run must not end this one.
+    pub(super) fn forget_failure(&mut self, client: ClientId, id: TaskId) {
+        let is_failure = |it: &Report| !matches!(it.outcome, Outcome::Done | Outcome::Working);
+        if self.0.get(&(client, id)).is_some_and(is_failure) {
+            self.0.remove(&(client, id));
+        }
+    }
+
     /// Another connection of the worker had these tasks.
     pub(super) fn confirm(&mut self, client: ClientId, tasks: &[TaskId]) {
         for id in tasks {

@@ -248,3 +248,34 @@ fn deleting_a_queue_ends_its_pause() {
     assert_eq!(jobs.stats(), None);
     jobs.begin_job("1");
 }
+
+#[test]
+fn a_rejection_that_is_repeated_during_a_failover_does_not_undo_a_retry() {
+    for (mark, works_at_once) in [("", false), ("", true), (".1", false), (".1", true)] {
+        let mut jobs = Jobs::new();
+        let (worker, id) = jobs.begin_job("1");
+        let rejection = ["$zmesh.reject", &format!("{id}{mark}"), "no"];
+        jobs.send(worker, &rejection);
+        jobs.close(worker);
+        jobs.mesh
+            .at(jobs.owner, |it, now| it.retry_dead(&QUEUE.into(), now));
+        jobs.mesh.carry_all();
+        // The worker notices the owner's death before the replica does.
+        jobs.mesh.separated.insert((jobs.third, jobs.owner));
+        let returned = jobs.dealer(jobs.third);
+        jobs.send(returned, &rejection);
+        jobs.mesh.pass(Time::from_millis(1500));
+        jobs.kill(jobs.owner);
+        if works_at_once {
+            jobs.send(returned, &["$zmesh.work", QUEUE, "1"]);
+        } else {
+            jobs.pass(3);
+            let other = jobs.worker(jobs.replica, "1");
+            assert_eq!(jobs.ids(other).len(), 1);
+            jobs.close(other);
+        }
+        jobs.pass(5);
+        let given = usize::from(works_at_once);
+        assert_eq!(jobs.counts(), [1 - given, 0, given, 0], "mark {mark}");
+    }
+}
