@@ -12,7 +12,7 @@ export PROPTEST_RNG_SEED = $(TEST_SEED)
 .PHONY: help setup build fmt lint lint-python lint-js lint-shell lint-windows check test test-long \
 	test-nightly live chaos soak test-memory test-power sim detect fuzz console performance \
 	deb test-deb test-chart test-image test-upgrade windows wheels dist test-dist \
-	test-gunicorn python-performance test-three-hosts
+	test-gunicorn python-performance test-three-hosts test-go test-csharp
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -143,6 +143,14 @@ test-gunicorn: build target/trials/installed ## Kill nodes under a FastAPI appli
 
 python-performance: build target/trials/installed ## Compare pyzmesh with nats-py; needs nats-server
 	$(TRIAL)/compare.py target/release/zmesh nats-server
+
+test-go: build ## Run the Go examples while their nodes fail; needs Go, pkg-config and libzmq
+	cd examples/go && go vet ./... && go build -o ../../target/go/ ./...
+	python3 chaos-tests/clients/failover_examples.py target/release/zmesh target/go/NAME
+
+test-csharp: build ## Run the C# examples while their nodes fail; needs the .NET SDK 8 or later
+	set -e; for it in examples/csharp/*/; do dotnet build --disable-build-servers -v q $$it; done
+	python3 chaos-tests/clients/failover_examples.py target/release/zmesh target/csharp/bin/NAME/debug/NAME
 
 ROUNDS ?= 100
 test-power: ## Kill all nodes with disks under load, ROUNDS=100 times: three nodes, and then one
