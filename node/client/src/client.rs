@@ -21,6 +21,7 @@ const MAX_GETS: usize = 32;
 pub struct Client {
     pub(crate) session: Arc<Session>,
     pub(crate) timeout: Duration,
+    pub(crate) retries: bool,
 }
 
 /// Each kind of operation has its own connection, because a node stops reading from a client that
@@ -76,14 +77,30 @@ impl Client {
             random: rand::random(),
             ids: AtomicU64::new(0),
         });
-        Self { session, timeout }
+        Self {
+            session,
+            timeout,
+            retries: true,
+        }
     }
 
     /// A clone with another [timeout](Options::timeout). It cannot extend a service's deadline.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
-        let session = Arc::clone(&self.session);
-        Self { session, timeout }
+        Self {
+            timeout,
+            ..self.clone()
+        }
+    }
+
+    /// A clone that returns errors such as `busy` at once. Acked messages are still resent after a
+    /// lost connection.
+    #[must_use]
+    pub fn without_retries(&self) -> Self {
+        Self {
+            retries: false,
+            ..self.clone()
+        }
     }
 
     /// Waits for a connection. Other operations connect by themselves.

@@ -29,6 +29,9 @@ pub(crate) trait Protocol: Send + 'static {
     /// Whether a node must have read all messages before the link ends.
     const LINGERS: bool = false;
 
+    /// Whether the program learns of messages that a connection has lost.
+    const REPORTS_LOSS: bool = false;
+
     fn handle_connect(&mut self, _outbox: &mut Outbox) {}
 
     fn handle_batch(&mut self, _batch: Batch) {}

@@ -153,7 +153,9 @@ impl Client {
         let attempts = async {
             loop {
                 match attempt().await {
-                    Err(error) if passing.contains(&error.kind()) => last = Some(error),
+                    Err(error) if self.retries && passing.contains(&error.kind()) => {
+                        last = Some(error)
+                    }
                     result => return result,
                 }
                 tokio::time::sleep(pause).await;

@@ -18,6 +18,7 @@ pub(crate) struct Unacked;
 
 impl Protocol for Unacked {
     const LINGERS: bool = true;
+    const REPORTS_LOSS: bool = true;
 }
 
 impl Link<Unacked> {
@@ -120,8 +121,8 @@ impl Sender {
         self.link.lock().take_loss().map_or(Ok(()), Err)
     }
 
-    /// Whether there is a connection whose node answers.
+    /// Whether there is a connection, even if its node is silent.
     pub fn is_connected(&self) -> bool {
-        self.link.lock().node().is_some()
+        self.link.lock().outbox.is_some()
     }
 }

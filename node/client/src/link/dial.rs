@@ -192,7 +192,9 @@ impl Dialer {
         let shaken = shaken.map_err(|_| failed(&"it hangs, or is joining the mesh"))?;
         let (remote, cipher, metadata) = shaken.map_err(|error| match error {
             HandshakeError::Refused(reason) => Denied.because(reason),
-            HandshakeError::Closed(_) if !has_greeted => failed(&"it is full, or leaving the mesh"),
+            HandshakeError::Closed(_) if !has_greeted => {
+                failed(&"it is stopping, or has reached max-connections")
+            }
             HandshakeError::Closed(_) | HandshakeError::Encryption => WrongKey.because(format!(
                 "{address}: {error}. Check the key and the server key with `zmesh doctor`"
             )),

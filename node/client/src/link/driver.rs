@@ -182,13 +182,7 @@ impl<P: Protocol> Driver<P> {
         };
         outbox.write();
         let is_written = outbox.is_written();
-        // A reset arrives within a second, and the leaving node waits for this side to close.
-        let limit = if is_written {
-            2 * TICKS_PER_SECOND
-        } else {
-            LINGER_TICKS
-        };
-        if outbox.is_reset() || *ticks >= limit {
+        if outbox.is_reset() || *ticks >= LINGER_TICKS || is_written && !P::REPORTS_LOSS {
             self.judge_former();
         }
         is_written || self.former.is_none()
