@@ -1,23 +1,20 @@
 //! The keys with which commands connect to a mesh.
-//!
-//! The ZeroMQ library in this program has no CURVE. So a thread of the program forwards the
-//! connections of its sockets to the node, and encrypts them.
 
-use std::collections::HashSet;
-use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::io::ErrorKind::{TimedOut, WouldBlock};
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::{ArgMatches, FromArgMatches};
 use tokio::runtime::Builder;
-use tokio::task::{LocalSet, spawn_local};
+use zmesh_client::Options;
 use zmesh_node::auth::http_token;
 use zmesh_node::keys::KeyPair;
+use zmesh_node::zmtp::greeting::{GREETING_BYTES, Mechanism, SIGNATURE_BYTES, greeting};
 use zmesh_node::zmtp::handshake::{self, Keys};
-use zmesh_node::zmtp::tunnel;
 
 use crate::address::Address;
 use crate::settings::security::{read_public, read_secret, read_token};
@@ -25,6 +22,9 @@ use crate::tls;
 
 /// Timeout of the handshake with a node.
 const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Timeout of the greeting. A node that is still joining may need longer.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Flags of all commands that connect to a node.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -75,14 +75,10 @@ impl AccessArgs {
     }
 }
 
-/// The keys and the password in use, and the thread that encrypts.
+/// The keys and the password in use.
 struct Access {
     keys: Option<Keys>,
     http_token: Option<String>,
-    /// The user name with which sockets of this program identify themselves to the thread.
-    name: String,
-    /// Addresses of connections of this program that send no user name.
-    own: Arc<Mutex<HashSet<SocketAddr>>>,
 }
 
 static ACCESS: OnceLock<Access> = OnceLock::new();
@@ -111,12 +107,7 @@ pub(crate) fn set(args: &AccessArgs) -> Result<()> {
         }),
     };
     // Only tests set it twice.
-    let _ = ACCESS.set(Access {
-        keys,
-        http_token,
-        name: format!("{:032x}", rand::random::<u128>()),
-        own: Arc::default(),
-    });
+    let _ = ACCESS.set(Access { keys, http_token });
     Ok(())
 }
 
@@ -155,14 +146,14 @@ pub(crate) fn refused_by_http(node: &Address) -> &'static str {
 /// Tests the keys at a node. Returns false if there are none. The error names the wrong key, which
 /// ZeroMQ does not report.
 pub(crate) fn try_keys(node: &Address) -> Result<bool> {
-    match ACCESS.get().and_then(|it| it.keys.clone()) {
+    match keys() {
         Some(keys) => check(node.find(Duration::ZERO)?, keys).map(|()| true),
         None => Ok(false),
     }
 }
 
-fn check(stream: TcpStream, keys: Keys) -> Result<()> {
-    let node = stream.peer_addr()?;
+fn check(node: SocketAddr, keys: Keys) -> Result<()> {
+    let stream = TcpStream::connect_timeout(&node, TIMEOUT)?;
     stream.set_nonblocking(true)?;
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let tried = runtime.block_on(async {
@@ -176,87 +167,34 @@ fn check(stream: TcpStream, keys: Keys) -> Result<()> {
     tried.with_context(|| format!("cannot connect to {node}"))
 }
 
-/// Sets the user name that a socket needs to connect to the address from [`route`].
-pub(crate) fn prepare(socket: &zmq::Socket) -> Result<()> {
-    if let Some(access) = ACCESS.get().filter(|it| it.keys.is_some()) {
-        socket.set_plain_username(Some(&access.name))?;
-        // libzmq refuses an empty password.
-        socket.set_plain_password(Some("-"))?;
+/// Fails if a node refuses the keys of this program, or needs some.
+pub(crate) fn expect_accepted(node: SocketAddr) -> Result<()> {
+    if let Some(keys) = keys() {
+        return check(node, keys);
     }
+    let mut stream = TcpStream::connect_timeout(&node, TIMEOUT)?;
+    stream.set_read_timeout(Some(GREETING_TIMEOUT))?;
+    stream.write_all(&greeting(Mechanism::Null))?;
+    // A node sends its signature before it refuses a client without a key.
+    let is_refused = stream.read_exact(&mut [0; SIGNATURE_BYTES]).is_ok()
+        && (stream.read_exact(&mut [0; GREETING_BYTES - SIGNATURE_BYTES]))
+            .is_err_and(|it| !matches!(it.kind(), WouldBlock | TimedOut));
+    ensure!(
+        !is_refused,
+        "cannot connect to {node}: it requires a key: use --key FILE with the secret key of the \
+         mesh, or --server-key FILE with its public key"
+    );
     Ok(())
 }
 
-/// The address to which a socket connects to reach a node: the node's own, or that of the thread
-/// that encrypts.
-pub(crate) fn route(node: SocketAddr) -> Result<SocketAddr> {
-    let Some((access, keys)) = ACCESS.get().and_then(|it| Some((it, it.keys.clone()?))) else {
-        return Ok(node);
-    };
-    check(TcpStream::connect(node)?, keys.clone())?;
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-    let address = listener.local_addr()?;
-    listener.set_nonblocking(true)?;
-    let thread = std::thread::Builder::new().name("encrypt".into());
-    thread.spawn(move || {
-        if let Err(error) = serve(access, listener, node, keys) {
-            eprintln!("cannot encrypt connections to {node}: {error}");
-        }
-    })?;
-    Ok(address)
+pub(crate) fn keys() -> Option<Keys> {
+    ACCESS.get()?.keys.clone()
 }
 
-/// Encrypts a plain TCP stream to a node if a key is set.
-pub(crate) fn connect(node: TcpStream) -> Result<TcpStream> {
-    let address = node.peer_addr()?;
-    let route = route(address)?;
-    if route == address {
-        return Ok(node);
+/// The options of a client of these nodes, with the keys of this program.
+pub(crate) fn options(nodes: String) -> Options {
+    match keys() {
+        Some(keys) => Options::new(nodes).key(keys.own).server_key(keys.server),
+        None => Options::new(nodes),
     }
-    let stream = TcpStream::connect(route)?;
-    if let Some(access) = ACCESS.get() {
-        let own = access.own.lock();
-        let mut own = own.unwrap_or_else(PoisonError::into_inner);
-        own.insert(stream.local_addr()?);
-    }
-    Ok(stream)
-}
-
-fn serve(
-    access: &'static Access,
-    listener: TcpListener,
-    node: SocketAddr,
-    keys: Keys,
-) -> io::Result<()> {
-    let runtime = Builder::new_current_thread().enable_all().build()?;
-    LocalSet::new().block_on(&runtime, async {
-        let listener = tokio::net::TcpListener::from_std(listener)?;
-        let mut is_reported = false;
-        loop {
-            let (stream, peer) = listener.accept().await?;
-            let keys = keys.clone();
-            let is_own = move || {
-                let own = access.own.lock();
-                own.unwrap_or_else(PoisonError::into_inner).contains(&peer)
-            };
-            // Other users of this machine must not connect with this user's keys.
-            let accepts =
-                move |name: Option<&[u8]>| name == Some(access.name.as_bytes()) || is_own();
-            let carried = spawn_local(async move {
-                let carried = tunnel::carry(stream, node, keys, accepts).await;
-                carried.map_err(|error| error.to_string())
-            });
-            if !is_reported {
-                is_reported = true;
-                spawn_local(async move {
-                    // The program itself reports the errors of its own connections, but libzmq
-                    // does not report those of its sockets.
-                    if let Ok(Err(error)) = carried.await
-                        && !is_own()
-                    {
-                        eprintln!("{node}: {error}");
-                    }
-                });
-            }
-        }
-    })
 }

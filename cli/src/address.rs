@@ -7,10 +7,10 @@ use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::settings::given::split_address;
-use crate::{access, http, zmtp};
+use crate::{access, http};
 
 /// The client port of a node that sets none.
 const DEFAULT_PORT: u16 = 5555;
@@ -79,24 +79,15 @@ impl Address {
         ip.is_loopback().then(|| SocketAddr::new(ip, self.port))
     }
 
-    /// Connects to the first address of the host that accepts, and tries again until the timeout.
-    /// The connection is encrypted if a key is set.
-    pub(crate) fn connect(&self, timeout: Duration) -> Result<TcpStream> {
-        access::connect(self.find(timeout)?)
-    }
-
-    /// Connects as [`Self::connect`] does, but without encryption.
-    pub(crate) fn find(&self, timeout: Duration) -> Result<TcpStream> {
+    /// The first address of the host that accepts connections. It tries again until the timeout.
+    pub(crate) fn find(&self, timeout: Duration) -> Result<SocketAddr> {
         let started = Instant::now();
         let mut is_reported = false;
         loop {
-            let connected = match self.try_connect().map(|it| is_other_port(&it)) {
-                Ok(true) => return Err(self.wrong_port()),
-                Ok(false) => self.try_connect(),
-                Err(error) => Err(error),
-            };
+            let connected = self.try_connect().and_then(|it| Ok((it.peer_addr()?, it)));
             let error = match connected {
-                Ok(stream) => return Ok(stream),
+                Ok((_, stream)) if is_other_port(&stream) => return Err(self.wrong_port()),
+                Ok((address, _)) => return Ok(address),
                 Err(error) => error,
             };
             let waited = started.elapsed();
@@ -111,52 +102,16 @@ impl Address {
         }
     }
 
-    /// An address for a libzmq socket that leads to the first address of the host that accepts.
-    /// libzmq itself would try only the first address of a name. The socket needs
-    /// [`access::prepare`].
+    /// Like [`Self::find`], but fails if the node refuses the keys of this program.
     pub(crate) fn reach(&self, timeout: Duration) -> Result<SocketAddr> {
-        let stream = self.find(timeout)?;
-        let node = stream.peer_addr()?;
-        let route = access::route(node)?;
-        if route == node {
-            let open = zmtp::expect_open(stream);
-            open.with_context(|| format!("cannot connect to {self}"))?;
-        }
-        Ok(route)
+        let node = self.find(timeout)?;
+        access::expect_accepted(node).map(|()| node)
     }
 
-    /// Returns the same address as [`Self::reach`], but fails if the port is not the client port of
-    /// a node: there, a ZeroMQ socket would try forever without an error.
-    pub(crate) fn reach_node(&self, timeout: Duration) -> Result<SocketAddr> {
-        let reached = self.reach(timeout)?;
-        http::page(self, "/livez")?;
-        Ok(reached)
-    }
-
-    /// The endpoint for a socket that stays connected, from the address that [`Self::reach`] found.
-    /// libzmq looks a name up again for each connection, so it finds a node that returns with
-    /// another address. But it tries only the first one, so the name must have no others.
-    pub(crate) fn endpoint(&self, reached: SocketAddr) -> String {
-        match self.resolved() == [reached] {
-            true => format!("tcp://{self}"),
-            false => format!("tcp://{reached}"),
-        }
-    }
-
-    /// The addresses that the host has now.
-    pub(crate) fn resolved(&self) -> Vec<SocketAddr> {
-        let all = (self.host.as_str(), self.port).to_socket_addrs();
-        all.map(Vec::from_iter).unwrap_or_default()
-    }
-
-    /// Whether the node reacts to a request. The host of one that hangs still accepts connections.
-    pub(crate) fn answers(&self) -> bool {
-        self.try_connect().is_ok_and(|mut stream| {
-            let read = (stream.set_read_timeout(Some(CONNECT_TIMEOUT)))
-                .and_then(|()| stream.write_all(PROBE))
-                .and_then(|()| stream.take(1024).read_to_end(&mut Vec::new()));
-            !read.is_err_and(|it| matches!(it.kind(), WouldBlock | TimedOut))
-        })
+    /// Like [`Self::reach`], but also fails if another program than a node listens there.
+    pub(crate) fn reach_node(&self, timeout: Duration) -> Result<()> {
+        self.reach(timeout)?;
+        http::page(self, "/livez").map(drop)
     }
 
     /// Whether a program listens on the address.

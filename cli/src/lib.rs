@@ -5,9 +5,9 @@
 mod access;
 mod address;
 mod args;
+mod client;
 mod command;
 mod confirm;
-mod connection;
 mod date;
 mod descriptors;
 mod exit;
@@ -21,6 +21,7 @@ mod output;
 mod payload;
 mod private;
 mod reload;
+mod sender;
 #[cfg(unix)]
 mod service_manager;
 mod settings;
@@ -34,7 +35,6 @@ mod values;
 #[cfg(windows)]
 mod windows;
 mod worker;
-mod zmtp;
 
 use std::ffi::OsString;
 

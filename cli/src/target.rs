@@ -1,6 +1,6 @@
 //! The nodes that a command may use, and the one that it does use.
 
-use std::cell::Cell;
+use std::cell::OnceCell;
 
 use crate::access::AccessArgs;
 use crate::address::Address;
@@ -21,7 +21,7 @@ pub(crate) struct Target {
     )]
     nodes: Vec<Address>,
     #[arg(skip)]
-    current: Cell<Option<usize>>,
+    current: OnceCell<usize>,
     /// Read before the command runs: see [`crate::access::set`].
     #[command(flatten)]
     _access: AccessArgs,
@@ -34,28 +34,28 @@ impl Target {
 
     /// The node in use. If none is ready at first, it is the first one that answers at all.
     pub(crate) fn node(&self) -> &Address {
-        if self.current.get().is_none() && self.has_several() && !self.choose() {
-            eprintln!("none of the {} nodes is ready", self.nodes.len());
-            let first = self.nodes.iter().position(Address::is_there);
-            self.current.set(first.or(Some(0)));
-        }
-        &self.nodes[self.current.get().unwrap_or(0)]
+        &self.nodes[self.index()]
     }
 
-    /// Changes to the next node that is ready, which may be the same. Returns whether there is one.
-    pub(crate) fn choose(&self) -> bool {
-        let (first, count) = (self.current.get().map_or(0, |it| it + 1), self.nodes.len());
-        let mut all = (first..first + count).map(|index| index % count);
-        let ready = all.find(|index| http::is_ready(&self.nodes[*index]));
-        self.current.set(ready.or(self.current.get()));
-        ready.is_some()
+    /// All nodes with commas between them, beginning with the one in use.
+    pub(crate) fn list(&self) -> String {
+        let mut nodes = Vec::from_iter(self.nodes.iter().map(Address::to_string));
+        nodes.rotate_left(self.index());
+        nodes.join(",")
     }
 
-    /// The node for a new connection: at first the one in use, and then the next one that is ready.
-    pub(crate) fn next_node(&self) -> &Address {
-        if self.current.get().is_some() && self.has_several() {
-            self.choose();
+    fn index(&self) -> usize {
+        if !self.has_several() {
+            return 0;
         }
-        self.node()
+        *self.current.get_or_init(|| {
+            self.nodes
+                .iter()
+                .position(http::is_ready)
+                .unwrap_or_else(|| {
+                    eprintln!("none of the {} nodes is ready", self.nodes.len());
+                    self.nodes.iter().position(Address::is_there).unwrap_or(0)
+                })
+        })
     }
 }

@@ -11,12 +11,13 @@ mod queue;
 mod report;
 mod request;
 mod route;
+mod rust;
 mod session;
 mod spread;
 mod started;
+mod systems;
 mod throughput;
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -26,7 +27,7 @@ use clap::ValueEnum;
 use crate::address::Address;
 use crate::args::{Target, duration, size};
 use crate::exit::Outcome;
-use crate::output;
+use crate::{access, output};
 use plan::{Path, Plan};
 use report::Report;
 use started::{Layout, Started};
@@ -40,11 +41,13 @@ Examples:
                                                              both in turn, and the ratio
   zmesh bench compare --start                                the same with three nodes that it
                                                              starts, and with NATS if installed
+  zmesh bench compare --start --rust                         also with the crate zmesh-client
   zmesh bench compare --start --subscribers 1000 --topic-per-subscriber
                                                              each message goes to one of them
   zmesh bench compare --start --nodes 11 --subscribers 10    one subscriber at each of ten nodes
   zmesh bench request --from 127.0.0.1:5555 --to 127.0.0.1:5575 --in-flight 1
                                                              requests, and those of a libzmq proxy
+  zmesh bench request --start --rust                         also with zmesh-client and NATS
   zmesh bench queue --from 127.0.0.1:5555 --to 127.0.0.1:5575
                                                              tasks of a work queue
   zmesh bench disk                                           acked pushes to nodes that it starts,
@@ -52,7 +55,8 @@ Examples:
 
 Publishers and subscribers are libzmq sockets in threads of this program; a message is two frames,
 topic and payload. Messages a second count each message once, however many subscribers get it.
-Latency is measured from the time at which a message was due. Exit code 1 if a message was lost.";
+Latency is measured from the time at which a message was due. Exit code 1 if a message was lost.
+With a key, the clients of the mesh are those of zmesh-client, because this libzmq has no CURVE.";
 
 /// `zmesh bench`
 #[derive(Debug, clap::Args)]
@@ -72,7 +76,11 @@ pub(crate) struct BenchArgs {
     /// Connect subscribers and publishers directly, without a node
     #[arg(long, conflicts_with_all = ["from", "to"])]
     direct: bool,
-    /// With compare: start three nodes for this, and three NATS servers if nats-server is installed
+    /// Also measure the mesh with the crate zmesh-client, in alternating runs
+    #[arg(long, conflicts_with = "direct")]
+    rust: bool,
+    /// With compare or request: start three nodes for this, and three NATS servers if nats-server
+    /// is installed
     #[arg(long, conflicts_with_all = ["from", "to"])]
     start: bool,
     /// With --start: number of nodes. The publishers use one, the subscribers all others
@@ -172,28 +180,18 @@ pub(crate) fn run(args: &BenchArgs) -> Result<Outcome> {
     }
     anyhow::ensure!(
         args.mode == Mode::Compare || !args.start,
-        "--start goes with `zmesh bench compare`; for other runs start a mesh with `zmesh dev`"
+        "--start goes with compare and request; for other runs start a mesh with `zmesh dev`"
     );
-    let mesh = || -> Result<Plan> {
-        let (from, to) = args.ends()?;
-        Ok(plan(Path::Mesh { from, to }))
+    anyhow::ensure!(
+        args.mode != Mode::Compare || !args.direct,
+        "compare measures direct connections anyway: leave --direct out"
+    );
+    let (_started, paths) = match args.direct {
+        true => Default::default(),
+        false => args.paths()?,
     };
-    let (_started, paths) = match args.start {
-        true => Started::all(args.layout())?,
-        false => Default::default(),
-    };
-    let plans = match (args.mode, args.direct) {
-        (Mode::Compare, true) => {
-            anyhow::bail!("compare measures direct connections anyway: leave --direct out")
-        }
-        (Mode::Compare, false) if args.start => {
-            let paths = std::iter::once(Path::Direct).chain(paths);
-            paths.map(plan).collect()
-        }
-        (Mode::Compare, false) => vec![plan(Path::Direct), mesh()?],
-        (_, true) => vec![plan(Path::Direct)],
-        (_, false) => vec![mesh()?],
-    };
+    let direct = (args.direct || args.mode == Mode::Compare).then_some(Path::Direct);
+    let plans = Vec::from_iter(direct.into_iter().chain(paths).map(plan));
     limits::check(&plans)?;
     for route in plans.iter().filter_map(route::describe) {
         eprintln!("route: {route}");
@@ -237,8 +235,25 @@ impl BenchArgs {
         })
     }
 
-    /// The address to which the senders connect, and at least one for the receivers.
-    fn ends(&self) -> Result<(SocketAddr, Vec<SocketAddr>)> {
+    /// The paths through servers. That of the mesh is the first.
+    fn paths(&self) -> Result<(Started, Vec<Path>)> {
+        let (started, mut paths) = match self.start {
+            true => Started::all(self.layout())?,
+            false => (Started::default(), vec![self.mesh()?]),
+        };
+        if self.rust
+            && let Path::Mesh { from, to } = paths[0].clone()
+        {
+            paths.push(Path::Rust {
+                from,
+                to,
+                is_encrypted: false,
+            });
+        }
+        Ok((started, paths))
+    }
+
+    fn mesh(&self) -> Result<Path> {
         let nodes = self.to.len();
         anyhow::ensure!(
             nodes <= self.subscribers.into(),
@@ -250,7 +265,15 @@ impl BenchArgs {
             _ => &self.to,
         };
         let reach = |end: &Address| end.reach(self.timeout);
-        Ok((reach(from)?, to.iter().map(reach).collect::<Result<_>>()?))
+        let (from, to) = (reach(from)?, to.iter().map(reach).collect::<Result<_>>()?);
+        Ok(match access::keys() {
+            Some(_) => Path::Rust {
+                from,
+                to,
+                is_encrypted: true,
+            },
+            None => Path::Mesh { from, to },
+        })
     }
 
     fn count(&self) -> u64 {
@@ -266,6 +289,10 @@ impl BenchArgs {
 fn other_patterns(args: &BenchArgs) -> Result<Option<String>> {
     let is_queue = matches!(args.mode, Mode::Queue);
     anyhow::ensure!(is_queue || !args.ack, "--ack is for `zmesh bench queue`");
+    anyhow::ensure!(
+        !args.rust || !matches!(args.mode, Mode::Queue | Mode::Disk),
+        "--rust is for messages and requests: leave it out"
+    );
     if args.mode == Mode::Disk {
         let plan = disk::Plan {
             size: args.size as usize,
@@ -286,14 +313,12 @@ fn other_patterns(args: &BenchArgs) -> Result<Option<String>> {
         args.to.len() <= 1,
         "requests and tasks go to a worker at one node: give --to once"
     );
-    let (from, to) = args.ends()?;
-    let to = to[0];
     let (size, count, timeout) = (args.size as usize, args.count(), args.timeout);
     let said = match args.mode {
         Mode::Request => {
+            let (_started, paths) = args.paths()?;
             let plan = request::Plan {
-                from,
-                to,
+                paths,
                 size,
                 count,
                 in_flight: args.in_flight.unwrap_or(100),
@@ -304,8 +329,7 @@ fn other_patterns(args: &BenchArgs) -> Result<Option<String>> {
         }
         _ => {
             let plan = queue::Plan {
-                from,
-                to,
+                path: args.mesh()?,
                 size,
                 count,
                 runs: args.runs.unwrap_or(1),

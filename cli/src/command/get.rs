@@ -81,11 +81,11 @@ pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
 
 /// Reads the values that this client may subscribe to. The HTTP API does not know clients.
 fn read_as_client(args: &GetArgs) -> Result<Outcome> {
-    let reader = ValueReader::connect(args.ask.target.node(), TIMEOUT)?;
-    reader.ask(&text::bytes(&args.prefix))?;
+    let reader = ValueReader::connect(&args.ask.target, TIMEOUT)?;
+    let mut kept = reader.ask(&text::bytes(&args.prefix))?;
     let mut messages = Vec::new();
     let end = loop {
-        match reader.next() {
+        match reader.next(&mut kept) {
             Ok(Some(frames)) => messages.push(frames),
             Err(error) if messages.is_empty() => return Err(error),
             end => break end,

@@ -5,7 +5,7 @@ mod acked;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use zmesh_core::names::{RESERVED_RULE, is_reserved};
 
 use self::acked::Acked;
@@ -14,7 +14,7 @@ use crate::exit::Outcome;
 use crate::lines::Lines;
 use crate::output::counted;
 use crate::payload;
-use crate::zmtp::Sender;
+use crate::sender::{Destination, Sender};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -60,37 +60,22 @@ pub(crate) struct PubArgs {
     timeout: Option<Duration>,
 }
 
-impl PubArgs {
-    fn patience(&self) -> Duration {
-        self.timeout.unwrap_or(Duration::from_secs(10))
-    }
-}
-
 pub(crate) fn run(args: &PubArgs) -> Result<Outcome> {
-    let topic = args.topic.as_bytes();
-    if is_reserved(topic) {
+    if is_reserved(args.topic.as_bytes()) {
         bail!("{RESERVED_RULE}: choose another topic");
     }
     let payloads = payload::frames(&args.payload, args.file.as_deref())?;
     if args.ack {
         return publish_acked(args, &payloads);
     }
-    let open = || {
-        let node = args.target.next_node();
-        let stream = node.connect(args.patience())?;
-        Sender::publishing(stream, topic, args.patience())
-            .with_context(|| format!("cannot publish to {node}"))
-    };
-    let mut sender = open()?;
+    let mut sender = Sender::open(&args.target, Destination::Topic(&args.topic), args.timeout)?;
     let done = match payloads.as_slice() {
-        [] => sender.send_lines(topic, open, args.timeout),
-        payloads => payloads
-            .iter()
-            .try_for_each(|payload| Ok(sender.send(&[topic, payload])?)),
+        [] => sender.send_lines(),
+        payloads => payloads.iter().try_for_each(|it| sender.send(it)),
     };
     let node = args.target.node();
     let (sent, refused) = (sender.sent, sender.refused);
-    sender.end(done, args.patience(), || {
+    sender.end(done, || {
         let sent = counted(sent, "message");
         format!("{node} has not taken all that was sent ({sent}): is it still running?")
     })?;

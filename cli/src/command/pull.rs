@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use anyhow::Result;
 use serde::Serialize;
+use zmesh_client::Worker;
 
 use crate::args::{Target, duration};
 use crate::exit::Outcome;
 use crate::frames::{Frame, as_text};
 use crate::output::{Output, printable, printable_bytes};
-use crate::worker::{Worker, registration};
+use crate::worker;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -63,44 +64,48 @@ struct Task<'a> {
 }
 
 pub(crate) fn run(args: &PullArgs) -> Result<Outcome> {
-    let come = registration(&["$zmesh.work", &args.queue, "1"]);
-    let mut worker = Worker::connect(&args.target, vec![come], args.timeout)?;
+    let worker = worker::connect(&args.target, args.timeout, async |it| {
+        it.worker(&args.queue, 1).await
+    })?;
     eprintln!("waiting for tasks of {}", printable(&args.queue));
-    if let Some(command) = &args.command {
-        return command::run(args, command, &mut worker);
+    match &args.command {
+        Some(command) => worker::run(worker, |it| command::run(args, command, it)),
+        // A pipe that nobody reads must not keep its task.
+        None => worker::run(worker.without_progress_reports(), |it| {
+            print_tasks(args, it)
+        }),
     }
+}
+
+fn print_tasks(args: &PullArgs, worker: &Worker) -> Result<Outcome> {
     let mut output = Output::stdout();
-    let mut count = 0;
-    while args.count.is_none_or(|most| count < most) {
-        let Some(frames) = worker.next(args.timeout)? else {
+    for left in (0..args.count.unwrap_or(u64::MAX)).rev() {
+        let Some((task, ack)) = worker::next(worker, args.timeout)? else {
             return Ok(Outcome::Negative);
         };
-        let [id, body @ ..] = &frames[..] else {
-            continue;
-        };
-        count += 1;
-        let mut done = || {
-            if args.count == Some(count) {
-                // Without this, `done` would bring the next task.
-                worker.send(&["$zmesh.unwork", &args.queue])?;
-            }
-            worker.send(&[&b"$zmesh.done"[..], id])
-        };
-        if !args.ack {
-            done()?;
+        if left == 0 {
+            // Without this, the ack would bring the next task.
+            worker.stop();
         }
-        match (args.raw, args.json) {
-            (true, _) => output.raw(body)?,
-            (_, true) => output.line(&serde_json::to_string(&Task {
-                id: printable_bytes(id),
-                frames: body.iter().map(|frame| Frame::of(frame)).collect(),
-            })?)?,
-            _ => output.line(&as_text(body))?,
-        }
-        output.flush()?;
+        let (id, body) = (printable_bytes(ack.id()), task.body.to_vec());
         if args.ack {
-            done()?;
+            worker::ack_printed(ack, print(args, &mut output, id, &body))?;
+        } else {
+            ack.done();
+            print(args, &mut output, id, &body)?;
         }
     }
     Ok(Outcome::Done)
+}
+
+fn print(args: &PullArgs, output: &mut Output, id: String, body: &[Vec<u8>]) -> Result<()> {
+    match (args.raw, args.json) {
+        (true, _) => output.raw(body)?,
+        (_, true) => output.line(&serde_json::to_string(&Task {
+            id,
+            frames: body.iter().map(|frame| Frame::of(frame)).collect(),
+        })?)?,
+        _ => output.line(&as_text(body))?,
+    }
+    output.flush()
 }

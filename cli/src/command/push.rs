@@ -2,18 +2,17 @@
 
 mod acked;
 
-use std::iter;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use zmesh_core::command::MAX_DELAY;
 use zmesh_core::names::{RESERVED_RULE, is_reserved};
 
 use self::acked::Pusher;
 use crate::args::{Target, duration};
 use crate::exit::Outcome;
-use crate::zmtp::Sender;
+use crate::sender::{Destination, Sender};
 use crate::{output, payload};
 
 const EXAMPLES: &str = "\
@@ -61,12 +60,6 @@ pub(crate) struct PushArgs {
     timeout: Option<Duration>,
 }
 
-impl PushArgs {
-    fn patience(&self) -> Duration {
-        self.timeout.unwrap_or(Duration::from_secs(10))
-    }
-}
-
 pub(crate) fn run(args: &PushArgs) -> Result<Outcome> {
     if args.queue.is_empty() || args.queue.len() > 255 {
         bail!("a queue has a name of 1 to 255 bytes");
@@ -102,7 +95,7 @@ fn push_acked(args: &PushArgs, body: Vec<Vec<u8>>) -> Result<(u64, u64)> {
     let mut pusher = Pusher::open(args)?;
     match body.is_empty() {
         true => pusher.push_lines()?,
-        false => pusher.push(body)?,
+        false => pusher.add(body),
     }
     pusher.finish()?;
     Ok((pusher.sent - pusher.refused, pusher.refused))
@@ -110,24 +103,14 @@ fn push_acked(args: &PushArgs, body: Vec<Vec<u8>>) -> Result<(u64, u64)> {
 
 /// Returns how many tasks were sent, and how many were too large.
 fn push(args: &PushArgs, body: &[Vec<u8>]) -> Result<(u64, u64)> {
-    let (timeout, queue) = (args.patience(), args.queue.as_bytes());
-    let open = || {
-        let node = args.target.next_node();
-        let stream = node.connect(timeout)?;
-        Sender::pushing(stream, queue, timeout).with_context(|| format!("cannot push to {node}"))
-    };
-    let mut sender = open()?;
+    let mut sender = Sender::open(&args.target, Destination::Queue(&args.queue), args.timeout)?;
     let done = match body {
-        [] => sender.send_lines(queue, open, args.timeout),
-        body => {
-            let body = body.iter().map(Vec::as_slice);
-            let frames: Vec<&[u8]> = iter::once(queue).chain(body).collect();
-            sender.send(&frames).map_err(Into::into)
-        }
+        [] => sender.send_lines(),
+        body => sender.send(body),
     };
     let node = args.target.node();
     let (sent, refused) = (sender.sent, sender.refused);
-    sender.end(done, timeout, || {
+    sender.end(done, || {
         let sent = output::counted(sent, "task");
         format!(
             "{node} has not taken all that was sent ({sent}): is the queue full? \

@@ -11,10 +11,10 @@ use crate::exit::Outcome;
 use crate::frames::Frame;
 use crate::output::{Output, printable, printable_bytes};
 use crate::shell::Running;
-use crate::worker::{Worker, registration};
+use crate::{client, worker};
 
 /// Credit of a worker that only echoes.
-const ECHO_CREDIT: &str = "100";
+const ECHO_CREDIT: usize = 100;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -57,32 +57,28 @@ struct Answered<'a> {
 }
 
 pub(crate) fn run(args: &ReplyArgs) -> Result<Outcome> {
-    let credit = if args.echo { ECHO_CREDIT } else { "1" };
-    let come = registration(&["$zmesh.serve", &args.service, credit]);
-    let mut worker = Worker::connect(&args.target, vec![come], None)?;
+    let credit = if args.echo { ECHO_CREDIT } else { 1 };
+    let server = worker::connect(&args.target, None, async |it| {
+        it.server(&args.service, credit).await
+    })?;
     eprintln!("serving {}", printable(&args.service));
     let mut output = Output::stdout();
-    loop {
-        let Some(frames) = worker.next(None)? else {
-            continue;
-        };
-        let [id, request @ ..] = &frames[..] else {
-            continue;
-        };
+    while let Some((request, reply)) = client::wait(server.receive()).map_err(client::refusal)? {
+        let (id, request) = (printable_bytes(reply.id()), request.to_vec());
         let (answer, status) = match &args.command {
-            Some(command) => output_of(command, request)?,
-            None => (request.to_vec(), ExitStatus::default()),
+            Some(command) => output_of(command, &request)?,
+            None => (request.clone(), ExitStatus::default()),
         };
         let error = (!status.success()).then(|| format!("the command has ended with {status}"));
         if let Some(reason) = &error {
-            eprintln!("request {}: {reason}", printable_bytes(id));
-            worker.fail_request(id, reason)?;
+            eprintln!("request {id}: {reason}");
+            reply.fail(reason);
         } else {
-            worker.send(&Vec::from_iter(std::iter::once(id).chain(&answer)))?;
+            reply.send(&answer);
         }
         if args.json {
             output.line(&serde_json::to_string(&Answered {
-                id: printable_bytes(id),
+                id,
                 request: request.iter().map(|frame| Frame::of(frame)).collect(),
                 answer: answer.iter().map(|frame| Frame::of(frame)).collect(),
                 error,
@@ -90,6 +86,7 @@ pub(crate) fn run(args: &ReplyArgs) -> Result<Outcome> {
             output.flush()?;
         }
     }
+    Ok(Outcome::Done)
 }
 
 /// Runs a command with these lines as its stdin, and returns the lines that it prints.

@@ -1,19 +1,19 @@
 //! `zmesh request`: sends requests to a service, and prints the replies.
 
-mod all;
-
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use serde::Serialize;
+use serde_json::json;
+use zmesh_client::{Client, ErrorKind, Frames};
 
 use crate::args::{Target, duration};
 use crate::exit::Outcome;
 use crate::frames::{Frame, as_text};
 use crate::lines::Lines;
 use crate::output::{Output, printable};
-use crate::{access, payload};
+use crate::{client, payload};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -68,34 +68,12 @@ enum Answer<'a> {
     },
 }
 
-impl<'a> Answer<'a> {
-    fn of(frames: &'a [Vec<u8>]) -> Self {
-        let text = |frame: &'a [u8]| std::str::from_utf8(frame).unwrap_or("?");
-        match frames {
-            [first, code, reason, id] if first == b"$zmesh.error" => Self::Failed {
-                error: text(code),
-                text: text(reason),
-                id: text(id),
-            },
-            frames => Self::Answered {
-                frames: frames.iter().map(|frame| Frame::of(frame)).collect(),
-            },
-        }
-    }
-}
-
 pub(crate) fn run(args: &RequestArgs) -> Result<Outcome> {
     let body = payload::frames(&args.body, args.file.as_deref())?;
-    let reached = args.target.node().reach_node(args.timeout)?;
-    let kind = if args.all { zmq::DEALER } else { zmq::REQ };
-    let socket = zmq::Context::new().socket(kind)?;
-    access::prepare(&socket)?;
-    socket.set_ipv6(reached.is_ipv6())?;
-    socket.set_linger(0)?;
-    socket.connect(&format!("tcp://{reached}"))?;
+    args.target.node().reach_node(args.timeout)?;
     let mut asking = Asking {
         args,
-        socket,
+        client: client::build(client::options(&args.target).timeout(args.timeout))?,
         output: Output::stdout(),
         failed: false,
     };
@@ -116,7 +94,7 @@ pub(crate) fn run(args: &RequestArgs) -> Result<Outcome> {
 
 struct Asking<'a> {
     args: &'a RequestArgs,
-    socket: zmq::Socket,
+    client: Client,
     output: Output,
     /// Whether a request failed.
     failed: bool,
@@ -127,51 +105,58 @@ impl Asking<'_> {
         if self.args.all {
             return self.ask_all(body);
         }
-        let service = std::iter::once(self.args.service.as_bytes());
-        let frames: Vec<&[u8]> = service.chain(body.iter().copied()).collect();
-        self.socket.send_multipart(frames, 0)?;
-        self.print(&self.receive()?)
+        self.print(client::wait(self.client.call(&self.args.service, body)))
     }
 
-    fn print(&mut self, frames: &[Vec<u8>]) -> Result<()> {
-        let answer = Answer::of(frames);
-        if let Answer::Failed { error, text, id } = &answer {
-            self.failed = true;
-            if !self.args.json {
-                let id = if id.is_empty() {
-                    String::new()
-                } else {
-                    format!(" (request {id})")
-                };
-                eprintln!("{error}: {}{id}", printable(text));
-                return Ok(());
-            }
+    /// Prints each reply, and then how many workers have replied.
+    fn ask_all(&mut self, body: &[&[u8]]) -> Result<()> {
+        let (mut replies, mut replied) = (self.client.call_all(&self.args.service, body)?, 0);
+        while let Some(reply) = client::wait(replies.next()) {
+            replied += u64::from(reply.is_ok());
+            self.print(reply)?;
         }
-        let line = match self.args.json {
-            true => serde_json::to_string(&answer)?,
-            false => as_text(frames),
+        let Some(asked) = replies.asked() else {
+            return Ok(());
         };
-        self.output.line(&line)?;
+        self.failed |= asked == 0;
+        if !self.args.json {
+            eprintln!("{replied} of {asked} workers have replied");
+            return Ok(());
+        }
+        self.output
+            .line(&json!({ "replied": replied, "asked": asked }).to_string())?;
         self.output.flush()
     }
 
-    fn receive(&self) -> Result<Vec<Vec<u8>>> {
-        let deadline = Instant::now() + self.args.timeout;
-        loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            let left = i64::try_from(left.as_millis()).unwrap_or(i64::MAX);
-            match self.socket.poll(zmq::POLLIN, left) {
-                Ok(0) => bail!(
-                    "{} has not answered within {:?}: it may still be done, and asking again may \
-                     do it twice; --timeout waits longer",
-                    self.args.target.node(),
-                    self.args.timeout
-                ),
-                Ok(_) => return Ok(self.socket.recv_multipart(0)?),
-                Err(zmq::Error::EINTR) => {}
-                Err(error) => return Err(error.into()),
+    fn print(&mut self, reply: zmesh_client::Result<Frames>) -> Result<()> {
+        self.failed |= reply.is_err();
+        let line = match reply {
+            Ok(frames) if self.args.json => {
+                let frames = frames.iter().map(Frame::of).collect();
+                serde_json::to_string(&Answer::Answered { frames })?
             }
-        }
+            Ok(frames) => as_text(&frames.to_vec()),
+            Err(error) if client::is_answer(&error) => {
+                let (error, text, id) = (error.code(), error.text(), error.id().unwrap_or(""));
+                if !self.args.json {
+                    match id {
+                        "" => eprintln!("{error}: {}", printable(text)),
+                        _ => eprintln!("{error}: {} (request {id})", printable(text)),
+                    }
+                    return Ok(());
+                }
+                serde_json::to_string(&Answer::Failed { error, text, id })?
+            }
+            Err(error) if error.kind() == ErrorKind::Timeout => bail!(
+                "{} has not answered within {:?}: it may still be done, and asking again may do it \
+                 twice; --timeout waits longer",
+                self.args.target.node(),
+                self.args.timeout
+            ),
+            Err(error) => return Err(client::reason(error)),
+        };
+        self.output.line(&line)?;
+        self.output.flush()
     }
 }
 
@@ -181,16 +166,15 @@ mod tests {
 
     #[test]
     fn replies_and_errors_are_distinguished() {
-        let frames = |parts: &[&str]| -> Vec<Vec<u8>> {
-            parts.iter().map(|part| part.as_bytes().to_vec()).collect()
-        };
-        let json = |parts: &[&str]| {
-            let frames = frames(parts);
-            serde_json::to_string(&Answer::of(&frames)).expect("JSON")
-        };
-        assert_eq!(json(&["187.3", ""]), r#"{"frames":["187.3",""]}"#);
+        let json = |answer: Answer<'_>| serde_json::to_string(&answer).expect("JSON");
+        let frames = vec![Frame::of(b"187.3"), Frame::of(b"")];
+        let (error, text, id) = ("timeout", "no answer", "0a-1");
         assert_eq!(
-            json(&["$zmesh.error", "timeout", "no answer", "0a-1"]),
+            json(Answer::Answered { frames }),
+            r#"{"frames":["187.3",""]}"#
+        );
+        assert_eq!(
+            json(Answer::Failed { error, text, id }),
             r#"{"error":"timeout","text":"no answer","id":"0a-1"}"#
         );
     }

@@ -7,10 +7,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use futures_util::FutureExt;
 use serde::Serialize;
+use zmesh_client::{Event, Subscription};
 
 use crate::args::{Target, duration};
-use crate::connection::{Connection, Polled};
+use crate::client;
 use crate::exit::Outcome;
 use crate::frames::{Frame, as_text};
 use crate::output::{Output, printable_bytes};
@@ -83,21 +85,18 @@ pub(crate) fn run(args: &SubArgs) -> Result<Outcome> {
     if args.last {
         return last::run(args);
     }
-    let mut connection = subscribe(args)?;
+    let mut subscription = subscribe(args)?;
     let mut readiness = Readiness::of(&prefixes(args));
     let mut output = Output::stdout();
     let mut left = args.count.unwrap_or(u64::MAX);
     while left > 0 {
-        match connection.poll(args.timeout)? {
-            Polled::Nothing => return Ok(Outcome::Negative),
-            Polled::Message | Polled::Moved => {}
-        }
-        for _ in 0..BATCH {
-            let frames = match connection.socket.recv_multipart(zmq::DONTWAIT) {
-                Ok(frames) => frames,
-                Err(zmq::Error::EINTR | zmq::Error::EAGAIN) => break,
-                Err(error) => return Err(error).context("cannot receive"),
-            };
+        let Some(first) = client::within(args.timeout, client::receive(&mut subscription)) else {
+            return Ok(Outcome::Negative);
+        };
+        // An error comes again with the next wait.
+        let waiting = std::iter::from_fn(|| subscription.receive().now_or_never()?.ok()?);
+        for message in std::iter::once(first?).chain(waiting).take(BATCH) {
+            let frames = message.frames().to_vec();
             if readiness.takes(&frames)
                 || readiness.takes_denied(&frames)?
                 || is_drop_notice(args, &frames)
@@ -125,17 +124,23 @@ fn print(args: &SubArgs, output: &mut Output, frames: &[Vec<u8>]) -> Result<()> 
     }
 }
 
-fn subscribe(args: &SubArgs) -> Result<Connection<'_>> {
+fn subscribe(args: &SubArgs) -> Result<Subscription> {
     let patience = args
         .timeout
         .map_or(NODE_TIMEOUT, |timeout| timeout.min(NODE_TIMEOUT));
-    let reached = args.target.node().reach(patience)?;
-    Connection::open(&args.target, reached, zmq::SUB, |socket| {
-        socket.set_linger(0)?;
-        let prefixes = prefixes(args).into_iter().map(str::as_bytes);
-        let mut all = prefixes.chain([READY_TOPIC, DROPPED_TOPIC, DENIED_TOPIC]);
-        all.try_for_each(|prefix| socket.set_subscribe(prefix))
-    })
+    args.target.node().reach(patience)?;
+    let (report, has_several) = (client::reporter(&args.target), args.target.has_several());
+    let options = client::options(&args.target).on_event(move |event| {
+        if has_several && let Event::Lost(node) = &event {
+            eprintln!("the connection to {node} is lost: messages may be missing");
+        }
+        report(event);
+    });
+    let prefixes = prefixes(args).into_iter().map(str::as_bytes);
+    let all = [DENIED_TOPIC, DROPPED_TOPIC, READY_TOPIC]
+        .into_iter()
+        .chain(prefixes);
+    Ok(client::build(options)?.subscribe_raw(all)?)
 }
 
 fn prefixes(args: &SubArgs) -> BTreeSet<&str> {

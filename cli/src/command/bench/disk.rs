@@ -10,8 +10,10 @@ use anyhow::{Context, Result, bail};
 use serde_json::json;
 
 use super::jetstream::JetStream;
+use super::plan::Path::{Mesh, Nats};
 use super::spread::Spread;
 use super::started::Started;
+use super::systems::Systems;
 use crate::http;
 use crate::output::thousands;
 
@@ -48,13 +50,14 @@ pub(super) fn run(plan: &Plan, parent: &Path, as_json: bool) -> Result<String> {
     })?;
     let measured = sync_time(&folder).and_then(|sync| Ok((sync, measure(plan, &folder)?)));
     std::fs::remove_dir_all(&folder)?;
-    let (sync, rates) = measured?;
+    let (sync, (systems, rates)) = measured?;
     if as_json {
         let mut all = json!({
             "size": plan.size,
             "count": plan.count,
             "in_flight": plan.in_flight,
             "runs": plan.runs,
+            "systems": systems.json(),
             "sync_seconds": sync.as_secs_f64(),
         });
         for (name, spread) in rates {
@@ -63,7 +66,8 @@ pub(super) fn run(plan: &Plan, parent: &Path, as_json: bool) -> Result<String> {
         return Ok(all.to_string());
     }
     let mut text = format!(
-        "acked pushes of {} bytes a second, {} in flight; a sync of 4 KiB takes {sync:.2?} here",
+        "{systems}\nacked pushes of {} bytes a second, {} in flight; a sync of 4 KiB \
+         takes {sync:.2?} here",
         plan.size, plan.in_flight
     );
     let on_disk = rates[1].1.median;
@@ -93,7 +97,7 @@ fn sync_time(folder: &Path) -> Result<Duration> {
     Ok(times[times.len() / 2])
 }
 
-fn measure(plan: &Plan, folder: &Path) -> Result<Vec<(&'static str, Spread)>> {
+fn measure(plan: &Plan, folder: &Path) -> Result<(Systems, Vec<(&'static str, Spread)>)> {
     let mut started = Started::default();
     let mut all = vec![
         ("memory", started.three_nodes(None)?, Vec::new()),
@@ -120,8 +124,21 @@ fn measure(plan: &Plan, folder: &Path) -> Result<Vec<(&'static str, Spread)>> {
             rates.push(rate);
         }
     }
-    let all = all.into_iter();
-    Ok(all.map(|it| (it.0, Spread::of(it.2.into_iter()))).collect())
+    let mesh = Mesh {
+        from: all[0].1,
+        to: Vec::new(),
+    };
+    let nats = all.get(2).map(|it| Nats {
+        from: it.1,
+        to: Vec::new(),
+    });
+    let rates = all
+        .into_iter()
+        .map(|it| (it.0, Spread::of(it.2.into_iter())));
+    Ok((
+        Systems::of([&mesh].into_iter().chain(&nats)),
+        rates.collect(),
+    ))
 }
 
 /// One run. Returns the acks per second.

@@ -1,15 +1,19 @@
-//! The two ends of a path: ZeroMQ sockets or NATS clients.
+//! The two ends of a path: ZeroMQ sockets, or clients of `zmesh-client` or NATS.
+
+use std::time::Duration;
 
 use anyhow::Result;
 
-use super::nats;
+use super::{nats, rust};
 
 /// Timeout of a receive.
 pub(super) const RECEIVE_TIMEOUT_MS: i32 = 500;
+const RECEIVE_TIMEOUT: Duration = Duration::from_millis(RECEIVE_TIMEOUT_MS as u64);
 
 /// Sends messages of two frames, topic and payload.
 pub(super) enum Publisher {
     Zmq(zmq::Socket),
+    Rust(rust::Program),
     Nats(nats::Publisher),
 }
 
@@ -17,6 +21,7 @@ pub(super) enum Publisher {
 pub(super) enum Subscriber {
     /// The socket and the last payload.
     Zmq(zmq::Socket, zmq::Message),
+    Rust(Box<rust::Subscriber>),
     Nats(nats::Subscriber),
 }
 
@@ -39,6 +44,7 @@ impl Publisher {
                 socket.send(topic, zmq::SNDMORE)?;
                 socket.send(payload, 0)?;
             }
+            Self::Rust(program) => program.publish(topic, payload)?,
             Self::Nats(client) => client.send(topic, payload)?,
         }
         Ok(())
@@ -52,17 +58,28 @@ impl Publisher {
                 let probe: [&[u8]; 3] = [topic.as_bytes(), b"", &path.to_le_bytes()];
                 socket.send_multipart(probe, 0)?;
             }
+            Self::Rust(program) => program.publish(topic, ("", path.to_le_bytes()))?,
             Self::Nats(client) => client.probe(topic, path)?,
         }
-        Ok(())
+        self.flush()
     }
 
     /// Writes all buffered messages.
     pub(super) fn flush(&mut self) -> Result<()> {
         match self {
             // libzmq writes in its own thread.
-            Self::Zmq(_) => Ok(()),
-            Self::Nats(client) => Ok(client.flush()?),
+            Self::Zmq(_) => {}
+            Self::Rust(program) => program.run(tokio::task::yield_now()),
+            Self::Nats(client) => client.flush()?,
+        }
+        Ok(())
+    }
+
+    /// Sleeps, while the messages that did not fit into the socket are written.
+    pub(super) fn pause(&self, time: Duration) {
+        match self {
+            Self::Rust(program) => program.run(async { tokio::time::sleep(time).await }),
+            Self::Zmq(_) | Self::Nats(_) => std::thread::sleep(time),
         }
     }
 }
@@ -72,6 +89,7 @@ impl Subscriber {
     pub(super) fn receive(&mut self) -> Result<Received> {
         let (socket, payload) = match self {
             Self::Zmq(socket, payload) => (socket, payload),
+            Self::Rust(client) => return client.receive(RECEIVE_TIMEOUT),
             Self::Nats(client) => return Ok(client.receive()?),
         };
         match socket.recv(payload, 0) {
@@ -93,6 +111,7 @@ impl Subscriber {
     pub(super) fn wait(&mut self, milliseconds: u16) -> Result<bool> {
         Ok(match self {
             Self::Zmq(socket, _) => socket.poll(zmq::POLLIN, milliseconds.into())? > 0,
+            Self::Rust(client) => client.wait(Duration::from_millis(milliseconds.into()))?,
             Self::Nats(client) => client.wait(milliseconds)?,
         })
     }
@@ -101,6 +120,7 @@ impl Subscriber {
     pub(super) fn payload(&self) -> &[u8] {
         match self {
             Self::Zmq(_, payload) => payload,
+            Self::Rust(client) => client.payload(),
             Self::Nats(client) => client.payload(),
         }
     }

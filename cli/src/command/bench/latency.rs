@@ -155,7 +155,7 @@ impl Pace {
             late.saturating_record(self.now_nanos().saturating_sub(due));
         }
         while self.listening.load(Acquire) > 0 {
-            thread::sleep(Duration::from_millis(1));
+            socket.pause(Duration::from_millis(1));
         }
         Ok(late)
     }

@@ -42,6 +42,8 @@ fn files(plan: &Plan) -> usize {
         // Each publisher listens, and both ends of each connection are in this process.
         Path::Direct => libzmq + plan.publishers * (1 + 2 * plan.subscribers),
         Path::Mesh { .. } => libzmq + clients,
+        // A runtime has up to four files.
+        Path::Rust { .. } => 5 * clients,
         Path::Nats { .. } => clients,
     }
 }

@@ -1,7 +1,8 @@
 //! The part of the NATS client protocol that a comparison needs. The official client would add TLS
 //! and a hundred crates to this program. A message's topic is its subject.
 
-use std::io::{BufWriter, ErrorKind, Read, Result, Write};
+use std::fmt::Arguments;
+use std::io::{BufRead, BufReader, BufWriter, ErrorKind, Read, Result, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -24,6 +25,15 @@ fn connect(server: SocketAddr) -> Result<TcpStream> {
     stream.set_nodelay(true)?;
     stream.write_all(HELLO)?;
     Ok(stream)
+}
+
+/// The version that a server announces.
+pub(super) fn version(server: SocketAddr) -> Option<String> {
+    let stream = connect(server).ok()?;
+    stream.set_read_timeout(Some(LOOK_FOR_PINGS)).ok()?;
+    let line = BufReader::new(stream).lines().next()?.ok()?;
+    let info: serde_json::Value = serde_json::from_str(line.strip_prefix("INFO ")?).ok()?;
+    info["version"].as_str().map(String::from)
 }
 
 /// A client that publishes.
@@ -86,7 +96,11 @@ pub(super) struct Subscriber {
     buffer: Vec<u8>,
     /// The bytes read but not yet parsed. They begin at the start of a line.
     rest: Range<usize>,
+    /// The first line of the last message.
+    header: Range<usize>,
     payload: Range<usize>,
+    /// Requests and replies, which are written together before the next read.
+    outgoing: Vec<u8>,
 }
 
 impl Subscriber {
@@ -99,12 +113,38 @@ impl Subscriber {
             stream,
             buffer: vec![0; 4 * BUFFER_BYTES],
             rest: 0..0,
+            header: 0..0,
             payload: 0..0,
+            outgoing: Vec::new(),
         })
     }
 
     pub(super) fn payload(&self) -> &[u8] {
         &self.buffer[self.payload.clone()]
+    }
+
+    /// The number at the end of the last message's subject.
+    pub(super) fn subject_number(&self) -> Option<usize> {
+        let subject = word(&self.buffer[self.header.clone()], 1);
+        number(subject.rsplit(|byte| *byte == b'.').next()?)
+    }
+
+    pub(super) fn request(
+        &mut self,
+        subject: &str,
+        inbox: Arguments<'_>,
+        body: &[u8],
+    ) -> Result<()> {
+        write!(self.outgoing, "PUB {subject} {inbox}")?;
+        put_payload(&mut self.outgoing, body)
+    }
+
+    /// Replies to the last message with its payload.
+    pub(super) fn echo(&mut self) -> Result<()> {
+        self.outgoing.write_all(b"PUB ")?;
+        self.outgoing
+            .write_all(word(&self.buffer[self.header.clone()], 3))?;
+        put_payload(&mut self.outgoing, &self.buffer[self.payload.clone()])
     }
 
     pub(super) fn receive(&mut self) -> Result<Received> {
@@ -145,6 +185,8 @@ impl Subscriber {
 
     /// Reads the available bytes; false if there are none.
     fn read(&mut self) -> Result<bool> {
+        self.stream.write_all(&self.outgoing)?;
+        self.outgoing.clear();
         self.buffer.copy_within(self.rest.clone(), 0);
         self.rest = 0..self.rest.len();
         if self.rest.end == self.buffer.len() {
@@ -195,6 +237,7 @@ impl Subscriber {
         if self.rest.end < start + length + 2 {
             return Ok(None);
         }
+        self.header = self.rest.start..start;
         self.payload = start..start + length;
         self.rest.start = self.payload.end + 2;
         let path = self.payload().first_chunk().copied();
@@ -203,6 +246,18 @@ impl Subscriber {
             _ => Received::Message,
         }))
     }
+}
+
+fn put_payload(out: &mut Vec<u8>, payload: &[u8]) -> Result<()> {
+    write!(out, " {}\r\n", payload.len())?;
+    out.write_all(payload)?;
+    out.write_all(b"\r\n")
+}
+
+fn word(line: &[u8], index: usize) -> &[u8] {
+    line.split(|byte| *byte == b' ')
+        .nth(index)
+        .unwrap_or_default()
 }
 
 fn number(text: &[u8]) -> Option<usize> {

@@ -14,6 +14,12 @@ pub(super) enum Path {
         from: SocketAddr,
         to: Vec<SocketAddr>,
     },
+    /// The same with `zmesh-client`. With a key, it is the only path through the mesh.
+    Rust {
+        from: SocketAddr,
+        to: Vec<SocketAddr>,
+        is_encrypted: bool,
+    },
     /// NATS servers, with the clients at the same positions.
     Nats {
         from: SocketAddr,
@@ -21,11 +27,25 @@ pub(super) enum Path {
     },
 }
 
+impl Path {
+    /// The nodes of the senders and of the receivers, if it leads through a mesh.
+    pub(super) fn nodes(&self) -> Option<(SocketAddr, &[SocketAddr])> {
+        match self {
+            Self::Mesh { from, to } | Self::Rust { from, to, .. } => Some((*from, to)),
+            Self::Direct | Self::Nats { .. } => None,
+        }
+    }
+}
+
 impl fmt::Display for Path {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Direct => "direct",
-            Self::Mesh { .. } => "mesh",
+            Self::Rust {
+                is_encrypted: false,
+                ..
+            } => "Rust",
+            Self::Mesh { .. } | Self::Rust { .. } => "mesh",
             Self::Nats { .. } => "NATS",
         })
     }

@@ -4,15 +4,19 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
+use futures_util::{TryStreamExt, stream};
 use serde_json::json;
 
+use super::plan::Path;
+use super::rust::{Program, options};
 use super::spread::Spread;
-use crate::access;
+use super::systems::Systems;
+use super::throughput::joined;
 use crate::output::thousands;
 
 /// The worker's credit.
-const CREDIT: &str = "10000";
+const CREDIT: usize = 10_000;
 
 /// How many acked pushes are sent before the pusher reads its acks.
 const BURST: u64 = 500;
@@ -20,8 +24,7 @@ const BURST: u64 = 500;
 /// The parameters of a run.
 pub(super) struct Plan {
     /// Where the pusher and the worker connect.
-    pub(super) from: SocketAddr,
-    pub(super) to: SocketAddr,
+    pub(super) path: Path,
     pub(super) size: usize,
     pub(super) count: u64,
     pub(super) runs: u16,
@@ -49,12 +52,14 @@ pub(super) fn run(plan: &Plan, as_json: bool) -> Result<String> {
     }
     let spread = Spread::of(rates.into_iter());
     let acked = plan.with_acks.then(|| Spread::of(acked.into_iter()));
+    let systems = Systems::of([&plan.path]);
     if as_json {
         let mut all = json!({
             "size": plan.size,
             "count": plan.count,
             "runs": plan.runs,
             "tasks_per_second": spread.json(),
+            "systems": systems.json(),
             "redelivered": again,
         });
         if let Some(acked) = acked {
@@ -68,8 +73,8 @@ pub(super) fn run(plan: &Plan, as_json: bool) -> Result<String> {
         format!("\nwith acked pushes: {median} a second ({min} to {max}), {ratio:.2} times as many")
     });
     Ok(format!(
-        "tasks of {} bytes, {} a run: {} a second pushed, delivered and done ({} to {}); {again} \
-         were redelivered{acked}",
+        "{systems}\ntasks of {} bytes, {} a run: {} a second pushed, delivered and done \
+         ({} to {}); {again} were redelivered{acked}",
         plan.size,
         thousands(plan.count),
         thousands(spread.median as u64),
@@ -82,11 +87,14 @@ pub(super) fn run(plan: &Plan, as_json: bool) -> Result<String> {
 /// redeliveries.
 fn one(plan: &Plan, is_acked: bool) -> Result<(f64, u64)> {
     let queue = format!("bench.{}", super::unique());
+    let (from, to) = plan.path.nodes().context("tasks go through a mesh")?;
+    if matches!(plan.path, Path::Rust { .. }) {
+        return encrypted(plan, [from, to[0]], &queue, is_acked);
+    }
     let context = zmq::Context::new();
     let patience = i32::try_from(plan.timeout.as_millis()).unwrap_or(i32::MAX);
     let connect = |kind, address: SocketAddr| -> Result<zmq::Socket> {
         let socket = context.socket(kind)?;
-        access::prepare(&socket)?;
         socket.set_ipv6(address.is_ipv6())?;
         // When the worker closes its socket, its last `done` messages must still reach the node, or
         // their tasks would stay in the queue.
@@ -94,9 +102,9 @@ fn one(plan: &Plan, is_acked: bool) -> Result<(f64, u64)> {
         socket.connect(&format!("tcp://{address}"))?;
         Ok(socket)
     };
-    let worker = connect(zmq::DEALER, plan.to)?;
-    let pusher = connect(if is_acked { zmq::DEALER } else { zmq::PUSH }, plan.from)?;
-    worker.send_multipart(["$zmesh.work", &queue, CREDIT], 0)?;
+    let worker = connect(zmq::DEALER, to[0])?;
+    let pusher = connect(if is_acked { zmq::DEALER } else { zmq::PUSH }, from)?;
+    worker.send_multipart(["$zmesh.work", &queue, &CREDIT.to_string()], 0)?;
     pusher.set_sndtimeo(patience)?;
     pusher.set_rcvtimeo(patience)?;
     worker.set_rcvtimeo(patience)?;
@@ -134,6 +142,53 @@ fn one(plan: &Plan, is_acked: bool) -> Result<(f64, u64)> {
         Ok(pusher) => pusher.map(|_| (start.elapsed().as_secs_f64(), marked)),
         Err(_) => bail!("the pusher has panicked"),
     }
+}
+
+/// Like [`one`], with `zmesh-client`.
+fn encrypted(
+    plan: &Plan,
+    ends: [SocketAddr; 2],
+    queue: &str,
+    is_acked: bool,
+) -> Result<(f64, u64)> {
+    let [pusher, program] = ends.map(|it| Program::new(options(it, true, plan.timeout)));
+    let (pusher, program, body) = (pusher?, program?, vec![b'x'; plan.size]);
+    let worker = program.run(program.client.worker(queue, CREDIT))?;
+    let push = async || {
+        if is_acked {
+            let all = stream::iter((0..plan.count).map(Ok));
+            return all
+                .try_for_each_concurrent(CREDIT, |_| pusher.client.push(queue, &body))
+                .await;
+        }
+        let sender = pusher.client.pusher(queue).await?;
+        for _ in 0..plan.count {
+            sender.send(&body).await?;
+        }
+        sender.flush().await
+    };
+    let (start, mut first, mut marked) = (Instant::now(), 0, 0);
+    thread::scope(|scope| {
+        let pushing = scope.spawn(|| Ok(pusher.run(push())?));
+        while first < plan.count
+            && let Some(received) = program.within(plan.timeout, worker.receive())
+            && let Some((task, ack)) = received?
+        {
+            match task.redelivered {
+                true => marked += 1,
+                false => first += 1,
+            }
+            ack.done();
+        }
+        joined(pushing)
+    })?;
+    anyhow::ensure!(
+        first == plan.count,
+        "no task in time: --timeout waits longer"
+    );
+    let seconds = start.elapsed().as_secs_f64();
+    program.run(worker.close())?;
+    Ok((seconds, marked))
 }
 
 fn push(pusher: &zmq::Socket, queue: &str, body: &[u8], count: u64) -> Result<()> {

@@ -8,14 +8,24 @@ use super::BenchArgs;
 use super::latency::Latency;
 use super::plan::{Path, Plan};
 use super::spread::Spread;
+use super::systems::Systems;
 use super::throughput::Throughput;
 use crate::output::{Align::*, Table, thousands};
+
+/// The paths whose ratios are shown.
+pub(super) const COMPARED: [[&str; 2]; 4] = [
+    ["mesh", "direct"],
+    ["mesh", "NATS"],
+    ["Rust", "mesh"],
+    ["Rust", "NATS"],
+];
 
 /// Every run of every path, in the order of the plans.
 pub(super) struct Report {
     pub(super) throughput: Vec<Throughputs>,
     pub(super) latency: Vec<Latencies>,
     setting: Value,
+    systems: Systems,
     rate: u64,
     size: u64,
 }
@@ -83,11 +93,7 @@ impl Report {
     /// An empty report of the runs to come.
     pub(super) fn new(args: &BenchArgs, plans: &[Plan]) -> Self {
         let paths = || plans.iter().map(|plan| plan.path.clone());
-        let ends = paths().find_map(|path| match path {
-            Path::Mesh { from, to } => Some((from, to)),
-            Path::Direct | Path::Nats { .. } => None,
-        });
-        let (from, to) = ends.unzip();
+        let (from, to) = plans.iter().find_map(|plan| plan.path.nodes()).unzip();
         let setting = json!({
             "from": from,
             "to": to.as_ref().and_then(|nodes| nodes.first()),
@@ -116,6 +122,7 @@ impl Report {
                 })
                 .collect(),
             setting,
+            systems: Systems::of(plans.iter().map(|plan| &plan.path)),
             rate: args.rate,
             size: args.size,
         }
@@ -139,28 +146,27 @@ impl Report {
         if !latency.is_empty() {
             report["latency"] = latency.iter().map(|path| path.json()).collect();
         }
-        for (other, throughput, latency) in self.ratios() {
-            report[format!("mesh_to_{}", other.to_string().to_lowercase())] =
+        report["systems"] = self.systems.json();
+        for ([own, other], throughput, latency) in self.ratios() {
+            report[format!("{own}_to_{other}").to_lowercase()] =
                 json!({"messages_per_second": throughput, "p50_us": latency});
         }
         report.to_string()
     }
 
     /// Ratios of the medians of the mesh to those of the others: messages a second, p50 latency.
-    fn ratios(&self) -> Vec<(&Path, f64, f64)> {
-        let p50 = |path: &Latencies| path.spread(|run| run.p50_us).median;
-        let to = |other: usize| {
-            let (rate, late) = (self.throughput.get(other)?, self.latency.get(other)?);
+    fn ratios(&self) -> Vec<([&str; 2], f64, f64)> {
+        let medians = |name: &str| {
+            let mut paths = self.throughput.iter().zip(&self.latency);
+            let (rate, late) = paths.find(|it| it.0.path.to_string() == name)?;
             let is_measured = !rate.runs.is_empty() && !late.runs.is_empty();
-            is_measured.then(|| {
-                let rates = self.throughput[1].speed().median / rate.speed().median;
-                (&rate.path, rates, p50(&self.latency[1]) / p50(late))
-            })
+            is_measured.then(|| (rate.speed().median, late.spread(|run| run.p50_us).median))
         };
-        match self.throughput.len() {
-            0 | 1 => Vec::new(),
-            _ => [0, 2].into_iter().filter_map(to).collect(),
-        }
+        let ratio = |names: [&'static str; 2]| {
+            let (own, other) = (medians(names[0])?, medians(names[1])?);
+            Some((names, own.0 / other.0, own.1 / other.1))
+        };
+        COMPARED.into_iter().filter_map(ratio).collect()
     }
 
     fn throughput_table(&self) -> String {
@@ -236,14 +242,14 @@ impl fmt::Display for Report {
         if self.latency.iter().any(|path| !path.runs.is_empty()) {
             parts.push(self.latency_table());
         }
-        let ratios = self.ratios().into_iter().map(|(other, rate, p50)| {
-            format!("mesh / {other}: {rate:.2} × the messages a second, {p50:.2} × the p50")
+        let ratios = self.ratios().into_iter().map(|([own, other], rate, p50)| {
+            format!("{own} / {other}: {rate:.2} × the messages a second, {p50:.2} × the p50")
         });
         let ratios: Vec<String> = ratios.collect();
         if !ratios.is_empty() {
             parts.push(ratios.join("\n"));
         }
-        f.write_str(&parts.join("\n\n"))
+        write!(f, "{}\n{}", self.systems, parts.join("\n\n"))
     }
 }
 
@@ -305,6 +311,7 @@ mod tests {
                 latency(nats, 120.0),
             ],
             setting: json!({}),
+            systems: Systems::default(),
             rate: 10_000,
             size: 128,
         };

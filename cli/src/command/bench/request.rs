@@ -1,22 +1,27 @@
-//! `zmesh bench request`: requests through the mesh, and through one libzmq ROUTER/DEALER proxy in
-//! turn with them.
+//! `zmesh bench request`: requests through the mesh, in turn with those through one libzmq
+//! ROUTER/DEALER proxy and through NATS.
+
+mod others;
 
 use std::net::SocketAddr;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::plan::Path;
+use super::report::COMPARED;
 use super::spread::Spread;
-use crate::access;
+use super::systems::Systems;
 use crate::output::thousands;
+
+const NO_ANSWER: &str = "no answer in time: --timeout waits longer";
 
 /// The parameters of the runs.
 pub(super) struct Plan {
-    /// The address to which the requester connects.
-    pub(super) from: SocketAddr,
-    pub(super) to: SocketAddr,
+    /// The paths beside the proxy.
+    pub(super) paths: Vec<Path>,
     pub(super) size: usize,
     pub(super) count: u64,
     pub(super) in_flight: u64,
@@ -44,81 +49,127 @@ enum Way {
     Proxy { requester: String, worker: String },
 }
 
-/// Measures both paths in turn, and returns the text to print.
+/// The sending end of a run.
+trait Requester {
+    fn send(&mut self, number: u64, body: &[u8]) -> Result<()>;
+
+    /// Receives a reply, and returns the number of its request.
+    fn receive(&mut self, timeout: Duration) -> Result<u64>;
+}
+
+impl Requester for (&zmq::Socket, &Way) {
+    fn send(&mut self, number: u64, body: &[u8]) -> Result<()> {
+        send(self.0, self.1, &number.to_string(), body)
+    }
+
+    fn receive(&mut self, timeout: Duration) -> Result<u64> {
+        receive(self.0, timeout)
+    }
+}
+
+/// The runs of each path, by its name.
+struct Results(Vec<(String, Vec<Run>)>);
+
+impl Results {
+    /// The ratios of the rates and of the p50, if both paths were measured.
+    fn ratios(&self, names: [&str; 2]) -> Option<[Spread; 2]> {
+        let [own, other] = names.map(|name| self.0.iter().find(|it| it.0 == name));
+        let pairs = own?.1.iter().zip(&other?.1);
+        Some([
+            Spread::of(pairs.clone().map(|(own, other)| own.rate() / other.rate())),
+            Spread::of(pairs.map(|(own, other)| own.p50_us / other.p50_us)),
+        ])
+    }
+}
+
+/// Measures the paths in turn.
+fn measure(plan: &Plan) -> Result<Results> {
+    let names = plan
+        .paths
+        .iter()
+        .map(Path::to_string)
+        .chain(["proxy".into()]);
+    let mut results = Vec::from_iter(names.map(|name| (name, Vec::new())));
+    for number in 1..=plan.runs {
+        let mut rates = Vec::new();
+        for (index, (name, runs)) in results.iter_mut().enumerate() {
+            let run = match plan.paths.get(index) {
+                Some(Path::Mesh { from, to }) => through_mesh(plan, *from, to[0]),
+                Some(Path::Rust {
+                    from,
+                    to,
+                    is_encrypted,
+                }) => others::with_rust(plan, [*from, to[0]], *is_encrypted),
+                Some(Path::Nats { from, to }) => others::through_nats(plan, [*from, to[0]]),
+                Some(Path::Direct) | None => through_proxy(plan),
+            }?;
+            rates.push(format!("{name} {}/s", thousands(run.rate() as u64)));
+            runs.push(run);
+        }
+        eprintln!("request {number}/{} {}", plan.runs, rates.join(", "));
+    }
+    Ok(Results(results))
+}
+
+/// Runs the benchmark, and returns the text to print.
 pub(super) fn run(plan: &Plan, as_json: bool) -> Result<String> {
-    let (mut mesh, mut proxy) = (Vec::new(), Vec::new());
-    for run in 1..=plan.runs {
-        let other = through_proxy(plan)?;
-        let ours = through_mesh(plan)?;
-        eprintln!(
-            "request {run}/{} mesh {}/s, proxy {}/s",
-            plan.runs,
-            thousands(ours.rate() as u64),
-            thousands(other.rate() as u64)
-        );
-        mesh.push(ours);
-        proxy.push(other);
-    }
-    let spread = |runs: &[Run], of: fn(&Run) -> f64| Spread::of(runs.iter().map(of));
-    let pairs = || mesh.iter().zip(&proxy);
-    let rates = Spread::of(pairs().map(|(ours, other)| ours.rate() / other.rate()));
-    let delays = Spread::of(pairs().map(|(ours, other)| ours.p50_us / other.p50_us));
-    if as_json {
-        let one = |runs: &[Run]| -> Value {
-            json!({
-                "requests_per_second": spread(runs, Run::rate).json(),
-                "p50_us": spread(runs, |it| it.p50_us).json(),
-                "p99_us": spread(runs, |it| it.p99_us).json(),
-            })
-        };
-        let all = json!({
-            "in_flight": plan.in_flight,
-            "size": plan.size,
-            "count": plan.count,
-            "runs": plan.runs,
-            "mesh": one(&mesh),
-            "proxy": one(&proxy),
-            "rate_ratio": rates.json(),
-            "p50_ratio": delays.json(),
-        });
-        return Ok(all.to_string());
-    }
-    let line = |name: &str, runs: &[Run]| {
-        format!(
-            "{name:<6} {:>9}/s   p50 {:>7.1} µs   p99 {:>7.1} µs",
-            thousands(spread(runs, Run::rate).median as u64),
-            spread(runs, |it| it.p50_us).median,
-            spread(runs, |it| it.p99_us).median,
-        )
-    };
-    Ok(format!(
-        "requests of {} bytes, {} in flight, medians of {} runs of {}\n{}\n{}\n\
-         ratio: {:.2} of the proxy's rate ({:.2} to {:.2}), {:.2} of its p50 ({:.2} to {:.2})",
+    let (systems, results) = (Systems::of(&plan.paths).with_proxy(), measure(plan)?);
+    let [rates, delays] = results
+        .ratios(["mesh", "proxy"])
+        .context("no mesh was measured")?;
+    let mut all = json!({
+        "in_flight": plan.in_flight,
+        "size": plan.size,
+        "count": plan.count,
+        "runs": plan.runs,
+        "systems": systems.json(),
+        "rate_ratio": rates.json(),
+        "p50_ratio": delays.json(),
+    });
+    let mut text = format!(
+        "{systems}\nrequests of {} bytes, {} in flight, medians of {} runs of {}\n",
         plan.size,
         plan.in_flight,
         plan.runs,
-        thousands(plan.count),
-        line("mesh", &mesh),
-        line("proxy", &proxy),
-        rates.median,
-        rates.min,
-        rates.max,
-        delays.median,
-        delays.min,
-        delays.max,
-    ))
+        thousands(plan.count)
+    );
+    for (name, runs) in &results.0 {
+        let figures: [fn(&Run) -> f64; 3] = [Run::rate, |it| it.p50_us, |it| it.p99_us];
+        let [rate, p50, p99] = figures.map(|of| Spread::of(runs.iter().map(of)));
+        all[name.to_lowercase()] = json!({
+            "requests_per_second": rate.json(),
+            "p50_us": p50.json(),
+            "p99_us": p99.json(),
+        });
+        let (rate, p50, p99) = (thousands(rate.median as u64), p50.median, p99.median);
+        text += &format!("{name:<6} {rate:>9}/s   p50 {p50:>7.1} µs   p99 {p99:>7.1} µs\n");
+    }
+    text += &format!(
+        "ratio: {:.2} of the proxy's rate ({:.2} to {:.2}), {:.2} of its p50 ({:.2} to {:.2})",
+        rates.median, rates.min, rates.max, delays.median, delays.min, delays.max
+    );
+    for [own, other] in COMPARED {
+        if let Some(ratios) = results.ratios([own, other]) {
+            let [rate, p50] = ratios.map(|it| it.median);
+            all[format!("{own}_to_{other}").to_lowercase()] =
+                json!({"requests_per_second": rate, "p50_us": p50});
+            text += &format!("\n{own} / {other}: {rate:.2} × the rate, {p50:.2} × the p50");
+        }
+    }
+    Ok(if as_json { all.to_string() } else { text })
 }
 
-fn through_mesh(plan: &Plan) -> Result<Run> {
+fn through_mesh(plan: &Plan, from: SocketAddr, to: SocketAddr) -> Result<Run> {
     let service = format!("bench.{}", super::unique());
     let context = zmq::Context::new();
-    let worker = socket(&context, plan, &format!("tcp://{}", plan.to))?;
-    let requester = socket(&context, plan, &format!("tcp://{}", plan.from))?;
+    let worker = socket(&context, &format!("tcp://{to}"))?;
+    let requester = socket(&context, &format!("tcp://{from}"))?;
     let credit = plan.in_flight.clamp(1, 10_000).to_string();
     worker.send_multipart(["$zmesh.serve", &service, &credit], 0)?;
     let working = thread::spawn(move || echo(&worker));
-    let way = Way::Mesh { service };
-    let run = ask(plan, &requester, &way);
+    let known = wait_for_worker(plan, &requester, &service);
+    let known = known.with_context(|| format!("the worker at {to} is not known at {from}"));
+    let run = known.and_then(|()| ask(plan, &mut (&requester, &Way::Mesh { service })));
     drop(requester);
     end(context, working);
     run
@@ -140,23 +191,19 @@ fn through_proxy(plan: &Plan) -> Result<Run> {
     let Way::Proxy { requester, worker } = &way else {
         bail!("it was just made");
     };
-    let (requester, worker) = (
-        socket(&context, plan, requester)?,
-        socket(&context, plan, worker)?,
-    );
+    let (requester, worker) = (socket(&context, requester)?, socket(&context, worker)?);
     let passing = thread::spawn(move || zmq::proxy(&front, &back));
     let working = thread::spawn(move || echo(&worker));
-    let run = ask(plan, &requester, &way);
+    let run = ask(plan, &mut (&requester, &way));
     drop(requester);
     end(context, working);
     drop(passing.join());
     run
 }
 
-fn socket(context: &zmq::Context, plan: &Plan, endpoint: &str) -> Result<zmq::Socket> {
+fn socket(context: &zmq::Context, endpoint: &str) -> Result<zmq::Socket> {
     let socket = context.socket(zmq::DEALER)?;
-    access::prepare(&socket)?;
-    socket.set_ipv6(plan.from.is_ipv6() || plan.to.is_ipv6())?;
+    socket.set_ipv6(endpoint.contains('['))?;
     socket.set_linger(0)?;
     socket.connect(endpoint)?;
     Ok(socket)
@@ -195,7 +242,7 @@ fn send(socket: &zmq::Socket, way: &Way, name: &str, body: &[u8]) -> Result<()> 
 fn receive(socket: &zmq::Socket, timeout: Duration) -> Result<u64> {
     let patience = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
     if socket.poll(zmq::POLLIN, patience)? == 0 {
-        bail!("no answer in time: --timeout waits longer");
+        bail!(NO_ANSWER);
     }
     let frames = socket.recv_multipart(0)?;
     let text = |at: usize| String::from_utf8_lossy(frames.get(at).map_or(&[][..], |it| it));
@@ -206,7 +253,7 @@ fn receive(socket: &zmq::Socket, timeout: Duration) -> Result<u64> {
 }
 
 /// Sends all requests, with a fixed number in flight, until all have a reply.
-fn ask(plan: &Plan, socket: &zmq::Socket, way: &Way) -> Result<Run> {
+fn ask(plan: &Plan, requester: &mut impl Requester) -> Result<Run> {
     let body = vec![b'x'; plan.size];
     // The first requests are not counted: caches are cold.
     let warm_up = (plan.count / 20).clamp(1, 10_000);
@@ -214,15 +261,14 @@ fn ask(plan: &Plan, socket: &zmq::Socket, way: &Way) -> Result<Run> {
     let mut times = Vec::with_capacity(plan.count as usize);
     let all = warm_up + plan.count;
     let (mut next, mut answered) = (1, 0);
-    wait_for_worker(plan, socket, way)?;
     let mut start = Instant::now();
     while answered < all {
         while next <= all && next - 1 - answered < plan.in_flight {
             sent.push(Instant::now());
-            send(socket, way, &next.to_string(), &body)?;
+            requester.send(next, &body)?;
             next += 1;
         }
-        let number = receive(socket, plan.timeout)?;
+        let number = requester.receive(plan.timeout)?;
         answered += 1;
         if answered == warm_up {
             start = Instant::now();
@@ -247,21 +293,14 @@ fn ask(plan: &Plan, socket: &zmq::Socket, way: &Way) -> Result<Run> {
 }
 
 /// Sends requests until a worker replies.
-fn wait_for_worker(plan: &Plan, socket: &zmq::Socket, way: &Way) -> Result<()> {
-    let Way::Mesh { service } = way else {
-        return Ok(());
-    };
+fn wait_for_worker(plan: &Plan, socket: &zmq::Socket, service: &str) -> Result<()> {
     let deadline = Instant::now() + plan.timeout;
     loop {
         socket.send_multipart(["$zmesh.request", "0", service, ""], 0)?;
         let left = deadline.saturating_duration_since(Instant::now());
         let patience = i64::try_from(left.as_millis()).unwrap_or(i64::MAX);
         if socket.poll(zmq::POLLIN, patience)? == 0 {
-            bail!(
-                "the worker at {} is not known at {} in time",
-                plan.to,
-                plan.from
-            );
+            bail!(NO_ANSWER);
         }
         let frames = socket.recv_multipart(0)?;
         if frames[0] != b"$zmesh.error" {

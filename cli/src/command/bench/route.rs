@@ -30,7 +30,11 @@ pub(super) fn describe(plan: &Plan) -> Option<String> {
     Some(format!("{}{owner} → {}", from.name, to.join(", ")))
 }
 
-fn ask<T: DeserializeOwned>(node: &SocketAddr, path: &str, query: &[(&str, &str)]) -> Option<T> {
+pub(super) fn ask<T: DeserializeOwned>(
+    node: &SocketAddr,
+    path: &str,
+    query: &[(&str, &str)],
+) -> Option<T> {
     match http::get(&node.to_string().parse().ok()?, path, query) {
         Ok(Answer::Yes(body)) => serde_json::from_str(&body).ok(),
         Ok(Answer::No(_)) | Err(_) => None,

@@ -7,9 +7,8 @@ use anyhow::{Context, Result, bail};
 
 use super::ends::{Publisher, RECEIVE_TIMEOUT_MS, Received, Subscriber};
 use super::limits::MAX_CONTEXTS;
-use super::nats;
 use super::plan::{Path, Plan};
-use crate::access;
+use super::{nats, rust};
 
 /// After this time without a message, the missing ones count as lost.
 pub(super) const SILENCE: Duration = Duration::from_secs(5);
@@ -32,6 +31,11 @@ impl Session {
         let session = match &plan.path {
             Path::Direct => Self::connect_directly(plan),
             Path::Mesh { from, to } => Self::connect(plan, *from, to),
+            Path::Rust {
+                from,
+                to,
+                is_encrypted,
+            } => Self::connect_with_rust(plan, *from, to, *is_encrypted),
             Path::Nats { from, to } => Self::connect_to_nats(plan, *from, to),
         };
         let mut session = session.context("cannot connect the sockets")?;
@@ -66,6 +70,27 @@ impl Session {
         Ok(Self {
             publishers,
             subscribers: subscribers(plan, connect)?,
+        })
+    }
+
+    fn connect_with_rust(
+        plan: &Plan,
+        from: SocketAddr,
+        to: &[SocketAddr],
+        is_encrypted: bool,
+    ) -> Result<Self> {
+        let options = |node| rust::options(node, is_encrypted, plan.timeout);
+        let publisher = |_| rust::Program::new(options(from)).map(Publisher::Rust);
+        let subscriber = |it: usize| {
+            let options = options(to[it % to.len()]);
+            let subscriber = rust::Subscriber::connect(options, plan.prefix(it), plan.timeout)?;
+            Ok(Subscriber::Rust(Box::new(subscriber)))
+        };
+        Ok(Self {
+            publishers: (0..plan.publishers).map(publisher).collect::<Result<_>>()?,
+            subscribers: (0..plan.subscribers)
+                .map(subscriber)
+                .collect::<Result<_>>()?,
         })
     }
 
@@ -148,7 +173,6 @@ fn subscribers(
 }
 
 fn connect_to_node(socket: &zmq::Socket, node: SocketAddr) -> Result<()> {
-    access::prepare(socket)?;
     socket.set_ipv6(node.is_ipv6())?;
     Ok(socket.connect(&format!("tcp://{node}"))?)
 }

@@ -162,31 +162,31 @@ impl<'a> Flow<'a> {
                 until_look = self.send_stride;
                 self.sent[number].store(sent, Release);
                 socket.flush()?;
-                if !self.wait_for_room() {
+                if !self.wait_for_room(&socket) {
                     break;
                 }
             }
         }
         socket.flush()?;
-        self.wait_for_all();
+        self.wait_for_all(&socket);
         Ok(first)
     }
 
     /// Waits while the window is full; false if a subscriber has given up.
-    fn wait_for_room(&self) -> bool {
+    fn wait_for_room(&self, socket: &Publisher) -> bool {
         while self.under_way() > self.window {
             if self.broken.load(Acquire) {
                 return false;
             }
-            thread::sleep(self.pause);
+            socket.pause(self.pause);
         }
         true
     }
 
     /// Keeps a publisher's socket open until everything has arrived.
-    fn wait_for_all(&self) {
+    fn wait_for_all(&self, socket: &Publisher) {
         while self.delivered() < self.count && !self.broken.load(Acquire) {
-            thread::sleep(self.pause.max(10 * WINDOW_PAUSE));
+            socket.pause(self.pause.max(10 * WINDOW_PAUSE));
         }
     }
 

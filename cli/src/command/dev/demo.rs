@@ -1,5 +1,4 @@
-//! Made-up traffic from plain ZeroMQ sockets: stock quotes with subscribers and last values, a
-//! service and a work queue.
+//! Made-up traffic: stock quotes with subscribers and last values, a service and a work queue.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
@@ -7,9 +6,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
 use rand::RngExt;
+use zmesh_client::{Client, Failure, Frames, PushOptions, Task};
 
 use super::Ready;
-use crate::{access, http};
+use crate::{access, client, http};
 
 /// Symbols and their first prices in cents.
 const STOCKS: [(&str, i64); 8] = [
@@ -33,6 +33,9 @@ const QUEUE: &str = "orders";
 
 /// Pause between two requests, and between two tasks.
 const WORK_PAUSE: Duration = Duration::from_millis(250);
+
+/// How long an order waits for its node.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The second order has this stock, and becomes a dead letter. It is done if it is retried.
 const HALTED: &str = "HALTED";
@@ -61,29 +64,21 @@ impl Demo {
 
 /// Starts the clients. All but the trader run until the process ends.
 pub(super) fn start(nodes: &[Ready]) -> Result<Demo> {
-    let context = zmq::Context::new();
-    let socket = |kind, number: usize| -> Result<zmq::Socket> {
-        let socket = context.socket(kind)?;
-        socket.set_linger(0)?;
-        socket.set_rcvtimeo(1000)?;
-        access::prepare(&socket)?;
-        let route = access::route(nodes[number % nodes.len()].client.parse()?)?;
-        socket.connect(&format!("tcp://{route}"))?;
-        Ok(socket)
-    };
     let started = || -> Result<Demo> {
-        let publishers = (0..nodes.len()).map(|number| socket(zmq::PUB, number));
-        let publishers: Vec<_> = publishers.collect::<Result<_>>()?;
-        spawn(move || publish(&publishers))?;
+        let connect =
+            |node: &Ready| client::build(access::options(node.client.clone()).timeout(TIMEOUT));
+        let clients: Vec<_> = nodes.iter().map(connect).collect::<Result<_>>()?;
+        let at = |number: usize| clients[number % clients.len()].clone();
+        let runtime = client::runtime();
         for (number, prefix) in [(1, "STOCK."), (2, "STOCK.A")] {
-            let subscriber = socket(zmq::SUB, number)?;
-            subscriber.set_subscribe(prefix.as_bytes())?;
-            spawn(move || subscribe(&subscriber))?;
+            let mut quotes = at(number).subscribe_raw([prefix])?;
+            runtime.spawn(async move { while client::receive(&mut quotes).await.is_ok() {} });
         }
-        let (server, worker) = (socket(zmq::DEALER, 1)?, socket(zmq::DEALER, 2)?);
-        spawn(move || consume(&server, ["$zmesh.serve", SERVICE, "1"], reply))?;
-        spawn(move || consume(&worker, ["$zmesh.work", QUEUE, "1"], finish))?;
-        let (orders, (trading, stop)) = (socket(zmq::DEALER, 0)?, channel());
+        let (orders, server, worker) = (at(0), at(1), at(2));
+        runtime.spawn(async move { server.serve(SERVICE, 1, reply).await });
+        runtime.spawn(async move { worker.work(QUEUE, 1, finish).await });
+        spawn(move || publish(&clients))?;
+        let (trading, stop) = channel();
         let trader = spawn(move || trade(&orders, &stop))?;
         Ok(Demo { trading, trader })
     };
@@ -95,46 +90,23 @@ fn spawn(client: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>> {
     Ok(thread.spawn(client)?)
 }
 
-fn subscribe(socket: &zmq::Socket) {
-    while matches!(
-        socket.recv_multipart(0),
-        Ok(_) | Err(zmq::Error::EAGAIN | zmq::Error::EINTR)
-    ) {}
+async fn reply(order: Frames) -> Result<String, Failure> {
+    Ok(format!("approved: {}", last_text(&order)))
 }
 
-/// Answers requests or tasks. It registers again when idle, because its node may have restarted.
-fn consume(socket: &zmq::Socket, registration: [&str; 3], answer: fn(&str, &str) -> Vec<String>) {
-    loop {
-        let _ = socket.send_multipart(registration, 0);
-        while let Ok(frames) = socket.recv_multipart(0) {
-            let mut texts = frames.iter().map(|it| String::from_utf8_lossy(it));
-            let (id, body) = (
-                texts.next().unwrap_or_default(),
-                texts.next_back().unwrap_or_default(),
-            );
-            let _ = socket.send_multipart(&answer(&id, &body), 0);
-        }
+async fn finish(order: Task) -> Result<(), Failure> {
+    match last_text(&order.body).contains(HALTED) && !order.redelivered {
+        true => Err(Failure::reject("trading is halted")),
+        false => Ok(()),
     }
 }
 
-fn reply(id: &str, order: &str) -> Vec<String> {
-    vec![id.into(), format!("approved: {order}")]
-}
-
-fn finish(id: &str, order: &str) -> Vec<String> {
-    let is_first_try = !id.contains('.');
-    match order.contains(HALTED) && is_first_try {
-        true => vec![
-            "$zmesh.reject".into(),
-            id.into(),
-            "trading is halted".into(),
-        ],
-        false => vec!["$zmesh.done".into(), id.into()],
-    }
+fn last_text(frames: &Frames) -> String {
+    frames.text(frames.len().saturating_sub(1)).into()
 }
 
 /// Sends each order to the service and to the queue. Some tasks are delayed, so that they wait.
-fn trade(socket: &zmq::Socket, stop: &Receiver<()>) {
+fn trade(mesh: &Client, stop: &Receiver<()>) {
     let pause = |_: &usize| stop.recv_timeout(WORK_PAUSE) == Err(RecvTimeoutError::Timeout);
     for number in (0usize..).take_while(pause) {
         let symbol = if number == 1 {
@@ -142,24 +114,18 @@ fn trade(socket: &zmq::Socket, stop: &Receiver<()>) {
         } else {
             STOCKS[number % STOCKS.len()].0
         };
-        let (id, order) = (
-            number.to_string(),
-            format!(r#"{{"order":{number},"buy":"{symbol}"}}"#),
-        );
-        let delay = if number % 10 == 9 { "10000" } else { "0" };
+        let order = format!(r#"{{"order":{number},"buy":"{symbol}"}}"#);
+        let delay = Duration::from_secs(if number % 10 == 9 { 10 } else { 0 });
+        let options = PushOptions::default().after(delay);
+        let (asker, request) = (mesh.clone(), order.clone());
+        client::runtime().spawn(async move { asker.call(SERVICE, request).await });
         // While its node is down, orders are lost.
-        let _ = socket.send_multipart([SERVICE, &order], zmq::DONTWAIT);
-        let _ = socket.send_multipart(
-            ["$zmesh.push-later", &id, QUEUE, delay, &order],
-            zmq::DONTWAIT,
-        );
-        let ack = [b"$zmesh.pushed", id.as_bytes()];
-        while socket.recv_multipart(0).is_ok_and(|it| it != ack) {}
+        let _ = client::wait(mesh.push_with(QUEUE, order, &options));
     }
 }
 
 /// Each stock always goes through the same node, so that its quotes stay in order.
-fn publish(sockets: &[zmq::Socket]) {
+fn publish(clients: &[Client]) {
     let mut prices = STOCKS.map(|(_, price)| price);
     for number in (0..STOCKS.len()).cycle() {
         let symbol = STOCKS[number].0;
@@ -167,8 +133,9 @@ fn publish(sockets: &[zmq::Socket]) {
         prices[number] = (prices[number] + rand::rng().random_range(-change..=change)).max(100);
         let topic = format!("STOCK.{symbol}");
         let payload = quote(symbol, prices[number]);
-        // If the node is down, its quotes are lost, as usual with PUB sockets.
-        let _ = sockets[number % sockets.len()].send_multipart([&topic, &payload], 0);
+        // If the node is down, its quotes are lost.
+        let mesh = clients[number % clients.len()].with_timeout(PAUSE);
+        let _ = client::wait(mesh.publish_unacked(topic, payload));
         std::thread::sleep(PAUSE);
     }
 }

@@ -1,31 +1,33 @@
 //! `zmesh push --ack`: sends each task until it is committed.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use zmesh_client::{Client, ErrorKind, PushOptions};
 
 use super::PushArgs;
-use crate::connection::{Connection, Polled};
+use crate::client;
 use crate::lines::Lines;
-use crate::output::{counted, printable, printable_bytes};
+use crate::output::{counted, printable};
+use crate::sender::NODE_TIMEOUT;
 
 /// How many tasks, and how many bytes, may be unacked.
 const WINDOW_TASKS: usize = 500;
 const WINDOW_BYTES: usize = 2 << 20;
 
-/// Unacked tasks are sent again after this time without an ack.
-const RESEND_AFTER: Duration = Duration::from_secs(2);
-
 /// The time without an ack after which the command gives up. Nodes remember ids for twice as long.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A DEALER socket and its unacked tasks.
+/// The id and the body of a task.
+type Task = (String, Vec<Vec<u8>>);
+
+/// A client and the tasks that it sends next.
 pub(super) struct Pusher<'a> {
     args: &'a PushArgs,
-    connection: Connection<'a>,
-    /// The bodies by their number.
-    unacked: BTreeMap<u64, Vec<Vec<u8>>>,
+    client: Client,
+    window: Vec<Task>,
     bytes: usize,
     pub(super) sent: u64,
     pub(super) refused: u64,
@@ -33,20 +35,18 @@ pub(super) struct Pusher<'a> {
 
 impl<'a> Pusher<'a> {
     pub(super) fn open(args: &'a PushArgs) -> Result<Self> {
-        let reached = args.target.node().reach_node(args.patience())?;
+        args.target
+            .node()
+            .reach_node(args.timeout.unwrap_or(NODE_TIMEOUT))?;
+        let mut options = client::options(&args.target);
         // With the user's id, the mesh must recognize the task from any process.
-        let name = match args.id {
-            Some(_) => "zmesh push".into(),
-            None => format!("zmesh push {:032x}", rand::random::<u128>()),
-        };
-        let connection = Connection::open(&args.target, reached, zmq::DEALER, |socket| {
-            socket.set_linger(0)?;
-            socket.set_identity(name.as_bytes())
-        })?;
+        if args.id.is_some() {
+            options = options.name("zmesh push");
+        }
         Ok(Self {
             args,
-            connection,
-            unacked: BTreeMap::new(),
+            client: client::build(options)?,
+            window: Vec::new(),
             bytes: 0,
             sent: 0,
             refused: 0,
@@ -56,95 +56,77 @@ impl<'a> Pusher<'a> {
     /// Pushes one task for each line of stdin.
     pub(super) fn push_lines(&mut self) -> Result<()> {
         let mut lines = Lines::stdin();
-        while let Some(line) = lines.next()? {
-            self.push(vec![line.to_vec()])?;
-            // Nothing is resent while stdin blocks.
-            let is_full = self.unacked.len() >= WINDOW_TASKS || self.bytes >= WINDOW_BYTES;
+        loop {
+            match lines.next() {
+                Ok(Some(line)) => self.add(vec![line.to_vec()]),
+                // The lines before an invalid one are still sent.
+                end => return self.finish().and(end.map(drop)),
+            }
+            let is_full = self.window.len() >= WINDOW_TASKS || self.bytes >= WINDOW_BYTES;
             if is_full || !lines.has_buffered_line() {
                 self.finish()?;
             }
         }
-        Ok(())
     }
 
-    pub(super) fn push(&mut self, body: Vec<Vec<u8>>) -> Result<()> {
+    pub(super) fn add(&mut self, body: Vec<Vec<u8>>) {
         self.sent += 1;
-        self.send(self.sent, &body)?;
         self.bytes += body.iter().map(Vec::len).sum::<usize>();
-        self.unacked.insert(self.sent, body);
-        Ok(())
+        self.window
+            .push((self.args.id.clone().unwrap_or(self.sent.to_string()), body));
     }
 
-    fn send(&self, number: u64, body: &[Vec<u8>]) -> Result<()> {
-        let id = self.args.id.clone().unwrap_or(number.to_string());
-        let delay = self.args.after.map(|it| it.as_millis().to_string());
-        let command = delay
-            .as_ref()
-            .map_or("$zmesh.push", |_| "$zmesh.push-later");
-        let head = [command, &id, &self.args.queue].into_iter();
-        let head = head.chain(delay.as_deref()).map(str::as_bytes);
-        let frames = head.chain(body.iter().map(Vec::as_slice));
-        match self.connection.socket.send_multipart(frames, zmq::DONTWAIT) {
-            // It is sent again later.
-            Err(zmq::Error::EAGAIN) => Ok(()),
-            sent => Ok(sent?),
-        }
-    }
-
-    /// Waits until all tasks are committed or refused.
+    /// Sends the tasks, and waits until all are committed or refused.
     pub(super) fn finish(&mut self) -> Result<()> {
-        let timeout = self.args.timeout.unwrap_or(TIMEOUT);
-        let (mut progress_at, mut sent_at) = (Instant::now(), Instant::now());
-        let mut reason = "the queue may be full, or the node does not answer".to_string();
-        while !self.unacked.is_empty() {
-            let Some(left) = timeout.checked_sub(progress_at.elapsed()) else {
-                bail!(
-                    "{} of {} sent to {} got no ack, and may still be committed: {reason}",
-                    counted(self.unacked.len() as u64, "task"),
-                    self.sent,
-                    printable(&self.args.queue),
-                );
-            };
-            let wait = RESEND_AFTER.saturating_sub(sent_at.max(progress_at).elapsed());
-            if self.connection.poll(Some(wait.min(left)))? == Polled::Message {
-                match self.receive()? {
-                    None => progress_at = Instant::now(),
-                    Some(text) => reason = text,
-                }
+        let (args, timeout) = (self.args, self.args.timeout.unwrap_or(TIMEOUT));
+        let send = |task, time| push(self.client.with_timeout(time), args, task);
+        let mut unacked: FuturesUnordered<_> =
+            self.window.drain(..).map(|it| send(it, timeout)).collect();
+        let mut progress_at = Instant::now();
+        while let Some((task, pushed)) = client::wait(unacked.next()) {
+            let Err(error) = pushed else {
+                progress_at = Instant::now();
                 continue;
+            };
+            let reason = match error.kind() {
+                ErrorKind::Timeout if error.id().is_none() => {
+                    "the queue may be full, or the node does not answer".into()
+                }
+                _ => printable(error.text()),
+            };
+            match (error.kind(), timeout.checked_sub(progress_at.elapsed())) {
+                (ErrorKind::Busy | ErrorKind::Timeout, Some(left)) => {
+                    unacked.push(send(task, left))
+                }
+                (ErrorKind::Busy | ErrorKind::Timeout | ErrorKind::WrongKey, _) => bail!(
+                    "{} of {} sent to {} got no ack, and may still be committed: {reason}",
+                    counted(unacked.len() as u64 + 1, "task"),
+                    self.sent,
+                    printable(&args.queue),
+                ),
+                // A node that does not know the command cannot know its id either.
+                _ if error.id() == Some("") => {
+                    bail!(
+                        "{} does not support acked pushes: upgrade it",
+                        args.target.node()
+                    )
+                }
+                _ => {
+                    (self.refused, progress_at) = (self.refused + 1, Instant::now());
+                    eprintln!("{}: {reason} (task {})", error.code(), printable(&task.0));
+                }
             }
-            sent_at = Instant::now();
-            (self.unacked.iter()).try_for_each(|(number, body)| self.send(*number, body))?;
         }
         self.bytes = 0;
         Ok(())
     }
+}
 
-    /// Handles an answer. Returns the node's reason if the task must be sent again.
-    fn receive(&mut self) -> Result<Option<String>> {
-        let answer = self.connection.socket.recv_multipart(0)?;
-        let (id, error) = match &answer[..] {
-            [verb, id] if verb == b"$zmesh.pushed" => (id, None),
-            [_, code, text, _] if code == b"busy" || code == b"timeout" => {
-                return Ok(Some(printable_bytes(text)));
-            }
-            [_, code, text, id] if !id.is_empty() => (id, Some((code, text))),
-            // A node that does not know the command cannot know its id either.
-            _ => bail!(
-                "{} does not support acked pushes: upgrade it",
-                self.args.target.node()
-            ),
-        };
-        let number = match self.args.id {
-            Some(_) => Some(1),
-            None => str::from_utf8(id).ok().and_then(|it| it.parse().ok()),
-        };
-        let is_new = number.is_some_and(|it| self.unacked.remove(&it).is_some());
-        if let Some((code, text)) = error.filter(|_| is_new) {
-            self.refused += 1;
-            let [code, text, id] = [code, text, id].map(|it| printable_bytes(it));
-            eprintln!("{code}: {text} (task {id})");
-        }
-        Ok(None)
+async fn push(client: Client, args: &PushArgs, task: Task) -> (Task, zmesh_client::Result<()>) {
+    let mut options = PushOptions::default().id(&task.0);
+    if let Some(delay) = args.after {
+        options = options.after(delay);
     }
+    let pushed = client.push_with(&args.queue, &task.1, &options).await;
+    (task, pushed)
 }

@@ -1,51 +1,40 @@
 //! `zmesh sub --group`: a member of a consumer group.
 
 use anyhow::Result;
+use zmesh_client::Source;
 
 use super::{SubArgs, prefixes, print};
 use crate::exit::Outcome;
 use crate::output::Output;
-use crate::worker::{Worker, registration};
+use crate::worker;
 
 /// The member's credit. Messages not printed when the member ends go to other members.
 const CREDIT: u64 = 100;
 
 /// Prints messages, and acknowledges each with `done` after printing it.
 pub(super) fn run(args: &SubArgs, group: &str) -> Result<Outcome> {
-    let mut left = args.count.unwrap_or(u64::MAX);
-    let credit = CREDIT.min(left).to_string();
-    let join = prefixes(args).into_iter().map(|prefix| {
-        let mut join = registration(&["$zmesh.subscribe", prefix, group, &credit]);
-        join.extend(args.sticky.then(|| "sticky".into()));
-        join
-    });
-    let mut worker = Worker::connect(&args.target, join.collect(), args.timeout)?;
+    let count = args.count.unwrap_or(u64::MAX);
+    let source = match args.sticky {
+        true => Source::sticky_group(prefixes(args), group),
+        false => Source::group(prefixes(args), group),
+    };
+    let worker = worker::connect(&args.target, args.timeout, async |it| {
+        it.worker(source, CREDIT.min(count) as usize).await
+    })?;
     let mut output = Output::stdout();
-    let mut missing = prefixes(args).len();
-    while left > 0 {
-        let Some(message) = worker.next(args.timeout)? else {
-            return Ok(Outcome::Negative);
-        };
-        let [id, frames @ ..] = &message[..] else {
-            continue;
-        };
-        if id == b"$zmesh.subscribed" {
-            missing = missing.saturating_sub(1);
-            if missing == 0 {
-                eprintln!("subscribed: every node knows");
+    worker::run(worker.without_progress_reports(), |worker| {
+        for left in (0..count).rev() {
+            let Some((task, ack)) = worker::next(worker, args.timeout)? else {
+                return Ok(Outcome::Negative);
+            };
+            let printed =
+                print(args, &mut output, &task.body.to_vec()).and_then(|()| output.flush());
+            if left == 0 {
+                // Without this, the ack would bring more messages.
+                worker.stop();
             }
-            continue;
+            worker::ack_printed(ack, printed)?;
         }
-        print(args, &mut output, frames)?;
-        output.flush()?;
-        left -= 1;
-        if left == 0 {
-            // Without this, `done` would bring more messages.
-            for prefix in prefixes(args) {
-                worker.send(&["$zmesh.unsubscribe", prefix, group])?;
-            }
-        }
-        worker.send(&[&b"$zmesh.done"[..], id])?;
-    }
-    Ok(Outcome::Done)
+        Ok(Outcome::Done)
+    })
 }

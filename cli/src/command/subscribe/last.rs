@@ -12,13 +12,13 @@ use crate::values::ValueReader;
 /// Prints all last values, or as many as the user wants. The answer is negative if there are none.
 pub(super) fn run(args: &SubArgs) -> Result<Outcome> {
     let patience = args.timeout.unwrap_or(NODE_TIMEOUT);
-    let reader = ValueReader::connect(args.target.node(), patience)?;
+    let reader = ValueReader::connect(&args.target, patience)?;
     let mut output = Output::stdout();
     let (mut count, most) = (0, args.count.unwrap_or(u64::MAX));
     for prefix in apart(prefixes(args)) {
-        reader.ask(prefix.as_bytes())?;
+        let mut kept = reader.ask(prefix.as_bytes())?;
         while count < most {
-            let Some(frames) = reader.next()? else {
+            let Some(frames) = reader.next(&mut kept)? else {
                 break;
             };
             print(args, &mut output, &frames)?;

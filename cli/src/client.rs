@@ -1,0 +1,99 @@
+//! The client of the commands for messages.
+//!
+//! Its connections run in a thread of their own. So they answer the node while a command waits for
+//! stdin, stdout or a child.
+
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow};
+use tokio::runtime::{Builder, Handle};
+use zmesh_client::{Client, Error, ErrorKind, Event, Message, Options, Subscription};
+
+use crate::access;
+use crate::output::printable;
+use crate::target::Target;
+
+/// Pause of a subscriber while its keys are refused.
+const KEY_PAUSE: Duration = Duration::from_millis(200);
+
+static RUNTIME: OnceLock<Handle> = OnceLock::new();
+
+/// The options for the nodes of a command, beginning with the one in use.
+pub(crate) fn options(target: &Target) -> Options {
+    access::options(target.list()).on_event(reporter(target))
+}
+
+/// Reports events on stderr.
+pub(crate) fn reporter(target: &Target) -> impl Fn(Event) + Send + Sync + use<> {
+    let (has_several, is_lost) = (target.has_several(), AtomicBool::new(false));
+    move |event| match event {
+        Event::Lost(_) => is_lost.store(has_several, Ordering::Relaxed),
+        Event::Connected(node) if is_lost.load(Ordering::Relaxed) => {
+            eprintln!("now connected to {node}");
+        }
+        Event::Refused(error) => eprintln!("{}", refusal(error)),
+        Event::Joined => eprintln!("subscribed: every node knows"),
+        _ => {}
+    }
+}
+
+pub(crate) fn build(options: Options) -> Result<Client> {
+    if RUNTIME.get().is_none() {
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let handle = runtime.handle().clone();
+        let thread = std::thread::Builder::new().name("client".into());
+        let started = thread.spawn(move || runtime.block_on(std::future::pending::<()>()));
+        started.context("cannot start a thread")?;
+        RUNTIME.get_or_init(|| handle);
+    }
+    let _entered = runtime().enter();
+    Ok(options.build()?)
+}
+
+pub(crate) fn runtime() -> &'static Handle {
+    RUNTIME.get().expect("`build` has started it")
+}
+
+/// Runs an operation of a client in this thread.
+pub(crate) fn wait<T>(operation: impl Future<Output = T>) -> T {
+    runtime().block_on(operation)
+}
+
+/// Like [`wait`], but cancels the operation after this time.
+pub(crate) fn within<T>(time: Option<Duration>, operation: impl Future<Output = T>) -> Option<T> {
+    wait(async {
+        tokio::time::timeout(time.unwrap_or(Duration::MAX), operation)
+            .await
+            .ok()
+    })
+}
+
+/// The next message. Keys that were accepted before may only be missing for a while.
+pub(crate) async fn receive(subscription: &mut Subscription) -> Result<Message> {
+    loop {
+        match subscription.receive().await {
+            Err(error) if error.kind() == ErrorKind::WrongKey => {
+                tokio::time::sleep(KEY_PAUSE).await
+            }
+            received => return received?.context("the client is closed"),
+        }
+    }
+}
+
+/// Whether an error is the outcome of a message, and not the lack of one.
+pub(crate) fn is_answer(error: &Error) -> bool {
+    error.id().is_some() || error.kind() == ErrorKind::BadRequest
+}
+
+/// The text of an error without its code.
+pub(crate) fn reason(error: Error) -> anyhow::Error {
+    anyhow!("{}", printable(error.text()))
+}
+
+pub(crate) fn refusal(error: Error) -> anyhow::Error {
+    let id = error.id().filter(|it| !it.is_empty());
+    let id = id.map_or(String::new(), |it| format!(": {it}"));
+    anyhow!("the node refuses: {}{id}", printable(&error.to_string()))
+}

@@ -1,0 +1,121 @@
+//! Sends without acks. A slow node slows a pipe down, and a message that may be lost is an error.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow};
+use tokio::task::yield_now;
+use zmesh_client::{Body, Error, ErrorKind};
+
+use crate::client;
+use crate::lines::Lines;
+use crate::target::Target;
+
+/// How long to wait for the node, unless the user has set a time.
+pub(crate) const NODE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same for a node that restarts. It can drain for 30 s before that.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy)]
+pub(crate) enum Destination<'a> {
+    Topic(&'a str),
+    Queue(&'a str),
+}
+
+/// A connection that only sends messages.
+pub(crate) struct Sender {
+    sender: zmesh_client::Sender,
+    /// Whether it waits without end while the node throttles it.
+    is_patient: bool,
+    restart_timeout: Duration,
+    /// Number of messages passed to this sender.
+    pub(crate) sent: u64,
+    /// Number of messages that the node would drop. They are not sent, but reported on stderr.
+    pub(crate) refused: u64,
+}
+
+impl Sender {
+    pub(crate) fn open(
+        target: &Target,
+        to: Destination<'_>,
+        timeout: Option<Duration>,
+    ) -> Result<Self> {
+        let (node, patience) = (target.node(), timeout.unwrap_or(NODE_TIMEOUT));
+        node.find(patience)?;
+        let client = client::build(client::options(target).timeout(patience))?;
+        let (verb, opened) = match to {
+            Destination::Topic(topic) => ("publish", client::wait(client.publisher(topic))),
+            Destination::Queue(queue) => ("push", client::wait(client.pusher(queue))),
+        };
+        if opened
+            .as_ref()
+            .is_err_and(|it| it.kind() == ErrorKind::WrongKey)
+        {
+            // This error names the flags.
+            node.reach(Duration::ZERO)?;
+        }
+        let opened = opened.map_err(client::reason);
+        Ok(Self {
+            sender: opened.with_context(|| format!("cannot {verb} to {node}"))?,
+            is_patient: matches!(to, Destination::Topic(_)),
+            restart_timeout: timeout.unwrap_or(RESTART_TIMEOUT),
+            sent: 0,
+            refused: 0,
+        })
+    }
+
+    pub(crate) fn send(&mut self, body: impl Body) -> Result<()> {
+        let mut connected_at = Instant::now();
+        while let Err(error) = client::wait(self.sender.send(&body)) {
+            match (error.kind(), self.sender.is_connected()) {
+                (ErrorKind::BadRequest, _) => {
+                    self.refused += 1;
+                    eprintln!("not sent: {}", error.text());
+                    return Ok(());
+                }
+                (ErrorKind::Timeout, true) if self.is_patient => connected_at = Instant::now(),
+                (ErrorKind::Timeout, false) if connected_at.elapsed() < self.restart_timeout => {}
+                _ => return Err(error.into()),
+            }
+            self.sender.check()?;
+        }
+        self.sent += 1;
+        Ok(())
+    }
+
+    /// Sends each line of stdin.
+    pub(crate) fn send_lines(&mut self) -> Result<()> {
+        let mut lines = Lines::stdin();
+        loop {
+            // This is so at least every 64 KiB, the size of the buffer.
+            let waits = !lines.has_buffered_line();
+            let line = lines.next()?;
+            if waits {
+                // The client's thread must have seen it if the node has ended in the meantime.
+                client::wait(client::runtime().spawn(async {
+                    yield_now().await;
+                    yield_now().await;
+                }))?;
+                self.sender.check()?;
+            }
+            match line {
+                Some(line) => self.send(line)?,
+                None => return Ok(()),
+            }
+        }
+    }
+
+    /// Waits until the node has read everything. `complaint` is the error if it has not.
+    pub(crate) fn end(self, done: Result<()>, complaint: impl FnOnce() -> String) -> Result<()> {
+        if done.as_ref().is_err_and(|it| it.is::<Error>()) {
+            return done.with_context(complaint);
+        }
+        // An invalid line is no problem of the node, so the lines before it are still sent.
+        let flushed = client::wait(self.sender.flush()).map_err(|error| match error.kind() {
+            ErrorKind::Timeout if self.sender.is_connected() => {
+                anyhow!("it reads them slowly: a longer --timeout may help")
+            }
+            _ => client::reason(error),
+        });
+        done.and(flushed.with_context(complaint))
+    }
+}
