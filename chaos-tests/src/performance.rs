@@ -2,6 +2,7 @@
 //! docs/results-performance.md and the chart of the README.
 
 mod chart;
+mod clients;
 mod encryption;
 mod forwarders;
 mod load;
@@ -10,7 +11,6 @@ mod production;
 use std::fmt::Write;
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
 
 use anyhow::{Result, ensure};
 use clap::Args;
@@ -76,10 +76,17 @@ pub struct PerformanceArgs {
     /// Only print what keys, last values, slow links and backlogs cost
     #[arg(long, conflicts_with = "out")]
     production: bool,
+    /// Only print the comparison of zmesh-client with libzmq clients and NATS
+    #[arg(long, conflicts_with_all = ["out", "production"])]
+    clients: bool,
 }
 
 /// Runs all measurements, and writes the tables.
 pub fn run(args: &PerformanceArgs) -> Result<()> {
+    if args.clients {
+        println!("{}", clients::table(args.runs)?);
+        return Ok(());
+    }
     if args.production {
         println!("{}", production::tables(args.runs)?);
         return Ok(());
@@ -92,13 +99,14 @@ pub fn run(args: &PerformanceArgs) -> Result<()> {
         .map(|(index, (name, flags))| {
             eprintln!("{name}");
             let seconds = if index == LATENCY { "5" } else { "1" };
-            compare(flags, args.runs, seconds)
+            bench(&format!("compare {flags} --seconds {seconds}"), args.runs)
         })
         .collect();
     let reports = reports?;
     let parts = [
-        versions(),
+        "ZeroMQ clients use libzmq, unless a column names `zmesh-client`.\n".into(),
         tables(&reports),
+        clients::table(args.runs)?,
         encryption::table(args.runs)?,
         production::tables(args.runs)?,
     ];
@@ -108,18 +116,6 @@ pub fn run(args: &PerformanceArgs) -> Result<()> {
         out.join("performance.svg"),
         chart::svg(&charted),
     )?)
-}
-
-/// Names the clients and servers, because the comparison depends on them.
-fn versions() -> String {
-    let (major, minor, patch) = zmq::version();
-    let nats = Command::new("nats-server").arg("--version").output();
-    let nats = nats.map(|it| String::from_utf8_lossy(&it.stdout).replace(':', ""));
-    format!(
-        "The ZeroMQ clients are libzmq {major}.{minor}.{patch}. NATS is {}, with the minimal \
-         client of `zmesh bench`.\n",
-        nats.as_deref().map_or("not installed", str::trim)
-    )
 }
 
 /// All meshes have one key, because a process has one password for HTTP.
@@ -138,18 +134,10 @@ fn thousands(report: &Value) -> Vec<f64> {
     rates.iter().map(|rate| rate / 1e3).collect()
 }
 
-fn compare(flags: &str, runs: u16, seconds: &str) -> Result<Value> {
+fn bench(flags: &str, runs: u16) -> Result<Value> {
     let mut bench = zmesh();
-    bench.args([
-        "bench",
-        "compare",
-        "--start",
-        "--json",
-        "--seconds",
-        seconds,
-    ]);
-    bench.args(["--runs", &runs.to_string()]);
-    bench.args(flags.split(' '));
+    bench.arg("bench").args(flags.split(' '));
+    bench.args(["--start", "--json", "--runs", &runs.to_string()]);
     let output = bench.stderr(std::process::Stdio::inherit()).output()?;
     ensure!(output.status.success(), "`zmesh bench` has failed");
     Ok(serde_json::from_slice(&output.stdout)?)

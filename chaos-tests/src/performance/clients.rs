@@ -1,0 +1,66 @@
+//! Compares `zmesh-client` with libzmq clients and with NATS, for messages and requests.
+
+use std::fmt::Write;
+
+use anyhow::Result;
+use serde_json::Value;
+
+use super::bench;
+
+/// The paths of the columns, as `zmesh bench` names them.
+const PATHS: [&str; 3] = ["Rust", "mesh", "NATS"];
+
+/// The figure of each path that was measured.
+type Figures = [Option<f64>; 3];
+
+pub(super) fn table(runs: u16) -> Result<String> {
+    let messages = bench("compare --rust --count 2000000 --seconds 2", runs)?;
+    let many = bench("request --rust", runs)?;
+    let one = bench("request --rust --in-flight 1 --count 5000", runs)?;
+    let of_messages = |measured: &str, figure: &str| {
+        PATHS.map(|name| {
+            let mut paths = messages[measured].as_array()?.iter();
+            paths.find(|it| it["path"] == name)?[figure]["median"].as_f64()
+        })
+    };
+    let of_requests = |report: &Value, figure: &str| {
+        PATHS.map(|name| report[name.to_lowercase()][figure]["median"].as_f64())
+    };
+    let mut text = String::from(
+        "\n| 128 B | zmesh-client | libzmq clients | NATS | zmesh-client / libzmq | \
+         zmesh-client / NATS |\n|---|---|---|---|---|---|\n",
+    );
+    for (name, figures) in [
+        (
+            "messages/s",
+            of_messages("throughput", "messages_per_second"),
+        ),
+        (
+            "p50 in µs at 10,000 messages/s",
+            of_messages("latency", "p50_us"),
+        ),
+        (
+            "requests/s, 100 in flight",
+            of_requests(&many, "requests_per_second"),
+        ),
+        (
+            "p50 in µs of one request at a time",
+            of_requests(&one, "p50_us"),
+        ),
+    ] {
+        writeln!(text, "| {name} | {} |", cells(figures))?;
+    }
+    text.push_str("\n| server | client |\n|---|---|\n");
+    for system in messages["systems"].as_array().into_iter().flatten() {
+        let [server, client] = ["server", "client"].map(|it| system[it].as_str().unwrap_or("–"));
+        writeln!(text, "| {server} | {client} |")?;
+    }
+    Ok(text)
+}
+
+fn cells(figures: Figures) -> String {
+    let shown = figures.map(|it| Some(format!("{:.0}", it?)));
+    let ratios = [1, 2].map(|it| Some(format!("{:.2}", figures[0]? / figures[it]?)));
+    let cells = shown.into_iter().chain(ratios);
+    Vec::from_iter(cells.map(|it| it.unwrap_or("–".into()))).join(" | ")
+}
