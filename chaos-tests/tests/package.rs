@@ -1,12 +1,14 @@
 //! Tests the crates as users get them: packaged, without the files of this workspace, and run in an
 //! empty folder.
 
+use chaos_tests::live::Mesh;
 use chaos_tests::live::options::zmesh;
 use chaos_tests::tidy::root;
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::sync::Mutex;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -32,6 +34,10 @@ fn target() -> &'static Path {
 /// Runs cargo in a folder. It needs no network, because the tests have the same dependencies.
 #[track_caller]
 fn cargo(folder: &Path, arguments: &[&str]) {
+    succeed(cargo_in(folder).args(arguments).arg("--offline"));
+}
+
+fn cargo_in(folder: &Path) -> Command {
     let mut command = Command::new(env!("CARGO"));
     // Cargo has set these for this test. The build script of ring watches them, so this command and
     // the next one would compile ring and its dependents again.
@@ -42,19 +48,26 @@ fn cargo(folder: &Path, arguments: &[&str]) {
     for name in std::env::vars().map(|it| it.0).filter(is_for_test) {
         command.env_remove(name);
     }
-    let output = command
-        .args(arguments)
-        .args(["--offline", "--target-dir"])
-        .arg(target())
-        .current_dir(folder)
-        .output()
-        .expect("cargo starts");
+    command
+        .env("CARGO_TARGET_DIR", target())
+        .current_dir(folder);
+    command
+}
+
+/// Returns the output.
+#[track_caller]
+fn succeed(command: &mut Command) -> String {
+    let output = command.output().expect("cargo starts");
     let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "cargo {arguments:?}\n{stderr}");
+    assert!(output.status.success(), "{command:?}\n{stderr}");
+    String::from_utf8_lossy(&output.stdout).into()
 }
 
 /// Packages the whole workspace, and unpacks the packages as `NAME-VERSION`.
 fn unpack(into: &Path) {
+    // Two tests would write the same packages.
+    static PACKAGES: Mutex<()> = Mutex::new(());
+    let _turn = PACKAGES.lock();
     let verb = ["package", "--workspace", "--no-verify", "--allow-dirty"];
     cargo(&root(), &verb);
     for name in MEMBERS {
@@ -108,6 +121,48 @@ fn nightly_the_packages_contain_all_files_that_their_code_needs() {
     unpack(&folder);
     stand_in(&folder);
     cargo(&folder, &["check", "--locked", "--package", "zmesh"]);
+}
+
+/// Builds an example of the client as a project of its own, and runs it.
+fn run_outside(project: &Path, dependency: &str) {
+    let manifest = format!(
+        "[package]\nname = \"outside\"\nedition = \"2024\"\n[workspace]\n[dependencies]\n\
+         tokio = {{ version = \"1\", features = [\"macros\", \"rt\"] }}\n\
+         zmesh-client = {dependency}\n"
+    );
+    fs::create_dir_all(project.join("src")).unwrap();
+    fs::write(project.join("Cargo.toml"), manifest).unwrap();
+    fs::copy(root().join("Cargo.lock"), project.join("Cargo.lock")).unwrap();
+    let example = root().join("node/client/examples/messages.rs");
+    fs::copy(example, project.join("src/main.rs")).unwrap();
+    let (mesh, mut run) = (Mesh::start(1), cargo_in(project));
+    // Offline, cargo would not even clone a local repository.
+    run.arg("run")
+        .env("ZMESH_NODE", &mesh.nodes[0].client)
+        .env("CXX", "false");
+    assert!(succeed(&mut run).ends_with("HELLO\n"));
+    let lock = fs::read_to_string(project.join("Cargo.lock")).unwrap();
+    assert!(
+        !lock.contains("zmq") && !lock.contains("zmesh-core"),
+        "{lock}"
+    );
+}
+
+#[test]
+fn nightly_a_project_uses_the_client_from_its_package_and_from_git() {
+    let folder = tempfile::tempdir().unwrap();
+    unpack(folder.path());
+    let patches = ["zmesh-client", "zmesh-handshake", "zmesh-zmtp"]
+        .map(|name| format!("{name} = {{ path = \"../{name}-{VERSION}\" }}\n"));
+    let project = folder.path().join("outside");
+    run_outside(
+        &project,
+        &format!("\"{VERSION}\"\n[patch.crates-io]\n{}", patches.concat()),
+    );
+    run_outside(
+        &project,
+        &format!("{{ git = \"file://{}\" }}", root().display()),
+    );
 }
 
 #[test]
