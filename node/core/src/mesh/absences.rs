@@ -98,8 +98,8 @@ struct Entry {
     /// When this node first saw it there, and whether it had seen it outside before.
     at: Option<Time>,
     was_outside: bool,
-    /// Whether it takes replicas now, if only as a reserve.
-    stays: bool,
+    /// Its record says that it takes no replicas now, not even as a reserve.
+    is_aside: bool,
 }
 
 #[derive(Debug)]
@@ -404,7 +404,7 @@ impl Entry {
     fn note(&mut self, member: &Member, now: Time) {
         self.at = self.at.or(member.in_view().then_some(now));
         self.was_outside |= self.at.is_none();
-        self.stays = member.in_view() || is_reserve(member) && !member.leaving;
+        self.is_aside = member.leaving || !(member.in_view() || is_reserve(member));
     }
 
     /// Whether it has had the time to exchange copies by then.

@@ -10,7 +10,7 @@ impl Absences {
     /// All members have answered the claims of this node, for the ring of this mesh.
     pub(crate) fn note_claimed(&mut self, mesh: &Mesh) {
         let is_placed = mesh.own_standby().is_some() || mesh.ring.members().any(|it| it == mesh.me);
-        self.has_claimed |= self.own_entry.stays && is_placed;
+        self.has_claimed |= !self.own_entry.is_aside && is_placed;
     }
 
     /// Notes whether a process has gone while all others were starting or stopping.
@@ -19,10 +19,12 @@ impl Absences {
         // A drain waits for any node that stays, however new it is.
         let has_left = one.has_left(mesh.state_of(node).standing());
         let has_replicas = |it: &Process| {
-            it.gone_at.is_none() && it.entry.stays && (has_left || !it.entry.is_new(one.heard_at))
+            it.gone_at.is_none()
+                && !it.entry.is_aside
+                && (has_left || !it.entry.is_new(one.heard_at))
         };
-        let is_replicated =
-            self.own_entry.stays && self.has_claimed || self.processes.values().any(has_replicas);
+        let is_replicated = !self.own_entry.is_aside && self.has_claimed
+            || self.processes.values().any(has_replicas);
         let has_data = one.has_joined || one.is_leaving || one.stored == Stored::Intact;
         (self.processes.entry(node)).and_modify(|it| it.went_alone = has_data && !is_replicated);
     }
