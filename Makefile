@@ -89,7 +89,7 @@ check test test-nightly live: export RUSTC_WRAPPER ?= $(CURDIR)/.ci/rustc
 
 check: lint ## Format, clippy and the fast tests
 	$(CARGO) test --locked -p zmesh-gossip -p zmesh-partition -p zmesh-zmtp -p zmesh-core \
-		-p zmesh-node -p zmesh
+		-p zmesh-handshake -p zmesh-client -p zmesh-node -p zmesh
 
 # Most tests wait for nodes and clients, so four more than there are processors run at a time.
 TEST_THREADS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 4)))
@@ -115,7 +115,7 @@ test-nightly: ## Run the tests that `make test` skips: the package check, and ol
 	$(TESTS) --tests nightly_
 
 live: setup ## Run only the tests with real processes and real ZeroMQ clients
-	$(TESTS) --test program --test chaos --test live
+	$(TESTS) --test program --test chaos --test client --test live
 
 chaos: setup ## Every fault against real nodes in network namespaces, under load (minutes; needs root)
 	$(CARGO) build --locked --release -p zmesh -p chaos-tests
