@@ -80,6 +80,8 @@ pub struct Data {
     pub has_reported_values: bool,
     /// Whether the drain timed out.
     pub overdue: bool,
+    /// For how long clients have held up the drain.
+    pub held_up: Time,
     /// Clients that publish.
     pub publishers: BTreeMap<ClientId, Publisher>,
     /// Clients that subscribe.
@@ -126,6 +128,7 @@ impl Data {
             has_left_alone: false,
             has_reported_values: false,
             overdue: false,
+            held_up: Time::ZERO,
             publishers: BTreeMap::new(),
             subscribers: BTreeMap::new(),
             programs: BTreeMap::new(),

@@ -16,9 +16,11 @@ impl World {
         let (contacts, now) = (&self.watch.contacts, self.now);
         let has_jumped = contacts.jumped(&[id], now - DRAIN_TIMEOUT) > Time::ZERO;
         let is_hindered = contacts.around(id, now - DRAIN_TIMEOUT / 2, now).any();
+        // The later steps need time, too.
+        let is_held_up = self.waits_for_clients(data) || data.held_up >= DRAIN_TIMEOUT / 2;
         let verdict = Violation
             .unless(self.ready().is_empty(), Excuse::DrainWithoutSuccessor)
-            .unless(self.waits_for_clients(data), Excuse::DrainWaitsForClients)
+            .unless(is_held_up, Excuse::DrainWaitsForClients)
             .unless(has_jumped, Excuse::ClockJumped)
             .unless(
                 is_hindered && !self.plan.is_orderly(),
@@ -27,6 +29,18 @@ impl World {
         let (step, work) = (data.waits_for(), data.pending_work());
         let text = format!("{id:?} could not drain in time, waiting for {step}: {work:?}");
         self.watch.judge(Kind::Undrained, verdict, |_| text);
+    }
+
+    /// Counts this period for the drains that clients hold up.
+    pub(super) fn time_drains(&mut self, period: Time) {
+        for id in self.in_phase(Phase::Leaving) {
+            let data = self.processes[&id].data.as_ref();
+            if data.is_some_and(|it| self.waits_for_clients(it))
+                && let Some(data) = self.processes.get_mut(&id).and_then(|it| it.data.as_mut())
+            {
+                data.held_up += period;
+            }
+        }
     }
 
     /// Whether clients hold up this drain, or another one that it waits for.

@@ -157,6 +157,7 @@ impl World {
                 return true;
             }
             let next_check = (self.now + CHECK_INTERVAL).min(end);
+            self.time_drains(next_check.saturating_sub(self.now));
             while self.step(next_check) {}
             self.check_bounds();
             self.observe_regularly();
