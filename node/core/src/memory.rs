@@ -4,6 +4,7 @@
 //! buffer in memory: a hundred bytes that wait for a slow node or subscriber would occupy a quarter
 //! of a megabyte, and no budget would include it.
 
+mod partition_map;
 mod shrink;
 
 use std::ops::Range;
@@ -11,6 +12,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use zmesh_zmtp::intake::ARENA_BYTES;
 
+pub(crate) use self::partition_map::PartitionMap;
 pub(crate) use self::shrink::Shrink;
 
 /// Copies a slice that may share its buffer, so that the buffer can be freed. Longer ones have

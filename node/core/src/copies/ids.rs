@@ -2,6 +2,8 @@
 
 use std::ops::RangeInclusive;
 
+use smallvec::SmallVec;
+
 use super::ranges::Ranges;
 use crate::mesh::{Instance, Time};
 
@@ -22,7 +24,7 @@ pub(crate) const STAND_IN: Instance = Instance(0);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ids {
     /// Sorted by origin.
-    origins: Vec<Numbers>,
+    origins: SmallVec<[Numbers; 1]>,
     ranges: usize,
 }
 

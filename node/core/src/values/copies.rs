@@ -1,8 +1,6 @@
 //! This node's copies of partitions, each with its log and its values, and its role in them.
 
-use std::collections::{BTreeMap, HashMap};
-
-use foldhash::fast::FixedState;
+use std::collections::BTreeMap;
 
 use super::context::Context;
 use super::log::{Added, Log, Mark};
@@ -12,6 +10,7 @@ use super::pieces::{Splitter, Whole};
 use super::replication::{Change, Replica};
 use super::stamping::Arrival;
 use super::store::{FirstAttempt, Values};
+use crate::memory::PartitionMap;
 use crate::mesh::{Coverage, Instance, Time};
 use crate::output::Inner;
 use crate::wire::values::{End, LastRecord, Message, Stamped};
@@ -28,7 +27,7 @@ const SLICES: u16 = 64;
 #[derive(Debug, Default)]
 pub(super) struct Copies {
     values: Values,
-    logs: HashMap<u16, Log, FixedState>,
+    logs: PartitionMap<Log>,
     ownership: Ownership,
     /// Partitions with unfinished records, or whose replica does not know yet that they are
     /// finished.
@@ -61,7 +60,7 @@ impl Copies {
 
     /// The partitions of which this node has a copy.
     pub(super) fn partitions(&self) -> impl Iterator<Item = u16> {
-        self.logs.keys().copied()
+        self.logs.keys()
     }
 
     /// The replica of an owned partition.
@@ -135,7 +134,7 @@ impl Copies {
     /// Adds a record from an origin to the log of an owned partition.
     pub(super) fn add(&mut self, context: &Context, arrival: Arrival) -> (Added, &Log) {
         let partition = arrival.record.partition();
-        let log = self.logs.entry(partition).or_default();
+        let log = self.logs.get_or_default(partition);
         let (record, stamp) = arrival.place(context, &mut self.values, log);
         let added = log.add(record, stamp);
         if added == Added::New {
@@ -147,7 +146,7 @@ impl Copies {
     /// Replaces the replica of a partition. Returns the last number of its log.
     pub(super) fn set_replica(&mut self, partition: u16, replica: Option<Replica>) -> u64 {
         assert!(self.owns(partition), "only an owner has a replica");
-        let log = self.logs.entry(partition).or_default();
+        let log = self.logs.get_or_default(partition);
         log.replica = replica;
         log.last
     }
@@ -264,10 +263,10 @@ impl Copies {
         partitions: &PartitionSet,
     ) -> PartitionSet {
         let mut ended = PartitionSet::default();
-        for (partition, log) in &mut self.logs {
-            if log.owner == Some(owner) && partitions.contains(*partition) {
+        for (partition, log) in self.logs.iter_mut() {
+            if log.owner == Some(owner) && partitions.contains(partition) {
                 log.is_replica = false;
-                ended.insert(*partition);
+                ended.insert(partition);
             }
         }
         ended
@@ -281,7 +280,7 @@ impl Copies {
         to: Instance,
         offer: Option<u64>,
     ) {
-        let log = &self.logs[&partition];
+        let log = self.log(partition).expect("only a copy is sent");
         let end = End {
             term: match offer {
                 None => self.ownership.term(partition).expect("an owner has a term"),
@@ -337,7 +336,7 @@ impl Copies {
         if takes_log {
             let mut log = Log::of_copy(whole.records, whole.end);
             (log.owner, log.is_replica) = (Some(whole.from), whole.is_replica);
-            self.logs.insert(partition, log);
+            *self.logs.get_or_default(partition) = log;
             self.busy.insert(partition);
         }
         is_changed
@@ -346,7 +345,7 @@ impl Copies {
     /// Values have arrived without a log, and may have changed a copy. If this node owns it, its
     /// readers wait until the replica has them, too.
     pub(super) fn note_merged(&mut self, partition: u16, is_changed: bool) {
-        self.logs.entry(partition).or_default();
+        self.logs.get_or_default(partition);
         if self.owns(partition) {
             self.ownership.withhold(partition);
             if is_changed {
@@ -385,7 +384,7 @@ impl Copies {
         self.check_split(context);
         self.values.expire_history(now);
         self.slice = (self.slice + 1) % SLICES;
-        let partitions = self.logs.keys().copied();
+        let partitions = self.logs.keys();
         let searched = partitions.filter(|partition| partition % SLICES == self.slice);
         for partition in searched.collect::<Vec<u16>>() {
             self.values.expire(partition, now);

@@ -4,6 +4,7 @@ use std::collections::{HashMap, VecDeque};
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
+use smallvec::SmallVec;
 
 use super::replication::Replica;
 use super::store::is_acked;
@@ -31,8 +32,8 @@ pub(super) struct Log {
     /// The position in `unfinished` after the record that finished last. The next one is probably
     /// there, even if a slow subscriber has not received the first one.
     after_finished: usize,
-    /// The last record of each origin, to recognise those that it sends again.
-    last_records: HashMap<Instance, LastRecord, FixedState>,
+    /// The last record of each origin, to recognise those that it sends again. Sorted by origin.
+    last_records: SmallVec<[LastRecord; 2]>,
     /// How many nodes received the last finished record.
     receivers: u32,
     /// Skipped records that are done, until their origins are notified.
@@ -156,7 +157,7 @@ impl Log {
     /// Adds a record from an origin, unless it is already here.
     pub(super) fn add(&mut self, record: Record, stamp: u64) -> Added {
         let (origin, number) = (record.origin, record.header.last());
-        if let Some(latest) = self.last_records.get(&origin)
+        if let Some(latest) = self.last_of(origin)
             && number <= latest.number
         {
             let mut waiting = self
@@ -185,7 +186,7 @@ impl Log {
         self.note_last(LastRecord {
             origin,
             number: header.last(),
-            receivers: self.last_records.get(&origin).map_or(0, |it| it.receivers),
+            receivers: self.last_of(origin).map_or(0, |it| it.receivers),
         });
         self.last += u64::from(header.count);
         self.unfinished.push_back(Entry::new(stamped));
@@ -234,21 +235,29 @@ impl Log {
     }
 
     fn note_last(&mut self, record: LastRecord) {
-        self.last_records.insert(record.origin, record);
+        match self.find_origin(record.origin) {
+            Ok(at) => self.last_records[at] = record,
+            Err(at) => self.last_records.insert(at, record),
+        }
+    }
+
+    fn find_origin(&self, origin: Instance) -> Result<usize, usize> {
+        self.last_records
+            .binary_search_by_key(&origin, |it| it.origin)
+    }
+
+    fn last_of(&self, origin: Instance) -> Option<&LastRecord> {
+        self.last_records.get(self.find_origin(origin).ok()?)
     }
 
     /// The next number of an origin, if it is known.
     pub(super) fn next_of(&self, origin: Instance) -> Option<u64> {
-        self.last_records
-            .get(&origin)
-            .map(|latest| latest.number + 1)
+        self.last_of(origin).map(|latest| latest.number + 1)
     }
 
     /// The last record of each origin.
     pub(super) fn last_records(&self) -> Vec<LastRecord> {
-        let mut last_records: Vec<LastRecord> = self.last_records.values().copied().collect();
-        last_records.sort_unstable_by_key(|it| it.origin);
-        last_records
+        self.last_records.to_vec()
     }
 
     /// The last published record of each origin.
@@ -257,7 +266,7 @@ impl Log {
         for record in self.unpublished() {
             first.entry(record.origin).or_insert(record.header.first);
         }
-        self.last_records.values().map(move |latest| {
+        self.last_records.iter().map(move |latest| {
             let unpublished = first.get(&latest.origin);
             let last = unpublished.map_or(latest.number, |first| first - 1);
             (latest.origin, last)
@@ -266,7 +275,7 @@ impl Log {
 
     /// Forgets the numbers of origins that have gone.
     pub(super) fn forget_origins(&mut self, mut has_gone: impl FnMut(Instance) -> bool) {
-        self.last_records.retain(|origin, _| !has_gone(*origin));
+        self.last_records.retain(|it| !has_gone(it.origin));
     }
 
     /// The next records to publish, up to this number.
@@ -305,8 +314,8 @@ impl Log {
         self.unfinished[at].progress = to;
         self.receivers = if receivers == MISSED { 0 } else { receivers };
         self.after_finished = at + 1;
-        if let Some(latest) = self.last_records.get_mut(&origin) {
-            latest.receivers = receivers;
+        if let Ok(at) = self.find_origin(origin) {
+            self.last_records[at].receivers = receivers;
         }
         self.drop_finished();
         is_plain

@@ -14,22 +14,24 @@ mod overwritten;
 mod rows;
 #[cfg(test)]
 mod tests;
+mod topics;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
-use foldhash::fast::FixedState;
 use zmesh_partition::Partition;
 use zmesh_zmtp::frames::{Item, Span, WIDEST, item_at};
 
-use self::index::{Index, Topics};
+use self::index::Index;
 use self::keys::{Attempt, Keys};
 pub(super) use self::rows::topic_entries;
+use self::topics::Topics;
 use super::clock::{StampClock, nanos};
 use super::topic::{Entry, Topic};
 use super::{Stats, topic};
 use crate::copies::{Id, Ids};
+use crate::memory::PartitionMap;
 use crate::mesh::Time;
 use crate::names;
 use crate::pubsub::{Mark, Orders, for_each_message, marked, plain};
@@ -55,7 +57,7 @@ pub(super) struct Values {
     /// The wall clock, and the time at which it was read.
     wall: (Time, Time),
     stamps: StampClock,
-    copies: HashMap<u16, PartitionCopy, FixedState>,
+    copies: PartitionMap<PartitionCopy>,
     index: Index,
     keys: Keys,
     /// The memory of the ids in all copies.
@@ -164,7 +166,7 @@ impl Values {
 
     /// Notes that a record has this stamp, and returns it.
     pub(super) fn give_stamp(&mut self, record: &Record, stamp: u64, now: Time) -> u64 {
-        let copy = self.copies.entry(record.partition()).or_default();
+        let copy = self.copies.get_or_default(record.partition());
         copy.latest = copy
             .latest
             .max(stamp.saturating_add(record.header.count.into()));
@@ -188,7 +190,7 @@ impl Values {
         self.stamps.observe(stamp, now);
         let (partition, header, body) = (record.partition(), record.header, &record.body);
         let numbers = header.first..=header.last();
-        let copy = self.copies.entry(partition).or_default();
+        let copy = self.copies.get_or_default(partition);
         let mut spans = std::mem::take(&mut self.run);
         let may_be_seen = copy.seen.contains_any(record.origin, numbers.clone());
         let (mut index, mut is_last) = (0, true);

@@ -104,7 +104,8 @@ impl Topic {
     pub(super) fn new(name: Bytes) -> Self {
         Self {
             name,
-            entries: VecDeque::new(),
+            // Most topics never have more.
+            entries: VecDeque::with_capacity(1),
             has_deletion: false,
             bytes: 0,
             forgotten: 0,

@@ -1,13 +1,15 @@
 //! The last value of each topic that this node has passed to its subscribers. Each of them has
 //! this value, unless its queue has noted it as [missed](super::missed).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::ops::Bound::{Included, Unbounded};
 use std::rc::Rc;
 
+use foldhash::fast::RandomState;
 use zmesh_zmtp::frames::{Span, message};
 
 use super::digest::{Digest, for_each_topic};
+use crate::memory::Shrink;
 use crate::names::deletes;
 
 /// Estimated memory of a topic, without its name.
@@ -37,10 +39,11 @@ impl<'a> Name<'a> {
 
 /// The values of this node's subscribers. Deleted topics have none.
 ///
-/// Invariant: `by_partition` has exactly the names of `topics`.
+/// Invariant: `names` and `by_partition` have exactly the names of `topics`.
 #[derive(Debug, Default)]
 pub(crate) struct Latest {
-    topics: BTreeMap<Rc<[u8]>, Value>,
+    topics: HashMap<Rc<[u8]>, Value, RandomState>,
+    names: BTreeSet<Rc<[u8]>>,
     by_partition: BTreeSet<(u16, Rc<[u8]>)>,
     bytes: usize,
     /// The memory that they may take. A forgotten value can be sent again, and its deletion can be
@@ -147,6 +150,7 @@ impl Latest {
         }
         let shared: Rc<[u8]> = name.into();
         self.by_partition.insert((partition, Rc::clone(&shared)));
+        self.names.insert(Rc::clone(&shared));
         self.topics.insert(shared, value);
         self.bytes += cost(name);
         while self.bytes > self.limit {
@@ -165,8 +169,8 @@ impl Latest {
 
     /// The topics with a prefix.
     pub(crate) fn with_prefix(&self, prefix: &[u8]) -> impl Iterator<Item = (&[u8], &Value)> {
-        let topics = self.topics.range::<[u8], _>((Included(prefix), Unbounded));
-        let topics = topics.map(|(name, value)| (&name[..], value));
+        let names = self.names.range::<[u8], _>((Included(prefix), Unbounded));
+        let topics = names.map(|name| (&name[..], &self.topics[name]));
         topics.take_while(move |(name, _)| name.starts_with(prefix))
     }
 
@@ -187,11 +191,13 @@ impl Latest {
 
     /// Forgets all topics.
     pub(crate) fn clear(&mut self) {
-        (self.topics, self.by_partition, self.bytes) = Default::default();
+        (self.topics, self.names, self.by_partition, self.bytes) = Default::default();
     }
 
     fn remove(&mut self, name: &[u8]) -> Option<Value> {
         let (shared, value) = self.topics.remove_entry(name)?;
+        self.topics.shrink();
+        self.names.remove(name);
         self.by_partition.remove(&(value.partition, shared));
         self.bytes -= cost(name);
         Some(value)
@@ -203,6 +209,7 @@ impl Latest {
         let quarter = versions.len() / 4;
         let newest = *versions.select_nth_unstable(quarter).1;
         self.topics.retain(|_, it| it.version > newest);
+        self.names.retain(|it| self.topics.contains_key(it));
         self.by_partition
             .retain(|it| self.topics.contains_key(&it.1));
         self.bytes = self.topics.keys().map(|name| cost(name)).sum();
@@ -236,6 +243,7 @@ mod tests {
                 );
             }
             assert_eq!(latest.by_partition.len(), latest.topics.len());
+            assert_eq!(latest.with_prefix(b"").count(), latest.topics.len());
             assert!(latest.topics.len() <= 100);
         }
         assert!(latest.get(b"ok").is_some() && latest.get(&[0; 2]).is_none());

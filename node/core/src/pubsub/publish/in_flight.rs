@@ -113,8 +113,9 @@ impl InFlight {
         let desired = context.owner_of(partition);
         let (me, now, peers, mesh) = (context.me, context.now, &context.peers, &context.mesh);
         // Once the dead have returned, the old owner finishes soon, and they get its order.
-        let is_stuck =
-            self.outbox.is_reached(partition) && mesh.current().any(|it| !mesh.is_awaited(it));
+        let is_stuck = self.outbox.target(partition) != Some(desired)
+            && self.outbox.is_reached(partition)
+            && mesh.current().any(|it| !mesh.is_awaited(it));
         let gone = |target| is_stuck || target != me && !peers.is_usable(target, mesh);
         let waited = &mut context.stats.move_times;
         let moved = self

@@ -5,13 +5,12 @@
 //! Until then, new records wait in order. If the old owner is gone, or waits only for dead nodes,
 //! the new one gets all unfinished records again, in order, and receivers skip duplicates.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
-use foldhash::fast::FixedState;
 
 use super::budgets::RECORD_BYTES;
-use crate::memory::{Shrink, compact};
+use crate::memory::{PartitionMap, Shrink, compact};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::stats::Times;
 use crate::wire::Header;
@@ -38,7 +37,7 @@ pub(crate) struct Undone {
 /// All streams of this node, by partition.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
-    streams: HashMap<u16, Stream, FixedState>,
+    streams: PartitionMap<Stream>,
     /// What the parked records take of the node's memory.
     parked_bytes: usize,
     /// The stamp at the monotonic time zero, and the lowest one for the next record.
@@ -105,7 +104,7 @@ impl Outbox {
             .next_stamp
             .max(self.clock_start + taken_at.as_nanos() as u64);
         self.next_stamp = stamp + u64::from(new.count) + 1;
-        let stream = self.streams.entry(new.partition).or_insert_with(|| Stream {
+        let stream = self.streams.get_or_insert_with(new.partition, || Stream {
             next: 1,
             target: Instance(0),
             checked: u64::MAX,
@@ -193,6 +192,11 @@ impl Outbox {
             .is_some_and(|it| find(it).is_ok())
     }
 
+    /// The owner that a stream goes to.
+    pub(crate) fn target(&self, partition: u16) -> Option<Instance> {
+        self.streams.get(&partition).map(|it| it.target)
+    }
+
     /// Whether the owner of a stream waits only for dead nodes.
     pub(crate) fn is_reached(&self, partition: u16) -> bool {
         let stream = self.streams.get(&partition);
@@ -271,16 +275,9 @@ impl Outbox {
 
     /// Records that a node must get again when a session to it begins.
     pub(crate) fn assigned_to(&self, target: Instance) -> Vec<Undone> {
-        let mine = |partition: &u16| {
-            let stream = &self.streams[partition];
-            let records = stream.undone.iter().take(stream.assigned);
-            if stream.target == target {
-                records
-            } else {
-                stream.undone.iter().take(0)
-            }
-        };
-        self.active().iter().flat_map(mine).cloned().collect()
+        let streams = self.streams.values().filter(|it| it.target == target);
+        let records = streams.flat_map(|it| it.undone.iter().take(it.assigned));
+        records.cloned().collect()
     }
 
     /// Records on topics with kept messages that have been assigned for long. A refusal by their
@@ -288,7 +285,7 @@ impl Outbox {
     pub(crate) fn late(&mut self, now: Time) -> Vec<(Instance, Undone)> {
         let mut late = Vec::new();
         let streams = self.streams.iter_mut();
-        for (_, stream) in streams.filter(|(partition, _)| is_kept(**partition)) {
+        for (_, stream) in streams.filter(|(partition, _)| is_kept(*partition)) {
             let since = stream.undone.front().map_or(now, |record| record.taken_at);
             if now.saturating_sub(since.max(stream.sent_again)) >= RESEND_AFTER {
                 stream.sent_again = now;
@@ -315,9 +312,7 @@ impl Outbox {
             .streams
             .iter()
             .filter(|(_, stream)| !stream.undone.is_empty());
-        let mut partitions: Vec<u16> = active.map(|(partition, _)| *partition).collect();
-        partitions.sort_unstable();
-        partitions
+        active.map(|(partition, _)| partition).collect()
     }
 
     /// Every unfinished record, with its owner.

@@ -5,12 +5,14 @@ use std::collections::HashMap;
 use foldhash::fast::RandomState;
 use zmesh_partition::Partition;
 
+use crate::pubsub::interest::prefixes::Prefix;
+
 /// How many keys are remembered before the cache is cleared.
 const MOST_REMEMBERED: usize = 65_536;
 
 /// Maps the keys of topics to their partitions.
 #[derive(Debug, Default)]
-pub(crate) struct Partitions(HashMap<Box<[u8]>, u16, RandomState>);
+pub(crate) struct Partitions(HashMap<Prefix, u16, RandomState>);
 
 impl Partitions {
     /// The partition of all topics with this key.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use foldhash::fast::FixedState;
 
+use crate::memory::PartitionMap;
 use crate::mesh::{Instance, Time};
 use crate::wire::values::{KEPT, Page};
 
@@ -21,7 +22,7 @@ pub(crate) struct Received {
 struct Process {
     /// The last sequence number of each partition whose topics have one order, if the process is
     /// their origin.
-    partitions: HashMap<u16, u64, FixedState>,
+    partitions: PartitionMap<u64>,
     gone_since: Option<Time>,
 }
 
@@ -67,7 +68,7 @@ impl Received {
     /// has changed, they can arrive twice.
     pub(crate) fn is_new_of(&mut self, origin: Instance, partition: u16, last: u64) -> bool {
         let process = self.processes.entry(origin).or_default();
-        let known = process.partitions.entry(partition).or_insert(0);
+        let known = process.partitions.get_or_default(partition);
         let new = last > *known;
         *known = last.max(*known);
         new

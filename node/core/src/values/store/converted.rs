@@ -12,7 +12,7 @@ impl Values {
     /// Stamps a record of an older node, as the latest of its partition.
     pub(crate) fn stamp(&mut self, record: &Record, now: Time) -> u64 {
         let stamp = self.give_stamp(record, self.next_stamp(record.partition(), now), now);
-        let copy = self.copies.entry(record.partition()).or_default();
+        let copy = self.copies.get_or_default(record.partition());
         copy.converted = copy.latest;
         stamp
     }

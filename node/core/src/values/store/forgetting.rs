@@ -208,7 +208,7 @@ impl Values {
         let Some(mut copy) = self.copies.remove(&partition) else {
             return;
         };
-        while let Some(name) = copy.topics.keys().next().cloned() {
+        while let Some(name) = copy.topics.first().map(|it| it.name.clone()) {
             self.index.remove(&mut copy.topics, &name);
         }
         self.taken_over = self.taken_over.min(self.index.bytes());

@@ -1,10 +1,11 @@
 //! Finds the topics of all partitions by name and by silence, and counts their memory.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
 use super::rows::Changed;
+use super::topics::Topics;
 use crate::mesh::Time;
 use crate::settings::Shares;
 use crate::values::topic::Topic;
@@ -12,9 +13,6 @@ use crate::values::topic::Topic;
 /// The order of topics by their silence is only renewed after this time, so that busy topics cost
 /// less.
 const PRECISION: Time = Time::from_secs(1);
-
-/// The topics of one partition, by name.
-pub(super) type Topics = BTreeMap<Bytes, Topic>;
 
 /// All topics. Each change of a topic goes through [`Index::change`].
 #[derive(Debug, Default)]
@@ -51,10 +49,7 @@ impl Index {
     ) -> T {
         let topic = match topics.get_mut(name) {
             Some(topic) => topic,
-            None => {
-                let name = Bytes::copy_from_slice(name);
-                topics.entry(name.clone()).or_insert(Topic::new(name))
-            }
+            None => topics.add(name),
         };
         let (was_void, messages, cost) = (topic.is_void(), topic.messages(), topic.cost());
         let before = self.changed.is_some().then(|| topic.outline());

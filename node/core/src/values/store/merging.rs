@@ -140,7 +140,7 @@ impl Values {
         let finished = finished_of(&mut other.finished, now);
         let revealed = self.merge_keys(partition, &other.keys, &finished, now);
         let (duplicates, mut is_new) = (revealed.duplicates, revealed.is_new);
-        let copy = self.copies.entry(partition).or_default();
+        let copy = self.copies.get_or_default(partition);
         let mut merge = Merge {
             seen: &mut copy.seen,
             finished: &finished,
@@ -199,7 +199,7 @@ impl Values {
     /// Merges the keys of a copy that has finished these ids.
     fn merge_keys(&mut self, partition: u16, keys: &[Key], finished: &Ids, now: Time) -> Revealed {
         let mut revealed = Revealed::default();
-        let seen = &self.copies.entry(partition).or_default().seen;
+        let seen = &self.copies.get_or_default(partition).seen;
         for it in keys {
             let attempt = Attempt {
                 stamp: it.stamp,

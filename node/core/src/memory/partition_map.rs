@@ -1,0 +1,191 @@
+//! A map from partitions to their state, which lies in memory in the order of their numbers.
+//!
+//! The records of a read are sorted by partition, and stay so on their way. With a hash map, each
+//! of them would miss the processor's caches at every step.
+
+/// The keys of one level: one for each bit of its mask.
+const WIDTH: u16 = u64::BITS as u16;
+
+/// A radix tree with three levels. It iterates in ascending order.
+///
+/// Invariant: no level below the root is empty.
+#[derive(Debug)]
+pub(crate) struct PartitionMap<T>(Level<Level<Level<T>>>);
+
+#[derive(Debug)]
+struct Level<T> {
+    mask: u64,
+    /// One item for each set bit, in order.
+    items: Vec<T>,
+}
+
+fn digits(key: u16) -> [u16; 3] {
+    [key / WIDTH / WIDTH, key / WIDTH % WIDTH, key % WIDTH]
+}
+
+impl<T> Default for PartitionMap<T> {
+    fn default() -> Self {
+        Self(Level::new())
+    }
+}
+
+impl<T> PartitionMap<T> {
+    #[inline]
+    pub(crate) fn get(&self, key: &u16) -> Option<&T> {
+        let [high, middle, low] = digits(*key);
+        self.0.get(high)?.get(middle)?.get(low)
+    }
+
+    #[inline]
+    pub(crate) fn get_mut(&mut self, key: &u16) -> Option<&mut T> {
+        let [high, middle, low] = digits(*key);
+        self.0.get_mut(high)?.get_mut(middle)?.get_mut(low)
+    }
+
+    pub(crate) fn contains_key(&self, key: &u16) -> bool {
+        self.get(key).is_some()
+    }
+
+    #[inline]
+    pub(crate) fn get_or_insert_with(&mut self, key: u16, new: impl FnOnce() -> T) -> &mut T {
+        let [high, middle, low] = digits(key);
+        let branch = self.0.get_or_insert_with(high, Level::new);
+        let leaf = branch.get_or_insert_with(middle, Level::new);
+        leaf.get_or_insert_with(low, new)
+    }
+
+    #[inline]
+    pub(crate) fn get_or_default(&mut self, key: u16) -> &mut T
+    where
+        T: Default,
+    {
+        self.get_or_insert_with(key, T::default)
+    }
+
+    pub(crate) fn remove(&mut self, key: &u16) -> Option<T> {
+        let [high, middle, low] = digits(*key);
+        let branch = self.0.get_mut(high)?;
+        let leaf = branch.get_mut(middle)?;
+        let item = leaf.remove(low);
+        if leaf.mask == 0 {
+            branch.remove(middle);
+        }
+        if branch.mask == 0 {
+            self.0.remove(high);
+        }
+        item
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (u16, &T)> {
+        let leaves = self.0.iter(0).flat_map(|(key, it)| it.iter(key));
+        leaves.flat_map(|(key, it)| it.iter(key))
+    }
+
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (u16, &mut T)> {
+        let leaves = self.0.iter_mut(0).flat_map(|(key, it)| it.iter_mut(key));
+        leaves.flat_map(|(key, it)| it.iter_mut(key))
+    }
+
+    pub(crate) fn keys(&self) -> impl Iterator<Item = u16> {
+        self.iter().map(|(key, _)| key)
+    }
+
+    pub(crate) fn values(&self) -> impl Iterator<Item = &T> {
+        self.iter().map(|(_, item)| item)
+    }
+
+    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        self.iter_mut().map(|(_, item)| item)
+    }
+}
+
+impl<T> Level<T> {
+    fn new() -> Self {
+        let (mask, items) = (0, Vec::new());
+        Self { mask, items }
+    }
+
+    /// The position of an item, or the one that it would have.
+    #[inline]
+    fn find(&self, digit: u16) -> Result<usize, usize> {
+        let bit = 1 << digit;
+        let rank = (self.mask & (bit - 1)).count_ones() as usize;
+        match self.mask & bit {
+            0 => Err(rank),
+            _ => Ok(rank),
+        }
+    }
+
+    #[inline]
+    fn get(&self, digit: u16) -> Option<&T> {
+        self.find(digit).ok().map(|at| &self.items[at])
+    }
+
+    #[inline]
+    fn get_mut(&mut self, digit: u16) -> Option<&mut T> {
+        self.find(digit).ok().map(|at| &mut self.items[at])
+    }
+
+    #[inline]
+    fn get_or_insert_with(&mut self, digit: u16, new: impl FnOnce() -> T) -> &mut T {
+        let at = self.find(digit).unwrap_or_else(|at| {
+            self.mask |= 1 << digit;
+            self.items.insert(at, new());
+            at
+        });
+        &mut self.items[at]
+    }
+
+    fn remove(&mut self, digit: u16) -> Option<T> {
+        let at = self.find(digit).ok()?;
+        self.mask &= !(1 << digit);
+        Some(self.items.remove(at))
+    }
+
+    fn iter(&self, prefix: u16) -> impl Iterator<Item = (u16, &T)> {
+        keys_in(self.mask, prefix).zip(&self.items)
+    }
+
+    fn iter_mut(&mut self, prefix: u16) -> impl Iterator<Item = (u16, &mut T)> {
+        keys_in(self.mask, prefix).zip(&mut self.items)
+    }
+}
+
+/// The set bits of a mask, each as one more digit after a prefix.
+fn keys_in(mut mask: u64, prefix: u16) -> impl Iterator<Item = u16> {
+    std::iter::from_fn(move || {
+        let digit = mask.trailing_zeros() as u16;
+        mask &= mask.checked_sub(1)?;
+        Some(prefix * WIDTH + digit)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    #[test]
+    fn it_behaves_like_an_ordered_map() {
+        let (mut map, mut model) = (PartitionMap::<u32>::default(), BTreeMap::new());
+        for step in 0..3000_u32 {
+            let random = step.wrapping_mul(0x9e37_79b9);
+            // Few keys, which include the lowest and the highest.
+            let key = (random >> 16) as u16 & 0x9863;
+            let key = if step % 2 == 0 { key } else { !key };
+            if step % 3 == 0 {
+                assert_eq!(map.remove(&key), model.remove(&key));
+            } else {
+                *map.get_or_default(key) += step;
+                *model.entry(key).or_default() += step;
+            }
+            assert_eq!(map.get(&!key), model.get(&!key));
+            assert_eq!(map.get_mut(&key), model.get_mut(&key));
+            assert!(map.keys().eq(model.keys().copied()));
+            assert!(map.values_mut().eq(model.values_mut()));
+        }
+        assert!(model.keys().all(|key| map.remove(key).is_some()));
+        assert!(map.0.items.is_empty());
+    }
+}

@@ -1,0 +1,88 @@
+//! The topics of one partition, by name.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::values::topic::Topic;
+
+/// Most partitions have one topic. It needs no tree, whose smallest node has room for eleven.
+///
+/// Invariant: `first` has the lowest name, and is only missing if there is no topic.
+#[derive(Debug, Default)]
+pub(super) struct Topics {
+    first: Option<Topic>,
+    others: BTreeMap<Bytes, Topic>,
+}
+
+impl Topics {
+    pub(super) fn len(&self) -> usize {
+        usize::from(self.first.is_some()) + self.others.len()
+    }
+
+    pub(super) fn get(&self, name: &[u8]) -> Option<&Topic> {
+        let first = self.first.as_ref().filter(|it| it.name == name);
+        first.or_else(|| self.others.get(name))
+    }
+
+    pub(super) fn get_mut(&mut self, name: &[u8]) -> Option<&mut Topic> {
+        let first = self.first.as_mut().filter(|it| it.name == name);
+        first.or_else(|| self.others.get_mut(name))
+    }
+
+    /// Adds a topic that is missing.
+    pub(super) fn add(&mut self, name: &[u8]) -> &mut Topic {
+        let topic = Topic::new(Bytes::copy_from_slice(name));
+        if self.first.as_ref().is_some_and(|it| it.name < topic.name) {
+            return self.others.entry(topic.name.clone()).or_insert(topic);
+        }
+        let second = self.first.take();
+        self.others.extend(second.map(|it| (it.name.clone(), it)));
+        self.first.insert(topic)
+    }
+
+    pub(super) fn remove(&mut self, name: &[u8]) {
+        if self.first.as_ref().is_some_and(|it| it.name == name) {
+            self.first = self.others.pop_first().map(|(_, topic)| topic);
+        } else {
+            self.others.remove(name);
+        }
+    }
+
+    pub(super) fn first(&self) -> Option<&Topic> {
+        self.first.as_ref()
+    }
+
+    /// The topics, in the order of their names.
+    pub(super) fn values(&self) -> impl Iterator<Item = &Topic> {
+        self.first.iter().chain(self.others.values())
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.values().map(|it| &it.name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::mesh::mix;
+
+    #[test]
+    fn topics_stay_in_the_order_of_their_names() {
+        let (mut topics, mut model) = (Topics::default(), BTreeSet::new());
+        for step in 0..500 {
+            let name = Bytes::from(vec![mix(step) as u8 % 4]);
+            assert_eq!(topics.get(&name).map(|it| &it.name), model.get(&name));
+            if model.remove(&name) {
+                topics.remove(&name);
+            } else {
+                assert_eq!(topics.add(&name).name, name);
+                model.insert(name);
+            }
+            assert!(topics.keys().eq(&model) && topics.len() == model.len());
+        }
+    }
+}
