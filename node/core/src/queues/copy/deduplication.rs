@@ -10,11 +10,14 @@
 use std::collections::HashMap;
 
 use foldhash::fast::FixedState;
+use hashbrown::HashTable;
+use hashbrown::hash_table::Entry;
 use smallvec::SmallVec;
 use zmesh_zmtp::frames::frames;
 
+use super::table::hash;
 use crate::copies::{KeyOrder, REMEMBERED};
-use crate::memory::Shrink;
+use crate::memory::{Shrink, fewer};
 use crate::mesh::Time;
 use crate::pubsub::{Mark, marked};
 use crate::wire::queues::{MessageId, TaskId};
@@ -37,7 +40,7 @@ const PAST: Time = Time::from_millis(u32::MAX as u64);
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Deduplication {
     ids: HashMap<u128, Tasks, FixedState>,
-    keys: HashMap<TaskId, u128, FixedState>,
+    keys: HashTable<(TaskId, u128)>,
     /// It can also list earlier uses of an id.
     by_age: KeyOrder<u128>,
     /// The ids that were created up to this time have expired.
@@ -89,7 +92,8 @@ impl Deduplication {
 
     /// The id that a task belongs to.
     pub(super) fn key_of(&self, task: TaskId) -> Option<u128> {
-        self.keys.get(&task).copied()
+        let found = self.keys.find(hash(task), |it| it.0 == task);
+        found.map(|it| it.1)
     }
 
     /// The tasks of an id.
@@ -136,8 +140,12 @@ impl Deduplication {
         });
         id.is_closed |= other.is_closed;
         for task in &other.tasks {
-            if id.tasks.len() < MAX_TASKS && !self.keys.contains_key(task) {
-                self.keys.insert(*task, other.key);
+            if id.tasks.len() < MAX_TASKS
+                && let Entry::Vacant(entry) =
+                    self.keys
+                        .entry(hash(*task), |it| it.0 == *task, |it| hash(it.0))
+            {
+                entry.insert((*task, other.key));
                 id.tasks.push(*task);
             }
         }
@@ -201,12 +209,16 @@ impl Deduplication {
             }
         }
         self.ids.shrink();
-        self.keys.shrink();
+        if let Some(capacity) = fewer(self.keys.len(), self.keys.capacity()) {
+            self.keys.shrink_to(capacity, |it| hash(it.0));
+        }
     }
 
     fn remove(&mut self, key: u128) {
         for task in self.ids.remove(&key).unwrap_or_default().tasks {
-            self.keys.remove(&task);
+            if let Ok(entry) = self.keys.find_entry(hash(task), |it| it.0 == task) {
+                entry.remove();
+            }
         }
     }
 }

@@ -1,15 +1,16 @@
 //! Tasks by their position and by their id, with little memory for each.
 //!
-//! Neighbouring positions share a page. So an ordered map needs one entry for 64 tasks, and a
+//! Neighbouring positions share a page. So a map needs one entry for 64 tasks, and a
 //! queue that empties frees whole pages.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::hash::BuildHasher;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 
 use super::{Order, Task};
+use crate::memory::Shrink;
 use crate::wire::queues::TaskId;
 
 /// The positions of a page: one for each bit of its mask.
@@ -23,14 +24,19 @@ fn place(order: Order) -> (u64, u64) {
     (order / PAGE, 1 << (order % PAGE))
 }
 
-fn hash(id: TaskId) -> u64 {
-    FixedState::default().hash_one(id)
+/// Tasks come and go in the order of their numbers, so neighbours share a cache line of a hash
+/// table. It takes the bucket from the low bits, and tells entries apart by the highest seven.
+pub(super) fn hash(id: TaskId) -> u64 {
+    let (run, place) = (id.number / 8, id.number % 8);
+    FixedState::default().hash_one((id.origin, run)) ^ place ^ (place << 61)
 }
 
 /// The tasks of one queue.
 #[derive(Debug, Default)]
 pub(super) struct Table {
-    pages: BTreeMap<u64, Page>,
+    pages: HashMap<u64, Page, FixedState>,
+    /// The keys of `pages`.
+    numbers: BTreeSet<u64>,
     /// The positions, by the hash of their task's id.
     index: HashTable<Order>,
 }
@@ -82,6 +88,9 @@ impl Table {
             .insert_unique(hash(task.id), task.order, has_room);
         let (number, bit) = place(task.order);
         let page = self.pages.entry(number).or_default();
+        if page.mask == 0 {
+            self.numbers.insert(number);
+        }
         assert_eq!(page.mask & bit, 0, "each position has one task");
         page.mask |= bit;
         page.tasks.insert(page.rank(bit), task);
@@ -97,6 +106,8 @@ impl Table {
         let task = page.tasks.remove(page.rank(bit));
         if page.mask == 0 {
             self.pages.remove(&number);
+            self.pages.shrink();
+            self.numbers.remove(&number);
         } else if page.tasks.len() * 8 <= page.tasks.capacity() {
             // A dead letter must not keep the memory of its former neighbours.
             page.tasks.shrink_to_fit();
@@ -120,11 +131,12 @@ impl Table {
 
     /// The tasks from a position on, in order.
     pub(super) fn from(&self, order: Order) -> impl Iterator<Item = &Task> {
-        let pages = self.pages.range(place(order).0..);
-        let tasks = pages.flat_map(|(_, page)| &page.tasks);
+        let numbers = self.numbers.range(place(order).0..);
+        let tasks = numbers.flat_map(|number| &self.pages[number].tasks);
         tasks.skip_while(move |task| task.order < order)
     }
 
+    /// All tasks, in any order.
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Task> {
         self.pages.values_mut().flat_map(|page| &mut page.tasks)
     }
