@@ -17,7 +17,7 @@ use super::encryption::Encryption;
 use super::frames::{FrameError, FrameLimits};
 use super::host;
 use super::intake::{ARENA_BYTES, Arena, Intake, Read, Scanned};
-use super::slices::WRITE_SLICES;
+use super::slices::{WRITE_SLICES, join_short};
 use super::tls::Records;
 use super::transport::Transport;
 
@@ -38,6 +38,9 @@ pub(crate) struct Pipe {
     encrypted: Option<Encryption>,
     /// The last read ended at its limit.
     was_cut: bool,
+    /// The socket has not taken all that the last write offered. More in one write gains nothing
+    /// then, and messages should wait in the core, where their queue's policy applies.
+    is_full: bool,
 }
 
 impl Pipe {
@@ -66,6 +69,7 @@ impl Pipe {
             written: 0,
             sent: 0,
             was_cut: false,
+            is_full: false,
         }
     }
 
@@ -242,6 +246,10 @@ impl Pipe {
         if !bytes.is_empty() {
             self.out_bytes += bytes.len();
             self.out.push_back(self.stream.adopt(bytes));
+            let is_plain = self.encrypted.is_none() && self.stream.stream().is_some();
+            if self.out.len().is_multiple_of(WRITE_SLICES) && is_plain && !self.is_full {
+                join_short(&mut self.out);
+            }
         }
     }
 
@@ -283,7 +291,10 @@ impl Pipe {
         if self.out.is_empty() {
             return Ok(true);
         }
-        let written = match self.stream.try_write(&mut self.out) {
+        let unoffered = self.out.len().saturating_sub(WRITE_SLICES);
+        let written = self.stream.try_write(&mut self.out);
+        self.is_full = self.out.len() > unoffered;
+        let written = match written {
             Ok(written) => written,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
             Err(error) => return Err(error),

@@ -9,6 +9,23 @@ use bytes::{Buf, Bytes, BytesMut};
 /// nothing.
 pub(super) const WRITE_SLICES: usize = 64;
 
+/// Copying a slice of up to this length costs less than its share of a system call.
+const JOINED_BYTES: usize = 2 << 10;
+
+/// Joins the short slices at the end, if they would take at least half of a write.
+pub(super) fn join_short(slices: &mut VecDeque<Bytes>) {
+    let lengths = slices.iter().rev().map(Bytes::len);
+    let short = lengths.take_while(|it| *it <= JOINED_BYTES);
+    let count = short.clone().count();
+    if count >= WRITE_SLICES / 2 {
+        let mut joined = Vec::with_capacity(short.sum());
+        for slice in slices.drain(slices.len() - count..) {
+            joined.extend_from_slice(&slice);
+        }
+        slices.push_back(joined.into());
+    }
+}
+
 /// Calls `write` with the first slices, and removes the bytes that it has taken.
 pub(super) fn write_front(
     slices: &mut VecDeque<Bytes>,
@@ -40,4 +57,22 @@ fn take_front(slices: &mut VecDeque<Bytes>, most: usize, mut each: impl FnMut(&[
         slices.pop_front();
     }
     most - left
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_short_slices_become_one_and_long_ones_are_not_copied() {
+        let long = Bytes::from(vec![7; JOINED_BYTES + 1]);
+        let mut slices = VecDeque::from([Bytes::from("first"), long.clone()]);
+        slices.extend((0..40).map(|it| Bytes::from(vec![it])));
+        join_short(&mut slices);
+        assert_eq!(
+            slices,
+            [Bytes::from("first"), long.clone(), (0..40).collect()]
+        );
+        assert_eq!(slices[1].as_ptr(), long.as_ptr());
+    }
 }
