@@ -46,9 +46,16 @@ impl Checked {
 
     /// A value as it is stored.
     pub(super) fn seal(&self, key: &[u8], value: &[u8]) -> Vec<u8> {
-        match self.covers(key) {
-            true => [value, &checksum(key, value)].concat(),
-            false => value.into(),
+        let mut stored = Vec::new();
+        self.seal_into(key, value, &mut stored);
+        stored
+    }
+
+    /// Appends it to a buffer.
+    pub(super) fn seal_into(&self, key: &[u8], value: &[u8], buffer: &mut Vec<u8>) {
+        buffer.extend_from_slice(value);
+        if self.covers(key) {
+            buffer.extend_from_slice(&checksum(key, value));
         }
     }
 
