@@ -74,7 +74,7 @@ impl Eq for KeyPair {}
 impl KeyPair {
     /// A new pair.
     pub fn generate() -> Self {
-        Self::of_secret(rand::random())
+        Self::of_secret(crate::random_bytes())
     }
 
     /// The pair with this secret half.

@@ -8,6 +8,18 @@ pub mod greeting;
 pub mod handshake;
 pub mod keys;
 
+use rand::TryRng;
+use rand::rngs::SysRng;
+
+/// Bytes from the system. A generator in the process would repeat them in each forked child.
+pub fn random_bytes<const LENGTH: usize>() -> [u8; LENGTH] {
+    let mut bytes = [0; LENGTH];
+    SysRng
+        .try_fill_bytes(&mut bytes)
+        .expect("the system has random numbers");
+    bytes
+}
+
 /// The words of a peer, without characters that could control a terminal or forge a line of a log.
 pub fn printable(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());

@@ -53,7 +53,7 @@ impl Greeted {
         let cookie: &[u8; 96] = take(&mut rest)?;
 
         let mut content = self.client.public.0.to_vec();
-        let tail: [u8; 16] = rand::random();
+        let tail: [u8; 16] = crate::random_bytes();
         content.extend_from_slice(&tail);
         let vouched = [self.own.public.0, self.server.0].concat();
         let key = shared(&self.client, &transient).ok_or(CurveError::Malformed)?;

@@ -66,7 +66,7 @@ pub fn welcome(keys: &[KeyPair], hello: &[u8]) -> Result<(Welcomed, Vec<u8>), Cu
     let mut content = Vec::with_capacity(32 + COOKIE_BYTES);
     content.extend_from_slice(&own.public.0);
     content.extend_from_slice(&cookie);
-    let tail: [u8; 16] = rand::random();
+    let tail: [u8; 16] = crate::random_bytes();
     let mut welcome = b"\x07WELCOME".to_vec();
     welcome.extend_from_slice(&tail);
     let key = shared(&server, &client).ok_or(CurveError::Malformed)?;
@@ -86,11 +86,11 @@ pub fn welcome(keys: &[KeyPair], hello: &[u8]) -> Result<(Welcomed, Vec<u8>), Cu
 /// needed again.
 fn cookie(own: &KeyPair, client: &PublicKey) -> [u8; COOKIE_BYTES] {
     let mut cookie = [0; COOKIE_BYTES];
-    let tail: [u8; 16] = rand::random();
+    let tail: [u8; 16] = crate::random_bytes();
     cookie[..16].copy_from_slice(&tail);
     cookie[32..64].copy_from_slice(&client.0);
     cookie[64..].copy_from_slice(&own.public.0);
-    let key = SecretBox::new(rand::random());
+    let key = SecretBox::new(crate::random_bytes());
     let tag = key.encrypt_detached(&random(b"COOKIE--", &tail), &mut cookie[32..]);
     cookie[16..32].copy_from_slice(&tag);
     cookie
