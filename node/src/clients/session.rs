@@ -68,6 +68,8 @@ struct Session<'a> {
     answers_pings: bool,
     /// Whether it sends PINGs itself, and closes the connection if they are not answered.
     sends_pings: bool,
+    /// When it got its last PONG, if it numbers its PINGs.
+    answered_at: Option<Instant>,
     ahead: Ahead<'a>,
     hold: Hold<'a>,
     /// The written bytes at the last check that found more of them, and its time.
@@ -186,6 +188,7 @@ impl<'a> Session<'a> {
             kind: info.kind.clone(),
             answers_pings,
             sends_pings: false,
+            answered_at: None,
             ahead: Ahead::new(hub, answers_pings),
             hold: Hold::new(&hub.incomplete, info.rule.is_some()),
             idle_since: (0, Instant::now()),
@@ -359,6 +362,7 @@ impl<'a> Session<'a> {
         }
         self.handle.unwritten.set(left);
         self.end_written_tasks();
+        self.ask_after_write();
         Ok(all)
     }
 

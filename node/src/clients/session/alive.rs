@@ -27,6 +27,9 @@ const IDLE: Duration = Duration::from_secs(4);
 /// does not know.
 pub(super) const HELD_PONG_EVERY: Duration = Duration::from_millis(100);
 
+/// Longer than the time between two PINGs of `zmesh-client`, and shorter than its patience.
+const UPLOAD_PONG_EVERY: Duration = Duration::from_millis(1500);
+
 /// How long the host of a subscriber that blocks publishers may be silent before the subscriber is
 /// disconnected. Most network failures are shorter; TCP would wait for a quarter of an hour.
 const HOST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -116,6 +119,21 @@ impl Session<'_> {
             self.pipe.queue(Bytes::from(heartbeat::pong(&[])));
         }
         Ok(())
+    }
+
+    /// On a slow line, PINGs wait behind the data. A client that numbers them awaits its last PONG
+    /// before it exits, so further ones cannot make its kernel drop unsent data.
+    pub(super) fn answer_upload(&mut self) {
+        if self
+            .answered_at
+            .is_some_and(|it| it.elapsed() >= UPLOAD_PONG_EVERY)
+            && self.pipe.has_room()
+            && !self.half_closed()
+            && !self.pipe.peer_has_ended()
+        {
+            self.answered_at = Some(Instant::now());
+            self.pipe.queue(Bytes::from(heartbeat::pong(&[])));
+        }
     }
 
     fn ping(&mut self) {

@@ -4,6 +4,7 @@ use std::io;
 use std::ops::ControlFlow;
 
 use bytes::{Bytes, BytesMut};
+use tokio::time::Instant;
 use zmesh_core::core::{ClientKind, ClientMessages, Input};
 use zmesh_core::names::is_name;
 use zmesh_core::pubsub::SubscribeError;
@@ -24,8 +25,12 @@ const MANY_RECORDS: u64 = 64;
 /// The size of such a read. The origin needs some milliseconds for it.
 const BACKLOG_BYTES: usize = 2 << 20;
 
+/// The data of a PING with a number: its time to live, and a u64.
+const NUMBERED_PING_BYTES: usize = 10;
+
 impl Session<'_> {
     pub(super) async fn read(&mut self) -> Result<(), CloseReason> {
+        self.answer_upload();
         let (hub, mut turn) = (self.hub, ReadTurn::begin(self.hub));
         loop {
             if !self.may_read() || !self.hold.may_grow()? {
@@ -175,6 +180,7 @@ impl Session<'_> {
             }
             Request::Ping(data) => {
                 self.sends_pings = true;
+                self.answered_at = (data.len() == NUMBERED_PING_BYTES).then(Instant::now);
                 self.ahead.end();
                 // A client that does not read its PONGs gets no more of them.
                 if self.pipe.has_room() && !self.half_closed() && !self.pipe.peer_has_ended() {

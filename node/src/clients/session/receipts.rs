@@ -3,6 +3,9 @@
 //!
 //! Linux reports the acks of TCP. On other systems, a PONG shows what the client has received. If
 //! it answers no PINGs either, a message counts as acked when the system can no longer hold it.
+//!
+//! A TCP proxy acks what it has not passed on. So for a client with heartbeats, only PONGs count,
+//! once it has shown that they repeat the number of their PING.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -28,6 +31,9 @@ const HOST_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The send buffer of a client whose acks are estimated. Linux doubles it.
 const BUFFER_BYTES: usize = 128 << 10;
 
+/// A quarter of what may be unacked.
+const ASK_BYTES: u64 = 32 << 10;
+
 /// By default, Windows has ended a connection whose data have had no ack for this long.
 const ACKED_AFTER: Time = Time::from_secs(30);
 
@@ -43,6 +49,10 @@ pub(super) struct Receipts {
     unacked: VecDeque<(u64, u64, Time)>,
     /// The last segment before a PING.
     asked: u64,
+    /// The sent bytes at that time.
+    asked_bytes: u64,
+    /// Whether a PONG has had a number.
+    has_answered: bool,
     /// The sent bytes before the last write, and after it.
     last_write: (u64, u64),
     /// By how much the system counts more acked bytes than this connection has sent, because of the
@@ -94,7 +104,10 @@ impl Receipts {
 impl Session<'_> {
     /// The client has a name: its acks are wanted from now on.
     pub(super) fn begin_receipts(&mut self) {
-        self.receipts.is_wanted = true;
+        let is_new = !std::mem::replace(&mut self.receipts.is_wanted, true);
+        if is_new && self.sends_pings && self.answers_pings && !self.half_closed() {
+            self.pipe.queue(Bytes::from(heartbeat::numbered_ping(0)));
+        }
         if self.pipe.acks().is_none() && !self.answers_pings {
             self.pipe.limit_unacked(BUFFER_BYTES);
             self.hub.handle(Input::ClientAcksLate(self.id));
@@ -103,8 +116,29 @@ impl Session<'_> {
 
     /// The client has answered the PING after this segment.
     pub(super) fn take_pong(&mut self, number: u64) {
+        self.receipts.has_answered = true;
         if let Some(number) = self.receipts.take_while(|it| it.0 <= number) {
             self.hub.handle(Input::ClientAcked(self.id, number));
+        }
+    }
+
+    /// Waiting for the next check would limit a fast client to one window in that time.
+    pub(super) fn ask_after_write(&mut self) {
+        let receipts = &self.receipts;
+        if receipts.has_answered
+            && receipts.last_write.1 >= receipts.asked_bytes + ASK_BYTES
+            && !self.half_closed()
+        {
+            self.ask_for_receipt();
+        }
+    }
+
+    fn ask_for_receipt(&mut self) {
+        let receipts = &mut self.receipts;
+        if self.pipe.has_room() && receipts.asked < receipts.written {
+            (receipts.asked, receipts.asked_bytes) = (receipts.written, receipts.last_write.1);
+            self.pipe
+                .queue(Bytes::from(heartbeat::numbered_ping(receipts.asked)));
         }
     }
 
@@ -122,16 +156,15 @@ impl Session<'_> {
     /// Reports to the core which messages the client's host has acked, or that it does not answer.
     pub(super) fn check_receipts(&mut self) {
         let is_running = self.hub.drain_phase.get() == DrainPhase::Running;
-        let acked = match self.pipe.acks() {
+        let acks = self.pipe.acks();
+        let is_asked =
+            self.answers_pings && !self.half_closed() && (self.sends_pings || acks.is_none());
+        if is_asked {
+            self.ask_for_receipt();
+        }
+        let acked = match acks {
+            _ if is_asked && (self.receipts.has_answered || acks.is_none()) => None,
             Some(acks) => self.receipts.take_acked(acks, self.pipe.sent()),
-            None if self.answers_pings && !self.half_closed() => {
-                let Receipts { asked, written, .. } = &mut self.receipts;
-                if self.pipe.has_room() && std::mem::replace(asked, *written) < *written {
-                    let ping = heartbeat::numbered_ping(*written);
-                    self.pipe.queue(Bytes::from(ping));
-                }
-                None
-            }
             None if self.pipe.silence().is_some() => None,
             None if is_running => self.receipts.take_estimated(self.hub.now()),
             // A drain cannot wait that long.
