@@ -3,8 +3,8 @@
 //! Its connections run in a thread of their own. So they answer the node while a command waits for
 //! stdin, stdout or a child.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
@@ -15,10 +15,18 @@ use crate::access;
 use crate::output::printable;
 use crate::target::Target;
 
-/// Pause of a subscriber while its keys are refused.
-const KEY_PAUSE: Duration = Duration::from_millis(200);
+/// Pause of a command while its keys are refused.
+pub(crate) const KEY_PAUSE: Duration = Duration::from_millis(200);
 
 static RUNTIME: OnceLock<Handle> = OnceLock::new();
+
+static MOVED_TO: Mutex<Option<String>> = Mutex::new(None);
+
+/// The node that the command has used last.
+pub(crate) fn node(target: &Target) -> String {
+    let moved = MOVED_TO.lock().ok().and_then(|it| it.clone());
+    moved.unwrap_or_else(|| target.node().to_string())
+}
 
 /// The options for the nodes of a command, beginning with the one in use.
 pub(crate) fn options(target: &Target) -> Options {
@@ -32,6 +40,9 @@ pub(crate) fn reporter(target: &Target) -> impl Fn(Event) + Send + Sync + use<> 
         Event::Lost(_) => is_lost.store(has_several, Ordering::Relaxed),
         Event::Connected(node) if is_lost.load(Ordering::Relaxed) => {
             eprintln!("now connected to {node}");
+            if let Ok(mut moved) = MOVED_TO.lock() {
+                *moved = Some(node);
+            }
         }
         Event::Refused(error) => eprintln!("{}", refusal(error)),
         Event::Joined => eprintln!("subscribed: every node knows"),

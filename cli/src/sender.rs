@@ -73,7 +73,9 @@ impl Sender {
                     return Ok(());
                 }
                 (ErrorKind::Timeout, true) if self.is_patient => connected_at = Instant::now(),
-                (ErrorKind::Timeout, false) if connected_at.elapsed() < self.restart_timeout => {}
+                (_, false) if connected_at.elapsed() < self.restart_timeout => {
+                    std::thread::sleep(client::KEY_PAUSE)
+                }
                 _ => return Err(error.into()),
             }
             self.sender.check()?;

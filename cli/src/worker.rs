@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Result, anyhow};
 use zmesh_client::{Ack, Client, ErrorKind, Task, Worker};
 
 use crate::args::Target;
@@ -16,7 +16,7 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(10);
 const HANDSHAKE: Duration = Duration::from_secs(1);
 
 /// Time for the last acks of a worker that ends after an error or its timeout.
-const LINGER: Duration = Duration::from_secs(1);
+pub(crate) const LINGER: Duration = Duration::from_secs(1);
 
 /// Connects a worker. Without a timeout, it waits 10 s for a node, and for ever until the node has
 /// joined the mesh.
@@ -45,7 +45,12 @@ pub(crate) fn run(
 ) -> Result<Outcome> {
     let outcome = work(&worker);
     match outcome {
-        Ok(Outcome::Done) => client::wait(worker.close()).context("the last ack may be lost")?,
+        Ok(Outcome::Done) => {
+            client::wait(worker.sent());
+            if let Err(error) = client::wait(worker.close()) {
+                eprintln!("warning: the last ack may be lost: {error}");
+            }
+        }
         _ => drop(client::within(Some(LINGER), worker.close())),
     }
     outcome

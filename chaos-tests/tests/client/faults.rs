@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use chaos_tests::live::{Mesh, wait};
+use chaos_tests::live::wait;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::JoinSet;
 use zmesh_client::{Client, Subscription};
 
+use crate::operations::{key, start};
 use crate::{options, soon};
 
 const COUNT: usize = 120;
@@ -30,7 +31,7 @@ async fn operate(client: Client, number: String) {
         client.push("jobs", &number),
         client.publish("news", &number),
         client.publish(format!("STATE.{number}"), &number),
-        client.call_with_retry("echo", &number),
+        client.call_with_retry("mirror", &number),
     )
     .unwrap();
     assert_eq!(reply.text(0), number);
@@ -45,13 +46,20 @@ async fn receive_all(subscription: &mut Subscription) {
 }
 
 async fn check(signal: &str) {
-    let mesh = Mesh::start_with(3, &["--topic", "STATE.=keep=1"]);
-    let client = options(&mesh.nodes).connect().await.unwrap();
-    let first = client.node().unwrap();
-    let victim = mesh.nodes.iter().find(|it| it.client == first).unwrap();
-    let mut news = client.subscribe("news").await.unwrap();
+    let (_folder, mut mesh, subscriber) = start(3).await;
+    let mut news = subscriber.subscribe("news").await.unwrap();
+    let delivering = wait::until("a node that delivers", || {
+        mesh.nodes.iter().position(|it| {
+            it.clients()
+                .iter()
+                .any(|it| it.name.is_some() && it.delivers)
+        })
+    });
+    mesh.nodes.rotate_left(delivering);
+    let (victim, first) = (&mesh.nodes[0], mesh.nodes[0].client.clone());
+    let client = options(&mesh.nodes).key(key(7)).connect().await.unwrap();
     let (mut tasks, server) = (work(&client), client.clone());
-    tokio::spawn(async move { server.serve("echo", 4, async |it| Ok(it)).await });
+    tokio::spawn(async move { server.serve("mirror", 4, async |it| Ok(it)).await });
     let mut open = JoinSet::new();
     for number in 0..COUNT {
         if open.len() == IN_FLIGHT {

@@ -2,6 +2,7 @@
 
 mod faults;
 mod operations;
+mod proxies;
 
 use chaos_tests::live::Node;
 use chaos_tests::live::wait::TIMEOUT;

@@ -12,12 +12,12 @@ use zmesh_node::auth::http_token;
 
 use crate::{options, soon};
 
-fn key(number: u8) -> KeyPair {
+pub(crate) fn key(number: u8) -> KeyPair {
     KeyPair::of_secret([number; 32])
 }
 
-/// A node with key 7, which knows a guest with key 8.
-async fn start() -> (TempDir, Mesh, Client) {
+/// Nodes with key 7, which know a guest with key 8.
+pub(crate) async fn start(count: usize) -> (TempDir, Mesh, Client) {
     let folder = tempfile::tempdir().unwrap();
     let [secret, clients] = ["mesh.key_secret", "clients"].map(|it| folder.path().join(it));
     write_secret(&secret, &key(7));
@@ -31,7 +31,7 @@ async fn start() -> (TempDir, Mesh, Client) {
         "--topic=STATE.=keep=2",
         "--service=echo:deadline=60s",
     ];
-    let mesh = Mesh::start_with(1, &flags);
+    let mesh = Mesh::start_with(count, &flags);
     let client = options(&mesh.nodes)
         .key_file(secret)
         .connect()
@@ -42,7 +42,7 @@ async fn start() -> (TempDir, Mesh, Client) {
 
 #[tokio::test]
 async fn an_id_is_published_once_on_each_topic_and_values_are_kept() {
-    let (_folder, _mesh, client) = start().await;
+    let (_folder, _mesh, client) = start(1).await;
     for (topic, id) in [
         ("STATE.a", "1"),
         ("STATE.a", "2"),
@@ -71,7 +71,7 @@ async fn an_id_is_published_once_on_each_topic_and_values_are_kept() {
 
 #[tokio::test]
 async fn frames_of_all_sizes_reach_the_members_of_a_group() {
-    let (_folder, _mesh, client) = start().await;
+    let (_folder, _mesh, client) = start(1).await;
     let mut member = client.subscribe_group("t", "g").await.unwrap();
     for size in [0, 255, 256, 70_000, 1 << 20] {
         let body = (vec![7_u8; size], "");
@@ -93,7 +93,7 @@ async fn frames_of_all_sizes_reach_the_members_of_a_group() {
 
 #[tokio::test]
 async fn tasks_have_ids_and_delays() {
-    let (_folder, mesh, client) = start().await;
+    let (_folder, mesh, client) = start(1).await;
     let later = PushOptions::default()
         .id("x")
         .after(Duration::from_secs(3600));
@@ -108,9 +108,27 @@ async fn tasks_have_ids_and_delays() {
     );
 }
 
+#[test]
+fn the_commands_send_ids_as_those_of_earlier_releases() {
+    let mesh = Mesh::start(1);
+    let (node, socket) = (
+        &mesh.nodes[0],
+        zmq::Context::new().socket(zmq::DEALER).unwrap(),
+    );
+    socket.set_identity(b"zmesh push").unwrap();
+    socket.connect(&node.endpoint()).unwrap();
+    socket
+        .send_multipart(["$zmesh.push", "x", "q", "1"], 0)
+        .unwrap();
+    socket.recv_multipart(0).unwrap();
+    let push = ["push", "q", "1", "--id", "x", "--node", &node.client];
+    assert!(zmesh().args(push).status().unwrap().success());
+    assert_eq!(node.queues()[0].ready, 1);
+}
+
 #[tokio::test]
 async fn a_stopped_server_finishes_its_request() {
-    let (_folder, _mesh, client) = start().await;
+    let (_folder, _mesh, client) = start(1).await;
     let serving = client.serve("echo", 1, |request| {
         if request.text(0) == "stop" {
             client.stop();
@@ -136,7 +154,7 @@ async fn a_stopped_server_finishes_its_request() {
 
 #[tokio::test]
 async fn wrong_keys_and_missing_rights_are_errors() {
-    let (_folder, mesh, _) = start().await;
+    let (_folder, mesh, _) = start(1).await;
     let of_client = |own| options(&mesh.nodes).key(key(own)).server_key(key(7).public);
     let keyless = options(&mesh.nodes).build().unwrap();
     let refused = tokio::join!(keyless.subscribe(""), of_client(9).connect());
@@ -158,7 +176,7 @@ async fn wrong_keys_and_missing_rights_are_errors() {
 
 #[tokio::test]
 async fn a_bench_with_a_key_uses_the_client() {
-    let (folder, mesh, _) = start().await;
+    let (folder, mesh, _) = start(1).await;
     for mode in ["throughput", "request", "queue --ack"] {
         let line = format!("bench {mode} --count 200 --runs 1 --timeout 40s --key mesh.key_secret");
         let mut command = zmesh();

@@ -73,7 +73,7 @@ pub(crate) fn run(args: &PubArgs) -> Result<Outcome> {
         [] => sender.send_lines(),
         payloads => payloads.iter().try_for_each(|it| sender.send(it)),
     };
-    let node = args.target.node();
+    let node = crate::client::node(&args.target);
     let (sent, refused) = (sender.sent, sender.refused);
     sender.end(done, || {
         let sent = counted(sent, "message");

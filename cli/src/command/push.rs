@@ -108,7 +108,7 @@ fn push(args: &PushArgs, body: &[Vec<u8>]) -> Result<(u64, u64)> {
         [] => sender.send_lines(),
         body => sender.send(body),
     };
-    let node = args.target.node();
+    let node = crate::client::node(&args.target);
     let (sent, refused) = (sender.sent, sender.refused);
     sender.end(done, || {
         let sent = output::counted(sent, "task");

@@ -62,6 +62,12 @@ pub(crate) fn run(args: &ReplyArgs) -> Result<Outcome> {
         it.server(&args.service, credit).await
     })?;
     eprintln!("serving {}", printable(&args.service));
+    let outcome = serve(args, &server);
+    drop(client::within(Some(worker::LINGER), server.close()));
+    outcome
+}
+
+fn serve(args: &ReplyArgs, server: &zmesh_client::Server) -> Result<Outcome> {
     let mut output = Output::stdout();
     while let Some((request, reply)) = client::wait(server.receive()).map_err(client::refusal)? {
         let (id, request) = (printable_bytes(reply.id()), request.to_vec());

@@ -22,6 +22,7 @@ pub struct Client {
     pub(crate) session: Arc<Session>,
     pub(crate) timeout: Duration,
     pub(crate) retries: bool,
+    pub(crate) has_plain_ids: bool,
 }
 
 /// Each kind of operation has its own connection, because a node stops reading from a client that
@@ -74,12 +75,13 @@ impl Client {
             workers: watch::Sender::new(()),
             unacked: OnceLock::new(),
             lanes: Default::default(),
-            random: rand::random(),
+            random: u64::from_le_bytes(zmesh_handshake::random_bytes()),
             ids: AtomicU64::new(0),
         });
         Self {
             session,
             timeout,
+            has_plain_ids: false,
             retries: true,
         }
     }
@@ -103,6 +105,19 @@ impl Client {
         }
     }
 
+    /// Sends ids unchanged, as the commands of all releases do. It suits only one topic or queue.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_plain_ids(mut self) -> Self {
+        self.has_plain_ids = true;
+        self
+    }
+
+    /// Whether [`Self::close`] has ended the client.
+    pub fn is_closed(&self) -> bool {
+        self.session.nodes.phase() == Phase::Closed
+    }
+
     /// Waits for a connection. Other operations connect by themselves.
     pub async fn connected(&self) -> Result<()> {
         self.session.lane(Lane::Calls).connected(self.timeout).await
@@ -123,7 +138,8 @@ impl Client {
     }
 
     /// Stops, waits for [`Self::work`] and [`Self::serve`], and closes the connections of all
-    /// clones. Fails like [`Self::flush`].
+    /// clones. Fails if messages of any sender or the last acks of a worker may not have arrived.
+    /// The timeout begins when the handlers have ended.
     pub async fn close(&self) -> Result<()> {
         if self.is_in_handler() {
             let text = "a handler cannot wait for its own worker: call `stop` instead of `close`";
@@ -132,8 +148,9 @@ impl Client {
         self.stop();
         self.session.workers.closed().await;
         self.session.nodes.advance(Phase::Closed);
-        self.session.nodes.ended().await;
-        self.flush().await
+        let ended = tokio::time::timeout(self.timeout, self.session.nodes.ended()).await;
+        let text = "no node has confirmed the last messages and acks in time: check the nodes";
+        ended.unwrap_or_else(|_| Err(ErrorKind::Timeout.because(text)))
     }
 
     pub(crate) fn dialer(&self, socket_type: &'static str) -> Dialer {

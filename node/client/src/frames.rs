@@ -8,7 +8,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use zmesh_zmtp::frames::{MORE, frame_at, frames, put_header};
 
 /// Frames to send. Text and bytes are one frame. Arrays, slices, vectors and tuples of them are
-/// several frames, and `()` is none.
+/// several frames, and `()` is none. A request or reply without frames arrives as one empty frame.
 pub trait Body {
     #[doc(hidden)]
     fn put(&self, encoder: &mut Encoder<'_>);

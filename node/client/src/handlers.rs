@@ -29,7 +29,7 @@ impl Client {
     where
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
-        let _running = self.session.workers.subscribe();
+        let running = self.session.workers.subscribe();
         let worker = Worker::open(self, &source.into(), concurrency)?;
         let begin = |(task, ack): (Task, Ack)| {
             let job = guarded(catch(|| handler(task)));
@@ -46,6 +46,7 @@ impl Client {
             }
         };
         let ran = self.run(concurrency, || worker.receive(), begin).await;
+        drop(running);
         ran.and(worker.close().await)
     }
 
@@ -61,7 +62,7 @@ impl Client {
     where
         F: Future<Output = Result<B, Failure>> + Send + 'static,
     {
-        let _running = self.session.workers.subscribe();
+        let running = self.session.workers.subscribe();
         let server = Server::open(self, service.as_ref(), concurrency)?;
         let begin = |(request, reply): (Frames, Reply)| {
             let job = guarded(catch(|| handler(request)));
@@ -73,6 +74,7 @@ impl Client {
             }
         };
         let ran = self.run(concurrency, || server.receive(), begin).await;
+        drop(running);
         ran.and(server.close().await)
     }
 

@@ -18,6 +18,9 @@ use crate::{Client, Error, ErrorKind, Event, Frames, Result};
 /// The highest credit that a node accepts.
 const MAX_CREDIT: usize = 10_000;
 
+/// The waiting jobs at which a worker that has more than its credit stops reading.
+const WAITING_BYTES: usize = 16 << 20;
+
 /// What a worker tells its node.
 pub(crate) struct Registration {
     pub(crate) joining: Vec<Frames>,
@@ -63,6 +66,7 @@ pub(crate) struct Jobs {
     held: HashMap<Bytes, Held>,
     /// Notified when a job exceeds its time limit.
     expiries: Arc<Notify>,
+    waiting_bytes: usize,
     running: usize,
     received: u64,
     ticks: u32,
@@ -91,6 +95,7 @@ impl Jobs {
             waiting: VecDeque::new(),
             held: HashMap::new(),
             expiries: Arc::default(),
+            waiting_bytes: 0,
             running: 0,
             received: 0,
             ticks: 0,
@@ -138,6 +143,7 @@ impl Jobs {
         }
         self.outcomes.forget_rejection(&key);
         self.received += 1;
+        self.waiting_bytes += id.len() + body.bytes();
         let (number, has_begun) = (self.received, false);
         self.waiting.push_back((
             Job {
@@ -169,11 +175,7 @@ impl Jobs {
             return;
         }
         // A job shows that the registration is valid, so the error is about another message.
-        let is_fatal = match error.kind() {
-            ErrorKind::BadRequest => self.received == 0,
-            kind => kind == ErrorKind::Denied,
-        };
-        if is_fatal {
+        if self.received == 0 && matches!(error.kind(), ErrorKind::BadRequest | ErrorKind::Denied) {
             self.is_stopped = true;
             self.error.get_or_insert(error);
         } else if self.refusal.as_ref() != Some(&error) {
@@ -229,6 +231,7 @@ impl Protocol for Jobs {
         (self.standing, self.subscribed) = (Standing::Unknown, 0);
         // The mesh gives these to other workers.
         self.waiting.clear();
+        self.waiting_bytes = 0;
         self.held.retain(|_, it| it.has_begun);
         self.outcomes.handle_loss();
     }
@@ -254,9 +257,14 @@ impl Protocol for Jobs {
         self.outcomes.has_unsent()
     }
 
+    fn has_repeats(&self) -> bool {
+        self.outcomes.has_repeats()
+    }
+
     /// Credits limit what arrives, except for requests to all workers.
     fn has_room(&self) -> bool {
-        self.waiting.len() <= MAX_CREDIT * self.registration.joining.len()
+        let credit = self.registration.credit * self.registration.joining.len();
+        self.waiting.len() <= credit || self.waiting_bytes < WAITING_BYTES
     }
 
     fn poll_event(&mut self) -> Option<Event> {
@@ -311,6 +319,7 @@ fn take_job(state: &mut State<Jobs>) -> Option<Result<Option<(Job, Frames)>>> {
     let (is_connected, jobs) = (state.node().is_some(), &mut state.protocol);
     if let Some((job, body)) = jobs.waiting.pop_front() {
         jobs.running += 1;
+        jobs.waiting_bytes -= job.id.len() + body.bytes();
         if let Some(held) = jobs.held.get_mut(unmarked(&job.id)) {
             held.has_begun = true;
         }

@@ -51,6 +51,11 @@ pub(crate) trait Protocol: Send + 'static {
         false
     }
 
+    /// Whether messages wait that were sent before. They need not wait for a node to return.
+    fn has_repeats(&self) -> bool {
+        false
+    }
+
     /// Whether the connection may be read. Call [`State::wake`] when this becomes true.
     fn has_room(&self) -> bool {
         true
@@ -69,8 +74,7 @@ pub(crate) struct State<P> {
     failure: Option<Error>,
     /// Whether it is still unknown if the last connection has lost messages.
     is_in_doubt: bool,
-    /// Set if a connection has lost messages, until that is reported.
-    loss: Option<Error>,
+    pub(crate) losses: Losses,
     is_dropped: bool,
     driver: Waker,
 }
@@ -108,23 +112,56 @@ impl<P: Protocol> State<P> {
         (self.failure.as_ref()).is_some_and(|it| it.kind() == ErrorKind::Closed)
     }
 
-    pub(crate) fn take_loss(&mut self) -> Option<Error> {
-        self.loss.take()
+    fn has_unsent(&self) -> bool {
+        self.protocol.has_unsent() || self.protocol.has_repeats() && !self.has_failed()
     }
 
     /// Whether no message is on its way to a node. If one is, asks for a receipt.
     pub(crate) fn settle(&mut self) -> bool {
         let outbox = self.outbox.as_mut();
         let is_read = outbox.is_none_or(|it| it.confirm(it.sent()));
-        is_read && !self.is_in_doubt && !self.protocol.has_unsent()
+        is_read && !self.is_in_doubt && !self.has_unsent()
     }
 
     pub(crate) fn timeout(&self, time: Duration) -> Error {
         ErrorKind::Timeout.because(match (&self.failure, &self.outbox) {
             (Some(failure), _) => format!("after {time:?}, {}", failure.text()),
+            (_, Some(outbox)) if outbox.is_throttled() => format!(
+                "{} has held this connection back for {time:?}: is a queue full, a subscriber \
+                 blocking, or the line slow? Give such traffic a client of its own",
+                outbox.node()
+            ),
             (_, Some(outbox)) => format!("{} has not answered within {time:?}", outbox.node()),
             _ => format!("no node has accepted the client within {time:?}: check the nodes"),
         })
+    }
+}
+
+/// The connections that have lost messages. Invariant: `reported <= count`.
+#[derive(Default)]
+pub(crate) struct Losses {
+    count: u64,
+    reported: u64,
+    last: Option<Error>,
+}
+
+impl Losses {
+    fn add(&mut self, error: Error) {
+        (self.count, self.last) = (self.count + 1, Some(error));
+    }
+
+    pub(crate) fn reported(&self) -> u64 {
+        self.reported
+    }
+
+    /// Fails if there were more than so many.
+    pub(crate) fn report(&mut self, known: u64) -> Result<()> {
+        self.reported = self.count;
+        self.after(known).map_or(Ok(()), Err)
+    }
+
+    fn after(&self, known: u64) -> Option<Error> {
+        self.last.clone().filter(|_| self.count > known)
     }
 }
 
@@ -150,7 +187,7 @@ impl<P: Protocol> Link<P> {
             outbox: None,
             failure: None,
             is_in_doubt: false,
-            loss: None,
+            losses: Losses::default(),
             is_dropped: false,
             driver: Waker::noop().clone(),
         });
@@ -194,7 +231,7 @@ impl<P: Protocol> Link<P> {
     pub(crate) async fn flush(&self, time: Duration) -> Result<()> {
         let mut goal = None;
         self.within(time, |state| {
-            if state.is_in_doubt || state.protocol.has_unsent() {
+            if state.is_in_doubt || state.has_unsent() {
                 return None;
             }
             let Some(outbox) = &mut state.outbox else {

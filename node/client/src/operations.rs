@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::ErrorKind::{self, Busy, NoWorker, NodeLost, Timeout, WorkerLost};
 use crate::client::{Lane, check_name};
 use crate::link::Link;
-use crate::requests::{Answers, Question, Requests};
+use crate::requests::{Answers, Question, Requests, digest};
 use crate::{Body, Client, Error, Frames, Message, Result};
 
 /// After these errors, it is safe to repeat what is deduplicated or changes nothing.
@@ -40,8 +40,7 @@ impl PushOptions {
 impl Client {
     /// Publishes with an ack. Returns the number of nodes and groups that have the message.
     pub async fn publish(&self, topic: impl AsRef<[u8]>, body: impl Body) -> Result<u64> {
-        self.publish_as(self.session.new_id(), (topic.as_ref(), body))
-            .await
+        self.publish_as(None, topic.as_ref(), body).await
     }
 
     /// Like [`Self::publish`]. Within 120 s, a client of the same name publishes each id on this
@@ -52,13 +51,25 @@ impl Client {
         body: impl Body,
         id: impl AsRef<[u8]>,
     ) -> Result<u64> {
-        let id = digest([b"topic", topic.as_ref(), id.as_ref()]);
-        self.publish_as(id, (topic.as_ref(), body)).await
+        self.publish_as(Some(id.as_ref()), topic.as_ref(), body)
+            .await
     }
 
-    async fn publish_as(&self, id: u128, message: impl Body) -> Result<u64> {
-        let question = Question::with_id("$zmesh.publish", id, message);
+    async fn publish_as(&self, id: Option<&[u8]>, topic: &[u8], body: impl Body) -> Result<u64> {
+        let question = self.question("$zmesh.publish", id, topic, body);
         Ok(self.ask(Lane::Acks, question, PASSING).await?.number(2))
+    }
+
+    fn question(&self, command: &str, id: Option<&[u8]>, name: &[u8], rest: impl Body) -> Question {
+        let id = match id {
+            Some(id) if self.has_plain_ids => {
+                return Question::with_plain_id(command, id, (name, rest));
+            }
+            // An answer names only the id, so the same id must differ between topics and queues.
+            Some(id) => digest(&[command.trim_end_matches("-later").as_bytes(), name, id]),
+            None => self.session.new_id(),
+        };
+        Question::with_id(command, id, (name, rest))
     }
 
     /// Adds a task to a queue, and returns when it is committed.
@@ -73,13 +84,14 @@ impl Client {
         body: impl Body,
         options: &PushOptions,
     ) -> Result<()> {
-        let id = match &options.id {
-            Some(id) => digest([b"queue", queue.as_ref(), id]),
-            None => self.session.new_id(),
-        };
         let command = options.after.map_or("$zmesh.push", |_| "$zmesh.push-later");
         let delay = options.after.map(|it| it.as_millis().to_string());
-        let question = Question::with_id(command, id, (queue.as_ref(), delay, body));
+        let question = self.question(
+            command,
+            options.id.as_deref(),
+            queue.as_ref(),
+            (delay, body),
+        );
         self.ask(Lane::Acks, question, PASSING).await.map(drop)
     }
 
@@ -159,6 +171,10 @@ impl Client {
                     result => return result,
                 }
                 tokio::time::sleep(pause).await;
+                // An open attempt may take effect, which the earlier error would deny.
+                last = last
+                    .take()
+                    .map(|it| Timeout.because(format!("no answer in time after {it}")));
                 pause = MAX_PAUSE.min(2 * pause);
             }
         };
@@ -170,18 +186,6 @@ impl Client {
 /// In this form, an error has the id that the mesh has given the request.
 fn request(service: &[u8], body: impl Body) -> Result<Question> {
     check_name(service).map(|()| Question::once(("", service, body)))
-}
-
-/// An answer names only the id, so the same id must differ between topics and queues.
-fn digest(parts: [&[u8]; 3]) -> u128 {
-    let (mut hasher, mut bytes) = (blake3::Hasher::new(), [0; 16]);
-    for part in parts {
-        hasher
-            .update(&(part.len() as u64).to_le_bytes())
-            .update(part);
-    }
-    hasher.finalize_xof().fill(&mut bytes);
-    u128::from_le_bytes(bytes)
 }
 
 fn value(answer: Frames) -> Option<Message> {

@@ -177,7 +177,12 @@ impl Options {
             own: own.unwrap_or_else(KeyPair::generate),
             server,
         });
-        let random = || format!("{:032x}", rand::random::<u128>());
+        let random = || {
+            format!(
+                "{:032x}",
+                u128::from_le_bytes(zmesh_handshake::random_bytes())
+            )
+        };
         let name = self.name.unwrap_or_else(random);
         if !(1..=MAX_NAME_BYTES).contains(&name.len()) || name.starts_with('\0') {
             let rule = "a name has 1 to 200 bytes, and does not begin with a zero byte";

@@ -32,6 +32,14 @@ impl Question {
         }
     }
 
+    /// The same with an id as the program has given it.
+    pub(crate) fn with_plain_id(command: &str, id: &[u8], rest: impl crate::Body) -> Self {
+        Self {
+            message: Frames::new((command, id, rest)),
+            id: Some(number_of(id)),
+        }
+    }
+
     /// A message that is sent at most once.
     pub(crate) fn once(message: impl crate::Body) -> Self {
         Self {
@@ -83,9 +91,9 @@ impl Requests {
         if let &[0, a, b, c, d] = message.at(0) {
             return self.answer(u32::from_be_bytes([a, b, c, d]).into(), message.skip(1));
         }
-        let id = message.text(if message.at(0) == ERROR { 3 } else { 1 });
-        if let Ok(id) = u128::from_str_radix(&id, 16) {
-            return self.answer(id, message);
+        let id = message.at(if message.at(0) == ERROR { 3 } else { 1 });
+        if !id.is_empty() {
+            return self.answer(number_of(id), message);
         }
         // A node that does not know a command cannot know its id either.
         let error = Error::of(&message);
@@ -110,6 +118,24 @@ impl Requests {
             attempt.answer(answer.clone());
         }
     }
+}
+
+/// The number by which the answers to an id are found.
+fn number_of(id: &[u8]) -> u128 {
+    let text = str::from_utf8(id).ok().filter(|it| it.len() == 32);
+    let number = text.and_then(|it| u128::from_str_radix(it, 16).ok());
+    number.unwrap_or_else(|| digest(&[id]))
+}
+
+pub(crate) fn digest(parts: &[&[u8]]) -> u128 {
+    let (mut hasher, mut bytes) = (blake3::Hasher::new(), [0; 16]);
+    for part in parts {
+        hasher
+            .update(&(part.len() as u64).to_le_bytes())
+            .update(part);
+    }
+    hasher.finalize_xof().fill(&mut bytes);
+    u128::from_le_bytes(bytes)
 }
 
 fn size(answer: &Result<Frames>) -> usize {

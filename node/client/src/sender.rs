@@ -45,8 +45,9 @@ impl Link<Unacked> {
     }
 
     async fn confirm(&self, time: Duration) -> Result<()> {
+        let known = self.lock().losses.reported();
         self.flush(time).await?;
-        self.lock().take_loss().map_or(Ok(()), Err)
+        self.lock().losses.report(known)
     }
 }
 
@@ -118,7 +119,8 @@ impl Sender {
 
     /// Fails like [`Self::flush`] if a loss is already known, without waiting.
     pub fn check(&self) -> Result<()> {
-        self.link.lock().take_loss().map_or(Ok(()), Err)
+        let losses = &mut self.link.lock().losses;
+        losses.report(losses.reported())
     }
 
     /// Whether there is a connection, even if its node is silent.

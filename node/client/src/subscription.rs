@@ -37,8 +37,8 @@ impl Client {
         let name = format!("$zmesh.client.{}.{:032x}", session.name, session.new_id());
         let name = (session.nodes.count() > 1).then_some(name.as_bytes());
         let greeting = subscriptions(name.into_iter().chain([DENIED, READY, DROPPED, prefix]))?;
-        let open = |index| Link::open(self.dialer("SUB").only(index), Feed::new(&greeting, None));
-        let links = (0..session.nodes.count()).map(open).collect();
+        let open = |dialer| Link::open(dialer, Feed::new(&greeting, None));
+        let links = self.dialer("SUB").each().map(open).collect();
         Subscription::new(links, Some(prefix))
             .ready(self.timeout)
             .await

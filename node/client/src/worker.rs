@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::jobs::{DONE, FAILED, Job, Jobs, REJECT, RETRY, Registration, unmarked};
-use crate::link::Link;
+use crate::link::{Link, Protocol};
 use crate::{Client, Frames, Result};
 
 /// How long a worker that ends looks for a node that takes its outcomes.
@@ -179,6 +179,13 @@ impl Worker {
     /// Asks for no more tasks. [`Self::receive`] still returns those that are on their way.
     pub fn stop(&self) {
         self.0.stop();
+    }
+
+    /// Waits without a limit until the acks so far have a connection.
+    pub async fn sent(&self) {
+        self.0
+            .until(|it| (!it.protocol.has_unsent() || it.has_ended()).then_some(()))
+            .await;
     }
 
     /// Stops, and waits up to 10 s until a node has read the acks so far. Tasks that were not

@@ -150,11 +150,26 @@ async fn a_flush_reports_messages_that_a_node_has_not_read() {
     let flushed = client.with_timeout(Duration::from_millis(10)).flush().await;
     assert_eq!(flushed.unwrap_err().kind(), ErrorKind::Timeout);
     drop(node);
+    let (one, other) = tokio::join!(client.flush(), client.flush());
     assert_eq!(
-        client.flush().await.unwrap_err().kind(),
-        ErrorKind::NodeLost
+        [one, other].map(|it| it.unwrap_err().kind()),
+        [ErrorKind::NodeLost; 2]
     );
     client.flush().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_close_has_a_timeout_and_reports_the_loss_of_any_sender() {
+    let (listener, client) = start().await;
+    let (sender, node) = tokio::join!(client.pusher("q"), Node::accept(&listener));
+    sender.unwrap().send("1").await.unwrap();
+    let closed = client.with_timeout(Duration::from_millis(10)).close().await;
+    assert_eq!(closed.unwrap_err().kind(), ErrorKind::Timeout);
+    drop(node);
+    assert_eq!(
+        client.close().await.unwrap_err().kind(),
+        ErrorKind::NodeLost
+    );
 }
 
 #[tokio::test]
@@ -204,6 +219,9 @@ async fn a_worker_claims_its_task_and_repeats_its_acks_at_the_next_node() {
     long.done();
     node.expect("$zmesh.unwork").await;
     assert_eq!(node.expect("$zmesh.done").await, ["b.1"]);
+    // Acks that a node has got do not wait for another one.
+    drop((node, listener));
+    worker.close().await.unwrap();
 }
 
 #[tokio::test]

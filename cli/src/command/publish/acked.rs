@@ -31,11 +31,12 @@ impl<'a> Acked<'a> {
         let mut options = client::options(&args.target).timeout(args.timeout.unwrap_or(TIMEOUT));
         // With the user's id, the mesh must recognize the message from any process.
         if args.id.is_some() {
-            options = options.name("zmesh pub");
+            let hash = blake3::hash(args.topic.as_bytes()).to_hex();
+            options = options.name(format!("zmesh pub {}", &hash[..32]));
         }
         Ok(Self {
             args,
-            client: client::build(options)?.without_retries(),
+            client: client::build(options)?.without_retries().with_plain_ids(),
             output: Output::stdout(),
             sent: 0,
             failed: false,

@@ -39,7 +39,7 @@ pub(super) fn run(args: &PullArgs, command: &str, worker: &Worker) -> Result<Out
             true => body.concat(),
             false => [body.join(&b'\n'), b"\n".into()].concat(),
         };
-        let status = execute(command, &id, input, &ack)?;
+        let status = execute(command, &id, input, &ack).inspect_err(|_| worker.stop())?;
         count += 1;
         if is_last(count) {
             // Without this, the outcome would bring the next task.

@@ -20,8 +20,13 @@ const WINDOW_BYTES: usize = 2 << 20;
 /// The time without an ack after which the command gives up. Nodes remember ids for twice as long.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The id and the body of a task.
-type Task = (String, Vec<Vec<u8>>);
+const PASSING: [ErrorKind; 3] = [ErrorKind::Busy, ErrorKind::Timeout, ErrorKind::WrongKey];
+
+/// The pause before tasks are sent again.
+const RESEND_PAUSE: Duration = Duration::from_millis(500);
+
+/// The number and the body of a task.
+type Task = (u64, Vec<Vec<u8>>);
 
 /// A client and the tasks that it sends next.
 pub(super) struct Pusher<'a> {
@@ -45,7 +50,7 @@ impl<'a> Pusher<'a> {
         }
         Ok(Self {
             args,
-            client: client::build(options)?,
+            client: client::build(options)?.without_retries().with_plain_ids(),
             window: Vec::new(),
             bytes: 0,
             sent: 0,
@@ -72,49 +77,51 @@ impl<'a> Pusher<'a> {
     pub(super) fn add(&mut self, body: Vec<Vec<u8>>) {
         self.sent += 1;
         self.bytes += body.iter().map(Vec::len).sum::<usize>();
-        self.window
-            .push((self.args.id.clone().unwrap_or(self.sent.to_string()), body));
+        self.window.push((self.sent, body));
     }
 
     /// Sends the tasks, and waits until all are committed or refused.
     pub(super) fn finish(&mut self) -> Result<()> {
-        let (args, timeout) = (self.args, self.args.timeout.unwrap_or(TIMEOUT));
-        let send = |task, time| push(self.client.with_timeout(time), args, task);
-        let mut unacked: FuturesUnordered<_> =
-            self.window.drain(..).map(|it| send(it, timeout)).collect();
-        let mut progress_at = Instant::now();
-        while let Some((task, pushed)) = client::wait(unacked.next()) {
-            let Err(error) = pushed else {
-                progress_at = Instant::now();
-                continue;
-            };
-            let reason = match error.kind() {
-                ErrorKind::Timeout if error.id().is_none() => {
-                    "the queue may be full, or the node does not answer".into()
-                }
-                _ => printable(error.text()),
-            };
-            match (error.kind(), timeout.checked_sub(progress_at.elapsed())) {
-                (ErrorKind::Busy | ErrorKind::Timeout, Some(left)) => {
-                    unacked.push(send(task, left))
-                }
-                (ErrorKind::Busy | ErrorKind::Timeout | ErrorKind::WrongKey, _) => bail!(
+        let (timeout, mut progress_at) = (self.args.timeout.unwrap_or(TIMEOUT), Instant::now());
+        let mut reason = "the queue may be full, or the node does not answer".to_string();
+        while !self.window.is_empty() {
+            let Some(left) = timeout.checked_sub(progress_at.elapsed()) else {
+                bail!(
                     "{} of {} sent to {} got no ack, and may still be committed: {reason}",
-                    counted(unacked.len() as u64 + 1, "task"),
+                    counted(self.window.len() as u64, "task"),
                     self.sent,
-                    printable(&args.queue),
-                ),
-                // A node that does not know the command cannot know its id either.
-                _ if error.id() == Some("") => {
-                    bail!(
-                        "{} does not support acked pushes: upgrade it",
-                        args.target.node()
-                    )
+                    printable(&self.args.queue),
+                );
+            };
+            let send = |task| push(self.client.with_timeout(left), self.args, task);
+            let mut unacked: FuturesUnordered<_> = self.window.drain(..).map(send).collect();
+            while let Some((task, pushed)) = client::wait(unacked.next()) {
+                match pushed {
+                    Err(error) if PASSING.contains(&error.kind()) => {
+                        if error.id().is_some() || error.kind() == ErrorKind::WrongKey {
+                            reason = printable(error.text());
+                        }
+                        self.window.push(task);
+                        continue;
+                    }
+                    // A node that does not know the command cannot know its id either.
+                    Err(error) if error.id() == Some("") => {
+                        let node = client::node(&self.args.target);
+                        bail!("{node} does not support acked pushes: upgrade it")
+                    }
+                    Err(error) => {
+                        self.refused += 1;
+                        let text = format!("{error} (task {})", id(self.args, &task));
+                        eprintln!("{}", printable(&text));
+                    }
+                    Ok(()) => {}
                 }
-                _ => {
-                    (self.refused, progress_at) = (self.refused + 1, Instant::now());
-                    eprintln!("{}: {reason} (task {})", error.code(), printable(&task.0));
-                }
+                progress_at = Instant::now();
+            }
+            if !self.window.is_empty() {
+                self.window.sort_by_key(|it| it.0);
+                let left = timeout.saturating_sub(progress_at.elapsed());
+                std::thread::sleep(RESEND_PAUSE.min(left / 2));
             }
         }
         self.bytes = 0;
@@ -122,8 +129,12 @@ impl<'a> Pusher<'a> {
     }
 }
 
+fn id(args: &PushArgs, task: &Task) -> String {
+    args.id.clone().unwrap_or(task.0.to_string())
+}
+
 async fn push(client: Client, args: &PushArgs, task: Task) -> (Task, zmesh_client::Result<()>) {
-    let mut options = PushOptions::default().id(&task.0);
+    let mut options = PushOptions::default().id(id(args, &task));
     if let Some(delay) = args.after {
         options = options.after(delay);
     }

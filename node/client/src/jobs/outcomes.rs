@@ -25,6 +25,8 @@ type Recent = VecDeque<(Instant, Frames)>;
 #[derive(Default)]
 pub(super) struct Outcomes {
     unsent: VecDeque<Frames>,
+    /// Outcomes that a lost node has got, too.
+    repeats: VecDeque<Frames>,
     done: Recent,
     rejected: Recent,
     /// Commands that nodes of earlier releases refuse.
@@ -48,10 +50,14 @@ impl Outcomes {
         !self.unsent.is_empty()
     }
 
+    pub(super) fn has_repeats(&self) -> bool {
+        !self.repeats.is_empty()
+    }
+
     /// Stops at an outcome that is over the limits of the node, and replaces it.
     pub(super) fn send(&mut self, outbox: &mut Outbox) -> Result<()> {
         while outbox.has_room()
-            && let Some(outcome) = self.unsent.pop_front()
+            && let Some(outcome) = self.repeats.pop_front().or_else(|| self.unsent.pop_front())
         {
             if let Err(error) = outbox.send(&outcome) {
                 self.unsent.extend(shortened(&outcome, &error));
@@ -75,7 +81,7 @@ impl Outcomes {
     pub(super) fn handle_loss(&mut self) {
         let sent = self.done.drain(..).chain(self.rejected.drain(..));
         let recent = sent.filter(|it| it.0.elapsed() < RESEND_TIME);
-        self.unsent.extend(recent.map(|it| it.1));
+        self.repeats.extend(recent.map(|it| it.1));
         self.newer.clear();
     }
 

@@ -2,8 +2,8 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use zmesh_handshake::curve::cipher::Cipher;
-use zmesh_handshake::greeting::{self, MAX_NAME_BYTES};
+use zmesh_handshake::greeting::{self, ENDPOINT, INSTANCE, MAX_NAME_BYTES};
 use zmesh_handshake::handshake::{HandshakeError, Keys, connect_with};
 use zmesh_zmtp::frames::{FrameLimits, WIDEST};
 
@@ -48,6 +48,8 @@ pub(crate) struct Nodes {
     preferred: AtomicUsize,
     /// Each link has a receiver until it has ended.
     pub(super) phase: watch::Sender<Phase>,
+    /// The first loss that an ended link has not reported.
+    pub(super) loss: OnceLock<Error>,
     pub(super) observer: Observer,
     pub(super) runtime: Handle,
 }
@@ -74,6 +76,7 @@ impl Nodes {
             keys,
             preferred: AtomicUsize::new(0),
             phase: watch::Sender::new(Phase::Running),
+            loss: OnceLock::new(),
             observer,
             runtime: Handle::try_current().map_err(outside)?,
         })
@@ -92,8 +95,9 @@ impl Nodes {
     }
 
     /// Waits until all links have ended.
-    pub(crate) async fn ended(&self) {
+    pub(crate) async fn ended(&self) -> Result<()> {
         self.phase.closed().await;
+        self.loss.get().cloned().map_or(Ok(()), Err)
     }
 }
 
@@ -120,6 +124,8 @@ pub(crate) struct Dialer {
     choice: Range<usize>,
     socket_type: &'static str,
     property: Option<(&'static str, Vec<u8>)>,
+    /// The process behind each address, or 0, if links must not share one.
+    instances: Arc<[AtomicU64]>,
 }
 
 impl Dialer {
@@ -129,6 +135,7 @@ impl Dialer {
             choice: 0..nodes.count(),
             socket_type,
             property: None,
+            instances: Arc::default(),
         }
     }
 
@@ -138,10 +145,35 @@ impl Dialer {
         self
     }
 
-    /// Connects to this node only.
-    pub(crate) fn only(mut self, index: usize) -> Self {
-        self.choice = index..index + 1;
-        self
+    /// One dialer for each address. Two of them never connect to the same node, where subscribers
+    /// with one name would replace each other.
+    pub(crate) fn each(mut self) -> impl Iterator<Item = Self> {
+        self.instances = self.choice.clone().map(|_| AtomicU64::new(0)).collect();
+        // A node answers this property with its instance.
+        let all = self.with(ENDPOINT, b"");
+        all.choice.clone().map(move |index| Self {
+            choice: index..index + 1,
+            ..all.clone()
+        })
+    }
+
+    /// Notes the node behind an address. Returns false if another link has it.
+    fn claim(&self, index: usize, metadata: &[u8]) -> bool {
+        let Some(own) = self.instances.get(index) else {
+            return true;
+        };
+        let text = greeting::property_of(metadata, INSTANCE).unwrap_or_default();
+        let instance = String::from_utf8_lossy(&text).parse().unwrap_or(0);
+        own.store(instance, Ordering::SeqCst);
+        let same = self
+            .instances
+            .iter()
+            .filter(|it| it.load(Ordering::SeqCst) == instance);
+        let is_free = instance == 0 || same.count() == 1;
+        if !is_free {
+            own.store(0, Ordering::SeqCst);
+        }
+        is_free
     }
 
     /// Tries the nodes in turn, beginning after the one that was `lost`. After each round, it
@@ -149,11 +181,12 @@ impl Dialer {
     pub(super) async fn search(self, lost: Option<usize>, report: impl Fn(Error)) -> Opened {
         let (count, preferred) = (self.choice.len(), &self.nodes.preferred);
         let first = lost.map_or(preferred.load(Ordering::Relaxed), |it| it + 1);
-        let mut refusals = 0;
+        self.claim(self.choice.start, &[]);
+        let (mut refusals, mut patience) = (0, HANDSHAKE_TIMEOUT);
         loop {
             let mut errors = Vec::new();
             for index in (first..first + count).map(|it| self.choice.start + it % count) {
-                match self.open(index).await {
+                match self.open(index, patience).await {
                     Ok(opened) if count == 1 => return opened,
                     Ok(opened) => {
                         preferred.store(index, Ordering::Relaxed);
@@ -174,11 +207,13 @@ impl Dialer {
                     Timeout.because(format!("no node answers ({reasons}): check the addresses"))
                 }
             });
+            // The line may be slow.
+            patience = (2 * patience).min(4 * HANDSHAKE_TIMEOUT);
             pause().await;
         }
     }
 
-    async fn open(&self, index: usize) -> Result<Opened> {
+    async fn open(&self, index: usize, patience: Duration) -> Result<Opened> {
         let address = self.nodes.addresses[index].clone();
         let failed = |why: &dyn std::fmt::Display| Timeout.because(format!("{address}: {why}"));
         let (mut reader, mut writer) = connect(&address).await.map_err(|it| failed(&it))?;
@@ -186,20 +221,25 @@ impl Dialer {
         let mut stream = tokio::io::join((&mut reader).take(u64::MAX), &mut writer);
         let keys = self.nodes.keys.clone();
         let shaken = connect_with(&mut stream, self.socket_type, &properties, keys);
-        let shaken = timeout(HANDSHAKE_TIMEOUT, shaken).await;
+        let shaken = timeout(patience, shaken).await;
         // A node closes without a reason, but greets first unless it is full or leaving.
         let has_greeted = stream.reader().limit() < u64::MAX;
         let shaken = shaken.map_err(|_| failed(&"it hangs, or is joining the mesh"))?;
         let (remote, cipher, metadata) = shaken.map_err(|error| match error {
             HandshakeError::Refused(reason) => Denied.because(reason),
             HandshakeError::Closed(_) if !has_greeted => {
-                failed(&"it is stopping, or has reached max-connections")
+                failed(&"it is stopping, has reached max-connections, or is down behind a proxy")
             }
             HandshakeError::Closed(_) | HandshakeError::Encryption => WrongKey.because(format!(
                 "{address}: {error}. Check the key and the server key with `zmesh doctor`"
             )),
             _ => failed(&error),
         })?;
+        if !self.claim(index, &metadata) {
+            drop((reader, writer));
+            sleep(HANDSHAKE_TIMEOUT).await;
+            return Err(failed(&"another address leads to the same node"));
+        }
         let peer = Peer {
             index,
             address,

@@ -168,7 +168,7 @@ impl<P: Protocol> Driver<P> {
             state.is_in_doubt = is_orderly;
             match is_orderly {
                 true => self.former = Some((outbox, 0)),
-                false => state.loss = Some(error),
+                false => state.losses.add(error),
             }
         }
         drop(state);
@@ -193,7 +193,7 @@ impl<P: Protocol> Driver<P> {
             let mut state = self.shared.lock();
             state.is_in_doubt = false;
             if outbox.is_reset() || !outbox.is_written() {
-                state.loss = Some(lost(&outbox));
+                state.losses.add(lost(&outbox));
             }
         }
     }
@@ -250,9 +250,21 @@ impl<P: Protocol> Driver<P> {
 /// Also runs if the runtime ends, so that no caller waits for ever.
 impl<P: Protocol> Drop for Driver<P> {
     fn drop(&mut self) {
+        self.judge_former();
         let mut state = self.shared.lock();
         let outbox = state.outbox.take();
         state.is_in_doubt |= outbox.is_some_and(|it| it.confirmed() < it.sent());
+        let is_cut_off = P::LINGERS && (state.is_in_doubt || state.protocol.has_unsent());
+        if is_cut_off {
+            let text = "no node has confirmed the last messages or acks: they may be lost";
+            state.losses.add(ErrorKind::NodeLost.because(text));
+            state.is_in_doubt = !P::REPORTS_LOSS;
+        }
+        if (is_cut_off || P::REPORTS_LOSS)
+            && let Some(loss) = state.losses.after(state.losses.reported())
+        {
+            self.dialer.nodes.loss.get_or_init(|| loss);
+        }
         drop(state);
         fail(&self.shared, &Error::closed());
         self.shared.changed.notify_waiters();

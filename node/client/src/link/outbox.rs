@@ -45,6 +45,8 @@ pub(crate) struct Outbox {
     asked: u64,
     confirmed: u64,
     quiet_ticks: u32,
+    /// Whether the last PONG came unasked.
+    is_throttled: bool,
 }
 
 impl Outbox {
@@ -70,6 +72,7 @@ impl Outbox {
             asked: 0,
             confirmed: 0,
             quiet_ticks: 0,
+            is_throttled: false,
         }
     }
 
@@ -102,6 +105,10 @@ impl Outbox {
     #[inline]
     pub(crate) fn has_room(&self) -> bool {
         self.queued.len() < BATCH_BYTES && !self.is_broken && !self.is_silent()
+    }
+
+    pub(super) fn is_throttled(&self) -> bool {
+        self.is_throttled && !self.is_silent()
     }
 
     pub(super) fn is_written(&self) -> bool {
@@ -156,6 +163,9 @@ impl Outbox {
     pub(super) fn handle_command(&mut self, body: &[u8]) {
         if let Some(count) = pong_number(body) {
             self.confirmed = count.clamp(self.confirmed, self.asked);
+            self.is_throttled = false;
+        } else if body == b"\x04PONG" {
+            self.is_throttled = true;
         } else if let Some((b"PING", data)) = command_parts(body)
             && self.queued.len() < BATCH_BYTES
         {
