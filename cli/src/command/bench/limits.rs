@@ -55,11 +55,13 @@ fn check_files(of_run: usize) -> Result<()> {
     const RESERVE: usize = 16;
     let open = std::fs::read_dir("/dev/fd").map_or(0, Iterator::count);
     let needed = (open + of_run + RESERVE) as u64;
+    // The next run may inherit a few more files.
+    let enough = needed + RESERVE as u64;
     let allowed = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     anyhow::ensure!(
         needed <= allowed,
         "this load needs {needed} open files, and the limit is {allowed}: \
-         raise it with `ulimit -n {needed}`, or give fewer --publishers or --subscribers"
+         raise it with `ulimit -n {enough}`, or give fewer --publishers or --subscribers"
     );
     Ok(())
 }
