@@ -4,9 +4,11 @@ mod harm;
 mod healthy;
 mod web;
 
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
+use std::{panic, thread};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
@@ -54,6 +56,10 @@ pub fn run(args: &OverloadArgs) -> Result<()> {
         let flags = ["--topic", "VALUE.=keep=1", "--service", "echo:deadline=30s"];
         options.flags(&flags).wrapped(&["prlimit", &limit])
     });
+    let mesh = Arc::new(mesh);
+    if cfg!(panic = "abort") {
+        end_at_panic(Arc::downgrade(&mesh));
+    }
     let (stop, nodes) = (Stop::default(), &mesh.nodes[..]);
     let end = Instant::now() + Duration::from_secs_f64(60.0 * args.minutes);
     thread::scope(|scope| {
@@ -69,6 +75,22 @@ pub fn run(args: &OverloadArgs) -> Result<()> {
         }
         nodes.iter().try_for_each(|node| judge(node, args.memory))
     })
+}
+
+/// Clients panic if their node ends. An abort would hide its log, and leave the others running.
+fn end_at_panic(mesh: Weak<Mesh>) {
+    let (report, once) = (panic::take_hook(), std::sync::Once::new());
+    panic::set_hook(Box::new(move |info| {
+        once.call_once(|| {
+            report(info);
+            for node in mesh.upgrade().iter().flat_map(|it| &it.nodes) {
+                eprintln!("{}:\n{}", node.options.name, tail(node));
+                let _ = Command::new("kill")
+                    .args(["-KILL", &node.pid().to_string()])
+                    .status();
+            }
+        });
+    }));
 }
 
 /// Asks each node for `/livez` until the end.

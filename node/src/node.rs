@@ -271,6 +271,9 @@ fn spawn_control(
     let (config, gossip, events) = (started.config, started.gossip, started.events);
     log_access(&config);
     log_memory(&config);
+    if let Some(memory) = config.memory_limit {
+        trim::fit_allocator(memory);
+    }
     let me = gossip.me();
     let (to_http, http) = driver::http_channel();
     let (phase, phases) = watch::channel(Phase::Joining);

@@ -1,10 +1,14 @@
 //! A short `make test-memory`: nodes with little memory under every kind of overload.
 
+use std::io::Read;
+
 use chaos_tests::live::Mesh;
 use chaos_tests::live::mesh::settle;
+use chaos_tests::live::raw::Raw;
 use chaos_tests::live::relay::{Distant, Path};
 use chaos_tests::live::socket::{publisher, receive_data, subscriber};
 use chaos_tests::live::wait::TIMEOUT;
+use chaos_tests::live::web::Call;
 use chaos_tests::overload::{self, OverloadArgs};
 
 #[test]
@@ -39,5 +43,21 @@ fn one_large_message_from_each_of_many_publishers_does_not_exhaust_the_memory() 
     }
     for _ in &senders {
         assert_eq!(receive_data(&receiver, TIMEOUT).unwrap()[0].len(), 10 << 20);
+    }
+}
+
+#[test]
+fn nightly_new_subscribers_that_stall_share_a_large_value() {
+    let limit = format!("--data={}", 192 << 20);
+    let flags = ["--topic=V=keep=1", "--queue-budget=1GiB"];
+    let mesh = Mesh::start_each(2, |_, it| it.flags(&flags).wrapped(&["prlimit", &limit]));
+    let publish = Call::new(&mesh.nodes[0].client, "POST /api/v1/publish?topic=V");
+    assert_eq!(publish.body(vec![7; 8 << 20]).send().status, 200);
+    for node in &mesh.nodes {
+        let mut stalled = [(); 24].map(|()| Raw::handshake(&node.client, "SUB"));
+        stalled.iter_mut().for_each(|it| it.subscribe(b"V"));
+        for raw in &mut stalled {
+            raw.stream.read_exact(&mut [0; 4096]).unwrap();
+        }
     }
 }

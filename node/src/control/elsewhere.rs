@@ -252,7 +252,12 @@ async fn exchange(
         let status = response.status();
         let (mut body, mut whole) = (Limited::new(response.into_body(), max_bytes), Vec::new());
         while let Some(frame) = body.frame().await {
-            whole.extend_from_slice(&frame?.into_data().unwrap_or_default());
+            let data = frame?.into_data().unwrap_or_default();
+            if whole.capacity() - whole.len() < data.len() {
+                // Doubling would reserve up to twice the size of a large answer.
+                whole.reserve_exact(data.len() + whole.len() / 4);
+            }
+            whole.extend_from_slice(&data);
         }
         whole.shrink_to_fit();
         Ok((status, whole))

@@ -47,6 +47,27 @@ pub(super) async fn trim_after_backlogs(hub: Rc<Hub>) {
     }
 }
 
+/// Maps each large buffer separately, so that freeing it returns its memory. Otherwise the heap of
+/// each thread keeps the gaps: under overload, this was 60 MiB more on a node with 512 MiB. Each
+/// such buffer then costs page faults.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[allow(unsafe_code, reason = "no library offers this function")]
+pub(super) fn fit_allocator(memory: usize) {
+    use nix::libc::{M_MMAP_THRESHOLD, M_TRIM_THRESHOLD, mallopt};
+
+    // By itself, glibc raises the threshold up to 32 MiB.
+    if let Ok(large @ ..0x200_0000) = i32::try_from((memory / 256).max(1 << 20)) {
+        // SAFETY: it takes no pointer, and only sets numbers that later allocations compare with.
+        unsafe {
+            mallopt(M_MMAP_THRESHOLD, large);
+            mallopt(M_TRIM_THRESHOLD, 4 * large);
+        }
+    }
+}
+
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+pub(super) fn fit_allocator(_memory: usize) {}
+
 /// After a backlog of a million tasks, this frees nine tenths of a node's memory.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code, reason = "no library offers this function")]

@@ -7,6 +7,7 @@ pub(super) mod clients;
 pub(super) mod delivered;
 pub(super) mod held;
 pub(super) mod lane;
+pub(crate) mod large;
 pub(super) mod matcher;
 pub(super) mod queue;
 pub(super) mod received;

@@ -19,6 +19,9 @@ use crate::wire::{Batch, Header, PartitionSet, Trailing};
 /// A page is full with this many bytes. It always contains whole partitions.
 const PAGE_BYTES: usize = 256 << 10;
 
+/// Longer messages are not copied into a page, because many pages with them may wait for a link.
+const COPIED_BYTES: usize = 16 << 10;
+
 /// An answer over HTTP ends after this many bytes. As JSON, it can have five times as many, and it
 /// must reach another node within two seconds.
 const ANSWER_BYTES: usize = 4 << 20;
@@ -44,7 +47,15 @@ struct Builder {
     headers: Vec<Header>,
     heard: Vec<(u16, Instance, u64)>,
     pruned: Vec<u16>,
-    body: BytesMut,
+    body: Body,
+}
+
+/// The messages of a page: those in `parts`, and then those in `copied`.
+#[derive(Default)]
+struct Body {
+    parts: Vec<Bytes>,
+    copied: BytesMut,
+    length: usize,
 }
 
 impl Fetches {
@@ -105,7 +116,7 @@ impl Fetches {
             id: fetch.id,
             more: read.len() < wanted.len() || may_get_others && !wanted.is_empty(),
             partitions: read,
-            batch: Batch::received(context.me, headers, freeze_tight(body)),
+            batch: Batch::of_parts(context.me, headers, body.into_parts()),
             heard,
             pruned: Trailing(pruned),
         };
@@ -188,7 +199,7 @@ fn read_partition(
         let before = count;
         let entries = copies.values_mut().entries(name, &fetch.prefix, now);
         for entry in entries.filter(|it| is_refresh || !it.is_deletion()) {
-            builder.body.extend_from_slice(&entry.message);
+            builder.body.add(&entry.message);
             count += 1;
         }
         is_pruned |= count == before && name.starts_with(&fetch.prefix);
@@ -232,6 +243,34 @@ fn heard_in(context: &mut Context, copies: &Copies, partition: u16) -> BTreeMap<
 impl Builder {
     fn is_full(&self) -> bool {
         self.body.len() + size_of_val(&self.heard[..]) >= PAGE_BYTES
+    }
+}
+
+impl Body {
+    fn len(&self) -> usize {
+        self.length
+    }
+
+    fn add(&mut self, message: &Bytes) {
+        self.length += message.len();
+        if message.len() <= COPIED_BYTES {
+            self.copied.extend_from_slice(message);
+        } else {
+            self.end_part();
+            self.parts.push(message.clone());
+        }
+    }
+
+    fn end_part(&mut self) {
+        if !self.copied.is_empty() {
+            self.parts
+                .push(freeze_tight(std::mem::take(&mut self.copied)));
+        }
+    }
+
+    fn into_parts(mut self) -> Vec<Bytes> {
+        self.end_part();
+        self.parts
     }
 }
 

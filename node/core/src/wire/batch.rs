@@ -150,6 +150,23 @@ impl Batch {
         Self::received(self.origin, self.headers, body)
     }
 
+    /// A batch to be sent, whose messages are in several buffers.
+    pub(crate) fn of_parts(origin: Instance, headers: Vec<Header>, body: Vec<Bytes>) -> Self {
+        Self {
+            headers,
+            bytes: body.iter().map(Bytes::len).sum(),
+            body,
+            ..Self::new(origin)
+        }
+    }
+
+    /// Puts the messages into one buffer, as a link would.
+    pub(crate) fn join(&mut self) {
+        if self.body.len() > 1 {
+            self.body = vec![self.body.concat().into()];
+        }
+    }
+
     /// Bytes of all messages.
     pub fn bytes(&self) -> usize {
         self.bytes

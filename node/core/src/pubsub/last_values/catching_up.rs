@@ -24,6 +24,7 @@ use crate::names::MAX_PREFIX_BYTES;
 use crate::output::{Inner, Output};
 use crate::pubsub::context::Context;
 use crate::pubsub::named::progress::Progress;
+use crate::pubsub::subscribers::large::LargeValues;
 use crate::pubsub::subscribers::received::Received;
 use crate::wire::PartitionSet;
 use crate::wire::values::{KEPT, Page};
@@ -52,6 +53,7 @@ pub(crate) struct CatchingUp {
     /// Which subscription each request is for.
     asked: HashMap<u64, (ClientId, Vec<u8>), FixedState>,
     last_id: u64,
+    large: LargeValues,
 }
 
 impl Reading {

@@ -67,9 +67,10 @@ impl Router {
     }
 
     /// Sends kept messages to a node, behind all earlier messages for it.
-    pub fn handle_page(&mut self, to: Instance, page: Page, now: Time) {
+    pub fn handle_page(&mut self, to: Instance, mut page: Page, now: Time) {
         let context = self.context.at(now);
         if to == context.me {
+            page.batch.join();
             let delivered = self.receiver.handle_page(context, to, &page);
             debug_assert!(delivered.is_ok(), "pages contain whole messages");
             return;

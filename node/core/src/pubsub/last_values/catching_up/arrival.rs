@@ -150,8 +150,9 @@ fn deliver(
         }
         let set = context.clients.matcher.find(subject);
         let (_, lane) = context.clients.matcher.wanted_by(set);
+        let message = extract(topic.chunk, span.range());
         let segment = Segment {
-            bytes: extract(topic.chunk, span.range()),
+            bytes: context.catching_up.large.share(message),
             messages: 1,
         };
         let kept = Kept::unknown(topic.partition);
