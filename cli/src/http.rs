@@ -38,7 +38,7 @@ pub(crate) enum Answer {
 
 /// Sends a GET request for `/api/v1/…` to a node.
 pub(crate) fn get(node: &Address, path: &str, query: &[(&str, &str)]) -> Result<Answer> {
-    let request = known(node, agent(node).get(url(node, path))).query_pairs(query.iter().copied());
+    let request = known(node, agent().get(url(node, path))).query_pairs(query.iter().copied());
     // With a query, status 404 means that its subject does not exist; without one, that the path
     // does not.
     answer(node, request.call(), !query.is_empty())
@@ -46,14 +46,13 @@ pub(crate) fn get(node: &Address, path: &str, query: &[(&str, &str)]) -> Result<
 
 /// Sends a POST request for `/api/v1/…` to a node.
 pub(crate) fn post(node: &Address, path: &str, query: &[(&str, &str)]) -> Result<Answer> {
-    let request = known(node, agent(node).post(url(node, path))).query_pairs(query.iter().copied());
+    let request = known(node, agent().post(url(node, path))).query_pairs(query.iter().copied());
     answer(node, request.send_empty(), !query.is_empty())
 }
 
 /// Sends a DELETE request for `/api/v1/…` to a node.
 pub(crate) fn delete(node: &Address, path: &str, query: &[(&str, &str)]) -> Result<Answer> {
-    let request =
-        known(node, agent(node).delete(url(node, path))).query_pairs(query.iter().copied());
+    let request = known(node, agent().delete(url(node, path))).query_pairs(query.iter().copied());
     answer(node, request.call(), false)
 }
 
@@ -64,7 +63,7 @@ pub(crate) fn transfer(
     query: &[(&str, &str)],
     body: Option<&[u8]>,
 ) -> Result<Answer> {
-    let (agent, query) = (agent_with(node, TRANSFER_TIMEOUT), query.iter().copied());
+    let (agent, query) = (agent_with(TRANSFER_TIMEOUT), query.iter().copied());
     let called = match body {
         Some(body) => known(node, agent.post(url(node, path)).query_pairs(query)).send(body),
         None => known(node, agent.get(url(node, path)).query_pairs(query)).call(),
@@ -74,17 +73,14 @@ pub(crate) fn transfer(
 
 /// Whether a node answers at once, and is neither joining nor leaving.
 pub(crate) fn is_ready(node: &Address) -> bool {
-    let request = agent(node).get(format!("{}/readyz", tls::origin(node)));
+    let request = agent().get(format!("{}/readyz", tls::origin(node)));
     let request = request.config().timeout_global(Some(READY_TIMEOUT)).build();
     request.call().is_ok_and(|it| it.status().is_success())
 }
 
 /// A page outside the API, such as `/metrics`, with the value of its `Date` header.
 pub(crate) fn page(node: &Address, path: &str) -> Result<(String, Option<String>)> {
-    let request = known(
-        node,
-        agent(node).get(format!("{}{path}", tls::origin(node))),
-    );
+    let request = known(node, agent().get(format!("{}{path}", tls::origin(node))));
     let request = request.config().timeout_global(Some(PAGE_TIMEOUT)).build();
     let called = request.call();
     let date = called.as_ref().ok().and_then(|response| {
@@ -117,11 +113,11 @@ fn known<T>(node: &Address, request: ureq::RequestBuilder<T>) -> ureq::RequestBu
     }
 }
 
-fn agent(node: &Address) -> ureq::Agent {
-    agent_with(node, ANSWER_TIMEOUT)
+fn agent() -> ureq::Agent {
+    agent_with(ANSWER_TIMEOUT)
 }
 
-fn agent_with(node: &Address, timeout: Duration) -> ureq::Agent {
+fn agent_with(timeout: Duration) -> ureq::Agent {
     let config = ureq::Agent::config_builder()
         .timeout_connect(Some(CONNECT_TIMEOUT))
         .timeout_global(Some(timeout))
@@ -129,9 +125,8 @@ fn agent_with(node: &Address, timeout: Duration) -> ureq::Agent {
         .max_redirects(0)
         // A web proxy would connect to its own loopback interface.
         .proxy(None)
-        .tls_config(tls::config(node))
         .build();
-    config.into()
+    tls::agent(config)
 }
 
 fn answer(node: &Address, called: Called, may_be_missing: bool) -> Result<Answer> {
@@ -142,7 +137,6 @@ fn answer(node: &Address, called: Called, may_be_missing: bool) -> Result<Answer
         ureq::Error::Io(error) if tls::is_used(node) && error.kind() == ErrorKind::InvalidData => {
             tls::failure(node, &error)
         }
-        ureq::Error::Rustls(error) => tls::failure(node, &error),
         ureq::Error::Io(error) if is_cut(&error) && node.is_other_port() => node.wrong_port(),
         ureq::Error::Io(error) => node.unreachable_error(&error),
         ureq::Error::Protocol(_) => node.wrong_port(),

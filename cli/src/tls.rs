@@ -1,17 +1,23 @@
 //! HTTPS for the commands.
 
-use std::fmt::Display;
+use std::fmt::{self, Display};
+use std::io::{Read, Write};
 use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::{
+    Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, TcpConnector, Transport,
+    TransportAdapter,
+};
+use zmesh_node::settings::{TlsStream, Trust};
 
 use crate::address::Address;
 
 /// The certificates that nodes are verified with.
-static ROOTS: OnceLock<RootCerts> = OnceLock::new();
+static ROOTS: OnceLock<Trust> = OnceLock::new();
 
 /// Whether the user has asked for TLS.
 static IS_CHOSEN: AtomicBool = AtomicBool::new(false);
@@ -29,16 +35,9 @@ pub(crate) fn trust(path: &Path) -> Result<()> {
         !found.certs.is_empty(),
         "{name} must have certificates in the PEM format"
     );
-    ROOTS.get_or_init(|| roots(&found.certs));
+    ROOTS.get_or_init(|| Trust::new(found.certs));
     IS_CHOSEN.store(true, Ordering::Relaxed);
     Ok(())
-}
-
-fn roots(all: &[impl AsRef<[u8]>]) -> RootCerts {
-    RootCerts::from(
-        all.iter()
-            .map(|it| Certificate::from_der(it.as_ref()).to_owned()),
-    )
 }
 
 /// Whether requests to this node use TLS. After the first that does, so do those to other members,
@@ -55,24 +54,84 @@ pub(crate) fn origin(node: &Address) -> String {
     format!("{scheme}://{node}")
 }
 
-pub(crate) fn config(node: &Address) -> TlsConfig {
-    let mut config = TlsConfig::builder();
-    if is_used(node) {
-        let of_system = || roots(&rustls_native_certs::load_native_certs().certs);
-        config = config.root_certs(ROOTS.get_or_init(of_system).clone());
-    }
-    let provider = zmesh_node::settings::Tls::provider();
-    config.unversioned_rustls_crypto_provider(provider).build()
+/// An HTTP client that verifies nodes with [`Trust`].
+pub(crate) fn agent(config: ureq::config::Config) -> ureq::Agent {
+    let connector = ().chain(TcpConnector::default()).chain(TlsConnector);
+    ureq::Agent::with_parts(config, connector, DefaultResolver::default())
 }
 
 /// The error for a failed handshake.
 pub(crate) fn failure(node: &Address, error: &dyn Display) -> anyhow::Error {
     let remedy = match error.to_string() {
-        text if text.contains("CaUsedAsEndEntity") => {
-            "make the node's certificate with -addext basicConstraints=CA:FALSE"
-        }
+        text if text.to_lowercase().contains("expired") => "renew the node's certificate",
         text if text.contains("not valid for name") => "use a name that the certificate has",
         _ => "give the certificate of its issuer with --tls-ca FILE",
     };
     anyhow!("TLS with {node} has failed ({error}): {remedy}")
+}
+
+/// That of ureq takes no verifier.
+#[derive(Debug)]
+struct TlsConnector;
+
+struct Encrypted {
+    stream: TlsStream<TransportAdapter>,
+    buffers: LazyBuffers,
+}
+
+impl<T: Transport> Connector<T> for TlsConnector {
+    type Out = Box<dyn Transport>;
+
+    fn connect(
+        &self,
+        details: &ConnectionDetails<'_>,
+        plain: Option<T>,
+    ) -> Result<Option<Self::Out>, ureq::Error> {
+        let plain = match plain.map(|it| Box::new(it) as Self::Out) {
+            Some(plain) if details.needs_tls() => plain,
+            plain => return Ok(plain),
+        };
+        let mut socket = TransportAdapter::new(plain, details.current_time.clone());
+        socket.set_timeout(details.timeout);
+        let trust =
+            ROOTS.get_or_init(|| Trust::new(rustls_native_certs::load_native_certs().certs));
+        let (host, config) = (details.uri.host().unwrap_or_default(), details.config);
+        Ok(Some(Box::new(Encrypted {
+            stream: trust.connect(host.trim_matches(['[', ']']), socket)?,
+            buffers: LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size()),
+        })))
+    }
+}
+
+impl Transport for Encrypted {
+    fn buffers(&mut self) -> &mut dyn Buffers {
+        &mut self.buffers
+    }
+
+    fn transmit_output(&mut self, bytes: usize, timeout: NextTimeout) -> Result<(), ureq::Error> {
+        self.stream.sock.set_timeout(timeout);
+        Ok(self.stream.write_all(&self.buffers.output()[..bytes])?)
+    }
+
+    fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, ureq::Error> {
+        self.stream.sock.set_timeout(timeout);
+        let bytes = self.stream.read(self.buffers.input_append_buf())?;
+        self.buffers.input_appended(bytes);
+        Ok(bytes > 0)
+    }
+
+    /// Each agent makes one request, so no connection is reused.
+    fn is_open(&mut self) -> bool {
+        false
+    }
+
+    fn is_tls(&self) -> bool {
+        true
+    }
+}
+
+impl fmt::Debug for Encrypted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Encrypted")
+    }
 }

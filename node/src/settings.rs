@@ -10,6 +10,7 @@ mod links;
 pub(crate) mod route;
 mod security;
 mod tls;
+mod trust;
 mod tunnels;
 
 use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs};
@@ -33,6 +34,7 @@ pub use self::limits::Limits;
 pub use self::links::LinkCompression;
 pub use self::security::{PlainClients, Security};
 pub use self::tls::Tls;
+pub use self::trust::{TlsStream, Trust};
 
 /// All settings of a node. [`NodeConfig::named`] gives the defaults.
 ///

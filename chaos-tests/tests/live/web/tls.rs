@@ -4,19 +4,25 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use chaos_tests::live::Mesh;
 use chaos_tests::live::options::zmesh;
 use chaos_tests::live::running::Program;
+use chaos_tests::live::{Mesh, wait};
 
 use super::root;
 
 /// Writes NAME.crt and NAME.key, with the command of the manual.
 pub(super) fn certify(folder: &Path, name: &str) {
     let flags = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=zmesh \
-                 -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1";
-    let files = format!("-days 2 -out {name}.crt -keyout {name}.key");
+                 -addext subjectAltName=IP:127.0.0.1";
+    openssl(
+        folder,
+        &format!("{flags} -days 2 -out {name}.crt -keyout {name}.key"),
+    );
+}
+
+fn openssl(folder: &Path, words: &str) {
     let mut command = Command::new("openssl");
-    command.args(flags.split(' ').chain(files.split(' ')));
+    command.args(words.split(' '));
     assert!(
         command
             .current_dir(folder)
@@ -88,4 +94,34 @@ fn https_without_a_certificate_names_the_settings() {
         .unwrap();
     assert!(stderr(&output).contains("--tls-cert"), "{output:?}");
     mesh.nodes[0].logged("--tls-cert");
+}
+
+#[test]
+fn a_trusted_certificate_still_needs_its_name_and_date() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name).to_str().unwrap().to_string();
+    certify(folder.path(), "ca");
+    let issued = "req -x509 -key ca.key -CA ca.crt -CAkey ca.key -subj /CN=node \
+                  -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1";
+    for (words, trusted, error) in [
+        (issued, "ca.crt", None),
+        (
+            "req -x509 -key ca.key -subj /CN=other",
+            "crt",
+            Some("use a name"),
+        ),
+        (
+            "x509 -in ca.crt -signkey ca.key -days 0",
+            "crt",
+            Some("renew"),
+        ),
+    ] {
+        openssl(folder.path(), &format!("{words} -out crt"));
+        let flags = ["--tls-cert", &path("crt"), "--tls-key", &path("ca.key")];
+        let (mesh, trusted) = (Mesh::start_with(1, &flags), path(trusted));
+        wait::until_true(words, || {
+            let output = crate::jobs::run(&mesh.nodes[0], &["status", "--tls-ca", &trusted]);
+            error.map_or(output.status.success(), |it| stderr(&output).contains(it))
+        });
+    }
 }

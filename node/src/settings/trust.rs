@@ -1,0 +1,113 @@
+//! The client's side of HTTPS, for the commands.
+
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+
+use tokio_rustls::rustls::client::danger::{
+    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
+};
+use tokio_rustls::rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use tokio_rustls::rustls::crypto::{self, WebPkiSupportedAlgorithms};
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio_rustls::rustls::server::ParsedCertificate;
+use tokio_rustls::rustls::{
+    CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, Error, RootCertStore,
+    SignatureScheme, StreamOwned,
+};
+
+use super::Tls;
+
+/// A connection to a node, after its handshake.
+pub type TlsStream<S> = StreamOwned<ClientConnection, S>;
+
+/// The certificates that nodes are verified with.
+#[derive(Debug)]
+pub struct Trust(Arc<ClientConfig>);
+
+/// The usual checks, but a trusted certificate may be the node's own even with `CA:TRUE`.
+/// `openssl req -x509` makes such certificates, and curl accepts them.
+#[derive(Debug)]
+struct Verifier {
+    trusted: Vec<CertificateDer<'static>>,
+    roots: RootCertStore,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Trust {
+    /// Trusts these certificates, and those that they have issued.
+    pub fn new(trusted: Vec<CertificateDer<'static>>) -> Self {
+        let (provider, mut roots) = (Tls::provider(), RootCertStore::empty());
+        roots.add_parsable_certificates(trusted.iter().cloned());
+        let algorithms = provider.signature_verification_algorithms;
+        let verifier = Verifier {
+            trusted,
+            roots,
+            algorithms,
+        };
+        let config = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .expect("the provider supports them")
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
+        Self(Arc::new(config.with_no_client_auth()))
+    }
+
+    /// Shakes hands with a host.
+    ///
+    /// # Errors
+    /// `InvalidData` if its certificate is refused, and those of the socket.
+    pub fn connect<S: Read + Write>(&self, host: &str, mut socket: S) -> io::Result<TlsStream<S>> {
+        let name = ServerName::try_from(host.to_string()).map_err(io::Error::other)?;
+        let connection = ClientConnection::new(Arc::clone(&self.0), name);
+        let mut connection = connection.map_err(io::Error::other)?;
+        connection.complete_io(&mut socket)?;
+        Ok(StreamOwned::new(connection, socket))
+    }
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let (parsed, all) = (ParsedCertificate::try_from(own)?, self.algorithms.all);
+        match verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, chain, now, all) {
+            // The dates have been checked before this error.
+            Err(Error::InvalidCertificate(CertificateError::Other(error)))
+                if error.to_string().contains("CaUsedAsEndEntity") =>
+            {
+                if !self.trusted.iter().any(|it| it[..] == own[..]) {
+                    return Err(CertificateError::UnknownIssuer.into());
+                }
+            }
+            result => result?,
+        }
+        verify_server_name(&parsed, name).map(|()| ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls12_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
