@@ -16,6 +16,7 @@ mod http;
 mod incomplete;
 mod life;
 mod outputs;
+mod permits;
 pub(crate) mod settings;
 mod tunnels;
 mod turn;
@@ -46,10 +47,10 @@ pub(crate) use self::disk::{Storage, store};
 pub(crate) use self::endpoints::{EndpointState, State};
 pub(crate) use self::handle::{DataHandle, Query};
 pub(crate) use self::http::{
-    HEADER_BYTES, HEADER_TIMEOUT, HttpConnection, HttpPermit, HttpReceiver, HttpSender,
-    http_channel,
+    HEADER_BYTES, HEADER_TIMEOUT, HttpConnection, HttpReceiver, HttpSender, http_channel,
 };
 pub(crate) use self::incomplete::{Hold, Incomplete};
+pub(crate) use self::permits::HttpPermit;
 pub(crate) use self::settings::frame_limits;
 pub(crate) use self::turn::{ReadTurn, after_woken_tasks};
 use crate::auth::Guards;
@@ -178,6 +179,7 @@ pub(crate) struct Hub {
     pub(crate) permits: Arc<Semaphore>,
     /// Permits for HTTP connections when there are no `permits`.
     pub(crate) http_permits: Arc<Semaphore>,
+    idle_connections: Arc<permits::IdleConnections>,
     /// Connections on the client address without a finished handshake.
     pub(crate) pending: Pending,
     /// Connections beyond `max-connections` that may turn out to be HTTP.
@@ -256,6 +258,7 @@ impl Hub {
             tunnels: Default::default(),
             permits: Arc::new(Semaphore::new(config.limits.max_connections)),
             http_permits: Arc::new(Semaphore::new(HTTP_PERMITS)),
+            idle_connections: Arc::default(),
             pending: Pending::new(config.limits.max_connections / 2),
             excess: Pending::new(MOST_EXCESS),
             drain_phase: Cell::new(DrainPhase::Running),

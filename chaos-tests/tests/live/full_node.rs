@@ -22,6 +22,9 @@ fn a_full_node_refuses_clients_but_answers_http() {
         assert_eq!(http::page(&node.client, path).unwrap().0, 200, "{path}");
     }
     assert_eq!(node.clients().len(), clients.len());
+    let checked = crate::jobs::run(node, &["check"]);
+    let warning = b"ZMESH WARNING - n1 refuses new clients";
+    assert!(checked.stdout.starts_with(warning), "{checked:?}");
 }
 
 #[test]

@@ -36,8 +36,8 @@ pub(crate) enum Credential {
 pub(crate) struct Grant {
     /// `None` if everything is allowed.
     pub(crate) rule: Option<Arc<ClientRule>>,
-    /// For how long its token is still valid.
-    pub(crate) valid_for: Option<Duration>,
+    /// When its token expires, since 1970.
+    pub(crate) expires_at: Option<Duration>,
     /// Separates its ids from those of tokens that narrow the same rule to other prefixes.
     pub(crate) id_scope: Option<blake3::Hash>,
 }
@@ -85,9 +85,11 @@ impl Guard {
 
     fn grant_token(&self, token: &str) -> Result<Grant, String> {
         let (claims, now) = (tokens::verify(&self.token_keys, token)?, clock::wall());
-        let left = claims.exp - now.as_secs_f64();
-        if left <= 0.0 {
-            return Err("the token has expired: get a new one".into());
+        let late = now.as_secs_f64() - claims.exp;
+        if late >= 0.0 {
+            return Err(format!(
+                "the token has expired: get a new one, or check the clocks ({late:.0} s late)"
+            ));
         }
         if MILLISECONDS.contains(&claims.exp) {
             return Err("the token's `exp` is in milliseconds: give it in seconds".into());
@@ -108,7 +110,7 @@ impl Guard {
                 .as_ref()
                 .map(|it| blake3::hash(sending(it).as_bytes())),
             rule: Some(narrowed.map_or_else(|| Arc::clone(rule), Arc::new)),
-            valid_for: Duration::try_from_secs_f64(left).ok(),
+            expires_at: Duration::try_from_secs_f64(claims.exp).ok(),
         })
     }
 }

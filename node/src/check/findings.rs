@@ -67,6 +67,7 @@ pub(super) fn now(snapshot: &Snapshot, members: Option<u32>) -> Vec<Finding> {
     }
     for overview in overviews(mesh) {
         found.extend(alone(mesh, &overview.node));
+        found.extend(full(overview));
         found.extend(links(overview));
         found.extend(slow(overview));
         found.extend(certificates::problem_of(overview));
@@ -175,6 +176,12 @@ fn alone(mesh: &Mesh, node: &Node) -> Option<Finding> {
         some_of(&seeds)
     );
     is_alone.then(|| Finding::new("node", Level::Critical, format!("seeds of {name}"), text))
+}
+
+fn full(overview: &Overview) -> Option<Finding> {
+    let (name, is_full) = (&overview.node.name, overview.at_max_connections);
+    let text = format!("{name} refuses new clients: raise max-connections, or disconnect some");
+    is_full.then(|| Finding::new("node", Level::Warning, name, text))
 }
 
 fn links(overview: &Overview) -> Option<Finding> {

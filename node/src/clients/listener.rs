@@ -62,7 +62,7 @@ pub(crate) async fn listen(hub: Rc<Hub>, listener: Listener, endpoint: Option<Rc
     let port = if is_for_workers { "workers" } else { "clients" };
     loop {
         let (stream, peer) = listener.accept(port, &hub.metrics).await;
-        let permit = Arc::clone(&hub.permits).try_acquire_owned().ok();
+        let permit = hub.permit();
         let (hub, endpoint) = (Rc::clone(&hub), endpoint.clone());
         drop(spawn_local(async move {
             if let Err(reason) = serve(&hub, stream, peer, permit, endpoint.as_ref()).await {

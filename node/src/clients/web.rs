@@ -11,6 +11,7 @@ use super::listener::{Shaken, await_ready, closed, work_of};
 use super::session;
 use super::socket_types::admit;
 use crate::auth::Grant;
+use crate::clock;
 use crate::driver::Hub;
 use crate::driver::web::{Admitted, Refusal, WebClient};
 use crate::metrics::DENIED;
@@ -40,7 +41,7 @@ async fn serve(hub: &Hub, client: WebClient) -> CloseReason {
             return closer.close(reason);
         }
     };
-    let (rule, valid_for, mut identity) = (grant.rule, grant.valid_for, client.socket.identity);
+    let (rule, expires_at, mut identity) = (grant.rule, grant.expires_at, client.socket.identity);
     if let Some(scope) = grant.id_scope.filter(|_| !identity.is_empty()) {
         identity = blake3::keyed_hash(scope.as_bytes(), &identity)
             .as_bytes()
@@ -73,8 +74,8 @@ async fn serve(hub: &Hub, client: WebClient) -> CloseReason {
         web: Some((client.info, rule)),
     };
     let expiry = async {
-        if let Some(time) = valid_for {
-            tokio::time::sleep(time).await;
+        if let Some(time) = expires_at {
+            clock::sleep_until_wall(time).await;
             closer.close(CloseReason::Denied);
         }
         std::future::pending().await

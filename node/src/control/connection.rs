@@ -7,6 +7,7 @@ use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
+use super::socket;
 use crate::driver::HttpPermit;
 use crate::zmtp::local::Writer;
 use crate::zmtp::local::unread::Account;
@@ -19,6 +20,9 @@ pub(super) struct Connection {
     pub(super) account: Arc<Account>,
     held: Mutex<Held>,
 }
+
+/// A response with an end. Its connection is idle when this is dropped.
+pub(super) struct Responding(pub(super) Arc<Connection>);
 
 #[derive(Default)]
 struct Held {
@@ -69,6 +73,7 @@ impl Connection {
     }
 
     pub(super) fn note_use(&self) {
+        self.permit.set_busy();
         self.held().used_at = Some(Instant::now());
     }
 
@@ -90,5 +95,12 @@ impl Connection {
     /// Keeps a session until the whole response is written, so that a drain waits for that.
     pub(super) fn keep(&self, session: Writer) {
         self.held().session = Some(session);
+    }
+}
+
+impl Drop for Responding {
+    fn drop(&mut self) {
+        let socket = self.0.socket.clone();
+        self.0.permit.set_idle(move || socket::close(&socket));
     }
 }

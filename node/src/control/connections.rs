@@ -35,6 +35,8 @@ pub(super) async fn connections(State(shared): Asked) -> Answer {
 #[derive(Deserialize)]
 pub(super) struct ClientQuery {
     id: u32,
+    /// Its address. After a restart of the node, another client can have the id.
+    peer: Option<String>,
 }
 
 /// Closes a client's connection, and returns its last state.
@@ -43,6 +45,9 @@ pub(super) async fn disconnect(State(shared): Asked, Query(query): Query<ClientQ
     let close = move |hub: &Hub| {
         let stats = hub.read(|core| core.router().client_stats(id))?;
         let connection = describe(hub, id, hub.clients.borrow().get(&id)?, &stats);
+        if query.peer.is_some_and(|it| it != connection.peer) {
+            return None;
+        }
         hub.disconnect_client(id, CloseReason::Operator);
         Some(connection)
     };

@@ -23,13 +23,12 @@ use tokio::sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore, mpsc}
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, sleep_until};
 
-use super::connection::Connection;
+use super::connection::{Connection, Responding};
 use super::half_close::HalfClosing;
 use super::socket::{self, Socket};
 use super::{Shared, api, certificate};
 use crate::driver::{HEADER_BYTES, HEADER_TIMEOUT, HTTP_PERMITS, HttpConnection, HttpReceiver};
 use crate::zmtp::CloseReason;
-use crate::zmtp::local::unread::Account;
 
 /// How many HTTP connections are served at the same time. Others wait. Those that send or receive
 /// messages do not count.
@@ -236,8 +235,10 @@ async fn connection(
             request.extensions_mut().insert(Arc::clone(connection));
         }
         let due = Arc::clone(&answering).try_lock_owned().ok();
-        let account = connection.map(|it| Arc::clone(&it.account));
-        router.call(request).map_ok(|it| watched(it, account, due))
+        let connection = connection.cloned();
+        router
+            .call(request)
+            .map_ok(|it| watched(it, connection, due))
     });
     let is_silent = async {
         sleep(HEADER_TIMEOUT).await;
@@ -269,7 +270,7 @@ async fn connection(
 /// body counts its sources itself.
 fn watched(
     mut response: Response,
-    account: Option<Arc<Account>>,
+    connection: Option<Arc<Connection>>,
     due: Option<OwnedMutexGuard<()>>,
 ) -> Response {
     let kind = response.headers().get(header::CONTENT_TYPE);
@@ -280,11 +281,12 @@ fn watched(
     let length = response.body().size_hint().exact().filter(|it| *it > 0);
     let field = length.map(|it| (header::CONTENT_LENGTH, it.into()));
     response.headers_mut().extend(field);
+    let responding = connection.map(Responding);
     response.map(|body| {
         Body::new(body.map_frame(move |frame| {
             let _kept = &due;
-            match account.as_ref().filter(|_| length.is_some()) {
-                Some(account) => frame.map_data(|it| account.track(it)),
+            match responding.as_ref().filter(|_| length.is_some()) {
+                Some(Responding(to)) => frame.map_data(|it| to.account.track(it)),
                 None => frame,
             }
         }))

@@ -79,6 +79,7 @@ impl Default for MeshCache {
 struct Snapshot {
     stats: Stats,
     connections: usize,
+    is_full: bool,
     peers: Vec<PeerStats>,
     slow_peers: Vec<Instance>,
     relayed: BTreeMap<String, String>,
@@ -100,6 +101,7 @@ impl Snapshot {
         Self {
             stats: hub.stats(),
             connections: hub.clients.borrow().len(),
+            is_full: hub.is_full(),
             slow_peers: slow_peers(hub, &peers),
             peers,
             relayed: hub.relayed_links(),
@@ -168,6 +170,7 @@ async fn own_overview(shared: &Shared) -> Option<report::Overview> {
         memory_limit_bytes: shared.memory_limit.map(|it| it as u64),
         cpu_seconds: metrics::cpu_time().map(|it| it.as_secs_f64()),
         certificate_valid_seconds: expiry.map(|it| it.saturating_sub(clock::wall()).as_secs()),
+        at_max_connections: snapshot.is_full,
         link_pending_bytes: pending.sum(),
         queued_bytes: snapshot.stats.queued_bytes as u64,
         publishers_throttled: snapshot.stats.throttled as u32,

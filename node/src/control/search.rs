@@ -91,8 +91,8 @@ pub(super) async fn search(
     Query(filter): Query<Filter>,
     Query(query): Query<PageQuery>,
 ) -> Answer {
-    let Some(_room) = shared.web.room_for_answer().await else {
-        let text = "busy: too many large answers are under way, try again\n";
+    let Some(_room) = shared.web.room_for_search().await else {
+        let text = "busy: too many searches are under way, try again\n";
         return Ok((StatusCode::SERVICE_UNAVAILABLE, text).into_response());
     };
     Ok(match query.kind {

@@ -67,6 +67,7 @@ pub(crate) struct Web {
     tails: Tails,
     /// The large answers that are being gathered, and are not counted yet.
     gathering: Semaphore,
+    searches: Semaphore,
 }
 
 /// The sender of a request.
@@ -100,8 +101,16 @@ impl Web {
             uploads: Uploads::new(budget / 4),
             tails: Tails::default(),
             gathering: Semaphore::new(budget / largest),
+            searches: Semaphore::new(budget / largest),
         };
         (web, clients)
+    }
+
+    /// Waits for other searches. Its answer is small, so it neither waits for clients that do not
+    /// read, nor closes them.
+    pub(super) async fn room_for_search(&self) -> Option<SemaphorePermit<'_>> {
+        let room = tokio::time::timeout(ROOM_TIMEOUT, self.searches.acquire());
+        room.await.ok()?.ok()
     }
 
     /// Waits until a large answer may be gathered. Returns `None` if that takes too long.

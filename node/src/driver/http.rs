@@ -1,11 +1,10 @@
 //! Passes HTTP connections from the client port to the control thread.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 
-use super::Hub;
+use super::HttpPermit;
 
 /// How many may wait.
 const BACKLOG: usize = 256;
@@ -22,14 +21,6 @@ pub(crate) struct HttpConnection {
     pub(crate) stream: std::net::TcpStream,
     pub(crate) permit: HttpPermit,
     pub(crate) is_tls: bool,
-}
-
-/// A permit among the connections of the client address.
-#[derive(Debug)]
-pub(crate) struct HttpPermit {
-    _held: OwnedSemaphorePermit,
-    /// It is beyond `max-connections`, so it is only for observing the node.
-    pub(crate) is_reserved: bool,
 }
 
 /// Passes HTTP connections to the control thread.
@@ -54,15 +45,4 @@ pub(crate) fn http_channel() -> (HttpSender, HttpReceiver) {
     };
     let (probes, others) = (probes.0, others.0);
     (HttpSender { probes, others }, receiver)
-}
-
-impl HttpPermit {
-    /// An ordinary permit if there is one, or else a reserved one.
-    pub(crate) fn new(hub: &Hub, ordinary: Option<OwnedSemaphorePermit>) -> Option<Self> {
-        let reserved = || Arc::clone(&hub.http_permits).try_acquire_owned().ok();
-        Some(Self {
-            is_reserved: ordinary.is_none(),
-            _held: ordinary.or_else(reserved)?,
-        })
-    }
 }

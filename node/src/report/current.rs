@@ -132,6 +132,9 @@ pub struct Overview {
     /// For how long its TLS certificate is still valid, if it has one; 0 if that has expired.
     #[serde(default)]
     pub certificate_valid_seconds: Option<u64>,
+    /// Whether it refuses new clients, because it has `max-connections`.
+    #[serde(default)]
+    pub at_max_connections: bool,
 }
 
 /// `GET /api/v1/members`: all members that the answering node knows.

@@ -47,6 +47,11 @@ fn an_unread_message_counts_once_and_the_longest_stall_ends_at_the_budget() {
     let mut all = ["a", "b", "c", "d"].map(|topic| {
         let socket = stalled(topic);
         post(node, &format!("publish?topic={topic}"), &large[..]);
+        if topic == "b" {
+            // More than half of the budget is taken, and an operator looks for the cause.
+            assert_eq!(call(node, "GET search?kind=clients").send().status, 200);
+            assert_eq!(node.closed("slow_subscriber"), 0);
+        }
         socket
     });
     node.logged("too much waits unread");
@@ -133,4 +138,18 @@ fn an_oversized_upload_is_refused_before_its_body_which_is_still_read() {
     );
     assert!(read_to(&stream, b'\n').contains("413"));
     stream.write_all(&vec![0; 20 * MIB]).unwrap();
+}
+
+#[test]
+fn idle_connections_make_room_for_new_clients_but_streams_do_not() {
+    let mesh = Mesh::start_with(1, &["--max-connections=4"]);
+    let (node, request) = (&mesh.nodes[0], format!("{POST}Content-Length: 1\r\n\r\nx"));
+    let mut stream = subscribe(node, "prefix=a");
+    let _idle = [(); 5].map(|()| {
+        let idle = wait::until("room for a client", || {
+            Some(send(node, &request)).filter(|it| read_to(it, b'\n').contains("200 OK"))
+        });
+        assert_eq!(stream.event().unwrap().1["topic"], "a");
+        idle
+    });
 }

@@ -63,6 +63,8 @@ fn a_client_of_another_node_is_found_and_disconnected() {
     let address = client.stream.local_addr().unwrap();
     let found = get(node, &format!("search?kind=clients&text={address}"));
     let id = &found["items"][0]["connection"]["id"];
+    let former = format!("DELETE connections?node=n2&id={id}&peer=127.0.0.1:1");
+    assert_eq!(call(node, &former).send().status, 404);
     let disconnect = || call(node, &format!("DELETE connections?node=n2&id={id}")).send();
     assert_eq!(disconnect().status, 200);
     client.until_closed();

@@ -90,6 +90,12 @@ fn everything_works_under_a_sub_path_and_resumes_after_a_502() {
     node.kill();
     browser.wait_text("#live", "status 502");
     wait_events("error,error");
+    let stream = Call::new(&plain, "GET /zmesh/api/v1/subscribe?prefix=");
+    let headers = stream.header("Accept", "text/event-stream").send().headers;
+    assert!(
+        headers.contains("access-control-allow-origin: *"),
+        "{headers}"
+    );
     node.restart();
     browser.wait_text("#live", "live, seen from n1");
     wait_events("ready");
@@ -114,14 +120,15 @@ fn operate_a_queue(browser: &Browser, node: &Node) {
         .send_multipart(["$zmesh.work", "jobs", "1"], 0)
         .unwrap();
     fill(browser, "#send-body", "at once");
-    click(browser, "#send button");
+    let twice = "const it = document.querySelector('#send button'); it.click(); return it.disabled";
+    assert_eq!(browser.run(twice, &[]), true, "a second click does nothing");
     click(browser, "#detail-body button");
     browser.wait_text("#running tbody", "at once");
     click(browser, "#running tbody a");
     browser.wait_text("#detail-body", "DEALER over ZMTP");
     browser.run("window.confirm = () => true", &[]);
     click(browser, "#detail-body button");
-    browser.wait_text("#detail-say", "this connection has ended");
+    browser.wait_text("#detail-body", "this connection has ended");
     assert_eq!(browser.complaints(), [""; 0]);
 }
 

@@ -23,12 +23,13 @@ export class ClientPage {
     const place = make("p", {}, "Connected to ", nodeLink(this.node));
     const { line, report } = outcome();
     const question = "Disconnect this client? Its waiting messages are lost, and it may connect again.";
-    const disconnect = button("Disconnect", () => confirm(question) && report(() => this.disconnect()));
-    parent.append(toolbar(place, acting(disconnect)), line, this.facts, this.queue.section, this.work.section, this.denied.section);
+    this.button = button("Disconnect", () => confirm(question) && report(() => this.disconnect()));
+    this.button.disabled = true;
+    parent.append(toolbar(place, acting(this.button)), line, this.facts, this.queue.section, this.work.section, this.denied.section);
   }
 
   async disconnect() {
-    await call(api("connections", { node: this.node, id: this.id }), { method: "DELETE" });
+    await call(api("connections", { node: this.node, id: this.id, peer: this.seen.peer }), { method: "DELETE" });
     return "disconnected";
   }
 
@@ -41,7 +42,16 @@ export class ClientPage {
   show([clients, services, queues]) {
     const client = clients.items[0]?.connection;
     if (!client && clients.silent.includes(this.node)) throw new Error(`${this.node} does not answer`);
-    if (!client) throw new Error("this connection has ended");
+    // After a restart of the node, another client can have the id.
+    const seen = this.seen ?? client;
+    this.hasEnded ||= !client || client.peer !== seen.peer || client.age_seconds < seen.age_seconds;
+    this.button.disabled = this.hasEnded;
+    if (this.hasEnded) {
+      for (const it of [this.queue, this.work, this.denied]) it.section.hidden = true;
+      terms(this.facts, [["State", "this connection has ended"], ["Address", seen?.peer ?? "unknown"]]);
+      return;
+    }
+    this.seen = client;
     const own = (kind) => ({ name, workers }) =>
       workers.filter((it) => it.node === this.node && it.id === this.id).map((it) => ({ ...it, kind, name }));
     const work = [...services.items.flatMap(own("service")), ...queues.items.flatMap(own("queue"))];

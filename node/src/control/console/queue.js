@@ -77,8 +77,10 @@ export class QueuePage {
 
   async pauseOrResume() {
     await this.outcome.report(async () => {
-      const { paused } = await call(api(this.isPaused ? "resume" : "pause", { queue: this.name }), { method: "POST" });
-      return paused ? "paused" : "resumed";
+      const { paused, missing } = await call(api(this.isPaused ? "resume" : "pause", { queue: this.name }), { method: "POST" });
+      const result = paused ? "paused" : "resumed";
+      if (missing) throw new Error(`${result}, but not at ${missing.join(", ")}: check it again later`);
+      return result;
     });
     this.refresh();
   }

@@ -30,11 +30,14 @@ export function sendForm(route, name) {
   const submit = make("button", {}, route ? ROUTES[route].verb : "Send");
   const form = make("form", { id: "send", class: "acts" }, choice, make("div", { class: "row" }, body, submit), line);
   [kind.value, target.value] = [route ?? "publish", name];
-  form.addEventListener("submit", (event) => {
+  form.addEventListener("submit", async (event) => {
     event.preventDefault();
     const { parameter, query, say } = ROUTES[kind.value];
     const path = api(kind.value, { [parameter]: target.value, ...query });
-    report(async () => say(await call(path, { method: "POST", body: body.value })));
+    // A second click at a slow node would send it twice.
+    submit.disabled = true;
+    await report(async () => say(await call(path, { method: "POST", body: body.value })));
+    submit.disabled = false;
   });
   return form;
 }
