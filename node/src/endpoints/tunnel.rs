@@ -5,7 +5,6 @@ mod connection;
 mod loops;
 
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, watch};
@@ -172,8 +171,8 @@ fn admits(hub: &Hub, tunnel: &EndpointState, peer: Peer) -> bool {
 }
 
 fn permit(hub: &Hub) -> Result<OwnedSemaphorePermit, &'static str> {
-    let permit = Arc::clone(&hub.permits).try_acquire_owned();
-    permit.map_err(|_| "the node has too many connections: raise max-connections")
+    hub.permit()
+        .ok_or("the node has too many connections: raise max-connections")
 }
 
 fn name_of(tunnel: &EndpointState) -> &str {

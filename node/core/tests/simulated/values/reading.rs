@@ -1,9 +1,10 @@
 //! Subscribers and gets that read kept messages while an owner of them dies.
 
-use zmesh_core::core::{ClientKind, Core, Input, Rules};
+use zmesh_core::core::{ClientKind, Core, Input, Rules, Turn};
 use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::settings::{TopicOrder, TopicRule};
 use zmesh_core::wire::Carried;
+use zmesh_core::wire::pubsub::Message;
 use zmesh_partition::Partition;
 
 use super::{NOW, ring};
@@ -212,4 +213,49 @@ fn a_paused_owner_does_not_list_its_values_as_current() {
     assert!(!is_complete(&mesh));
     mesh.pass(Time::from_secs(3));
     assert!(is_complete(&mesh));
+}
+
+#[test]
+fn new_subscribers_share_a_large_value() {
+    let mut mesh = Nodes::with_values();
+    mesh.publish(READER, "large", &"x".repeat(300_000));
+    for node in [READER, DYING, NEXT] {
+        let [one, other] = [CLIENT, ClientId(3)].map(|client| {
+            mesh.open(node, client, ClientKind::Subscriber);
+            mesh.carry_all();
+            mesh.subscribe(node, client, b"large");
+            mesh.carry_all();
+            let segment = mesh.at(node, |it, now| it.take_segment(client, now));
+            segment.unwrap().bytes().clone()
+        });
+        assert!(one.len() > 300_000 && one.as_ptr() == other.as_ptr());
+    }
+}
+
+#[test]
+fn pages_that_wait_for_a_link_share_a_large_value() {
+    let (mut mesh, ring) = (Nodes::with_values(), ring(&[READER, DYING, NEXT]));
+    let owner = |it: &String| ring.owner(Partition::of_topic(it.as_bytes()));
+    let mut topics = (0..).map(|number| format!("large{number}"));
+    let topic = topics
+        .find(|it| owner(it) == Some(Instance(DYING)))
+        .unwrap();
+    mesh.publish(READER, &topic, &"x".repeat(20_000));
+    mesh.carry_all();
+    mesh.intercept = delay_answer;
+    for client in [CLIENT, ClientId(3)] {
+        mesh.open(READER, client, ClientKind::Subscriber);
+        mesh.subscribe(READER, client, topic.as_bytes());
+    }
+    mesh.carry_all();
+    let next = || {
+        mesh.at(DYING, |it, _| {
+            it.take_message(Instance(READER), &mut Turn::default())
+        })
+    };
+    let bodies = Vec::from_iter(std::iter::from_fn(next).filter_map(|it| match &*it {
+        Carried::Core(Message::Page(page)) => page.batch.body.last().cloned(),
+        _ => None,
+    }));
+    assert_eq!(bodies[0].as_ptr(), bodies[1].as_ptr());
 }
