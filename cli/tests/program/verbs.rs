@@ -2,6 +2,7 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpListener};
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use zmesh_node::zmtp::greeting::{TOPIC, ready_to_send};
@@ -188,7 +189,12 @@ fn a_pipe_continues_when_its_node_is_back() {
         socket.set_rcvtimeo(20_000).expect("an option");
         socket.set_subscribe(b"").expect("an option");
         let endpoint = format!("tcp://{address}");
-        socket.bind(&endpoint).expect("the same port");
+        // A process that another test starts holds the old listener until its `exec`.
+        let deadline = Instant::now() + Duration::from_secs(20);
+        while let Err(error) = socket.bind(&endpoint) {
+            assert!(Instant::now() < deadline, "{endpoint}: {error}");
+            std::thread::yield_now();
+        }
     }
     // The node is back, and has nothing more to take. libzmq subscribes only while it receives.
     std::thread::spawn(move || socket.recv_bytes(0));
