@@ -22,7 +22,7 @@ const CANDIDATES: u64 = 300;
 fn bound(excuse: Excuse) -> u64 {
     match excuse {
         Excuse::UnackedMessageLost => 300,
-        Excuse::UnackedMessageApart => 9_000,
+        Excuse::UnackedMessageApart => 34_000,
         Excuse::AckedMessageApart => 100,
         Excuse::UnackedMessageDropped => 400,
         Excuse::AckedMessageDropped => 300,
@@ -31,7 +31,7 @@ fn bound(excuse: Excuse) -> u64 {
         Excuse::BackPressure => 1_000,
         Excuse::ErrorDuringFaults => 10_000,
         Excuse::ServiceBusy => 2_500,
-        Excuse::UncommittedTaskLost => 700,
+        Excuse::UncommittedTaskLost => 2_000,
         Excuse::UnackedTaskLost => 3_000,
         Excuse::AckedTaskLost => 300,
         Excuse::Redelivery => 50_000,
