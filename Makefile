@@ -12,7 +12,8 @@ export PROPTEST_RNG_SEED = $(TEST_SEED)
 .PHONY: help setup build fmt lint lint-python lint-js lint-shell lint-windows check test test-long \
 	test-nightly live chaos soak test-memory test-power sim detect fuzz console performance \
 	deb test-deb test-chart test-image test-upgrade windows wheels dist test-dist \
-	test-gunicorn python-performance test-three-hosts test-go test-csharp
+	test-gunicorn python-performance test-three-hosts test-go test-csharp \
+	test-edges test-many-edges sim-edges edge-performance
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -157,6 +158,22 @@ test-power: ## Kill all nodes with disks under load, ROUNDS=100 times: three nod
 	$(CARGO) build --locked --release -p zmesh -p chaos-tests
 	target/release/chaos-tests power --nodes 3 --rounds $(ROUNDS)
 	target/release/chaos-tests power --nodes 1 --rounds $(ROUNDS)
+
+EDGES = TEST_ZMESH=$(CURDIR)/target/release/zmesh unshare --net --pid --fork --kill-child \
+	--mount-proc target/programs/bin/python -B chaos-tests/clients/edges
+
+test-edges: build setup ## Run edges behind NAT on a slow line, ten minutes offline; needs root
+	$(EDGES)/line.py 600
+
+test-many-edges: build setup ## Run a hub with 100 edges, and with 1000 generated uplinks; needs root
+	$(EDGES)/crowd.py 100 1000
+
+edge-performance: build setup ## Compare an uplink with a NATS leaf node; needs nats-server
+	TEST_ZMESH=$(CURDIR)/target/release/zmesh target/programs/bin/python -B \
+		chaos-tests/clients/edges/rate.py nats-server 3000000
+
+sim-edges: ## Simulate the cores of a hub and its edges with faults, SEEDS=1000 times
+	TEST_SEED=$(NEW_SEED) TEST_SEEDS=$(SEEDS) $(CARGO) test --locked -p zmesh-core --test simulated edges::faults
 
 SEEDS ?= 1000
 sim: ## Simulate whole meshes with faults, SEEDS=1000 of them, from a first seed nobody has run

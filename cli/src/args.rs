@@ -71,6 +71,8 @@ pub(crate) enum Verb {
     /// List all services and their workers
     #[command(after_help = ask::services::COLUMNS)]
     Services(ask::AskArgs),
+    /// List the edges of a hub
+    Edges(ask::edges::EdgesArgs),
     /// List all work queues
     #[command(after_help = ask::queues::COLUMNS)]
     Queues(ask::AskArgs),

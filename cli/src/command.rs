@@ -57,6 +57,7 @@ pub(crate) fn run(cli: Cli, access: Result<()>) -> Result<Outcome> {
         Verb::Owner(args) => ask::owner::run(&args),
         Verb::Status(args) => ask::status::run(&args),
         Verb::Services(args) => ask::services::run(&args),
+        Verb::Edges(args) => ask::edges::run(&args),
         Verb::Queues(args) => ask::queues::run(&args),
         Verb::Queue(args) => ask::queues::one(&args),
         Verb::Connections(args) => ask::connections::run(&args),

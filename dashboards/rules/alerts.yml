@@ -174,6 +174,14 @@ groups:
           summary: "{{ $labels.node }}: endpoints down for 5 minutes: {{ $value }}"
           description: "The node cannot bind an address, or cannot connect to a program, so no messages pass there. `zmesh doctor` shows the address and the last error."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshendpointdown'
+      - alert: ZmeshEdgeAway
+        expr: max by (cluster) (zmesh_edges{state="away"}) > 0
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.cluster }}: edges without contact for 15 minutes: {{ $value }}"
+          description: "The edges may still work, but their tasks and values wait there. `zmesh edges` names them."
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshedgeaway'
       - alert: ZmeshLinkBacklog
         expr: zmesh_link_pending_bytes > 8e6
         for: 30s

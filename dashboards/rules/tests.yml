@@ -893,6 +893,24 @@ tests:
       - { eval_time: 12m, alertname: ZmeshEndpointDown, exp_alerts: [] }
 
   - interval: 15s
+    name: two edges stay away, and both nodes of the hub report them
+    input_series:
+      - { series: 'zmesh_edges{cluster="m", node="a", instance="a", state="offline"}', values: "2x8 0x20" }
+      - { series: 'zmesh_edges{cluster="m", node="a", instance="a", state="away"}', values: "0x8 2x10 0x10" }
+      - { series: 'zmesh_edges{cluster="m", node="b", instance="b", state="away"}', values: "0x8 2x10 0x10" }
+    alert_rule_test:
+      - { eval_time: 2m, alertname: ZmeshEdgeAway, exp_alerts: [] }
+      - eval_time: 4m
+        alertname: ZmeshEdgeAway
+        exp_alerts:
+          - exp_labels: { severity: ticket, cluster: m }
+            exp_annotations:
+              summary: "m: edges without contact for 15 minutes: 2"
+              description: "The edges may still work, but their tasks and values wait there. `zmesh edges` names them."
+              runbook_url: "docs/runbook.md#zmeshedgeaway"
+      - { eval_time: 6m, alertname: ZmeshEdgeAway, exp_alerts: [] }
+
+  - interval: 15s
     name: one disk stalls, and one is only slow
     input_series:
       - { series: 'zmesh_disk_wait_seconds{cluster="m", node="a", instance="a"}', values: "0x4 10+15x3 0x10" }

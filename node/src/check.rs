@@ -3,6 +3,7 @@
 mod absences;
 pub(crate) mod certificates;
 mod disks;
+pub mod edges;
 mod endpoints;
 pub mod findings;
 mod members;

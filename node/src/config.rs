@@ -166,6 +166,7 @@ impl From<Config> for NodeConfig {
             security: config.security.into(),
             drain_timeout: config.drain_timeout,
             link_compression: config.link_compression,
+            uplink: Default::default(),
         }
     }
 }

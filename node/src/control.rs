@@ -8,6 +8,7 @@ mod connections;
 mod console;
 mod cross_origin;
 mod drain;
+mod edges;
 mod elsewhere;
 mod explain;
 mod foreign;

@@ -10,6 +10,7 @@ mod crossing;
 mod dialing;
 mod differing;
 mod disk;
+mod edges;
 mod endpoints;
 mod handle;
 mod http;
@@ -35,7 +36,7 @@ use zmesh_core::dialing::Dialing;
 use zmesh_core::life::Life;
 use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::output::Hop;
-use zmesh_core::pubsub::{LAST_CLIENT, Stats};
+use zmesh_core::pubsub::Stats;
 use zmesh_core::stats::Amount;
 use zmesh_gossip::NodeId;
 
@@ -63,6 +64,9 @@ use crate::metrics::Metrics;
 use crate::settings::{Limits, LinkCompression, NodeConfig};
 use crate::zmtp::CloseReason;
 use crate::zmtp::intake::Arena;
+
+/// The core has the ids after this one.
+const LAST_CLIENT: u32 = ClientId::INTERNAL.0 - 1;
 
 /// How many stages of trace messages are remembered.
 const HOPS: usize = 1024;
@@ -175,6 +179,7 @@ pub(crate) struct Hub {
     pub(crate) clients: RefCell<BTreeMap<ClientId, ClientInfo>>,
     pub(crate) endpoints: RefCell<Vec<Rc<EndpointState>>>,
     pub(crate) tunnels: tunnels::TunnelTasks,
+    pub(crate) uplink: RefCell<edges::UplinkState>,
     /// Permits for connections on the client address, whatever their protocol.
     pub(crate) permits: Arc<Semaphore>,
     /// Permits for HTTP connections when there are no `permits`.
@@ -256,6 +261,10 @@ impl Hub {
             clients: RefCell::default(),
             endpoints: RefCell::default(),
             tunnels: Default::default(),
+            uplink: RefCell::new(edges::UplinkState {
+                settings: config.uplink.clone(),
+                last_error: None,
+            }),
             permits: Arc::new(Semaphore::new(config.limits.max_connections)),
             http_permits: Arc::new(Semaphore::new(HTTP_PERMITS)),
             idle_connections: Arc::default(),

@@ -5,6 +5,7 @@ mod bind;
 mod connect;
 mod loops;
 mod tunnel;
+mod uplink;
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use tokio::task::spawn_local;
 use zmesh_core::core::ClientKind;
 
 pub(crate) use self::tunnel::dial_tunnels;
+pub(crate) use self::uplink::keep_uplink;
 use crate::driver::{EndpointState, Hub};
 use crate::listen::Bound;
 use crate::settings::{Endpoint, EndpointAddress, NodeConfig, Role};

@@ -7,6 +7,7 @@
 pub mod current;
 mod differences;
 mod disk;
+mod edges;
 mod endpoints;
 mod events;
 mod jobs;
@@ -23,6 +24,7 @@ pub use zmesh_core::stats::Amount;
 
 pub use self::differences::Differences;
 pub use self::disk::{BackupNode, BackupPage, BackupPlan, Disk};
+pub use self::edges::{Edge, EdgeBacklog, Edges, Uplink};
 pub use self::endpoints::{Endpoint, Endpoints};
 pub(crate) use self::events::EventKind;
 pub use self::mesh::{

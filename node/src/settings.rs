@@ -12,6 +12,7 @@ mod security;
 mod tls;
 mod trust;
 mod tunnels;
+mod uplink;
 
 use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs};
 use std::path::PathBuf;
@@ -35,6 +36,7 @@ pub use self::links::LinkCompression;
 pub use self::security::{PlainClients, Security};
 pub use self::tls::Tls;
 pub use self::trust::{TlsStream, Trust};
+pub use self::uplink::Uplink;
 
 /// All settings of a node. [`NodeConfig::named`] gives the defaults.
 ///
@@ -107,6 +109,9 @@ pub struct NodeConfig {
     pub drain_timeout: Duration,
     /// When the node compresses what it sends to other nodes.
     pub link_compression: LinkCompression,
+    /// The hub of this mesh, if it is an edge. A change needs a restart.
+    #[doc(hidden)]
+    pub uplink: Uplink,
 }
 
 impl NodeConfig {
@@ -138,6 +143,7 @@ impl NodeConfig {
             security: Security::default(),
             drain_timeout: Duration::from_secs(30),
             link_compression: LinkCompression::default(),
+            uplink: Uplink::default(),
         }
     }
 }
@@ -249,6 +255,7 @@ impl NodeConfig {
         let budget = self.limits.queue_budget_bytes;
         require("queue-budget", budget > 0, "at least 1 byte")?;
         self.check_rules()?;
+        self.uplink.check()?;
         self.security.check(self)?;
         check_endpoints(self)?;
         tunnels::check_tunnels(self)?;

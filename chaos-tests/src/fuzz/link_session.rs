@@ -184,8 +184,13 @@ impl Run {
         let span = message(&chunk).expect("it was framed by the rules");
         match wire::decode(&chunk, &span) {
             Ok(Carried::Core(message)) => self.receive(peer, dialer, message),
-            Ok(Carried::Request(_) | Carried::Queue(_) | Carried::Kept(_) | Carried::Tunnel(_)) => {
-            }
+            Ok(
+                Carried::Request(_)
+                | Carried::Queue(_)
+                | Carried::Kept(_)
+                | Carried::Tunnel(_)
+                | Carried::Edge(_),
+            ) => {}
             Err(_) => self.hang_up(peer, dialer),
         }
     }

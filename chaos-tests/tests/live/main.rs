@@ -25,6 +25,7 @@ mod differential;
 mod differing_rules;
 mod disks;
 mod drain;
+mod edges;
 mod endpoints;
 mod examples;
 mod foreign_pages;

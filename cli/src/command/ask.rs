@@ -1,6 +1,7 @@
 //! Commands that query one node over HTTP. They print a table, or the node's JSON with `--json`.
 
 pub(crate) mod connections;
+pub(crate) mod edges;
 pub(crate) mod members;
 pub(crate) mod owner;
 pub(crate) mod queues;

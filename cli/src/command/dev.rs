@@ -35,6 +35,7 @@ const EXAMPLES: &str = "\
 Examples:
   zmesh dev                      three nodes, clients connect to port 5555, 5565 or 5575
   zmesh dev --demo               with made-up traffic to look at in the console
+  zmesh dev --edges 2            with two edges, at port 5585 and 5595
   zmesh dev --nodes 5 --port 0   five nodes on free ports
   zmesh dev --config zmesh.toml  all nodes with the rules and limits in this file
   zmesh dev --key mesh.key_secret
@@ -49,6 +50,9 @@ pub(crate) struct DevArgs {
     /// Number of nodes
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=64))]
     nodes: u16,
+    /// Number of edges, each a node with an uplink to the others
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u16).range(0..=64))]
+    edges: u16,
     /// Client port of the first node. Each next node uses ports 10 higher. 0: free ports
     #[arg(long, default_value_t = 5555)]
     port: u16,
@@ -90,17 +94,18 @@ pub(crate) fn run(args: &DevArgs) -> Result<Outcome> {
 
 /// The client port of each node. Fails if one of the ports is in use.
 fn client_ports(args: &DevArgs) -> Result<Vec<u16>> {
+    let nodes = args.nodes + args.edges;
     if args.port == 0 {
-        return Ok(vec![0; usize::from(args.nodes)]);
+        return Ok(vec![0; usize::from(nodes)]);
     }
-    let last = u32::from(args.port) + u32::from(PORT_STEP) * u32::from(args.nodes - 1) + 2;
+    let last = u32::from(args.port) + u32::from(PORT_STEP) * u32::from(nodes - 1) + 2;
     ensure!(
         last <= u32::from(u16::MAX),
         "{} nodes from port {} on would need port {last}: give a lower --port",
-        args.nodes,
+        nodes,
         args.port
     );
-    let ports: Vec<u16> = (0..args.nodes).map(|i| args.port + PORT_STEP * i).collect();
+    let ports: Vec<u16> = (0..nodes).map(|i| args.port + PORT_STEP * i).collect();
     for port in ports.iter().flat_map(|port| *port..=*port + 2) {
         if let Err(error) = TcpListener::bind(("127.0.0.1", port)) {
             bail!(
@@ -136,6 +141,24 @@ fn all_agree(children: &[Child]) -> bool {
     children.iter().all(|child| view(child).is_some_and(whole))
 }
 
+/// Whether each edge is online, or has logged why not.
+fn have_dialed(children: &[Child]) -> bool {
+    let uplink = |child: &Child| {
+        let Answer::Yes(body) =
+            http::get(&child.ready.as_ref()?.client.parse().ok()?, "edges", &[]).ok()?
+        else {
+            return None;
+        };
+        serde_json::from_str::<zmesh_node::report::Edges>(&body)
+            .ok()?
+            .uplink
+    };
+    children
+        .iter()
+        .filter_map(uplink)
+        .all(|it| it.hub_node.is_some() || it.last_error.is_some())
+}
+
 /// The nodes and their events.
 struct Mesh {
     children: Vec<Child>,
@@ -156,11 +179,22 @@ impl Mesh {
             .ready
             .as_ref()
             .map(|ready| ready.gossip.clone());
-        for (number, port) in ports.iter().enumerate().skip(1) {
+        for (number, port) in ports.iter().enumerate().take(args.nodes.into()).skip(1) {
             let child = Child::start(number, *port, seed.as_deref(), &self.flags, events)?;
             self.children.push(child);
         }
-        if self.wait_until(all_ready)? && self.wait_until(all_agree)? {
+        if !self.wait_until(all_ready)? || !self.wait_until(all_agree)? {
+            return Ok(());
+        }
+        self.flags.set_hub(
+            self.children.iter().filter_map(|it| it.ready.as_ref()),
+            args,
+        );
+        for (number, port) in ports.iter().enumerate().skip(args.nodes.into()) {
+            self.children
+                .push(Child::start(number, *port, None, &self.flags, events)?);
+        }
+        if self.wait_until(all_ready)? && self.wait_until(have_dialed)? {
             self.watch(args, events)?;
         }
         Ok(())
@@ -200,7 +234,10 @@ impl Mesh {
             .iter()
             .filter_map(|child| child.ready.clone())
             .collect();
-        let demo = args.demo.then(|| demo::start(&ready)).transpose()?;
+        let demo = args
+            .demo
+            .then(|| demo::start(&ready[..args.nodes.into()]))
+            .transpose()?;
         let events = events.clone();
         let _printing = Printing::start(self.introduction(&ready, args), move |error| {
             drop(events.send(Event::NotPrinted(error)));
@@ -223,7 +260,7 @@ impl Mesh {
             }
         }
         if let Some(demo) = demo.filter(|_| args.data_dir.is_none()) {
-            demo.clear(&ready);
+            demo.clear(&ready[..args.nodes.into()]);
         }
         Ok(())
     }

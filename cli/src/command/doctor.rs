@@ -8,6 +8,7 @@ mod ways;
 use anyhow::Result;
 use serde::Serialize;
 use serde_json::json;
+use zmesh_node::check::edges;
 
 use super::ask::AskArgs;
 use crate::access;
@@ -82,6 +83,7 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<Outcome> {
     ways::judge(&survey, &mut diagnosis);
     findings::judge(&survey, &mut diagnosis);
     endpoints::judge(&survey.mesh, &mut diagnosis);
+    judge_edges(&survey, &mut diagnosis);
     let well = diagnosis.problems.is_empty();
     let text = if args.ask.json {
         serde_json::to_string(&json!({
@@ -100,6 +102,26 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<Outcome> {
         true => Outcome::Done,
         false => Outcome::Negative,
     })
+}
+
+fn judge_edges(survey: &Survey, diagnosis: &mut Diagnosis) {
+    let problems = edges::problems(&survey.mesh).into_iter();
+    diagnosis
+        .problems
+        .extend(problems.map(|(_, text, remedy)| Finding::new(text, remedy)));
+    if let Some(uplink) = survey
+        .mesh
+        .edges
+        .uplink
+        .as_ref()
+        .filter(|it| it.hub_node.is_some())
+    {
+        let text = format!("the uplink is {}", edges::describe(uplink));
+        diagnosis.notes.push(Finding::new(
+            text,
+            "to examine the hub, run this command there",
+        ));
+    }
 }
 
 fn text(survey: &Survey, diagnosis: &Diagnosis) -> String {

@@ -4,6 +4,7 @@
 mod links;
 mod programs;
 mod security;
+mod uplink;
 
 use std::time::Duration;
 
@@ -68,7 +69,7 @@ const LIMITS: &str = "Limits";
 const LOGGING: &str = "Logging";
 
 /// Every setting, in the order of the help text and of `--print-config`.
-pub(crate) const SETTINGS: [Setting; 45] = [
+pub(crate) const SETTINGS: [Setting; 49] = [
     Setting {
         name: "name",
         value_name: "NAME",
@@ -204,6 +205,10 @@ pub(crate) const SETTINGS: [Setting; 45] = [
     },
     programs::ENDPOINT,
     programs::TUNNEL,
+    uplink::UPLINK,
+    uplink::KEY,
+    uplink::SERVER_KEY,
+    uplink::LOCAL,
     security::KEY,
     security::CLIENTS,
     security::CLIENT,

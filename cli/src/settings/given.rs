@@ -215,6 +215,12 @@ impl Given {
         each.ok_or_else(|| format!("must be a list of at most {MOST} origins"))
     }
 
+    /// The same for prefixes of names.
+    pub(crate) fn prefixes(&self) -> Result<Vec<String>, Refusal> {
+        let each = self.each().filter(|it| it.len() <= MOST);
+        each.ok_or_else(|| format!("must be a list of at most {MOST} prefixes"))
+    }
+
     /// Files that were repeated, in a list, or separated by commas.
     pub(crate) fn files(&self) -> Result<Vec<PathBuf>, Refusal> {
         let each = self.each().ok_or("must be a file, or a list of files")?;

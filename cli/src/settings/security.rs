@@ -13,7 +13,15 @@ use super::named::Named;
 use crate::text;
 
 /// Settings that contain paths. In a configuration file, they are relative to its folder.
-pub(crate) const PATHS: [&str; 5] = ["key", "clients", "http-token", "tls-cert", "tls-key"];
+pub(crate) const PATHS: [&str; 7] = [
+    "key",
+    "clients",
+    "http-token",
+    "tls-cert",
+    "tls-key",
+    "uplink-key",
+    "uplink-server-key",
+];
 
 /// Maximum size of a key file.
 const MAX_FILE_BYTES: u64 = 64 << 10;
@@ -29,6 +37,9 @@ pub(crate) struct KeyFiles {
     pub(crate) http_token: Option<PathBuf>,
     pub(crate) tls_cert: Option<PathBuf>,
     pub(crate) tls_key: Option<PathBuf>,
+    /// The secret key of an edge, and the public key of its hub.
+    pub(crate) uplink: Option<PathBuf>,
+    pub(crate) hub: Option<PathBuf>,
 }
 
 impl KeyFiles {

@@ -59,7 +59,7 @@ fn every_setting_can_be_given_by_file_variable_and_flag() {
         let value = match setting.name {
             "http-origin" => "https://example.org",
             "bind" => "::1",
-            "seed" => "10.0.0.1:5556",
+            "seed" | "uplink" => "10.0.0.1:5556",
             "advertise" | "http-host" => "node1.example",
             name if name.ends_with("timeout") => "7s",
             "memory-limit" => "1.5GiB",
@@ -70,7 +70,7 @@ fn every_setting_can_be_given_by_file_variable_and_flag() {
             "queue-policy" => "block",
             "log" => "debug",
             "data-dir" => "/var/lib/zmesh",
-            "key" => &key,
+            "key" | "uplink-key" | "uplink-server-key" => &key,
             "http-token" => &token,
             "clients" => &clients,
             "client" => "*:publish=ORDER.:subscribe=",

@@ -17,6 +17,7 @@ mod clients;
 mod context;
 mod deleting;
 mod disk;
+mod edges;
 mod endpoints;
 mod input;
 mod links;
@@ -41,6 +42,8 @@ use self::deleting::Deletions;
 pub use self::deleting::{DeletedTopic, Deletion};
 use self::disk::Disk;
 pub use self::disk::{Batch, START_WAIT};
+use self::edges::Edges;
+pub use self::edges::{EdgeSettings, UPLINK_LIMITS, UplinkStatus};
 use self::endpoints::Candidacies;
 pub use self::endpoints::Endpoints;
 pub use self::input::{ClientMessages, Input, Rules};
@@ -78,6 +81,7 @@ pub struct Core {
     candidacies: Candidacies,
     deletions: Deletions,
     tunnels: tunnels::State,
+    edges: Option<Box<Edges>>,
     disk: Disk,
     absences: Absences,
     /// The peers that have yet to learn who is awaited.
@@ -101,6 +105,7 @@ impl Core {
             candidacies: Candidacies::default(),
             deletions: Deletions::default(),
             tunnels: tunnels::State::default(),
+            edges: None,
             disk: Disk::default(),
             absences: Absences::default(),
             uninformed: BTreeSet::new(),
@@ -145,6 +150,9 @@ impl Core {
     /// Handles an input.
     pub fn handle(&mut self, input: Input<'_>, now: Time) {
         self.enter(now);
+        if self.intercept(&input) {
+            return;
+        }
         if let Some((peer, event)) = input.link_event() {
             self.take_link_event(peer, event);
         }
@@ -215,19 +223,22 @@ impl Core {
     ///
     /// [`Output::Client`]: crate::output::Output::Client
     pub fn may_read(&mut self, client: ClientId) -> bool {
-        self.clients.may_read(&mut self.patterns, client)
+        self.clients.may_read(&mut self.patterns, client) && !self.is_unread_edge(client)
     }
 
     /// Whether neither the client nor the node waits for the other. Publishers do not wait for
     /// their messages, unless these are acked.
     pub fn is_idle(&self, client: ClientId) -> bool {
-        self.clients.is_idle(&self.patterns, client)
+        self.clients.is_idle(&self.patterns, client) && !self.is_busy_with_hub(client)
     }
 
     /// The next messages to write to a client.
     pub fn take_segment(&mut self, client: ClientId, now: Time) -> Option<Segment> {
         self.enter(now);
-        self.clients.take_segment(&mut self.patterns, client, now)
+        match self.edges {
+            Some(_) => self.take_any_segment(client),
+            None => self.clients.take_segment(&mut self.patterns, client, now),
+        }
     }
 
     /// A client subscribes to a prefix.
@@ -238,6 +249,7 @@ impl Core {
         now: Time,
     ) -> Result<(), SubscribeError> {
         self.enter(now);
+        self.note_subscription(client, prefix);
         let (rights, router) = (self.clients.rights_mut(), &mut self.patterns.router);
         rights.subscribe(&mut self.context, router, client, prefix)
     }
@@ -385,12 +397,16 @@ impl Core {
     /// When [`Input::Timeout`] is due.
     pub fn next_deadline(&self) -> Time {
         let disk = self.disk.next_deadline(&self.patterns, self.context.now);
-        self.patterns.next_deadline().min(disk.unwrap_or(Time::MAX))
+        let others = disk.into_iter().chain(self.edges_deadline());
+        others.fold(self.patterns.next_deadline(), Time::min)
     }
 
     /// Whether this node has finished everything for clients and other nodes.
     pub fn is_drained(&self) -> bool {
-        self.patterns.is_drained() && self.is_disk_drained() && self.tunnels.is_drained(self.mesh())
+        self.patterns.is_drained()
+            && self.is_disk_drained()
+            && self.tunnels.is_drained(self.mesh())
+            && self.is_uplink_drained()
     }
 
     /// Whether a drain need not wait for the disk: it has everything, or it is stuck while other
@@ -415,6 +431,7 @@ impl Core {
             self.patterns.router.handle_timeout(now);
             self.review_rules();
             self.tunnels(now).handle_tick();
+            self.tick_edges();
         }
         self.patterns.handle_timeout(now);
         self.disk

@@ -2,8 +2,10 @@
 
 pub mod groups;
 pub mod id;
+mod prefixes;
 mod values;
 
+pub use self::prefixes::Prefixes;
 pub use self::values::stem;
 pub(crate) use self::values::{deletes, name_of};
 
@@ -27,6 +29,9 @@ pub(crate) const CLIENT: &[u8] = b"$client.";
 
 /// Notifies a client that a subscription is not allowed.
 pub const DENIED_TOPIC: &[u8] = b"$zmesh.denied";
+
+/// The queue in which an edge's writes of last values wait for its hub.
+pub(crate) const VALUES_OUTBOX: &[u8] = b"$zmesh.uplink values";
 
 /// The prefix of system topics, which each node publishes to its own clients.
 pub(crate) const SYSTEM: &[u8] = b"$zmesh.";

@@ -29,6 +29,7 @@ mod failure;
 mod limits;
 mod older;
 mod operations;
+mod outboxes;
 mod owner;
 mod pusher;
 mod replica;

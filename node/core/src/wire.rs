@@ -3,6 +3,7 @@
 
 mod batch;
 mod body;
+pub mod edges;
 mod partitions;
 pub mod pubsub;
 pub mod queues;
@@ -48,12 +49,13 @@ const LARGE_HEAD_BYTES: usize = 256 << 10;
 pub const MARGIN_BYTES: usize = MAX_HEAD_BYTES;
 
 /// The variant numbers of [`Head`] for messages about members and published messages, requests,
-/// work queues, kept messages, and tunnels.
+/// work queues, kept messages, tunnels, and edges.
 const CORE: u32 = 2;
 const REQUEST: u32 = 3;
 const QUEUE: u32 = 4;
 const KEPT: u32 = 5;
 const TUNNEL: u32 = 7;
+const EDGE: u32 = 8;
 
 /// Identifies a node: the first message in both directions. Nodes of all versions can read it.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -146,6 +148,8 @@ pub enum Head {
     Compressed,
     /// About tunnels. Data has a second frame.
     Tunnel(tunnels::Message),
+    /// About edges. The second frame has the notice.
+    Edge(Body),
 }
 
 /// A link message after the hello, by the part of the core that handles it.
@@ -161,6 +165,8 @@ pub enum Carried {
     Kept(values::Message),
     /// For tunnels.
     Tunnel(tunnels::Message),
+    /// For edges: an encoded notice.
+    Edge(Body),
 }
 
 /// Bytes that are not a link message.
@@ -209,6 +215,7 @@ pub fn encode_carried(carried: &Carried, put: impl FnMut(Bytes)) -> usize {
         Carried::Request(it) => return body::encode(&(REQUEST, it), it.body().into_iter(), put),
         Carried::Queue(it) => return body::encode(&(QUEUE, it), it.bodies(), put),
         Carried::Kept(it) => return body::encode(&(KEPT, it), it.bodies(), put),
+        Carried::Edge(it) => _ = body::encode(&(EDGE, it), [it].into_iter(), put),
         Carried::Tunnel(it) => _ = body::encode(&(TUNNEL, it), it.body().into_iter(), put),
     }
     0
@@ -271,6 +278,9 @@ pub fn decode(chunk: &Bytes, span: &Span) -> Result<Carried, WireError> {
         }
         (Head::Kept(message), second) if body::fill(message.bodies(), &second) => {
             Ok(Carried::Kept(message))
+        }
+        (Head::Edge(notice), second) if body::fill([&notice].into_iter(), &second) => {
+            Ok(Carried::Edge(notice))
         }
         (Head::Tunnel(message), second) if body::fill(message.body().into_iter(), &second) => {
             Ok(Carried::Tunnel(message))

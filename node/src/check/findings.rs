@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::standby;
 use super::words::{bytes, counted, thousands};
 use super::{
-    Finding, Level, Snapshot, absences, certificates, disks, endpoints, members, queues, values,
+    Finding, Level, Snapshot, absences, certificates, disks, edges, endpoints, members, queues,
+    values,
 };
 use crate::report::current::{Difference, Drain, Mesh, Node, Overview};
 
 /// All checks, in the order of the output.
-pub const CHECKS: [&str; 15] = [
+pub const CHECKS: [&str; 16] = [
     "node",
     "members",
     "views",
@@ -26,6 +27,7 @@ pub const CHECKS: [&str; 15] = [
     "settings",
     "endpoints",
     "certificates",
+    "edges",
 ];
 
 /// Drop reasons that neither a client nor a queue's policy causes.
@@ -77,8 +79,16 @@ pub(super) fn now(snapshot: &Snapshot, members: Option<u32>) -> Vec<Finding> {
     found.extend(values::problems_of(mesh));
     found.extend(absences::problems_of(mesh));
     found.extend(disks::problems_of(mesh));
+    found.extend(edges::problems_of(mesh));
     found.extend(queues::unattended(mesh));
-    found.extend(mesh.queues.iter().flat_map(queues::problems_of));
+    for queue in &mesh.queues {
+        let lacks_no_worker = edges::is_outbox(mesh, &queue.name) && !queue.paused;
+        found.extend(
+            queues::problems_of(queue)
+                .into_iter()
+                .filter(|it| !lacks_no_worker || it.check != "workers"),
+        );
+    }
     found.extend(snapshot.drains.iter().filter_map(hanging));
     found.extend(snapshot.mesh.differences.iter().map(differing));
     found

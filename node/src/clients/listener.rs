@@ -35,6 +35,11 @@ const KEEPALIVE: Duration = Duration::from_secs(10);
 /// down.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 
+/// The property in the READY commands of an uplink.
+pub(crate) const UPLINK: &str = "X-Uplink";
+
+const NO_HUB: &str = "this node is part of an edge, and accepts no uplinks: connect to its hub";
+
 const OWN_KEY: &str = "give the program the public key of this endpoint: ZMQ_CURVE_SERVERKEY";
 
 /// A client after its handshake.
@@ -264,10 +269,21 @@ async fn answer(
         (INSTANCE, instance.as_bytes()),
     ];
     let identity = pending.property(ENDPOINT).map_or(&[][..], |_| &identity);
+    let is_uplink = pending.property(UPLINK).is_some();
+    let identity = if is_uplink {
+        &[(UPLINK, b"1" as &[u8])]
+    } else {
+        identity
+    };
     let mut kind = None;
     let decide = |socket_type: &str, username: Option<&[u8]>| {
         let (own, admitted) = admit(endpoint.map(Rc::as_ref), socket_type, username)?;
-        kind = Some(admitted);
+        kind = Some(match admitted {
+            _ if !is_uplink => admitted,
+            _ if hub.is_own_uplink(&ClientKind::Uplink) => return Err(NO_HUB.into()),
+            ClientKind::Dealer => ClientKind::Uplink,
+            _ => return Err("an uplink connects to the client port".into()),
+        });
         Ok(own)
     };
     let limits = Some(frame_limits(&hub.limits));

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
-use zmesh_core::core::{ClientKind, Input, Segment};
+use zmesh_core::core::{ClientKind, Input, Segment, UPLINK_LIMITS};
 use zmesh_core::mesh::ClientId;
 use zmesh_core::stats::Amount;
 
@@ -131,7 +131,7 @@ pub(super) async fn run(hub: &Hub, shaken: Shaken) -> CloseReason {
         server_key: remote.server_key,
         denied: BTreeMap::new(),
     };
-    let pipe = Pipe::lenient(shaken.stream, shaken.cipher, frame_limits(&hub.limits));
+    let pipe = Pipe::lenient(shaken.stream, shaken.cipher, limits_of(hub, &info.kind));
     let mut session = Session::new(hub, &info, pipe, remote.answers_pings);
     session.successor = shaken.successor;
     if !remote.identity.is_empty() {
@@ -183,7 +183,7 @@ impl<'a> Session<'a> {
             export: endpoint.and_then(|it| Export::of(&it.config)),
             handle: Rc::clone(&info.handle),
             pipe,
-            limits: frame_limits(&hub.limits),
+            limits: limits_of(hub, &info.kind),
             scanned: Scanned::default(),
             kind: info.kind.clone(),
             answers_pings,
@@ -218,6 +218,7 @@ impl<'a> Session<'a> {
         let refused = self.handle.refused.get();
         refused.unwrap_or(match self.kind.only_replies() {
             true => CloseReason::Leaving,
+            false if self.kind == ClientKind::Uplink => CloseReason::HeartbeatTimeout,
             false => CloseReason::SlowSubscriber,
         })
     }
@@ -435,6 +436,13 @@ impl<'a> Session<'a> {
             self.ask_for_successor();
         }
         any
+    }
+}
+
+fn limits_of(hub: &Hub, kind: &ClientKind) -> FrameLimits {
+    match kind {
+        ClientKind::Uplink => UPLINK_LIMITS,
+        _ => frame_limits(&hub.limits),
     }
 }
 

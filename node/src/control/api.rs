@@ -16,6 +16,7 @@ use zmesh_partition::{PARTITIONS, Partition};
 
 use super::connections::{connections, disconnect, endpoints};
 use super::drain::{begin_drain, drain};
+use super::edges;
 use super::elsewhere::pass_on;
 use super::explain::{explain, explain_here};
 use super::foreign::refuse_foreign;
@@ -56,6 +57,7 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .route("/api/v1/stream", get(stream))
         .route("/api/v1/explain", get(explain))
         .route("/api/v1/services", get(services))
+        .route("/api/v1/edges", get(edges::list).delete(edges::forget))
         .route("/api/v1/request", get(request).post(web::request))
         .route("/api/v1/subscribe", get(web::subscribe))
         .route("/api/v1/publish", post(web::publish))
@@ -76,7 +78,7 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .method_not_allowed_fallback(|| async {
             let text = "wrong method: use GET to read, POST for actions (publish, push, request, \
                         trace, reach, drain, pause, resume, dead-tasks, dead-task, restore, \
-                        accept-loss), and DELETE for queues, tasks, dead-task, values and \
+                        accept-loss), and DELETE for queues, tasks, dead-task, values, edges and \
                         connections\n";
             (StatusCode::METHOD_NOT_ALLOWED, text)
         })
@@ -103,6 +105,7 @@ fn of_stored_data(shared: &Arc<Shared>) -> Router<Arc<Shared>> {
         .route("/api/v1/dead-task", post(retry_one).delete(discard))
         .route("/api/v1/values", get(values).delete(delete_values))
         .route("/api/v1/dead-tasks", get(dead::list).post(retry))
+        .layer(from_fn_with_state(Arc::clone(shared), edges::fetch_values))
         .layer(from_fn_with_state(
             Arc::clone(shared),
             missing::mark_partial,

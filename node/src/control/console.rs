@@ -9,11 +9,12 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
     connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 /// The files of the page, with their text.
-const FILES: [(&str, &str); 21] = [
+const FILES: [(&str, &str); 22] = [
     ("client.js", include_str!("console/client.js")),
     ("console.css", include_str!("console/console.css")),
     ("detail.js", include_str!("console/detail.js")),
     ("draw.js", include_str!("console/draw.js")),
+    ("edges.js", include_str!("console/edges.js")),
     ("endpoints.js", include_str!("console/endpoints.js")),
     ("happened.js", include_str!("console/happened.js")),
     ("health.js", include_str!("console/health.js")),

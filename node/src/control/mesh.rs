@@ -42,6 +42,9 @@ const FRESH: Duration = Duration::from_millis(500);
 const MESH_EVENTS: usize = 200;
 const NODE_EVENTS: usize = 50;
 
+/// How many edges an answer about the mesh lists at most.
+const MESH_EDGES: usize = 50;
+
 /// How many endpoints an overview lists at most.
 const NODE_ENDPOINTS: usize = 100;
 
@@ -92,6 +95,7 @@ struct Snapshot {
     missing: Vec<String>,
     absent_disks: Vec<String>,
     endpoints: Vec<report::Endpoint>,
+    uplink: Option<report::Uplink>,
 }
 
 impl Snapshot {
@@ -114,6 +118,7 @@ impl Snapshot {
             missing: hub.read(super::missing::awaited),
             absent_disks: hub.read(|core| core.absences().disks().iter().cloned().collect()),
             endpoints: hub.endpoint_reports(),
+            uplink: hub.edges_report(0).uplink,
         }
     }
 }
@@ -181,6 +186,7 @@ async fn own_overview(shared: &Shared) -> Option<report::Overview> {
         kept_skipped_bytes: snapshot.skipped_bytes as u64,
         disk: snapshot.disk,
         missing: snapshot.missing,
+        uplink: snapshot.uplink,
         absent_disks: snapshot.absent_disks,
         endpoints,
         unlisted_endpoints,
@@ -292,6 +298,7 @@ async fn gather(shared: &Shared) -> Option<report::Mesh> {
         queues,
         events,
         differences,
+        edges: shared.data.ask(|hub| hub.edges_report(MESH_EDGES)).await?,
     })
 }
 

@@ -48,6 +48,7 @@ struct Snapshot {
     topics: Vec<TopicStats>,
     connections: BTreeMap<String, usize>,
     endpoints: Vec<Endpoint>,
+    edges: crate::report::Edges,
     tunnel_connections: usize,
     tunnel_bytes: [u64; 2],
     rtts: BTreeMap<Instance, Time>,
@@ -77,6 +78,7 @@ impl Snapshot {
             topics: core.router().topics(),
             connections,
             endpoints: hub.endpoint_reports(),
+            edges: hub.edges_report(usize::MAX),
             tunnel_connections: hub.tunnels.connections(),
             tunnel_bytes: hub.tunnels.bytes(),
             rtts: hub.link_rtts(),
@@ -109,6 +111,7 @@ pub(super) async fn metrics(
     copy_links(&shared, &snapshot, &view);
     copy_topics(metrics, &snapshot);
     copy_named(metrics, &snapshot);
+    super::edges::copy_metrics(metrics, &snapshot.edges);
     Ok(match metrics.text() {
         Ok(mut text) => {
             if stranger.is_some() {

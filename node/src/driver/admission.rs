@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use zmesh_core::core::Input;
+use zmesh_core::core::{ClientKind, Input};
 use zmesh_core::mesh::Time;
 
 use super::{EndpointState, Hub};
@@ -55,6 +55,9 @@ impl Hub {
         let guard = Arc::clone(&self.guards.borrow());
         let mut changed = Vec::new();
         for (id, client) in self.clients.borrow_mut().iter_mut() {
+            if self.is_own_uplink(&client.kind) {
+                continue;
+            }
             let (key, endpoint) = (client.key.as_ref(), client.endpoint.as_deref());
             let config = endpoint.map(|it| &it.config);
             let grant = client
@@ -68,14 +71,17 @@ impl Hub {
                 _ => guard.rule_at(key, config),
             };
             let works = matches!(&client.socket_type[..], "REP" | "ROUTER" | "PULL")
-                || self.read(|core| core.services().serves(*id) || core.queues().works(*id));
+                || self.read(|core| {
+                    core.services().serves(*id) || core.queues().works(*id) || core.has_proxy(*id)
+                });
             let [before, now] = [&client.rule, &rule].map(|it| it.as_deref().unwrap_or(&NO_RULE));
             let refusal = match grant {
                 Some(grant) => grant.is_err().then_some(CloseReason::Denied),
                 None => self.refusal(client.peer.ip(), key, client.server_key.as_ref()),
             };
             let refusal = refusal.filter(|_| !endpoint.is_some_and(EndpointState::connects));
-            let loses_work = works && before.differs_for_workers(now);
+            let loses_work = works && before.differs_for_workers(now)
+                || client.kind == ClientKind::Uplink && before != now;
             let reason = refusal.or(loses_work.then_some(CloseReason::Denied));
             if reason.is_some() {
                 client.handle.refused.set(reason);

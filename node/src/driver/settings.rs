@@ -2,9 +2,10 @@
 
 use zmesh_core::core::{self, Core, Input, Rules};
 use zmesh_core::mesh::Time;
+use zmesh_core::names::Prefixes;
 use zmesh_core::{pubsub, queues, services};
 
-use crate::settings::{Limits, NodeConfig};
+use crate::settings::{Limits, LinkCompression, NodeConfig};
 use crate::zmtp::frames::{FrameLimits, WIDEST};
 
 /// How much may be read ahead from all clients together. This is enough for fifty that send as fast
@@ -13,6 +14,9 @@ pub(super) const AHEAD_BYTES: usize = 512 << 20;
 
 /// The budget of large messages that have not arrived completely.
 pub(super) const INCOMPLETE_BYTES: usize = 128 << 20;
+
+/// The budget of the data on its way to and from edges.
+const UPLINK_BYTES: usize = 512 << 20;
 
 pub(super) fn limits(config: &NodeConfig) -> core::Limits {
     let limits = &config.limits;
@@ -56,9 +60,33 @@ pub(crate) fn apply(config: &NodeConfig, core: &mut Core, now: Time) {
         services: &config.service_rules,
         queues: &config.work_queue_rules,
     };
+    core.configure_edges(edges(config));
     core.handle(Input::Memory(config.memory_limit), now);
     core.handle(Input::ClientRules(&config.security.rules), now);
     core.handle(Input::Rules(rules), now);
+}
+
+fn edges(config: &NodeConfig) -> core::EdgeSettings {
+    let uplink = &config.uplink;
+    let is_named = uplink.is_edge() && config.cluster != NodeConfig::named("").cluster;
+    core::EdgeSettings {
+        local: uplink.is_edge().then(|| Prefixes::of(&uplink.local)),
+        name: if is_named {
+            &config.cluster
+        } else {
+            &config.name
+        }
+        .clone(),
+        version: env!("CARGO_PKG_VERSION").into(),
+        limits: frame_limits(&config.limits),
+        budget: config
+            .fitted(UPLINK_BYTES, 16)
+            .max(2 * config.limits.max_message_bytes),
+        compresses: match config.link_compression {
+            LinkCompression::Auto => None,
+            choice => Some(choice == LinkCompression::On),
+        },
+    }
 }
 
 /// Limits of one message on a client connection.

@@ -4,6 +4,7 @@
 //! topics, services and queues. Every series also has the labels `cluster` and `node`.
 
 mod disk;
+mod edges;
 mod gossip;
 mod kept;
 mod process;
@@ -15,6 +16,7 @@ mod tunnels;
 use zmesh_core::stats::Times;
 
 pub(crate) use self::disk::*;
+pub(crate) use self::edges::*;
 pub(crate) use self::gossip::*;
 pub(crate) use self::kept::*;
 pub(crate) use self::process::*;
@@ -89,6 +91,10 @@ pub const METRICS: &[Metric] = &[
     ENDPOINTS,
     TUNNEL_CONNECTIONS,
     TUNNEL_BYTES,
+    EDGES,
+    EDGES_OTHER_VERSION,
+    EDGE_SILENCE,
+    EDGE_BACKLOG,
     SUBSCRIPTIONS,
     SUBSCRIPTION_READY,
     QUEUED_BYTES,

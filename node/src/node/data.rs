@@ -127,6 +127,7 @@ async fn run(
         settings.bound,
     ));
     spawn_local(endpoints::dial_tunnels(Rc::clone(&hub)));
+    spawn_local(endpoints::keep_uplink(Rc::clone(&hub)));
     spawn_local(link::listen(Rc::clone(&hub), links));
     spawn_local(link::dial(Rc::clone(&hub)));
     spawn_local(follow_view(Rc::clone(&hub), settings.view));

@@ -38,6 +38,9 @@ pub struct Mesh {
     /// The settings that differ between members; at most 32, those of topics first.
     #[serde(default)]
     pub differences: Vec<Difference>,
+    /// Its edges; at most 50 are listed.
+    #[serde(default)]
+    pub edges: Edges,
 }
 
 /// The overview of one node.
@@ -135,6 +138,9 @@ pub struct Overview {
     /// Whether it refuses new clients, because it has `max-connections`.
     #[serde(default)]
     pub at_max_connections: bool,
+    /// Set if it is part of an edge.
+    #[serde(default)]
+    pub uplink: Option<Uplink>,
 }
 
 /// `GET /api/v1/members`: all members that the answering node knows.

@@ -88,7 +88,10 @@ impl Carrying {
                 match &*message {
                     Carried::Core(message) => outside.watch.leaves(peer, message),
                     Carried::Queue(message) => outside.watch.note_returned(message),
-                    Carried::Request(_) | Carried::Kept(_) | Carried::Tunnel(_) => {}
+                    Carried::Request(_)
+                    | Carried::Kept(_)
+                    | Carried::Tunnel(_)
+                    | Carried::Edge(_) => {}
                 }
                 wire::encode_carried(&message, |bytes| self.stream.queue(bytes));
                 any = true;

@@ -50,7 +50,8 @@ impl Watch {
             Carried::Queue(Message::Give { .. })
             | Carried::Kept(_)
             | Carried::Request(_)
-            | Carried::Tunnel(_) => {}
+            | Carried::Tunnel(_)
+            | Carried::Edge(_) => {}
             Carried::Queue(Message::Push { .. } | Message::Tasks { .. }) => {
                 self.note_tasks(bytes, |it| &mut it.owners, &[at])
             }

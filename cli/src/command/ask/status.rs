@@ -3,14 +3,31 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use zmesh_node::report::current::Node;
+use zmesh_node::check::edges::describe;
+use zmesh_node::report::current::{Edges, Node};
 
 use super::{AskArgs, answer};
 use crate::exit::Outcome;
+use crate::http::{self, Answer};
 use crate::output::{age, bytes, counted, printable, thousands};
 
 pub(crate) fn run(args: &AskArgs) -> Result<Outcome> {
-    answer(args, "node", &[], lines)
+    answer(args, "node", &[], |node| {
+        lines(node) + &uplink(args).unwrap_or_default()
+    })
+}
+
+/// The line about the uplink of an edge. Older nodes do not know this request.
+fn uplink(args: &AskArgs) -> Option<String> {
+    let Ok(Answer::Yes(body)) = http::get(args.target.node(), "edges", &[]) else {
+        return None;
+    };
+    let uplink = serde_json::from_str::<Edges>(&body).ok()?.uplink?;
+    Some(format!(
+        "\n{:<11} {}",
+        "uplink",
+        printable(&describe(&uplink))
+    ))
 }
 
 fn lines(report: &Node) -> String {

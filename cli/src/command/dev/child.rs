@@ -17,7 +17,8 @@ const COLOURS: [&str; 6] = ["36", "33", "35", "32", "34", "31"];
 /// Longer log lines are split.
 const MAX_LINE_BYTES: u64 = 64 * 1024;
 /// Variables that would give two nodes the same name, address or folder.
-pub(super) const OWN_VARIABLES: [&str; 11] = [
+pub(super) const OWN_VARIABLES: [&str; 12] = [
+    "ZMESH_UPLINK",
     "ZMESH_NAME",
     "ZMESH_PORT",
     "ZMESH_GOSSIP_PORT",
@@ -106,7 +107,7 @@ impl Child {
         flags: &Flags,
         events: &Sender<Event>,
     ) -> Result<Self> {
-        let name = format!("node{}", number + 1);
+        let name = flags.name_of(number);
         let mut command = node_command()?;
         for variable in SECURITY_VARIABLES {
             command.env_remove(variable);

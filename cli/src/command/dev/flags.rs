@@ -14,6 +14,9 @@ use crate::settings::{Settings, Sources};
 /// A short drain timeout, so that the mesh also ends soon if a client does not read.
 const DRAIN_TIMEOUT: &str = "5s";
 
+/// The names of edges begin like this.
+const EDGE: &str = "edge";
+
 /// What all nodes have in common.
 pub(super) struct Flags {
     common: Vec<String>,
@@ -23,6 +26,9 @@ pub(super) struct Flags {
     has_endpoints: bool,
     /// The folder that has the data folder of each node.
     data_dir: Option<PathBuf>,
+    /// The number of members. The nodes after them are edges, with these flags.
+    members: usize,
+    uplink: Vec<String>,
 }
 
 impl Flags {
@@ -33,6 +39,8 @@ impl Flags {
             common: Vec::new(),
             file: NodeConfig::named(""),
             has_endpoints: false,
+            members: args.nodes.into(),
+            uplink: Vec::new(),
             data_dir: data_dir.context("--data-dir must be the path of a folder")?,
         };
         if let Some(path) = &args.config {
@@ -48,6 +56,23 @@ impl Flags {
         flags.add("--log", &args.log);
         flags.add("--drain-timeout", DRAIN_TIMEOUT);
         Ok(flags)
+    }
+
+    pub(super) fn name_of(&self, number: usize) -> String {
+        match number.checked_sub(self.members) {
+            Some(edge) => format!("{EDGE}{}", edge + 1),
+            None => format!("node{}", number + 1),
+        }
+    }
+
+    pub(super) fn set_hub<'a>(&mut self, members: impl Iterator<Item = &'a Ready>, args: &DevArgs) {
+        self.uplink = members
+            .map(|it| format!("--uplink={}", it.client))
+            .collect();
+        for flag in ["--uplink-key", "--uplink-server-key"] {
+            self.uplink
+                .extend(args.key.iter().map(|key| format!("{flag}={key}")));
+        }
     }
 
     fn add(&mut self, flag: &str, value: &str) {
@@ -97,6 +122,12 @@ impl Flags {
         if !seeds.is_empty() || !self.file.seeds.is_empty() {
             flags.extend(["--seed".into(), seeds.join(",")]);
         }
+        if name.starts_with(EDGE) {
+            flags.push(format!("--cluster={name}"));
+            flags.extend(self.uplink.iter().cloned());
+        } else if !self.file.uplink.addresses.is_empty() {
+            flags.push("--uplink=".into());
+        }
         // At several nodes, endpoints would collide, or double every message.
         if self.has_endpoints && name != FIRST_NODE {
             flags.extend(["--endpoint=".into(), "--tunnel=".into()]);
@@ -123,7 +154,10 @@ impl Flags {
         let port = |address: &String| address.rsplit_once(':')?.1.parse().ok();
         let ports = [&node.client, &node.gossip, &node.link].map(|it| port(it).unwrap_or(0));
         // All others are seeds, because any of them may be down by then.
-        let seeds = all.iter().filter(|other| other.name != node.name);
+        let seeds = all
+            .iter()
+            .take(self.members)
+            .filter(|other| other.name != node.name && !node.name.starts_with(EDGE));
         let seeds: Vec<&str> = seeds.map(|other| &*other.gossip).collect();
         let mut words = without_withheld_variables();
         words.push("node".into());

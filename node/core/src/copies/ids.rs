@@ -105,7 +105,12 @@ impl Ids {
 
     /// Forgets the origins that were last used at this time or earlier.
     pub(crate) fn forget_until(&mut self, until: Time) {
-        self.origins.retain(|it| it.used_at > until);
+        self.forget_until_except(until, |_| false);
+    }
+
+    pub(crate) fn forget_until_except(&mut self, until: Time, stays: impl Fn(Instance) -> bool) {
+        self.origins
+            .retain(|it| it.used_at > until || stays(it.origin));
         self.ranges = self.origins.iter().map(|it| it.ranges.len()).sum();
     }
 

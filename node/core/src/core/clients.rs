@@ -65,6 +65,8 @@ pub enum ClientKind {
         /// An id that they share, and that no client has.
         worker: ClientId,
     },
+    /// The connection between an edge and its hub, at either end.
+    Uplink,
 }
 
 impl ClientKind {
@@ -119,6 +121,10 @@ pub(super) struct Clients {
 }
 
 impl Clients {
+    pub(super) fn kind_of(&self, client: ClientId) -> Option<&ClientKind> {
+        self.kinds.get(&client)
+    }
+
     pub(super) fn rights_mut(&mut self) -> &mut Rights {
         &mut self.rights
     }
@@ -184,7 +190,7 @@ impl Clients {
             patterns.router.handle_client_opened(client);
         }
         match kind {
-            ClientKind::Publisher | ClientKind::Subscriber => {}
+            ClientKind::Publisher | ClientKind::Subscriber | ClientKind::Uplink => {}
             ClientKind::Pusher => queues.handle_pusher_opened(client),
             ClientKind::Puller(queue) => {
                 queues.handle_puller_opened(client, queue, now);
@@ -225,7 +231,7 @@ impl Clients {
         patterns.router.handle_client_closed(client, now);
         self.rights.handle_closed(client);
         match kind {
-            ClientKind::Publisher | ClientKind::Subscriber => {}
+            ClientKind::Publisher | ClientKind::Subscriber | ClientKind::Uplink => {}
             ClientKind::Pusher => patterns.queues.handle_pusher_closed(client),
             ClientKind::Puller(_) => patterns.queues.handle_client_closed(client, now),
             ClientKind::Dealer
@@ -299,7 +305,7 @@ impl Clients {
                         .handle_client_message(client, chunk, span, now);
                 }
             }
-            Some(ClientKind::Subscriber | ClientKind::Puller(_)) | None => {}
+            Some(ClientKind::Subscriber | ClientKind::Puller(_) | ClientKind::Uplink) | None => {}
         }
     }
 

@@ -29,6 +29,9 @@ impl Core {
         if let Some(reading) = self.patterns.kept.take_reading(peer, self.context.now) {
             return self.patterns.router.number(peer, Carried::Kept(reading));
         }
+        if let Some(notice) = self.next_notice(peer) {
+            return self.patterns.router.number(peer, notice);
+        }
         let is_first = *turn
             .has_tunnels_first
             .get_or_insert_with(|| self.tunnels.begin_turn(peer));
@@ -62,6 +65,7 @@ impl Core {
             Some(Carried::Request(message)) => patterns.services.handle_message(peer, message, now),
             Some(Carried::Queue(message)) => patterns.queues.handle_message(peer, message, now),
             Some(Carried::Kept(message)) => patterns.kept.handle_message(peer, message, now),
+            Some(Carried::Edge(notice)) => self.take_notice(peer, &notice),
             Some(Carried::Tunnel(message)) => self.tunnels(now).handle_message(peer, message),
             Some(Carried::Core(Message::Absent(members))) => self.take_absent(members),
             Some(Carried::Core(Message::Rules(members, protected))) => {
@@ -99,6 +103,7 @@ impl Core {
     /// A session to a peer begins. Earlier messages may be lost.
     pub(super) fn begin_session(&mut self, peer: Instance) {
         self.announce_absent(peer);
+        self.repeat_notices(peer);
         self.disk
             .handle_session(&mut self.context, &self.patterns, peer);
         if self.context.mesh.live().contains(&peer) {

@@ -14,9 +14,16 @@ impl Core {
             context.protection.update(&mut self.patterns, &context.mesh);
             let output = self.context.outputs.pop_front();
             let output = output.or_else(|| self.patterns.poll_output());
-            match output.or_else(|| self.disk.poll_output(&self.patterns, self.context.now))? {
+            let output = output.or_else(|| self.disk.poll_output(&self.patterns, self.context.now));
+            if output.is_none() && self.advance_edges() {
+                continue;
+            }
+            match output? {
                 Output::Inner(inner) => self.pass(inner),
                 output => {
+                    let Some(output) = self.divert(output) else {
+                        continue;
+                    };
                     if let Output::Grouped(messages) = &output {
                         self.patterns
                             .queues

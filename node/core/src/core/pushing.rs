@@ -89,6 +89,7 @@ impl Enveloped {
             queue: push.queue,
             delay: push.delay,
             body: push.body,
+            previous: None,
         })
     }
 

@@ -4,6 +4,7 @@
 use super::{Core, Rules};
 use crate::mesh::Instance;
 use crate::output::Output;
+use crate::settings::{TopicRule, WorkQueueRule};
 use crate::wire::pubsub::Message;
 use crate::wire::rules::{MemberRules, Protected, Settings};
 use crate::wire::{Carried, Trailing};
@@ -18,8 +19,18 @@ impl Core {
         self.patterns.services.handle_rules(rules.services);
         self.patterns.queues.handle_rules(rules.queues);
         self.patterns.router.handle_group_rules(rules.queues);
-        let settings = Settings::new(rules.topics, rules.kept_size, rules.queues);
-        let protected = rules.topics.iter().filter(|it| it.is_protected);
+        self.share_rules(rules.topics, rules.kept_size, rules.queues);
+    }
+
+    /// Sets this node's part of the rules that all members merge.
+    pub(super) fn share_rules(
+        &mut self,
+        topics: &[TopicRule],
+        kept_size: usize,
+        queues: &[WorkQueueRule],
+    ) {
+        let settings = Settings::new(topics, kept_size, queues);
+        let protected = topics.iter().filter(|it| it.is_protected);
         let protected = protected.map(|it| it.prefix.clone()).collect();
         self.rules.handle_settings(settings, protected);
         self.finish_rules(true);

@@ -14,6 +14,15 @@ pub struct Instance(pub u64);
 )]
 pub struct ClientId(pub u32);
 
+impl ClientId {
+    /// The ids from this one on have no connection: the core uses them for uplinks.
+    pub const INTERNAL: Self = Self(0x7f00_0000);
+
+    pub(crate) fn is_internal(self) -> bool {
+        self >= Self::INTERNAL
+    }
+}
+
 /// Time since an arbitrary start.
 pub type Time = Duration;
 

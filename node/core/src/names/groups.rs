@@ -23,3 +23,8 @@ pub fn parts(name: &[u8]) -> Option<(&[u8], &[u8])> {
     let space = rest.iter().position(|byte| *byte == b' ')?;
     Some((&rest[..space], &rest[space + 1..]))
 }
+
+/// Whether it is the group through which an edge collects values for its hub.
+pub(crate) fn is_nameless(name: &[u8]) -> bool {
+    parts(name).is_some_and(|it| it.0.is_empty())
+}

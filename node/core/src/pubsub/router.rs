@@ -6,6 +6,7 @@ mod explain;
 mod last_values;
 mod links;
 mod queries;
+mod uplinks;
 
 use std::sync::Arc;
 

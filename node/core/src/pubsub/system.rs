@@ -149,6 +149,17 @@ pub(crate) fn dropped(count: u64, reason: DropReason, total: u64, prefix: &[u8])
     message(&frames)
 }
 
+/// The same for an unknown number of messages that have not crossed an uplink.
+pub(crate) fn lost_by_uplink(total: u64) -> Segment {
+    message(&[
+        DROPPED_TOPIC,
+        b"0",
+        b"uplink",
+        total.to_string().as_bytes(),
+        b"",
+    ])
+}
+
 fn message(parts: &[&[u8]]) -> Segment {
     Segment {
         bytes: frames::message(parts).into(),

@@ -4,7 +4,7 @@ mod abandoned;
 mod outbox;
 mod rings;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,7 +18,7 @@ pub(super) use self::rings::HANDOFF_TIMEOUT;
 use super::Limits;
 use super::copy::{Deduplication, QueueCopy, Store};
 use super::disk::{Journal, Parked};
-use crate::mesh::{Instance, Mesh, Time};
+use crate::mesh::{ClientId, Instance, Mesh, Time};
 use crate::output::Output;
 use crate::settings::{RuleSet, Shares, WorkQueueRule};
 use crate::wire::queues::{Change, Message, TaskId};
@@ -52,6 +52,8 @@ pub(super) struct Context {
     pub(super) journal: Option<Box<Journal>>,
     pub(super) abandoned: AbandonedJobs,
     pub(super) parked: Parked,
+    /// At an edge: the queues that may have new tasks for the hub.
+    pub(super) advanced: Option<BTreeSet<Bytes>>,
     /// The least age of the finished ids that were forgotten lately, by queue.
     forgotten_age: BTreeMap<Bytes, Time>,
 }
@@ -74,6 +76,7 @@ impl Context {
             journal: None,
             abandoned: AbandonedJobs::default(),
             parked: Parked::default(),
+            advanced: None,
             forgotten_age: BTreeMap::new(),
         }
     }
@@ -139,6 +142,16 @@ impl Context {
                 self.last_owner = Some((queue.clone(), owner));
                 owner
             }
+        }
+    }
+
+    pub(super) fn note_advanced(&mut self, queue: &Bytes) {
+        if self
+            .advanced
+            .as_mut()
+            .is_some_and(|it| it.insert(queue.clone()))
+        {
+            self.outputs.push_back(Output::Client(ClientId::INTERNAL));
         }
     }
 

@@ -11,6 +11,7 @@ mod copies;
 mod groups;
 mod jobs;
 mod operations;
+mod outboxes;
 mod queue;
 mod registry;
 mod releases;
@@ -113,6 +114,7 @@ impl QueueOwner {
         if let Some(owned) = self.queues.get_mut(queue) {
             owned.advance(context, &mut capacity);
             self.admission.note_left(capacity);
+            context.note_advanced(queue);
         }
     }
 

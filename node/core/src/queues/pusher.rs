@@ -170,6 +170,7 @@ impl Pushes {
                 waiters: [waiter].into(),
                 key: push.key,
                 due_at: now + push.delay,
+                previous: push.previous,
             };
             let source = Source::Acked(client, Box::new(acked));
             self.add(context, source, push.queue, &push.body);
@@ -192,7 +193,7 @@ impl Pushes {
     /// Adds a task. [`Pushes::send`] sends it.
     fn add(&mut self, context: &Context, source: Source, queue: Bytes, body: &Bytes) {
         let outgoing = self.queues.get(&queue);
-        let newest = outgoing.and_then(Outgoing::newest);
+        let newest = outgoing.and_then(Outgoing::newest_own);
         let (number, previous) = self.numbers.next(&context.mesh, &queue, newest);
         let task = Pushed {
             number,
@@ -222,11 +223,12 @@ impl Pushes {
             return;
         };
         let newest = outgoing.newest().unwrap_or(0);
+        let own = outgoing.newest_own().unwrap_or(0);
         let committed = outgoing.take_committed(number);
         if newest <= number
             && let Some((queue, _)) = self.queues.remove_entry(queue)
         {
-            self.numbers.note_idle(queue, newest);
+            self.numbers.note_idle(queue, own);
         }
         self.committed += committed.len() as u64;
         self.budget.release(context, committed);

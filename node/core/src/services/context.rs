@@ -9,10 +9,10 @@ use zmesh_gossip::Standby;
 use zmesh_partition::Partition;
 use zmesh_zmtp::address::Address;
 
-use super::Step;
 use super::client::Client;
 use super::links::Links;
 use super::workers::Socket;
+use super::{Forwarding, Step};
 use crate::mesh::{ClientId, Instance, Mesh, Time, WorkerId};
 use crate::output::Output;
 use crate::settings::{RuleSet, ServiceRule};
@@ -64,6 +64,9 @@ pub(super) struct Context {
     pub(super) owners_since: Time,
     pub(super) clients: HashMap<ClientId, Client, FixedState>,
     pub(super) links: Links,
+    /// Set while an edge is online, and the requests for its hub.
+    pub(super) forwarding: Option<Forwarding>,
+    pub(super) forwarded: VecDeque<(RequestId, Bytes, Bytes)>,
     /// Messages from this node to itself.
     pub(super) inbox: VecDeque<Message>,
     pub(super) outputs: VecDeque<Output>,
@@ -85,6 +88,8 @@ impl Context {
             owners_since: Time::ZERO,
             clients: HashMap::default(),
             links: Links::default(),
+            forwarding: None,
+            forwarded: VecDeque::new(),
             inbox: VecDeque::new(),
             outputs: VecDeque::new(),
             steps: VecDeque::new(),

@@ -1,5 +1,6 @@
 //! The limits and policies of subscribers' queues.
 
+use crate::mesh::ClientId;
 use crate::names::{MAX_PREFIX_BYTES, RESERVED_RULE, is_reserved};
 
 /// The maximum number of queue rules. A subscriber's queue checks all of its lanes for each
@@ -14,6 +15,19 @@ pub struct QueueConfig {
     pub bytes: usize,
     /// What happens to messages when the queue is full.
     pub policy: QueuePolicy,
+}
+
+impl QueueConfig {
+    /// What applies to a client. Nobody waits for an uplink, and its other traffic must go on.
+    pub(crate) fn of(self, client: ClientId) -> Self {
+        match self.policy {
+            QueuePolicy::Block | QueuePolicy::Disconnect if client.is_internal() => Self {
+                policy: QueuePolicy::DropOldest,
+                ..self
+            },
+            _ => self,
+        }
+    }
 }
 
 impl Default for QueueConfig {

@@ -7,6 +7,7 @@ use foldhash::fast::FixedState;
 use smallvec::SmallVec;
 
 use super::replication::Replica;
+use super::stamping::is_of_edge;
 use super::store::is_acked;
 use crate::memory::compact;
 use crate::mesh::Instance;
@@ -127,6 +128,8 @@ impl Entry {
                 origin: self.logged.record.origin,
                 number: self.logged.record.header.last(),
                 receivers: match self.logged.record.is_empty() {
+                    // An edge must not resend a write that has lost.
+                    true if is_of_edge(&self.logged.record) => 0,
                     true => MISSED,
                     false => receivers,
                 },

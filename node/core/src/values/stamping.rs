@@ -11,9 +11,10 @@ use super::context::Context;
 use super::log::Log;
 use super::store::{Values, key_of};
 use crate::copies::Id;
-use crate::mesh::Time;
+use crate::mesh::{ClientId, Time};
 use crate::names::name_of;
 use crate::pubsub::for_each_message;
+use crate::wire::edges::stamp_in;
 use crate::wire::values::Record;
 
 /// A record that reaches the log within this time has not waited.
@@ -22,6 +23,9 @@ const TRANSIT: Time = Time::from_millis(500);
 /// At most this many unpublished messages are searched for a topic. Beyond that, a late message
 /// fails, which is always safe.
 const MOST_SEARCHED: u32 = 1024;
+
+/// A topic that keeps several messages takes an edge's write of this age even after a later one.
+const CONCURRENT: Time = Time::from_secs(2);
 
 /// A record that has reached its owner.
 #[derive(Debug)]
@@ -37,6 +41,17 @@ impl Arrival {
         let (record, now) = (self.record, context.now);
         let present = values.clock().read(now);
         let entered = self.stamp.unwrap_or(present);
+        if is_of_edge(&record)
+            && let Some((key, name)) = key_of(&record)
+        {
+            return match stamp_of_edge(stamp_in(key), entered, name, values, log) {
+                Some(stamp) => {
+                    let stamp = values.give_stamp(&record, stamp, now);
+                    (record, stamp)
+                }
+                None => (record.emptied(), entered),
+            };
+        }
         let age = Time::from_nanos(present.saturating_sub(entered));
         let (latest, converted) = values.stamps_of(record.partition());
         let is_late = entered <= latest
@@ -47,7 +62,7 @@ impl Arrival {
             let stamp = values.give_stamp(&record, entered.max(latest.saturating_add(1)), now);
             return (record, stamp);
         };
-        let (last, id) = last_since(entered, name, log).max(values.last_of(name));
+        let (last, id) = last_since(entered, name, log, MOST_SEARCHED).max(values.last_of(name));
         // Stamps that were raised or converted do not tell when their messages have entered.
         let is_earlier = id.is_some_and(|it| it.0 == record.origin && it.1 <= record.header.first);
         if last > entered.max(converted) && !is_earlier {
@@ -59,16 +74,36 @@ impl Arrival {
     }
 }
 
+/// Whether a record has come over an uplink.
+pub(super) fn is_of_edge(record: &Record) -> bool {
+    ClientId(record.header.publisher).is_internal()
+}
+
+/// The stamp of an edge's write, unless a later value has beaten it. It counts from when it was
+/// `written`, but no later than it has `entered` this mesh: an edge cannot move the clock.
+fn stamp_of_edge(
+    written: u64,
+    entered: u64,
+    name: &[u8],
+    values: &mut Values,
+    log: &Log,
+) -> Option<u64> {
+    let stamp = written.min(entered);
+    let (last, _) = last_since(stamp, name, log, u32::MAX).max(values.last_of(name));
+    let is_concurrent = Time::from_nanos(entered - stamp) < CONCURRENT && values.has_history(name);
+    (last < stamp || is_concurrent).then(|| stamp.max(last.saturating_add(1)))
+}
+
 /// The last stamp and id of the last unpublished record with a topic. It may ignore those before
 /// a stamp.
-fn last_since(stamp: u64, name: &[u8], log: &Log) -> (u64, Option<Id>) {
+fn last_since(stamp: u64, name: &[u8], log: &Log, most: u32) -> (u64, Option<Id>) {
     let (entries, mut searched) = (log.unfinished.iter().rev(), 0_u32);
     for entry in entries.take_while(|it| it.logged.first > log.stored) {
         let (record, count) = (&entry.logged.record, entry.logged.record.header.count);
         let last = entry.stamp.saturating_add(count.saturating_sub(1).into());
         let is_read = last >= stamp || count == 1;
         searched = searched.saturating_add(if is_read { count } else { 1 });
-        if searched > MOST_SEARCHED {
+        if searched > most {
             return (u64::MAX, None);
         }
         if is_read && has_topic(record, name) {

@@ -174,6 +174,10 @@ impl Values {
         stamp
     }
 
+    pub(super) fn has_history(&mut self, name: &[u8]) -> bool {
+        keep_of(&mut self.rules, name) > 1
+    }
+
     /// The highest stamp that a topic has had, and the id of its last entry.
     pub(super) fn last_of(&self, name: &[u8]) -> (u64, Option<Id>) {
         let last = |it: &Topic| (it.stamp(), it.entries().back().map(Entry::id));

@@ -24,7 +24,7 @@ use crate::support::{plain_rules, wide_limits};
 const DAY: Time = Time::from_secs(24 * 3600);
 const CLIENT: ClientId = ClientId(1);
 
-type Table = BTreeMap<Vec<u8>, Vec<u8>>;
+pub(crate) type Table = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// Nodes with disks and one client each.
 struct Stored {
@@ -190,7 +190,7 @@ impl Stored {
     }
 }
 
-fn write(table: &mut Table, rows: &Rows) {
+pub(crate) fn write(table: &mut Table, rows: &Rows) {
     let written = rows.write(|write| {
         match write {
             Write::Put(key, value) => drop(table.insert(key.into(), value.into())),

@@ -4,6 +4,7 @@
 mod dead_nodes;
 mod dialing;
 mod disks;
+mod edges;
 mod endpoints;
 mod jobs;
 mod life;

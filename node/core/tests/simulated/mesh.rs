@@ -77,6 +77,7 @@ pub(crate) struct Mesh<M: Machine> {
     connections: BTreeMap<Ends, links::Connection>,
     /// Pairs of nodes, of which the first reports the second as dead by mistake, and until when.
     mistaken: BTreeMap<Ends, Time>,
+    first_node: u64,
     next_node: u64,
     start: Box<dyn Fn(Instance) -> M>,
 }
@@ -98,6 +99,7 @@ impl<M: Machine> Mesh<M> {
             links: BTreeMap::new(),
             connections: BTreeMap::new(),
             mistaken: BTreeMap::new(),
+            first_node: 1,
             next_node: count + 1,
             start: Box::new(start),
         }
@@ -112,6 +114,11 @@ impl<M: Machine> Mesh<M> {
             mesh.link(from, to);
         }
         mesh
+    }
+
+    /// Numbers the nodes from here on, so that they differ from those of another mesh.
+    pub(crate) fn number_from(&mut self, first: u64) {
+        (self.first_node, self.next_node) = (first, first);
     }
 
     /// Starts a process, which replaces an earlier one of this number. No node is notified.
@@ -266,7 +273,7 @@ impl<M: Machine> Mesh<M> {
     {
         let [here, members] = [here, members].map(|it| it.into_iter().copied().collect());
         let mut topology = topology(node, &here, &members);
-        let dead = (1..self.next_node).filter(|it| !here.contains(it));
+        let dead = (self.first_node..self.next_node).filter(|it| !here.contains(it));
         topology.dead = dead.map(Instance).collect();
         self.at(node, |it, now| it.handle_topology(topology, now));
     }

@@ -22,6 +22,7 @@ const RECORDED: &[&str] = &[
     include_str!("recorded/links-13-stamps.txt"),
     include_str!("recorded/links-13-disks.txt"),
     include_str!("recorded/links-13-absences.txt"),
+    include_str!("recorded/links-13-edges.txt"),
 ];
 
 const LIMITS: FrameLimits = FrameLimits {
@@ -36,7 +37,7 @@ fn recorded() -> impl Iterator<Item = (Bytes, &'static str)> {
     std::iter::from_fn(move || Some((unhex(lines.next()?), lines.next()?)))
 }
 
-fn unhex(text: &str) -> Bytes {
+pub(crate) fn unhex(text: &str) -> Bytes {
     let digits = text.as_bytes().chunks(2);
     let byte = |it| u8::from_str_radix(std::str::from_utf8(it).unwrap(), 16).unwrap();
     digits.map(byte).collect()
@@ -95,7 +96,8 @@ fn every_variant_is_recorded() {
     let mut next: BTreeMap<u32, u32> = BTreeMap::new();
     for (message, _) in recorded() {
         let kind = number(&message, 0);
-        if kind < 2 {
+        // These kinds have no variants.
+        if matches!(kind, 0 | 1 | 8) {
             continue;
         }
         let variant = number(&message, 1);

@@ -188,7 +188,9 @@ impl Session<'_> {
     /// Whether others depend on the client, because it is a worker or the node is about to stop.
     fn is_awaited(&self) -> bool {
         let (hub, id) = (self.hub, self.id);
-        let works = hub.read(|core| core.services().serves(id) || core.queues().works(id));
+        let works = hub.read(|core| {
+            core.services().serves(id) || core.queues().works(id) || core.works_for_hub(id)
+        });
         self.kind.uses_requests()
             && (works || self.is_stalled || hub.drain_phase.get() != DrainPhase::Running)
     }

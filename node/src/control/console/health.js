@@ -11,6 +11,7 @@ const TARGETS = {
   dead_letters: "#queues=",
   dead_tasks: "#queues=",
   drops: "runbook#zmeshdrops",
+  edges: "#edges-title",
   endpoints: "#endpoints-title",
   links: "#links-title",
   requests: "#services=",

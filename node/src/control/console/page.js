@@ -1,6 +1,7 @@
 // The main page: rates, members, ring, links, topics, slow subscribers, events.
 
 import * as draw from "./draw.js";
+import { Edges } from "./edges.js";
 import { Endpoints } from "./endpoints.js";
 import { fold } from "./happened.js";
 import { Links } from "./links.js";
@@ -66,6 +67,7 @@ export class Page {
     this.selected = null;
     this.links = new Links();
     this.work = new Work();
+    this.edges = new Edges();
     this.endpoints = new Endpoints();
     const put = (id, label, headings) => {
       const made = table(label, headings);
@@ -121,6 +123,7 @@ export class Page {
     this.overviews = new Map(mesh.nodes.map((node) => [node.name, node]));
     this.views = this.groupViews();
     this.work.show(mesh);
+    this.edges.show(mesh);
     this.endpoints.show(mesh);
     showPicture(mesh);
     this.showResources();

@@ -58,6 +58,8 @@ pub(crate) struct Subscriptions {
     /// How long that is for each group.
     absences: Option<RuleSet<Time>>,
     known_clients: BTreeSet<Vec<u8>>,
+    /// Those that wait for the hub of this edge, and whether all members know them.
+    withheld: BTreeMap<(ClientId, Vec<u8>), bool>,
 }
 
 impl Subscriptions {
@@ -302,7 +304,7 @@ impl Subscriptions {
         for ready in self.interest.acked(level) {
             let took = context.now.saturating_sub(ready.since);
             context.outputs.push_back(Output::SubscriptionReady(took));
-            let client = context.clients.get(ready.client);
+
             if ready.prefix.starts_with(GROUP) {
                 let name = ready.prefix.into();
                 context
@@ -311,11 +313,31 @@ impl Subscriptions {
             } else if ready.prefix.starts_with(CLIENT) {
                 // The client did not subscribe to it, so it is not notified.
                 self.known_clients.insert(ready.prefix.into());
-            } else if context.catching_up.is_reading(ready.client, &ready.prefix) {
-                catching_up::start(context, ready.client, &ready.prefix);
-            } else if client.is_some_and(|client| client.subscribed().wants_ready()) {
-                context.notify_client(ready.client, system::ready(&ready.prefix));
+            } else if let Some(is_known) = self
+                .withheld
+                .get_mut(&(ready.client, ready.prefix.to_vec()))
+            {
+                *is_known = true;
+            } else {
+                begin(context, ready.client, &ready.prefix);
             }
+        }
+    }
+
+    pub(crate) fn withhold(&mut self, client: ClientId, prefix: &[u8]) {
+        self.withheld.insert((client, prefix.to_vec()), false);
+    }
+
+    pub(crate) fn release_withheld(
+        &mut self,
+        context: &mut Context,
+        client: ClientId,
+        prefix: &[u8],
+    ) {
+        if self.withheld.remove(&(client, prefix.to_vec())) == Some(true)
+            && context.clients.subscribes(client, prefix)
+        {
+            begin(context, client, prefix);
         }
     }
 
@@ -329,12 +351,27 @@ impl Subscriptions {
         let mut ready: Vec<Vec<u8>> = state.subscribed().prefixes().iter().cloned().collect();
         let catching_up = &context.catching_up;
         ready.retain(|prefix| {
-            self.interest.is_ready(prefix) && !catching_up.is_reading(client, prefix)
+            self.interest.is_ready(prefix)
+                && !catching_up.is_reading(client, prefix)
+                && !self.withheld.contains_key(&(client, prefix.clone()))
         });
         ready.sort_unstable();
         for prefix in ready {
             context.notify_client(client, system::ready(&prefix));
         }
+    }
+}
+
+/// All know a subscription. It is ready, unless it has to read last values first.
+fn begin(context: &mut Context, client: ClientId, prefix: &[u8]) {
+    if context.catching_up.is_reading(client, prefix) {
+        catching_up::start(context, client, prefix);
+    } else if context
+        .clients
+        .get(client)
+        .is_some_and(|it| it.subscribed().wants_ready())
+    {
+        context.notify_client(client, system::ready(prefix));
     }
 }
 

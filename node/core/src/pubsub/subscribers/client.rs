@@ -8,7 +8,7 @@ use super::queue::{Popped, PushOptions, Queue, Segment};
 use super::rules::Rules;
 use super::stalled::is_large;
 use super::subscribed::Subscribed;
-use crate::mesh::Time;
+use crate::mesh::{ClientId, Time};
 use crate::names;
 use crate::pubsub::last_values::missed::{Count, Missed};
 use crate::pubsub::named::progress::{Progress, Record};
@@ -120,8 +120,9 @@ impl Client {
         self.acks_late = true;
     }
 
-    pub(super) fn handle_rules(&mut self, rules: &Rules) {
-        self.queue.set_configs(|lane| rules.config_in_force(lane));
+    pub(super) fn handle_rules(&mut self, id: ClientId, rules: &Rules) {
+        self.queue
+            .set_configs(|lane| Some(rules.config_in_force(lane)?.of(id)));
     }
 
     pub(super) fn compact(&mut self) {

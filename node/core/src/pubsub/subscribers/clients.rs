@@ -65,6 +65,10 @@ impl Clients {
         self.clients.values()
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&ClientId, &Client)> {
+        self.clients.iter()
+    }
+
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&ClientId, &mut Client)> {
         self.clients.iter_mut()
     }
@@ -78,8 +82,8 @@ impl Clients {
     pub(crate) fn set_rules(&mut self, queue: QueueConfig, rules: &[QueueRule]) {
         self.matcher.set_rules(queue, rules);
         let mut used: HashSet<LaneId> = self.slow.lanes().collect();
-        for client in self.clients.values_mut() {
-            client.handle_rules(self.matcher.rules());
+        for (id, client) in &mut self.clients {
+            client.handle_rules(*id, self.matcher.rules());
             used.extend(client.queue().lanes().iter().map(Lane::id));
         }
         self.matcher.free_unused(&used);
@@ -102,7 +106,10 @@ impl Clients {
 
     pub(crate) fn open(&mut self, id: ClientId) {
         assert!(id.0 <= LAST_CLIENT, "numbers above it are of rules");
-        let queue = Queue::new(self.matcher.rules().config(LaneId::default()), &self.missed);
+        let queue = Queue::new(
+            self.matcher.rules().config(LaneId::default()).of(id),
+            &self.missed,
+        );
         self.clients.insert(id, Client::new(queue));
     }
 
@@ -189,7 +196,7 @@ impl Clients {
         let Some(client) = self.clients.get_mut(&id) else {
             return Asked::Nothing;
         };
-        let config = self.matcher.rules().config(lane);
+        let config = self.matcher.rules().config(lane).of(id);
         let (asked, lost) = client.push(held, self.record, lane, config, stats, now);
         if lost.is_some_and(|it| self.slow.note_full(id, lane, client.queue(), it, now)) {
             stats.became_slow[config.policy as usize] += 1;

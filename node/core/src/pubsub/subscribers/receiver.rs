@@ -43,6 +43,8 @@ pub(crate) struct Receiver {
     delivered: Delivered,
     pub(crate) blocked: Blocked,
     local_run: Option<LocalRun>,
+    /// The internal client that has published the current record. It does not get it back.
+    muted: Option<u32>,
     next_expiry: Time,
 }
 
@@ -63,6 +65,7 @@ impl Receiver {
             delivered: Delivered::default(),
             blocked: Blocked::default(),
             local_run: None,
+            muted: None,
             next_expiry: now,
         }
     }
@@ -94,7 +97,7 @@ impl Receiver {
             let count = (*count).min(1 << 40);
             for id in ids {
                 let client = clients.get_mut(id);
-                match client.map(|it| it.note_gap(count, lane, config, *now)) {
+                match client.map(|it| it.note_gap(count, lane, config.of(id), *now)) {
                     Some(Asked::Wake) => context.outputs.push_back(Output::Client(id)),
                     Some(Asked::Close) => context.outputs.push_back(Output::CloseClient(id)),
                     Some(Asked::Nothing | Asked::Hold) | None => {}
@@ -134,6 +137,13 @@ impl Receiver {
             context.stats.duplicate_records += 1;
             return Ok(());
         }
+        let publisher = header.publisher & !RESENT;
+        let muted =
+            (ClientId(publisher).is_internal() && origin == context.me).then_some(publisher);
+        if muted != self.muted {
+            self.end_buffer(context, chunk);
+            self.muted = muted;
+        }
         context
             .clients
             .set_record(Some(((origin, partition), header.last())));
@@ -158,7 +168,7 @@ impl Receiver {
             full.extend(self.end_run(context, chunk));
         }
         if !full.is_empty() {
-            let publisher = (origin, ClientId(header.publisher & !RESENT));
+            let publisher = (origin, ClientId(publisher));
             self.blocked.block(context, publisher, full);
         }
         Ok(())
@@ -203,7 +213,7 @@ impl Receiver {
                     }
                     let is_read = |it: &Segment| context.refresh.latest.is_known(&it.bytes);
                     if let Some(segment) = segment.filter(|it| !(is_resent && is_read(it))) {
-                        full.extend(put(context, set, kept_partition, segment));
+                        full.extend(put(context, set, self.muted, kept_partition, segment));
                     } else {
                         context.clients.skip(set);
                     }
@@ -243,7 +253,7 @@ impl Receiver {
             bytes: extract(chunk, run.range),
             messages: run.messages,
         };
-        put(context, run.set, run.kept_partition, segment)
+        put(context, run.set, self.muted, run.kept_partition, segment)
     }
 
     /// Ends the run that refers to a buffer.
@@ -294,11 +304,15 @@ impl Receiver {
 fn put(
     context: &mut Context,
     set: SetId,
+    muted: Option<u32>,
     kept_partition: Option<u16>,
     segment: Segment,
 ) -> Vec<ClientLane> {
     let (ids, lane) = context.clients.matcher.wanted_by(set);
-    let ids = ids.to_vec();
+    let mut ids = ids.to_vec();
+    if let Some(muted) = muted {
+        ids.retain(|it| *it != muted);
+    }
     match kept_partition.filter(|_| !ids.is_empty()) {
         Some(partition) if context.catching_up.is_any_of(&ids) => {
             put_new(context, &ids, lane, partition, &segment)

@@ -11,6 +11,10 @@ use crate::wire::queues::{FinishedIds, TaskId};
 /// The ids of an origin are remembered for this long after its last task was done.
 const REMEMBERED: Time = Time::from_secs(7 * 24 * 3600);
 
+/// An edge can resend a task after any time. So its ids stay, in a queue with at most so many
+/// ranges.
+const MAX_LASTING: usize = 100_000;
+
 /// How many ranges one message to another node contains at most.
 const BATCH: usize = 16_384;
 
@@ -97,7 +101,8 @@ impl Finished {
     /// Forgets the origins whose time is over. Returns their age, if there are any.
     pub(super) fn expire(&mut self, now: Time) -> Option<Time> {
         let before = self.len();
-        self.ids.forget_until(now);
+        self.ids
+            .forget_until_except(now, |it| TaskId::is_edge(it.0) && before <= MAX_LASTING);
         let switch = self.switch.take_if(|it| it.expires_at() <= now);
         (self.len() < before || switch.is_some()).then_some(REMEMBERED)
     }

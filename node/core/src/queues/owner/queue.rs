@@ -44,7 +44,7 @@ use super::releases::Releases;
 use crate::mesh::{Instance, Pause, Time, WorkerId};
 use crate::queues::Counts;
 use crate::queues::context::Context;
-use crate::queues::copy::{Ids, QueueCopy, Store};
+use crate::queues::copy::{Ids, QueueCopy, State, Store};
 use crate::queues::replica::NO_REPLICA;
 use crate::wire::queues::{AckedTask, NewEntry, Piece, Registration, ReportedTask, TaskId};
 
@@ -222,6 +222,13 @@ impl OwnedQueue {
             }
         }
         self.copy.finish(context, tasks);
+    }
+
+    /// Lets any worker fail these tasks.
+    pub(super) fn give_to_nobody(&mut self, tasks: &[TaskId], now: Time) {
+        tasks
+            .iter()
+            .for_each(|id| self.copy.states().set(*id, State::Given(None, now)));
     }
 
     pub(super) fn handle_failed(&mut self, context: &mut Context, report: FailureReport<'_>) {

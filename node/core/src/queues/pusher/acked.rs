@@ -19,6 +19,8 @@ pub(crate) struct AckedPush {
     pub(crate) queue: Bytes,
     pub(crate) delay: Time,
     pub(crate) body: Bytes,
+    /// Set for the task of an edge: see `AckedTask::OF_EDGE`. It waits without a time limit.
+    pub(crate) previous: Option<u64>,
 }
 
 /// What the pusher's node keeps with such a task.
@@ -28,6 +30,7 @@ pub(super) struct Acked {
     pub(super) waiters: SmallVec<[Waiter; 1]>,
     pub(super) key: u128,
     pub(super) due_at: Time,
+    pub(super) previous: Option<u64>,
 }
 
 /// A client that waits for an ack.

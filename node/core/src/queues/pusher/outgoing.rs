@@ -64,6 +64,14 @@ pub(super) struct Outgoing {
 }
 
 impl Push {
+    /// Its previous number at its edge, if it comes from one.
+    fn previous_at_edge(&self) -> Option<u64> {
+        match &self.source {
+            Source::Acked(_, acked) => acked.previous,
+            _ => None,
+        }
+    }
+
     /// The memory that it takes.
     pub(super) fn cost(&self) -> usize {
         OVERHEAD_BYTES + self.task.body.len()
@@ -95,6 +103,14 @@ impl Outgoing {
     /// The number of the last task.
     pub(super) fn newest(&self) -> Option<u64> {
         self.tasks.back().map(|it| it.task.number)
+    }
+
+    /// The same without the tasks of edges, whose numbers are not in their ids.
+    pub(super) fn newest_own(&self) -> Option<u64> {
+        self.tasks.back().map(|it| {
+            it.previous_at_edge()
+                .map_or(it.task.number, |_| it.previous)
+        })
     }
 
     pub(super) fn add(&mut self, push: Push) {
@@ -135,7 +151,9 @@ impl Outgoing {
     /// Moves the clients that have waited too long for their acks to `late`.
     pub(super) fn take_late(&mut self, late: &mut Vec<Waiter>, now: Time) {
         for push in &mut self.tasks {
-            if let Source::Acked(_, acked) = &mut push.source {
+            if let Source::Acked(_, acked) = &mut push.source
+                && acked.previous.is_none()
+            {
                 // They are in the order of their arrival.
                 let old = acked
                     .waiters
@@ -162,9 +180,10 @@ impl Outgoing {
 
     /// Sends as many tasks to the owner as may be in flight.
     pub(super) fn send(&mut self, context: &mut Context, queue: &Bytes) {
+        let knows_edges = !context.mesh.is_before_13(self.owner);
         loop {
             let first = self.sent;
-            let tasks = self.next_batch();
+            let tasks = self.next_batch(knows_edges);
             let Some(last) = tasks.last().map(|it| it.task.number) else {
                 return;
             };
@@ -172,7 +191,7 @@ impl Outgoing {
                 queue: queue.clone(),
                 after: std::mem::replace(&mut self.last, last),
                 tasks,
-                acked: self.acked_from(first, context.now),
+                acked: self.acked_from(first, knows_edges, context.now),
             };
             context.send(self.owner, message);
         }
@@ -187,7 +206,7 @@ impl Outgoing {
     }
 
     /// The next tasks that may be in flight, as many as fit into one message.
-    fn next_batch(&mut self) -> Vec<NewEntry> {
+    fn next_batch(&mut self, knows_edges: bool) -> Vec<NewEntry> {
         let (mut tasks, mut bytes) = (Vec::new(), 0);
         while self.sent < WINDOW_TASKS
             && self.sent_bytes < WINDOW_BYTES
@@ -198,20 +217,25 @@ impl Outgoing {
             self.sent += 1;
             self.sent_bytes += push.task.body.len();
             bytes += push.task.body.len();
-            let (previous, task) = (push.previous, push.task.clone());
+            let previous = push.previous_at_edge().filter(|_| knows_edges);
+            let (previous, task) = (previous.unwrap_or(push.previous), push.task.clone());
             tasks.push(NewEntry { previous, task });
         }
         tasks
     }
 
     /// The acked pushes among the sent tasks from this position on.
-    fn acked_from(&self, first: usize, now: Time) -> Trailing<AckedTask> {
+    fn acked_from(&self, first: usize, knows_edges: bool, now: Time) -> Trailing<AckedTask> {
         let sent = self.tasks.range(first..self.sent);
         let acked = sent.filter_map(|push| match &push.source {
             Source::Acked(_, acked) => Some(AckedTask {
                 number: push.task.number,
                 key: acked.key,
-                delay_ms: millis_until(acked.due_at, now),
+                delay_ms: millis_until(acked.due_at, now)
+                    | acked
+                        .previous
+                        .filter(|_| knows_edges)
+                        .map_or(0, |_| AckedTask::OF_EDGE),
             }),
             _ => None,
         });

@@ -9,6 +9,7 @@ use zmesh_zmtp::frames::last_frame;
 use super::{Ask, Asks};
 use crate::memory::{Shrink, compact};
 use crate::mesh::{ClientId, Instance};
+use crate::output::Output;
 use crate::services::context::Context;
 use crate::services::workers::{Queued, Workers};
 use crate::services::{Step, management};
@@ -32,6 +33,7 @@ pub(super) struct Routes {
 enum Route {
     Owner(Instance),
     Worker(ClientId),
+    Hub,
     Hold,
     /// It asks whether a service has a worker, and this node has one.
     Served,
@@ -98,6 +100,10 @@ impl Asks {
         body: &[u8],
     ) -> Route {
         let subject = management::subject(&ask.service, body);
+        let forwarding = context.forwarding.as_ref();
+        if forwarding.is_some_and(|it| it.takes(ask.client, subject)) && !workers.serves(subject) {
+            return Route::Hub;
+        }
         let owner = context.cached_owner_of(subject);
         // As the owner, this node prefers its idle workers anyway.
         if owner == context.me || !workers.serves(subject) || context.needs_owner(subject) {
@@ -165,6 +171,14 @@ impl Asks {
                 context.note(id, Step::Given(me));
                 let request = Queued::new(id, Some(caller), ask.until, body.into());
                 workers.give(context, worker, &ask.service, request);
+            }
+            Route::Hub => {
+                (ask.owner, ask.worker) = (Some(me), Some(me));
+                ask.patient.iter_mut().for_each(|it| it.may_have_run = true);
+                context.forwarded.push_back((id, ask.service.clone(), body));
+                context
+                    .outputs
+                    .push_back(Output::Client(ClientId::INTERNAL));
             }
             Route::Hold if routes.held_bytes >= context.limits.bytes => {
                 let text = "too many bytes wait for the workers of this node: ask later".into();

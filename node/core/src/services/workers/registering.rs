@@ -1,13 +1,33 @@
 //! Keeps the workers of this node registered while owners and links change.
 
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
 use super::credit::FreeCredit;
 use super::{Workers, deregistration};
+use crate::command::MAX_CREDIT;
 use crate::mesh::Instance;
 use crate::services::context::Context;
 use crate::services::links::Links;
 use crate::wire::services::Message;
 
 impl Workers {
+    /// Each service with the sum of its workers' credits.
+    pub(in crate::services) fn offers(&self) -> BTreeMap<Bytes, u32> {
+        let mut offers = BTreeMap::new();
+        for (service, served) in self
+            .workers
+            .values()
+            .filter(|_| !self.is_leaving)
+            .flat_map(|it| &it.services)
+        {
+            let credit = offers.entry(service.clone()).or_insert(0);
+            *credit = MAX_CREDIT.min(*credit + served.credit);
+        }
+        offers
+    }
+
     /// Nodes have gone, or services have other owners. Registers the workers with the new owners.
     pub(in crate::services) fn handle_topology(&mut self, context: &mut Context) {
         self.close_gates(context);

@@ -16,8 +16,42 @@ pub struct AckedTask {
     pub number: u64,
     /// A hash of the pusher and its id.
     pub key: u128,
-    /// How long the task is still held back.
+    /// How long the task is still held back. Its highest bit marks the task of an edge.
     pub delay_ms: u64,
+}
+
+impl AckedTask {
+    /// Such a task has its key as its id, and its `previous` number belongs to that. Version 13.
+    pub(crate) const OF_EDGE: u64 = 1 << 63;
+
+    pub(crate) fn own_id(self) -> Option<TaskId> {
+        let (origin, number) = ((self.key >> 64) as u64, self.key as u64);
+        (self.delay_ms >= Self::OF_EDGE).then_some(TaskId { origin, number })
+    }
+}
+
+/// The first byte of the origin of an edge's tasks at the hub.
+const EDGE_TAG: u64 = 0xED;
+
+impl TaskId {
+    /// The id at the hub of a task with this id at an edge. Workers see only the hash, so another
+    /// edge cannot suppress tasks by using their ids first.
+    pub(crate) fn of_edge((origin, number): (u64, u64)) -> Self {
+        let hash = blake3::derive_key("zmesh v1 origin of an edge", &origin.to_le_bytes());
+        let origin = hash[..7]
+            .iter()
+            .fold(EDGE_TAG, |all, it| all << 8 | u64::from(*it));
+        Self { origin, number }
+    }
+
+    /// Whether an origin may be that of an edge.
+    pub(crate) fn is_edge(origin: u64) -> bool {
+        origin >> 56 == EDGE_TAG
+    }
+
+    pub(crate) fn as_key(self) -> u128 {
+        u128::from(self.origin) << 64 | u128::from(self.number)
+    }
 }
 
 /// Something that few tasks of a copy have.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::replicated::ReplicatedCopy;
 use crate::memory::Shrink;
 use crate::mesh::{Instance, Time};
+use crate::names::VALUES_OUTBOX;
 use crate::names::groups::GROUP;
 use crate::queues::context::{Context, HANDOFF_TIMEOUT};
 use crate::queues::copy::{State, Store, key_in};
@@ -32,7 +33,8 @@ const CONFIRMED_AFTER: Time = Time::from_secs(4);
 pub(super) struct Commits {
     origins: BTreeMap<Instance, Origin>,
     /// Tasks without an ack, in order, each with the change that the replica must include.
-    unacked: VecDeque<(TaskId, u64)>,
+    /// The last id is that in the queue. It differs for the task of an edge.
+    unacked: VecDeque<(TaskId, u64, TaskId)>,
     /// No task is delivered before this time.
     held_until: Time,
 }
@@ -106,7 +108,8 @@ impl Commits {
         };
         // If the pusher's node has lost contact, it may have sent them to another owner, too.
         let is_in_doubt = context.is_in_doubt(from);
-        let (is_group, origin) = (copy.name().starts_with(GROUP), from.0);
+        let is_group = copy.name().starts_with(GROUP) || copy.name() == VALUES_OUTBOX;
+        let origin = from.0;
         let (mut piece, mut keys) = (Piece::default(), HashSet::new());
         let first = self.unacked.len();
         copy.ids().messages.expire(context.now);
@@ -117,8 +120,10 @@ impl Commits {
         }
         for NewEntry { previous, task } in tasks {
             let (copy, number) = (copy.content(), task.number);
-            let id = TaskId { origin, number };
-            self.unacked.push_back((id, 0));
+            let at = acked.binary_search_by_key(&number, |it| it.number);
+            let (acked, pushed) = (at.ok().map(|at| acked[at]), TaskId { origin, number });
+            let id = acked.and_then(AckedTask::own_id).unwrap_or(pushed);
+            self.unacked.push_back((pushed, 0, id));
             if copy.store.contains(id) || copy.finished.contains(id) {
                 continue;
             }
@@ -128,20 +133,18 @@ impl Commits {
                 self.hold(context.now + HANDOFF_TIMEOUT);
             }
             let mut is_again = task.again || is_in_doubt;
-            let acked = acked
-                .binary_search_by_key(&number, |it| it.number)
-                .ok()
-                .map(|at| acked[at]);
+
             // The bodies of pushers' tasks have no ids, whatever they look like.
             let key = is_group.then(|| key_in(&task.body)).flatten();
-            if let Some(key) = key.or(acked.map(|it| it.key)) {
+            if let Some(key) = key.or(acked.filter(|_| id == pushed).map(|it| it.key)) {
                 if copy.has_message(key, id) || !keys.insert(key) {
                     continue;
                 }
                 is_again |= copy.deduplication.is_recent(key);
                 piece.message_ids.push(MessageId::new(key, id));
             }
-            let delay = acked.map(|it| it.delay_ms).filter(|ms| *ms > 0);
+            let delay = acked.map(|it| it.delay_ms & !AckedTask::OF_EDGE);
+            let delay = delay.filter(|ms| *ms > 0);
             piece.notes.extend(delay.map(|ms| (id, Note::Delay(ms))));
             let task = Carried {
                 id,
@@ -171,7 +174,7 @@ impl Commits {
         let store = copy.states();
         let (origins, unacked) = (&mut self.origins, &mut self.unacked);
         let mut numbers: BTreeMap<Instance, u64> = BTreeMap::new();
-        while let Some((id, _)) = unacked.front().copied().filter(|(_, seq)| *seq <= acked) {
+        while let Some((pushed, _, id)) = unacked.front().copied().filter(|it| it.1 <= acked) {
             if store.state(id) == Some(State::Uncommitted) {
                 if capacity.is_full(store) {
                     break;
@@ -180,8 +183,8 @@ impl Commits {
                 store.set(id, State::Ready);
             }
             unacked.pop_front();
-            let last = numbers.entry(Instance(id.origin)).or_default();
-            *last = id.number.max(*last);
+            let last = numbers.entry(Instance(pushed.origin)).or_default();
+            *last = pushed.number.max(*last);
         }
         unacked.shrink();
         for (node, number) in numbers {

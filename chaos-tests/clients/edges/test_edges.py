@@ -1,0 +1,104 @@
+"""Hubs and edges as real processes on loopback."""
+
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterator
+
+import pytest
+import zmq
+from nodes import TIMEOUT, ZMESH, Lab, Node, check_patterns, reach, until, uplink
+
+RULES = ["--topic=v=keep=1", "--service=prefix=e:deadline=1m", "--service=prefix=h:deadline=1m"]
+
+
+@pytest.fixture
+def lab() -> Iterator[Lab]:
+    with Lab() as lab:
+        yield lab
+
+
+def test_all_patterns_cross_and_operators_see_the_edges(lab: Lab) -> None:
+    hub = Node(lab, "hub", *RULES)
+    one, two = (Node(lab, it, uplink([hub]), *RULES[1:]) for it in ["edge1", "edge2"])
+    for edge in [one, two]:
+        edge.wait("online")
+    check_patterns(one, two)
+    until(lambda: "vedge1.edge2" in two.run("get", "v"))
+    assert "online at hub" in one.run("status")
+    two.process.terminate()
+    assert two.process.wait(TIMEOUT) == 0
+    until(lambda: [it["state"] for it in hub.edges()["edges"]] == ["offline", "online"])
+    assert "edge2" not in hub.run("edges", "--forget=edge2")
+    hub.kill()
+    one.wait("offline")
+    for command in ["check", "doctor"]:
+        assert "the uplink is offline" in one.run(command)
+
+
+def test_the_backlog_survives_a_kill_and_moves_to_the_next_address(lab: Lab) -> None:
+    hub = lab.mesh("hub", 2, *RULES)
+    edge = Node(lab, "edge", uplink(hub), "--data-dir=data")
+    name = until(lambda: edge.uplink()["hub_node"])
+    until(lambda: "$zmesh.uplink rules" in edge.run("queues"))
+    other, used = sorted(hub, key=lambda it: it.name == name)
+    used.process.send_signal(signal.SIGSTOP)
+    dealer = edge.socket()
+    for number in range(5):
+        assert dealer.ask(f"$zmesh.push {number} jobs {number}") == f"$zmesh.pushed {number}"
+    until(lambda: dealer.ask("$zmesh.publish 9 v1 offline").startswith("$zmesh.published"))
+    edge.kill()
+    used.kill()
+    edge.start()
+    worker = other.socket()
+    worker.send("$zmesh.work jobs 10")
+    assert [worker.finish() for _ in range(5)] == list("01234")
+    until(lambda: other.values("v")[:-1] == ["v1 offline"])
+
+
+def test_another_node_of_the_edge_takes_the_uplink_over(lab: Lab) -> None:
+    hub = Node(lab, "hub")
+    edge = lab.mesh("edge", 2, uplink([hub]))
+    holder = until(lambda: next((it for it in edge if it.uplink()["holder"]), None))
+    edge.remove(holder)
+    publisher, subscriber = hub.socket(zmq.PUB), edge[0].subscriber("t")
+    reach(publisher, subscriber, "t")
+    holder.kill()
+    reach(publisher, subscriber, "t")
+    assert len(hub.edges()["edges"]) == 1
+
+
+def test_an_edge_has_the_rights_of_its_key_until_that_is_removed(lab: Lab) -> None:
+    for name in ["hub", "shop"]:
+        lab.run("key", name)
+    (lab.folder / "clients").mkdir()
+    shutil.copy(lab.folder / "shop.key", lab.folder / "clients")
+    hub = Node(lab, "hub", "--key=hub.key_secret", "--clients=clients", "--client=shop:push=own")
+    keys = ["--uplink-key=shop.key_secret", "--uplink-server-key=hub.key"]
+    edge, plain = Node(lab, "edge", uplink([hub]), *keys), Node(lab, "plain", uplink([hub]))
+    for queue in ["other", "own"]:
+        edge.socket().ask(f"$zmesh.push 1 {queue} task")
+    until(lambda: "own" in hub.run("queues"))
+    assert edge.uplink()["denied"] == ["push other"]
+    until(lambda: "set uplink-server-key" in plain.run("status"))
+    (lab.folder / "clients/shop.key").unlink()
+    hub.process.send_signal(signal.SIGHUP)
+    until(lambda: "include uplink-key" in edge.run("status"))
+
+
+def test_an_older_hub_and_an_edge_refuse_with_a_reason(lab: Lab) -> None:
+    # Like an older node, it answers a DEALER socket and ignores its properties.
+    older = lab.context.socket(zmq.ROUTER)
+    older.bind("tcp://127.0.0.1:0")
+    edge = Node(lab, "edge", f"--uplink={older.last_endpoint.decode()}")
+    nested = Node(lab, "nested", uplink([edge]))
+    until(lambda: "upgrade the hub" in edge.run("status"))
+    until(lambda: "part of an edge" in nested.run("status"))
+
+
+def test_dev_starts_edges(lab: Lab) -> None:
+    dev = lab.start(ZMESH, "dev", "--nodes=1", "--edges=1", "--port=0", stdout=subprocess.PIPE)
+    address = next(it for it in dev.stdout if it.startswith("node1")).split()[1]
+    until(lambda: "edge1  online" in lab.run("edges", f"--node={address}"))
+    dev.terminate()
+    assert dev.wait(TIMEOUT) == 0

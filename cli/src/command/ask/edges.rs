@@ -1,0 +1,81 @@
+//! `zmesh edges`: the edges of a hub.
+
+use anyhow::Result;
+use zmesh_node::check::edges::describe;
+use zmesh_node::report::Edges;
+
+use super::{AskArgs, answer};
+use crate::exit::Outcome;
+use crate::http::{self, Answer};
+use crate::output::Align::*;
+use crate::output::{Table, age, printable, thousands};
+
+const COLUMNS: &str = "\
+RULE           the [[client]] rule with its permissions
+NODE           the node of the hub that it was last connected to
+CONTACT        the time since its last ping
+TASKS, VALUES  what waited for the hub then
+REFUSED        tasks and values that the hub does not accept";
+
+/// `zmesh edges`
+#[derive(Debug, clap::Args)]
+#[command(after_help = COLUMNS)]
+pub(crate) struct EdgesArgs {
+    #[command(flatten)]
+    ask: AskArgs,
+    /// Remove an offline edge from the list, which ends its alert. It may still return
+    #[arg(long, value_name = "NAME")]
+    forget: Option<String>,
+}
+
+pub(crate) fn run(args: &EdgesArgs) -> Result<Outcome> {
+    let node = args.ask.target.node();
+    if let Some(name) = &args.forget
+        && let Answer::No(reason) = http::delete(node, "edges", &[("name", name)])?
+    {
+        eprintln!("{node}: {}", printable(&reason));
+        return Ok(Outcome::Negative);
+    }
+    answer(&args.ask, "edges", &[], table)
+}
+
+fn table(report: &Edges) -> String {
+    if let Some(uplink) = &report.uplink {
+        return printable(&format!(
+            "this is the edge {}: {}",
+            uplink.name,
+            describe(uplink)
+        ));
+    }
+    if report.edges.is_empty() {
+        return "there are no edges: start one with `zmesh node --uplink HOST:PORT`".into();
+    }
+    let mut table = Table::new(&[
+        ("EDGE", Left),
+        ("STATE", Left),
+        ("VERSION", Left),
+        ("RULE", Left),
+        ("NODE", Left),
+        ("CONTACT", Right),
+        ("TASKS", Right),
+        ("VALUES", Right),
+        ("REFUSED", Right),
+    ]);
+    for edge in report.edges.iter().cloned() {
+        let texts = [
+            edge.name,
+            edge.state,
+            edge.version,
+            edge.client.unwrap_or_default(),
+            edge.node,
+            age(edge.last_contact_seconds),
+        ];
+        let counts = [
+            edge.backlog.tasks,
+            edge.backlog.values,
+            edge.backlog.refused,
+        ];
+        table.row(texts.into_iter().chain(counts.map(thousands)));
+    }
+    table.to_string()
+}

@@ -1,0 +1,213 @@
+//! What all parts of hubs and edges work with: the core, their internal clients at it, the
+//! connections, and the other members.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::{FrameLimits, Span, WIDEST, last_frame, put_header};
+use zmesh_zmtp::parts::Parts;
+
+use super::members::Members;
+use super::{Broken, EdgeSettings};
+use crate::core::{ClientKind, ClientMessages, Core, Input};
+use crate::mesh::{ClientId, Time};
+use crate::names::Prefixes;
+use crate::output::Output;
+use crate::pubsub::{LAST_CLIENT, for_each_message};
+use crate::settings::ClientRule;
+use crate::wire::edges::{Failure, Notice, Packet, encode};
+
+/// A node of an edge, and the number of its session.
+pub(super) type SessionId = (u64, u64);
+
+/// Invariant: exactly the open internal clients have an owner.
+#[derive(Debug)]
+pub(super) struct Common {
+    pub(super) settings: EdgeSettings,
+    pub(super) members: Members,
+    owners: BTreeMap<ClientId, SessionId>,
+    last: u32,
+    /// The packets for each connection, and their bytes.
+    unwritten: BTreeMap<ClientId, (VecDeque<Bytes>, usize)>,
+    pub(super) is_leaving: bool,
+}
+
+impl Common {
+    pub(super) fn new(settings: EdgeSettings) -> Self {
+        Self {
+            settings,
+            members: Members::default(),
+            owners: BTreeMap::new(),
+            last: 0,
+            unwritten: BTreeMap::new(),
+            is_leaving: false,
+        }
+    }
+
+    pub(super) fn owner_of(&self, client: ClientId) -> Option<SessionId> {
+        self.owners.get(&client).copied()
+    }
+
+    pub(super) fn internal_clients(&self) -> usize {
+        self.owners.len()
+    }
+
+    pub(super) fn connect(&mut self, connection: ClientId) {
+        self.unwritten.entry(connection).or_default();
+    }
+
+    /// Returns whether the client was an uplink.
+    pub(super) fn disconnect(&mut self, client: ClientId) -> bool {
+        self.unwritten.remove(&client).is_some()
+    }
+
+    /// The bytes that wait for a client, if it is an uplink.
+    pub(super) fn unwritten(&self, client: ClientId) -> Option<usize> {
+        self.unwritten.get(&client).map(|it| it.1)
+    }
+
+    pub(super) fn take_packet(&mut self, connection: ClientId) -> Option<Bytes> {
+        let (packets, bytes) = self.unwritten.get_mut(&connection)?;
+        packets.pop_front().inspect(|it| *bytes -= it.len())
+    }
+}
+
+/// Meanwhile, the core lacks its `edges`, and treats all inputs as in any mesh.
+pub(super) struct Context<'a> {
+    pub(super) core: &'a mut Core,
+    pub(super) common: &'a mut Common,
+    pub(super) now: Time,
+}
+
+/// The session that an internal client works for, and its rights.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Owner {
+    pub(super) session: SessionId,
+    pub(super) rule: Option<Arc<ClientRule>>,
+}
+
+impl Context<'_> {
+    /// The clock that stamps the values of this mesh.
+    pub(super) fn clock(&self) -> u64 {
+        self.core
+            .kept()
+            .clock_start()
+            .saturating_add(self.now.as_nanos() as u64)
+    }
+
+    pub(super) fn output(&mut self, output: Output) {
+        self.core.context.outputs.push_back(output);
+    }
+
+    pub(super) fn write(&mut self, connection: ClientId, packet: &Packet) {
+        if let Some((packets, bytes)) = self.common.unwritten.get_mut(&connection) {
+            let packet = last_frame(&encode(packet));
+            *bytes += packet.len();
+            packets.push_back(packet);
+            if packets.len() == 1 {
+                self.output(Output::Client(connection));
+            }
+        }
+    }
+
+    pub(super) fn broadcast(&mut self, notice: &Notice) {
+        self.common.members.broadcast(self.core, notice);
+    }
+
+    /// Tells the subscribers of these topics at all members that messages are missing.
+    pub(super) fn report_gap(&mut self, topics: &Prefixes, source: ClientId) {
+        self.core
+            .patterns
+            .router
+            .report_gap(topics, source, self.now);
+        self.broadcast(&Notice::Gap(topics.clone()));
+    }
+
+    pub(super) fn open(&mut self, kind: ClientKind, owner: &Owner) -> ClientId {
+        let client = loop {
+            self.common.last = self.common.last % (LAST_CLIENT - ClientId::INTERNAL.0) + 1;
+            let client = ClientId(ClientId::INTERNAL.0 + self.common.last);
+            if !self.common.owners.contains_key(&client) {
+                break client;
+            }
+        };
+        self.common.owners.insert(client, owner.session);
+        self.input(Input::ClientAllowed(client, owner.rule.clone()));
+        self.input(Input::ClientOpened(client, kind));
+        client
+    }
+
+    pub(super) fn close(&mut self, client: ClientId) {
+        self.common.owners.remove(&client);
+        self.input(Input::ClientClosed(client));
+    }
+
+    pub(super) fn input(&mut self, input: Input<'_>) {
+        self.core.handle(input, self.now);
+    }
+
+    /// An internal client sends messages.
+    pub(super) fn send(&mut self, client: ClientId, chunk: &Bytes, spans: &[Span]) {
+        let identity = b"$zmesh.uplink";
+        self.input(Input::ClientSent(
+            client,
+            ClientMessages {
+                identity,
+                chunk,
+                spans,
+            },
+        ));
+    }
+
+    /// It sends these frames, and then those of a body.
+    pub(super) fn command(&mut self, client: ClientId, head: &[&[u8]], body: &[u8]) {
+        let mut message = Vec::with_capacity(body.len() + 128);
+        for (index, frame) in head.iter().enumerate() {
+            put_header(
+                &mut message,
+                index + 1 < head.len() || !body.is_empty(),
+                frame.len(),
+            );
+            message.extend_from_slice(frame);
+        }
+        message.extend_from_slice(body);
+        let spans = spans(&message, WIDEST).unwrap_or_default();
+        self.send(client, &message.into(), &spans);
+    }
+
+    /// Passes on all messages that wait for an internal DEALER socket.
+    pub(super) fn read(&mut self, client: ClientId, mut each: impl FnMut(&Parts<'_>)) {
+        let mut all = Vec::new();
+        while let Some(segment) = self.core.take_segment(client, self.now) {
+            all.extend_from_slice(segment.bytes());
+        }
+        let chunk = Bytes::from(all);
+        for span in spans(&chunk, WIDEST).unwrap_or_default() {
+            each(&Parts::of(&chunk, &span));
+        }
+    }
+}
+
+/// The messages in a buffer, which must be whole and within the limits.
+pub(super) fn spans(chunk: &[u8], limits: FrameLimits) -> Result<Vec<Span>, Broken> {
+    let mut all = Vec::new();
+    for_each_message(chunk, 0..chunk.len(), limits, |span| all.push(span)).map_err(|_| Broken)?;
+    Ok(all)
+}
+
+/// Whether these bytes are the frames of at most one message, within the limits.
+pub(super) fn fits(body: &[u8], limits: FrameLimits) -> bool {
+    let mut count = 0;
+    for_each_message(body, 0..body.len(), limits, |_| count += 1).is_ok() && count <= 1
+}
+
+/// The id in the answer to a command, and the frames after it or the error.
+pub(super) fn answer_in(message: &Parts<'_>) -> (Bytes, Result<Bytes, Failure>) {
+    let frame = |index| message.get(index).unwrap_or_default();
+    let text = |index| String::from_utf8_lossy(&frame(index)).into_owned();
+    match message.first() {
+        b"$zmesh.error" => (frame(3), Err((text(1), text(2)))),
+        _ => (frame(1), Ok(message.from(2))),
+    }
+}

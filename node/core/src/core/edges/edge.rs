@@ -1,0 +1,293 @@
+//! A node of an edge.
+//!
+//! Each node has its own sessions for its `requests`, its workers (`proxies`) and the queues that
+//! it owns (`outboxes`). The *holder* has the `uplink`, relays the sessions of the others, and
+//! carries the `topics`. The `keeper` owns the outbox of last values, and carries these.
+
+mod clients;
+mod facts;
+mod keeper;
+mod mirror;
+mod outboxes;
+mod proxies;
+mod proxy;
+mod requests;
+mod rules;
+mod sessions;
+mod status;
+mod topics;
+mod uplink;
+mod values;
+mod writes;
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use bytes::Bytes;
+
+use self::facts::Facts;
+use self::keeper::Keeper;
+use self::outboxes::Outboxes;
+use self::proxies::Proxies;
+use self::requests::Requests;
+use self::rules::EdgeRules;
+use self::sessions::Sessions;
+pub use self::status::UplinkStatus;
+use self::topics::HeldTopics;
+use self::uplink::{HubClock, Uplink};
+use super::context::Context;
+use super::{Broken, Review};
+use crate::mesh::{ClientId, Instance, Time};
+use crate::names::Prefixes;
+use crate::output::Grouped;
+use crate::settings::Right;
+use crate::wire::edges::{Backlog, Fact, Notice, Packet, Terms};
+
+/// An edge asks for at most so many prefixes, of topics and of values.
+const MAX_PREFIXES: usize = 4096;
+
+/// Invariant: the sessions use the uplink of the holder that the `facts` name.
+#[derive(Debug, Default)]
+pub(super) struct Edge {
+    name: String,
+    rules: EdgeRules,
+    facts: Facts,
+    uplink: Uplink,
+    clock: HubClock,
+    sessions: Sessions,
+    topics: HeldTopics,
+    keeper: Keeper,
+    requests: Requests,
+    outboxes: Outboxes,
+    proxies: Proxies,
+    /// The subscriptions that are not ready until the hub knows them, or until this time.
+    withheld: BTreeMap<(ClientId, Bytes), Time>,
+    /// The prefixes that operators read, and until when their values are kept.
+    fetched: BTreeMap<Bytes, Time>,
+    review: Review,
+    is_due: bool,
+}
+
+impl Edge {
+    pub(super) fn new(local: Prefixes, name: String) -> Self {
+        Self {
+            name,
+            rules: EdgeRules::new(local),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn proxies(&self) -> &Proxies {
+        &self.proxies
+    }
+
+    pub(super) fn wake(&mut self) {
+        self.is_due = true;
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Time> {
+        self.review.deadline()
+    }
+
+    pub(super) fn connect(&mut self, context: &mut Context<'_>, client: ClientId) {
+        self.uplink.connect(context, client, &self.name);
+        self.share_uplink(context);
+    }
+
+    pub(super) fn disconnect(&mut self, context: &mut Context<'_>, client: ClientId) {
+        self.uplink.disconnect(client);
+        self.share_uplink(context);
+    }
+
+    pub(super) fn handle_packet(
+        &mut self,
+        context: &mut Context<'_>,
+        client: ClientId,
+        packet: Packet,
+    ) -> Result<(), Broken> {
+        let is_session = matches!(packet, Packet::Session(..));
+        if let Some((number, step)) =
+            self.uplink
+                .handle(context, client, packet, &mut self.clock)?
+        {
+            self.proxies.wake(number);
+            self.sessions.handle(number, step, context.now);
+            self.wake();
+        } else if !is_session {
+            self.share_uplink(context);
+        }
+        Ok(())
+    }
+
+    fn share_uplink(&mut self, context: &mut Context<'_>) {
+        let uplink = self
+            .uplink
+            .terms()
+            .map(|it| Box::new((self.name.clone(), it.clone())));
+        if self.facts.share(context, Fact::Uplink(uplink)) {
+            self.follow_holder(context, Some(context.core.mesh().me()));
+        }
+    }
+
+    /// Chooses the holder. The way through the `renewed` node may have lost something.
+    fn follow_holder(&mut self, context: &mut Context<'_>, renewed: Option<Instance>) {
+        let holder = self.facts.holder(context.core.mesh());
+        let node = holder.map(|it| it.0);
+        if node == self.sessions.holder() && (node != renewed || node.is_none()) {
+            return;
+        }
+        if let Some((_, (name, terms))) = holder {
+            self.name.clone_from(name);
+            self.rules.follow(context, &terms.topics);
+        }
+        self.sessions.set_route(
+            holder.map(|(node, it)| (node, Rc::new(it.1.clone()))),
+            context.now,
+        );
+        self.proxies.wake_all();
+        self.review_now(context);
+    }
+
+    pub(super) fn handle_notice(
+        &mut self,
+        context: &mut Context<'_>,
+        peer: Instance,
+        notice: Notice,
+    ) {
+        match notice {
+            Notice::Fact(Fact::Profile(profile)) => {
+                self.keeper
+                    .handle_profile(context, peer, profile, &mut self.rules)
+            }
+            Notice::Fact(fact) => {
+                let is_uplink = matches!(fact, Fact::Uplink(_));
+                self.review.is_needed |= !matches!(fact, Fact::Backlog(_));
+                self.facts.set(peer, fact);
+                self.follow_holder(context, is_uplink.then_some(peer));
+            }
+            Notice::Repeat => {
+                let offset = self.clock.offset().map(Notice::Offset);
+                let facts = self
+                    .facts
+                    .of(context.core.mesh().me())
+                    .cloned()
+                    .map(Notice::Fact);
+                for notice in offset.into_iter().chain(facts) {
+                    context.common.members.send(context.core, peer, notice);
+                }
+            }
+            Notice::ToHub(number, step) => return self.uplink.send(context, peer, number, step),
+            Notice::FromHub(number, step) if self.sessions.holder() == Some(peer) => {
+                self.proxies.wake(number);
+                self.sessions.handle(number, step, context.now);
+            }
+            Notice::Offset(offset) => self.clock.adopt(offset),
+            _ => {}
+        }
+        self.wake();
+    }
+
+    /// Puts the values that programs have written into their outbox.
+    pub(super) fn redirect_writes(&self, context: &mut Context<'_>, messages: &mut Vec<Grouped>) {
+        writes::redirect(context, messages, &self.rules, self.clock.offset());
+    }
+
+    pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
+        context.core.patterns.queues.note_time(context.now);
+        self.review.is_needed |= self.facts.handle_tick(context.core);
+        self.follow_holder(context, None);
+        self.sessions.handle_tick(context.now);
+        self.proxies.wake_all();
+        self.outboxes.handle_tick();
+        self.review.is_needed |= self
+            .fetched
+            .extract_if(.., |_, until| *until <= context.now)
+            .count()
+            > 0;
+        self.review.is_needed |=
+            self.keeper
+                .handle_tick(context, &mut self.sessions, &mut self.rules);
+        self.requests
+            .review(context, &mut self.facts, &self.sessions, self.rules.local());
+        let backlog = outboxes::backlog(
+            context.core,
+            self.rules.local(),
+            self.sessions.terms().map(Rc::as_ref),
+        );
+        self.facts.share(context, Fact::Backlog(backlog));
+        let total: Backlog = self.facts.backlog(context.core.mesh());
+        self.uplink.handle_tick(context, total);
+        self.release_subscriptions(context);
+        self.wake();
+    }
+
+    /// Returns whether anything was due.
+    pub(super) fn advance(&mut self, context: &mut Context<'_>) -> bool {
+        if self.review.is_due(context.now) {
+            self.review_now(context);
+        }
+        if !std::mem::take(&mut self.is_due) && !self.keeper.is_due(context.core) {
+            return false;
+        }
+        let (sessions, rules) = (&mut self.sessions, &mut self.rules);
+        self.requests.advance(context, sessions, rules.local());
+        self.outboxes.advance(context, sessions, rules.local());
+        self.review.is_needed |= self
+            .keeper
+            .advance(context, sessions, rules, &mut self.clock);
+        self.review.is_needed |= self.topics.advance(context, sessions, rules);
+        self.proxies
+            .advance(context, sessions, self.keeper.has_writes());
+        sessions.flush(context, &mut self.uplink);
+        true
+    }
+
+    /// Shares what this node's programs want and offer, and asks the hub for that of all nodes.
+    fn review_now(&mut self, context: &mut Context<'_>) {
+        let (local, mut count) = (self.rules.local(), 0);
+        let own = context
+            .core
+            .router()
+            .subscriptions_of_programs()
+            .inspect(|_| count += 1);
+        let own = Prefixes::from_iter(
+            own.filter(|it| !local.covers(it))
+                .map(Bytes::copy_from_slice)
+                .chain(self.fetched.keys().cloned()),
+        );
+        self.facts
+            .share(context, Fact::Wanted(own.limited(MAX_PREFIXES)));
+        self.requests
+            .review(context, &mut self.facts, &self.sessions, local);
+        if let Some(terms) = self.sessions.terms() {
+            let wanted = self.facts.wanted(context.core.mesh());
+            let plain = wanted.iter().filter(|it| !self.rules.hub().keeps_all(it));
+            self.topics
+                .set_wanted(permitted(&plain.cloned().collect(), terms));
+            self.keeper.set_wanted(&wanted, terms, self.rules.hub());
+        }
+        self.keeper.share(context, &mut self.facts);
+        self.facts
+            .share(context, Fact::Topics(self.topics.confirmed()));
+        self.release_subscriptions(context);
+        self.review.finish(count, context.now);
+        self.wake();
+    }
+}
+
+/// What the edge asks for to get these topics. Old and new prefixes overlap during a change, so it
+/// uses less than half of the hub's limit.
+fn permitted(wanted: &Prefixes, terms: &Terms) -> Rc<Prefixes> {
+    let allowed = terms.allowed(Right::Subscribe);
+    let limited = wanted
+        .and(allowed)
+        .limited(MAX_PREFIXES.min(terms.subscriptions / 3))
+        .and(allowed);
+    Rc::new(
+        limited
+            .iter()
+            .filter(|it| !crate::names::is_reserved(it))
+            .cloned()
+            .collect(),
+    )
+}

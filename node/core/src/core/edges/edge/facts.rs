@@ -1,0 +1,106 @@
+//! What the nodes of an edge know about each other.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::discriminant;
+
+use bytes::Bytes;
+
+use crate::core::Core;
+use crate::core::edges::context::Context;
+use crate::mesh::{Instance, Mesh};
+use crate::names::Prefixes;
+use crate::wire::edges::{Backlog, Fact, Notice, Terms};
+
+/// Invariant: a node has at most one fact of each kind. Only those of live nodes count.
+#[derive(Debug, Default)]
+pub(super) struct Facts {
+    nodes: BTreeMap<Instance, Vec<Fact>>,
+    /// The live nodes at the last tick.
+    live: BTreeSet<Instance>,
+}
+
+impl Facts {
+    pub(super) fn of(&self, node: Instance) -> impl Iterator<Item = &Fact> {
+        self.nodes.get(&node).into_iter().flatten()
+    }
+
+    pub(super) fn set(&mut self, node: Instance, fact: Fact) {
+        let facts = self.nodes.entry(node).or_default();
+        facts.retain(|it| discriminant(it) != discriminant(&fact));
+        facts.push(fact);
+    }
+
+    /// Sets a fact of this node. Returns whether it is new.
+    pub(super) fn share(&mut self, context: &mut Context<'_>, fact: Fact) -> bool {
+        let me = context.core.mesh().me();
+        let is_new = self.of(me).all(|it| *it != fact);
+        if is_new {
+            context.broadcast(&Notice::Fact(fact.clone()));
+            self.set(me, fact);
+        }
+        is_new
+    }
+
+    /// Returns whether the live nodes have changed.
+    pub(super) fn handle_tick(&mut self, core: &Core) -> bool {
+        self.nodes
+            .retain(|it, _| core.mesh().is_live(*it) || core.router().has_member(*it));
+        let live = core.mesh().live().iter().copied().collect();
+        std::mem::replace(&mut self.live, live) != self.live
+    }
+
+    fn all<'a>(&'a self, mesh: &Mesh) -> impl Iterator<Item = (Instance, &'a Fact)> {
+        let live = self.nodes.iter().filter(move |it| mesh.is_live(*it.0));
+        live.flat_map(|(node, facts)| facts.iter().map(move |it| (*node, it)))
+    }
+
+    /// The node with the uplink. If there are two for a moment, all choose the same one.
+    pub(super) fn holder(&self, mesh: &Mesh) -> Option<(Instance, &(String, Terms))> {
+        self.all(mesh).find_map(|(node, fact)| match fact {
+            Fact::Uplink(uplink) => Some((node, uplink.as_deref()?)),
+            _ => None,
+        })
+    }
+
+    pub(super) fn wanted(&self, mesh: &Mesh) -> Prefixes {
+        self.all(mesh)
+            .fold(Prefixes::default(), |all, (_, fact)| match fact {
+                Fact::Wanted(more) => all.or(more),
+                _ => all,
+            })
+    }
+
+    /// The topics and the values that come from the hub.
+    pub(super) fn confirmed(&self, mesh: &Mesh) -> (Prefixes, Prefixes) {
+        let (mut topics, mut values) = <(Prefixes, Prefixes)>::default();
+        for (_, fact) in self.all(mesh) {
+            match fact {
+                Fact::Topics(more) => topics = topics.or(more),
+                Fact::Values(more) => values = values.or(more),
+                _ => {}
+            }
+        }
+        (topics, values)
+    }
+
+    /// The services with a worker at another node.
+    pub(super) fn offered_elsewhere(&self, mesh: &Mesh) -> BTreeSet<Bytes> {
+        let offered = self.all(mesh).flat_map(|(node, fact)| match fact {
+            Fact::Offered(services) if node != mesh.me() => &services[..],
+            _ => &[],
+        });
+        offered.cloned().collect()
+    }
+
+    pub(super) fn backlog(&self, mesh: &Mesh) -> Backlog {
+        self.all(mesh)
+            .fold(Backlog::default(), |all, (_, fact)| match fact {
+                Fact::Backlog(more) => Backlog {
+                    tasks: all.tasks.saturating_add(more.tasks),
+                    values: all.values.saturating_add(more.values),
+                    refused: all.refused.saturating_add(more.refused),
+                },
+                _ => all,
+            })
+    }
+}

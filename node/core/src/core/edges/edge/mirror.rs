@@ -1,0 +1,185 @@
+//! The last value of each topic at the edge and at the hub. The hub's order decides: once a topic
+//! has no write on its way, the edge takes the hub's value.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::{Span, frames, message};
+
+use super::writes::Writes;
+use crate::mesh::Time;
+use crate::names::{Prefixes, deletes, name_of};
+
+/// A write reaches the outbox and this mirror on different ways. The slower takes less than this.
+const TRANSIT: Time = Time::from_millis(500);
+
+/// The memory of a topic, without its messages.
+const TOPIC_BYTES: usize = 256;
+
+/// Invariant: a topic whose two values may differ is `unsettled`. `bytes` is the cost of all
+/// topics.
+#[derive(Debug, Default)]
+pub(super) struct Mirror {
+    topics: BTreeMap<Bytes, Topic>,
+    unsettled: BTreeSet<Bytes>,
+    bytes: usize,
+    /// The messages to publish at the edge.
+    due: Vec<u8>,
+}
+
+#[derive(Debug, Default)]
+struct Topic {
+    here: Option<Bytes>,
+    /// Unset until the hub has sent the topic. Within a confirmed prefix, it then has no value.
+    there: Option<Option<Bytes>>,
+    /// When `here` has last changed, after the first read.
+    changed_at: Option<Time>,
+}
+
+impl Topic {
+    fn cost(&self) -> usize {
+        let there = self.there.iter().flatten().map(Bytes::len);
+        TOPIC_BYTES
+            + self
+                .here
+                .iter()
+                .map(Bytes::len)
+                .chain(there)
+                .max()
+                .unwrap_or(0)
+    }
+}
+
+impl Mirror {
+    pub(super) fn values(&self) -> impl Iterator<Item = (&Bytes, &Bytes)> {
+        self.topics
+            .iter()
+            .filter_map(|(name, it)| Some((name, it.here.as_ref()?)))
+    }
+
+    pub(super) fn take_due(&mut self) -> Bytes {
+        std::mem::take(&mut self.due).into()
+    }
+
+    /// A message was published at the edge, by a program or for the hub.
+    pub(super) fn note_here(&mut self, chunk: &[u8], span: &Span, at: Option<Time>) {
+        self.change(name_of(span, chunk), |topic| {
+            (topic.here, topic.changed_at) = (value_of(chunk, span), at)
+        });
+    }
+
+    /// The hub has published one of the edge's own writes.
+    pub(super) fn note_there(&mut self, chunk: &[u8], span: &Span) {
+        self.change(name_of(span, chunk), |topic| {
+            topic.there = Some(value_of(chunk, span))
+        });
+    }
+
+    /// The hub has sent neighbouring messages of one topic.
+    pub(super) fn handle_run(&mut self, chunk: &[u8], run: &[Span], is_written: bool, keep: usize) {
+        let (name, last) = (name_of(&run[0], chunk), &run[run.len() - 1]);
+        let topic = self.topics.get(name);
+        let first = match topic.filter(|it| it.there.is_none()) {
+            // The edge's own write is probably the later one. Only a history needs both.
+            _ if is_written && keep == 1 => run.len(),
+            Some(_) if is_written => run.len(),
+            // These are the kept messages, of which the edge has some.
+            Some(topic) => run
+                .iter()
+                .rposition(|it| topic.here.as_deref() == Some(&chunk[it.range()]))
+                .map_or(0, |at| at + 1),
+            None => 0,
+        };
+        run[first..]
+            .iter()
+            .for_each(|it| self.due.extend_from_slice(&chunk[it.range()]));
+        self.change(name, |topic| {
+            let value = value_of(chunk, last);
+            if first < run.len() {
+                topic.here.clone_from(&value);
+            }
+            topic.there = Some(value);
+        });
+    }
+
+    fn change(&mut self, name: &[u8], change: impl FnOnce(&mut Topic)) {
+        let known = self
+            .topics
+            .remove_entry(name)
+            .inspect(|it| self.bytes -= it.1.cost());
+        let (name, mut topic) =
+            known.unwrap_or_else(|| (Bytes::copy_from_slice(name), Topic::default()));
+        change(&mut topic);
+        if topic.there.as_ref() != Some(&topic.here) {
+            self.unsettled.insert(name.clone());
+        } else if topic.here.is_some() {
+            // Both share one buffer.
+            topic.there = Some(topic.here.clone());
+        } else {
+            return;
+        }
+        self.bytes += topic.cost();
+        self.topics.insert(name, topic);
+    }
+
+    /// The hub now sends exactly these topics.
+    pub(super) fn handle_subscribed(&mut self, prefixes: &Prefixes) {
+        for (name, topic) in &mut self.topics {
+            if !prefixes.covers(name) {
+                self.bytes -= topic.cost();
+                topic.there = None;
+                self.bytes += topic.cost();
+            } else if topic.there.is_none() {
+                self.unsettled.insert(name.clone());
+            }
+        }
+    }
+
+    /// Gives each topic the hub's value, unless a write may still change that.
+    pub(super) fn settle(&mut self, writes: &Writes, confirmed: &Prefixes, now: Time) {
+        for name in std::mem::take(&mut self.unsettled) {
+            let Some(topic) = self.topics.get(&name) else {
+                continue;
+            };
+            if writes.has(&name) || topic.changed_at.is_some_and(|at| now < at + TRANSIT) {
+                self.unsettled.insert(name);
+                continue;
+            }
+            let is_absent = confirmed.covers(&name) || topic.here.is_none();
+            let Some(there) = topic.there.clone().or(is_absent.then_some(None)) else {
+                continue;
+            };
+            match (&topic.here, &there) {
+                (Some(here), None) => self.due.extend(deletion(&name, here)),
+                (here, Some(value)) if *here != there => self.due.extend_from_slice(value),
+                _ => {}
+            }
+            self.change(&name, |topic| {
+                (topic.here, topic.there) = (there.clone(), Some(there))
+            });
+        }
+    }
+
+    /// Forgets the older half if it exceeds a limit. The edge has evicted those values by then.
+    pub(super) fn limit(&mut self, bytes: usize) {
+        if self.bytes > bytes {
+            let mut all = Vec::from_iter(std::mem::take(&mut self.topics));
+            all.sort_by_key(|it| it.1.changed_at);
+            self.topics = all.split_off(all.len().div_ceil(2)).into_iter().collect();
+            self.unsettled.retain(|it| self.topics.contains_key(it));
+            self.bytes = self.topics.values().map(Topic::cost).sum();
+        }
+    }
+}
+
+fn value_of(chunk: &[u8], span: &Span) -> Option<Bytes> {
+    (!deletes(span, chunk)).then(|| Bytes::copy_from_slice(&chunk[span.range()]))
+}
+
+/// A message that deletes a value, in the form that its subscribers expect.
+fn deletion(name: &[u8], value: &[u8]) -> Vec<u8> {
+    match frames(value, 0..value.len()).count() {
+        1 => message(&[[name, b" "].concat()]),
+        _ => message(&[name, b""]),
+    }
+}

@@ -1,0 +1,95 @@
+//! What operators see of an uplink, and what a drain waits for.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+
+use super::Edge;
+use super::outboxes::{backlog, is_outbox};
+use crate::core::Core;
+use crate::mesh::{ClientId, Instance, Time};
+use crate::settings::Right;
+use crate::wire::edges::{Backlog, Terms};
+
+/// How many names without a permission are listed.
+const MAX_DENIED: usize = 10;
+
+/// The uplink, as one node of an edge sees it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct UplinkStatus {
+    /// The name of the edge.
+    pub name: String,
+    /// While the edge is online: the node that holds the uplink, and the name of the hub's node.
+    pub route: Option<(Instance, String)>,
+    /// Since when it is online or offline.
+    pub since: Time,
+    /// That of the last ping, at the holder.
+    pub round_trip: Option<Time>,
+    /// That of all nodes.
+    pub backlog: Backlog,
+    /// Some queues, subscriptions and services that the hub does not permit.
+    pub denied: Vec<(Right, Bytes)>,
+    /// Why the hub has refused this node's last connection.
+    pub refusal: Option<String>,
+}
+
+impl Edge {
+    pub(in crate::core::edges) fn status(&self, core: &Core) -> UplinkStatus {
+        let terms = self.sessions.terms();
+        UplinkStatus {
+            name: self.name.clone(),
+            route: self.sessions.holder().zip(terms.map(|it| it.node.clone())),
+            since: self.sessions.since(),
+            round_trip: self.uplink.round_trip(),
+            backlog: self.facts.backlog(core.mesh()),
+            denied: terms.map(|it| self.denied(core, it)).unwrap_or_default(),
+            refusal: self.uplink.refusal(),
+        }
+    }
+
+    fn denied(&self, core: &Core, terms: &Terms) -> Vec<(Right, Bytes)> {
+        let (local, wanted) = (self.rules.local(), self.facts.wanted(core.mesh()));
+        let queues = core
+            .queues()
+            .sizes()
+            .filter(|it| it.1 > 0)
+            .map(|it| (Right::Push, it.0.clone()));
+        let services = core
+            .services()
+            .offers()
+            .into_keys()
+            .map(|it| (Right::Serve, it));
+        let names = queues
+            .chain(services)
+            .filter(|(right, it)| is_outbox(it, local) && !terms.allowed(*right).covers(it));
+        let topics = wanted
+            .iter()
+            .filter(|it| !terms.allowed(Right::Subscribe).overlaps(it));
+        names
+            .chain(topics.map(|it| (Right::Subscribe, it.clone())))
+            .take(MAX_DENIED)
+            .collect()
+    }
+
+    pub(in crate::core::edges) fn is_busy_with(&self, client: ClientId) -> bool {
+        self.sessions.terms().is_some()
+            && match self.uplink.connection() == Some(client) {
+                true => {
+                    !self.sessions.is_flushed()
+                        || !self.requests.is_idle()
+                        || self.proxies.is_any_busy()
+                }
+                false => self.proxies.is_busy(client),
+            }
+    }
+
+    /// Whether the hub has all that would otherwise end with this node.
+    pub(in crate::core::edges) fn is_drained(&self, core: &Core) -> bool {
+        let (terms, mesh) = (self.sessions.terms().map(Rc::as_ref), core.mesh());
+        let left = backlog(core, self.rules.local(), terms);
+        terms.is_none()
+            || self.topics.is_drained(core)
+                && (mesh.has_disk(mesh.me()) || left.tasks + left.values == 0)
+    }
+}

@@ -1,0 +1,184 @@
+//! The connection to the hub, at the node that holds it, and the hub's clock.
+
+use std::collections::BTreeSet;
+
+use crate::core::edges::context::Context;
+use crate::core::edges::{Broken, SILENCE};
+use crate::mesh::{ClientId, Instance, Time};
+use crate::output::Output;
+use crate::wire::edges::{Backlog, Notice, Packet, Step, Terms, UPLINK_PROTOCOL};
+
+/// Pings keep the mapping of a NAT. They come just before TCP would send a keepalive.
+const PING_EVERY: Time = Time::from_millis(4500);
+
+/// A changed backlog is reported this much sooner.
+const HURRY: Time = Time::from_millis(3500);
+
+/// An offset that is wrong by so many nanoseconds has not drifted: a clock has jumped.
+const JUMP: u64 = 1_000_000_000;
+
+/// Invariant: the terms count only once the hub's clock is known.
+#[derive(Debug, Default)]
+pub(super) struct Uplink {
+    connection: Option<ClientId>,
+    terms: Option<Terms>,
+    round_trip: Option<Time>,
+    heard_at: Time,
+    next_ping: Time,
+    reported: Backlog,
+    /// The nodes that have sessions on it.
+    nodes: BTreeSet<Instance>,
+    /// Why the hub has refused the last connection.
+    refusal: Option<String>,
+}
+
+impl Uplink {
+    pub(super) fn connection(&self) -> Option<ClientId> {
+        self.connection
+    }
+
+    pub(super) fn terms(&self) -> Option<&Terms> {
+        self.round_trip.and(self.terms.as_ref())
+    }
+
+    pub(super) fn round_trip(&self) -> Option<Time> {
+        self.round_trip
+    }
+
+    pub(super) fn refusal(&self) -> Option<String> {
+        self.refusal.clone()
+    }
+
+    pub(super) fn connect(&mut self, context: &mut Context<'_>, client: ClientId, name: &str) {
+        *self = Self {
+            connection: Some(client),
+            heard_at: context.now,
+            ..Self::default()
+        };
+        let version = context.common.settings.version.clone();
+        context.write(
+            client,
+            &Packet::Hello {
+                protocol: UPLINK_PROTOCOL,
+                name: name.into(),
+                version,
+            },
+        );
+        self.handle_tick(context, Backlog::default());
+    }
+
+    pub(super) fn disconnect(&mut self, client: ClientId) {
+        if self.connection == Some(client) {
+            *self = Self {
+                refusal: self.refusal.take(),
+                ..Self::default()
+            };
+        }
+    }
+
+    /// Returns a step for a session of this node.
+    pub(super) fn handle(
+        &mut self,
+        context: &mut Context<'_>,
+        client: ClientId,
+        packet: Packet,
+        clock: &mut HubClock,
+    ) -> Result<Option<(u64, Step)>, Broken> {
+        self.heard_at = context.now;
+        match packet {
+            _ if self.connection != Some(client) => return Err(Broken),
+            Packet::Welcome(terms) => self.terms = Some(terms),
+            Packet::Pong(sent, reading) => {
+                self.round_trip = Some(Time::from_nanos(context.clock().saturating_sub(sent)));
+                clock.measure(context, sent, reading);
+            }
+            Packet::Session(node, number, step) if node == context.core.mesh().me().0 => {
+                return Ok(Some((number, step)));
+            }
+            Packet::Session(node, number, step) => {
+                context.common.members.send(
+                    context.core,
+                    Instance(node),
+                    Notice::FromHub(number, step),
+                );
+            }
+            Packet::Refused(text) => {
+                self.refusal = Some(text);
+                return Err(Broken);
+            }
+            _ => return Err(Broken),
+        }
+        Ok(None)
+    }
+
+    /// Sends a step of any node's session.
+    pub(super) fn send(
+        &mut self,
+        context: &mut Context<'_>,
+        node: Instance,
+        number: u64,
+        step: Step,
+    ) {
+        if let Some(connection) = self.terms().and(self.connection) {
+            self.nodes.insert(node);
+            context.write(connection, &Packet::Session(node.0, number, step));
+        }
+    }
+
+    pub(super) fn handle_tick(&mut self, context: &mut Context<'_>, backlog: Backlog) {
+        let Some(connection) = self.connection else {
+            return;
+        };
+        if self.heard_at + SILENCE <= context.now {
+            return context.output(Output::CloseClient(connection));
+        }
+        let news = (backlog != self.reported).then_some(backlog);
+        if self.next_ping <= context.now + news.map_or(Time::ZERO, |_| HURRY) {
+            (self.next_ping, self.reported) = (context.now + PING_EVERY, backlog);
+            context.write(connection, &Packet::Ping(context.clock(), news));
+        }
+        self.nodes.retain(|node| {
+            let is_live = context.core.mesh().is_live(*node);
+            if !is_live {
+                context.write(connection, &Packet::Gone(node.0));
+            }
+            is_live
+        });
+    }
+}
+
+/// How far the hub's clock is ahead of the edge's.
+///
+/// Invariant: the offset changes only if a reading contradicts it, so jitter reorders no writes.
+#[derive(Debug, Default)]
+pub(super) struct HubClock(Option<i64>);
+
+impl HubClock {
+    pub(super) fn offset(&self) -> Option<i64> {
+        self.0
+    }
+
+    pub(super) fn adopt(&mut self, offset: i64) {
+        self.0 = Some(offset);
+    }
+
+    /// The hub has read its clock between `sent` and now.
+    fn measure(&mut self, context: &mut Context<'_>, sent: u64, reading: u64) {
+        let [least, most] = [context.clock(), sent].map(|it| reading.wrapping_sub(it) as i64);
+        let nearest = |offset: i64| offset.min(most).max(least);
+        let known = self.0.filter(|it| it.abs_diff(nearest(*it)) < JUMP);
+        self.set(context, known.map_or(least / 2 + most / 2, nearest));
+    }
+
+    /// The hub has read its clock before now. So a write that follows a value beats it.
+    pub(super) fn observe(&mut self, context: &mut Context<'_>, reading: u64) {
+        let least = reading.wrapping_sub(context.clock()) as i64;
+        self.set(context, self.0.map_or(least, |it| it.max(least)));
+    }
+
+    fn set(&mut self, context: &mut Context<'_>, offset: i64) {
+        if self.0.replace(offset) != Some(offset) {
+            context.broadcast(&Notice::Offset(offset));
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! Exchanges last values with the hub, in one session or while the edge is offline.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::{Span, WIDEST};
+
+use super::mirror::Mirror;
+use super::rules::EdgeRules;
+use super::uplink::HubClock;
+use super::writes::{self, Writes};
+use crate::core::edges::Broken;
+use crate::core::edges::context::{Context, Owner, spans};
+use crate::core::edges::interest::{Interest, Subscriber};
+use crate::core::edges::stream::{PIECE_BYTES, Stream};
+use crate::core::{ClientKind, Core};
+use crate::mesh::{ClientId, Time};
+use crate::names::{Prefixes, VALUES_OUTBOX, name_of};
+use crate::wire::edges::{Frame, Terms};
+
+/// How often the hub is asked again for what it could not do.
+const RETRY_EVERY: Time = Time::from_secs(2);
+
+/// Invariant: it takes nothing from the hub before it has read the edge's values and outbox. What
+/// it publishes for the hub does not enter the outbox.
+#[derive(Debug)]
+pub(super) struct Values {
+    /// Sees all values of the edge, also those of the `publisher`.
+    watcher: Subscriber,
+    publisher: ClientId,
+    phase: Phase,
+    mirror: Mirror,
+    writes: Writes,
+    interest: Interest,
+    next_retry: Time,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Reading,
+    /// It has not asked the hub for anything.
+    Read,
+    Running,
+    /// New subscriptions are confirmed once the edge has stored their values.
+    Storing,
+}
+
+impl Values {
+    pub(super) fn open(context: &mut Context<'_>, rules: &EdgeRules) -> Self {
+        let mut watcher = Subscriber::open(context, &Owner::default());
+        let prefixes = rules
+            .hub()
+            .keeping()
+            .clone()
+            .limited(context.core.router().limits().subscriptions / 3);
+        // Without room for them, it misses only deletions.
+        let _ = watcher.change(
+            context,
+            &Vec::from_iter(prefixes.iter().cloned()),
+            Vec::new(),
+        );
+        Self {
+            watcher,
+            publisher: context.open(ClientKind::Publisher, &Owner::default()),
+            phase: Phase::Reading,
+            mirror: Mirror::default(),
+            writes: Writes::default(),
+            interest: Interest::default(),
+            next_retry: context.now + RETRY_EVERY,
+        }
+    }
+
+    pub(super) fn close(self, context: &mut Context<'_>) {
+        context.close(self.watcher.client());
+        context.close(self.publisher);
+    }
+
+    pub(super) fn has_writes(&self) -> bool {
+        self.writes.len() > 0
+    }
+
+    pub(super) fn has_stored(&self, core: &Core) -> bool {
+        self.phase == Phase::Storing && core.router().has_published_all(self.publisher)
+    }
+
+    /// The prefixes whose values the edge has just finished storing.
+    pub(super) fn take_confirmed(&mut self, core: &Core) -> Option<&Prefixes> {
+        self.has_stored(core).then(|| self.phase = Phase::Running)?;
+        Some(self.interest.confirmed())
+    }
+
+    /// Whether a merge or an operator has changed the outbox since it was just read.
+    pub(super) fn is_outdated(&self, core: &Core) -> bool {
+        core.queues().waiting_in(VALUES_OUTBOX) != self.writes.len()
+    }
+
+    /// Reads what is new at the edge. Returns the topics that programs have begun to write.
+    pub(super) fn watch(
+        &mut self,
+        context: &mut Context<'_>,
+        rules: &EdgeRules,
+        is_online: bool,
+    ) -> Vec<Bytes> {
+        while let Some(frame) = self.watcher.take(context, PIECE_BYTES) {
+            match frame {
+                Frame::Messages(chunk) => {
+                    let at = (self.phase != Phase::Reading).then_some(context.now);
+                    let all = spans(&chunk, WIDEST).unwrap_or_default();
+                    let shared = all.iter().filter(|it| rules.keep_of(it.topic(&chunk)) > 0);
+                    shared.for_each(|it| self.mirror.note_here(&chunk, it, at));
+                }
+                Frame::Subscribed(_) => self.phase = Phase::Read,
+                _ => {}
+            }
+        }
+        let nodes = context.core.mesh().live().len() + 1;
+        self.mirror
+            .limit(context.core.rules.kept_size().saturating_mul(2 * nodes));
+        self.writes.read(context, rules, is_online)
+    }
+
+    /// Sends the hub the values from before the first contact, as older than all of its own.
+    /// Returns `false` if it has yet to read them.
+    pub(super) fn contribute(&self, context: &mut Context<'_>) -> bool {
+        if self.phase != Phase::Reading {
+            let values = self.mirror.values().filter(|it| !self.writes.has(it.0));
+            for task in values.map(|it| writes::task(it.1, (1, true))) {
+                context.core.patterns.queues.append_to_outbox(
+                    &task.queue,
+                    task.body,
+                    Time::ZERO,
+                    context.now,
+                );
+            }
+        }
+        self.phase != Phase::Reading
+    }
+
+    pub(super) fn handle_tick(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut Stream,
+        wanted: &Rc<Prefixes>,
+    ) {
+        if self.phase != Phase::Running || !context.core.may_read(self.publisher) {
+            return;
+        }
+        self.mirror
+            .settle(&self.writes, self.interest.confirmed(), context.now);
+        self.publish(context);
+        if self.next_retry <= context.now {
+            self.next_retry = context.now + RETRY_EVERY;
+            self.writes.retry(stream);
+            if self.interest.confirmed() != self.interest.asked() {
+                self.interest.ask(wanted, stream);
+            }
+        }
+    }
+
+    pub(super) fn send(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut Stream,
+        wanted: &Rc<Prefixes>,
+        terms: &Terms,
+        offset: i64,
+    ) {
+        match self.phase {
+            Phase::Reading => return,
+            Phase::Read => {
+                self.interest.ask(wanted, stream);
+                self.phase = Phase::Running;
+            }
+            Phase::Running => self.interest.update(wanted, stream),
+            Phase::Storing => {}
+        }
+        self.writes.send(context, stream, terms, offset);
+    }
+
+    pub(super) fn receive(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut Stream,
+        rules: &EdgeRules,
+        clock: &mut HubClock,
+    ) -> Result<(), Broken> {
+        while self.phase == Phase::Running
+            && stream.has_frame()
+            && context.core.may_read(self.publisher)
+            && let Some(frame) = stream.take()?
+        {
+            match frame {
+                Frame::Clock(reading) => clock.observe(context, reading),
+                Frame::Messages(chunk) => {
+                    let name = |span: &Span| name_of(span, &chunk);
+                    for run in spans(&chunk, WIDEST)?.chunk_by(|a, b| name(a) == name(b)) {
+                        if let keep @ 1.. = rules.keep_of(run[0].topic(&chunk)) {
+                            self.mirror.handle_run(
+                                &chunk,
+                                run,
+                                self.writes.has(name(&run[0])),
+                                keep,
+                            );
+                        }
+                    }
+                }
+                Frame::Echo(id) => {
+                    let message = &self.writes.sent(id).ok_or(Broken)?.message;
+                    spans(message, WIDEST)?
+                        .iter()
+                        .for_each(|it| self.mirror.note_there(message, it));
+                }
+                Frame::Written(id, answer) => self.writes.handle_answer(context, id, answer),
+                Frame::Subscribed(is_complete) => {
+                    self.interest.handle_answer(is_complete);
+                    self.mirror.handle_subscribed(self.interest.asked());
+                    self.mirror
+                        .settle(&self.writes, self.interest.confirmed(), context.now);
+                    self.phase = if is_complete {
+                        Phase::Storing
+                    } else {
+                        Phase::Running
+                    };
+                }
+                _ => return Err(Broken),
+            }
+            self.publish(context);
+        }
+        Ok(())
+    }
+
+    fn publish(&mut self, context: &mut Context<'_>) {
+        let chunk = self.mirror.take_due();
+        if !chunk.is_empty() {
+            let all = spans(&chunk, WIDEST).unwrap_or_default();
+            context
+                .core
+                .patterns
+                .router
+                .publish_for_hub(self.publisher, &chunk, &all, context.now);
+        }
+    }
+}

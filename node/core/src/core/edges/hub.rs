@@ -1,0 +1,385 @@
+//! A node that accepts uplinks: their connections and sessions.
+
+mod demand;
+mod proxy;
+mod pushes;
+mod requests;
+mod roster;
+mod session;
+mod values;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use self::demand::Demand;
+use self::roster::Roster;
+use self::session::Session;
+use super::context::{Context, Owner, SessionId};
+use super::terms::{HubRules, allowed};
+use super::{Broken, RESUMABLE, Review, SILENCE};
+use crate::command::NEEDS_UPGRADE;
+use crate::core::Input;
+use crate::mesh::{ClientId, Time};
+use crate::output::Output;
+use crate::settings::{ClientRule, Right};
+use crate::wire::edges::{Kind, KnownEdge, Notice, Packet, Step, Terms, UPLINK_PROTOCOL};
+
+/// The sessions of one edge: four for a node, and one for each worker and each open get.
+const MAX_SESSIONS: usize = 4096;
+
+/// The internal clients of all edges. Beyond half of them, each edge gets only a few.
+const MAX_CLIENTS: usize = 200_000;
+const FEW_CLIENTS: usize = 32;
+
+/// The longest name or version of an edge.
+const MAX_NAME_BYTES: usize = 64;
+
+/// Invariant: a connection lists exactly the sessions that are attached to it, and they have its
+/// rule.
+#[derive(Debug, Default)]
+pub(super) struct Hub {
+    connections: BTreeMap<ClientId, Connection>,
+    sessions: BTreeMap<SessionId, Session>,
+    due: BTreeSet<SessionId>,
+    rules: HubRules,
+    review: Review,
+    /// The version of the members' subscriptions at the last review.
+    version: u64,
+    roster: Roster,
+}
+
+#[derive(Debug)]
+struct Connection {
+    rule: Option<Arc<ClientRule>>,
+    /// Set by its hello.
+    edge: Option<KnownEdge>,
+    heard_at: Time,
+    sessions: BTreeSet<SessionId>,
+}
+
+impl Hub {
+    pub(super) fn roster(&self) -> &Roster {
+        &self.roster
+    }
+
+    pub(super) fn forget(&mut self, context: &mut Context<'_>, name: &str) -> usize {
+        context.broadcast(&Notice::Forget(name.into()));
+        self.roster.forget(context, name)
+    }
+
+    pub(super) fn handle_notice(&mut self, context: &Context<'_>, notice: Notice) {
+        match notice {
+            Notice::Edges(edges) => edges
+                .into_iter()
+                .for_each(|it| self.roster.merge(it, context.now)),
+            Notice::Forget(name) => _ = self.roster.forget(context, &name),
+            _ => {}
+        }
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Time> {
+        self.review.deadline().filter(|_| !self.sessions.is_empty())
+    }
+
+    pub(super) fn note_change(&mut self) {
+        self.review.is_needed = true;
+    }
+
+    pub(super) fn observe(&mut self, context: &mut Context<'_>, input: &Input<'_>) {
+        match input {
+            Input::Unsubscribe(..) | Input::ClientClosed(_) => self.note_change(),
+            // The edge returns with its new rights.
+            Input::ClientAllowed(client, _) if self.connections.contains_key(client) => {
+                for id in self.connections[client].sessions.clone() {
+                    self.end(context, id);
+                }
+                self.disconnect(context, *client);
+                context.output(Output::CloseClient(*client));
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn connect(&mut self, context: &mut Context<'_>, client: ClientId) {
+        let rule = context.core.clients.rights_mut().rule_of(client).cloned();
+        let connection = Connection {
+            rule,
+            edge: None,
+            heard_at: context.now,
+            sessions: BTreeSet::new(),
+        };
+        self.connections.insert(client, connection);
+        self.follow_rules(context);
+    }
+
+    pub(super) fn disconnect(&mut self, context: &mut Context<'_>, client: ClientId) {
+        let Some(connection) = self.connections.remove(&client) else {
+            return;
+        };
+        for id in &connection.sessions {
+            if let Some(session) = self.sessions.get_mut(id) {
+                session.detach(context);
+            }
+        }
+        if let Some(edge) = connection.edge {
+            let silence = context.now.saturating_sub(connection.heard_at);
+            self.roster.note(
+                KnownEdge {
+                    is_online: false,
+                    silence,
+                    ..edge
+                },
+                context.now,
+            );
+        }
+    }
+
+    pub(super) fn handle_packet(
+        &mut self,
+        context: &mut Context<'_>,
+        client: ClientId,
+        packet: Packet,
+    ) -> Result<(), Broken> {
+        let connection = self.connections.get_mut(&client).ok_or(Broken)?;
+        connection.heard_at = context.now;
+        match (packet, &mut connection.edge) {
+            (Packet::Hello { .. }, None) if !context.core.mesh().all_speak_13() => {
+                context.write(client, &Packet::Refused(NEEDS_UPGRADE.into()));
+            }
+            (Packet::Hello { name, version, .. }, None)
+                if name.len().max(version.len()) <= MAX_NAME_BYTES =>
+            {
+                connection.edge = Some(KnownEdge {
+                    name,
+                    client: connection
+                        .rule
+                        .as_ref()
+                        .map(|it| it.name.clone())
+                        .unwrap_or_default(),
+                    version,
+                    node: context.common.settings.name.clone(),
+                    instance: context.core.mesh().me().0,
+                    is_online: true,
+                    ..KnownEdge::default()
+                });
+                connection.welcome(context, client, &self.rules);
+            }
+            // It follows a hello that was refused.
+            (Packet::Ping(..), None) => {}
+            (Packet::Ping(sent, backlog), Some(edge)) => {
+                edge.backlog = backlog.unwrap_or(edge.backlog);
+                self.roster.note(edge.clone(), context.now);
+                context.write(client, &Packet::Pong(sent, context.clock()));
+            }
+            (Packet::Gone(node), Some(_)) => {
+                for id in Vec::from_iter(
+                    connection
+                        .sessions
+                        .range((node, 0)..=(node, u64::MAX))
+                        .copied(),
+                ) {
+                    self.end(context, id);
+                }
+            }
+            (Packet::Session(node, number, step), Some(_)) => {
+                let is_close = step == Step::Close;
+                if self
+                    .take_step(context, client, (node, number), step)
+                    .is_err()
+                    && !is_close
+                {
+                    context.write(client, &Packet::Session(node, number, Step::Close));
+                }
+            }
+            _ => return Err(Broken),
+        }
+        Ok(())
+    }
+
+    /// Fails if the connection does not get this session.
+    fn take_step(
+        &mut self,
+        context: &mut Context<'_>,
+        client: ClientId,
+        id: SessionId,
+        step: Step,
+    ) -> Result<(), Broken> {
+        let connection = &self.connections[&client];
+        let (rule, count) = (connection.rule.clone(), connection.sessions.len());
+        match (step, self.sessions.get_mut(&id)) {
+            (Step::Open(kind), None) if count < MAX_SESSIONS && has_room(context, count) => {
+                self.review.is_needed |= kind == Kind::Topics;
+                let session = Session::open(context, Owner { session: id, rule }, kind, client)?;
+                self.sessions.insert(id, session);
+            }
+            (_, Some(session)) if session.owner().rule != rule => return Err(Broken),
+            (Step::Resume, Some(session)) if count <= MAX_SESSIONS => {
+                if let Some(former) = session
+                    .connection()
+                    .and_then(|it| self.connections.get_mut(&it))
+                {
+                    former.sessions.remove(&id);
+                }
+                session.attach(context, client);
+            }
+            (step, Some(session)) => {
+                if session.handle(step, context.now).is_err() {
+                    self.end(context, id);
+                }
+                self.due.insert(id);
+                return Ok(());
+            }
+            (_, None) => return Err(Broken),
+        }
+        self.connections
+            .get_mut(&client)
+            .ok_or(Broken)?
+            .sessions
+            .insert(id);
+        self.due.insert(id);
+        Ok(())
+    }
+
+    fn end(&mut self, context: &mut Context<'_>, id: SessionId) {
+        if let Some(session) = self.sessions.remove(&id) {
+            if let Some(connection) = session
+                .connection()
+                .and_then(|it| self.connections.get_mut(&it))
+            {
+                connection.sessions.remove(&id);
+            }
+            self.review.is_needed |= session.subscriber().is_some();
+            session.close(context);
+        }
+    }
+
+    /// Takes an output about an internal client. Operators see those about its edge's connection.
+    pub(super) fn handle_output(
+        &mut self,
+        context: &mut Context<'_>,
+        client: ClientId,
+        output: Output,
+    ) -> Option<Output> {
+        let id = context.common.owner_of(client)?;
+        let connection = self.sessions.get(&id)?.connection();
+        match output {
+            Output::Denied(_, right, name) => {
+                return Some(Output::Denied(connection?, right, name));
+            }
+            Output::Slow(_, change) => return Some(Output::Slow(connection?, change)),
+            Output::CloseClient(_) => self.end(context, id),
+            _ => _ = self.due.insert(id),
+        }
+        None
+    }
+
+    /// Advances one session. Returns whether any was due.
+    pub(super) fn advance(&mut self, context: &mut Context<'_>) -> bool {
+        if self.sessions.is_empty() {
+            return false;
+        }
+        let version = context.core.router().interest_version();
+        self.review.is_needed |= std::mem::replace(&mut self.version, version) != version;
+        if self.review.is_due(context.now) {
+            let mut demand = Demand::of(context.core.router(), &self.rules);
+            for (id, session) in &mut self.sessions {
+                if let Some(client) = session.subscriber()
+                    && session.set_wanted(demand.for_edge(client, session.owner().rule.as_deref()))
+                {
+                    self.due.insert(*id);
+                }
+            }
+            self.review.finish(demand.work(), context.now);
+        }
+        let Some(id) = self.due.pop_first() else {
+            return false;
+        };
+        match self
+            .sessions
+            .get_mut(&id)
+            .map(|it| it.advance(context, &self.rules))
+        {
+            Some(Ok(true)) => self.note_change(),
+            Some(Err(Broken)) => self.end(context, id),
+            Some(Ok(false)) | None => {}
+        }
+        true
+    }
+
+    pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
+        let now = context.now;
+        self.roster.handle_tick(context);
+        self.follow_rules(context);
+        let silent = self
+            .connections
+            .iter()
+            .filter(|it| it.1.heard_at + SILENCE <= now);
+        silent.for_each(|it| context.output(Output::CloseClient(*it.0)));
+        let patience = if context.common.is_leaving {
+            Time::ZERO
+        } else {
+            RESUMABLE
+        };
+        let over = self
+            .sessions
+            .iter()
+            .filter(|it| it.1.detached_at().is_some_and(|at| at + patience <= now));
+        for id in Vec::from_iter(over.map(|it| *it.0)) {
+            self.end(context, id);
+        }
+        self.due.extend(
+            self.sessions
+                .iter()
+                .filter(|it| it.1.is_waiting())
+                .map(|it| *it.0),
+        );
+        let mut memory: usize = self.sessions.values().map(Session::memory).sum();
+        while memory > context.common.settings.budget
+            && let Some((bytes, id)) = self
+                .sessions
+                .iter()
+                .map(|(id, it)| (it.memory(), *id))
+                .max()
+        {
+            memory -= bytes;
+            self.end(context, id);
+        }
+    }
+
+    fn follow_rules(&mut self, context: &mut Context<'_>) {
+        let rules = (!self.connections.is_empty()).then(|| HubRules::of(context.core));
+        if let Some(rules) = rules.filter(|it| *it != self.rules) {
+            for (client, connection) in self.connections.iter().filter(|it| it.1.edge.is_some()) {
+                connection.welcome(context, *client, &rules);
+            }
+            self.rules = rules;
+            self.note_change();
+        }
+    }
+}
+
+impl Connection {
+    fn welcome(&self, context: &mut Context<'_>, client: ClientId, rules: &HubRules) {
+        let settings = &context.common.settings;
+        let terms = Terms {
+            protocol: UPLINK_PROTOCOL,
+            node: settings.name.clone(),
+            message_bytes: settings.limits.message_bytes,
+            frames: settings.limits.frames,
+            subscriptions: context.core.router().limits().subscriptions,
+            rights: Right::ALL.map(|it| allowed(self.rule.as_deref(), it)),
+            topics: rules.all().to_vec(),
+        };
+        context.write(client, &Packet::Welcome(terms));
+    }
+}
+
+/// Whether an edge with so many internal clients gets another one.
+fn has_room(context: &Context<'_>, clients: usize) -> bool {
+    context.common.internal_clients()
+        < if clients < FEW_CLIENTS {
+            MAX_CLIENTS
+        } else {
+            MAX_CLIENTS / 2
+        }
+}

@@ -1,0 +1,195 @@
+//! One session at the hub.
+
+use std::rc::Rc;
+
+use zmesh_zmtp::frames::WIDEST;
+
+use super::proxy::Proxy;
+use super::pushes::Pushes;
+use super::requests::Requests;
+use super::values::Values;
+use crate::command::wrong_queue_name;
+use crate::core::ClientKind;
+use crate::core::edges::Broken;
+use crate::core::edges::context::{Context, Owner};
+use crate::core::edges::stream::Stream;
+use crate::core::edges::terms::HubRules;
+use crate::core::edges::topics::{Filter, Topics};
+use crate::mesh::{ClientId, Time};
+use crate::names::Prefixes;
+use crate::settings::Right;
+use crate::wire::edges::{Kind, Packet, Step};
+
+/// The space in a frame for all but its largest message.
+const MARGIN_BYTES: usize = 4 << 20;
+
+/// Invariant: all its internal clients have the rule of its owner, and end with it.
+#[derive(Debug)]
+pub(super) struct Session {
+    owner: Owner,
+    /// Its connection, or since when it has none.
+    connection: Result<ClientId, Time>,
+    stream: Stream,
+    part: Part,
+}
+
+#[derive(Debug)]
+enum Part {
+    /// It begins when it knows what the hub wants.
+    Topics(Topics, Option<Rc<Prefixes>>),
+    Values(Values),
+    Requests(Requests),
+    Pushes(Pushes),
+    Proxy(Proxy),
+}
+
+impl Session {
+    pub(super) fn open(
+        context: &mut Context<'_>,
+        owner: Owner,
+        kind: Kind,
+        connection: ClientId,
+    ) -> Result<Self, Broken> {
+        let part = match kind {
+            Kind::Topics => Part::Topics(Topics::open(context, &owner), None),
+            Kind::Values => Part::Values(Values::open(context, &owner)),
+            Kind::Requests => Part::Requests(Requests::open(context, &owner)),
+            Kind::Outboxes => Part::Pushes(Pushes::open(context, &owner)),
+            Kind::Dealer => Part::Proxy(Proxy::open(context, &owner, ClientKind::Dealer)),
+            Kind::Req => Part::Proxy(Proxy::open(context, &owner, ClientKind::Req)),
+            Kind::Puller(queue) => {
+                let is_allowed = owner
+                    .rule
+                    .as_ref()
+                    .is_none_or(|it| it.allows(Right::Work, &queue));
+                if !is_allowed || wrong_queue_name(&queue).is_some() {
+                    return Err(Broken);
+                }
+                Part::Proxy(Proxy::open(context, &owner, ClientKind::Puller(queue)))
+            }
+        };
+        Ok(Self {
+            owner,
+            connection: Ok(connection),
+            stream: Stream::default(),
+            part,
+        })
+    }
+
+    pub(super) fn owner(&self) -> &Owner {
+        &self.owner
+    }
+
+    pub(super) fn connection(&self) -> Option<ClientId> {
+        self.connection.ok()
+    }
+
+    pub(super) fn detached_at(&self) -> Option<Time> {
+        self.connection.err()
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        self.stream.memory()
+    }
+
+    /// Whether it waits for something that may not wake it.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.stream.has_frame()
+            || match &self.part {
+                Part::Topics(topics, _) => topics.has_gap(),
+                Part::Proxy(proxy) => proxy.is_retiring(),
+                _ => false,
+            }
+    }
+
+    /// Its internal client, if it carries topics.
+    pub(super) fn subscriber(&self) -> Option<ClientId> {
+        match &self.part {
+            Part::Topics(topics, _) => Some(topics.client()),
+            _ => None,
+        }
+    }
+
+    /// Sets the topics that the edge must send. Returns whether they have changed.
+    pub(super) fn set_wanted(&mut self, new: Rc<Prefixes>) -> bool {
+        match &mut self.part {
+            Part::Topics(_, wanted) if wanted.as_ref() != Some(&new) => *wanted = Some(new),
+            _ => return false,
+        }
+        true
+    }
+
+    pub(super) fn attach(&mut self, context: &mut Context<'_>, connection: ClientId) {
+        self.connection = Ok(connection);
+        self.stream.rewind();
+        self.write(context, Step::Resume);
+        if let Part::Requests(requests) = &mut self.part {
+            requests.set_online(context, true);
+        }
+    }
+
+    pub(super) fn detach(&mut self, context: &mut Context<'_>) {
+        self.connection = Err(context.now);
+        if let Part::Requests(requests) = &mut self.part {
+            requests.set_online(context, false);
+        }
+    }
+
+    pub(super) fn handle(&mut self, step: Step, now: Time) -> Result<(), Broken> {
+        self.stream.handle(step, now)
+    }
+
+    /// Returns whether subscriptions have changed.
+    pub(super) fn advance(
+        &mut self,
+        context: &mut Context<'_>,
+        rules: &HubRules,
+    ) -> Result<bool, Broken> {
+        let (stream, limits, mut has_changed) =
+            (&mut self.stream, context.common.settings.limits, false);
+        match &mut self.part {
+            _ if self.connection.is_err() => return Ok(false),
+            _ if stream.next_length() > Some(limits.message_bytes + MARGIN_BYTES) => {
+                return Err(Broken);
+            }
+            Part::Topics(_, None) => {}
+            Part::Topics(topics, Some(wanted)) => {
+                let filter = Filter {
+                    rules,
+                    local: &Prefixes::default(),
+                    incoming: limits,
+                    outgoing: WIDEST,
+                };
+                has_changed = topics.advance(context, stream, wanted, filter)?;
+            }
+            Part::Values(values) => values.advance(context, stream, rules)?,
+            Part::Requests(requests) => requests.advance(context, stream, &self.owner)?,
+            Part::Pushes(pushes) => pushes.advance(context, stream, &self.owner)?,
+            Part::Proxy(proxy) => proxy.advance(context, stream)?,
+        }
+        while let Some(step) = self
+            .stream
+            .poll(context.common.settings.compresses, context.now)
+        {
+            self.write(context, step);
+        }
+        Ok(has_changed)
+    }
+
+    pub(super) fn close(self, context: &mut Context<'_>) {
+        self.write(context, Step::Close);
+        match self.part {
+            Part::Topics(topics, _) => context.close(topics.client()),
+            Part::Values(values) => values.close(context),
+            Part::Requests(requests) => requests.close(context),
+            Part::Pushes(pushes) => pushes.close(context),
+            Part::Proxy(proxy) => proxy.close(context),
+        }
+    }
+
+    fn write(&self, context: &mut Context<'_>, step: Step) {
+        if let (Ok(connection), (node, number)) = (self.connection, self.owner.session) {
+            context.write(connection, &Packet::Session(node, number, step));
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! Publishes the values that an edge has written, and sends it the hub's in their order.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use zmesh_zmtp::address::Address;
+use zmesh_zmtp::frames::WIDEST;
+
+use crate::core::ClientKind;
+use crate::core::edges::Broken;
+use crate::core::edges::context::{Context, Owner, answer_in, spans};
+use crate::core::edges::interest::Subscriber;
+use crate::core::edges::stream::Stream;
+use crate::core::edges::terms::HubRules;
+use crate::core::protection::REFUSAL;
+use crate::mesh::ClientId;
+use crate::names::is_reserved;
+use crate::settings::Right;
+use crate::wire::edges::stamped_key;
+use crate::wire::edges::{Frame, OutboxId, encode};
+
+/// No further write is taken while so many have no answer.
+const MAX_WRITES: usize = 4096;
+
+/// More than the pages that wait for a new subscriber, so that a topic's messages stay together.
+const FRAME_BYTES: usize = 4 << 20;
+
+type Digest = [u8; 32];
+
+/// Invariant: the answer to a write follows its message, or the one that has beaten it, if the edge
+/// subscribes to the topic.
+#[derive(Debug)]
+pub(super) struct Values {
+    publisher: ClientId,
+    subscriber: Subscriber,
+    /// The writes without an answer, and the last one with each message.
+    writes: BTreeMap<OutboxId, Digest>,
+    by_message: BTreeMap<Digest, OutboxId>,
+}
+
+impl Values {
+    pub(super) fn open(context: &mut Context<'_>, owner: &Owner) -> Self {
+        Self {
+            publisher: context.open(ClientKind::Dealer, owner),
+            subscriber: Subscriber::open(context, owner),
+            writes: BTreeMap::new(),
+            by_message: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut Stream,
+        rules: &HubRules,
+    ) -> Result<(), Broken> {
+        while stream.has_frame()
+            && self.may_write(context)
+            && let Some(frame) = stream.take()?
+        {
+            match frame {
+                Frame::Subscribe { added, removed } => {
+                    self.subscriber.change(context, &added, removed)?
+                }
+                Frame::Write(id, stamp, message) => self.write(context, id, stamp, &message)?,
+                _ => return Err(Broken),
+            }
+        }
+        context.read(self.publisher, |message| {
+            let (id, answer) = answer_in(message);
+            if let Ok(id) = postcard::from_bytes(&id) {
+                self.subscriber.answer(Frame::Written(id, answer.map(drop)));
+            }
+        });
+        while stream.has_room()
+            && let Some(frame) = self.subscriber.take(context, FRAME_BYTES)
+        {
+            match &frame {
+                Frame::Messages(chunk) => {
+                    stream.send(&Frame::Clock(context.clock()));
+                    self.send_values(stream, chunk, rules)?;
+                }
+                Frame::Written(id, _) => {
+                    if let Some(digest) = self.writes.remove(id)
+                        && self.by_message.get(&digest) == Some(id)
+                    {
+                        self.by_message.remove(&digest);
+                    }
+                    stream.send(&frame);
+                }
+                // A subscriber gets the values that it has missed.
+                Frame::Gap => {}
+                _ => stream.send(&frame),
+            }
+        }
+        Ok(())
+    }
+
+    /// An older owner would ignore the stamp.
+    fn may_write(&self, context: &mut Context<'_>) -> bool {
+        self.writes.len() < MAX_WRITES
+            && context.core.mesh().all_speak_13()
+            && context.core.may_read(self.publisher)
+    }
+
+    fn write(
+        &mut self,
+        context: &mut Context<'_>,
+        id: OutboxId,
+        stamp: u64,
+        message: &[u8],
+    ) -> Result<(), Broken> {
+        let digest = blake3::hash(message).into();
+        let [span] = spans(message, context.common.settings.limits)?[..] else {
+            return Err(Broken);
+        };
+        if self.writes.insert(id, digest).is_some() {
+            return Err(Broken);
+        }
+        self.by_message.insert(digest, id);
+        let (topic, rest) = (span.topic(message), &message[span.topic_end as usize..]);
+        let (core, rights) = (&mut context.core.context, context.core.clients.rights_mut());
+        let (code, text) =
+            if is_reserved(topic) || !rights.may(core, self.publisher, Right::Publish, topic) {
+                ("denied", Right::Publish.denial(topic))
+            } else if core.protection.refuses(&context.core.patterns, topic, rest) {
+                ("busy", REFUSAL.into())
+            } else {
+                let id = Address::NONE.join(&encode(&id));
+                let key = stamped_key(rights.message_key(self.publisher, b"", &id), stamp);
+                context.core.patterns.router.handle_acked_publish(
+                    self.publisher,
+                    id,
+                    key,
+                    (topic, rest),
+                    context.now,
+                );
+                return Ok(());
+            };
+        self.subscriber
+            .answer(Frame::Written(id, Err((code.into(), text))));
+        Ok(())
+    }
+
+    fn send_values(
+        &self,
+        stream: &mut Stream,
+        chunk: &Bytes,
+        rules: &HubRules,
+    ) -> Result<(), Broken> {
+        let mut start = 0;
+        for span in spans(chunk, WIDEST)? {
+            let range = span.range();
+            let digest = (!self.writes.is_empty()).then(|| blake3::hash(&chunk[range.clone()]));
+            let own = digest.and_then(|it| self.by_message.get(it.as_bytes()));
+            if own.is_some() || rules.keep_of(span.topic(chunk)) == 0 {
+                if start < range.start {
+                    stream.send(&Frame::Messages(chunk.slice(start..range.start)));
+                }
+                own.into_iter()
+                    .for_each(|id| stream.send(&Frame::Echo(*id)));
+                start = range.end;
+            }
+        }
+        if start < chunk.len() {
+            stream.send(&Frame::Messages(chunk.slice(start..)));
+        }
+        Ok(())
+    }
+
+    pub(super) fn close(self, context: &mut Context<'_>) {
+        context.close(self.publisher);
+        context.close(self.subscriber.client());
+    }
+}

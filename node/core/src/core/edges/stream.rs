@@ -1,0 +1,197 @@
+//! The data of one session in both directions: numbers it, resends it after a break, and paces it.
+
+use std::collections::VecDeque;
+
+use bytes::{Buf, Bytes, BytesMut};
+
+use super::Broken;
+use crate::mesh::Time;
+use crate::wire::edges::{Frame, Step, encode};
+
+/// Sessions take turns in pieces of this size, so that a large message delays no other session.
+pub(super) const PIECE_BYTES: usize = 32 << 10;
+
+/// The most unacked bytes: enough for 200 Mbit/s over 150 ms.
+const MAX_WINDOW: usize = 4 << 20;
+
+/// The window shrinks while acks take this much longer than the fastest. So a backlog waits in its
+/// queue, and not on the line in front of requests.
+const QUEUEING: Time = Time::from_millis(100);
+
+/// A line is slow if acks take this long, and a full window moves fewer bytes a second than this.
+const SLOW_ACK: Time = Time::from_millis(20);
+const FAST_RATE: f64 = 20e6;
+
+/// Shorter pieces hardly shrink.
+const MIN_PACKED_BYTES: usize = 200;
+
+/// Invariant: each byte stays until it is acked, and a whole frame is only acked when it is taken.
+/// So the window limits the memory at both ends.
+#[derive(Debug, Default)]
+pub(super) struct Stream {
+    unsent: BytesMut,
+    /// Each piece with its offset, and when it was sent.
+    unacked: VecDeque<(u64, Bytes, Time)>,
+    /// How many of them were sent since the last break.
+    in_flight: usize,
+    sent: u64,
+    acked: u64,
+    /// The window without its first piece.
+    window: usize,
+    fastest: Option<Time>,
+    delay: Time,
+    inbox: BytesMut,
+    received: u64,
+    reported: u64,
+    must_report: bool,
+}
+
+impl Stream {
+    pub(super) fn send(&mut self, frame: &Frame) {
+        let bytes = encode(frame);
+        self.unsent
+            .extend_from_slice(&(bytes.len() as u32).to_le_bytes());
+        self.unsent.extend_from_slice(&bytes);
+    }
+
+    /// The offset after the last frame.
+    pub(super) fn end(&self) -> u64 {
+        self.sent + self.unsent.len() as u64
+    }
+
+    pub(super) fn acked(&self) -> u64 {
+        self.acked
+    }
+
+    /// The bytes that the other end has not taken.
+    pub(super) fn backlog(&self) -> usize {
+        (self.end() - self.acked) as usize
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        self.backlog() + self.inbox.len()
+    }
+
+    /// Whether a new frame would leave at once.
+    pub(super) fn has_room(&self) -> bool {
+        self.backlog() < PIECE_BYTES + self.window
+    }
+
+    /// The line has changed, and may have lost data and acks.
+    pub(super) fn rewind(&mut self) {
+        (self.in_flight, self.fastest, self.must_report) = (0, None, true);
+    }
+
+    /// The next step to send. Without a setting, it `compresses` on a slow line.
+    pub(super) fn poll(&mut self, compresses: Option<bool>, now: Time) -> Option<Step> {
+        let waiting = if self.has_frame() {
+            self.inbox.len()
+        } else {
+            0
+        };
+        let taken = self.reported.max(self.received - waiting as u64);
+        if std::mem::take(&mut self.must_report) || taken > self.reported {
+            self.reported = taken;
+            return Some(Step::Ack(taken));
+        }
+        let is_open = self.sent - self.acked < (PIECE_BYTES + self.window) as u64;
+        if self.in_flight == self.unacked.len() && is_open && !self.unsent.is_empty() {
+            let length = self.unsent.len().min(PIECE_BYTES);
+            self.unacked
+                .push_back((self.sent, split(&mut self.unsent, length), now));
+            self.sent += length as u64;
+        }
+        let compresses = compresses.unwrap_or_else(|| self.is_slow());
+        let (offset, bytes, at) = self.unacked.get_mut(self.in_flight)?;
+        (self.in_flight, *at) = (self.in_flight + 1, now);
+        let packed = (compresses && bytes.len() >= MIN_PACKED_BYTES)
+            .then(|| lz4_flex::block::compress(bytes));
+        let packed = packed.filter(|it| it.len() < bytes.len());
+        Some(Step::Data {
+            offset: *offset,
+            unpacked: packed.as_ref().map(|_| bytes.len() as u32),
+            bytes: packed.map_or_else(|| bytes.clone(), Bytes::from),
+        })
+    }
+
+    fn is_slow(&self) -> bool {
+        self.delay >= SLOW_ACK && (self.window as f64) < FAST_RATE * self.delay.as_secs_f64()
+    }
+
+    /// Takes data or an ack.
+    pub(super) fn handle(&mut self, step: Step, now: Time) -> Result<(), Broken> {
+        match step {
+            Step::Ack(offset) if offset <= self.sent => self.take_ack(offset, now),
+            // It is a resend, or follows a loss and will be resent.
+            Step::Data { offset, .. } if offset != self.received => {}
+            Step::Data {
+                unpacked, bytes, ..
+            } => {
+                let bytes = match unpacked.map(|it| PIECE_BYTES.min(it as usize)) {
+                    Some(length) => lz4_flex::block::decompress(&bytes, length)
+                        .map_err(|_| Broken)?
+                        .into(),
+                    None => bytes,
+                };
+                self.received += bytes.len() as u64;
+                if self.received - self.reported > (MAX_WINDOW + 2 * PIECE_BYTES) as u64 {
+                    return Err(Broken);
+                }
+                self.inbox.extend_from_slice(&bytes);
+            }
+            _ => return Err(Broken),
+        }
+        Ok(())
+    }
+
+    fn take_ack(&mut self, offset: u64, now: Time) {
+        let is_used = 2 * self.backlog() >= self.window;
+        self.acked = self.acked.max(offset);
+        while self
+            .unacked
+            .front()
+            .is_some_and(|it| it.0 + it.1.len() as u64 <= offset)
+            && let Some((_, bytes, at)) = self.unacked.pop_front()
+        {
+            self.in_flight = self.in_flight.saturating_sub(1);
+            self.delay = now.saturating_sub(at);
+            let fastest = self.fastest.map_or(self.delay, |it| it.min(self.delay));
+            self.fastest = Some(fastest);
+            if self.delay > fastest + QUEUEING {
+                self.window = self.window.saturating_sub(bytes.len() / 2);
+            } else if is_used {
+                self.window = MAX_WINDOW.min(self.window + bytes.len());
+            }
+        }
+    }
+
+    /// The length of the next frame, even if it is incomplete.
+    pub(super) fn next_length(&self) -> Option<usize> {
+        self.inbox
+            .first_chunk()
+            .map(|it| u32::from_le_bytes(*it) as usize)
+    }
+
+    pub(super) fn has_frame(&self) -> bool {
+        self.next_length()
+            .is_some_and(|it| self.inbox.len() - 4 >= it)
+    }
+
+    pub(super) fn take(&mut self) -> Result<Option<Frame>, Broken> {
+        let Some(length) = self.next_length().filter(|_| self.has_frame()) else {
+            return Ok(None);
+        };
+        self.inbox.advance(4);
+        postcard::from_bytes(&split(&mut self.inbox, length))
+            .map(Some)
+            .map_err(|_| Broken)
+    }
+}
+
+/// Takes the first bytes. An empty buffer keeps no memory, because most sessions are idle.
+fn split(buffer: &mut BytesMut, length: usize) -> Bytes {
+    match length == buffer.len() {
+        true => std::mem::take(buffer).freeze(),
+        false => buffer.split_to(length).freeze(),
+    }
+}

@@ -1,0 +1,112 @@
+//! What uplinks need of publish/subscribe, beyond what any client can do.
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::Span;
+
+use super::Router;
+use crate::mesh::{ClientId, Time};
+use crate::names::{Prefixes, groups, is_reserved};
+use crate::output::Output;
+use crate::pubsub::system;
+
+impl Router {
+    /// A number that changes with the subscriptions of any member.
+    pub(crate) fn interest_version(&self) -> u64 {
+        self.context.nodes.changes()
+    }
+
+    /// The prefixes of each member, and whether they belong to a single client of this node.
+    pub(crate) fn all_subscriptions(&self) -> impl Iterator<Item = (&[u8], bool)> {
+        let own = self
+            .subscriptions
+            .interest()
+            .prefixes()
+            .map(|(it, clients)| (it, clients == 1));
+        let others = self
+            .context
+            .peers
+            .iter()
+            .flat_map(|it| it.traffic.interest.beginning_with(b""));
+        own.chain(others.map(|it| (&it[..], false)))
+    }
+
+    /// The topics that this node's clients subscribe to, except internal ones.
+    pub(crate) fn subscriptions_of_programs(&self) -> impl Iterator<Item = &[u8]> {
+        let programs = self.context.clients.iter().filter(|it| !it.0.is_internal());
+        programs
+            .flat_map(|it| it.1.subscribed().prefixes())
+            .map(Vec::as_slice)
+            .filter(|it| !is_reserved(it))
+    }
+
+    pub(crate) fn subscribes(&self, client: ClientId, prefix: &[u8]) -> bool {
+        self.context.clients.subscribes(client, prefix)
+    }
+
+    /// Whether all subscriptions of a client are ready.
+    pub(crate) fn is_ready(&self, client: ClientId) -> bool {
+        let mut prefixes = self
+            .context
+            .clients
+            .get(client)
+            .into_iter()
+            .flat_map(|it| it.subscribed().prefixes());
+        !self.context.catching_up.contains(client)
+            && prefixes.all(|it| is_reserved(it) || self.subscriptions.interest().is_ready(it))
+    }
+
+    /// The client's next subscription gets its last values and becomes ready only when it is
+    /// released.
+    pub(crate) fn withhold_ready(&mut self, client: ClientId, prefix: &[u8]) {
+        self.subscriptions.withhold(client, prefix);
+    }
+
+    pub(crate) fn release_ready(&mut self, client: ClientId, prefix: &[u8], now: Time) {
+        self.subscriptions
+            .release_withheld(self.context.at(now), client, prefix);
+    }
+
+    /// Begins or ends a group that needs no member.
+    pub(crate) fn set_group(&mut self, name: &[u8], exists: bool) {
+        match exists {
+            true => self.subscriptions.keep(&mut self.context, name),
+            false => self.subscriptions.release(&mut self.context, name),
+        }
+    }
+
+    /// Publishes values of the hub at an edge. The group that fills the outbox does not get them.
+    pub(crate) fn publish_for_hub(
+        &mut self,
+        client: ClientId,
+        chunk: &Bytes,
+        spans: &[Span],
+        now: Time,
+    ) {
+        let (context, owner, receiver) =
+            (self.context.at(now), &mut self.owner, &mut self.receiver);
+        let before = context.outputs.len();
+        self.origin
+            .handle_publish(context, owner, receiver, client, chunk, spans);
+        for output in context.outputs.range_mut(before..) {
+            if let Output::Grouped(messages) = output {
+                messages.retain(|it| !groups::is_nameless(&it.queue));
+            }
+        }
+    }
+
+    /// Tells the subscribers of these topics that an uplink has lost messages.
+    pub(crate) fn report_gap(&mut self, topics: &Prefixes, except: ClientId, now: Time) {
+        let context = self.context.at(now);
+        let concerned = context.clients.iter().filter(|(id, client)| {
+            let mut prefixes = client.subscribed().prefixes().iter();
+            **id != except
+                && client.subscribed().wants_dropped()
+                && prefixes.any(|it| !is_reserved(it) && topics.overlaps(it))
+        });
+        let mut totals = Vec::from_iter(concerned.map(|(id, it)| (*id, it.queue().dropped())));
+        totals.sort_unstable();
+        for (client, total) in totals {
+            context.notify_client(client, system::lost_by_uplink(total));
+        }
+    }
+}

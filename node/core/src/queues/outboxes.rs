@@ -1,0 +1,143 @@
+//! Access to the tasks of a queue without a worker, for an edge that moves them to its hub.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::Queues;
+use super::copy::{State, millis_until};
+use super::failure::Failure;
+use crate::mesh::{ClientId, Time, mix};
+use crate::wire::edges::{OutboxId, OutboxTask};
+use crate::wire::queues::{Carried, Entry, FailureKind, Note, Piece, Standing, TaskId};
+
+impl Queues {
+    /// From now on, [`ClientId::INTERNAL`] is woken when a queue may have new tasks.
+    pub(crate) fn watch_outboxes(&mut self) {
+        self.context.advanced = Some(BTreeSet::new());
+    }
+
+    /// These queues.
+    pub(crate) fn take_advanced(&mut self) -> BTreeSet<Bytes> {
+        self.context
+            .advanced
+            .as_mut()
+            .map(std::mem::take)
+            .unwrap_or_default()
+    }
+
+    /// Whether this node owns a queue, and no earlier tasks are on their way to it.
+    pub(crate) fn may_deliver(&self, queue: &Bytes) -> bool {
+        self.owner.may_deliver(&self.context, queue)
+    }
+
+    /// Without any queue, nothing else advances the time that [`Self::may_deliver`] depends on.
+    pub(crate) fn note_time(&mut self, now: Time) {
+        self.enter(now);
+    }
+
+    /// The tasks after a position, without dead letters: their positions, and whether they are
+    /// committed.
+    pub(crate) fn outbox<'a>(
+        &'a self,
+        queue: &[u8],
+        after: u64,
+    ) -> impl Iterator<Item = (u64, bool, OutboxTask)> + use<'a> {
+        let tasks = self
+            .owner
+            .copy_of(queue)
+            .into_iter()
+            .flat_map(move |it| it.store.after(after));
+        tasks
+            .filter(|it| it.1.state() != State::Dead)
+            .map(|(id, task)| {
+                let delay_ms = match task.state() {
+                    State::Delayed(at) => millis_until(at, self.context.now),
+                    _ => 0,
+                };
+                let (id, previous) = ((id.origin, id.number), task.first().saturating_sub(1));
+                (
+                    task.order,
+                    task.state() != State::Uncommitted,
+                    OutboxTask {
+                        id,
+                        previous,
+                        delay_ms,
+                        body: task.body.clone(),
+                    },
+                )
+            })
+    }
+
+    /// Their number.
+    pub(crate) fn waiting_in(&self, queue: &[u8]) -> usize {
+        self.owner
+            .copy_of(queue)
+            .map_or(0, |it| it.store.len() - it.store.dead())
+    }
+
+    /// Each queue with that number, and that of its dead letters.
+    pub(crate) fn sizes(&self) -> impl Iterator<Item = (&Bytes, usize, usize)> {
+        self.owner
+            .named_copies()
+            .map(|(name, it)| (name, it.store.len() - it.store.dead(), it.store.dead()))
+    }
+
+    /// Finishes tasks, or makes them dead letters with a reason.
+    pub(crate) fn end_in_outbox(
+        &mut self,
+        queue: &Bytes,
+        tasks: &[OutboxId],
+        refusal: Option<&str>,
+        now: Time,
+    ) {
+        if tasks.is_empty() {
+            return;
+        }
+        self.enter(now);
+        let tasks = Vec::from_iter(
+            tasks
+                .iter()
+                .map(|&(origin, number)| TaskId { origin, number }),
+        );
+        let (me, context) = (self.context.me, &mut self.context);
+        match refusal {
+            None => self
+                .owner
+                .handle_done(context, me, queue, (me, ClientId::INTERNAL), tasks),
+            Some(text) => {
+                let reason = Bytes::copy_from_slice(text.as_bytes());
+                self.owner.reject(
+                    context,
+                    queue,
+                    tasks,
+                    &Failure {
+                        why: FailureKind::Rejected,
+                        reason,
+                    },
+                );
+            }
+        }
+        self.dispatch_local();
+    }
+
+    /// Adds a task of this node itself, whatever the limits.
+    pub(crate) fn append_to_outbox(&mut self, queue: &Bytes, body: Bytes, delay: Time, now: Time) {
+        self.enter(now);
+        let id = TaskId {
+            origin: mix(self.context.me.0),
+            number: self.context.next_seq(),
+        };
+        let mut piece = Piece::of_tasks(vec![Entry::alone(Carried {
+            id,
+            attempt: 0,
+            standing: Standing::Ready,
+            body: body.into(),
+        })]);
+        piece
+            .notes
+            .extend((!delay.is_zero()).then_some((id, Note::Delay(delay.as_millis() as u64))));
+        self.owner.add_own(&mut self.context, queue, piece);
+        self.dispatch_local();
+    }
+}

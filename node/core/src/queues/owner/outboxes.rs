@@ -1,0 +1,49 @@
+//! The owner's part in the outboxes of an edge.
+
+use bytes::Bytes;
+
+use super::QueueOwner;
+use super::queue::is_arriving;
+use crate::mesh::ClientId;
+use crate::queues::context::Context;
+use crate::queues::copy::QueueCopy;
+use crate::queues::failure::Failure;
+use crate::wire::queues::{Piece, TaskId};
+
+impl QueueOwner {
+    pub(in crate::queues) fn named_copies(&self) -> impl Iterator<Item = (&Bytes, &QueueCopy)> {
+        self.queues.all().iter().map(|(name, it)| (name, it.copy()))
+    }
+
+    pub(in crate::queues) fn may_deliver(&self, context: &Context, queue: &Bytes) -> bool {
+        let waits = self
+            .queues
+            .get(queue)
+            .map(|it| it.is_awaited(context) || it.is_paused());
+        context.owns(queue) && !waits.unwrap_or_else(|| is_arriving(context, queue))
+    }
+
+    /// Makes tasks dead letters, although no worker has had them.
+    pub(in crate::queues) fn reject(
+        &mut self,
+        context: &mut Context,
+        queue: &Bytes,
+        tasks: Vec<TaskId>,
+        failure: &Failure,
+    ) {
+        if let Some(owned) = self.queues.get_mut(queue) {
+            owned.give_to_nobody(&tasks, context.now);
+            let me = context.me;
+            self.handle_failed(context, me, queue, (me, ClientId::INTERNAL), tasks, failure);
+        }
+    }
+
+    pub(in crate::queues) fn add_own(
+        &mut self,
+        context: &mut Context,
+        queue: &Bytes,
+        piece: Piece,
+    ) {
+        self.queues.open(context, queue).append(context, piece);
+    }
+}

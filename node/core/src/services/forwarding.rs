@@ -1,0 +1,116 @@
+//! Requests and gets that cross an uplink.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::{Item, Span, WIDEST, frames, item_at};
+
+use super::Services;
+use super::gets::Get;
+use super::verbs::{self, Verb};
+use crate::mesh::{ClientId, Time};
+use crate::names::Prefixes;
+use crate::settings::Right;
+use crate::wire::services::{Code, RequestId};
+
+/// Which services stay at an edge that is online, besides those of this node's workers.
+#[derive(Debug)]
+pub(crate) struct Forwarding {
+    local: Prefixes,
+    served: BTreeSet<Bytes>,
+}
+
+impl Forwarding {
+    pub(crate) fn new(local: Prefixes, served: BTreeSet<Bytes>) -> Self {
+        Self { local, served }
+    }
+
+    /// Whether a request goes to the hub. One that has come from there never does.
+    pub(super) fn takes(&self, client: ClientId, service: &[u8]) -> bool {
+        !client.is_internal() && !self.local.covers(service) && !self.served.contains(service)
+    }
+}
+
+impl Services {
+    /// The services of this node's workers, each with the sum of their credits.
+    pub(crate) fn offers(&self) -> BTreeMap<Bytes, u32> {
+        self.workers.offers()
+    }
+
+    pub(crate) fn handle_forwarding(&mut self, forwarding: Option<Forwarding>) {
+        self.context.forwarding = forwarding;
+    }
+
+    /// The next request for the hub, with its service and body. It wakes [`ClientId::INTERNAL`].
+    pub(crate) fn take_forwarded(&mut self) -> Option<(RequestId, Bytes, Bytes)> {
+        self.context.forwarded.pop_front()
+    }
+
+    pub(crate) fn handle_hub_reply(
+        &mut self,
+        id: RequestId,
+        reply: Result<Bytes, (Code, String)>,
+        now: Time,
+    ) {
+        let context = &mut self.context;
+        context.now = now;
+        match reply {
+            Ok(body) => self.asks.end(context, id.number, Ok(body)),
+            Err((Code::Failed, text)) => self.asks.handle_failed(context, id.number, None, text),
+            Err((code, text)) => self
+                .asks
+                .fail_attempt(context, id.number, id.attempt, code, text),
+        }
+        self.dispatch_local();
+    }
+
+    /// An edge has got no reply to a request of this worker.
+    pub(crate) fn handle_lost_at_edge(
+        &mut self,
+        worker: ClientId,
+        id: &[u8],
+        text: String,
+        now: Time,
+    ) {
+        self.context.now = now;
+        if let Some(id) = RequestId::parse(id) {
+            self.workers
+                .finish(&mut self.context, worker, id, Err(text));
+        }
+        self.dispatch_local();
+    }
+
+    /// The prefix, if a message is a get that its client may send.
+    pub(crate) fn permitted_get(
+        &self,
+        client: ClientId,
+        chunk: &Bytes,
+        span: &Span,
+    ) -> Option<Bytes> {
+        let (prefix, rule) = (
+            self.parse_get(client, chunk, span)?.prefix,
+            &self.context.clients.get(&client)?.rule,
+        );
+        rule.as_ref()
+            .is_none_or(|it| it.allows(Right::Subscribe, &prefix))
+            .then_some(prefix)
+    }
+
+    /// Answers such a message with the error `timeout`.
+    pub(crate) fn fail_get(&mut self, client: ClientId, message: &Bytes, text: &str) {
+        if let Ok(Item::Message(span)) = item_at(message, 0, WIDEST)
+            && let Some(get) = self.parse_get(client, message, &span)
+        {
+            self.context
+                .write_error(client, &get.reply, Code::Timeout, text, "");
+        }
+    }
+
+    fn parse_get(&self, client: ClientId, chunk: &Bytes, span: &Span) -> Option<Get> {
+        frames(chunk, span.range()).find(|it| chunk[it.1.clone()] == *b"$zmesh.get")?;
+        match verbs::parse(chunk, span, self.context.clients.get(&client)?.sender) {
+            Ok(Verb::Get(get)) => Some(get),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Outboxes, and workers at an edge.
+
+use zmesh_core::core::ClientKind;
+
+use super::site::DAY;
+use super::{A, B, HUB, NOTHING, World, split};
+
+#[test]
+fn a_task_enters_once_after_weeks_and_restarts_although_its_ack_was_lost() {
+    let mut world = World::new(&[2, 1]);
+    let worker = world.dealer(HUB + 1, "$zmesh.work jobs 10");
+    world.line(A).is_stalled[1] = true;
+    assert_eq!(world.ask(A, "$zmesh.push 1 jobs a"), ["$zmesh.pushed 1"]);
+    assert_eq!(world.finish(worker), ["a"]);
+    world.cut(A);
+    assert_eq!(world.ask(A, "$zmesh.push 2 jobs b"), ["$zmesh.pushed 2"]);
+    let (edge, hub) = (world.restart(A), world.restart(HUB));
+    world.pass(5);
+    (0..15).for_each(|_| world.step(DAY));
+    world.pass(5);
+    world.ask(edge, "$zmesh.push 3 jobs c");
+    assert_eq!(world.core(edge).uplink().unwrap().backlog.tasks, 3);
+    world.connect(edge, hub);
+    assert_eq!(world.finish(worker), ["b", "c"]);
+    assert_eq!(world.core(edge).uplink().unwrap().backlog.tasks, 0);
+}
+
+#[test]
+fn an_old_or_empty_disk_neither_repeats_tasks_nor_hides_new_ones() {
+    let mut world = World::apart(&[1, 1]);
+    let (worker, mut edge) = (world.dealer(HUB, "$zmesh.work jobs 10"), A);
+    world.ask(A, "$zmesh.push 1 jobs a");
+    let old = world.sites[1].disks[&A].clone();
+    world.connect(A, HUB);
+    assert_eq!(world.finish(worker), ["a"]);
+    for disk in [old, Default::default()] {
+        world.kill(edge);
+        edge = world.sites[1].start(disk);
+        world.connect(edge, HUB);
+        world.pass(2);
+        world.ask(edge, "$zmesh.push 2 jobs b");
+        assert_eq!(world.finish(worker), ["b"]);
+    }
+}
+
+#[test]
+fn a_delay_goes_on_at_the_hub() {
+    let mut world = World::new(&[1, 1]);
+    let worker = world.dealer(HUB, "$zmesh.work jobs 10");
+    world.ask(A, "$zmesh.push-later 1 jobs 5000 a");
+    world.cut(A);
+    assert_eq!(world.finish(worker), NOTHING);
+    assert_eq!(world.finish(worker), ["a"]);
+}
+
+#[test]
+fn a_worker_gets_tasks_by_its_credit_and_its_reports_follow() {
+    let mut world = World::new(&[2, 2, 1]);
+    let worker = world.dealer(A + 1, "$zmesh.work jobs 2");
+    ["a", "b", "c"]
+        .into_iter()
+        .for_each(|it| _ = world.dealer(B, &format!("$zmesh.push {it} jobs {it}")));
+    let tasks = world.receive(worker);
+    assert_eq!(tasks.len(), 2);
+    world.cut(A);
+    tasks
+        .iter()
+        .for_each(|it| world.send(worker, &format!("$zmesh.done {}", split(it).0)));
+    world.close(worker);
+    world.pass(35);
+    world.connect(A, HUB + 1);
+    world.pass(2);
+    let next = world.dealer(HUB, "$zmesh.work jobs 10");
+    assert_eq!(world.finish(next), ["c"]);
+}
+
+#[test]
+fn a_task_for_a_pull_socket_is_done_only_when_it_is_written() {
+    let mut world = World::new(&[1, 1]);
+    let [first, second] = ["jobs", "local"].map(|it| world.open(A, ClientKind::Puller(it.into())));
+    let body = "x".repeat(50_000);
+    world.ask(HUB, &format!("$zmesh.push 1 jobs {body}"));
+    world.ask(A, "$zmesh.push 2 local b");
+    world.close(first);
+    let third = world.open(A, ClientKind::Puller("jobs".into()));
+    assert_eq!(
+        [world.receive(third), world.receive(second)],
+        [[&body[..]], ["b"]]
+    );
+    assert_eq!(world.core(HUB).queues().stats().counts.done, 1);
+    assert!(world.core(HUB).queues().queue(b"local").is_none());
+}
+
+#[test]
+fn a_group_spans_the_hub_and_its_edges() {
+    let mut world = World::new(&[1, 1, 1]);
+    let members = [A, B, HUB].map(|it| world.dealer(it, "$zmesh.subscribe t g 1"));
+    members
+        .into_iter()
+        .for_each(|it| assert_eq!(world.receive(it), ["$zmesh.subscribed t g"]));
+    [A, B, HUB]
+        .into_iter()
+        .for_each(|it| world.publish(it, "t 1"));
+    assert_eq!(members.map(|it| world.finish(it)), [["t 1"]; 3]);
+}

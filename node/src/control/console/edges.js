@@ -1,0 +1,36 @@
+// The edges of a hub, or the uplink of an edge.
+
+import { byId, count, rows, seconds, setText, table } from "./draw.js";
+
+const HEADINGS = ["Edge", "State", "Version", "Node of the hub", ">Last contact", ">Tasks", ">Values", ">Refused"];
+
+function cells({ name, state, version, node, last_contact_seconds: silence, backlog }) {
+  return [
+    { text: name, class: "long" },
+    state === "online" ? state : { text: `✕ ${state}`, class: "bad" },
+    version ?? "–",
+    node ?? "–",
+    { text: `${seconds(silence)} ago`, class: "number" },
+    { text: count(backlog.tasks), class: "number" },
+    { text: count(backlog.values), class: "number" },
+    { text: count(backlog.refused), class: backlog.refused ? "number bad" : "number" },
+  ];
+}
+
+const asEdge = (it) => ({ ...it, node: it.hub_node, last_contact_seconds: it.hub_node ? 0 : it.state_seconds });
+
+export class Edges {
+  constructor() {
+    const { frame, body } = table("Edges", HEADINGS);
+    byId("edges").append(frame);
+    this.body = body;
+  }
+
+  show(mesh) {
+    const { edges = [], online = 0, offline = 0, uplink } = mesh.edges ?? {};
+    const shown = uplink ? [asEdge(uplink)] : edges;
+    byId("edges-section").hidden = !shown.length;
+    setText(byId("edges-title"), uplink ? "Uplink" : `Edges (${count(online)} of ${count(online + offline)} online)`);
+    rows(this.body, shown, (it) => `${it.client} ${it.name}`, cells);
+  }
+}

@@ -1,0 +1,111 @@
+//! `/api/v1/edges`, and the metrics of edges.
+
+use std::time::{Duration, Instant};
+
+use axum::Json;
+use axum::extract::{Query, Request, State};
+use axum::http::StatusCode;
+use axum::middleware::Next;
+use axum::response::IntoResponse;
+use serde::Deserialize;
+use zmesh_core::pubsub::READ_TICK;
+use zmesh_core::text;
+
+use super::api::{Answer, Asked, Stopping};
+use crate::driver::Hub;
+use crate::metrics::{EDGE_BACKLOG, EDGE_SILENCE, EDGES, EDGES_OTHER_VERSION, Metrics};
+use crate::report::Edges;
+
+/// How long a request waits for the values of the hub.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(4);
+
+pub(super) async fn list(State(shared): Asked) -> Answer {
+    let report = shared.data.ask(|hub| hub.edges_report(usize::MAX));
+    Ok(Json(report.await.ok_or(Stopping)?).into_response())
+}
+
+#[derive(Deserialize)]
+pub(super) struct Named {
+    name: String,
+}
+
+pub(super) async fn forget(State(shared): Asked, Query(Named { name }): Query<Named>) -> Answer {
+    let forget = move |hub: &Hub| hub.input(|core, now| core.forget_edge(&name, now));
+    if shared.data.ask(forget).await.ok_or(Stopping)? == 0 {
+        let text = "no edge of this name is offline: `zmesh edges` lists them\n";
+        return Ok((StatusCode::NOT_FOUND, text).into_response());
+    }
+    list(State(shared)).await
+}
+
+#[derive(Default, Deserialize)]
+struct Prefixed {
+    prefix: String,
+}
+
+/// Lets a request about values wait until an edge has them.
+pub(super) async fn fetch_values(State(shared): Asked, request: Request, next: Next) -> Answer {
+    let Query(Prefixed { prefix }) = Query::try_from_uri(request.uri()).unwrap_or_default();
+    let start = Instant::now();
+    while request.uri().path() == "/api/v1/values" {
+        let prefix = text::bytes(&prefix).to_vec();
+        let fetch = move |hub: &Hub| {
+            hub.input(|core, now| {
+                (
+                    core.fetch_values(&prefix, now),
+                    core.uplink().and_then(|it| it.route),
+                )
+            })
+        };
+        let text = match shared.data.ask(fetch).await.ok_or(Stopping)? {
+            (true, _) => break,
+            (false, None) => "the uplink is down, and this edge does not keep these values\n",
+            _ if start.elapsed() >= FETCH_TIMEOUT => {
+                "the hub's values are on their way: ask again\n"
+            }
+            _ => {
+                tokio::time::sleep(READ_TICK).await;
+                continue;
+            }
+        };
+        return Ok((StatusCode::SERVICE_UNAVAILABLE, text).into_response());
+    }
+    Ok(next.run(request).await)
+}
+
+pub(super) fn copy_metrics(metrics: &Metrics, report: &Edges) {
+    let Edges {
+        online,
+        offline,
+        away,
+        backlog,
+        edges,
+        ..
+    } = report;
+    for (state, count) in [
+        ("online", *online),
+        ("offline", offline - away),
+        ("away", *away),
+    ] {
+        metrics.set(&EDGES, &[state], count as f64);
+    }
+    for (kind, count) in [
+        ("tasks", backlog.tasks),
+        ("values", backlog.values),
+        ("refused", backlog.refused),
+    ] {
+        metrics.set(&EDGE_BACKLOG, &[kind], count as f64);
+    }
+    let others = edges
+        .iter()
+        .filter(|it| it.version != env!("CARGO_PKG_VERSION"));
+    metrics.set(&EDGES_OTHER_VERSION, &[], others.count() as f64);
+    metrics.set(
+        &EDGE_SILENCE,
+        &[],
+        edges
+            .iter()
+            .map(|it| it.last_contact_seconds)
+            .fold(0.0, f64::max),
+    );
+}

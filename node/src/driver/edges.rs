@@ -1,0 +1,110 @@
+//! The state of an edge's uplink, and the reports about uplinks.
+
+use zmesh_core::core::{ClientKind, UplinkStatus};
+use zmesh_core::text;
+use zmesh_core::wire::edges::{Backlog, KnownEdge};
+
+use super::Hub;
+use crate::zmtp::CloseReason;
+use crate::{report, settings};
+
+#[derive(Debug)]
+pub(crate) struct UplinkState {
+    pub(crate) settings: settings::Uplink,
+    pub(crate) last_error: Option<String>,
+}
+
+impl Hub {
+    /// Whether a client of this kind is the connection that this node has dialed to its hub.
+    pub(crate) fn is_own_uplink(&self, kind: &ClientKind) -> bool {
+        *kind == ClientKind::Uplink && self.uplink.borrow().settings.is_edge()
+    }
+
+    pub(crate) fn close_uplink(&self) {
+        for (id, _) in self
+            .clients
+            .borrow()
+            .iter()
+            .filter(|it| self.is_own_uplink(&it.1.kind))
+        {
+            self.disconnect_client(*id, CloseReason::Leaving);
+        }
+    }
+
+    /// The edges of this hub, at most `max` of them, or the uplink of this edge.
+    pub(crate) fn edges_report(&self, max: usize) -> report::Edges {
+        let (mut all, uplink) = self.read(|core| (core.known_edges(), core.uplink()));
+        all.sort_by_key(|it| (it.is_online, it.backlog.refused == 0));
+        let count = |is_such: fn(&&KnownEdge) -> bool| all.iter().filter(is_such).count() as u64;
+        let sum = |of: fn(&KnownEdge) -> u64| all.iter().map(of).fold(0, u64::saturating_add);
+        report::Edges {
+            online: count(|it| it.is_online),
+            offline: count(|it| !it.is_online),
+            away: count(|it| {
+                !it.is_online && it.silence.as_secs_f64() >= report::Edge::AWAY_SECONDS
+            }),
+            backlog: report::EdgeBacklog {
+                tasks: sum(|it| it.backlog.tasks),
+                values: sum(|it| it.backlog.values),
+                refused: sum(|it| it.backlog.refused),
+            },
+            edges: all.into_iter().take(max).map(describe).collect(),
+            uplink: uplink.map(|it| self.describe_uplink(it)),
+        }
+    }
+
+    fn describe_uplink(&self, status: UplinkStatus) -> report::Uplink {
+        let (holder, hub_node) = status.route.unzip();
+        report::Uplink {
+            name: status.name,
+            local: self.uplink.borrow().settings.local.clone(),
+            state: state(holder.is_some()),
+            state_seconds: self.now().saturating_sub(status.since).as_secs_f64(),
+            hub_node,
+            holder: holder == Some(self.me.instance),
+            rtt_us: status.round_trip.map(|it| it.as_micros() as u64),
+            backlog: backlog(status.backlog),
+            denied: status
+                .denied
+                .iter()
+                .map(|(right, name)| format!("{} {}", right.name(), text::of(name)))
+                .collect(),
+            last_error: self
+                .uplink
+                .borrow()
+                .last_error
+                .clone()
+                .filter(|_| holder.is_none()),
+        }
+    }
+}
+
+fn describe(edge: KnownEdge) -> report::Edge {
+    report::Edge {
+        name: edge.name,
+        client: Some(edge.client).filter(|it| !it.is_empty()),
+        state: state(edge.is_online),
+        version: edge.version,
+        node: edge.node,
+        last_contact_seconds: edge.silence.as_secs_f64(),
+        backlog: backlog(edge.backlog),
+    }
+}
+
+fn state(is_online: bool) -> String {
+    if is_online { "online" } else { "offline" }.into()
+}
+
+fn backlog(
+    Backlog {
+        tasks,
+        values,
+        refused,
+    }: Backlog,
+) -> report::EdgeBacklog {
+    report::EdgeBacklog {
+        tasks,
+        values,
+        refused,
+    }
+}

@@ -1,0 +1,154 @@
+//! Keeps an edge connected to one of its hub's addresses, while this node is the one to connect.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+use zmesh_core::core::ClientKind;
+
+use super::connect::dial;
+use crate::clients::{self, Shaken, UPLINK};
+use crate::driver::{DrainPhase, Hub, Phase};
+use crate::keys::KeyPair;
+use crate::settings::EndpointAddress;
+use crate::zmtp::CloseReason;
+use crate::zmtp::greeting::property_of;
+use crate::zmtp::handshake::{self, HandshakeError, Keys};
+
+/// What the nodes of an edge compete for. No endpoint has this address.
+const CONTESTED: &str = "uplink";
+
+/// How often a node asks whether it is the one to connect.
+const ELECTION_EVERY: Duration = Duration::from_millis(250);
+
+/// An attempt follows a random part of the pause, so that the edges of a lost node do not all
+/// return at once. The pause doubles after each round of all addresses.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const LAST_PAUSE: Duration = Duration::from_secs(10);
+
+const OLDER_HUB: &str = "this node accepts no uplinks: upgrade the hub to version 0.2.0 or later";
+
+/// Runs until the node has drained.
+pub(crate) async fn keep_uplink(hub: Rc<Hub>) {
+    let addresses = hub.uplink.borrow().settings.addresses.clone();
+    if addresses.is_empty() {
+        return;
+    }
+    hub.input(|core, now| core.endpoints(now).stand(CONTESTED));
+    // An error means that the node ends.
+    let _ = hub.phase.clone().wait_for(|it| *it != Phase::Joining).await;
+    let (mut turn, mut failures, mut known) =
+        (usize::from(rand::random::<u16>()), 0, BTreeMap::new());
+    while hub.drain_phase.get() != DrainPhase::Withdrawn {
+        if !holds(&hub) {
+            sleep(ELECTION_EVERY).await;
+            continue;
+        }
+
+        let address = &addresses[turn % addresses.len()];
+        let (was_online, error) =
+            match open(&hub, address, known.entry(address.clone()).or_default()).await {
+                Ok(shaken) => serve(&hub, shaken, address).await,
+                Err(error) => (false, error),
+            };
+        let is_news = was_online || failures < addresses.len();
+        if is_news && hub.drain_phase.get() == DrainPhase::Running {
+            tracing::warn!(hub = address, error, "the uplink is down");
+        }
+        hub.uplink.borrow_mut().last_error = Some(format!("{address}: {error}"));
+        // Sessions resume only at the same node, so that is tried first.
+        (turn, failures) = if was_online {
+            (turn, 0)
+        } else {
+            (turn + 1, failures + 1)
+        };
+        if failures >= addresses.len() {
+            hub.input(|core, now| core.endpoints(now).note_failure(CONTESTED));
+        }
+        let pause = LAST_PAUSE.min(FIRST_PAUSE * (1 << (failures / addresses.len()).min(4)));
+        sleep(pause.mul_f64(rand::random())).await;
+    }
+    hub.input(|core, now| core.endpoints(now).resign(CONTESTED));
+}
+
+fn holds(hub: &Hub) -> bool {
+    hub.input(|core, now| core.endpoints(now).may_connect(CONTESTED))
+}
+
+/// Returns whether the hub has accepted the connection, and why it has ended.
+async fn serve(hub: &Hub, shaken: Shaken, address: &str) -> (bool, String) {
+    let (mut session, mut was_online) = (std::pin::pin!(clients::serve_dialed(hub, shaken)), false);
+    let reason = loop {
+        if let Ok(reason) = timeout(ELECTION_EVERY, &mut session).await {
+            break reason;
+        }
+        if !was_online
+            && hub
+                .read(|core| core.uplink())
+                .is_some_and(|it| it.round_trip.is_some())
+        {
+            was_online = true;
+            hub.uplink.borrow_mut().last_error = None;
+            tracing::info!(hub = address, "the uplink is up");
+        }
+        hub.input(|core, now| core.endpoints(now).note_connected(CONTESTED));
+        if !holds(hub) {
+            hub.close_uplink();
+        }
+    };
+    let refusal = hub.read(|core| core.uplink()).and_then(|it| it.refusal);
+    let error = refusal.unwrap_or_else(|| match reason {
+        CloseReason::PeerClosed => "the hub closed the connection".into(),
+        CloseReason::HeartbeatTimeout => "the hub does not answer: check the network".into(),
+        _ => format!("the connection was lost ({})", reason.name()),
+    });
+    (was_online, error)
+}
+
+async fn open(hub: &Hub, address: &str, known: &mut Vec<SocketAddr>) -> Result<Shaken, String> {
+    let (host, port) = address.rsplit_once(':').unwrap_or_default();
+    let (host, port) = (
+        host.trim_matches(['[', ']']).into(),
+        port.parse().unwrap_or_default(),
+    );
+    let connected = dial(&EndpointAddress::Tcp { host, port }, known).await;
+    let (mut stream, peer) =
+        connected.map_err(|error| format!("{error}: check the hub, and the network to it"))?;
+    // The uplink has pings of its own, and the probes of TCP would double its idle traffic.
+    let _ = stream.socket().set_keepalive(false);
+    let settings = hub.uplink.borrow().settings.clone();
+    let keys = settings.server_key.map(|server| Keys {
+        own: settings.key.unwrap_or_else(KeyPair::generate),
+        server,
+    });
+    let (is_encrypted, properties) = (keys.is_some(), [(UPLINK, &b"1"[..])]);
+    let shaken = handshake::connect_with(&mut stream, "DEALER", &properties, keys);
+    let shaken = timeout(hub.limits.handshake_timeout, shaken).await;
+    let shaken =
+        shaken.map_err(|_| "no node answers: check that this is a client address".to_string())?;
+    let (remote, cipher, metadata) = shaken.map_err(|error| match error {
+        HandshakeError::Refused(why) => why,
+        _ if is_encrypted => format!(
+            "{error}: check uplink-server-key, and that the hub's clients include uplink-key"
+        ),
+        _ => format!("{error}: if the hub has a key, set uplink-server-key"),
+    })?;
+    property_of(&metadata, UPLINK).ok_or(OLDER_HUB)?;
+    if !holds(hub) {
+        return Err("another node of this edge has taken over".into());
+    }
+    Ok(Shaken {
+        stream: stream.into(),
+        peer,
+        endpoint: None,
+        cipher,
+        remote,
+        kind: ClientKind::Uplink,
+        is_lossy: false,
+        told: None,
+        web: None,
+        successor: None,
+    })
+}

@@ -1,0 +1,24 @@
+//! Metrics of edges. Each node of a hub reports all of them, without their names.
+
+use crate::metrics::metric::{Metric, gauge};
+
+pub(crate) const EDGES: Metric = gauge(
+    "zmesh_edges",
+    &["state"],
+    "Edges of the whole hub: online, offline, or without contact for 15 minutes (away).",
+);
+pub(crate) const EDGES_OTHER_VERSION: Metric = gauge(
+    "zmesh_edges_other_version",
+    &[],
+    "Edges whose version differs from that of this node.",
+);
+pub(crate) const EDGE_SILENCE: Metric = gauge(
+    "zmesh_edge_silence_seconds",
+    &[],
+    "The longest time since the last contact with an edge.",
+);
+pub(crate) const EDGE_BACKLOG: Metric = gauge(
+    "zmesh_edge_backlog",
+    &["kind"],
+    "What all edges had not moved to the hub at their last contact: tasks, values, or refused.",
+);

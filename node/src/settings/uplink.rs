@@ -1,0 +1,47 @@
+//! Settings of an edge.
+
+use zmesh_core::names::{MAX_PREFIX_BYTES, is_reserved};
+
+use super::ConfigError;
+use super::checks::{is_host_and_port, require};
+use crate::keys::{KeyPair, PublicKey};
+
+/// The connection to a hub. With an address, the node is part of an edge.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Uplink {
+    /// Client addresses `host:port` of the hub's nodes.
+    pub addresses: Vec<String>,
+    /// The edge's key as a client of the hub; a random one if unset.
+    pub key: Option<KeyPair>,
+    /// The public key of the hub, if that has one.
+    pub server_key: Option<PublicKey>,
+    /// Topics, services and queues with these prefixes stay at the edge.
+    pub local: Vec<String>,
+}
+
+impl Uplink {
+    pub(crate) fn is_edge(&self) -> bool {
+        !self.addresses.is_empty()
+    }
+
+    pub(super) fn check(&self) -> Result<(), ConfigError> {
+        let addresses = self.addresses.iter().all(|it| is_host_and_port(it));
+        require("uplink", addresses, "HOST:PORT of a hub's client address")?;
+        let is_prefix =
+            |it: &String| (1..=MAX_PREFIX_BYTES).contains(&it.len()) && !is_reserved(it.as_bytes());
+        require(
+            "local",
+            self.local.iter().all(is_prefix),
+            "1 to 4096 bytes, and no reserved name",
+        )?;
+        if self.key.is_some() && self.server_key.is_none() {
+            let problem = "it needs the public key of the hub: set uplink-server-key".into();
+            return Err(ConfigError {
+                setting: "uplink-key",
+                problem,
+            });
+        }
+        Ok(())
+    }
+}
