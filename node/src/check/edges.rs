@@ -44,7 +44,7 @@ pub fn problems(mesh: &Mesh) -> Vec<Problem> {
         found.push((
             "settings",
             "only some nodes have an uplink".into(),
-            "give all nodes of an edge the same uplink and local",
+            "give all nodes of an edge the same uplink, and keep them out of the hub's mesh",
         ));
     }
     if let Some(uplink) = uplinks
@@ -75,13 +75,13 @@ pub fn problems(mesh: &Mesh) -> Vec<Problem> {
         .refused
     {
         let text = format!(
-            "tasks and values that the hub has refused: {}",
+            "tasks and values that the hub does not take: {}",
             thousands(refused)
         );
         found.push((
             "refused",
             text,
-            "at the edge, `zmesh queues` and `zmesh queue dead QUEUE` show them",
+            "they wait at the edge for a permission or rule, or as dead letters: `zmesh queues`",
         ));
     }
     found

@@ -11,6 +11,9 @@ use crate::report::current::{Difference, EventKind};
 /// rarely differ for this long.
 const INTERVAL: Duration = Duration::from_secs(1);
 
+/// The hub's rules reach all nodes of an edge within this time.
+const SPREADING: Duration = Duration::from_secs(3);
+
 /// Reports changes for as long as the node runs.
 pub(crate) async fn report(hub: Rc<Hub>) {
     let (mut reported, mut seen) = (Vec::new(), 0);
@@ -19,6 +22,12 @@ pub(crate) async fn report(hub: Rc<Hub>) {
         let changes = hub.read(|core| core.rules().changes());
         if std::mem::replace(&mut seen, changes) == changes {
             continue;
+        }
+        if hub.uplink.borrow().settings.is_edge() {
+            tokio::time::sleep(SPREADING).await;
+            if hub.read(|core| core.rules().changes()) != changes {
+                continue;
+            }
         }
         let differences = hub.read(|core| core.rules().differences(hub.now()));
         let is_reported = |new: &Difference| {

@@ -71,12 +71,10 @@ fn edges(config: &NodeConfig) -> core::EdgeSettings {
     let is_named = uplink.is_edge() && config.cluster != NodeConfig::named("").cluster;
     core::EdgeSettings {
         local: uplink.is_edge().then(|| Prefixes::of(&uplink.local)),
-        name: if is_named {
-            &config.cluster
-        } else {
-            &config.name
-        }
-        .clone(),
+        name: match is_named {
+            true => format!("{}/{}", config.cluster, config.name),
+            false => config.name.clone(),
+        },
         version: env!("CARGO_PKG_VERSION").into(),
         limits: frame_limits(&config.limits),
         budget: config

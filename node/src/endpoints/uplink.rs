@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
-use zmesh_core::core::ClientKind;
+use tokio::time::{Instant, sleep, timeout};
+use zmesh_core::core::{ClientKind, UPLINK_RESUMABLE};
 
 use super::connect::dial;
 use crate::clients::{self, Shaken, UPLINK};
@@ -24,11 +24,15 @@ const CONTESTED: &str = "uplink";
 const ELECTION_EVERY: Duration = Duration::from_millis(250);
 
 /// An attempt follows a random part of the pause, so that the edges of a lost node do not all
-/// return at once. The pause doubles after each round of all addresses.
+/// return at once. Once no session can resume, the pause doubles with each round of all addresses.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LAST_PAUSE: Duration = Duration::from_secs(10);
 
-const OLDER_HUB: &str = "this node accepts no uplinks: upgrade the hub to version 0.2.0 or later";
+/// How long the former node has to answer, once another one has.
+const LAST_CHANCE: Duration = Duration::from_secs(2);
+
+const OLDER_HUB: &str = "this port accepts no uplinks: use the hub's client port, and upgrade the \
+                         hub if it is older than 0.2.0";
 
 /// Runs until the node has drained.
 pub(crate) async fn keep_uplink(hub: Rc<Hub>) {
@@ -41,25 +45,35 @@ pub(crate) async fn keep_uplink(hub: Rc<Hub>) {
     let _ = hub.phase.clone().wait_for(|it| *it != Phase::Joining).await;
     let (mut turn, mut failures, mut known) =
         (usize::from(rand::random::<u16>()), 0, BTreeMap::new());
+    // Sessions resume only at the node that they were at, and only for a while.
+    let mut former: Option<(usize, Instant)> = None;
     while hub.drain_phase.get() != DrainPhase::Withdrawn {
         if !holds(&hub) {
             sleep(ELECTION_EVERY).await;
             continue;
         }
 
-        let address = &addresses[turn % addresses.len()];
-        let (was_online, error) =
-            match open(&hub, address, known.entry(address.clone()).or_default()).await {
-                Ok(shaken) => serve(&hub, shaken, address).await,
-                Err(error) => (false, error),
-            };
+        former.take_if(|it| it.1.elapsed() >= UPLINK_RESUMABLE);
+        turn %= addresses.len();
+        let mut opened = open(&hub, &addresses[turn], known.entry(turn).or_default()).await;
+        if let Some((at, _)) = former.filter(|it| opened.is_ok() && it.0 != turn)
+            && let again = open(&hub, &addresses[at], known.entry(at).or_default())
+            && let Ok(Ok(shaken)) = timeout(LAST_CHANCE, again).await
+        {
+            (turn, opened, former) = (at, Ok(shaken), None);
+        }
+        let address = &addresses[turn];
+        let (was_online, error) = match opened {
+            Ok(shaken) => serve(&hub, shaken, address).await,
+            Err(error) => (false, error),
+        };
         let is_news = was_online || failures < addresses.len();
         if is_news && hub.drain_phase.get() == DrainPhase::Running {
             tracing::warn!(hub = address, error, "the uplink is down");
         }
         hub.uplink.borrow_mut().last_error = Some(format!("{address}: {error}"));
-        // Sessions resume only at the same node, so that is tried first.
         (turn, failures) = if was_online {
+            former = Some((turn, Instant::now()));
             (turn, 0)
         } else {
             (turn + 1, failures + 1)
@@ -67,7 +81,8 @@ pub(crate) async fn keep_uplink(hub: Rc<Hub>) {
         if failures >= addresses.len() {
             hub.input(|core, now| core.endpoints(now).note_failure(CONTESTED));
         }
-        let pause = LAST_PAUSE.min(FIRST_PAUSE * (1 << (failures / addresses.len()).min(4)));
+        let rounds = former.map_or(failures / addresses.len(), |_| 0);
+        let pause = LAST_PAUSE.min(FIRST_PAUSE * (1 << rounds.min(4)));
         sleep(pause.mul_f64(rand::random())).await;
     }
     hub.input(|core, now| core.endpoints(now).resign(CONTESTED));
@@ -133,6 +148,9 @@ async fn open(hub: &Hub, address: &str, known: &mut Vec<SocketAddr>) -> Result<S
         _ if is_encrypted => format!(
             "{error}: check uplink-server-key, and that the hub's clients include uplink-key"
         ),
+        HandshakeError::Closed(_) => "the connection was closed: check the hub and any proxy, \
+            and if the hub has a key, set uplink-server-key"
+            .into(),
         _ => format!("{error}: if the hub has a key, set uplink-server-key"),
     })?;
     property_of(&metadata, UPLINK).ok_or(OLDER_HUB)?;

@@ -10,6 +10,7 @@
 mod context;
 mod edge;
 mod hub;
+mod inbox;
 mod interest;
 mod members;
 mod stream;
@@ -26,7 +27,7 @@ use super::{ClientKind, ClientMessages, Core, Input, Segment};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::Prefixes;
 use crate::output::Output;
-use crate::wire::edges::{KnownEdge, Notice, encode};
+use crate::wire::edges::{KnownEdge, Notice, Packet, encode};
 use crate::wire::{Body, Carried};
 
 /// The limits of a ZMTP message on an uplink. The largest one has the hub's rules.
@@ -39,7 +40,10 @@ pub const UPLINK_LIMITS: FrameLimits = FrameLimits {
 const SILENCE: Time = Time::from_secs(15);
 
 /// For how long sessions wait for the next connection.
-const RESUMABLE: Time = Time::from_secs(30);
+pub const RESUMABLE: Time = Time::from_secs(30);
+
+/// An edge tells its hub at most so many other names.
+const MAX_ALIASES: usize = 16;
 
 /// An edge is not read while it leaves so many bytes unread.
 const MAX_UNWRITTEN: usize = 16 << 20;
@@ -339,7 +343,8 @@ impl Role {
         messages: &ClientMessages<'_>,
     ) -> Result<(), Broken> {
         messages.spans.iter().try_for_each(|span| {
-            let packet = postcard::from_bytes(span.topic(messages.chunk)).map_err(|_| Broken)?;
+            let packet = Packet::decode(&messages.chunk.slice_ref(span.topic(messages.chunk)))
+                .map_err(|_| Broken)?;
             match self {
                 Self::Hub(hub) => hub.handle_packet(context, client, packet),
                 Self::Edge(edge) => edge.handle_packet(context, client, packet),

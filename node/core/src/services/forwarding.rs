@@ -13,21 +13,34 @@ use crate::names::Prefixes;
 use crate::settings::Right;
 use crate::wire::services::{Code, RequestId};
 
-/// Which services stay at an edge that is online, besides those of this node's workers.
+/// Which services stay at an edge, besides those of this node's workers.
 #[derive(Debug)]
 pub(crate) struct Forwarding {
     local: Prefixes,
     served: BTreeSet<Bytes>,
+    is_online: bool,
 }
 
 impl Forwarding {
-    pub(crate) fn new(local: Prefixes, served: BTreeSet<Bytes>) -> Self {
-        Self { local, served }
+    pub(crate) fn new(local: Prefixes, served: BTreeSet<Bytes>, is_online: bool) -> Self {
+        Self {
+            local,
+            served,
+            is_online,
+        }
+    }
+
+    /// Whether the hub would be asked, if the edge were online.
+    pub(super) fn misses_hub(&self, service: &[u8]) -> bool {
+        !self.is_online && !self.local.covers(service)
     }
 
     /// Whether a request goes to the hub. One that has come from there never does.
     pub(super) fn takes(&self, client: ClientId, service: &[u8]) -> bool {
-        !client.is_internal() && !self.local.covers(service) && !self.served.contains(service)
+        self.is_online
+            && !client.is_internal()
+            && !self.local.covers(service)
+            && !self.served.contains(service)
     }
 }
 
@@ -37,8 +50,8 @@ impl Services {
         self.workers.offers()
     }
 
-    pub(crate) fn handle_forwarding(&mut self, forwarding: Option<Forwarding>) {
-        self.context.forwarding = forwarding;
+    pub(crate) fn handle_forwarding(&mut self, forwarding: Forwarding) {
+        self.context.forwarding = Some(forwarding);
     }
 
     /// The next request for the hub, with its service and body. It wakes [`ClientId::INTERNAL`].

@@ -460,8 +460,12 @@ fn pass_on(context: &mut Context, owner: Instance, service: &Bytes, request: Que
 }
 
 fn fail_without_worker(context: &mut Context, id: RequestId, service: &[u8]) {
+    let hint = match &context.forwarding {
+        Some(it) if it.misses_hub(service) => "the uplink of this edge is down",
+        _ => "workers register with [$zmesh.serve, service, credit]",
+    };
     let text = format!(
-        "no worker serves {:?}: workers register with [$zmesh.serve, service, credit]",
+        "no worker serves {:?}: {hint}",
         String::from_utf8_lossy(service)
     );
     context.fail(id, Code::NoWorker, text);

@@ -5,6 +5,7 @@
 //! have been resent and acked elsewhere. It must not replace a value that has entered since. So it
 //! fails instead, and a publisher that still waits for its ack sends it again.
 
+use zmesh_partition::Partition;
 use zmesh_zmtp::frames::WIDEST;
 
 use super::context::Context;
@@ -14,7 +15,7 @@ use crate::copies::Id;
 use crate::mesh::{ClientId, Time};
 use crate::names::name_of;
 use crate::pubsub::for_each_message;
-use crate::wire::edges::stamp_in;
+use crate::wire::edges::{IF_LOST, stamp_in};
 use crate::wire::values::Record;
 
 /// A record that reaches the log within this time has not waited.
@@ -90,6 +91,10 @@ fn stamp_of_edge(
 ) -> Option<u64> {
     let stamp = written.min(entered);
     let (last, _) = last_since(stamp, name, log, u32::MAX).max(values.last_of(name));
+    if written == IF_LOST {
+        let may_be_deleted = values.has_lost_names(Partition::of_topic(name).get());
+        return (last == 0 && !may_be_deleted).then_some(1);
+    }
     let is_concurrent = Time::from_nanos(entered - stamp) < CONCURRENT && values.has_history(name);
     (last < stamp || is_concurrent).then(|| stamp.max(last.saturating_add(1)))
 }

@@ -1,14 +1,22 @@
 //! The wire format of uplinks, and what the members of a hub or an edge tell each other about them
 //! (docs/protocol.md, "Uplinks"). All of it is encoded with postcard.
 
-use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use bytes::{BufMut, Bytes};
+use postcard::ser_flavors::{Flavor, Size};
+use serde::de::{Error, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::mesh::Time;
 use crate::names::Prefixes;
 
 /// The newest version of this format.
 pub const UPLINK_PROTOCOL: u16 = 1;
+
+/// The longest list in a frame. An item can take far more memory than it takes on the line.
+pub(crate) const MAX_ITEMS: usize = 8192;
+
+/// The stamp of a write that counts only if the hub has lost every trace of its topic.
+pub(crate) const IF_LOST: u64 = 0;
 
 /// The origin and the number of a task in an outbox.
 pub(crate) type OutboxId = (u64, u64);
@@ -32,6 +40,28 @@ pub(crate) enum Packet {
     Gone(u64),
     /// A node of the edge, and the number of its session.
     Session(u64, u64, Step),
+    /// See [`KnownEdge::aliases`].
+    Aliases(#[serde(deserialize_with = "list")] Vec<String>),
+}
+
+impl Packet {
+    /// The data of a session stays in its buffer.
+    pub(crate) fn decode(encoded: &Bytes) -> postcard::Result<Self> {
+        const SESSION: u8 = 6;
+        const DATA: u8 = 3;
+        match postcard::from_bytes(encoded) {
+            Ok((SESSION, node, number, DATA, offset, unpacked, bytes)) => {
+                let bytes = encoded.slice_ref(bytes);
+                let step = Step::Data {
+                    offset,
+                    unpacked,
+                    bytes,
+                };
+                Ok(Self::Session(node, number, step))
+            }
+            _ => postcard::from_bytes(encoded),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -70,7 +100,9 @@ pub(crate) enum Frame {
     Messages(Bytes),
     /// The next change waits for `Subscribed`.
     Subscribe {
+        #[serde(deserialize_with = "list")]
         added: Vec<Bytes>,
+        #[serde(deserialize_with = "list")]
         removed: Vec<Bytes>,
     },
     /// It follows the last values of the new prefixes, and says whether these are complete.
@@ -85,21 +117,32 @@ pub(crate) enum Frame {
     /// The hub's clock, which is ahead of the stamps of the next values.
     Clock(u64),
     /// All services of the node, with their credits.
-    Serve(Vec<(Bytes, u32)>),
+    Serve(#[serde(deserialize_with = "list")] Vec<(Bytes, u32)>),
     Request {
         id: Bytes,
         service: Bytes,
         body: Bytes,
     },
     Reply(Bytes, Result<Bytes, Failure>),
-    Push(Bytes, Vec<OutboxTask>),
-    Pushed(Vec<OutboxId>),
+    Push(Bytes, #[serde(deserialize_with = "list")] Vec<OutboxTask>),
+    Pushed(#[serde(deserialize_with = "list")] Vec<OutboxId>),
     /// Messages for a worker. `Delivered` counts their bytes.
     Tasks(Bytes),
     Delivered(u64),
     /// The client takes no more tasks of these queues. `Idle` follows when it has finished.
-    Retire(Vec<Bytes>),
+    Retire(#[serde(deserialize_with = "list")] Vec<Bytes>),
     Idle,
+}
+
+impl Frame {
+    /// Messages stay in their buffer.
+    pub(crate) fn decode(encoded: &Bytes) -> postcard::Result<Self> {
+        const MESSAGES: u8 = 0;
+        match postcard::from_bytes(encoded) {
+            Ok((MESSAGES, chunk)) => Ok(Self::Messages(encoded.slice_ref(chunk))),
+            _ => postcard::from_bytes(encoded),
+        }
+    }
 }
 
 /// The code and the text of a `$zmesh.error`.
@@ -167,6 +210,8 @@ pub struct KnownEdge {
     pub silence: Time,
     /// Its backlog then.
     pub backlog: Backlog,
+    /// The names that its other nodes would give it. It replaces the edges with these names.
+    pub aliases: Vec<String>,
 }
 
 /// What an edge must know to work offline. Its disks have it, too.
@@ -176,6 +221,12 @@ pub(crate) struct Profile {
     /// The values that it has read from the hub, and those that it has written.
     pub(crate) kept: Prefixes,
     pub(crate) written: Prefixes,
+    /// Some written topics that are not among the kept ones yet. These are never shortened.
+    pub(crate) unconfirmed: Prefixes,
+    /// How far the hub's clock was last ahead, in nanoseconds.
+    pub(crate) offset: Option<i64>,
+    /// Whether the values from before the first contact have entered the outbox.
+    pub(crate) has_contributed: bool,
 }
 
 /// A message between two members, since version 13 of links.
@@ -208,10 +259,63 @@ pub(crate) enum Fact {
     Topics(Prefixes),
     Values(Prefixes),
     Profile(Option<Profile>),
+    /// The name that it would give the edge, and its setting `local`.
+    Settings(String, Prefixes),
 }
 
 pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
     postcard::to_allocvec(value).expect("its lengths are known")
+}
+
+/// Appends a value to a buffer.
+pub(crate) fn encode_into(buffer: &mut impl BufMut, value: &impl Serialize) {
+    struct Append<B>(B);
+
+    impl<B: BufMut> Flavor for Append<B> {
+        type Output = ();
+
+        fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+            self.try_extend(&[byte])
+        }
+
+        fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+            self.0.put_slice(bytes);
+            Ok(())
+        }
+
+        fn finalize(self) -> postcard::Result<()> {
+            Ok(())
+        }
+    }
+    postcard::serialize_with_flavor(value, Append(buffer)).expect("its lengths are known")
+}
+
+pub(crate) fn encoded_bytes(value: &impl Serialize) -> usize {
+    postcard::serialize_with_flavor(value, Size::default()).expect("its lengths are known")
+}
+
+/// Decodes at most [`MAX_ITEMS`].
+fn list<'a, D: Deserializer<'a>, T: Deserialize<'a>>(from: D) -> Result<Vec<T>, D::Error> {
+    struct List<T>(Vec<T>);
+
+    impl<'a, T: Deserialize<'a>> Visitor<'a> for List<T> {
+        type Value = Vec<T>;
+
+        fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            write!(formatter, "at most {MAX_ITEMS} items")
+        }
+
+        fn visit_seq<A: SeqAccess<'a>>(mut self, mut items: A) -> Result<Vec<T>, A::Error> {
+            while let Some(item) = items.next_element()? {
+                if self.0.len() == MAX_ITEMS {
+                    return Err(Error::invalid_length(MAX_ITEMS + 1, &self));
+                }
+                self.0.push(item);
+            }
+            Ok(self.0)
+        }
+    }
+    from.deserialize_seq(List(Vec::new()))
 }
 
 /// The key of an edge's write at the hub. Its middle half carries the stamp to the owner.

@@ -1,6 +1,9 @@
 //! A hub with edges: several meshes of cores with disks, and lines between them that can break.
 
 mod faults;
+mod limits;
+mod losses;
+mod recorded;
 mod requests;
 mod rights;
 mod site;
@@ -304,32 +307,4 @@ fn an_idle_uplink_carries_only_pings_and_a_silent_one_is_closed() {
     world.line(A).is_stalled = [true; 2];
     world.pass(16);
     assert!(world.core(A + 1).uplink().unwrap().route.is_none());
-}
-
-#[test]
-fn a_hub_understands_a_recorded_edge() {
-    let mut world = World::new(&[1]);
-    let clients = [
-        (world.subscriber(HUB, &["t"]), "message"),
-        (world.subscriber(HUB, &["v"]), "value"),
-        (world.dealer(HUB, "$zmesh.serve echo 1"), "request"),
-        (world.dealer(HUB, "$zmesh.work jobs 1"), "task"),
-    ];
-    let (_, edge) = world.open(HUB, ClientKind::Uplink);
-    for line in include_str!("recorded/uplinks-1.txt")
-        .lines()
-        .filter(|it| !it.starts_with('#'))
-    {
-        world
-            .mesh(HUB)
-            .send_chunk(HUB, edge, &crate::recorded::unhex(line));
-    }
-    world.pass(1);
-    for (client, body) in clients {
-        assert_eq!(
-            world.read(client).pop().as_deref().map(|it| split(it).1),
-            Some(body)
-        );
-    }
-    assert_eq!(world.core(HUB).known_edges()[0].backlog.tasks, 5);
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use zmesh_zmtp::frames::{FrameLimits, Span, WIDEST, last_frame, put_header};
+use zmesh_zmtp::frames::{FrameLimits, Span, WIDEST, put_header};
 use zmesh_zmtp::parts::Parts;
 
 use super::members::Members;
@@ -16,7 +16,7 @@ use crate::names::Prefixes;
 use crate::output::Output;
 use crate::pubsub::{LAST_CLIENT, for_each_message};
 use crate::settings::ClientRule;
-use crate::wire::edges::{Failure, Notice, Packet, encode};
+use crate::wire::edges::{Failure, Notice, Packet, encode_into, encoded_bytes};
 
 /// A node of an edge, and the number of its session.
 pub(super) type SessionId = (u64, u64);
@@ -30,6 +30,8 @@ pub(super) struct Common {
     last: u32,
     /// The packets for each connection, and their bytes.
     unwritten: BTreeMap<ClientId, (VecDeque<Bytes>, usize)>,
+    /// The bytes that were buffered since a hub has last checked its budget.
+    pub(super) grown: usize,
     pub(super) is_leaving: bool,
 }
 
@@ -41,6 +43,7 @@ impl Common {
             owners: BTreeMap::new(),
             last: 0,
             unwritten: BTreeMap::new(),
+            grown: 0,
             is_leaving: false,
         }
     }
@@ -102,9 +105,13 @@ impl Context<'_> {
 
     pub(super) fn write(&mut self, connection: ClientId, packet: &Packet) {
         if let Some((packets, bytes)) = self.common.unwritten.get_mut(&connection) {
-            let packet = last_frame(&encode(packet));
-            *bytes += packet.len();
-            packets.push_back(packet);
+            let length = encoded_bytes(packet);
+            let mut frame = Vec::with_capacity(length + 9);
+            put_header(&mut frame, false, length);
+            encode_into(&mut frame, packet);
+            *bytes += frame.len();
+            self.common.grown = self.common.grown.saturating_add(frame.len());
+            packets.push_back(frame.into());
             if packets.len() == 1 {
                 self.output(Output::Client(connection));
             }

@@ -9,6 +9,7 @@ mod facts;
 mod keeper;
 mod mirror;
 mod outboxes;
+mod profile;
 mod proxies;
 mod proxy;
 mod requests;
@@ -18,6 +19,7 @@ mod status;
 mod topics;
 mod uplink;
 mod values;
+mod write;
 mod writes;
 
 use std::collections::BTreeMap;
@@ -35,8 +37,9 @@ use self::sessions::Sessions;
 pub use self::status::UplinkStatus;
 use self::topics::HeldTopics;
 use self::uplink::{HubClock, Uplink};
+use self::write::Stamp;
 use super::context::Context;
-use super::{Broken, Review};
+use super::{Broken, MAX_ALIASES, Review};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::Prefixes;
 use crate::output::Grouped;
@@ -45,6 +48,9 @@ use crate::wire::edges::{Backlog, Fact, Notice, Packet, Terms};
 
 /// An edge asks for at most so many prefixes, of topics and of values.
 const MAX_PREFIXES: usize = 4096;
+
+const MEMBERS_DIFFER: &str = "a member of this mesh has no uplink, or another local: give all \
+    nodes of an edge the same settings, and keep them out of the hub's mesh (see `zmesh members`)";
 
 /// Invariant: the sessions use the uplink of the holder that the `facts` name.
 #[derive(Debug, Default)]
@@ -90,6 +96,9 @@ impl Edge {
     }
 
     pub(super) fn connect(&mut self, context: &mut Context<'_>, client: ClientId) {
+        if !self.facts.agree(context.core.mesh()) {
+            return self.uplink.refuse(context, client, MEMBERS_DIFFER);
+        }
         self.uplink.connect(context, client, &self.name);
         self.share_uplink(context);
     }
@@ -189,7 +198,12 @@ impl Edge {
 
     /// Puts the values that programs have written into their outbox.
     pub(super) fn redirect_writes(&self, context: &mut Context<'_>, messages: &mut Vec<Grouped>) {
-        writes::redirect(context, messages, &self.rules, self.clock.offset());
+        let own = context.clock();
+        let stamp = match self.clock.offset() {
+            Some(offset) => Stamp::Measured(own.saturating_add_signed(offset)),
+            None => Stamp::Estimated(own, self.keeper.stored_offset()),
+        };
+        write::redirect(context, messages, &self.rules, stamp);
     }
 
     pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
@@ -209,14 +223,23 @@ impl Edge {
                 .handle_tick(context, &mut self.sessions, &mut self.rules);
         self.requests
             .review(context, &mut self.facts, &self.sessions, self.rules.local());
-        let backlog = outboxes::backlog(
-            context.core,
-            self.rules.local(),
-            self.sessions.terms().map(Rc::as_ref),
-        );
+        let backlog = self.own_backlog(context.core);
         self.facts.share(context, Fact::Backlog(backlog));
         let total: Backlog = self.facts.backlog(context.core.mesh());
-        self.uplink.handle_tick(context, total);
+        let aliases = self
+            .facts
+            .names(context.core.mesh())
+            .filter(|it| **it != self.name);
+        let aliases = aliases.take(MAX_ALIASES).cloned().collect();
+        self.uplink.report_aliases(context, aliases);
+        match self
+            .uplink
+            .connection()
+            .filter(|_| self.facts.differ(context.now))
+        {
+            Some(client) => self.uplink.refuse(context, client, MEMBERS_DIFFER),
+            None => self.uplink.handle_tick(context, total),
+        }
         self.release_subscriptions(context);
         self.wake();
     }

@@ -1,5 +1,6 @@
 //! A node that accepts uplinks: their connections and sessions.
 
+mod budget;
 mod demand;
 mod proxy;
 mod pushes;
@@ -16,10 +17,10 @@ use self::roster::Roster;
 use self::session::Session;
 use super::context::{Context, Owner, SessionId};
 use super::terms::{HubRules, allowed};
-use super::{Broken, RESUMABLE, Review, SILENCE};
+use super::{Broken, MAX_ALIASES, RESUMABLE, Review, SILENCE};
 use crate::command::NEEDS_UPGRADE;
 use crate::core::Input;
-use crate::mesh::{ClientId, Time};
+use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
 use crate::settings::{ClientRule, Right};
 use crate::wire::edges::{Kind, KnownEdge, Notice, Packet, Step, Terms, UPLINK_PROTOCOL};
@@ -32,7 +33,10 @@ const MAX_CLIENTS: usize = 200_000;
 const FEW_CLIENTS: usize = 32;
 
 /// The longest name or version of an edge.
-const MAX_NAME_BYTES: usize = 64;
+const MAX_NAME_BYTES: usize = 160;
+
+const OWN_MEMBER: &str = "this node is a member of its own hub: remove its uplink, or remove its \
+                          seeds and give it another cluster";
 
 /// Invariant: a connection lists exactly the sessions that are attached to it, and they have its
 /// rule.
@@ -149,13 +153,10 @@ impl Hub {
             (Packet::Hello { name, version, .. }, None)
                 if name.len().max(version.len()) <= MAX_NAME_BYTES =>
             {
+                let rule = connection.rule.as_ref();
                 connection.edge = Some(KnownEdge {
                     name,
-                    client: connection
-                        .rule
-                        .as_ref()
-                        .map(|it| it.name.clone())
-                        .unwrap_or_default(),
+                    client: rule.map(|it| it.name.clone()).unwrap_or_default(),
                     version,
                     node: context.common.settings.name.clone(),
                     instance: context.core.mesh().me().0,
@@ -171,28 +172,30 @@ impl Hub {
                 self.roster.note(edge.clone(), context.now);
                 context.write(client, &Packet::Pong(sent, context.clock()));
             }
+            (Packet::Aliases(mut names), Some(edge)) => {
+                names.retain(|it| it.len() <= MAX_NAME_BYTES);
+                edge.aliases = names.iter().take(MAX_ALIASES).cloned().collect();
+            }
             (Packet::Gone(node), Some(_)) => {
-                for id in Vec::from_iter(
-                    connection
-                        .sessions
-                        .range((node, 0)..=(node, u64::MAX))
-                        .copied(),
-                ) {
+                let sessions = connection.sessions.range((node, 0)..=(node, u64::MAX));
+                for id in Vec::from_iter(sessions.copied()) {
                     self.end(context, id);
                 }
             }
+            // Its messages would circle for ever.
+            (Packet::Session(node, ..), Some(_)) if context.core.mesh().is_live(Instance(node)) => {
+                context.write(client, &Packet::Refused(OWN_MEMBER.into()));
+            }
             (Packet::Session(node, number, step), Some(_)) => {
                 let is_close = step == Step::Close;
-                if self
-                    .take_step(context, client, (node, number), step)
-                    .is_err()
-                    && !is_close
-                {
+                let result = self.take_step(context, client, (node, number), step);
+                if result.is_err() && !is_close {
                     context.write(client, &Packet::Session(node, number, Step::Close));
                 }
             }
             _ => return Err(Broken),
         }
+        self.check_growth(context);
         Ok(())
     }
 
@@ -223,7 +226,10 @@ impl Hub {
                 session.attach(context, client);
             }
             (step, Some(session)) => {
-                if session.handle(step, context.now).is_err() {
+                let before = session.memory();
+                let result = session.handle(step, context.now);
+                context.common.grown += session.memory().saturating_sub(before);
+                if result.is_err() {
                     self.end(context, id);
                 }
                 self.due.insert(id);
@@ -303,6 +309,7 @@ impl Hub {
             Some(Err(Broken)) => self.end(context, id),
             Some(Ok(false)) | None => {}
         }
+        self.check_growth(context);
         true
     }
 
@@ -333,17 +340,7 @@ impl Hub {
                 .filter(|it| it.1.is_waiting())
                 .map(|it| *it.0),
         );
-        let mut memory: usize = self.sessions.values().map(Session::memory).sum();
-        while memory > context.common.settings.budget
-            && let Some((bytes, id)) = self
-                .sessions
-                .iter()
-                .map(|(id, it)| (it.memory(), *id))
-                .max()
-        {
-            memory -= bytes;
-            self.end(context, id);
-        }
+        self.check_budget(context);
     }
 
     fn follow_rules(&mut self, context: &mut Context<'_>) {

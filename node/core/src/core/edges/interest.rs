@@ -127,8 +127,8 @@ impl Subscriber {
     /// The next answer or gap, or about so many bytes of messages.
     pub(super) fn take(&mut self, context: &mut Context<'_>, bytes: usize) -> Option<Frame> {
         self.place_answers(context);
-        let mut messages = Vec::new();
-        while messages.len() < bytes
+        let (mut parts, mut length) = (Vec::new(), 0);
+        while length < bytes
             && self.placed.front().is_none_or(|it| it.0 > self.taken)
             && let Some(segment) = context
                 .core
@@ -144,12 +144,14 @@ impl Subscriber {
             }
             self.taken += u64::from(segment.messages);
             if !is_reserved(topic) {
-                messages.extend_from_slice(&segment.bytes);
+                length += segment.bytes.len();
+                parts.push(segment.bytes);
             }
         }
-        match messages.is_empty() {
-            true => self.placed.pop_front().map(|it| it.1),
-            false => Some(Frame::Messages(messages.into())),
+        match parts.len() {
+            0 => self.placed.pop_front().map(|it| it.1),
+            1 => parts.pop().map(Frame::Messages),
+            _ => Some(Frame::Messages(parts.concat().into())),
         }
     }
 

@@ -2,14 +2,18 @@
 
 use std::collections::VecDeque;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 
 use super::Broken;
+use super::inbox::Inbox;
 use crate::mesh::Time;
-use crate::wire::edges::{Frame, Step, encode};
+use crate::wire::edges::{Frame, Step, encode_into, encoded_bytes};
 
-/// Sessions take turns in pieces of this size, so that a large message delays no other session.
+/// Sessions take turns in pieces of at most this size, so that a large message delays no other.
 pub(super) const PIECE_BYTES: usize = 32 << 10;
+
+/// A small window has smaller pieces. Otherwise, the time to transmit one would look like queueing.
+const MIN_PIECES: usize = 8;
 
 /// The most unacked bytes: enough for 200 Mbit/s over 150 ms.
 const MAX_WINDOW: usize = 4 << 20;
@@ -40,7 +44,7 @@ pub(super) struct Stream {
     window: usize,
     fastest: Option<Time>,
     delay: Time,
-    inbox: BytesMut,
+    inbox: Inbox,
     received: u64,
     reported: u64,
     must_report: bool,
@@ -48,10 +52,10 @@ pub(super) struct Stream {
 
 impl Stream {
     pub(super) fn send(&mut self, frame: &Frame) {
-        let bytes = encode(frame);
-        self.unsent
-            .extend_from_slice(&(bytes.len() as u32).to_le_bytes());
-        self.unsent.extend_from_slice(&bytes);
+        let length = encoded_bytes(frame);
+        self.unsent.reserve(4 + length);
+        self.unsent.put_u32_le(length as u32);
+        encode_into(&mut self.unsent, frame);
     }
 
     /// The offset after the last frame.
@@ -69,7 +73,7 @@ impl Stream {
     }
 
     pub(super) fn memory(&self) -> usize {
-        self.backlog() + self.inbox.len()
+        self.backlog() + self.inbox.memory()
     }
 
     /// Whether a new frame would leave at once.
@@ -84,19 +88,17 @@ impl Stream {
 
     /// The next step to send. Without a setting, it `compresses` on a slow line.
     pub(super) fn poll(&mut self, compresses: Option<bool>, now: Time) -> Option<Step> {
-        let waiting = if self.has_frame() {
-            self.inbox.len()
-        } else {
-            0
-        };
-        let taken = self.reported.max(self.received - waiting as u64);
+        let taken = self
+            .reported
+            .max(self.received - self.inbox.waiting() as u64);
         if std::mem::take(&mut self.must_report) || taken > self.reported {
             self.reported = taken;
             return Some(Step::Ack(taken));
         }
         let is_open = self.sent - self.acked < (PIECE_BYTES + self.window) as u64;
         if self.in_flight == self.unacked.len() && is_open && !self.unsent.is_empty() {
-            let length = self.unsent.len().min(PIECE_BYTES);
+            let piece = PIECE_BYTES.min((PIECE_BYTES + self.window) / MIN_PIECES);
+            let length = self.unsent.len().min(piece);
             self.unacked
                 .push_back((self.sent, split(&mut self.unsent, length), now));
             self.sent += length as u64;
@@ -126,7 +128,7 @@ impl Stream {
             Step::Data { offset, .. } if offset != self.received => {}
             Step::Data {
                 unpacked, bytes, ..
-            } => {
+            } if bytes.len() <= PIECE_BYTES => {
                 let bytes = match unpacked.map(|it| PIECE_BYTES.min(it as usize)) {
                     Some(length) => lz4_flex::block::decompress(&bytes, length)
                         .map_err(|_| Broken)?
@@ -137,7 +139,7 @@ impl Stream {
                 if self.received - self.reported > (MAX_WINDOW + 2 * PIECE_BYTES) as u64 {
                     return Err(Broken);
                 }
-                self.inbox.extend_from_slice(&bytes);
+                self.inbox.add(&bytes);
             }
             _ => return Err(Broken),
         }
@@ -165,26 +167,21 @@ impl Stream {
         }
     }
 
-    /// The length of the next frame, even if it is incomplete.
+    /// The length of the frame that is arriving.
     pub(super) fn next_length(&self) -> Option<usize> {
-        self.inbox
-            .first_chunk()
-            .map(|it| u32::from_le_bytes(*it) as usize)
+        self.inbox.next_length()
     }
 
     pub(super) fn has_frame(&self) -> bool {
-        self.next_length()
-            .is_some_and(|it| self.inbox.len() - 4 >= it)
+        self.inbox.has_frame()
     }
 
     pub(super) fn take(&mut self) -> Result<Option<Frame>, Broken> {
-        let Some(length) = self.next_length().filter(|_| self.has_frame()) else {
-            return Ok(None);
-        };
-        self.inbox.advance(4);
-        postcard::from_bytes(&split(&mut self.inbox, length))
-            .map(Some)
-            .map_err(|_| Broken)
+        self.inbox.take()
+    }
+
+    pub(super) fn take_part(&mut self) -> Result<Option<Frame>, Broken> {
+        self.inbox.take_part()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use zmesh_zmtp::frames::{FrameLimits, Span, WIDEST};
+use zmesh_zmtp::frames::{FrameLimits, WIDEST};
 
 use super::Broken;
 use super::context::{Context, Owner, spans};
@@ -12,6 +12,7 @@ use super::stream::{PIECE_BYTES, Stream};
 use super::terms::HubRules;
 use crate::mesh::{ClientId, Time};
 use crate::names::Prefixes;
+use crate::pubsub::for_each_message;
 use crate::wire::edges::Frame;
 
 /// A report of a gap goes to all members, so the other side cannot cause more than one in this
@@ -33,8 +34,16 @@ impl Filter<'_> {
         self.rules.keeping().is_empty() && self.local.is_empty()
     }
 
-    fn passes(&self, topic: &[u8]) -> bool {
-        self.rules.keep_of(topic) == 0 && !self.local.covers(topic)
+    /// Tells whether a topic crosses. Neighbouring messages often have the same one.
+    fn matcher<'a>(self) -> impl FnMut(&'a [u8]) -> bool {
+        let (passes_all, mut last) = (self.passes_all(), (None, true));
+        move |topic| {
+            if !passes_all && last.0 != Some(topic) {
+                let passes = self.rules.keep_of(topic) == 0 && !self.local.covers(topic);
+                last = (Some(topic), passes);
+            }
+            last.1
+        }
     }
 
     /// The messages to send, and whether others were over the limits.
@@ -45,18 +54,22 @@ impl Filter<'_> {
         {
             return (chunk, false);
         }
-        let mut all = spans(&chunk, WIDEST).unwrap_or_default();
-        let count = all.len();
-        all.retain(|it| self.passes(it.topic(&chunk)));
-        let passed = all.len();
-        all.retain(|it| {
-            it.range().len() <= limits.message_bytes && it.frames as usize <= limits.frames
+        let (mut passes, mut has_dropped) = (self.matcher(), false);
+        let (mut selected, mut start) = (Vec::new(), 0);
+        // A subscriber's queue has only whole messages.
+        let _ = for_each_message(&chunk, 0..chunk.len(), WIDEST, |span| {
+            let (range, crosses) = (span.range(), passes(span.topic(&chunk)));
+            let fits = range.len() <= limits.message_bytes && span.frames as usize <= limits.frames;
+            if !crosses || !fits {
+                selected.extend_from_slice(&chunk[start..range.start]);
+                (start, has_dropped) = (range.end, has_dropped || crosses);
+            }
         });
-        if all.len() == count {
-            return (chunk, false);
+        if start == 0 {
+            return (chunk.clone(), false);
         }
-        let parts = Vec::from_iter(all.iter().map(|it: &Span| &chunk[it.range()]));
-        (parts.concat().into(), all.len() < passed)
+        selected.extend_from_slice(&chunk[start..]);
+        (selected.into(), has_dropped)
     }
 }
 
@@ -102,14 +115,15 @@ impl Topics {
         let (client, mut has_changed) = (self.client(), false);
         while stream.has_frame()
             && context.core.may_read(client)
-            && let Some(frame) = stream.take()?
+            && let Some(frame) = stream.take_part()?
         {
             has_changed |= matches!(frame, Frame::Subscribe { .. } | Frame::Subscribed(_));
             match frame {
                 Frame::Messages(chunk) => {
                     let mut all = spans(&chunk, filter.incoming)?;
                     if !filter.passes_all() {
-                        all.retain(|it| filter.passes(it.topic(&chunk)));
+                        let mut passes = filter.matcher();
+                        all.retain(|it| passes(it.topic(&chunk)));
                     }
                     context.send(client, &chunk, &all);
                 }

@@ -65,6 +65,9 @@ fn what_the_hub_refuses_stays_visible_and_moves_with_new_rights() {
     world.ask(A, &format!("$zmesh.push 2 own {}", "x".repeat(MAX_MESSAGE)));
     assert_eq!(world.core(A).queues().dead_tasks(b"own", 9).len(), 1);
     assert_eq!(world.core(HUB).known_edges()[0].backlog.refused, 3);
+    let denied = world.core(A).uplink().unwrap().denied;
+    let rights = Vec::from_iter(denied.iter().map(|it| it.0.name()));
+    assert_eq!(rights[..4], ["push", "serve", "work", "publish"]);
     let (worker, connection) = (
         world.dealer(HUB, "$zmesh.work up 1"),
         world.line(A).ends[1].1,
@@ -77,6 +80,7 @@ fn what_the_hub_refuses_stays_visible_and_moves_with_new_rights() {
     world.rule = None;
     world.connect(A, HUB);
     assert_eq!(world.finish(worker), ["task"]);
+    assert_eq!(world.get(HUB, "vup"), ["vup 1"]);
 }
 
 #[test]

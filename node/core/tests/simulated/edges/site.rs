@@ -19,6 +19,9 @@ use crate::support::{plain_rules, wide_limits};
 
 pub(super) const MAX_MESSAGE: usize = 100_000;
 
+/// The node of an edge with this number lacks the setting `uplink`.
+pub(super) const ODD: u64 = 900;
+
 pub(super) const DAY: Time = Time::from_secs(24 * 3600);
 
 pub(super) struct Site {
@@ -27,6 +30,7 @@ pub(super) struct Site {
     /// The wall clock at the time zero. The first edge is a day ahead, and the second a day behind.
     pub(super) wall: Time,
     pub(super) joining: BTreeSet<u64>,
+    pub(super) are_disks_stuck: bool,
     /// The rows and the clocks of the next node.
     next: Rc<RefCell<(Rows, Time, Time)>>,
 }
@@ -39,7 +43,7 @@ impl Site {
             let (rows, now, wall) = shared.take();
             let mut core = Core::new(me, wide_limits(), now);
             core.handle(Input::Clock(wall), now);
-            configure(&mut core, number, now);
+            configure(&mut core, number, me.0 != 1000 * number + ODD, now);
             core.open_disk(rows, now);
             core
         });
@@ -50,6 +54,7 @@ impl Site {
             disks: BTreeMap::new(),
             wall,
             joining: BTreeSet::new(),
+            are_disks_stuck: false,
             next,
         }
     }
@@ -92,6 +97,9 @@ impl Site {
         self.mesh
             .outputs
             .retain(|it| matches!(it.1, Output::Disk | Output::CloseClient(_)));
+        if self.are_disks_stuck {
+            return;
+        }
         for (node, _) in Vec::from_iter(self.mesh.outputs.extract_if(.., |it| it.1 == Output::Disk))
         {
             let batch = self.mesh.at(node, |it, now| it.take_batch(now)).unwrap();
@@ -101,9 +109,9 @@ impl Site {
     }
 }
 
-fn configure(core: &mut Core, site: u64, now: Time) {
+fn configure(core: &mut Core, site: u64, has_uplink: bool, now: Time) {
     core.configure_edges(EdgeSettings {
-        local: (site > 0).then(|| Prefixes::of(&["local".into(), "vlocal".into()])),
+        local: (site > 0 && has_uplink).then(|| Prefixes::of(&["local".into(), "vlocal".into()])),
         name: format!("site{site}"),
         version: "1".into(),
         limits: FrameLimits {

@@ -143,3 +143,41 @@ fn the_hub_learns_of_a_gap_before_the_first_contact_and_after_a_restart() {
     world.connect(edge, HUB);
     assert_eq!(world.receive(subscriber), [GAP]);
 }
+
+#[test]
+fn a_backlog_fills_a_slow_line() {
+    const BYTES_PER_STEP: usize = 2500;
+    let mut world = World::new(&[1, 1]);
+    let subscriber = world.subscriber(A, &["t"]);
+    world.pass(2);
+    world.line(A).is_stalled[1] = true;
+    let (mut credit, mut carried, mut on_line) = (0, 0, std::collections::VecDeque::new());
+    for step in 0..1000 {
+        // A small message first shows the delay of an empty line.
+        let size = if step < 100 { 64 } else { 3000 };
+        world.publish(HUB, &format!("t {}", noise(step, size)));
+        world.step(zmesh_core::mesh::Time::from_millis(10));
+        let (line, mut sent) = (world.line(A), Vec::new());
+        credit = line.in_flight[1]
+            .front()
+            .map_or(0, |_| credit + BYTES_PER_STEP);
+        while line.in_flight[1]
+            .front()
+            .is_some_and(|it| it.len() <= credit)
+        {
+            sent.extend(
+                line.in_flight[1]
+                    .pop_front()
+                    .inspect(|it| credit -= it.len()),
+            );
+        }
+        on_line.push_back(sent);
+        let edge = line.ends[0].1;
+        for packet in on_line.drain(..on_line.len().saturating_sub(13)).flatten() {
+            carried += packet.len();
+            world.mesh(A).send_chunk(A, edge, &packet);
+        }
+        world.read(subscriber);
+    }
+    assert!(carried > 800 * BYTES_PER_STEP, "{carried}");
+}

@@ -12,7 +12,7 @@ use crate::core::{ClientKind, ClientMessages, Input, Segment};
 use crate::mesh::{ClientId, Time};
 use crate::names::{Prefixes, groups, is_reserved};
 use crate::settings::Right;
-use crate::wire::edges::Kind;
+use crate::wire::edges::{Fact, Kind};
 use crate::wire::queues::TaskId;
 
 /// A subscription waits at most this long for the hub, because the line may have just failed.
@@ -29,7 +29,12 @@ impl Edge {
         input: &Input<'_>,
     ) -> bool {
         match input {
-            Input::Rules(rules) => self.rules.handle_settings(context, rules),
+            Input::Rules(rules) => {
+                let (name, local) = (&context.common.settings.name, self.rules.local());
+                let settings = Fact::Settings(name.clone(), local.clone());
+                self.facts.share(context, settings);
+                self.rules.handle_settings(context, rules);
+            }
             Input::ClientOpened(client, ClientKind::Puller(queue))
                 if !self.rules.local().covers(queue) =>
             {
@@ -124,8 +129,9 @@ impl Edge {
             return false;
         };
         let shared = Prefixes::from_iter([prefix.clone()]).and(self.rules.hub().keeping());
-        let is_kept =
-            |it: &Bytes| self.keeper.keeps(it) && context.core.kept().stats().evicted == 0;
+        let is_kept = |it: &Bytes| {
+            self.keeper.keeps(it, &self.sessions) && context.core.kept().stats().evicted == 0
+        };
         let is_here = match self.rules.knows_hub() {
             true => shared
                 .iter()
@@ -155,7 +161,7 @@ impl Edge {
         }
         let mut has_all = self.rules.knows_hub() || self.rules.local().covers(prefix);
         for prefix in shared.iter().filter(|it| !self.rules.local().covers(it)) {
-            has_all &= self.keeper.keeps(prefix);
+            has_all &= self.keeper.keeps(prefix, &self.sessions);
             if self.fetched.len() < super::MAX_PREFIXES {
                 self.review.is_needed |= self
                     .fetched

@@ -7,9 +7,12 @@ use bytes::Bytes;
 
 use crate::core::Core;
 use crate::core::edges::context::Context;
-use crate::mesh::{Instance, Mesh};
+use crate::mesh::{Instance, Mesh, Time};
 use crate::names::Prefixes;
 use crate::wire::edges::{Backlog, Fact, Notice, Terms};
+
+/// The facts of a new member arrive within this time.
+const ARRIVAL: Time = Time::from_secs(5);
 
 /// Invariant: a node has at most one fact of each kind. Only those of live nodes count.
 #[derive(Debug, Default)]
@@ -17,6 +20,8 @@ pub(super) struct Facts {
     nodes: BTreeMap<Instance, Vec<Fact>>,
     /// The live nodes at the last tick.
     live: BTreeSet<Instance>,
+    /// The last tick at which they agreed.
+    agreed_at: Time,
 }
 
 impl Facts {
@@ -45,8 +50,37 @@ impl Facts {
     pub(super) fn handle_tick(&mut self, core: &Core) -> bool {
         self.nodes
             .retain(|it, _| core.mesh().is_live(*it) || core.router().has_member(*it));
+        if self.agree(core.mesh()) {
+            self.agreed_at = core.context.now;
+        }
         let live = core.mesh().live().iter().copied().collect();
         std::mem::replace(&mut self.live, live) != self.live
+    }
+
+    /// Whether all members have an uplink, and the same `local`. The writes at another member would
+    /// miss the outbox, and the hub's values would replace them.
+    pub(super) fn agree(&self, mesh: &Mesh) -> bool {
+        let local = |node| self.settings_of(node).map(|it| it.1);
+        let mut linked = mesh.live().iter().filter(|it| mesh.is_linked(**it));
+        linked.all(|it| local(*it) == local(mesh.me()))
+    }
+
+    /// Whether they have not agreed for longer than a join explains.
+    pub(super) fn differ(&self, now: Time) -> bool {
+        self.agreed_at + ARRIVAL <= now
+    }
+
+    /// The names that the live nodes would give the edge.
+    pub(super) fn names(&self, mesh: &Mesh) -> impl Iterator<Item = &String> {
+        let live = self.nodes.keys().filter(move |it| mesh.is_live(**it));
+        live.filter_map(|it| Some(self.settings_of(*it)?.0))
+    }
+
+    fn settings_of(&self, node: Instance) -> Option<(&String, &Prefixes)> {
+        self.of(node).find_map(|fact| match fact {
+            Fact::Settings(name, local) => Some((name, local)),
+            _ => None,
+        })
     }
 
     fn all<'a>(&'a self, mesh: &Mesh) -> impl Iterator<Item = (Instance, &'a Fact)> {

@@ -4,30 +4,23 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use zmesh_partition::Partition;
-use zmesh_zmtp::frames::last_frame;
 
 use super::facts::Facts;
+use super::profile;
 use super::rules::EdgeRules;
 use super::sessions::{Sessions, Slot};
 use super::uplink::HubClock;
 use super::values::Values;
-use super::writes::{OUTBOX, first_frame};
+use super::write::OUTBOX;
 use crate::core::Core;
 use crate::core::edges::context::Context;
 use crate::core::edges::terms::HubRules;
-use crate::mesh::{Instance, Time};
+use crate::mesh::Instance;
 use crate::names::{Prefixes, VALUES_OUTBOX, stem};
-use crate::wire::edges::{Fact, Kind, Profile, Terms, encode};
+use crate::settings::Right;
+use crate::wire::edges::{Fact, Kind, Profile, Terms};
 
-/// The profile is the only task of this queue, which has the same owner as the outbox. It is
-/// delayed, so that nobody misses a worker.
-const PROFILE: Bytes = Bytes::from_static(b"$zmesh.uplink rules");
-const NEVER: Time = Time::from_secs(100 * 365 * 24 * 3600);
-
-/// The topics that an edge has written are followed by at most so many prefixes.
-const MAX_WRITTEN: usize = 256;
-
-/// Invariant: only the owner of the outbox has `values`, and changes the profile. Each session has
+/// Invariant: only the owner of the outbox has `values`, and stores the profile. Each session has
 /// new `values`, so it begins with a full comparison.
 #[derive(Debug, Default)]
 pub(super) struct Keeper {
@@ -37,8 +30,6 @@ pub(super) struct Keeper {
     wanted: Rc<Prefixes>,
     /// What the current session has confirmed.
     confirmed: Prefixes,
-    /// The edge may have values from before its first contact.
-    is_first_contact: bool,
 }
 
 impl Keeper {
@@ -50,11 +41,23 @@ impl Keeper {
         self.values.as_ref().is_some_and(Values::has_writes)
     }
 
-    /// Whether the edge has all values with this prefix.
-    pub(super) fn keeps(&self, prefix: &[u8]) -> bool {
+    /// The topics of the writes that the hub does not take.
+    pub(super) fn held(&self) -> impl Iterator<Item = &Bytes> {
+        self.values.iter().flat_map(Values::held)
+    }
+
+    pub(super) fn stored_offset(&self) -> i64 {
+        self.profile.as_ref().and_then(|it| it.offset).unwrap_or(0)
+    }
+
+    /// Whether the edge has all values with this prefix, or has written it and cannot ask the hub.
+    pub(super) fn keeps(&self, prefix: &[u8], sessions: &Sessions) -> bool {
+        let may_ask = sessions
+            .terms()
+            .is_some_and(|it| it.allowed(Right::Subscribe).covers(prefix));
         self.profile
             .as_ref()
-            .is_some_and(|it| it.kept.covers(prefix) || it.written.covers(prefix))
+            .is_some_and(|it| it.kept.covers(prefix) || !may_ask && it.unconfirmed.covers(prefix))
     }
 
     pub(super) fn set_wanted(&mut self, subscribed: &Prefixes, terms: &Terms, rules: &HubRules) {
@@ -80,12 +83,9 @@ impl Keeper {
         profile: Option<Profile>,
         rules: &mut EdgeRules,
     ) {
-        let is_keeper = context
-            .core
-            .mesh()
-            .owner_of(Partition::of_topic(VALUES_OUTBOX))
-            == Some(from);
-        if let Some(profile) = profile.filter(|_| is_keeper || self.profile.is_none()) {
+        let [new, old] = [&profile, &self.profile].map(|it| Some(it.as_ref()?.has_contributed));
+        let is_better = new > old || new == old && is_keeper(context.core, from);
+        if let Some(profile) = profile.filter(|_| is_better) {
             if !rules.knows_hub() {
                 rules.follow(context, &profile.topics);
             }
@@ -96,24 +96,21 @@ impl Keeper {
     pub(super) fn share(&self, context: &mut Context<'_>, facts: &mut Facts) {
         facts.share(context, Fact::Profile(self.profile.clone()));
         facts.share(context, Fact::Values(self.confirmed.clone()));
-        let is_stored =
-            self.values.is_some() && !self.is_first_contact && context.core.mesh().knows_disks();
-        let Some(profile) = self.profile.as_ref().filter(|_| is_stored) else {
-            return;
+        self.store(context);
+    }
+
+    /// The first profile is stored at once, so that the disk has it before any value is acked.
+    fn store(&self, context: &mut Context<'_>) {
+        let (mesh, queues) = (context.core.mesh(), context.core.queues());
+        let may_store = match queues.waiting_in(&profile::QUEUE) {
+            0 => is_keeper(context.core, mesh.me()) && !context.core.is_restoring(),
+            _ => self.values.is_some() && queues.may_deliver(&profile::QUEUE),
         };
-        let (queues, body) = (
-            &mut context.core.patterns.queues,
-            last_frame(&encode(profile)),
-        );
-        let stored = Vec::from_iter(queues.outbox(&PROFILE, 0).map(|it| it.2));
-        if queues.may_deliver(&PROFILE) && stored.iter().map(|it| &it.body).ne([&body]) {
-            queues.append_to_outbox(&PROFILE, body, NEVER, context.now);
-            queues.end_in_outbox(
-                &PROFILE,
-                &Vec::from_iter(stored.iter().map(|it| it.id)),
-                None,
-                context.now,
-            );
+        if let Some(profile) = &self.profile
+            && may_store
+            && mesh.knows_disks()
+        {
+            profile.store(context);
         }
     }
 
@@ -126,6 +123,9 @@ impl Keeper {
     ) -> bool {
         let has_changed =
             self.follow_role(context, sessions, rules) | self.watch(context, sessions, rules);
+        if context.core.queues().waiting_in(&profile::QUEUE) != 1 {
+            self.store(context);
+        }
         if self
             .values
             .as_ref()
@@ -133,12 +133,13 @@ impl Keeper {
         {
             return self.stop(context, sessions);
         }
-        if let (Some(values), true, Some(stream)) = (
+        if let (Some(values), Some(profile), true, Some(stream)) = (
             &mut self.values,
+            &self.profile,
             sessions.is_flowing(self.slot),
             sessions.stream(self.slot),
         ) {
-            values.handle_tick(context, stream, &self.wanted);
+            values.handle_tick(context, stream, &self.wanted, &profile.written);
         }
         has_changed
     }
@@ -153,19 +154,28 @@ impl Keeper {
     ) -> bool {
         let mut has_changed =
             self.follow_role(context, sessions, rules) | self.watch(context, sessions, rules);
+        if let (Some(profile), Some(offset)) = (&mut self.profile, clock.offset())
+            && profile.note_offset(offset)
+        {
+            self.store(context);
+            has_changed = true;
+        }
         let (Some(values), Some(profile)) = (&mut self.values, &mut self.profile) else {
             return has_changed;
         };
         if let Some(confirmed) = values.take_confirmed(context.core) {
-            (profile.kept, self.confirmed, has_changed) =
-                (confirmed.clone(), confirmed.clone(), true);
+            profile.note_kept(confirmed);
+            (self.confirmed, has_changed) = (confirmed.clone(), true);
         }
         if let (Some(terms), Some(offset), Some(stream)) = (
             sessions.terms().cloned(),
             clock.offset(),
             sessions.stream(self.slot),
         ) {
-            if values.receive(context, stream, rules, clock).is_err() {
+            if values
+                .receive(context, stream, rules, clock, &profile.written)
+                .is_err()
+            {
                 return self.stop(context, sessions);
             }
             values.send(context, stream, &self.wanted, &terms, offset);
@@ -178,19 +188,12 @@ impl Keeper {
             return false;
         };
         let mut names = values.watch(context, rules, sessions.is_open(self.slot));
-        let has_contributed = self.is_first_contact && values.contribute(context);
+        let has_contributed = !profile.has_contributed && values.contribute(context);
         if has_contributed {
-            self.is_first_contact = false;
+            profile.has_contributed = true;
             names.extend(values.watch(context, rules, true));
         }
-        names.retain(|it| !profile.written.covers(it));
-        if !names.is_empty() {
-            profile.written = profile
-                .written
-                .or(&names.iter().cloned().collect())
-                .limited(MAX_WRITTEN);
-        }
-        has_contributed || !names.is_empty()
+        profile.note_written(names) || has_contributed
     }
 
     fn follow_role(
@@ -199,23 +202,26 @@ impl Keeper {
         sessions: &mut Sessions,
         rules: &mut EdgeRules,
     ) -> bool {
-        let mut has_changed = false;
-        if self.profile.is_none() {
-            let stored = context.core.queues().outbox(&PROFILE, 0).last();
-            let stored = stored.and_then(|it| postcard::from_bytes(first_frame(&it.2.body)).ok());
-            has_changed = stored.is_some();
-            self.handle_profile(context, context.core.mesh().me(), stored, rules);
-        }
-        let queues = context.core.queues();
-        if !rules.knows_hub()
-            || context.core.is_restoring()
-            || !queues.may_deliver(&OUTBOX)
-            || self.profile.is_none() && !queues.may_deliver(&PROFILE)
+        let (me, mut has_changed) = (context.core.mesh().me(), false);
+        let is_new = self.profile.as_ref().is_none_or(|it| !it.has_contributed);
+        if is_new
+            && let Some(stored) = Profile::load(context.core)
+            && (stored.has_contributed || self.profile.is_none())
         {
+            self.handle_profile(context, me, Some(stored), rules);
+            has_changed = true;
+        }
+        if !rules.knows_hub() || context.core.is_restoring() {
             return self.stop(context, sessions) || has_changed;
         }
-        self.is_first_contact |= self.profile.is_none();
-        let profile = self.profile.get_or_insert_default();
+        let profile = self.profile.get_or_insert_with(|| Profile {
+            topics: rules.hub().all().to_vec(),
+            ..Profile::default()
+        });
+        let queues = context.core.queues();
+        if !queues.may_deliver(&OUTBOX) || is_new && !queues.may_deliver(&profile::QUEUE) {
+            return self.stop(context, sessions) || has_changed;
+        }
         if profile.topics != rules.hub().all() {
             profile.topics = rules.hub().all().to_vec();
             self.stop(context, sessions);
@@ -236,4 +242,8 @@ impl Keeper {
         self.confirmed = Prefixes::default();
         self.values.take().map(|it| it.close(context)).is_some()
     }
+}
+
+fn is_keeper(core: &Core, node: Instance) -> bool {
+    core.mesh().owner_of(Partition::of_topic(VALUES_OUTBOX)) == Some(node)
 }

@@ -1,5 +1,8 @@
 //! The last value of each topic at the edge and at the hub. The hub's order decides: once a topic
 //! has no write on its way, the edge takes the hub's value.
+//!
+//! A value that the hub lacks may be deleted or lost. Only its owner there can tell, so the edge
+//! *offers* it the values of the topics that it has written.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +28,8 @@ pub(super) struct Mirror {
     bytes: usize,
     /// The messages to publish at the edge.
     due: Vec<u8>,
+    /// The topics and values to offer.
+    offers: Vec<(Bytes, Bytes)>,
 }
 
 #[derive(Debug, Default)]
@@ -34,6 +39,7 @@ struct Topic {
     there: Option<Option<Bytes>>,
     /// When `here` has last changed, after the first read.
     changed_at: Option<Time>,
+    is_offered: bool,
 }
 
 impl Topic {
@@ -61,6 +67,10 @@ impl Mirror {
         std::mem::take(&mut self.due).into()
     }
 
+    pub(super) fn take_offers(&mut self) -> Vec<(Bytes, Bytes)> {
+        std::mem::take(&mut self.offers)
+    }
+
     /// A message was published at the edge, by a program or for the hub.
     pub(super) fn note_here(&mut self, chunk: &[u8], span: &Span, at: Option<Time>) {
         self.change(name_of(span, chunk), |topic| {
@@ -79,6 +89,14 @@ impl Mirror {
     pub(super) fn handle_run(&mut self, chunk: &[u8], run: &[Span], is_written: bool, keep: usize) {
         let (name, last) = (name_of(&run[0], chunk), &run[run.len() - 1]);
         let topic = self.topics.get(name);
+        // Subscribers of the hub get a deletion for a lost value, too.
+        if run.len() == 1
+            && deletes(last, chunk)
+            && !is_written
+            && let Some(value) = topic.and_then(|it| it.here.clone())
+        {
+            self.offers.push((Bytes::copy_from_slice(name), value));
+        }
         let first = match topic.filter(|it| it.there.is_none()) {
             // The edge's own write is probably the later one. Only a history needs both.
             _ if is_written && keep == 1 => run.len(),
@@ -127,7 +145,7 @@ impl Mirror {
         for (name, topic) in &mut self.topics {
             if !prefixes.covers(name) {
                 self.bytes -= topic.cost();
-                topic.there = None;
+                (topic.there, topic.is_offered) = (None, false);
                 self.bytes += topic.cost();
             } else if topic.there.is_none() {
                 self.unsettled.insert(name.clone());
@@ -136,12 +154,23 @@ impl Mirror {
     }
 
     /// Gives each topic the hub's value, unless a write may still change that.
-    pub(super) fn settle(&mut self, writes: &Writes, confirmed: &Prefixes, now: Time) {
+    pub(super) fn settle(
+        &mut self,
+        writes: &Writes,
+        confirmed: &Prefixes,
+        written: &Prefixes,
+        now: Time,
+    ) {
         for name in std::mem::take(&mut self.unsettled) {
-            let Some(topic) = self.topics.get(&name) else {
+            let Some(topic) = self.topics.get_mut(&name) else {
                 continue;
             };
-            if writes.has(&name) || topic.changed_at.is_some_and(|at| now < at + TRANSIT) {
+            // A write that the hub does not take must not hide the hub's values.
+            let waits = match topic.there {
+                Some(_) => writes.is_moving(&name),
+                None => writes.has(&name),
+            };
+            if waits || topic.changed_at.is_some_and(|at| now < at + TRANSIT) {
                 self.unsettled.insert(name);
                 continue;
             }
@@ -149,7 +178,14 @@ impl Mirror {
             let Some(there) = topic.there.clone().or(is_absent.then_some(None)) else {
                 continue;
             };
+            let may_be_lost = topic.there.is_none() && !topic.is_offered && written.covers(&name);
             match (&topic.here, &there) {
+                (Some(here), None) if may_be_lost => {
+                    self.offers.push((name.clone(), here.clone()));
+                    (topic.is_offered, topic.changed_at) = (true, Some(now));
+                    self.unsettled.insert(name);
+                    continue;
+                }
                 (Some(here), None) => self.due.extend(deletion(&name, here)),
                 (here, Some(value)) if *here != there => self.due.extend_from_slice(value),
                 _ => {}

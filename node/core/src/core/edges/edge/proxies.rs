@@ -56,6 +56,10 @@ impl Proxies {
         self.all.range(keys_of(client)).any(|it| it.1.is_busy())
     }
 
+    pub(super) fn queues(&self) -> impl Iterator<Item = &Bytes> {
+        self.all.values().flat_map(Proxy::queues)
+    }
+
     pub(super) fn is_any_busy(&self) -> bool {
         self.all.values().any(Proxy::is_busy)
     }

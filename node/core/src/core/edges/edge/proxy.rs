@@ -21,8 +21,8 @@ const MAX_QUEUES: usize = 1000;
 /// Beyond so many bytes of reports, the oldest are dropped. Their tasks are then done again.
 const MAX_REPORT_BYTES: usize = MAX_CREDIT as usize * 128;
 
-pub(super) const OFFLINE: &str = "the uplink is down, and this edge keeps only the values that it \
-                                  subscribes to or writes: ask again later";
+pub(super) const OFFLINE: &str = "the uplink is down, and this edge may lack values with this \
+    prefix: ask again later, and stay subscribed to keep them for the next outage";
 
 /// Invariant: each session begins with the registrations, and with the reports that the hub may
 /// lack. A get has only one session.
@@ -65,6 +65,13 @@ impl Proxy {
 
     pub(super) fn slot(&self) -> Slot {
         self.slot
+    }
+
+    pub(super) fn queues(&self) -> impl Iterator<Item = &Bytes> {
+        self.registrations.keys().chain(match &self.kind {
+            Kind::Puller(queue) => Some(queue),
+            _ => None,
+        })
     }
 
     pub(super) fn reports_tasks(&self) -> bool {
@@ -137,10 +144,7 @@ impl Proxy {
         if self.phase != Phase::Working {
             return;
         }
-        let mut queues = Vec::from_iter(self.registrations.keys().cloned());
-        if let Kind::Puller(queue) = &self.kind {
-            queues.push(queue.clone());
-        }
+        let queues = Vec::from_iter(self.queues().cloned());
         self.phase = Phase::Retiring;
         sessions
             .stream(self.slot)

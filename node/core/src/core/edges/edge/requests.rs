@@ -14,7 +14,7 @@ use crate::core::edges::terms::TOO_LARGE;
 use crate::mesh::ClientId;
 use crate::names::Prefixes;
 use crate::services::Forwarding;
-use crate::wire::edges::{Fact, Frame, Kind, Terms, encode};
+use crate::wire::edges::{Fact, Frame, Kind, MAX_ITEMS, Terms, encode};
 use crate::wire::services::{Code, RequestId};
 
 /// Requests fail while so many bytes of them wait for the line.
@@ -51,16 +51,16 @@ impl Requests {
                 .services()
                 .offers()
                 .into_iter()
-                .filter(|it| !local.covers(&it.0)),
+                .filter(|it| !local.covers(&it.0))
+                .take(MAX_ITEMS),
         );
         facts.share(
             context,
             Fact::Offered(offers.iter().map(|it| it.0.clone()).collect()),
         );
         self.has_offered &= std::mem::replace(&mut self.offers, offers) == self.offers;
-        let forwarding = sessions
-            .terms()
-            .map(|_| Forwarding::new(local.clone(), facts.offered_elsewhere(context.core.mesh())));
+        let served = facts.offered_elsewhere(context.core.mesh());
+        let forwarding = Forwarding::new(local.clone(), served, sessions.terms().is_some());
         context.core.patterns.services.handle_forwarding(forwarding);
     }
 

@@ -28,9 +28,9 @@ pub struct UplinkStatus {
     pub round_trip: Option<Time>,
     /// That of all nodes.
     pub backlog: Backlog,
-    /// Some queues, subscriptions and services that the hub does not permit.
+    /// Some queues, topics and services that the hub does not permit.
     pub denied: Vec<(Right, Bytes)>,
-    /// Why the hub has refused this node's last connection.
+    /// Why either side has refused this node's last connection.
     pub refusal: Option<String>,
 }
 
@@ -60,16 +60,27 @@ impl Edge {
             .offers()
             .into_keys()
             .map(|it| (Right::Serve, it));
+        let workers = self.proxies.queues().map(|it| (Right::Work, it.clone()));
+        let writes = self
+            .keeper
+            .held()
+            .take(MAX_DENIED)
+            .map(|it| (Right::Publish, it.clone()));
         let names = queues
             .chain(services)
+            .chain(workers)
+            .chain(writes)
             .filter(|(right, it)| is_outbox(it, local) && !terms.allowed(*right).covers(it));
         let topics = wanted
             .iter()
             .filter(|it| !terms.allowed(Right::Subscribe).overlaps(it));
-        names
-            .chain(topics.map(|it| (Right::Subscribe, it.clone())))
-            .take(MAX_DENIED)
-            .collect()
+        let mut all = Vec::new();
+        for denied in names.chain(topics.map(|it| (Right::Subscribe, it.clone()))) {
+            if all.len() < MAX_DENIED && !all.contains(&denied) {
+                all.push(denied);
+            }
+        }
+        all
     }
 
     pub(in crate::core::edges) fn is_busy_with(&self, client: ClientId) -> bool {
@@ -86,10 +97,23 @@ impl Edge {
 
     /// Whether the hub has all that would otherwise end with this node.
     pub(in crate::core::edges) fn is_drained(&self, core: &Core) -> bool {
-        let (terms, mesh) = (self.sessions.terms().map(Rc::as_ref), core.mesh());
-        let left = backlog(core, self.rules.local(), terms);
-        terms.is_none()
-            || self.topics.is_drained(core)
-                && (mesh.has_disk(mesh.me()) || left.tasks + left.values == 0)
+        let (left, mesh) = (self.own_backlog(core), core.mesh());
+        (self.sessions.terms().is_none() || self.topics.is_drained(core))
+            && (mesh.has_disk(mesh.me()) || left.tasks + left.values == 0)
+    }
+
+    /// What waits in the outboxes that this node owns.
+    pub(super) fn own_backlog(&self, core: &Core) -> Backlog {
+        let all = backlog(
+            core,
+            self.rules.local(),
+            self.sessions.terms().map(Rc::as_ref),
+        );
+        let held = all.values.min(self.keeper.held().count() as u64);
+        Backlog {
+            values: all.values - held,
+            refused: all.refused + held,
+            ..all
+        }
     }
 }

@@ -8,7 +8,7 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
 use crate::wire::edges::{Backlog, Notice, Packet, Step, Terms, UPLINK_PROTOCOL};
 
-/// Pings keep the mapping of a NAT. They come just before TCP would send a keepalive.
+/// Pings keep the mapping of a NAT.
 const PING_EVERY: Time = Time::from_millis(4500);
 
 /// A changed backlog is reported this much sooner.
@@ -26,9 +26,10 @@ pub(super) struct Uplink {
     heard_at: Time,
     next_ping: Time,
     reported: Backlog,
+    aliases: Vec<String>,
     /// The nodes that have sessions on it.
     nodes: BTreeSet<Instance>,
-    /// Why the hub has refused the last connection.
+    /// Why either side has refused the last connection.
     refusal: Option<String>,
 }
 
@@ -65,6 +66,21 @@ impl Uplink {
             },
         );
         self.handle_tick(context, Backlog::default());
+    }
+
+    /// Closes a connection that the edge must not use.
+    pub(super) fn refuse(&mut self, context: &mut Context<'_>, client: ClientId, reason: &str) {
+        self.refusal = Some(reason.into());
+        context.output(Output::CloseClient(client));
+    }
+
+    pub(super) fn report_aliases(&mut self, context: &mut Context<'_>, aliases: Vec<String>) {
+        if let Some(connection) = self.terms().and(self.connection)
+            && self.aliases != aliases
+        {
+            context.write(connection, &Packet::Aliases(aliases.clone()));
+            self.aliases = aliases;
+        }
     }
 
     pub(super) fn disconnect(&mut self, client: ClientId) {

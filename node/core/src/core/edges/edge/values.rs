@@ -8,7 +8,8 @@ use zmesh_zmtp::frames::{Span, WIDEST};
 use super::mirror::Mirror;
 use super::rules::EdgeRules;
 use super::uplink::HubClock;
-use super::writes::{self, Writes};
+use super::write::{self, Stamp};
+use super::writes::Writes;
 use crate::core::edges::Broken;
 use crate::core::edges::context::{Context, Owner, spans};
 use crate::core::edges::interest::{Interest, Subscriber};
@@ -76,7 +77,11 @@ impl Values {
     }
 
     pub(super) fn has_writes(&self) -> bool {
-        self.writes.len() > 0
+        self.writes.is_any_moving()
+    }
+
+    pub(super) fn held(&self) -> impl Iterator<Item = &Bytes> {
+        self.writes.held()
     }
 
     pub(super) fn has_stored(&self, core: &Core) -> bool {
@@ -124,14 +129,7 @@ impl Values {
     pub(super) fn contribute(&self, context: &mut Context<'_>) -> bool {
         if self.phase != Phase::Reading {
             let values = self.mirror.values().filter(|it| !self.writes.has(it.0));
-            for task in values.map(|it| writes::task(it.1, (1, true))) {
-                context.core.patterns.queues.append_to_outbox(
-                    &task.queue,
-                    task.body,
-                    Time::ZERO,
-                    context.now,
-                );
-            }
+            values.for_each(|it| write::append(context, it.1, Stamp::Oldest));
         }
         self.phase != Phase::Reading
     }
@@ -141,16 +139,21 @@ impl Values {
         context: &mut Context<'_>,
         stream: &mut Stream,
         wanted: &Rc<Prefixes>,
+        written: &Prefixes,
     ) {
         if self.phase != Phase::Running || !context.core.may_read(self.publisher) {
             return;
         }
-        self.mirror
-            .settle(&self.writes, self.interest.confirmed(), context.now);
-        self.publish(context);
+        self.mirror.settle(
+            &self.writes,
+            self.interest.confirmed(),
+            written,
+            context.now,
+        );
+        self.publish(context, written);
         if self.next_retry <= context.now {
             self.next_retry = context.now + RETRY_EVERY;
-            self.writes.retry(stream);
+            self.writes.retry(context, stream);
             if self.interest.confirmed() != self.interest.asked() {
                 self.interest.ask(wanted, stream);
             }
@@ -183,6 +186,7 @@ impl Values {
         stream: &mut Stream,
         rules: &EdgeRules,
         clock: &mut HubClock,
+        written: &Prefixes,
     ) -> Result<(), Broken> {
         while self.phase == Phase::Running
             && stream.has_frame()
@@ -198,7 +202,7 @@ impl Values {
                             self.mirror.handle_run(
                                 &chunk,
                                 run,
-                                self.writes.has(name(&run[0])),
+                                self.writes.is_moving(name(&run[0])),
                                 keep,
                             );
                         }
@@ -214,8 +218,12 @@ impl Values {
                 Frame::Subscribed(is_complete) => {
                     self.interest.handle_answer(is_complete);
                     self.mirror.handle_subscribed(self.interest.asked());
-                    self.mirror
-                        .settle(&self.writes, self.interest.confirmed(), context.now);
+                    self.mirror.settle(
+                        &self.writes,
+                        self.interest.confirmed(),
+                        written,
+                        context.now,
+                    );
                     self.phase = if is_complete {
                         Phase::Storing
                     } else {
@@ -224,12 +232,20 @@ impl Values {
                 }
                 _ => return Err(Broken),
             }
-            self.publish(context);
+            self.publish(context, written);
         }
         Ok(())
     }
 
-    fn publish(&mut self, context: &mut Context<'_>) {
+    fn publish(&mut self, context: &mut Context<'_>, written: &Prefixes) {
+        for (_, value) in self
+            .mirror
+            .take_offers()
+            .iter()
+            .filter(|it| written.covers(&it.0))
+        {
+            write::append(context, value, Stamp::IfLost);
+        }
         let chunk = self.mirror.take_due();
         if !chunk.is_empty() {
             let all = spans(&chunk, WIDEST).unwrap_or_default();

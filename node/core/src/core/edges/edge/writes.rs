@@ -1,23 +1,16 @@
-//! The outbox of last values: a queue whose tasks are the values that programs have written.
-//!
-//! A task has three parts: the mark of an acked message or an empty frame, a stamp, and the
-//! message.
+//! Sends the outbox of last values to the hub, and compacts it.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use zmesh_zmtp::frames::{WIDEST, frames, put_header};
 
 use super::rules::EdgeRules;
-use crate::core::edges::context::{Context, fits, spans};
+use super::write::{OUTBOX, Stamp, Write};
+use crate::core::edges::context::{Context, fits};
 use crate::core::edges::stream::Stream;
 use crate::core::edges::terms::TOO_LARGE;
-use crate::names::{VALUES_OUTBOX, groups, name_of};
-use crate::output::Grouped;
-use crate::pubsub::{plain, subject};
-use crate::wire::edges::{Failure, Frame, OutboxId, Terms, encode};
-
-pub(super) const OUTBOX: Bytes = Bytes::from_static(VALUES_OUTBOX);
+use crate::settings::Right;
+use crate::wire::edges::{Failure, Frame, OutboxId, Terms};
 
 /// How many writes may wait for the hub's answer.
 const WINDOW: usize = 2048;
@@ -25,114 +18,40 @@ const WINDOW: usize = 2048;
 /// Offline, or behind so many others, a write replaces those that its topic no longer keeps.
 const LONG_BACKLOG: usize = 10_000;
 
-/// The nodes of an edge agree on the hub's time within so many nanoseconds. A write that is older
-/// than the one before it by more has come with a merge.
-const CLOCK_ERROR: u64 = 1_000_000_000;
-
-/// The time of a write, and whether this is the hub's. A process that has not met the hub yet can
-/// only read the edge's clock.
-pub(super) type Stamp = (u64, bool);
-
-/// Turns the messages for the group without a name into tasks of the outbox.
-pub(super) fn redirect(
-    context: &mut Context<'_>,
-    messages: &mut Vec<Grouped>,
-    rules: &EdgeRules,
-    offset: Option<i64>,
-) {
-    let stamp = (
-        context.clock().saturating_add_signed(offset.unwrap_or(0)),
-        offset.is_some(),
-    );
-    messages.retain_mut(|message| {
-        if !groups::is_nameless(&message.queue) {
-            return true;
-        }
-        let crosses = rules.keep_of(subject(first_frame(&message.body))) > 0;
-        if crosses {
-            *message = Grouped {
-                receipt: message.receipt,
-                ..task(&message.body, stamp)
-            };
-        } else if let Some(receipt) = message.receipt {
-            context
-                .core
-                .patterns
-                .router
-                .handle_group_has(receipt, false);
-        }
-        crosses
-    });
-}
-
-pub(super) fn task(message: &Bytes, stamp: Stamp) -> Grouped {
-    let (topic, mut body) = (first_frame(message), Vec::new());
-    for frame in [
-        &topic[..topic.len() - subject(topic).len()],
-        &encode(&stamp),
-    ] {
-        put_header(&mut body, true, frame.len());
-        body.extend_from_slice(frame);
-    }
-    body.extend_from_slice(&plain(message));
-    Grouped {
-        queue: OUTBOX,
-        body: body.into(),
-        receipt: None,
-    }
-}
-
-pub(super) fn first_frame(message: &[u8]) -> &[u8] {
-    frames(message, 0..message.len())
-        .next()
-        .and_then(|it| message.get(it.1))
-        .unwrap_or_default()
-}
-
-#[derive(Debug)]
-pub(super) struct Write {
-    id: OutboxId,
-    stamp: Stamp,
-    pub(super) name: Bytes,
-    pub(super) message: Bytes,
-}
-
-impl Write {
-    fn parse(id: OutboxId, body: &Bytes) -> Option<Self> {
-        let (_, stamp) = frames(body, 0..body.len()).nth(1)?;
-        let message = body.slice_ref(body.get(stamp.end..)?);
-        let name =
-            Bytes::copy_from_slice(name_of(spans(&message, WIDEST).ok()?.first()?, &message));
-        Some(Self {
-            id,
-            stamp: postcard::from_bytes(&body[stamp]).ok()?,
-            name,
-            message,
-        })
-    }
-}
+const OVERTAKEN: &str = "the hub was busy, and has taken a later message of this topic since";
 
 /// An index of the outbox, for one session.
 ///
-/// Invariant: a write leaves the outbox only with the hub's answer, or if later ones replace it.
-/// The writes of a topic get rising stamps.
+/// Invariant: a write leaves the outbox only with the hub's answer, or if later committed ones
+/// replace it. The writes of a topic get rising stamps, and none is resent after a later one.
 #[derive(Debug, Default)]
 pub(super) struct Writes {
-    /// The position of the last task that was read.
+    /// The positions of the last task that was read, and of the last one that was committed.
     after: u64,
+    committed: u64,
     unsent: BTreeMap<u64, Write>,
-    sent: BTreeMap<OutboxId, Write>,
-    /// Those that the hub could not take now. They keep their stamps.
-    postponed: Vec<Write>,
+    /// The unsent writes before this position are *held*: the hub lacks a right or rule for them.
+    next: u64,
+    /// Each with its stamp at the hub.
+    sent: BTreeMap<OutboxId, (u64, Write)>,
+    /// Those that the hub could not take now.
+    postponed: Vec<(u64, Write)>,
     topics: BTreeMap<Bytes, Topic>,
 }
 
 #[derive(Debug, Default)]
 struct Topic {
+    keep: usize,
     unsent: VecDeque<u64>,
     sent: usize,
-    /// That of the last write that was sent.
-    stamp: u64,
+    postponed: usize,
+    /// The latest write that was sent, with its stamp at the hub.
+    latest: Option<(OutboxId, Stamp, u64)>,
+    /// The highest stamp that the hub has taken.
+    taken: u64,
+    /// Whether it has had more than offers.
+    is_written: bool,
+    is_held: bool,
 }
 
 impl Writes {
@@ -144,8 +63,23 @@ impl Writes {
         self.topics.contains_key(name)
     }
 
+    /// Whether a write is about to replace the hub's value.
+    pub(super) fn is_moving(&self, name: &[u8]) -> bool {
+        self.topics
+            .get(name)
+            .is_some_and(|it| it.is_written && !it.is_held)
+    }
+
+    pub(super) fn is_any_moving(&self) -> bool {
+        self.len() > self.unsent.len() || self.unsent.range(self.next..).next().is_some()
+    }
+
+    pub(super) fn held(&self) -> impl Iterator<Item = &Bytes> {
+        self.unsent.range(..self.next).map(|it| &it.1.name)
+    }
+
     pub(super) fn sent(&self, id: OutboxId) -> Option<&Write> {
-        self.sent.get(&id)
+        self.sent.get(&id).map(|it| &it.1)
     }
 
     /// Reads the new tasks. Returns the topics that had none.
@@ -156,7 +90,8 @@ impl Writes {
         is_online: bool,
     ) -> Vec<Bytes> {
         let (mut names, mut replaced) = (Vec::new(), Vec::new());
-        for (position, _, task) in context.core.queues().outbox(VALUES_OUTBOX, self.after) {
+        let queues = &mut context.core.patterns.queues;
+        for (position, _, task) in queues.outbox(&OUTBOX, self.after) {
             self.after = position;
             let Some(write) = Write::parse(task.id, &task.body) else {
                 replaced.push(task.id);
@@ -164,36 +99,38 @@ impl Writes {
             };
             let topic = self.topics.entry(write.name.clone()).or_insert_with(|| {
                 names.push(write.name.clone());
-                Topic::default()
+                Topic {
+                    keep: rules.hub().keep_of(&write.name),
+                    ..Topic::default()
+                }
             });
-            let before = topic
-                .unsent
-                .back()
-                .map_or((0, false), |it| self.unsent[it].stamp);
-            if before.1 && write.stamp.1 && write.stamp.0.saturating_add(CLOCK_ERROR) < before.0 {
-                replaced.push(task.id);
-                continue;
-            }
-            if !is_online || self.unsent.len() >= LONG_BACKLOG {
-                let excess =
-                    (topic.unsent.len() + 1).saturating_sub(rules.keep_of(&write.name).max(1));
-                replaced.extend(
-                    topic
-                        .unsent
-                        .drain(..excess)
-                        .filter_map(|it| self.unsent.remove(&it))
-                        .map(|it| it.id),
-                );
-            }
+            topic.is_written |= write.stamp != Stamp::IfLost;
             topic.unsent.push_back(position);
             self.unsent.insert(position, write);
         }
-        context
-            .core
-            .patterns
-            .queues
-            .end_in_outbox(&OUTBOX, &replaced, None, context.now);
+        for (position, ..) in queues.outbox(&OUTBOX, self.committed).take_while(|it| it.1) {
+            self.committed = position;
+            self.compact(position, is_online, &mut replaced);
+        }
+        queues.end_in_outbox(&OUTBOX, &replaced, None, context.now);
         names
+    }
+
+    /// Removes what a newly committed write replaces, or that write if it is outdated.
+    fn compact(&mut self, position: u64, is_online: bool, replaced: &mut Vec<OutboxId>) {
+        let Some(write) = self.unsent.get(&position) else {
+            return;
+        };
+        let topic = self.topics.get_mut(&write.name).expect("it has a write");
+        let at = topic.unsent.partition_point(|it| *it < position);
+        let waits = !is_online || topic.is_held || self.unsent.len() >= LONG_BACKLOG;
+        let outdated = match at.checked_sub(1).map(|it| &self.unsent[&topic.unsent[it]]) {
+            Some(before) if !write.follows(before.id, before.stamp) => at..at + 1,
+            _ if waits && topic.keep > 0 => 0..(at + 1).saturating_sub(topic.keep),
+            _ => return,
+        };
+        let outdated = topic.unsent.drain(outdated);
+        replaced.extend(outdated.filter_map(|it| Some(self.unsent.remove(&it)?.id)));
     }
 
     pub(super) fn send(
@@ -205,40 +142,56 @@ impl Writes {
     ) {
         while stream.has_room()
             && self.sent.len() + self.postponed.len() < WINDOW
-            && let Some((_, mut write)) = self.unsent.pop_first()
+            && let Some((&position, write)) = self.unsent.range(self.next..).next()
         {
+            self.next = position + 1;
             let topic = self.topics.get_mut(&write.name).expect("it has a write");
-            let mut stamp =
-                write
-                    .stamp
-                    .0
-                    .saturating_add_signed(if write.stamp.1 { 0 } else { offset });
-            if !write.stamp.1 || topic.stamp < stamp.saturating_add(CLOCK_ERROR) {
-                stamp = stamp.max(topic.stamp.saturating_add(1));
+            topic.is_held |= topic.keep == 0 || !terms.allowed(Right::Publish).covers(&write.name);
+            if topic.is_held && write.stamp != Stamp::IfLost {
+                continue;
             }
-            topic.unsent.pop_front();
-            (topic.sent, topic.stamp, write.stamp) =
-                (topic.sent + 1, topic.stamp.max(stamp), (stamp, true));
-            match fits(&write.message, terms.limits()) {
-                true => self.transmit(stream, write),
-                false => self.end(context, &write, Some(TOO_LARGE)),
+            let write = self.unsent.remove(&position).expect("it was found");
+            topic
+                .unsent
+                .remove(topic.unsent.partition_point(|it| *it < position));
+            let mut time = write.time(context.core.mesh(), offset);
+            if topic.latest.is_none_or(|it| write.follows(it.0, it.1)) {
+                time = time.max(topic.latest.map_or(0, |it| it.2.saturating_add(1)));
+                topic.latest = Some((write.id, write.stamp, time));
+            }
+            if topic.is_held || !fits(&write.message, terms.limits()) {
+                self.end(context, &write, Some(TOO_LARGE));
+            } else if topic.postponed > 0 && topic.keep > 1 {
+                topic.postponed += 1;
+                self.postponed.push((time, write));
+            } else {
+                self.transmit(stream, time, write);
             }
         }
     }
 
-    pub(super) fn retry(&mut self, stream: &mut Stream) {
-        std::mem::take(&mut self.postponed)
-            .into_iter()
-            .for_each(|it| self.transmit(stream, it));
+    pub(super) fn retry(&mut self, context: &mut Context<'_>, stream: &mut Stream) {
+        self.postponed.sort_by_key(|it| it.0);
+        let due = self.postponed.extract_if(.., |(time, write)| {
+            let topic = &self.topics[&write.name];
+            topic.sent == 0 || *time < topic.taken
+        });
+        for (time, write) in Vec::from_iter(due) {
+            let topic = self.topics.get_mut(&write.name).expect("it has a write");
+            topic.postponed -= 1;
+            let loss = (topic.keep > 1).then_some(OVERTAKEN);
+            match time < topic.taken {
+                true => self.end(context, &write, loss),
+                false => self.transmit(stream, time, write),
+            }
+        }
     }
 
-    fn transmit(&mut self, stream: &mut Stream, write: Write) {
-        stream.send(&Frame::Write(
-            write.id,
-            write.stamp.0,
-            write.message.clone(),
-        ));
-        self.sent.insert(write.id, write);
+    fn transmit(&mut self, stream: &mut Stream, time: u64, write: Write) {
+        stream.send(&Frame::Write(write.id, time, write.message.clone()));
+        let topic = self.topics.get_mut(&write.name).expect("it has a write");
+        topic.sent += 1;
+        self.sent.insert(write.id, (time, write));
     }
 
     pub(super) fn handle_answer(
@@ -247,27 +200,32 @@ impl Writes {
         id: OutboxId,
         answer: Result<(), Failure>,
     ) {
-        match (self.sent.remove(&id), answer) {
-            (Some(write), Err((code, _))) if code == "busy" || code == "timeout" => {
-                self.postponed.push(write)
+        let Some((time, write)) = self.sent.remove(&id) else {
+            return;
+        };
+        let topic = self.topics.get_mut(&write.name).expect("it has a write");
+        topic.sent -= 1;
+        match answer {
+            Ok(()) => {
+                topic.taken = topic.taken.max(time);
+                self.end(context, &write, None);
             }
-            (Some(write), answer) => {
-                self.end(context, &write, answer.err().map(|it| it.1).as_deref())
+            Err((code, _)) if code == "busy" || code == "timeout" => {
+                topic.postponed += 1;
+                self.postponed.push((time, write));
             }
-            (None, _) => {}
+            Err((_, text)) => self.end(context, &write, Some(&text)),
         }
     }
 
+    /// A refusal makes it a dead letter, unless it was only an offer.
     fn end(&mut self, context: &mut Context<'_>, write: &Write, refusal: Option<&str>) {
-        let topic = self.topics.get_mut(&write.name).expect("it has a write");
-        topic.sent -= 1;
-        if topic.sent == 0 && topic.unsent.is_empty() {
+        let topic = &self.topics[&write.name];
+        if topic.sent + topic.postponed + topic.unsent.len() == 0 {
             self.topics.remove(&write.name);
         }
-        context
-            .core
-            .patterns
-            .queues
-            .end_in_outbox(&OUTBOX, &[write.id], refusal, context.now);
+        let refusal = refusal.filter(|_| write.stamp != Stamp::IfLost);
+        let queues = &mut context.core.patterns.queues;
+        queues.end_in_outbox(&OUTBOX, &[write.id], refusal, context.now);
     }
 }

@@ -38,7 +38,7 @@ impl Proxy {
         let client = self.client;
         while stream.has_frame()
             && context.core.may_read(client)
-            && let Some(frame) = stream.take()?
+            && let Some(frame) = stream.take_part()?
         {
             match frame {
                 Frame::Messages(chunk) => context.send(

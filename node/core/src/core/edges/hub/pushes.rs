@@ -14,7 +14,7 @@ use crate::mesh::{ClientId, Time};
 use crate::output::PushId;
 use crate::queues::AckedPush;
 use crate::settings::Right;
-use crate::wire::edges::{Frame, OutboxTask, encode};
+use crate::wire::edges::{Frame, MAX_ITEMS, OutboxTask, encode};
 use crate::wire::queues::TaskId;
 
 /// Invariant: no task is pushed after an earlier one was refused, which ends the session.
@@ -38,10 +38,10 @@ impl Pushes {
     ) -> Result<(), Broken> {
         let mut answers = Vec::new();
         context.read(self.client, |message| answers.push(answer_in(message)));
-        if !answers.is_empty() {
-            let ids = answers
-                .into_iter()
-                .map(|(id, answer)| answer.ok().and(postcard::from_bytes(&id).ok()));
+        for part in answers.chunks(MAX_ITEMS) {
+            let ids = part
+                .iter()
+                .map(|(id, answer)| postcard::from_bytes(id).ok().filter(|_| answer.is_ok()));
             stream.send(&Frame::Pushed(ids.collect::<Option<_>>().ok_or(Broken)?));
         }
         while stream.has_frame()

@@ -8,7 +8,7 @@ use crate::core::edges::context::Context;
 use crate::mesh::{Instance, Time};
 use crate::wire::edges::{KnownEdge, Notice};
 
-/// Beyond so many edges, the one that has been silent longest is forgotten.
+/// Beyond so many edges, the rule with the most loses the one that has been silent longest.
 const MAX_EDGES: usize = 20_000;
 
 /// An edge is forgotten after this time without contact.
@@ -61,16 +61,21 @@ impl Roster {
                 }
         };
         if self.edges.get(&key).is_none_or(is_newer) {
+            for alias in &edge.aliases {
+                self.edges.remove(&(alias.clone(), edge.client.clone()));
+            }
             self.edges.insert(key, (edge, until));
         }
-        if self.edges.len() > MAX_EDGES
-            && let Some(oldest) = self
-                .edges
-                .iter()
-                .min_by_key(|it| it.1.1)
-                .map(|it| it.0.clone())
-        {
-            self.edges.remove(&oldest);
+        if self.edges.len() > MAX_EDGES {
+            let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+            self.edges
+                .keys()
+                .for_each(|it| *counts.entry(&it.1).or_default() += 1);
+            let largest = counts.into_iter().max_by_key(|it| it.1).map(|it| it.0);
+            let its = self.edges.iter().filter(|it| Some(&*it.0.1) == largest);
+            if let Some(oldest) = its.min_by_key(|it| it.1.1).map(|it| it.0.clone()) {
+                self.edges.remove(&oldest);
+            }
         }
     }
 

@@ -16,8 +16,7 @@ use crate::core::protection::REFUSAL;
 use crate::mesh::ClientId;
 use crate::names::is_reserved;
 use crate::settings::Right;
-use crate::wire::edges::stamped_key;
-use crate::wire::edges::{Frame, OutboxId, encode};
+use crate::wire::edges::{Frame, IF_LOST, OutboxId, encode, stamped_key};
 
 /// No further write is taken while so many have no answer.
 const MAX_WRITES: usize = 4096;
@@ -117,7 +116,9 @@ impl Values {
         if self.writes.insert(id, digest).is_some() {
             return Err(Broken);
         }
-        self.by_message.insert(digest, id);
+        if stamp != IF_LOST {
+            self.by_message.insert(digest, id);
+        }
         let (topic, rest) = (span.topic(message), &message[span.topic_end as usize..]);
         let (core, rights) = (&mut context.core.context, context.core.clients.rights_mut());
         let (code, text) =

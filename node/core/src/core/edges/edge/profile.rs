@@ -1,0 +1,90 @@
+//! The profile on an edge's disks: the last task of a queue with the same owner as the outbox of
+//! values.
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::last_frame;
+
+use super::write::first_frame;
+use crate::core::Core;
+use crate::core::edges::context::Context;
+use crate::mesh::Time;
+use crate::names::Prefixes;
+use crate::wire::edges::{Profile, encode};
+
+pub(super) const QUEUE: Bytes = Bytes::from_static(b"$zmesh.uplink rules");
+
+/// The task is delayed, so that nobody misses a worker.
+const NEVER: Time = Time::from_secs(100 * 365 * 24 * 3600);
+
+/// The topics that an edge has written are followed by at most so many prefixes.
+const MAX_WRITTEN: usize = 256;
+
+/// The bytes of the names that can be read offline although the hub has never sent them.
+const MAX_UNCONFIRMED: usize = 32 << 10;
+
+/// A smaller change of the offset, in nanoseconds, is not worth a write to the disk.
+const OFFSET_STEP: u64 = 50_000_000;
+
+impl Profile {
+    /// A node may have begun a new one before the older one has reached it.
+    pub(super) fn load(core: &Core) -> Option<Self> {
+        let all = core.queues().outbox(&QUEUE, 0);
+        all.filter_map(|it| postcard::from_bytes::<Self>(first_frame(&it.2.body)).ok())
+            .max_by_key(|it| it.has_contributed)
+    }
+
+    /// A full disk stores the end of a task, but no new one. So the first task stays until the disk
+    /// has the last.
+    pub(super) fn store(&self, context: &mut Context<'_>) {
+        let (core, body) = (&mut *context.core, last_frame(&encode(self)));
+        let mut stored = Vec::from_iter(core.queues().outbox(&QUEUE, 0).map(|it| it.2));
+        let is_last = stored.pop_if(|it| it.body == body).is_some();
+        let is_synced = is_last && core.is_disk_drained() && core.disk.failing_since().is_none();
+        let queues = &mut core.patterns.queues;
+        if !is_last {
+            queues.append_to_outbox(&QUEUE, body, NEVER, context.now);
+        }
+        let older = stored.iter().skip(usize::from(!is_synced)).map(|it| it.id);
+        queues.end_in_outbox(&QUEUE, &Vec::from_iter(older), None, context.now);
+    }
+
+    /// Returns whether it has changed.
+    pub(super) fn note_offset(&mut self, offset: i64) -> bool {
+        let is_new = self
+            .offset
+            .is_none_or(|it| it.abs_diff(offset) >= OFFSET_STEP);
+        if is_new {
+            self.offset = Some(offset);
+        }
+        is_new
+    }
+
+    /// Returns whether it may have changed.
+    pub(super) fn note_written(&mut self, mut names: Vec<Bytes>) -> bool {
+        let is_known = |it: &[u8]| self.kept.covers(it) || self.unconfirmed.covers(it);
+        names.retain(|it| !self.written.covers(it) || !is_known(it));
+        if names.is_empty() {
+            return false;
+        }
+        self.written = self
+            .written
+            .or(&names.iter().cloned().collect())
+            .limited(MAX_WRITTEN);
+        self.set_unconfirmed(names);
+        true
+    }
+
+    pub(super) fn note_kept(&mut self, kept: &Prefixes) {
+        self.kept = kept.clone();
+        self.set_unconfirmed(Vec::new());
+    }
+
+    fn set_unconfirmed(&mut self, new: Vec<Bytes>) {
+        let (all, mut bytes) = (self.unconfirmed.iter().cloned().chain(new), 0);
+        let fitting = all.filter(|it| !self.kept.covers(it)).take_while(|it| {
+            bytes += it.len();
+            bytes <= MAX_UNCONFIRMED
+        });
+        self.unconfirmed = fitting.collect();
+    }
+}

@@ -1,0 +1,105 @@
+//! Joins the pieces that a session receives into frames.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::{Item, WIDEST, item_at};
+
+use super::Broken;
+use crate::wire::edges::Frame;
+
+/// The bytes of a frame's length.
+const HEADER_BYTES: usize = 4;
+
+/// The memory of a frame, without its bytes.
+const FRAME_BYTES: usize = 64;
+
+/// About as much as one read of a client's connection.
+const READ_BYTES: usize = 512 << 10;
+
+/// Invariant: each frame has a buffer of its own, so its messages keep no others in memory. An
+/// empty inbox has no memory, because most sessions are idle.
+#[derive(Debug, Default)]
+pub(super) struct Inbox {
+    /// The messages that remain of the last frame that was taken.
+    rest: Bytes,
+    whole: VecDeque<Bytes>,
+    whole_bytes: usize,
+    partial: Vec<u8>,
+}
+
+impl Inbox {
+    pub(super) fn has_frame(&self) -> bool {
+        !self.whole.is_empty() || !self.rest.is_empty()
+    }
+
+    /// The bytes that wait for the reader. A partial frame on its own waits for the sender.
+    pub(super) fn waiting(&self) -> usize {
+        match self.has_frame() {
+            true => self.rest.len() + self.whole_bytes + self.partial.len(),
+            false => 0,
+        }
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        let whole = self.whole_bytes + FRAME_BYTES * self.whole.len();
+        self.rest.len() + whole + self.partial.capacity()
+    }
+
+    /// The length that the partial frame will have.
+    pub(super) fn next_length(&self) -> Option<usize> {
+        let length = self.partial.first_chunk().copied().map(u32::from_le_bytes);
+        length.map(|it| HEADER_BYTES.saturating_add(it as usize))
+    }
+
+    pub(super) fn add(&mut self, mut piece: &[u8]) {
+        while !piece.is_empty() {
+            let missing = self.next_length().unwrap_or(HEADER_BYTES) - self.partial.len();
+            let (part, rest) = piece.split_at(missing.min(piece.len()));
+            if self.partial.spare_capacity_mut().len() < part.len() {
+                self.partial
+                    .reserve_exact(missing.min(READ_BYTES.max(self.partial.len())));
+            }
+            self.partial.extend_from_slice(part);
+            if self.next_length() == Some(self.partial.len()) {
+                self.whole_bytes += self.partial.len();
+                self.whole
+                    .push_back(std::mem::take(&mut self.partial).into());
+            }
+            piece = rest;
+        }
+    }
+
+    pub(super) fn take(&mut self) -> Result<Option<Frame>, Broken> {
+        if !self.rest.is_empty() {
+            return Ok(Some(Frame::Messages(std::mem::take(&mut self.rest))));
+        }
+        let Some(encoded) = self.whole.pop_front() else {
+            return Ok(None);
+        };
+        self.whole_bytes -= encoded.len();
+        if self.whole.is_empty() {
+            self.whole = VecDeque::new();
+        }
+        let frame = Frame::decode(&encoded.slice(HEADER_BYTES..));
+        frame.map(Some).map_err(|_| Broken)
+    }
+
+    /// The same, but it divides a long run of messages, so that a client's limits apply in between.
+    pub(super) fn take_part(&mut self) -> Result<Option<Frame>, Broken> {
+        let mut frame = self.take()?;
+        if let Some(Frame::Messages(chunk)) = &mut frame
+            && chunk.len() > READ_BYTES
+        {
+            let mut end = 0;
+            while end < READ_BYTES {
+                let Ok(Item::Message(span)) = item_at(chunk, end, WIDEST) else {
+                    return Err(Broken);
+                };
+                end = span.end as usize;
+            }
+            self.rest = chunk.split_off(end);
+        }
+        Ok(frame)
+    }
+}
