@@ -151,10 +151,11 @@ def main() -> None:
         plant = lab.mesh("plant", 4, uplink(hub), *sites[1].flags, program=sites[1].program)
         for node in [shop, *plant]:
             node.wait("online")
+        # This comes first: the groups of the patterns cause traffic when they expire.
+        measure_traffic(hub[0], plant, sites[1])
         for here, there in itertools.permutations([hub[0], shop, plant[3]], 2):
             check_patterns(here, there)
         print("all patterns work between the hub and two edges")
-        measure_traffic(hub[0], plant, sites[1])
         for node in plant:
             node.kill()
         survive_outage(hub, shop, sites[0], float(sys.argv[1]))
