@@ -426,6 +426,7 @@ impl Core {
         let now = self.context.now;
         self.context.mesh.handle_timeout(now);
         self.absences.handle_timeout(&mut self.context.mesh, now);
+        self.announce_changes();
         self.patterns.share_mesh(&mut self.context);
         if self.patterns.router.next_deadline() <= now {
             self.patterns.router.handle_timeout(now);

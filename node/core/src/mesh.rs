@@ -19,7 +19,7 @@ use std::sync::Arc;
 use zmesh_gossip::{Member, Standby};
 use zmesh_partition::{Partition, Table};
 
-pub use self::absences::{Absences, Coverage, History, Stored};
+pub use self::absences::{Absences, Coverage, Doubts, History, Stored};
 use self::contact::{Contact, SILENT_AFTER};
 pub(crate) use self::ids::WorkerId;
 pub use self::ids::{ClientId, Instance, Time};

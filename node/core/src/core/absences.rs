@@ -1,8 +1,7 @@
-//! Feeds the [`Absences`], and tells new members who is awaited.
+//! Feeds the [`Absences`], and tells the peers who is awaited.
 
 use super::Core;
-use crate::disk::millis;
-use crate::mesh::{Absences, Instance, Time};
+use crate::mesh::{Absences, Doubts, Instance, Time};
 use crate::output::Output;
 use crate::wire::Carried;
 use crate::wire::pubsub::Message;
@@ -30,22 +29,24 @@ impl Core {
     pub(super) fn take_not_returned(&mut self, names: &[String]) {
         self.absences.note_not_returned(names, self.context.now);
         self.review_absences();
-        let mut peers = Vec::from_iter(self.mesh().live().iter().copied());
-        peers.sort_unstable();
-        peers.into_iter().for_each(|it| self.announce_absent(it));
     }
 
-    pub(super) fn take_absent(&mut self, members: Vec<(String, u64)>) {
-        for (name, left_ms) in members {
-            self.absences
-                .note_awaited(name, Time::from_millis(left_ms), self.context.now);
-        }
+    pub(super) fn take_absent(&mut self, from: Instance, doubts: Doubts) {
+        self.absences.note_doubts(from, doubts, self.context.now);
         self.review_absences();
+    }
+
+    pub(super) fn announce_changes(&mut self) {
+        if self.absences.take_changed() {
+            let mut peers = Vec::from_iter(self.mesh().live().iter().copied());
+            peers.sort_unstable();
+            peers.into_iter().for_each(|it| self.announce_absent(it));
+        }
     }
 
     /// A peer may have started after the awaited members went.
     pub(super) fn announce_absent(&mut self, peer: Instance) {
-        if self.absences.for_newcomers().next().is_some() {
+        if self.absences.doubts(self.context.now).is_some() {
             let (mesh, router) = (&self.context.mesh, &self.patterns.router);
             self.uninformed
                 .retain(|it| mesh.is_live(*it) || router.has_member(*it));
@@ -59,15 +60,14 @@ impl Core {
             return None;
         }
         self.uninformed.remove(&peer);
-        let left_ms = |until: Time| millis(until.saturating_sub(self.context.now));
-        let awaited = self.absences.for_newcomers();
-        let members = awaited.map(|(name, until)| (name.clone(), left_ms(until)));
-        Some(Carried::Core(Message::Absent(members.collect())))
+        let doubts = self.absences.doubts(self.context.now)?;
+        Some(Carried::Core(Message::Absent(doubts)))
     }
 
     fn review_absences(&mut self) {
         self.absences
             .review(&mut self.context.mesh, self.context.now);
+        self.announce_changes();
         self.patterns.share_mesh(&mut self.context);
     }
 }

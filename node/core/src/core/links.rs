@@ -67,7 +67,7 @@ impl Core {
             Some(Carried::Kept(message)) => patterns.kept.handle_message(peer, message, now),
             Some(Carried::Edge(notice)) => self.take_notice(peer, &notice),
             Some(Carried::Tunnel(message)) => self.tunnels(now).handle_message(peer, message),
-            Some(Carried::Core(Message::Absent(members))) => self.take_absent(members),
+            Some(Carried::Core(Message::Absent(doubts))) => self.take_absent(peer, doubts),
             Some(Carried::Core(Message::Rules(members, protected))) => {
                 self.take_member_rules(peer, members, protected.0)
             }

@@ -53,6 +53,7 @@ impl Core {
         patterns.share_mesh(context);
         // They got no requests and tasks while they were considered dead.
         returned.into_iter().for_each(|it| self.begin_session(it));
+        self.announce_changes();
         self.review_rules();
     }
 }

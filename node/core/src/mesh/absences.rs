@@ -3,7 +3,10 @@
 
 mod history;
 mod losses;
+mod presence;
+mod reports;
 mod roster;
+mod sharing;
 mod unreplicated;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +16,12 @@ use zmesh_gossip::{Member, Standby};
 
 pub use self::history::{History, Stored};
 use self::losses::Losses;
+use self::presence::Presence;
+use self::reports::Reports;
 use self::roster::Roster;
+pub use self::sharing::Doubts;
+use self::sharing::Shared;
+use self::unreplicated::Witnesses;
 use super::placement::Site;
 use super::{DOUBT, Instance, Mesh, Standing, Time, Topology};
 
@@ -50,8 +58,9 @@ pub enum Coverage {
 pub struct Absences {
     /// The processes that this node has seen alive, unless they have left.
     processes: BTreeMap<Instance, Process>,
-    /// Members that have left, or that only this node's disk or a peer has named.
+    /// Members that have left, or that only this node's disk has named.
     unmet: BTreeMap<String, Unmet>,
+    reports: Reports,
     /// The silent seeds of a node that has met nobody, and until when it waits for them.
     seeds: Option<(Vec<String>, Time)>,
     own_name: String,
@@ -63,6 +72,8 @@ pub struct Absences {
     /// The results of the last review.
     awaited: BTreeMap<String, Time>,
     disks: BTreeSet<String>,
+    shared: Option<Shared>,
+    is_changed: bool,
     merges_until: Time,
     review_at: Time,
 }
@@ -77,11 +88,10 @@ struct Process {
     entry: Entry,
     stored: Stored,
     is_leaving: bool,
-    heard_at: Option<Time>,
+    presence: Presence,
     /// When it was reported dead, or replaced.
     gone_at: Option<Time>,
-    /// No other node could have its replicas then.
-    went_alone: bool,
+    witnesses: Witnesses,
     /// Its node was awaited when it started.
     was_awaited: bool,
     /// A later process of its node has joined.
@@ -117,14 +127,6 @@ impl Absences {
         &self.awaited
     }
 
-    /// The members that a node must await if it starts now.
-    pub(crate) fn for_newcomers(&self) -> impl Iterator<Item = (&String, Time)> {
-        let stopped = self.unmet.iter().filter(|it| it.1.has_stopped);
-        let stopped = stopped.map(|(name, it)| (name, it.awaited_until));
-        let awaited = self.awaited.iter().map(|(name, until)| (name, *until));
-        awaited.chain(stopped.filter(|it| !self.awaited.contains_key(it.0)))
-    }
-
     /// The members whose absent or lost disks had last copies, also if they are no longer awaited.
     pub fn disks(&self) -> &BTreeSet<String> {
         &self.disks
@@ -146,6 +148,9 @@ impl Absences {
                     !process.has_joined && self.awaited.contains_key(&member.name);
                 process.entry.note(&member, now);
                 process.has_joined |= member.in_view() || is_reserve(&member);
+                if process.has_joined {
+                    process.presence.note_member(now);
+                }
                 (process.name, process.is_leaving) = (member.name, member.leaving);
             }
         }
@@ -245,28 +250,12 @@ impl Absences {
         }
     }
 
-    /// A peer awaits a member for this long. That counts only if this node cannot judge it itself.
-    pub(crate) fn note_awaited(&mut self, name: String, time: Time, now: Time) {
-        let mut met = self
-            .processes
-            .values()
-            .filter(|it| it.has_joined && it.heard_at.is_some());
-        let is_known = name == self.own_name || met.any(|it| it.name == name);
-        if !is_known && self.unmet.len() < MAX_REMEMBERED {
-            let (awaited_until, named_until) = (now + time.min(LOST_AFTER), now);
-            self.unmet.entry(name).or_insert(Unmet {
-                awaited_until,
-                named_until,
-                has_stopped: false,
-            });
-        }
-    }
-
     /// Stops waiting for the members that are away, and accepts the losses. Returns their names.
     pub(crate) fn give_up(&mut self) -> Vec<String> {
         let mut names = std::mem::take(&mut self.awaited);
         names.extend(self.losses.lost().clone());
         self.losses.accept();
+        self.reports = Reports::default();
         self.processes
             .values_mut()
             .for_each(|it| it.is_given_up = it.gone_at.is_some());
@@ -288,9 +277,6 @@ impl Absences {
         self.observe(mesh, now);
         self.forget(mesh, now);
         let (mut awaited, mut disks) = (BTreeMap::new(), BTreeSet::new());
-        if let Some((seeds, until)) = &self.seeds {
-            awaited.extend(seeds.iter().map(|it| (it.clone(), *until)));
-        }
         // A mesh that stops as a whole misses nothing. Only the nodes that start meanwhile do.
         let unmet = self.unmet.iter();
         for (name, it) in unmet.filter(|it| !(it.1.has_stopped && mesh.is_leaving)) {
@@ -299,16 +285,18 @@ impl Absences {
         }
         for it in self.with_last_copies(mesh) {
             if let Some(at) = it.gone_at.filter(|_| !it.is_given_up) {
-                let until = awaited.entry(it.name.clone()).or_default();
-                *until = (at + LOST_AFTER).max(*until);
+                wait_for(&mut awaited, &it.name, at + LOST_AFTER);
             }
             disks.extend(it.has_disk.then(|| it.name.clone()));
         }
         self.losses.review(&mut self.processes, mesh, now);
         for (name, lost_until) in self.losses.lost() {
-            let until = awaited.entry(name.clone()).or_default();
-            *until = (*lost_until).max(*until);
+            wait_for(&mut awaited, name, *lost_until);
             disks.insert(name.clone());
+        }
+        self.share(mesh, &mut awaited, now);
+        if let Some((seeds, until)) = &self.seeds {
+            awaited.extend(seeds.iter().map(|it| (it.clone(), *until)));
         }
         awaited.retain(|_, until| now < *until);
         if awaited.is_empty() && self.awaited.values().any(|until| now < *until) {
@@ -333,9 +321,9 @@ impl Absences {
                 .iter()
                 .filter(|it| *it.0 != node && one.went_with(it.1));
             let has_replicas = |peer: Option<Instance>| {
-                let peer = peer.and_then(|it| self.processes.get(&it));
-                peer.map_or(&self.own_entry, |it| &it.entry)
-                    .is_settled(one.heard_at)
+                let process = peer.and_then(|it| self.processes.get(&it));
+                let entry = process.map_or(&self.own_entry, |it| &it.entry);
+                entry.is_settled(one.presence.last()) && !one.witnesses.is_missed_by(peer)
             };
             let may_share =
                 |other: &Process| mesh.sites.may_share(&one.site, &other.site, has_replicas);
@@ -351,7 +339,12 @@ impl Absences {
             gone.extend((it.gone_at.is_none() && !mesh.is_live(*node)).then_some(*node));
             if let Some(contact) = mesh.contacts.get(node) {
                 it.site = contact.site.clone().or(it.site.take());
-                it.heard_at = contact.heard_at().or(it.heard_at);
+                let is_present = contact
+                    .heard_at()
+                    .is_some_and(|at| it.presence.note_heard(at));
+                if is_present && mesh.is_live(*node) {
+                    it.witnesses.note_present();
+                }
                 it.has_disk |= contact.has_disk;
             }
             it.gone_at = (!mesh.is_live(*node)).then(|| it.gone_at.unwrap_or(now));
@@ -368,7 +361,7 @@ impl Absences {
             if !it.has_left(standing) {
                 return standing.is_current() || it.gone_at.is_some_and(|at| now < at + memory);
             }
-            let is_awaited = it.went_alone && it.has_disk && !it.is_given_up;
+            let is_awaited = it.witnesses.is_empty() && it.has_disk && !it.is_given_up;
             if is_awaited && self.unmet.len() < MAX_REMEMBERED {
                 self.unmet
                     .insert(it.name.clone(), Unmet::with_disk(true, now));
@@ -382,6 +375,12 @@ impl Absences {
         self.unmet
             .retain(|_, it| now < it.awaited_until.max(it.named_until));
     }
+}
+
+/// Lets the wait for a member last at least until then.
+fn wait_for(awaited: &mut BTreeMap<String, Time>, name: &str, until: Time) {
+    let known = awaited.entry(name.into()).or_default();
+    *known = until.max(*known);
 }
 
 fn is_reserve(member: &Member) -> bool {
@@ -423,8 +422,8 @@ impl Process {
     /// one node have the same copies.
     fn went_with(&self, other: &Self) -> bool {
         let is_soon = |one: &Self, other: &Self| {
-            let times = one.heard_at.zip(other.gone_at);
-            times.is_some_and(|(heard_at, gone_at)| heard_at < gone_at + REPAIR)
+            let times = one.presence.last().zip(other.gone_at);
+            times.is_some_and(|(present_at, gone_at)| present_at < gone_at + REPAIR)
         };
         is_soon(self, other) && is_soon(other, self) && self.name != other.name
     }

@@ -126,8 +126,8 @@ pub enum Message {
     },
     /// Goes before each [`Message::Disk`].
     DiskNews(Box<DiskNews>),
-    /// The members whose data may be missing, each with the milliseconds until it counts as lost.
-    Absent(Vec<(String, u64)>),
+    /// The members whose data may be missing.
+    Absent(crate::mesh::Doubts),
     /// Answers [`Message::Reached`]: the origin has no room to keep records for dead nodes.
     Overfull,
 }

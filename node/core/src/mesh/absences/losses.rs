@@ -149,7 +149,8 @@ fn lost_while_running(processes: &BTreeMap<Instance, Process>, mesh: &Mesh) -> V
     };
     let emptied = processes
         .iter()
-        .filter(|it| it.1.has_joined && is_emptied(*it.0, it.1));
+        .filter(|it| it.1.has_joined && it.1.presence.confirmed().is_some())
+        .filter(|it| is_emptied(*it.0, it.1));
     let lacks_replicas = |one: &Process| {
         let mut others = emptied.clone().filter(|it| one.went_with(it.1));
         others.any(|(_, it)| may_share(mesh, &one.site, &it.site))

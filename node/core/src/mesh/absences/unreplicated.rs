@@ -1,10 +1,47 @@
 //! Finds the processes that have gone before any other node had their copies.
 
+use std::collections::BTreeSet;
+
 use super::{Absences, Entry, Process, Stored};
-use crate::mesh::{Instance, Mesh, Time};
+use crate::mesh::{DOUBT, Instance, Mesh, Time};
 
 /// A node that enters the ring exchanges its first copies within this time.
 const EXCHANGE: Time = Time::from_secs(1);
+
+/// The nodes that could have the replicas of a process when it went.
+///
+/// Invariant: a node that says that it was starting, stopping or paused then does not count.
+#[derive(Debug, Default)]
+pub(super) struct Witnesses {
+    /// The peers that seemed able to have them, if this node was not.
+    others: Option<BTreeSet<Instance>>,
+    missed_by: BTreeSet<Instance>,
+}
+
+impl Witnesses {
+    pub(super) fn note_peer(&mut self, peer: Instance, has_missed: bool) {
+        match has_missed {
+            true => self.missed_by.insert(peer),
+            false => self.missed_by.remove(&peer),
+        };
+    }
+
+    /// The process is back, and has merged its copies.
+    pub(super) fn note_present(&mut self) {
+        self.others = None;
+    }
+
+    /// Whether a peer could not have them, or this node, as `None`.
+    pub(super) fn is_missed_by(&self, peer: Option<Instance>) -> bool {
+        peer.map_or(self.others.is_some(), |it| self.missed_by.contains(&it))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.others
+            .as_ref()
+            .is_some_and(|it| it.is_subset(&self.missed_by))
+    }
+}
 
 impl Absences {
     /// All members have answered the claims of this node, for the ring of this mesh.
@@ -13,34 +50,45 @@ impl Absences {
         self.has_claimed |= !self.own_entry.is_aside && is_placed;
     }
 
-    /// Notes whether a process has gone while all others were starting or stopping.
+    /// Notes the witnesses of a process that has gone.
     pub(super) fn note_gone(&mut self, mesh: &Mesh, node: Instance) {
         let one = &self.processes[&node];
         // A drain waits for any node that stays, however new it is.
         let has_left = one.has_left(mesh.state_of(node).standing());
+        if one.witnesses.is_missed_by(None) && !has_left {
+            return;
+        }
+        let present_at = one.presence.last();
+        let is_ready = !self.own_entry.is_aside && self.has_claimed;
+        let was_paused = mesh
+            .pause
+            .is_some_and(|it| present_at < Some(it.resumed_at + DOUBT));
         let has_replicas = |it: &Process| {
-            it.gone_at.is_none()
+            // After a pause, all peers can seem to go together. The wait ends when one is back.
+            let may_be_there = is_ready && !has_left && one.went_with(it);
+            (it.gone_at.is_none() || may_be_there)
                 && !it.entry.is_aside
-                && (has_left || !it.entry.is_new(one.heard_at))
+                && (has_left || !it.entry.is_new(present_at))
         };
-        let is_replicated = !self.own_entry.is_aside && self.has_claimed
-            || self.processes.values().any(has_replicas);
         let has_data = one.has_joined || one.is_leaving || one.stored == Stored::Intact;
-        (self.processes.entry(node)).and_modify(|it| it.went_alone = has_data && !is_replicated);
+        let others = self.processes.iter().filter(|it| has_replicas(it.1));
+        let is_missed = has_data && (was_paused || !is_ready);
+        let others = is_missed.then(|| others.map(|it| *it.0).collect());
+        (self.processes.entry(node)).and_modify(|it| it.witnesses.others = others);
     }
 
     /// Whether a process that has gone may have had the only copy of something.
     pub(super) fn went_unreplicated(&self, one: &Process) -> bool {
         let has_brought_last_copies = one.was_awaited && one.stored == Stored::Intact;
-        one.went_alone
-            || has_brought_last_copies && one.entry.is_new(one.heard_at)
+        one.witnesses.is_empty()
+            || has_brought_last_copies && one.entry.is_new(one.presence.last())
             || self.went_unmerged(one)
     }
 
     /// Whether a process has gone just after it brought its disk, to a mesh in which all
     /// have just started, and some without their copies.
     fn went_unmerged(&self, one: &Process) -> bool {
-        let is_new = |it: &Entry| !it.is_settled(one.heard_at);
+        let is_new = |it: &Entry| !it.is_settled(one.presence.last());
         let others = self
             .processes
             .values()
