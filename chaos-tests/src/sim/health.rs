@@ -48,13 +48,8 @@ impl World {
     fn observe_refusals(&mut self) {
         let all = self.processes.values();
         let rejects = |it: &&Process| self.net.firewall(it.host) == Some(Firewall::Reject);
-        for peer in all.clone().filter(rejects).flat_map(|it| &it.data) {
-            for data in all.clone().flat_map(|it| &it.data) {
-                if !data.core.router().has_member(peer.me) {
-                    self.watch.note_no_session(data.process, peer.me);
-                }
-            }
-        }
+        let rejecting = all.filter(rejects).flat_map(|it| &it.data);
+        self.watch.health.rejecting = rejecting.map(|it| it.me).collect();
     }
 
     fn sight(&mut self, id: ProcessId) -> Option<Sight> {

@@ -366,6 +366,7 @@ impl Watch {
     /// Notes the new sessions of a process. A peer's greeting begins none while the link to it is
     /// down.
     pub fn note_sessions(&mut self, process: ProcessId, has_session: impl Fn(Instance) -> bool) {
+        self.note_refused(process, &has_session);
         self.returning.retain(|key| {
             let has_begun = key.0 == process && has_session(key.1);
             let times = self.passed_over.get_mut(key).filter(|_| has_begun);

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use zmesh_core::mesh::Instance;
+
 use crate::sim::Time;
 use crate::sim::data::Phase;
 use crate::sim::network::HostId;
@@ -128,6 +130,8 @@ pub struct Health {
     lost: BTreeMap<ProcessId, Time>,
     /// Whether the processes that end now are those of one zone.
     pub loses_zone: bool,
+    /// The processes whose firewalls reject links.
+    pub rejecting: Vec<Instance>,
     looks: u64,
     now: Time,
 }

@@ -88,12 +88,19 @@ impl Watch {
         }
     }
 
-    /// Notes the end of a session, unless that is known or the two have never met.
-    pub fn note_no_session(&mut self, process: ProcessId, peer: Instance) {
-        let key = (process, peer);
-        let last = self.passed_over.get(&key).and_then(|it| it.last());
-        if self.met.contains_key(&key) && last.is_none_or(|it| it.1 < Time::MAX) {
-            self.passed_over(process, peer);
+    /// Notes the sessions that a process has ended because a firewall rejects its links.
+    pub(super) fn note_refused(
+        &mut self,
+        process: ProcessId,
+        has_session: impl Fn(Instance) -> bool,
+    ) {
+        for peer in self.health.rejecting.clone() {
+            let key = (process, peer);
+            let last = self.passed_over.get(&key).and_then(|it| it.last());
+            let is_new = self.met.contains_key(&key) && last.is_none_or(|it| it.1 < Time::MAX);
+            if is_new && !has_session(peer) {
+                self.passed_over(process, peer);
+            }
         }
     }
 
@@ -167,18 +174,10 @@ impl Watch {
         let served_without = visits.any(|visit| was(&self.joined_without, visit, here));
         let is_counted =
             served_without || self.applied_on_route(&[&self.passed_over], process, stamp, expected);
-        // A node that the subscription has not waited for counts when it returns. The subscriber's
-        // node asks it to, which it cannot do if it had not heard of that node.
+        // A node that the subscription has not waited for counts when it returns.
         let mut unaware = self.unaware_nodes(process, stamp, expected).peekable();
-        let was_known = |it| {
-            let deaths = self.not_alive.get(&(process, self.mine[&it].0));
-            deaths
-                .into_iter()
-                .flatten()
-                .any(|it| it.0 <= expected.ready_at)
-        };
-        let has_returned = unaware.peek().is_some()
-            && unaware.all(|it| !self.ended.contains_key(&it) && was_known(it));
+        let has_returned =
+            unaware.peek().is_some() && unaware.all(|it| !self.ended.contains_key(&it));
         has_returned || is_counted && !self.was_reported_dead(process, stamp, expected)
     }
 

@@ -32,6 +32,8 @@ pub(crate) struct Peer<T, A> {
     unknown_since: Option<Time>,
     /// It has left, or has been unknown for too long.
     has_left: bool,
+    /// It was unreachable before its reported death, so its address may refuse although it runs.
+    was_unreachable: bool,
     is_ack_due: bool,
     times_up: u64,
     given: Amount,
@@ -52,6 +54,7 @@ impl<T, A> Peer<T, A> {
             state: PeerState::default(),
             unknown_since: Some(now),
             has_left: false,
+            was_unreachable: false,
             is_ack_due: false,
             times_up: 0,
             given: Amount::default(),
@@ -136,7 +139,8 @@ impl<T, A> Peer<T, A> {
     /// Whether its process has ended. A reported death may be wrong, so it only counts if the
     /// process's address refuses connections.
     pub(crate) fn is_gone(&self) -> bool {
-        self.has_left || self.state.has_ended() && self.state.standing() != Standing::Alive
+        let may_run = self.was_unreachable || self.state.standing() == Standing::Alive;
+        self.has_left || self.state.has_ended() && !may_run
     }
 
     /// Gossip, another member or the peer itself has described it.
@@ -146,6 +150,9 @@ impl<T, A> Peer<T, A> {
 
     pub(super) fn set_state(&mut self, state: PeerState) {
         self.state = state;
+        if state.standing() != Standing::Dead {
+            self.was_unreachable = state.standing() == Standing::Unreachable;
+        }
         if state.standing() != Standing::Unknown {
             (self.unknown_since, self.has_left) = (None, state.standing() == Standing::Left);
         }

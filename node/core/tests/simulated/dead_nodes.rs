@@ -395,3 +395,37 @@ fn what_a_forgotten_node_has_missed_is_counted_when_it_returns() {
     world.heal();
     assert_eq!(world.dropped(1, InterestUnknown), TOPICS);
 }
+
+#[test]
+fn a_closed_port_does_not_confirm_the_death_of_a_node_that_has_announced_it() {
+    let mut world = World::new();
+    world.subscribe(BAD, "P.");
+    world.fail(Fault::ClosedPort);
+    world.publish(1, "P.", 1, 0);
+    world.fail(Fault::CutOff);
+    world.heal();
+    world.expect(BAD, "P.", &[1]);
+}
+
+#[test]
+fn a_node_that_the_subscribers_node_had_not_heard_of_counts_only_what_was_missed() {
+    for has_published in [true, false] {
+        let mut world = World::of(&LIVING, false);
+        for node in LIVING {
+            let view = topology(node, &LIVING.into(), &LIVING.into());
+            world.mesh.input(node, Input::Topology(view));
+        }
+        world.subscribe(2, "P.");
+        world.mesh.start(BAD);
+        world.mesh.cut_off(BAD, &LIVING, Time::MAX);
+        world.view(&[BAD], &[BAD]);
+        world.join(BAD);
+        if has_published {
+            world.publish(BAD, "P.", 1, 0);
+        }
+        world.heal();
+        world.publish(BAD, "P.", 2, 1);
+        let missed = usize::from(has_published) * TOPICS;
+        assert_eq!(world.dropped(BAD, InterestUnknown), missed);
+    }
+}

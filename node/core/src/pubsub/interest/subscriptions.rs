@@ -8,7 +8,7 @@ use super::Interest;
 use super::prefixes::Prefix;
 use crate::mesh::{ClientId, Time};
 use crate::names::groups::{ABSENCE, GROUP};
-use crate::names::{CLIENT, MAX_PREFIX_BYTES, SYSTEM};
+use crate::names::{CLIENT, MAX_PREFIX_BYTES, SYSTEM, is_reserved};
 use crate::output::{Inner, Output};
 use crate::pubsub::context::{Context, SELF};
 use crate::pubsub::last_values::{catching_up, refresh};
@@ -299,9 +299,14 @@ impl Subscriptions {
             }
         }
         if level > self.interest.ready() {
-            note_unaware(context, level);
+            context
+                .absences
+                .note_ready(&context.peers, level, context.now);
         }
         for ready in self.interest.acked(level) {
+            if !is_reserved(&ready.prefix) {
+                context.absences.note_subscriber(level, context.now);
+            }
             let took = context.now.saturating_sub(ready.since);
             context.outputs.push_back(Output::SubscriptionReady(took));
 
@@ -372,16 +377,6 @@ fn begin(context: &mut Context, client: ClientId, prefix: &[u8]) {
         .is_some_and(|it| it.subscribed().wants_ready())
     {
         context.notify_client(client, system::ready(prefix));
-    }
-}
-
-/// Notes the processes without which a version of the subscriptions has become ready.
-fn note_unaware(context: &mut Context, version: u64) {
-    for node in context.mesh.current() {
-        let peer = context.peers.by_instance(node);
-        if peer.and_then(|it| it.traffic.answers.acked()) < Some(version) {
-            context.absences.note_unaware(node, version, context.now);
-        }
     }
 }
 

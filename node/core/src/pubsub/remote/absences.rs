@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use super::Peers;
 use crate::mesh::{Instance, Mesh, Time};
 use crate::pubsub::{DropReason, Stats};
 use crate::stats::Amount;
@@ -14,16 +15,22 @@ const MOST_SAMPLES: usize = 1024;
 
 /// What must be counted if a process returns.
 ///
-/// Invariant: the samples ascend, and a process is remembered no longer than gossip does so.
+/// Invariant: the samples ascend, and a process is remembered only while gossip knows it or it is
+/// a peer.
 #[derive(Debug, Default)]
 pub(crate) struct Absences {
     /// How much had been published here by each time.
     samples: Vec<(Time, Amount)>,
     /// Processes whose subscriptions are no longer matched, and what was published until then.
     unmatched: BTreeMap<Instance, Amount>,
-    /// Processes that lack ready subscriptions of this node: since when, and up to which version.
-    unaware: BTreeMap<Instance, (Time, u64)>,
+    /// What each known process lacks.
+    unaware: BTreeMap<Instance, Lack>,
+    /// What any process lacks that this node has not heard of. It may run behind a cut.
+    unknown: Lack,
 }
+
+/// Since when ready subscriptions of this node are missing, and up to which version.
+type Lack = Option<(Time, u64)>;
 
 /// All that this node's clients have published.
 pub(super) fn published(stats: &Stats) -> Amount {
@@ -43,11 +50,18 @@ impl Absences {
         }
     }
 
-    /// Forgets the processes that cannot return.
-    pub(super) fn retain_current(&mut self, mesh: &Mesh) {
+    /// Notes the processes that may be running, and forgets those that cannot return.
+    pub(super) fn handle_topology(&mut self, mesh: &Mesh, peers: &Peers) {
         let is_current = |it: &Instance| mesh.state_of(*it).standing().is_current();
         self.unmatched.retain(|it, _| is_current(it));
-        self.unaware.retain(|it, _| is_current(it));
+        self.unaware
+            .retain(|it, _| is_current(it) || peers.find(*it).is_some());
+        mesh.current().for_each(|it| self.note_known(it));
+    }
+
+    /// If the process has only just started, it has published nothing, and so counts nothing.
+    pub(super) fn note_known(&mut self, peer: Instance) {
+        self.unaware.entry(peer).or_insert(self.unknown);
     }
 
     /// Messages are no longer matched against the subscriptions of a process.
@@ -62,20 +76,30 @@ impl Absences {
         }
     }
 
-    /// The subscriptions up to this version are ready, although a process has not acked them.
-    pub(crate) fn note_unaware(&mut self, peer: Instance, version: u64, now: Time) {
-        self.unaware.entry(peer).or_insert((now, version)).1 = version;
+    /// The subscriptions up to this version are ready, although some processes may not have them.
+    pub(crate) fn note_ready(&mut self, peers: &Peers, version: u64, now: Time) {
+        for (node, lack) in &mut self.unaware {
+            let peer = peers.by_instance(*node);
+            if peer.and_then(|it| it.traffic.answers.acked()) < Some(version) {
+                lack.get_or_insert((now, version)).1 = version;
+            }
+        }
+    }
+
+    /// One of them is a client's subscription of topics.
+    pub(crate) fn note_subscriber(&mut self, version: u64, now: Time) {
+        self.unknown.get_or_insert((now, version)).1 = version;
     }
 
     /// Since when a process had lacked ready subscriptions, if it has acked them all by now.
     pub(crate) fn aware_again(&self, peer: Instance, acked: Option<u64>) -> Option<Time> {
-        let (since, version) = *self.unaware.get(&peer)?;
+        let (since, version) = (*self.unaware.get(&peer)?)?;
         (acked >= Some(version)).then_some(since)
     }
 
     /// The process gets a report of that.
     pub(super) fn note_reported(&mut self, peer: Instance) {
-        self.unaware.remove(&peer);
+        self.unaware.insert(peer, None);
     }
 
     /// This node has lacked ready subscriptions from a time until this much had been published.

@@ -55,7 +55,9 @@ impl Members {
         }
         context.ring = Arc::clone(&topology.ring);
         context.peers.set_own_record(topology.record);
-        context.absences.retain_current(&context.mesh);
+        context
+            .absences
+            .handle_topology(&context.mesh, &context.peers);
         for slot in context.peers.slots() {
             Self::continue_without_dead(context, in_flight, slot);
             self.review(context, in_flight, slot);
@@ -96,6 +98,7 @@ impl Members {
         peer.traffic.begin();
         let instance = peer.instance();
         peer.traffic.interest.index(slot, &mut context.nodes);
+        context.absences.note_known(instance);
         context.absences.note_matched(instance, &mut context.stats);
         context
             .outputs
