@@ -240,16 +240,29 @@ fn no_task_overtakes_one_that_is_held_after_a_pause() {
 
 #[test]
 fn a_later_drain_does_not_prolong_an_earlier_one() {
-    let mut mesh = Mesh::start(4, 0);
+    let mut mesh = Mesh::start_with(4, |plan| plan.tasks.is_small = true);
     let [early, middle, late] = [2, 3, 4].map(ProcessId);
-    let (worker, id) = mesh.busy_worker(early, b"one");
-    mesh.busy_worker(late, b"other");
+    let staying = (0..1000)
+        .map(|it| it.to_string())
+        .filter(|it| mesh.holders(it)[0] == FIRST);
+    let queues = Vec::from_iter(staying.take(2));
+    // The last tasks wait at their nodes, because the queues are full.
+    for (node, queue) in [early, late].into_iter().zip(&queues) {
+        let pusher = mesh.connect(node, Socket::Push);
+        for _ in 0..12 {
+            mesh.send(pusher, &[queue.as_bytes(), b"job"]);
+            mesh.run(0.1);
+        }
+    }
     for node in [early, middle, late] {
         mesh.0.leave(node);
         mesh.run(3.0);
     }
     assert!(mesh.node(middle).awaits(mesh.node(early)));
-    mesh.send(worker, &[b"$zmesh.done", &id]);
+    let worker = mesh.command(FIRST, &[b"$zmesh.work", queues[0].as_bytes(), b"10"]);
+    for task in mesh.receive(worker) {
+        mesh.send(worker, &[b"$zmesh.done", &task[0]]);
+    }
     mesh.run(5.0);
     assert_eq!(mesh.0.in_phase(Phase::Leaving), [early, late]);
 }
@@ -350,4 +363,44 @@ fn a_task_behind_a_long_backlog_does_not_time_out() {
     let near = mesh.command(owner, &[b"$zmesh.work", b"orders", b"1"]);
     mesh.run(3.0);
     assert_eq!([far, near].map(|it| mesh.receive(it).len()), [0, 0]);
+}
+
+#[test]
+fn a_long_job_holds_up_only_the_drain_of_its_own_node() {
+    let mut mesh = Mesh::start(4, 0);
+    let (busy, idle) = (ProcessId(2), ProcessId(3));
+    let (worker, id) = mesh.busy_worker(busy, b"jobs");
+    for node in [busy, idle] {
+        mesh.0.leave(node);
+        mesh.run(5.0);
+    }
+    let run = |mesh: &Mesh| [busy, idle].map(|it| mesh.0.ids().contains(&it));
+    assert_eq!(run(&mesh), [true, false]);
+    mesh.send(worker, &[b"$zmesh.done", &id]);
+    mesh.run(5.0);
+    assert_eq!((run(&mesh), mesh.waiting_tasks()), ([false; 2], 0));
+}
+
+#[test]
+fn a_network_partition_does_not_use_the_only_attempt_of_a_running_job() {
+    for (at, alone) in (0..3).flat_map(|at| [0, 1, 2].map(|alone| (at, HostId(alone)))) {
+        let mut mesh = Mesh::start_with(3, |plan| {
+            (plan.tasks.attempts, plan.tasks.time) = (1, Duration::from_secs(2));
+        });
+        let (worker, id) = mesh.busy_worker(ProcessId(at + 1), b"orders");
+        for (is_open, seconds) in [(true, 2), (false, 40), (true, 25)] {
+            for other in (0..3).map(HostId).filter(|it| *it != alone) {
+                mesh.0.net.path(alone, other).open = is_open;
+                mesh.0.net.path(other, alone).open = is_open;
+            }
+            for _ in 0..seconds {
+                mesh.send(worker, &[b"$zmesh.working", &id]);
+                mesh.run(1.0);
+                for node in mesh.0.ids() {
+                    let dead = mesh.node(node).core.queues().stats().dead;
+                    assert_eq!(dead, 0, "{node:?} {worker:?} {alone:?} {is_open}");
+                }
+            }
+        }
+    }
 }

@@ -147,6 +147,7 @@ impl Queues {
         let gone: Vec<Instance> = gone.copied().collect();
         let has_ring_changed = context.set_mesh(mesh);
         if let Some(pause) = pause {
+            context.handle_pause(pause);
             self.owner.handle_pause(context, pause);
         }
         self.owner.mark_cut_off(context, pause.is_some());
@@ -227,12 +228,19 @@ impl Queues {
 
     /// Whether the node may stop, because everything is handed over or there is no other node.
     pub fn is_drained(&self) -> bool {
+        let mesh = &self.context.mesh;
+        let is_last = mesh.stops_on_disk() || mesh.live().is_empty();
+        self.has_handed_off() && (is_last || self.workers.are_idle())
+    }
+
+    /// The same, although its workers may still have tasks.
+    pub(crate) fn has_handed_off(&self) -> bool {
         let context = &self.context;
         if context.mesh.stops_on_disk() {
             return self.pushes.is_idle();
         }
-        let is_idle = self.pushes.is_idle() && self.workers.are_idle();
-        let is_idle = is_idle && self.owner.is_drained(context) && !context.outbox.has_messages();
+        let is_idle = self.pushes.is_idle() && self.owner.is_drained(context);
+        let is_idle = is_idle && !context.outbox.has_messages();
         is_idle && self.replicas.are_released(context) || context.mesh.live().is_empty()
     }
 

@@ -3,6 +3,7 @@
 //! Nodes that stop at the same time must not wait for each other for ever, but must also receive
 //! each other's messages. So each announces when it has handed everything over, keeps accepting
 //! messages from the others, and stops when all stopping nodes have made this announcement.
+//! It does not wait for its workers with that, or a long job would hold up the other drains, too.
 
 use super::members::Members;
 use super::steps::{Act, Facts, Steps};
@@ -18,18 +19,22 @@ pub struct Connections {
     pub are_flushed: bool,
 }
 
-/// Invariant: it waits only for the nodes that were draining when it had handed over, or else
+/// Invariant: it waits only for the nodes that were draining when its own work was done, or else
 /// overlapping drains could prolong it for ever.
 #[derive(Debug)]
 pub(super) struct Drain {
     steps: Steps,
     awaited: Vec<Instance>,
+    has_announced: bool,
 }
 
 impl Drain {
     pub(super) fn begin(now: Time) -> Self {
-        let (steps, awaited) = (Steps::begin(now), Vec::new());
-        Self { steps, awaited }
+        Self {
+            steps: Steps::begin(now),
+            awaited: Vec::new(),
+            has_announced: false,
+        }
     }
 
     pub(super) fn advance(
@@ -49,9 +54,14 @@ impl Drain {
             is_interest_known: core.router().is_withdrawn(now),
             sent_away: connections.are_flushed,
         };
-        let act = self.steps.advance(&facts, now)?;
+        let Some(act) = self.steps.advance(&facts, now) else {
+            let may_announce = !self.has_announced && !facts.is_in_view && !facts.has_publishers;
+            let announces = may_announce && has_handed_off(core);
+            self.has_announced |= announces;
+            return announces.then_some(Act::AnnounceHandOff);
+        };
         match act {
-            Act::AnnounceHandOff => self.awaited = others().collect(),
+            Act::AnnounceHandOff => (self.awaited, self.has_announced) = (others().collect(), true),
             Act::Withdraw => core.handle(Input::Withdrawal, now),
             Act::Leave => {}
         }
@@ -65,4 +75,10 @@ impl Drain {
     pub(super) fn waits_for(&self) -> &'static str {
         self.steps.waits_for()
     }
+}
+
+/// Whether only jobs and requests are left, for which a node needs no other one that drains.
+fn has_handed_off(core: &Core) -> bool {
+    let has_moved_copies = core.queues().has_handed_off() && core.kept().is_drained();
+    has_moved_copies && core.router().is_drained() && core.is_disk_drained()
 }

@@ -18,7 +18,7 @@ pub(super) use self::rings::HANDOFF_TIMEOUT;
 use super::Limits;
 use super::copy::{Deduplication, QueueCopy, Store};
 use super::disk::{Journal, Parked};
-use crate::mesh::{ClientId, Instance, Mesh, Time};
+use crate::mesh::{ClientId, Instance, Mesh, Pause, Time};
 use crate::output::Output;
 use crate::settings::{RuleSet, Shares, WorkQueueRule};
 use crate::wire::queues::{Change, Message, TaskId};
@@ -40,6 +40,8 @@ pub(super) struct Context {
     rules: RuleSet<WorkQueueRule>,
     pub(super) shares: Shares,
     pub(super) former_rings: FormerRings,
+    /// No queue delivers a task before this time.
+    held_until: Time,
     /// The last queue that was looked up, and its owner.
     last_owner: Option<(Bytes, Instance)>,
     pub(super) outbox: Outbox,
@@ -68,6 +70,7 @@ impl Context {
             rules: RuleSet::new([], WorkQueueRule::named("")),
             shares: Shares::default(),
             former_rings: FormerRings::default(),
+            held_until: Time::ZERO,
             last_owner: None,
             outbox: Outbox::default(),
             outputs: VecDeque::new(),
@@ -110,6 +113,19 @@ impl Context {
         self.last_owner = None;
         self.former_rings.push(former, now);
         true
+    }
+
+    /// Other owners may have finished tasks or taken ids during a pause, so deliveries wait for
+    /// their copies. A series of short pauses, which nobody notices, must not stop them for ever.
+    pub(super) fn handle_pause(&mut self, pause: Pause) {
+        let is_first = self.held_until + pause.length <= pause.resumed_at;
+        if (is_first || pause.length >= HANDOFF_TIMEOUT) && self.mesh.current().next().is_some() {
+            self.held_until = self.now + self.mesh.doubt_after_pause(self.now);
+        }
+    }
+
+    pub(super) fn is_held(&self) -> bool {
+        self.now < self.held_until
     }
 
     /// Whether tasks from a node may have gone to others, too, while they waited during a pause or

@@ -192,7 +192,7 @@ impl OwnedQueue {
         if is_idle || context.cached_owner_of(self.name()) != context.me {
             return;
         }
-        if !self.is_awaited(context) && !self.commits.is_held(context.now) {
+        if !self.is_awaited(context) && !context.is_held() && !self.commits.is_held(context.now) {
             let outage = self.redelivery.outage_mut();
             self.consumers
                 .give(context, &mut self.copy, outage, &mut self.counts);

@@ -152,3 +152,47 @@ fn a_returned_owner_holds_a_resent_task_while_its_successor_may_deliver_it() {
     net.view(next, &nodes(3));
     assert_eq!(net.finish_all(owner, 7).len(), 1);
 }
+
+#[test]
+fn a_returned_owner_does_not_deliver_what_its_successor_has_finished() {
+    for has_arrived in [true, false] {
+        let mut net = Net::new(3, Limits::default());
+        let [owner, next, other] = roles();
+        net.push(other, 1, "jobs", b"a");
+        net.pass(Duration::from_secs(3));
+        net.push(other, 1, "jobs", b"b");
+        if has_arrived {
+            net.carry_all();
+        }
+        let in_socket = net.at(other, |it, _| it.take_message(Instance(owner)));
+        net.send(next, 7, &["$zmesh.work", "jobs", "5"]);
+        let mut done = 0;
+        pause(&mut net, owner, |net| {
+            done += finish_tasks(net, next, 7).len()
+        });
+        assert_eq!(done, 2);
+        if let Some(push) = in_socket {
+            net.at(owner, |it, now| {
+                it.handle_message(Instance(other), push, now)
+            });
+        }
+        net.send(owner, 7, &["$zmesh.work", "jobs", "5"]);
+        resume(&mut net, owner);
+        net.pass(Duration::from_secs(5));
+        assert_eq!([owner, next].map(|it| net.receive(it, 7).len()), [0, 0]);
+    }
+}
+
+#[test]
+fn an_owner_delivers_between_short_pauses() {
+    let mut net = Net::new(3, Limits::default());
+    let [owner, ..] = roles();
+    net.push(owner, 1, "jobs", b"a");
+    net.pass(Duration::from_secs(3));
+    for _ in 0..4 {
+        net.wait(Duration::from_millis(1200));
+        net.send(owner, 7, &["$zmesh.work", "jobs", "1"]);
+        net.pass(Duration::from_millis(200));
+    }
+    assert_eq!(net.receive(owner, 7).len(), 1);
+}

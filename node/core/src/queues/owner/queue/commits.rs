@@ -63,10 +63,6 @@ impl Commits {
         now < self.held_until
     }
 
-    fn hold(&mut self, until: Time) {
-        self.held_until = self.held_until.max(until);
-    }
-
     /// A new replica has all tasks when it includes this change.
     pub(super) fn wait_for(&mut self, seq: u64) {
         self.unacked.iter_mut().for_each(|it| it.1 = seq);
@@ -113,11 +109,6 @@ impl Commits {
         let (mut piece, mut keys) = (Piece::default(), HashSet::new());
         let first = self.unacked.len();
         copy.ids().messages.expire(context.now);
-        if !acked.is_empty() {
-            // During a pause, another owner may have taken the same ids. Its copy is about to
-            // arrive. The whole queue waits for it, so that no later task overtakes these.
-            self.hold(context.now + context.mesh.doubt_after_pause(context.now));
-        }
         for NewEntry { previous, task } in tasks {
             let (copy, number) = (copy.content(), task.number);
             let at = acked.binary_search_by_key(&number, |it| it.number);
@@ -130,7 +121,7 @@ impl Commits {
             if task.again && context.mesh.may_be_replaced(context.now) {
                 // The other owner may not know yet that this node is back, and would deliver the
                 // task without a mark after this node has.
-                self.hold(context.now + HANDOFF_TIMEOUT);
+                self.held_until = context.now + HANDOFF_TIMEOUT;
             }
             let mut is_again = task.again || is_in_doubt;
 
