@@ -6,11 +6,12 @@ use chaos_tests::sim::disk::DiskPlan;
 use chaos_tests::sim::network::HostId;
 use chaos_tests::sim::patterns::tasks::TaskPlan;
 use chaos_tests::sim::plan::{Fault, Plan};
+use chaos_tests::sim::tables::Tables;
 use chaos_tests::sim::watch::{Kind, Planted};
 
 use super::scripts::{FIRST, Mesh, NAMES};
 use super::state::{survives, values, waiting_tasks};
-use super::{finds, little_traffic, with};
+use super::{finds, first_seed, holds, little_traffic, with};
 
 #[test]
 fn an_evicted_value_with_the_rule_refuse_is_found() {
@@ -70,4 +71,26 @@ fn a_node_that_restarts_on_a_full_disk_hands_off_at_once() {
     mesh.0.start(host, false);
     mesh.run(2.0);
     mesh.send_to_all("$zmesh.push", "second");
+}
+
+/// A round trip takes as long as a writer needs to use up its budget, so origins accumulate values.
+#[test]
+fn values_of_throttled_publishers_survive_faults() {
+    let (ms, mut tables) = (Duration::from_millis, Tables::default());
+    let faults = [
+        Fault::Kill,
+        Fault::Leave,
+        Fault::Join,
+        Fault::Stall,
+        Fault::Split,
+    ];
+    for (fault, seed) in faults.into_iter().zip(0..) {
+        let mut plan = Plan::calm(first_seed().wrapping_add(seed), 4);
+        little_traffic(&mut plan);
+        (plan.values.writers, plan.values.every) = (1, ms(10));
+        (plan.connection_budget, plan.latency) = (1200, (ms(10), ms(5)));
+        (plan.trouble, plan.longest_fault) = (ms(8000), ms(6000));
+        plan.faults = vec![(fault, ms(1500))];
+        holds(plan, &mut tables);
+    }
 }

@@ -1,5 +1,6 @@
 //! The way of a message from its publisher to the nodes that are interested in it.
 
+pub(super) mod accumulator;
 pub(super) mod acked;
 pub(super) mod budgets;
 pub(super) mod buffered;

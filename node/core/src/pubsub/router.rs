@@ -175,9 +175,20 @@ impl Router {
             receiver.release(context, client);
         }
         origin.give_due(context, owner, receiver);
-        if members.joining.take_resumed() {
-            origin.take_backlog(context, owner, receiver);
-            context.resume_publishers();
+        self.send_accumulated();
+        if self.members.joining.take_resumed() {
+            let (owner, receiver) = (&mut self.owner, &mut self.receiver);
+            self.origin.take_backlog(&mut self.context, owner, receiver);
+            self.context.resume_publishers();
+        }
+    }
+
+    /// After a pause, accumulated messages wait for the current subscriptions, like new ones.
+    fn send_accumulated(&mut self) {
+        let (context, origin) = (&mut self.context, &mut self.origin);
+        let is_paused = || self.members.joining.is_paused() || context.has_stood_still();
+        if origin.is_accumulating() && !is_paused() {
+            origin.send_accumulated(context, &mut self.owner, &mut self.receiver);
         }
     }
 

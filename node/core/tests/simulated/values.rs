@@ -1,5 +1,6 @@
 //! The owner, the replica and new owners of kept messages.
 
+mod accumulating;
 mod converging;
 mod merging;
 mod named;

@@ -99,7 +99,11 @@ impl Publishers {
 
     /// Counts a record that is now in flight.
     pub(crate) fn charge(&mut self, id: ClientId, bytes: usize) {
-        let bytes = bytes + RECORD_BYTES;
+        self.charge_bytes(id, bytes + RECORD_BYTES);
+    }
+
+    /// The same for messages that are not in a record yet.
+    pub(crate) fn charge_bytes(&mut self, id: ClientId, bytes: usize) {
         self.load.undone += bytes;
         match self.clients.get_mut(&id) {
             Some(client) => client.undone += bytes,
@@ -146,7 +150,16 @@ impl Publishers {
 
     /// Uncounts a record that is done. Adds the clients that may be read again to `resumed`.
     pub(crate) fn discharge(&mut self, id: ClientId, bytes: usize, resumed: &mut Vec<ClientId>) {
-        let bytes = bytes + RECORD_BYTES;
+        self.discharge_bytes(id, bytes + RECORD_BYTES, resumed);
+    }
+
+    /// Reverses [`Publishers::charge_bytes`].
+    pub(crate) fn discharge_bytes(
+        &mut self,
+        id: ClientId,
+        bytes: usize,
+        resumed: &mut Vec<ClientId>,
+    ) {
         let is_held = self.is_held(id);
         let load = &mut self.load;
         let was_full = load.undone >= load.budgets.node;
@@ -238,6 +251,13 @@ impl Publishers {
             true => connection / 2,
             false => 0,
         }
+    }
+
+    /// Whether a publisher has a backlog, and the node has room for the records that its
+    /// accumulated messages will form.
+    pub(crate) fn may_accumulate(&self, id: ClientId) -> bool {
+        let Budgets { connection, node } = self.load.budgets;
+        self.of(id).undone > connection / 2 && self.load.undone < node / 2
     }
 
     /// Whether twice the node's budget is in flight.

@@ -59,22 +59,32 @@ impl Gathered {
             return (chunk.clone(), runs);
         }
         let bytes = runs.iter().map(|run| run.range.len()).sum();
-        let mut buffer = Vec::with_capacity(bytes);
-        for run in runs.drain(..) {
-            let start = buffer.len();
-            buffer.extend_from_slice(&chunk[run.range]);
-            let range = start..buffer.len();
-            match self.runs.last_mut() {
-                Some(last) if last.partition == run.partition && may_join(&last.range, &range) => {
-                    last.range.end = range.end;
-                    last.messages += run.messages;
-                }
-                _ => self.runs.push(Run { range, ..run }),
-            }
-        }
-        self.records += self.runs.len() as u64;
-        (buffer.into(), std::mem::take(&mut self.runs))
+        let (buffer, runs) = join(chunk, runs.into_iter(), bytes);
+        self.records += runs.len() as u64;
+        (buffer, runs)
     }
+}
+
+/// Copies runs with so many bytes into a new buffer, and joins the neighbours of one partition.
+pub(crate) fn join(
+    source: &[u8],
+    runs: impl Iterator<Item = Run>,
+    bytes: usize,
+) -> (Bytes, Vec<Run>) {
+    let (mut buffer, mut joined) = (Vec::with_capacity(bytes), Vec::<Run>::new());
+    for run in runs {
+        let start = buffer.len();
+        buffer.extend_from_slice(&source[run.range]);
+        let range = start..buffer.len();
+        match joined.last_mut() {
+            Some(last) if last.partition == run.partition && may_join(&last.range, &range) => {
+                last.range.end = range.end;
+                last.messages += run.messages;
+            }
+            _ => joined.push(Run { range, ..run }),
+        }
+    }
+    (buffer.into(), joined)
 }
 
 #[cfg(test)]

@@ -1,18 +1,20 @@
 //! The role of a publisher's node. It sends messages to all interested nodes, or to the owner of
 //! their topic if that has one order for all publishers.
 
+mod accumulating;
 mod backlog;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::Span;
 
 pub(crate) use self::backlog::Waiting;
+use super::accumulator::Accumulator;
 use super::acked::Awaited;
 use super::buffered::{Buffered, Messages};
 use super::flight::Source;
-use super::gather::{Gathered, Run, may_join};
+use super::gather::{Gathered, may_join};
 use super::in_flight::InFlight;
 use super::outbox::New;
 use super::owner::Owner;
@@ -34,7 +36,8 @@ use crate::wire::{Batch, DIRECT, Header};
 
 /// The origin's state: unfinished messages, topic orders and groups.
 ///
-/// Invariant: the messages of a publisher enter each stream in the order in which they were read.
+/// Invariant: a publisher's direct messages, and those on each topic with one order, enter their
+/// stream in the order in which they were read. Accumulated messages count towards its budget.
 #[derive(Debug, Default)]
 pub(crate) struct Origin {
     groups: Groups,
@@ -42,6 +45,9 @@ pub(crate) struct Origin {
     backlog: VecDeque<Waiting>,
     /// Messages on topics with one order, empty between inputs.
     ordered: Gathered,
+    /// Those of publishers with a backlog, and how many have ever been accumulated.
+    accumulators: BTreeMap<ClientId, Accumulator>,
+    accumulated_messages: u64,
     /// Until when messages may have waited in their sockets during a pause of this node.
     stale_until: Time,
     pub(crate) in_flight: InFlight,
@@ -78,6 +84,8 @@ impl Origin {
     ) {
         context.nodes.trim();
         context.clients.matcher.trim();
+        let mut accumulator = self.take_accumulator(context, owner, receiver, client, spans);
+        let charged = accumulator.as_ref().map_or(0, Accumulator::cost);
         let mut direct: Option<Messages<'_>> = None;
         let mut policies = 0;
         for span in spans {
@@ -90,7 +98,11 @@ impl Origin {
             }
             let partition = Self::stream_of(context, topic);
             if partition != DIRECT {
-                self.ordered.add(partition, span.range());
+                self.accumulated_messages += u64::from(accumulator.is_some());
+                match &mut accumulator {
+                    Some(it) => it.add(partition, topic, &chunk[span.range()], context.now),
+                    None => self.ordered.add(partition, span.range()),
+                }
                 continue;
             }
             let is_alike = !context.slow_links.is_any() || {
@@ -113,12 +125,11 @@ impl Origin {
             self.publish(context, owner, receiver, client, run);
         }
         self.end_buffer(context, owner, receiver, chunk);
-        if !self.ordered.is_empty() {
-            let (buffer, runs) = self.ordered.take(chunk);
-            for run in runs {
-                self.publish_ordered(context, owner, receiver, client, &buffer, run);
-            }
-            self.end_buffer(context, owner, receiver, &buffer);
+        if let Some(it) = accumulator {
+            context.publishers.charge_bytes(client, it.cost() - charged);
+            self.fill_window(context, owner, receiver, client, it);
+        } else if !self.ordered.is_empty() {
+            self.send_gathered(context, owner, receiver, client, chunk, spans);
         }
         let grouped = self.groups.share_out(&context.nodes, chunk, spans);
         if !grouped.is_empty() {
@@ -143,42 +154,6 @@ impl Origin {
             trace: None,
         };
         self.send_all(context, owner, receiver, source, messages);
-    }
-
-    /// Sends messages on topics with one order to their owner.
-    fn publish_ordered(
-        &mut self,
-        context: &mut Context,
-        owner: &mut Owner,
-        receiver: &mut Receiver,
-        client: ClientId,
-        chunk: &Bytes,
-        run: Run,
-    ) {
-        owner.count_topics(
-            context.limits.frames,
-            run.messages,
-            chunk,
-            run.range.clone(),
-        );
-        let new = New {
-            partition: run.partition,
-            client,
-            count: run.messages,
-            body: chunk.slice(run.range.clone()),
-            taken_at: context.now,
-            acked_on: None,
-        };
-        let assigned = self.in_flight.assign(context, new);
-        if let Some(target) = assigned.to {
-            let record = Buffered {
-                origin: context.me,
-                header: assigned.header,
-                chunk,
-                range: run.range,
-            };
-            self.give(context, owner, receiver, target, record, assigned.stamp);
-        }
     }
 
     /// A client has published an acked message.
@@ -271,6 +246,7 @@ impl Origin {
             );
             return receipt;
         }
+        self.flush_partition(context, owner, receiver, partition);
         owner.count_topics(context.limits.frames, 1, bytes, range);
         let new = New {
             partition,
@@ -467,6 +443,6 @@ impl Origin {
     }
 
     pub(crate) fn ordered_records(&self) -> u64 {
-        self.ordered.records
+        self.ordered.records + self.accumulated_messages
     }
 }

@@ -51,6 +51,7 @@ impl Router {
         debug_assert!(served.is_ok(), "records contain whole messages");
         receiver.end_buffer(context, body);
         context.close_batches(body);
+        self.send_accumulated();
     }
 
     /// Notifies an origin that its record is done: the partition, its last number there, and how

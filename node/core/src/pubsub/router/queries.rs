@@ -57,7 +57,8 @@ impl Router {
         self.context.stats.matched_bytes
     }
 
-    /// How many records the publishers' messages on topics with one order have formed.
+    /// How many records the publishers' messages on topics with one order have formed. Each
+    /// accumulated message counts as one.
     pub fn ordered_records(&self) -> u64 {
         self.origin.ordered_records()
     }
@@ -222,8 +223,14 @@ impl Router {
     pub fn left(&self) -> Left {
         let peers = self.context.peers.iter();
         let unacked = peers.map(|it| (it.instance(), it.unacked_amount()));
+        let mut undone = self.origin.in_flight.undone_by_owner(self.context.me);
+        let Amount { messages, bytes } = self.origin.accumulated();
+        if messages > 0 {
+            let own = undone.entry(self.context.me).or_default();
+            own.add(messages, bytes as usize);
+        }
         Left {
-            undone: self.origin.in_flight.undone_by_owner(self.context.me),
+            undone,
             unacked: unacked.filter(|(_, it)| it.messages > 0).collect(),
         }
     }
@@ -235,6 +242,7 @@ impl Router {
     pub fn is_drained(&self) -> bool {
         let ignores_acked = !self.context.clients.is_withdrawn();
         let is_acked = ignores_acked || self.context.stats.unacked_messages == 0;
-        is_acked && self.origin.in_flight.is_drained(ignores_acked)
+        let is_sent = self.origin.accumulated().messages == 0;
+        is_acked && is_sent && self.origin.in_flight.is_drained(ignores_acked)
     }
 }

@@ -1,0 +1,137 @@
+//! Holds the messages of one publisher on topics with one order, before they form records.
+//!
+//! It releases a range of partitions at a time, the one that has waited longest. So a range leaves
+//! with twice the bytes that the average one holds, and records flow without bursts.
+
+use std::collections::VecDeque;
+use std::hash::BuildHasher;
+
+use bytes::Bytes;
+use foldhash::fast::FixedState;
+use zmesh_partition::PARTITIONS;
+
+use super::gather::{Run, join};
+use crate::mesh::Time;
+use crate::stats::Amount;
+
+/// With the default budget, a bucket fits into the processor's cache while it is sorted.
+const BUCKETS: u16 = 64;
+
+/// Messages that have no sequence numbers yet.
+///
+/// Invariant: `filled` lists exactly the buckets with messages, and `cost` is their sum. Messages
+/// with one key leave in the order in which they were added.
+#[derive(Debug)]
+pub(crate) struct Accumulator {
+    buckets: Vec<Bucket>,
+    /// Positions in `buckets`, and when each got its first message, oldest first.
+    filled: VecDeque<(usize, Time)>,
+    cost: usize,
+}
+
+/// The messages of a range of partitions.
+#[derive(Debug, Default)]
+pub(crate) struct Bucket {
+    bytes: Vec<u8>,
+    entries: Vec<Entry>,
+    added_at: Time,
+}
+
+#[derive(Debug)]
+struct Entry {
+    partition: u16,
+    /// A hash of the topic's key. Of neighbours on one topic, nodes store only the last ones.
+    key: u16,
+    length: u32,
+}
+
+fn bucket_of(partition: u16) -> usize {
+    usize::from(partition % PARTITIONS / (PARTITIONS / BUCKETS))
+}
+
+impl Accumulator {
+    pub(crate) fn new() -> Self {
+        Self {
+            buckets: (0..BUCKETS).map(|_| Bucket::default()).collect(),
+            filled: VecDeque::new(),
+            cost: 0,
+        }
+    }
+
+    pub(crate) fn add(&mut self, partition: u16, topic: &[u8], message: &[u8], now: Time) {
+        let bucket = &mut self.buckets[bucket_of(partition)];
+        if bucket.entries.is_empty() {
+            self.filled.push_back((bucket_of(partition), now));
+        }
+        bucket.entries.push(Entry {
+            partition,
+            key: FixedState::default().hash_one(zmesh_partition::key(topic)) as u16,
+            length: message.len() as u32,
+        });
+        bucket.bytes.extend_from_slice(message);
+        bucket.added_at = now;
+        self.cost += message.len() + size_of::<Entry>();
+    }
+
+    /// What its messages take of their publisher's budget.
+    pub(crate) fn cost(&self) -> usize {
+        self.cost
+    }
+
+    /// When its oldest message was added.
+    pub(crate) fn since(&self) -> Option<Time> {
+        self.filled.front().map(|(_, since)| *since)
+    }
+
+    /// Adds its messages to an amount.
+    pub(crate) fn count(&self, amount: &mut Amount) {
+        for bucket in &self.buckets {
+            amount.add(bucket.entries.len() as u64, bucket.bytes.len());
+        }
+    }
+
+    pub(crate) fn take_oldest(&mut self) -> Option<Bucket> {
+        self.take(0)
+    }
+
+    /// Takes the bucket that has the messages of a partition.
+    pub(crate) fn take_partition(&mut self, partition: u16) -> Option<Bucket> {
+        let index = bucket_of(partition);
+        self.take(self.filled.iter().position(|it| it.0 == index)?)
+    }
+
+    fn take(&mut self, position: usize) -> Option<Bucket> {
+        let (index, _) = self.filled.remove(position)?;
+        let bucket = std::mem::take(&mut self.buckets[index]);
+        self.cost -= bucket.cost();
+        Some(bucket)
+    }
+}
+
+impl Bucket {
+    pub(crate) fn cost(&self) -> usize {
+        self.bytes.len() + self.entries.len() * size_of::<Entry>()
+    }
+
+    /// When its newest message was added. With an earlier stamp, that message could lose against a
+    /// value that was acked before it was sent.
+    pub(crate) fn added_at(&self) -> Time {
+        self.added_at
+    }
+
+    /// A run for each partition, and the buffer that has them.
+    pub(crate) fn to_runs(&self) -> (Bytes, Vec<Run>) {
+        let mut end = 0;
+        let mut sorted = Vec::from_iter(self.entries.iter().map(|entry| {
+            end += entry.length as usize;
+            (entry, end)
+        }));
+        sorted.sort_by_key(|(it, _)| u32::from(it.partition) << 16 | u32::from(it.key));
+        let runs = sorted.into_iter().map(|(entry, end)| Run {
+            partition: entry.partition,
+            range: end - entry.length as usize..end,
+            messages: 1,
+        });
+        join(&self.bytes, runs, self.bytes.len())
+    }
+}

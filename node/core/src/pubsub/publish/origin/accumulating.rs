@@ -1,0 +1,223 @@
+//! Forms larger records for a publisher that sends on many topics faster than the mesh takes them.
+//!
+//! Each record costs work at its origin, owner, replica and receivers, and has only one partition.
+//! Such a publisher's messages must wait somewhere. If they wait here instead of in the links,
+//! later ones can join their records, as in Nagle's algorithm.
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::Span;
+
+use super::{ClientId, Context, New, Origin, Owner, Receiver, Time};
+use crate::pubsub::publish::accumulator::{Accumulator, Bucket};
+use crate::pubsub::publish::buffered::Buffered;
+use crate::pubsub::publish::gather::Run;
+use crate::stats::Amount;
+
+/// From this size on, a record costs less than another copy of its messages.
+const SMALL_BYTES: usize = 4 << 10;
+
+/// This fraction of a publisher's budget stays in flight, so that all nodes have work.
+const WINDOW: usize = 4;
+
+/// After this time, a message leaves with the next input or tick, even if the window is full. A
+/// slow link or a stalled node must not hold up the partitions of other nodes.
+const LONGEST_WAIT: Time = Time::from_millis(125);
+
+/// The records of one publisher in one buffer.
+struct Records {
+    client: ClientId,
+    buffer: Bytes,
+    runs: Vec<Run>,
+    taken_at: Time,
+}
+
+impl Origin {
+    /// Takes a client's accumulator for the time of a read. Large messages end it.
+    pub(super) fn take_accumulator(
+        &mut self,
+        context: &mut Context,
+        owner: &mut Owner,
+        receiver: &mut Receiver,
+        client: ClientId,
+        spans: &[Span],
+    ) -> Option<Accumulator> {
+        let mut accumulator = self.accumulators.remove(&client)?;
+        if bytes_in(spans) <= spans.len() * SMALL_BYTES {
+            return Some(accumulator);
+        }
+        while let Some(bucket) = accumulator.take_oldest() {
+            self.send_bucket(context, owner, receiver, client, &bucket);
+        }
+        None
+    }
+
+    /// Sends the gathered messages of a read. If most of it has formed small records, and the
+    /// client has a backlog, its next messages are accumulated.
+    pub(super) fn send_gathered(
+        &mut self,
+        context: &mut Context,
+        owner: &mut Owner,
+        receiver: &mut Receiver,
+        client: ClientId,
+        chunk: &Bytes,
+        spans: &[Span],
+    ) {
+        let (buffer, runs) = self.ordered.take(chunk);
+        let bytes: usize = runs.iter().map(|it| it.range.len()).sum();
+        let is_scattered = bytes < runs.len() * SMALL_BYTES && 2 * bytes > bytes_in(spans);
+        let records = Records {
+            client,
+            buffer,
+            runs,
+            taken_at: context.now,
+        };
+        self.send_records(context, owner, receiver, records);
+        if is_scattered && context.publishers.may_accumulate(client) {
+            self.accumulators.insert(client, Accumulator::new());
+        }
+    }
+
+    /// Sends the accumulated messages that are due, for all clients.
+    pub(crate) fn send_accumulated(
+        &mut self,
+        context: &mut Context,
+        owner: &mut Owner,
+        receiver: &mut Receiver,
+    ) {
+        let all = self.accumulators.iter();
+        let due = all.filter(|(id, it)| has_room(context, **id, it) || is_late(context, it));
+        for client in Vec::from_iter(due.map(|(id, _)| *id)) {
+            if let Some(accumulator) = self.accumulators.remove(&client) {
+                self.fill_window(context, owner, receiver, client, accumulator);
+            }
+        }
+    }
+
+    /// Sends a client's late messages, and more until its window is full. If they are too few for
+    /// that, the accumulator ends.
+    pub(super) fn fill_window(
+        &mut self,
+        context: &mut Context,
+        owner: &mut Owner,
+        receiver: &mut Receiver,
+        client: ClientId,
+        mut accumulator: Accumulator,
+    ) {
+        // If so little has arrived in the longest wait, the processor is not the limit.
+        let ends = is_late(context, &accumulator) && accumulator.cost() < window(context);
+        while ends || is_late(context, &accumulator) || has_room(context, client, &accumulator) {
+            let Some(bucket) = accumulator.take_oldest() else {
+                return;
+            };
+            self.send_bucket(context, owner, receiver, client, &bucket);
+        }
+        self.accumulators.insert(client, accumulator);
+    }
+
+    /// Sends all accumulated messages of a partition, so that they do not replace an acked value
+    /// that was read after them.
+    pub(super) fn flush_partition(
+        &mut self,
+        context: &mut Context,
+        owner: &mut Owner,
+        receiver: &mut Receiver,
+        partition: u16,
+    ) {
+        let all = self.accumulators.iter_mut();
+        let buckets = all.filter_map(|(id, it)| Some((*id, it.take_partition(partition)?)));
+        for (client, bucket) in Vec::from_iter(buckets) {
+            self.send_bucket(context, owner, receiver, client, &bucket);
+        }
+    }
+
+    /// Whether any client has an accumulator.
+    pub(crate) fn is_accumulating(&self) -> bool {
+        !self.accumulators.is_empty()
+    }
+
+    /// The messages in all accumulators.
+    pub(crate) fn accumulated(&self) -> Amount {
+        let mut amount = Amount::default();
+        for accumulator in self.accumulators.values() {
+            accumulator.count(&mut amount);
+        }
+        amount
+    }
+
+    fn send_bucket(
+        &mut self,
+        context: &mut Context,
+        owner: &mut Owner,
+        receiver: &mut Receiver,
+        client: ClientId,
+        bucket: &Bucket,
+    ) {
+        context.nodes.trim();
+        context.clients.matcher.trim();
+        let (buffer, runs) = bucket.to_runs();
+        let records = Records {
+            client,
+            buffer,
+            runs,
+            taken_at: bucket.added_at(),
+        };
+        self.send_records(context, owner, receiver, records);
+        let (publishers, mut resumed) = (&mut context.publishers, Vec::new());
+        publishers.discharge_bytes(client, bucket.cost(), &mut resumed);
+        context.wake(resumed);
+    }
+
+    /// Numbers records, and sends them to their owners.
+    fn send_records(
+        &mut self,
+        context: &mut Context,
+        owner: &mut Owner,
+        receiver: &mut Receiver,
+        records: Records,
+    ) {
+        let (chunk, limits) = (&records.buffer, context.limits.frames);
+        for run in records.runs {
+            owner.count_topics(limits, run.messages, chunk, run.range.clone());
+            let new = New {
+                partition: run.partition,
+                client: records.client,
+                count: run.messages,
+                body: chunk.slice(run.range.clone()),
+                taken_at: records.taken_at,
+                acked_on: None,
+            };
+            let assigned = self.in_flight.assign(context, new);
+            if let Some(target) = assigned.to {
+                let record = Buffered {
+                    origin: context.me,
+                    header: assigned.header,
+                    chunk,
+                    range: run.range,
+                };
+                self.give(context, owner, receiver, target, record, assigned.stamp);
+            }
+        }
+        self.end_buffer(context, owner, receiver, chunk);
+    }
+}
+
+/// Whether a client's window is open. That of a closed connection always is.
+fn has_room(context: &Context, client: ClientId, accumulator: &Accumulator) -> bool {
+    context.publishers.of(client).undone <= accumulator.cost() + window(context)
+}
+
+fn window(context: &Context) -> usize {
+    context.limits.connection_budget / WINDOW
+}
+
+fn is_late(context: &Context, accumulator: &Accumulator) -> bool {
+    let since = accumulator.since();
+    since.is_some_and(|it| context.now >= it + LONGEST_WAIT)
+}
+
+fn bytes_in(spans: &[Span]) -> usize {
+    let ends = spans.first().zip(spans.last());
+    ends.map_or(0, |(first, last)| {
+        (first.range().start..last.range().end).len()
+    })
+}
