@@ -15,6 +15,7 @@ pub mod requests;
 pub mod sealed_gossip;
 pub mod settings_file;
 pub mod token;
+pub mod uplink_session;
 pub mod websocket;
 pub mod zmtp_frames;
 pub mod zmtp_handshake;
@@ -46,7 +47,7 @@ macro_rules! targets {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 15] = targets![
+pub const TARGETS: [Target; 16] = targets![
     curve,
     zmtp_frames,
     zmtp_handshake,
@@ -60,6 +61,7 @@ pub const TARGETS: [Target; 15] = targets![
     link_message,
     link_session,
     client_session,
+    uplink_session,
     requests,
     settings_file,
 ];

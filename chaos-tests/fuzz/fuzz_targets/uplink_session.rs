@@ -1,0 +1,7 @@
+//! The packets between a hub and an edge.
+
+#![no_main]
+
+use chaos_tests::fuzz;
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| fuzz::uplink_session::run(bytes));

@@ -1,0 +1,225 @@
+//! A hub and an edge, whose line breaks and changes packets in both directions. Neither may panic
+//! or loop. While no packet was changed, each task of the edge must enter the hub's queue once.
+
+use bytes::Bytes;
+use zmesh_core::core::{ClientKind, ClientMessages, Core, EdgeSettings, Input, Limits, Rules};
+use zmesh_core::mesh::{ClientId, Instance, Time, Topology};
+use zmesh_core::output::Output;
+use zmesh_core::pubsub;
+use zmesh_core::settings::{QueueConfig, TopicRule};
+use zmesh_node::zmtp::frames::{Item, Span, WIDEST, item_at, message};
+
+use super::router::{FRAMES, START, ring};
+use super::script::Script;
+
+const STEPS: usize = 40;
+const STEP: Time = Time::from_millis(500);
+const MOST_OUTPUTS: usize = 10_000;
+
+const DEALER: ClientId = ClientId(1);
+const SUBSCRIBER: ClientId = ClientId(2);
+const PULLER: ClientId = ClientId(3);
+
+/// The first one pushes the tasks that are counted.
+const COMMANDS: [&str; 10] = [
+    "push ID counted <task>",
+    "push ID jobs task",
+    "work jobs 2",
+    "publish ID t message",
+    "publish ID v value",
+    "publish ID v ",
+    "get v",
+    "serve echo 1",
+    "request ID echo question",
+    "subscribe t group 2",
+];
+
+struct Side {
+    core: Core,
+    now: Time,
+    uplink: ClientId,
+    must_close: bool,
+}
+
+/// Runs a script.
+pub fn run(bytes: &[u8]) {
+    let (mut script, mut sides) = (Script::new(bytes), [0, 1].map(Side::new));
+    let (mut pushed, mut is_damaged) = (0, false);
+    for id in 0..STEPS {
+        if script.is_over() {
+            break;
+        }
+        let (what, at) = (script.below(COMMANDS.len() + 4), script.below(2));
+        match what.checked_sub(COMMANDS.len()) {
+            None => {
+                let command = format!("$zmesh.{}", COMMANDS[what].replace("ID", &id.to_string()));
+                sides[at].send(
+                    DEALER,
+                    &Vec::from_iter(command.split(' ').map(str::as_bytes)),
+                );
+                pushed += usize::from(what == 0);
+            }
+            Some(0) => exchange(&mut sides),
+            Some(1) => sides.iter_mut().for_each(Side::connect),
+            Some(2) => _ = carry(&mut sides, at, &mut Script::new(&[])),
+            Some(_) => is_damaged |= carry(&mut sides, at, &mut script),
+        }
+    }
+    (0..16).for_each(|_| exchange(&mut sides));
+    let [hub, _] = &mut sides;
+    hub.handle(Input::ClientOpened(
+        PULLER,
+        ClientKind::Puller("counted".into()),
+    ));
+    let tasks = hub.read(PULLER).concat();
+    let entered = tasks.windows(6).filter(|it| it == b"<task>").count();
+    assert!(is_damaged || entered == pushed, "{entered} of {pushed}");
+}
+
+/// Each command at each side, with a place for damage in its packets.
+pub fn examples() -> Vec<Vec<u8>> {
+    let count = COMMANDS.len() as u8;
+    let script = |it: u8| {
+        let (command, at) = (it / 2, it % 2);
+        let start = [[count, 0].repeat(8), vec![2, 1 - at, 7, 1 - at, count, 0]].concat();
+        [
+            start,
+            vec![command, at, count + 3, at, 2, 12, 1, count + 1, 0],
+        ]
+        .concat()
+    };
+    let resent = [
+        [count, 0].repeat(8),
+        vec![0, 1, count + 2, 1, count + 1, 0, 0, 1],
+    ]
+    .concat();
+    (0..2 * count).map(script).chain([resent]).collect()
+}
+
+fn exchange(sides: &mut [Side; 2]) {
+    for from in [1, 0] {
+        sides[from].now += STEP;
+        sides[from].handle(Input::Timeout);
+        for client in [DEALER, SUBSCRIBER] {
+            sides[from].read(client);
+        }
+        carry(sides, from, &mut Script::new(&[]));
+    }
+    if sides.iter().any(|it| it.must_close) {
+        sides.iter_mut().for_each(Side::connect);
+    }
+}
+
+/// Returns whether the script has changed a packet.
+fn carry(sides: &mut [Side; 2], from: usize, script: &mut Script) -> bool {
+    let (uplink, mut is_damaged) = (sides[from].uplink, false);
+    for frame in sides[from].read(uplink) {
+        let (mut packet, length) = (span(&frame).topic(&frame).to_vec(), script.below(8));
+        is_damaged |= Script::new(script.bytes(length)).damage(&mut packet);
+        sides[1 - from].send(uplink, &[&packet]);
+    }
+    is_damaged
+}
+
+fn span(chunk: &[u8]) -> Span {
+    match item_at(chunk, 0, WIDEST) {
+        Ok(Item::Message(span)) => span,
+        other => panic!("not a whole message: {other:?}"),
+    }
+}
+
+impl Side {
+    /// The hub has the number 0, and the edge 1.
+    fn new(number: u64) -> Self {
+        let (queue, budget) = (QueueConfig::default(), 1 << 20);
+        let router = pubsub::Limits {
+            frames: FRAMES,
+            connection_budget: budget,
+            node_budget: budget,
+            subscriptions: 30,
+            queue,
+            queue_budget: budget,
+        };
+        let limits = Limits {
+            router,
+            queues: Default::default(),
+            services: Default::default(),
+        };
+        let mut core = Core::new(Instance(number + 1), limits, START);
+        core.configure_edges(EdgeSettings {
+            local: (number == 1).then(Default::default),
+            name: "n".into(),
+            version: "1".into(),
+            limits: FRAMES,
+            budget,
+            compresses: Some(true),
+        });
+        let mut side = Self {
+            core,
+            now: START,
+            uplink: ClientId(10),
+            must_close: false,
+        };
+        let topics = &[TopicRule {
+            keep: 2,
+            ..TopicRule::new("v")
+        }];
+        side.handle(Input::Rules(Rules {
+            queue,
+            queue_budget: budget,
+            queue_rules: &[],
+            topics,
+            kept_size: budget,
+            services: &[],
+            queues: &[],
+        }));
+        side.handle(Input::Topology(Topology {
+            record: Bytes::new(),
+            peers: Vec::new(),
+            dead: Default::default(),
+            left: Default::default(),
+            ring: ring(1 << number),
+        }));
+        side.handle(Input::Joined);
+        side.handle(Input::ClientOpened(DEALER, ClientKind::Dealer));
+        side.handle(Input::ClientOpened(SUBSCRIBER, ClientKind::Subscriber));
+        side.core.subscribe(SUBSCRIBER, b"t", START).unwrap();
+        side.handle(Input::ClientOpened(side.uplink, ClientKind::Uplink));
+        side
+    }
+
+    fn connect(&mut self) {
+        self.handle(Input::ClientClosed(self.uplink));
+        (self.uplink, self.must_close) = (ClientId(self.uplink.0 + 1), false);
+        self.handle(Input::ClientOpened(self.uplink, ClientKind::Uplink));
+    }
+
+    fn handle(&mut self, input: Input<'_>) {
+        self.core.handle(input, self.now);
+        self.drain();
+    }
+
+    fn drain(&mut self) {
+        for (count, output) in std::iter::from_fn(|| self.core.poll_output()).enumerate() {
+            assert!(count < MOST_OUTPUTS, "it has too many outputs");
+            self.must_close |= output == Output::CloseClient(self.uplink);
+        }
+    }
+
+    fn send(&mut self, client: ClientId, frames: &[&[u8]]) {
+        let chunk = &Bytes::from(message(frames));
+        let messages = ClientMessages {
+            identity: b"client",
+            chunk,
+            spans: &[span(chunk)],
+        };
+        self.handle(Input::ClientSent(client, messages));
+    }
+
+    fn read(&mut self, client: ClientId) -> Vec<Bytes> {
+        let segments = std::iter::from_fn(|| self.core.take_segment(client, self.now));
+        let all = segments.map(|it| it.bytes().clone()).collect();
+        self.drain();
+        all
+    }
+}
