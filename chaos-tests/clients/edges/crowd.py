@@ -14,6 +14,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import closing, suppress
+from functools import partial
 from pathlib import Path
 
 import zmq
@@ -122,18 +123,24 @@ def cost(hub: list[Node]) -> tuple[float, float]:
 def trial(
     hub: list[Node], count: int, add: Callable[[int], None], reached: Callable[[], set[int]]
 ) -> None:
+    def are_online(total: int) -> bool:
+        return hub[0].edges()["online"] == total
+
     base, half = cost(hub), count // 2
     for numbers in [range(half), range(half, count)]:
         for number in numbers:
             add(number)
-        until(lambda total=numbers.stop: hub[0].edges()["online"] == total, 1)
+        until(partial(are_online, numbers.stop), 1)
         memory, rate = ((a - b) / numbers.stop for a, b in zip(cost(hub), base, strict=True))
         print(
             f"{numbers.stop} edges: {memory:.0f} KiB and {rate:.0f} B/s each, with the hub's links"
         )
     hub[2].kill()
     start, publisher = time.monotonic(), hub[0].socket(zmq.PUB)
-    until(lambda: publisher.send("all 1") or len(reached()) == count, 0.5)
+    while len(reached()) < count:
+        assert time.monotonic() < start + 60
+        publisher.send("all 1")
+        time.sleep(0.5)
     seconds = time.monotonic() - start
     print(f"{seconds:.1f} s after the kill of a hub's node, all have received a message")
     assert seconds < 60
@@ -162,7 +169,8 @@ def with_generator(lab: Lab, count: int) -> None:
 def main() -> None:
     assert os.getpid() == 1, __doc__
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)
+    _, files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
     for run, count in zip([with_processes, with_generator], map(int, sys.argv[1:]), strict=True):
         with Lab() as lab:
             if count:

@@ -15,7 +15,7 @@ import time
 from contextlib import suppress
 
 import zmq
-from nodes import ZMESH, Lab, Node, check_patterns, until, uplink
+from nodes import ZMESH, Lab, Node, check_patterns, output, until, uplink
 
 RATE, DELAY, BUFFER_SECONDS = 250_000, 0.075, 0.3
 TUNSETIFF, TUN_WITHOUT_HEADER = 0x400454CA, 0x1001
@@ -52,7 +52,7 @@ def device(name: str) -> int:
 def namespace(lab: Lab) -> int:
     command = ["unshare", "--net", "sh", "-c", "echo; exec cat"]
     holder = lab.start(*command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-    holder.stdout.readline()
+    output(holder).readline()
     return holder.pid
 
 

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import IO, Any, TypeVar
 
 import zmq
 
@@ -18,12 +18,18 @@ TIMEOUT = 90
 T = TypeVar("T")
 
 
-def until(condition: Callable[[], T], pause: float = 0.2) -> T:
+def until(condition: Callable[[], T | None], pause: float = 0.2) -> T:
     deadline = time.monotonic() + TIMEOUT
     while not (result := condition()):
         assert time.monotonic() < deadline, "the condition never became true"
         time.sleep(pause)
     return result
+
+
+def output(process: subprocess.Popen) -> IO[str]:
+    pipe = process.stdout or process.stderr
+    assert pipe
+    return pipe
 
 
 class Socket:
@@ -42,6 +48,14 @@ class Socket:
     def ask(self, message: str) -> str:
         self.send(message)
         return self.receive()
+
+    def reaches(self, other: "Socket", message: str) -> bool:
+        self.send(message)
+        return bool(other.raw.poll(100))
+
+    def bind(self) -> str:
+        self.raw.bind("tcp://127.0.0.1:0")
+        return self.raw.getsockopt_string(zmq.LAST_ENDPOINT)
 
     def finish(self) -> str:
         task, body = self.receive().split(" ", 1)
@@ -87,7 +101,7 @@ class Node:
 
     def start(self) -> None:
         self.process = self.lab.start(*self.command, stdout=subprocess.PIPE)
-        ready = dict(it.split("=") for it in self.process.stdout.readline().split()[1:])
+        ready = dict(it.split("=") for it in output(self.process).readline().split()[1:])
         self.address, self.gossip = ready["client"], ready["gossip"]
 
     def kill(self) -> None:
@@ -136,7 +150,7 @@ def uplink(hub: list[Node]) -> str:
 
 def reach(publisher: Socket, subscriber: Socket, topic: str) -> None:
     """Publishes until a subscription has reached the publisher's side."""
-    until(lambda: publisher.send(f"{topic} probe") or subscriber.raw.poll(100), 0)
+    until(lambda: publisher.reaches(subscriber, f"{topic} probe"), 0)
     publisher.send(f"{topic} end")
     until(lambda: subscriber.receive() == f"{topic} end", 0)
 

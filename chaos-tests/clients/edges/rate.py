@@ -14,7 +14,7 @@ import threading
 import time
 
 from crowd import GREETING
-from nodes import TIMEOUT, Lab, Node, until, uplink
+from nodes import TIMEOUT, Lab, Node, output, until, uplink
 
 PAYLOAD = bytes(range(128))
 
@@ -25,7 +25,8 @@ CONNECT = b'CONNECT {"verbose":false}\r\n'
 
 
 def connect(address: str, hello: bytes) -> socket.socket:
-    connection = socket.create_connection(tuple(address.split(":")), TIMEOUT)
+    host, port = address.split(":")
+    connection = socket.create_connection((host, port), TIMEOUT)
     connection.sendall(hello)
     return connection
 
@@ -44,7 +45,7 @@ def drain(subscriber: socket.socket) -> bytes:
 def measure(ends: list[str], hellos: list[bytes], message: bytes, size: int, count: int) -> float:
     """`size` is that of a message at the subscriber."""
     with connect(ends[0], hellos[0]) as publisher, connect(ends[1], hellos[1]) as subscriber:
-        until(lambda: publisher.sendall(message) or PAYLOAD in drain(subscriber), 0)
+        until(lambda: publisher.send(message) and PAYLOAD in drain(subscriber), 0)
         room, batch, buffer = threading.Semaphore(WINDOW), message * BATCH, bytearray(size * BATCH)
 
         def publish() -> None:
@@ -66,8 +67,8 @@ def nats(lab: Lab, name: str, leaves: dict) -> dict[str, str]:
     (lab.folder / name).write_text(
         json.dumps({"host": "127.0.0.1", "port": -1, "leafnodes": leaves}, indent=1)
     )
-    server, addresses = lab.start(sys.argv[1], "-c", name, stderr=subprocess.PIPE), {}
-    for line in server.stderr:
+    addresses: dict[str, str] = {}
+    for line in output(lab.start(sys.argv[1], "-c", name, stderr=subprocess.PIPE)):
         addresses.update(re.findall(r"Listening for (\w+) connections on (\S+)", line))
         if "Server is ready" in line:
             break

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 import zmq
-from nodes import TIMEOUT, ZMESH, Lab, Node, check_patterns, reach, until, uplink
+from nodes import TIMEOUT, ZMESH, Lab, Node, Socket, check_patterns, output, reach, until, uplink
 
 RULES = ["--topic=v=keep=1", "--service=prefix=e:deadline=1m", "--service=prefix=h:deadline=1m"]
 
@@ -88,9 +88,8 @@ def test_an_edge_has_the_rights_of_its_key_until_that_is_removed(lab: Lab) -> No
 
 def test_an_older_hub_and_an_edge_refuse_with_a_reason(lab: Lab) -> None:
     # Like an older node, it answers a DEALER socket and ignores its properties.
-    older = lab.context.socket(zmq.ROUTER)
-    older.bind("tcp://127.0.0.1:0")
-    edge = Node(lab, "edge", f"--uplink={older.last_endpoint.decode()}")
+    older = Socket(lab.context.socket(zmq.ROUTER))
+    edge = Node(lab, "edge", f"--uplink={older.bind()}")
     nested = Node(lab, "nested", uplink([edge]))
     until(lambda: "upgrade the hub" in edge.run("status"))
     until(lambda: "part of an edge" in nested.run("status"))
@@ -98,7 +97,64 @@ def test_an_older_hub_and_an_edge_refuse_with_a_reason(lab: Lab) -> None:
 
 def test_dev_starts_edges(lab: Lab) -> None:
     dev = lab.start(ZMESH, "dev", "--nodes=1", "--edges=1", "--port=0", stdout=subprocess.PIPE)
-    address = next(it for it in dev.stdout if it.startswith("node1")).split()[1]
-    until(lambda: "edge1  online" in lab.run("edges", f"--node={address}"))
+    address = next(it for it in output(dev) if it.startswith("node1")).split()[1]
+    until(lambda: "\nedge1  online" in lab.run("edges", f"--node={address}"))
     dev.terminate()
     assert dev.wait(TIMEOUT) == 0
+
+
+def test_endpoints_at_an_edge_reach_the_hub(lab: Lab) -> None:
+    hub, programs, flags = Node(lab, "hub", *RULES), {}, []
+    names = {"PUB": "topic=up", "SUB": "topic=down", "PUSH": "queue=up", "PULL": "queue=down"}
+    for kind, name in {**names, "DEALER": "service=hub", "REP": "service=edge"}.items():
+        programs[kind] = Socket(lab.context.socket(zmq.SocketType[kind]))
+        flags.append(f"--endpoint=connect={programs[kind].bind()},socket={kind},{name}")
+    Node(lab, "edge", uplink([hub]), *RULES[1:], *flags).wait("online")
+    publisher, subscriber, dealer = hub.socket(zmq.PUB), hub.subscriber("up"), hub.socket()
+    programs["SUB"].raw.subscribe("")
+    until(lambda: programs["PUB"].reaches(subscriber, "1"))
+    until(lambda: publisher.reaches(programs["SUB"], "down 2"))
+    assert [subscriber.receive(), programs["SUB"].receive()] == ["up 1", "2"]
+
+    programs["PUSH"].send("3")
+    dealer.ask("$zmesh.push 1 down 4")
+    assert [hub.socket(zmq.PULL, "work:up").receive(), programs["PULL"].receive()] == ["3", "4"]
+
+    # The request of an endpoint waits for a worker.
+    programs["DEALER"].send(" a")
+    until(lambda: dealer.ask("mmi.service edge") == "200")
+    dealer.send("edge b")
+    for worker in [programs["REP"], hub.socket(zmq.REP, "serve:hub")]:
+        worker.send(worker.receive().upper())
+    assert [programs["DEALER"].receive(), dealer.receive()] == [" A", "B"]
+
+
+def test_a_backup_of_an_edge_has_its_backlog_and_the_rules(lab: Lab) -> None:
+    lost = Node(lab, "lost", *RULES)
+    edge = Node(lab, "edge", uplink([lost]), "--data-dir=old")
+    edge.wait("online")
+    lost.kill()
+    assert edge.socket().ask("$zmesh.push 1 jobs task") == "$zmesh.pushed 1"
+    until(lambda: edge.socket().ask("$zmesh.publish 2 v1 1").startswith("$zmesh.published"))
+    edge.run("backup", "edge.zmesh")
+    edge.kill()
+    hub = Node(lab, "hub", *RULES)
+    hub.process.send_signal(signal.SIGSTOP)
+    edge = Node(lab, "edge", uplink([hub]), "--data-dir=new")
+    # The first restore brings the rules, which the values need.
+    until(lambda: edge.run("restore", "edge.zmesh") and edge.values("v1")[:-1] == ["v1 1"])
+    hub.process.send_signal(signal.SIGCONT)
+    assert hub.socket(zmq.PULL, "work:jobs").receive() == "task"
+    until(lambda: hub.values("v")[:-1] == ["v1 1"])
+
+
+def test_a_drain_without_a_disk_waits_for_the_hub(lab: Lab) -> None:
+    hub = Node(lab, "hub")
+    hub.process.send_signal(signal.SIGSTOP)
+    edge = Node(lab, "edge", uplink([hub]), "--drain-timeout=2m")
+    assert edge.socket().ask("$zmesh.push 1 jobs task") == "$zmesh.pushed 1"
+    edge.process.terminate()
+    until(lambda: edge.uplink()["last_error"], 1)
+    hub.process.send_signal(signal.SIGCONT)
+    assert hub.socket(zmq.PULL, "work:jobs").receive() == "task"
+    assert edge.process.wait(TIMEOUT) == 0

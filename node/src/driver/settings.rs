@@ -68,7 +68,9 @@ pub(crate) fn apply(config: &NodeConfig, core: &mut Core, now: Time) {
 
 fn edges(config: &NodeConfig) -> core::EdgeSettings {
     let uplink = &config.uplink;
-    let is_named = uplink.is_edge() && config.cluster != NodeConfig::named("").cluster;
+    let is_named = uplink.is_edge()
+        && config.cluster != NodeConfig::named("").cluster
+        && config.cluster != config.name;
     core::EdgeSettings {
         local: uplink.is_edge().then(|| Prefixes::of(&uplink.local)),
         name: match is_named {

@@ -6,10 +6,12 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::{Item, Span, WIDEST, frames, item_at};
 
 use super::Services;
+use super::context::Context;
 use super::gets::Get;
 use super::verbs::{self, Verb};
 use crate::mesh::{ClientId, Time};
 use crate::names::Prefixes;
+use crate::output::Output;
 use crate::settings::Right;
 use crate::wire::services::{Code, RequestId};
 
@@ -35,12 +37,16 @@ impl Forwarding {
         !self.is_online && !self.local.covers(service)
     }
 
-    /// Whether a request goes to the hub. One that has come from there never does.
-    pub(super) fn takes(&self, client: ClientId, service: &[u8]) -> bool {
-        self.is_online
-            && !client.is_internal()
-            && !self.local.covers(service)
-            && !self.served.contains(service)
+    /// Whether a request goes to the hub.
+    pub(super) fn takes(&self, service: &[u8]) -> bool {
+        self.is_online && !self.local.covers(service) && !self.served.contains(service)
+    }
+}
+
+impl Context {
+    pub(super) fn forward(&mut self, id: RequestId, service: Bytes, body: Bytes) {
+        self.forwarded.push_back((id, service, body));
+        self.outputs.push_back(Output::Client(ClientId::INTERNAL));
     }
 }
 

@@ -59,6 +59,8 @@ pub(super) struct Edge {
     rules: EdgeRules,
     facts: Facts,
     uplink: Uplink,
+    /// A new connection is not used until the members agree.
+    unused: Option<ClientId>,
     clock: HubClock,
     sessions: Sessions,
     topics: HeldTopics,
@@ -97,13 +99,15 @@ impl Edge {
 
     pub(super) fn connect(&mut self, context: &mut Context<'_>, client: ClientId) {
         if !self.facts.agree(context.core.mesh()) {
-            return self.uplink.refuse(context, client, MEMBERS_DIFFER);
+            self.unused = Some(client);
+            return;
         }
         self.uplink.connect(context, client, &self.name);
         self.share_uplink(context);
     }
 
     pub(super) fn disconnect(&mut self, context: &mut Context<'_>, client: ClientId) {
+        self.unused.take_if(|it| *it == client);
         self.uplink.disconnect(client);
         self.share_uplink(context);
     }
@@ -213,11 +217,9 @@ impl Edge {
         self.sessions.handle_tick(context.now);
         self.proxies.wake_all();
         self.outboxes.handle_tick();
-        self.review.is_needed |= self
-            .fetched
-            .extract_if(.., |_, until| *until <= context.now)
-            .count()
-            > 0;
+        let fetched = self.fetched.len();
+        self.fetched.retain(|_, until| context.now < *until);
+        self.review.is_needed |= self.fetched.len() < fetched;
         self.review.is_needed |=
             self.keeper
                 .handle_tick(context, &mut self.sessions, &mut self.rules);
@@ -232,11 +234,11 @@ impl Edge {
             .filter(|it| **it != self.name);
         let aliases = aliases.take(MAX_ALIASES).cloned().collect();
         self.uplink.report_aliases(context, aliases);
-        match self
-            .uplink
-            .connection()
-            .filter(|_| self.facts.differ(context.now))
-        {
+        if let Some(client) = self.unused.take() {
+            self.connect(context, client);
+        }
+        let connection = self.uplink.connection().or(self.unused);
+        match connection.filter(|_| self.facts.differ(context.now)) {
             Some(client) => self.uplink.refuse(context, client, MEMBERS_DIFFER),
             None => self.uplink.handle_tick(context, total),
         }

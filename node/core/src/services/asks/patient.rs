@@ -128,12 +128,17 @@ impl Asks {
             }
             let waits = !line.requests.is_empty() || !line.excess.is_empty();
             let (requester, number) = (context.me.0, line.question);
+            let id = RequestId {
+                requester,
+                number,
+                attempt: 0,
+            };
+            let is_at_hub = context
+                .forwarding
+                .as_ref()
+                .is_some_and(|it| it.takes(service));
             let question = Message::Ask {
-                id: RequestId {
-                    requester,
-                    number,
-                    attempt: 0,
-                },
+                id,
                 passed_on: false,
                 patience: Patience(ASK_EVERY),
                 service: Bytes::from_static(IS_SERVED),
@@ -142,6 +147,8 @@ impl Asks {
             if waits && workers.serves(service) && !context.needs_owner(service) {
                 let body = last_frame(b"200").into();
                 context.send(context.me, Message::Answer { number, body });
+            } else if waits && is_at_hub && !workers.serves(service) {
+                context.forward(id, Bytes::from_static(IS_SERVED), last_frame(service));
             } else if waits {
                 context.send(context.owner_of(service), question);
             }

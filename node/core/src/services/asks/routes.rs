@@ -9,7 +9,6 @@ use zmesh_zmtp::frames::last_frame;
 use super::{Ask, Asks};
 use crate::memory::{Shrink, compact};
 use crate::mesh::{ClientId, Instance};
-use crate::output::Output;
 use crate::services::context::Context;
 use crate::services::workers::{Queued, Workers};
 use crate::services::{Step, management};
@@ -100,8 +99,12 @@ impl Asks {
         body: &[u8],
     ) -> Route {
         let subject = management::subject(&ask.service, body);
-        let forwarding = context.forwarding.as_ref();
-        if forwarding.is_some_and(|it| it.takes(ask.client, subject)) && !workers.serves(subject) {
+        // A request that has come from the hub never goes back.
+        let forwarding = context
+            .forwarding
+            .as_ref()
+            .filter(|_| !ask.client.is_internal());
+        if forwarding.is_some_and(|it| it.takes(subject)) && !workers.serves(subject) {
             return Route::Hub;
         }
         let owner = context.cached_owner_of(subject);
@@ -175,10 +178,7 @@ impl Asks {
             Route::Hub => {
                 (ask.owner, ask.worker) = (Some(me), Some(me));
                 ask.patient.iter_mut().for_each(|it| it.may_have_run = true);
-                context.forwarded.push_back((id, ask.service.clone(), body));
-                context
-                    .outputs
-                    .push_back(Output::Client(ClientId::INTERNAL));
+                context.forward(id, ask.service.clone(), body);
             }
             Route::Hold if routes.held_bytes >= context.limits.bytes => {
                 let text = "too many bytes wait for the workers of this node: ask later".into();

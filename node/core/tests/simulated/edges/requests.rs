@@ -1,5 +1,7 @@
 //! Requests across uplinks.
 
+use zmesh_core::core::ClientKind;
+
 use super::{A, B, Client, HUB, NOTHING, World, assert_error, split};
 
 impl World {
@@ -65,4 +67,17 @@ fn a_request_is_not_repeated_at_the_next_node() {
     world.connect(A, HUB + 1);
     assert_error(&world.receive(requester), "worker_lost");
     assert_eq!(world.read(worker), NOTHING);
+}
+
+#[test]
+fn the_request_of_an_endpoint_waits_for_the_uplink_and_a_worker() {
+    let mut world = World::apart(&[1, 1]);
+    let (service, errors) = ("s".into(), false);
+    let requester = world.open(A, ClientKind::Requester { service, errors });
+    world.send(requester, " question");
+    world.pass(3);
+    world.connect(A, HUB);
+    world.pass(3);
+    let worker = world.dealer(HUB, "$zmesh.serve s 1");
+    assert_eq!(world.receive(worker).len(), 1);
 }

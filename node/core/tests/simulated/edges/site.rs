@@ -88,11 +88,11 @@ impl Site {
     pub(super) fn step(&mut self, time: Time) {
         self.mesh.tick = time;
         self.mesh.pass(time);
-        for node in Vec::from_iter(
-            self.joining
-                .extract_if(.., |it| !self.mesh.nodes[it].is_restoring()),
-        ) {
-            self.mesh.input(node, Input::Joined);
+        for node in self.joining.clone() {
+            if !self.mesh.nodes[&node].is_restoring() {
+                self.joining.remove(&node);
+                self.mesh.input(node, Input::Joined);
+            }
         }
         self.mesh
             .outputs

@@ -20,8 +20,8 @@ pub(super) struct Facts {
     nodes: BTreeMap<Instance, Vec<Fact>>,
     /// The live nodes at the last tick.
     live: BTreeSet<Instance>,
-    /// The last tick at which they agreed.
-    agreed_at: Time,
+    /// Since when they have not agreed.
+    differing_since: Option<Time>,
 }
 
 impl Facts {
@@ -50,9 +50,8 @@ impl Facts {
     pub(super) fn handle_tick(&mut self, core: &Core) -> bool {
         self.nodes
             .retain(|it, _| core.mesh().is_live(*it) || core.router().has_member(*it));
-        if self.agree(core.mesh()) {
-            self.agreed_at = core.context.now;
-        }
+        let since = self.differing_since.unwrap_or(core.context.now);
+        self.differing_since = (!self.agree(core.mesh())).then_some(since);
         let live = core.mesh().live().iter().copied().collect();
         std::mem::replace(&mut self.live, live) != self.live
     }
@@ -67,7 +66,7 @@ impl Facts {
 
     /// Whether they have not agreed for longer than a join explains.
     pub(super) fn differ(&self, now: Time) -> bool {
-        self.agreed_at + ARRIVAL <= now
+        self.differing_since.is_some_and(|it| it + ARRIVAL <= now)
     }
 
     /// The names that the live nodes would give the edge.

@@ -123,8 +123,10 @@ impl Requests {
                 );
             } else {
                 let id = Bytes::from(encode(&(request.number, request.attempt)));
-                self.sent.insert(id.clone(), request);
-                stream.send(&Frame::Request { id, service, body });
+                // The question for a worker is repeated under one id.
+                if self.sent.insert(id.clone(), request).is_none() {
+                    stream.send(&Frame::Request { id, service, body });
+                }
             }
         }
         if let Some(requester) = self.requester {
