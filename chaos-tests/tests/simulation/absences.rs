@@ -1,5 +1,8 @@
 //! What clients and operators see while data may be missing, and that they see it only then.
 
+#[path = "absences/witnesses.rs"]
+mod witnesses;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

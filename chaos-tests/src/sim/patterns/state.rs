@@ -250,6 +250,7 @@ impl Program for Writer {
 /// A DEALER socket that gets all values when it connects, and then from time to time.
 #[derive(Default)]
 struct Getter {
+    every: Time,
     /// When the open get was sent, and its values so far.
     open: Option<(Time, Snapshot)>,
     next_at: Option<Time>,
@@ -283,7 +284,7 @@ impl Getter {
             _ => return None,
         }
         self.open = None;
-        self.next_at = Some(node.now + node.outside.dice.wait(GET_EVERY));
+        self.next_at = Some(node.now + node.outside.dice.wait(self.every));
         Some(())
     }
 }
@@ -367,8 +368,17 @@ impl World {
             self.open_reader(at);
         }
         if self.dice.chance(0.3) {
-            self.open_program(at, Box::new(Getter::default()));
+            self.open_getter(at, GET_EVERY);
         }
+    }
+
+    /// Connects a client that gets all values, with this mean time between two gets.
+    pub fn open_getter(&mut self, at: super::ProcessId, every: Time) {
+        let getter = Getter {
+            every,
+            ..Getter::default()
+        };
+        self.open_program(at, Box::new(getter));
     }
 
     /// Gets fail and subscribers wait until the values of lost hosts count as lost.
@@ -400,7 +410,7 @@ impl World {
         for _ in 0..FINAL_READERS {
             if let Some(at) = self.dice.pick(&ready) {
                 self.open_reader(at);
-                self.open_program(at, Box::new(Getter::default()));
+                self.open_getter(at, GET_EVERY);
             }
         }
         self.run(FINAL_READING);

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use super::{Core, Turn};
 use crate::mesh::{Instance, LinkEvent, Time};
 use crate::wire::pubsub::Message;
-use crate::wire::{BadMessage, Carried};
+use crate::wire::{BadMessage, Carried, values};
 
 impl Core {
     /// The next message for the link that this node dialed. After a break, unacked messages come
@@ -64,7 +64,12 @@ impl Core {
         match patterns.router.handle_message(peer, message, now)? {
             Some(Carried::Request(message)) => patterns.services.handle_message(peer, message, now),
             Some(Carried::Queue(message)) => patterns.queues.handle_message(peer, message, now),
-            Some(Carried::Kept(message)) => patterns.kept.handle_message(peer, message, now),
+            Some(Carried::Kept(message)) => {
+                if matches!(message, values::Message::Merge(_)) {
+                    self.absences.note_piece(now);
+                }
+                patterns.kept.handle_message(peer, message, now)
+            }
             Some(Carried::Edge(notice)) => self.take_notice(peer, &notice),
             Some(Carried::Tunnel(message)) => self.tunnels(now).handle_message(peer, message),
             Some(Carried::Core(Message::Absent(doubts))) => self.take_absent(peer, doubts),

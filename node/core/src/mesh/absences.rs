@@ -3,6 +3,7 @@
 
 mod history;
 mod losses;
+mod merging;
 mod presence;
 mod reports;
 mod roster;
@@ -16,6 +17,7 @@ use zmesh_gossip::{Member, Standby};
 
 pub use self::history::{History, Stored};
 use self::losses::Losses;
+use self::merging::Merging;
 use self::presence::Presence;
 use self::reports::Reports;
 use self::roster::Roster;
@@ -23,7 +25,7 @@ pub use self::sharing::Doubts;
 use self::sharing::Shared;
 use self::unreplicated::Witnesses;
 use super::placement::Site;
-use super::{DOUBT, Instance, Mesh, Standing, Time, Topology};
+use super::{Instance, Mesh, Standing, Time, Topology};
 
 /// The copies of a dead node have new replicas within this time after the report of its death.
 const REPAIR: Time = Time::from_secs(3);
@@ -74,7 +76,7 @@ pub struct Absences {
     disks: BTreeSet<String>,
     shared: Option<Shared>,
     is_changed: bool,
-    merges_until: Time,
+    merging: Merging,
     review_at: Time,
 }
 
@@ -250,6 +252,11 @@ impl Absences {
         }
     }
 
+    /// A piece of a copy of values has arrived. Last copies may wait behind it.
+    pub(crate) fn note_piece(&mut self, now: Time) {
+        self.merging.note_piece(now);
+    }
+
     /// Stops waiting for the members that are away, and accepts the losses. Returns their names.
     pub(crate) fn give_up(&mut self) -> Vec<String> {
         let mut names = std::mem::take(&mut self.awaited);
@@ -300,11 +307,12 @@ impl Absences {
         }
         awaited.retain(|_, until| now < *until);
         if awaited.is_empty() && self.awaited.values().any(|until| now < *until) {
-            self.merges_until = now + DOUBT;
+            self.merging.begin(now);
         }
+        self.merging.check_links(mesh, now);
         let coverage = match awaited.is_empty() {
             false => Coverage::Partial,
-            true if now < self.merges_until => Coverage::Merging,
+            true if self.merging.is_open(now) => Coverage::Merging,
             true => Coverage::Complete,
         };
         mesh.is_changed |= std::mem::replace(&mut mesh.coverage, coverage) != coverage;

@@ -85,9 +85,10 @@ impl Absences {
             .processes
             .iter()
             .filter(|it| it.1.witnesses.is_missed_by(None));
+        let unknown = mesh.current().filter(|it| !self.processes.contains_key(it));
         let shared = Shared {
             awaited: own,
-            missed: missed.map(|it| *it.0).collect(),
+            missed: missed.map(|it| *it.0).chain(unknown).collect(),
         };
         if shared != *self.shared.as_ref().unwrap_or(&Shared::default()) {
             (self.shared, self.is_changed) = (Some(shared), true);

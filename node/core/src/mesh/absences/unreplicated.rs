@@ -59,7 +59,8 @@ impl Absences {
             return;
         }
         let present_at = one.presence.last();
-        let is_ready = !self.own_entry.is_aside && self.has_claimed;
+        let has_met = has_left || one.presence.confirmed().is_some();
+        let is_ready = has_met && !self.own_entry.is_aside && self.has_claimed;
         let was_paused = mesh
             .pause
             .is_some_and(|it| present_at < Some(it.resumed_at + DOUBT));

@@ -1,0 +1,43 @@
+//! For how long readers wait after the awaited members have returned.
+
+use crate::mesh::{DOUBT, Mesh, Time};
+
+/// The next piece of a copy arrives within this time. Repeated offers are further apart.
+const NEXT_PIECE: Time = Time::from_secs(1);
+
+/// A link may never come up, and an owner without memory gets offers again and again.
+const MAX_WAIT: Time = Time::from_secs(30);
+
+/// Invariant: only a return begins a wait, and it ends within [`MAX_WAIT`].
+#[derive(Debug, Default)]
+pub(super) struct Merging {
+    began_at: Time,
+    until: Time,
+}
+
+impl Merging {
+    pub(super) fn begin(&mut self, now: Time) {
+        (self.began_at, self.until) = (now, now + DOUBT);
+    }
+
+    /// Gossip can report a return long before the link for the copies is up.
+    pub(super) fn check_links(&mut self, mesh: &Mesh, now: Time) {
+        if self.is_open(now) && mesh.live.iter().any(|it| !mesh.is_answering(*it)) {
+            self.extend(DOUBT, now);
+        }
+    }
+
+    pub(super) fn note_piece(&mut self, now: Time) {
+        if self.is_open(now) {
+            self.extend(NEXT_PIECE, now);
+        }
+    }
+
+    pub(super) fn is_open(&self, now: Time) -> bool {
+        now < self.until
+    }
+
+    fn extend(&mut self, time: Time, now: Time) {
+        self.until = self.until.max(now + time).min(self.began_at + MAX_WAIT);
+    }
+}
