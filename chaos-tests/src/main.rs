@@ -14,7 +14,7 @@ use chaos_tests::sim::plan::Plan;
 use chaos_tests::sim::search::{Runner, Search, search};
 use chaos_tests::sim::tables::Tables;
 use chaos_tests::sim::watch::Stamp;
-use chaos_tests::sim::{swarm, trial};
+use chaos_tests::sim::{edges, swarm, trial};
 use chaos_tests::soak::{self, SoakArgs};
 use chaos_tests::upgrade::{self, UpgradeArgs};
 use clap::{Args, Parser, Subcommand};
@@ -70,6 +70,9 @@ struct Sim {
     /// Run only the trial of each seed: a mesh with one bad node or link
     #[arg(long)]
     trial: bool,
+    /// Simulate a hub with edges instead of one mesh
+    #[arg(long, conflicts_with_all = ["trial", "nodes", "follow"])]
+    edges: bool,
     /// Number of nodes at the start [default: depends on the seed]
     #[arg(long)]
     nodes: Option<usize>,
@@ -125,13 +128,20 @@ impl Sim {
     }
 
     fn runner(&self) -> Runner {
-        if self.trial { trial::run } else { swarm::run }
+        match (self.edges, self.trial) {
+            (true, _) => edges::run,
+            (_, true) => trial::run,
+            _ => swarm::run,
+        }
     }
 
     fn replay(&self, seed: u64) -> ExitCode {
         let mut plan = Plan::of_seed(seed, self.nodes);
         (plan.follow, plan.is_traced) = (self.follow, self.trace);
         plan.traces_links = self.links;
+        if self.edges {
+            plan = edges::plan_of(&plan);
+        }
         println!("{plan:#?}");
         let outcome = self.runner()(plan, &mut Tables::default());
         println!("{:#?}\n{}", outcome.counts, outcome.tally);
@@ -163,7 +173,8 @@ impl Sim {
             runner: self.runner(),
         };
         println!("first seed: {first}");
-        let found = search(what, |line| println!("{line}"));
+        let verb = if self.edges { " sim --edges " } else { " sim " };
+        let found = search(what, |line| println!("{}", line.replacen(" sim ", verb, 1)));
         println!("{found}");
         if found.broken.is_empty() {
             ExitCode::SUCCESS

@@ -3,6 +3,7 @@
 //! A simulated process runs the node's own membership, partition tables, core and wire formats.
 //! Only sockets, clocks and disks are models. The seed determines the parameters of a run
 //! ([`plan`]), [`world`] executes it, and [`watch`] checks it. A [`trial`] follows.
+//! Runs with [`edges`] have several meshes, and clients and checks of their own.
 
 pub mod agenda;
 pub mod budgets;
@@ -14,6 +15,7 @@ pub mod detect;
 pub mod dice;
 pub mod disk;
 pub mod drains;
+pub mod edges;
 pub mod faults;
 pub mod gossiper;
 pub mod health;

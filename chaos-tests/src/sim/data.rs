@@ -18,6 +18,7 @@ use self::outputs::Dirty;
 use super::Time;
 use super::clients::{Publisher, Subscriber};
 use super::disk::Disk;
+use super::edges::Uplinks;
 use super::gossiper::Gossiper;
 use super::links::Links;
 use super::network::{End, HostId};
@@ -52,6 +53,8 @@ pub struct Data {
     pub life: Life,
     /// The links.
     pub links: Links,
+    /// The connections between a hub and its edges.
+    pub uplinks: Uplinks,
     /// The disk, if the node has one.
     pub disk: Option<Disk>,
     /// The wall clock at the start of the process.
@@ -112,6 +115,7 @@ impl Data {
             process,
             core,
             life: Life::new(false),
+            uplinks: Uplinks::new(&plan.edges, host),
             disk: None,
             started_at: wall,
             joined_at: None,
@@ -194,6 +198,7 @@ impl Data {
             self.core.handle(Input::Timeout, now);
         }
         self.links.run(&mut self.core, now, outside);
+        self.run_uplinks(now, outside);
         self.clients_due(now, outside);
         self.settle(now, gossiper, outside);
         if self.withdrawn {
@@ -215,6 +220,7 @@ impl Data {
         let times = [
             Some(self.core.next_deadline()),
             Some(self.links.deadline()),
+            self.uplinks.deadline(),
             self.disk.as_ref().and_then(Disk::deadline),
             self.next_view.as_ref().map(|(at, _)| *at),
             Some(self.life.next_deadline()).filter(|_| !self.gone),
@@ -297,7 +303,9 @@ impl Data {
             let is_stuck = outside.watch.planted == Some(Planted::StuckDrain);
             let connections = |core: &Core| Connections {
                 has_publishers: is_stuck || !self.publishers.is_empty(),
-                are_flushed: core.router().stats().queued_bytes == 0 && self.programs.is_empty(),
+                are_flushed: core.router().stats().queued_bytes == 0
+                    && self.programs.is_empty()
+                    && self.uplinks.is_empty(),
             };
             let forced = self.overdue.then_some(Event::Drain(Act::Leave));
             match forced.or_else(|| self.life.poll(&mut self.core, connections, now)) {
@@ -372,5 +380,6 @@ impl Data {
             self.core.handle(Input::ClientClosed(client), now);
         }
         self.close_program(client, now, outside);
+        self.close_uplink(client, now, outside);
     }
 }

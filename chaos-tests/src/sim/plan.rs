@@ -17,6 +17,7 @@ use super::budgets::BudgetPlan;
 use super::clients::FRAMES;
 use super::dice::Dice;
 use super::disk::DiskPlan;
+use super::edges::EdgePlan;
 use super::keys::KeyPlan;
 use super::network::{HostId, Path};
 use super::patterns::acked::AckedPlan;
@@ -101,6 +102,8 @@ pub struct Plan {
     pub budgets: BudgetPlan,
     /// The operator's changes of keys.
     pub keys: KeyPlan,
+    /// The hub and its edges, if there are several meshes.
+    pub edges: EdgePlan,
     /// The fault of the trial that follows the run.
     pub trial: Option<Defect>,
     /// A planted bug, to test the checks.
@@ -186,6 +189,7 @@ impl Plan {
             disks: DiskPlan::default(),
             budgets: BudgetPlan::default(),
             keys: KeyPlan::draw(&mut Dice::new(seed ^ 0x0bad_cafe)),
+            edges: EdgePlan::default(),
             trial: None,
             planted: None,
             stop_at: None,
@@ -426,6 +430,7 @@ impl Plan {
             services: self.requests.limits(),
         };
         let mut core = Core::new(me, limits, now);
+        self.edges.configure(&mut core, host);
         self.load_rules(&mut core, host, self.budgets.kept_size, now);
         core
     }

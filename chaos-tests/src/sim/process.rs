@@ -132,6 +132,7 @@ impl Process {
         outside.net.listen(host, Service::Gossip, id);
         let data = start.plan.map(|plan| {
             outside.net.listen(host, Service::Link, id);
+            outside.net.listen(host, Service::Client, id);
             let instance = Instance(start.nonce);
             let hello = Hello::new(CLUSTER.into(), name.clone(), node.0, instance);
             let wall = wall + outside.now;
@@ -220,7 +221,8 @@ impl Process {
             match (service, &mut self.data) {
                 (Service::Gossip, _) => self.gossiper.accepted(end),
                 (Service::Link, Some(data)) => data.links.accept(end, now),
-                (Service::Link, None) => outside.close(end),
+                (Service::Client, Some(data)) => data.accept_uplink(end, now, outside),
+                (_, None) => outside.close(end),
             }
         }
         for end in outside.net.take_ready(self.id) {

@@ -223,7 +223,12 @@ impl World {
     fn seeds_for(&mut self, host: HostId) -> Vec<String> {
         let named = self.plan.named_seeds;
         let hosts = (0..self.plan.seeds.min(self.plan.nodes) as u16).map(HostId);
-        let others = hosts.filter(|seed| *seed != host);
+        let hosts = self
+            .plan
+            .edges
+            .seeds(host)
+            .unwrap_or_else(|| hosts.collect());
+        let others = hosts.into_iter().filter(|seed| *seed != host);
         let text = |seed| {
             if named {
                 name_of(seed)
@@ -345,7 +350,8 @@ impl World {
         if let Some(data) = process.data {
             let stats = data.core.router().stats();
             self.unreached_before += unreached(&stats);
-            if how == Ended::Departed {
+            // No check sees what the clients within an uplink receive.
+            if how == Ended::Departed && !data.uplinks.is_enabled() {
                 self.watch.check_counts(id, &stats, data.delivered());
             }
         }

@@ -65,19 +65,7 @@ impl Data {
             Output::Accepted(peer) => {
                 self.dirty.accepted.insert(peer);
             }
-            Output::Client(client) => {
-                if let Some(publisher) = self.publishers.get_mut(&client)
-                    && outside.watch.planted != Some(Planted::LostWake)
-                {
-                    publisher.wake(now);
-                }
-                if let Some(subscriber) = self.subscribers.get_mut(&client) {
-                    subscriber.wake(now);
-                }
-                if let Some(program) = self.programs.get_mut(&client) {
-                    program.wake(now);
-                }
-            }
+            Output::Client(client) => self.wake_client(client, now, outside),
             Output::CloseClient(client) | Output::Replaced(client) => {
                 self.dirty.closing.push(client);
             }
@@ -86,6 +74,8 @@ impl Data {
                     gossiper.machine.handle_record(member, now);
                 }
             }
+            // Runs with edges check their own groups.
+            Output::Grouped(_) if self.uplinks.is_enabled() => {}
             Output::Grouped(messages) => outside.watch.grouped(self.process, &messages),
             Output::Dropped(_, text) if text.contains("kept-size") => {
                 outside.watch.counts.note(Strain::ValueRefused);
@@ -121,5 +111,20 @@ impl Data {
             Output::PassedOver(peer) => outside.watch.passed_over(self.process, peer),
             Output::JoinedWithout(peer) => outside.watch.joined_without(self.process, peer),
         }
+    }
+
+    fn wake_client(&mut self, client: ClientId, now: Time, outside: &mut Outside<'_>) {
+        if let Some(publisher) = self.publishers.get_mut(&client)
+            && outside.watch.planted != Some(Planted::LostWake)
+        {
+            publisher.wake(now);
+        }
+        if let Some(subscriber) = self.subscribers.get_mut(&client) {
+            subscriber.wake(now);
+        }
+        if let Some(program) = self.programs.get_mut(&client) {
+            program.wake(now);
+        }
+        self.write_uplink(client, now, outside);
     }
 }

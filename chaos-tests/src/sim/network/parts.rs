@@ -19,6 +19,8 @@ pub enum Service {
     Gossip,
     /// The port for links.
     Link,
+    /// The client port. Only uplinks reach it over the network.
+    Client,
 }
 
 /// One end of a connection, like a file descriptor of a process.

@@ -1,0 +1,186 @@
+//! Checks that each acked task enters the hub's queue once and in order, and reaches a worker.
+
+use std::collections::BTreeMap;
+
+use zmesh_core::core::Core;
+
+use super::clients::{Client, Role};
+use super::ledger::{Ledger, Operation, Stage};
+use super::plan::HUB;
+use crate::sim::patterns::tasks::QUEUES;
+use crate::sim::process::ProcessId;
+use crate::sim::watch::Verdict::Violation;
+use crate::sim::watch::{Excuse, Kind, Planted, Watch};
+
+/// The queues with workers at the hub, at the edges, and in the pusher's own mesh.
+const FOR_HUB: &str = QUEUES[0];
+const FOR_EDGES: &str = QUEUES[1];
+const LOCAL: &str = "local.jobs";
+
+/// This queue gets one worker at the end, which sees its order.
+const BACKLOG: &str = QUEUES[2];
+
+/// The topic of a group with members at the edges. It gets nothing that is published offline, so
+/// only the final round uses it.
+const GROUPED: &str = "grouped";
+
+const CREDIT: usize = 8;
+
+pub(super) struct Pusher;
+
+impl Role for Pusher {
+    fn act(&mut self, client: &mut Client<'_, '_, '_>) {
+        for queue in client.choose(&[FOR_HUB, FOR_EDGES, LOCAL, BACKLOG, BACKLOG]) {
+            let count = client.node.outside.dice.between(1, 2);
+            let mut tasks = Vec::from_iter((0..count).map(|_| client.record(queue, false)));
+            if client.has_bug(Planted::TaskSwap) {
+                tasks.reverse();
+            }
+            for (id, body) in tasks {
+                client.send(&["$zmesh.push", &id, queue, &body]);
+            }
+            client.counts().tasks += count;
+        }
+        if client.ledger.stage == Stage::Final {
+            let (id, body) = client.record(GROUPED, false);
+            client.send(&["$zmesh.publish", &id, GROUPED, &body]);
+        }
+    }
+}
+
+pub(super) struct Worker {
+    queues: Vec<&'static str>,
+    /// The tasks of the hub that it finishes at its next turn, at an edge.
+    held: Vec<String>,
+    /// The last acked task of each pusher in the backlog.
+    last: BTreeMap<ProcessId, usize>,
+}
+
+impl Worker {
+    pub(super) fn new(is_at_hub: bool) -> Self {
+        Self {
+            queues: vec![LOCAL, if is_at_hub { FOR_HUB } else { FOR_EDGES }],
+            ..Self::of_backlog()
+        }
+    }
+
+    pub(super) fn of_backlog() -> Self {
+        Self {
+            queues: vec![BACKLOG],
+            held: Vec::new(),
+            last: BTreeMap::new(),
+        }
+    }
+
+    fn check_order(&mut self, client: &mut Client<'_, '_, '_>, task: &Operation) {
+        if let Some(later) = self
+            .last
+            .insert(task.process, task.id)
+            .filter(|it| *it > task.id)
+        {
+            let was_split = client
+                .ledger
+                .was_split(&[HUB, task.mesh], task.sent..client.now());
+            let verdict = Violation.unless(was_split, Excuse::TaskRerouted);
+            client.judge(
+                Kind::TaskOrder,
+                verdict,
+                &format!("{task:?} follows {later}"),
+            );
+        }
+    }
+}
+
+impl Role for Worker {
+    fn begin(&mut self, client: &mut Client<'_, '_, '_>) {
+        for queue in &self.queues {
+            client.send(&["$zmesh.work", queue, &CREDIT.to_string()]);
+        }
+        if client.mesh != HUB {
+            client.send(&["$zmesh.subscribe", GROUPED, "all", &CREDIT.to_string()]);
+        }
+    }
+
+    fn tick(&mut self, client: &mut Client<'_, '_, '_>) {
+        for id in self.held.drain(..) {
+            client.send(&["$zmesh.done", &id]);
+        }
+    }
+
+    fn take(&mut self, client: &mut Client<'_, '_, '_>, message: &[&str]) -> Option<()> {
+        let (id, task) = match *message {
+            ["$zmesh.subscribed", ..] => return Some(()),
+            [id, body] | [id, GROUPED, body] => (id, client.find(body)?),
+            _ => return None,
+        };
+        match task.name == FOR_EDGES {
+            true => self.held.push(id.into()),
+            false => client.send(&["$zmesh.done", id]),
+        }
+        // A new session or owner does not know the tasks of the last one.
+        if self.held.len() > CREDIT && client.ledger.always_resumes {
+            client.judge(Kind::Unbounded, Violation, "more tasks than credit");
+        }
+        if let Some(first) = &task.given_as {
+            check_repeat(client, &task, first, id);
+            if !id.contains('.') {
+                client.ledger.operations[task.id].given_as = Some(id.into());
+            }
+        } else if !client.has_bug(Planted::LostTask) {
+            client.ledger.operations[task.id].given_as = Some(id.into());
+            if task.name == BACKLOG && task.acked.is_some() && task.mesh != HUB {
+                self.check_order(client, &task);
+            }
+        }
+        Some(())
+    }
+}
+
+/// A task comes again only with its id and a mark, after a fault between its queue and its worker.
+fn check_repeat(client: &mut Client<'_, '_, '_>, task: &Operation, first: &str, id: &str) {
+    let (ledger, home) = (
+        &*client.ledger,
+        if task.is_local() { task.mesh } else { HUB },
+    );
+    // The first delivery can wait on a line, and arrive after the second.
+    let is_marked = first.split('.').next() == id.split('.').next()
+        && (first.contains('.') || id.contains('.'));
+    let had_fault = match task.name.as_str() {
+        FOR_EDGES | GROUPED => !task.is_final,
+        FOR_HUB | LOCAL => !ledger.meshes[home].is_calm_since(task.sent),
+        _ => false,
+    };
+    let verdict = Violation
+        .unless(is_marked && had_fault, Excuse::Redelivery)
+        .unless(
+            ledger.was_split(&[home], task.sent..client.now()),
+            Excuse::TaskOnBothSides,
+        );
+    client.judge(
+        Kind::TaskReturned,
+        verdict,
+        &format!("{task:?} comes again as {id}"),
+    );
+}
+
+/// Whether a node has tasks that the workers have yet to finish.
+pub(super) fn has_work(core: &Core) -> bool {
+    let mut queues = core.queues().list(usize::MAX).into_iter();
+    queues.any(|it| it.name != BACKLOG.as_bytes() && it.ready + it.given + it.uncommitted > 0)
+}
+
+pub(super) fn check_losses(ledger: &Ledger, watch: &mut Watch) {
+    let names = [FOR_HUB, FOR_EDGES, LOCAL, BACKLOG, GROUPED].into_iter();
+    for task in names
+        .flat_map(|it| ledger.named(it))
+        .filter(|it| it.given_as.is_none())
+    {
+        let verdict = Violation
+            .unless(
+                task.acked.is_none() && !task.is_final,
+                Excuse::UncommittedTaskLost,
+            )
+            .unless(ledger.was_wiped(task), Excuse::AckedTaskLost);
+        watch.judge(Kind::TaskLost, verdict, |_| format!("{task:?}"));
+    }
+}
