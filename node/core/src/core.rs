@@ -43,7 +43,9 @@ pub use self::deleting::{DeletedTopic, Deletion};
 use self::disk::Disk;
 pub use self::disk::{Batch, START_WAIT};
 use self::edges::Edges;
-pub use self::edges::{EdgeSettings, RESUMABLE as UPLINK_RESUMABLE, UPLINK_LIMITS, UplinkStatus};
+pub use self::edges::{
+    EdgeSettings, RESUMABLE as UPLINK_RESUMABLE, UPLINK_ELECTION, UPLINK_LIMITS, UplinkStatus,
+};
 use self::endpoints::Candidacies;
 pub use self::endpoints::Endpoints;
 pub use self::input::{ClientMessages, Input, Rules};

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
-use zmesh_core::core::{ClientKind, UPLINK_RESUMABLE};
+use zmesh_core::core::{ClientKind, UPLINK_ELECTION as CONTESTED, UPLINK_RESUMABLE};
 
 use super::connect::dial;
 use crate::clients::{self, Shaken, UPLINK};
@@ -16,9 +16,6 @@ use crate::settings::EndpointAddress;
 use crate::zmtp::CloseReason;
 use crate::zmtp::greeting::property_of;
 use crate::zmtp::handshake::{self, HandshakeError, Keys};
-
-/// What the nodes of an edge compete for. No endpoint has this address.
-const CONTESTED: &str = "uplink";
 
 /// How often a node asks whether it is the one to connect.
 const ELECTION_EVERY: Duration = Duration::from_millis(250);

@@ -36,6 +36,9 @@ pub const UPLINK_LIMITS: FrameLimits = FrameLimits {
     frames: 1,
 };
 
+/// What the nodes of an edge compete for. No endpoint has this address.
+pub const UPLINK_ELECTION: &str = "uplink";
+
 /// A connection is closed after this time without a packet: three pings.
 const SILENCE: Time = Time::from_secs(15);
 

@@ -244,6 +244,9 @@ pub(crate) enum Notice {
     Gap(Prefixes),
     Edges(Vec<KnownEdge>),
     Forget(String),
+    /// The keeper answers with `Flushed` and this number, once the hub has its current writes.
+    Flush(u64),
+    Flushed(u64),
 }
 
 /// A part of the state of an edge's node.

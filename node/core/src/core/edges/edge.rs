@@ -6,6 +6,7 @@
 
 mod clients;
 mod facts;
+mod flushes;
 mod keeper;
 mod mirror;
 mod outboxes;
@@ -28,6 +29,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 
 use self::facts::Facts;
+use self::flushes::Flushes;
 use self::keeper::Keeper;
 use self::outboxes::Outboxes;
 use self::proxies::Proxies;
@@ -65,6 +67,7 @@ pub(super) struct Edge {
     sessions: Sessions,
     topics: HeldTopics,
     keeper: Keeper,
+    flushes: Flushes,
     requests: Requests,
     outboxes: Outboxes,
     proxies: Proxies,
@@ -194,6 +197,8 @@ impl Edge {
                 self.proxies.wake(number);
                 self.sessions.handle(number, step, context.now);
             }
+            Notice::Flush(number) => self.flushes.handle_question(peer, number),
+            Notice::Flushed(number) => self.flushes.handle_answer(number),
             Notice::Offset(offset) => self.clock.adopt(offset),
             _ => {}
         }
@@ -217,6 +222,7 @@ impl Edge {
         self.sessions.handle_tick(context.now);
         self.proxies.wake_all();
         self.outboxes.handle_tick();
+        self.flushes.handle_tick();
         let fetched = self.fetched.len();
         self.fetched.retain(|_, until| context.now < *until);
         self.review.is_needed |= self.fetched.len() < fetched;
@@ -261,8 +267,9 @@ impl Edge {
             .keeper
             .advance(context, sessions, rules, &mut self.clock);
         self.review.is_needed |= self.topics.advance(context, sessions, rules);
-        self.proxies
-            .advance(context, sessions, self.keeper.has_writes());
+        let (last_get, writes) = (self.proxies.last_get(), self.keeper.writes());
+        let flushed = self.flushes.advance(context, last_get, writes);
+        self.proxies.advance(context, sessions, flushed);
         sessions.flush(context, &mut self.uplink);
         true
     }

@@ -145,6 +145,10 @@ impl Hub {
         packet: Packet,
     ) -> Result<(), Broken> {
         let connection = self.connections.get_mut(&client).ok_or(Broken)?;
+        // After a long pause of this node, the edge has moved on, and its packets are outdated.
+        if connection.heard_at + SILENCE <= context.now {
+            return Err(Broken);
+        }
         connection.heard_at = context.now;
         match (packet, &mut connection.edge) {
             (Packet::Hello { .. }, None) if !context.core.mesh().all_speak_13() => {

@@ -66,6 +66,11 @@ impl Router {
             .release_withheld(self.context.at(now), client, prefix);
     }
 
+    /// This client sends the topics of an edge to its hub.
+    pub(crate) fn set_uplink(&mut self, client: ClientId) {
+        self.receiver.uplink = Some(client.0);
+    }
+
     /// Begins or ends a group that needs no member.
     pub(crate) fn set_group(&mut self, name: &[u8], exists: bool) {
         match exists {

@@ -45,6 +45,9 @@ pub(crate) struct Receiver {
     local_run: Option<LocalRun>,
     /// The internal client that has published the current record. It does not get it back.
     muted: Option<u32>,
+    /// At an edge, the internal client for the hub's topics. It gets nothing that any node has
+    /// published for the hub.
+    pub(crate) uplink: Option<u32>,
     next_expiry: Time,
 }
 
@@ -66,6 +69,7 @@ impl Receiver {
             blocked: Blocked::default(),
             local_run: None,
             muted: None,
+            uplink: None,
             next_expiry: now,
         }
     }
@@ -138,8 +142,8 @@ impl Receiver {
             return Ok(());
         }
         let publisher = header.publisher & !RESENT;
-        let muted =
-            (ClientId(publisher).is_internal() && origin == context.me).then_some(publisher);
+        let source = self.uplink.or((origin == context.me).then_some(publisher));
+        let muted = source.filter(|_| ClientId(publisher).is_internal());
         if muted != self.muted {
             self.end_buffer(context, chunk);
             self.muted = muted;

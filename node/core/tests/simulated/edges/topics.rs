@@ -181,3 +181,14 @@ fn a_backlog_fills_a_slow_line() {
     }
     assert!(carried > 800 * BYTES_PER_STEP, "{carried}");
 }
+
+#[test]
+fn a_hub_publishes_nothing_that_has_waited_through_its_long_pause() {
+    let mut world = World::new(&[1, 1]);
+    let subscriber = world.subscriber(HUB, &["t"]);
+    world.pass(2);
+    world.publish(A, "t late");
+    world.step(super::STEP);
+    world.step(160 * super::STEP);
+    assert_eq!(world.receive(subscriber), super::NOTHING);
+}

@@ -151,3 +151,17 @@ fn values_from_before_the_first_contact_fill_only_gaps() {
         [["vown1 hub", "vown2 edge"]; 2]
     );
 }
+
+#[test]
+fn a_get_at_the_hub_follows_the_writes_of_all_nodes() {
+    let mut world = World::new(&[1, 2]);
+    world.sites[0].are_disks_stuck = true;
+    world.ask(A, "$zmesh.publish 1 v1 acked");
+    let readers = [A, A + 1].map(|it| world.dealer(it, "$zmesh.get v"));
+    world.pass(6);
+    for reader in readers {
+        assert_error(&world.read(reader), "timeout earlier writes");
+    }
+    world.sites[0].are_disks_stuck = false;
+    assert_eq!([A, A + 1].map(|it| world.get(it, "v")), [["v1 acked"]; 2]);
+}

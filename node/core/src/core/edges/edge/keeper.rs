@@ -12,6 +12,7 @@ use super::sessions::{Sessions, Slot};
 use super::uplink::HubClock;
 use super::values::Values;
 use super::write::OUTBOX;
+use super::writes::Writes;
 use crate::core::Core;
 use crate::core::edges::context::Context;
 use crate::core::edges::terms::HubRules;
@@ -37,13 +38,13 @@ impl Keeper {
         self.values.as_ref().is_some_and(|it| it.has_stored(core))
     }
 
-    pub(super) fn has_writes(&self) -> bool {
-        self.values.as_ref().is_some_and(Values::has_writes)
+    pub(super) fn writes(&self) -> Option<&Writes> {
+        self.values.as_ref().map(Values::writes)
     }
 
     /// The topics of the writes that the hub does not take.
     pub(super) fn held(&self) -> impl Iterator<Item = &Bytes> {
-        self.values.iter().flat_map(Values::held)
+        self.writes().into_iter().flat_map(Writes::held)
     }
 
     pub(super) fn stored_offset(&self) -> i64 {

@@ -16,7 +16,7 @@ use crate::wire::edges::{Frame, Kind};
 const MAX_PROXIES: usize = 2000;
 
 /// How long a get waits for earlier writes to reach the hub.
-const WRITE_TIME: Time = Time::from_secs(1);
+const WRITE_TIME: Time = Time::from_secs(5);
 
 /// An idle worker repeats its registration every second. The hub needs that only to free the credit
 /// of tasks that have timed out.
@@ -32,6 +32,8 @@ pub(in crate::core::edges) struct Proxies {
     by_session: BTreeMap<u64, Key>,
     due: BTreeSet<Key>,
     last_get: u64,
+    /// The gets up to this number wait for no write.
+    flushed: u64,
     /// The bytes of tasks that the driver has yet to write, each with its session unless it is
     /// local.
     writing: BTreeMap<ClientId, VecDeque<(usize, Option<Slot>)>>,
@@ -58,6 +60,10 @@ impl Proxies {
 
     pub(super) fn queues(&self) -> impl Iterator<Item = &Bytes> {
         self.all.values().flat_map(Proxy::queues)
+    }
+
+    pub(super) fn last_get(&self) -> u64 {
+        self.last_get
     }
 
     pub(super) fn is_any_busy(&self) -> bool {
@@ -135,14 +141,18 @@ impl Proxies {
         &mut self,
         context: &mut Context<'_>,
         sessions: &mut Sessions,
-        has_writes: bool,
+        flushed: u64,
     ) {
+        let before = std::mem::replace(&mut self.flushed, flushed);
+        if before < flushed {
+            self.due.extend(self.all.keys().filter(|it| it.1 > before));
+        }
         for key in std::mem::take(&mut self.due) {
             let Some(proxy) = self.all.get_mut(&key) else {
                 continue;
             };
             self.by_session.remove(&proxy.slot().number());
-            match proxy.advance(context, sessions, key.0, has_writes) {
+            match proxy.advance(context, sessions, key.0, key.1 > flushed) {
                 true => _ = self.by_session.insert(proxy.slot().number(), key),
                 false => self.remove(sessions, key),
             }

@@ -24,6 +24,8 @@ const MAX_REPORT_BYTES: usize = MAX_CREDIT as usize * 128;
 pub(super) const OFFLINE: &str = "the uplink is down, and this edge may lack values with this \
     prefix: ask again later, and stay subscribed to keep them for the next outage";
 
+const BEHIND: &str = "earlier writes of this edge still wait for the hub: ask again later";
+
 /// Invariant: each session begins with the registrations, and with the reports that the hub may
 /// lack. A get has only one session.
 #[derive(Debug)]
@@ -171,10 +173,13 @@ impl Proxy {
                     .fail_get(client, &message, OFFLINE);
                 return false;
             }
-            Some((message, until)) => {
-                if (!has_writes || until <= context.now)
-                    && sessions.open(&mut self.slot, &self.kind, context.now)
-                {
+            Some((message, until)) if has_writes && until <= context.now => {
+                let services = &mut context.core.patterns.services;
+                services.fail_get(client, &message, BEHIND);
+                return false;
+            }
+            Some((message, _)) => {
+                if !has_writes && sessions.open(&mut self.slot, &self.kind, context.now) {
                     self.send(sessions, message);
                     self.retire(sessions);
                 }

@@ -7,6 +7,7 @@ use zmesh_zmtp::frames::WIDEST;
 use super::rules::EdgeRules;
 use super::sessions::{Sessions, Slot};
 use crate::core::Core;
+use crate::core::edges::UPLINK_ELECTION;
 use crate::core::edges::context::{Context, Owner};
 use crate::core::edges::topics::{Filter, Topics};
 use crate::names::Prefixes;
@@ -23,6 +24,8 @@ pub(super) struct HeldTopics {
     is_open: bool,
     /// Whether the hub lacks messages, should the session end now.
     has_unsent: bool,
+    /// After a pause, another node may have carried the messages that wait here.
+    is_in_doubt: bool,
 }
 
 impl HeldTopics {
@@ -50,9 +53,21 @@ impl HeldTopics {
         sessions: &mut Sessions,
         rules: &EdgeRules,
     ) -> bool {
-        if sessions
-            .holder()
-            .is_some_and(|it| it != context.core.mesh().me())
+        let holds = match self.is_in_doubt || context.core.mesh().was_paused(context.now) {
+            true => context
+                .core
+                .endpoints(context.now)
+                .may_publish(UPLINK_ELECTION),
+            false => Some(true),
+        };
+        self.is_in_doubt = holds.is_none();
+        let Some(holds) = holds else {
+            return false;
+        };
+        if !holds
+            || sessions
+                .holder()
+                .is_some_and(|it| it != context.core.mesh().me())
         {
             sessions.close(self.slot);
             self.topics
@@ -104,9 +119,9 @@ impl HeldTopics {
             .is_some_and(|it| it.discard(context, filter));
         let is_open = sessions.open(&mut self.slot, &Kind::Topics, context.now);
         if let Some(stream) = sessions.stream(self.slot) {
-            let former = self
-                .topics
-                .replace(Topics::open(context, &Owner::default()));
+            let topics = Topics::open(context, &Owner::default());
+            context.core.patterns.router.set_uplink(topics.client());
+            let former = self.topics.replace(topics);
             former.into_iter().for_each(|it| context.close(it.client()));
             if self.has_unsent {
                 stream.send(&Frame::Gap);

@@ -76,12 +76,8 @@ impl Values {
         context.close(self.publisher);
     }
 
-    pub(super) fn has_writes(&self) -> bool {
-        self.writes.is_any_moving()
-    }
-
-    pub(super) fn held(&self) -> impl Iterator<Item = &Bytes> {
-        self.writes.held()
+    pub(super) fn writes(&self) -> &Writes {
+        &self.writes
     }
 
     pub(super) fn has_stored(&self, core: &Core) -> bool {

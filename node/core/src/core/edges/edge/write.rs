@@ -99,6 +99,7 @@ pub(super) fn first_frame(message: &[u8]) -> &[u8] {
 
 #[derive(Debug)]
 pub(super) struct Write {
+    pub(super) position: u64,
     pub(super) id: OutboxId,
     pub(super) stamp: Stamp,
     pub(super) name: Bytes,
@@ -106,12 +107,13 @@ pub(super) struct Write {
 }
 
 impl Write {
-    pub(super) fn parse(id: OutboxId, body: &Bytes) -> Option<Self> {
+    pub(super) fn parse(position: u64, id: OutboxId, body: &Bytes) -> Option<Self> {
         let (_, stamp) = frames(body, 0..body.len()).nth(1)?;
         let message = body.slice_ref(body.get(stamp.end..)?);
         let name =
             Bytes::copy_from_slice(name_of(spans(&message, WIDEST).ok()?.first()?, &message));
         Some(Self {
+            position,
             id,
             stamp: postcard::from_bytes(&body[stamp]).ok()?,
             name,

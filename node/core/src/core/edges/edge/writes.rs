@@ -70,8 +70,16 @@ impl Writes {
             .is_some_and(|it| it.is_written && !it.is_held)
     }
 
-    pub(super) fn is_any_moving(&self) -> bool {
-        self.len() > self.unsent.len() || self.unsent.range(self.next..).next().is_some()
+    /// The position of the last task that was read.
+    pub(super) fn end_position(&self) -> u64 {
+        self.after
+    }
+
+    /// Whether all writes up to a position are answered or held.
+    pub(super) fn has_moved(&self, position: u64) -> bool {
+        let open = self.sent.values().chain(&self.postponed).map(|it| &it.1);
+        let next = self.unsent.range(self.next..).take(1).map(|it| it.1);
+        next.chain(open).all(|it| it.position > position)
     }
 
     pub(super) fn held(&self) -> impl Iterator<Item = &Bytes> {
@@ -93,7 +101,7 @@ impl Writes {
         let queues = &mut context.core.patterns.queues;
         for (position, _, task) in queues.outbox(&OUTBOX, self.after) {
             self.after = position;
-            let Some(write) = Write::parse(task.id, &task.body) else {
+            let Some(write) = Write::parse(position, task.id, &task.body) else {
                 replaced.push(task.id);
                 continue;
             };
