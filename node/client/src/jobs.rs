@@ -4,6 +4,7 @@ mod outcomes;
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::Notify;
@@ -17,6 +18,9 @@ use crate::{Client, Error, ErrorKind, Event, Frames, Result};
 
 /// The highest credit that a node accepts.
 const MAX_CREDIT: usize = 10_000;
+
+/// How long a worker that ends looks for a node that takes its outcomes.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The waiting jobs at which a worker that has more than its credit stops reading.
 const WAITING_BYTES: usize = 16 << 20;
@@ -295,6 +299,18 @@ impl Link<Jobs> {
         state.protocol.is_stopped = true;
         state.fill();
         state.wake();
+    }
+
+    /// Stops, and waits until a node has read the outcomes. Fails if one is lost meanwhile.
+    pub(crate) async fn close(&self) -> Result<()> {
+        let earlier_losses = {
+            let state = self.lock();
+            let confirmed = state.outbox.as_ref().map_or(0, Outbox::confirmed);
+            (state.protocol.outcomes.are_at_risk(confirmed)).then(|| state.losses.count())
+        };
+        self.stop();
+        self.flush(FLUSH_TIMEOUT).await?;
+        earlier_losses.map_or(Ok(()), |it| self.lock().losses.report(it))
     }
 
     /// Ends a job. `outcome` gets its latest id.

@@ -150,6 +150,10 @@ impl Losses {
         (self.count, self.last) = (self.count + 1, Some(error));
     }
 
+    pub(crate) fn count(&self) -> u64 {
+        self.count
+    }
+
     pub(crate) fn reported(&self) -> u64 {
         self.reported
     }

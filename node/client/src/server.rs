@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use crate::jobs::{FAIL_REQUEST, Job, Jobs, Registration};
 use crate::link::Link;
-use crate::worker::FLUSH_TIMEOUT;
 use crate::{Body, Client, Failure, Frames, Result};
 
 impl Client {
@@ -45,10 +44,10 @@ impl Server {
         self.0.stop();
     }
 
-    /// Stops, and waits up to 10 s until a node has read the replies so far.
+    /// Stops, and waits up to 10 s until a node has read the replies so far. It fails if the
+    /// connection breaks first.
     pub async fn close(self) -> Result<()> {
-        self.stop();
-        self.0.flush(FLUSH_TIMEOUT).await
+        self.0.close().await
     }
 }
 

@@ -8,8 +8,6 @@ use crate::jobs::{DONE, FAILED, Job, Jobs, REJECT, RETRY, Registration, unmarked
 use crate::link::{Link, Protocol};
 use crate::{Client, Frames, Result};
 
-/// How long a worker that ends looks for a node that takes its outcomes.
-pub(crate) const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Nodes keep no more of a reason.
 const MAX_REASON_BYTES: usize = 1024;
 /// The longest delay that nodes accept.
@@ -189,10 +187,10 @@ impl Worker {
     }
 
     /// Stops, and waits up to 10 s until a node has read the acks so far. Tasks that were not
-    /// received go to other workers when the last [`Ack`] is gone.
+    /// received go to other workers when the last [`Ack`] is gone. If the connection breaks
+    /// first, acks go to the next node, but an unread failure report is an error.
     pub async fn close(self) -> Result<()> {
-        self.stop();
-        self.0.flush(FLUSH_TIMEOUT).await
+        self.0.close().await
     }
 }
 

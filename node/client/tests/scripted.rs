@@ -225,6 +225,17 @@ async fn a_worker_claims_its_task_and_repeats_its_acks_at_the_next_node() {
 }
 
 #[tokio::test]
+async fn closing_a_server_reports_a_reply_that_a_node_has_not_read() {
+    let (listener, client) = start().await;
+    let (server, mut node) = tokio::join!(client.server("s", 1), Node::accept(&listener));
+    let server = server.unwrap();
+    node.send(&["id", "question"]).await;
+    server.receive().await.unwrap().unwrap().1.send("answer");
+    drop(node);
+    assert_eq!(server.close().await.unwrap_err().kind(), ErrorKind::NodeLost);
+}
+
+#[tokio::test]
 async fn each_end_of_a_handler_has_its_outcome() {
     let (listener, client) = start().await;
     tokio::spawn(async move {

@@ -31,6 +31,8 @@ pub(super) struct Outcomes {
     rejected: Recent,
     /// Commands that nodes of earlier releases refuse.
     newer: Recent,
+    /// The number on this connection of the last outcome that cannot be repeated.
+    last_unique: u64,
     limit: usize,
 }
 
@@ -54,6 +56,11 @@ impl Outcomes {
         !self.repeats.is_empty()
     }
 
+    /// Whether a lost connection could lose an outcome, if the node has read so many messages.
+    pub(super) fn are_at_risk(&self, confirmed: u64) -> bool {
+        self.last_unique > confirmed || !self.unsent.iter().all(is_repeatable)
+    }
+
     /// Stops at an outcome that is over the limits of the node, and replaces it.
     pub(super) fn send(&mut self, outbox: &mut Outbox) -> Result<()> {
         while outbox.has_room()
@@ -63,11 +70,13 @@ impl Outcomes {
                 self.unsent.extend(shortened(&outcome, &error));
                 return Err(error);
             }
+            if !is_repeatable(&outcome) {
+                self.last_unique = outbox.sent();
+            }
             let recent = match outcome.at(0) {
                 DONE => &mut self.done,
                 REJECT => &mut self.rejected,
                 RETRY | FAIL_REQUEST => &mut self.newer,
-                // A repeated failure would count twice.
                 _ => continue,
             };
             if recent.len() == self.limit {
@@ -83,6 +92,7 @@ impl Outcomes {
         let recent = sent.filter(|it| it.0.elapsed() < RESEND_TIME);
         self.repeats.extend(recent.map(|it| it.1));
         self.newer.clear();
+        self.last_unique = 0;
     }
 
     /// A task runs again. Repeating its rejection would override the new outcome.
@@ -103,6 +113,11 @@ impl Outcomes {
         }
         is_newer
     }
+}
+
+/// A repeated failure would count twice, and a request ends with the connection of its worker.
+fn is_repeatable(outcome: &Frames) -> bool {
+    matches!(outcome.at(0), DONE | REJECT)
 }
 
 /// A reply becomes a failure, and a failure loses its reason.

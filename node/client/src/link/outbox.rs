@@ -89,7 +89,7 @@ impl Outbox {
         self.sent
     }
 
-    pub(super) fn confirmed(&self) -> u64 {
+    pub(crate) fn confirmed(&self) -> u64 {
         self.confirmed
     }
 
