@@ -10,7 +10,7 @@ use crate::settings::catalogue::SETTINGS;
 use crate::settings::{Settings, Sources, print};
 
 /// Settings that a running node can change. All others need a restart.
-pub(crate) const RELOADED: [&str; 24] = [
+pub(crate) const RELOADED: [&str; 25] = [
     "seed",
     "queue-size",
     "queue-budget",
@@ -28,6 +28,7 @@ pub(crate) const RELOADED: [&str; 24] = [
     "key",
     "clients",
     "client",
+    "unlisted-rights",
     "plain-clients",
     "plain-nodes",
     "http-token",

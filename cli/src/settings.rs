@@ -43,6 +43,8 @@ pub(crate) struct Settings {
     pub(crate) log_format: LogFormat,
     /// The paths of the keys.
     pub(crate) key_files: KeyFiles,
+    /// Whether [`Self::read_files`] gives each right that a rule leaves out an empty list.
+    pub(crate) denies_unlisted: bool,
     /// The endpoints. [`Self::read_files`] adds them to `node`, with their keys.
     pub(crate) endpoints: Vec<EndpointSetting>,
     /// The tunnels, which follow the endpoints in `node`.
@@ -104,6 +106,7 @@ impl Settings {
             log: "info".into(),
             log_format: LogFormat::Text,
             key_files: KeyFiles::default(),
+            denies_unlisted: false,
             endpoints: Vec::new(),
             tunnels: Vec::new(),
         }
@@ -155,6 +158,9 @@ impl Settings {
         let endpoints = self.endpoints.iter().map(EndpointSetting::with_keys);
         self.node.endpoints = endpoints.collect::<Result<_>>()?;
         self.node.endpoints.extend(self.tunnels.iter().cloned());
+        if self.denies_unlisted {
+            security::deny_unlisted(&mut self.node.security.rules);
+        }
         security::check_rules(&self.node, self.key_files.clients.as_deref());
         let warnings = warnings::of(&self.node);
         warnings.iter().for_each(|text| crate::logging::warn(text));

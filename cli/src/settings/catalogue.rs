@@ -69,7 +69,7 @@ const LIMITS: &str = "Limits";
 const LOGGING: &str = "Logging";
 
 /// Every setting, in the order of the help text and of `--print-config`.
-pub(crate) const SETTINGS: [Setting; 49] = [
+pub(crate) const SETTINGS: [Setting; 50] = [
     Setting {
         name: "name",
         value_name: "NAME",
@@ -212,6 +212,7 @@ pub(crate) const SETTINGS: [Setting; 49] = [
     security::KEY,
     security::CLIENTS,
     security::CLIENT,
+    security::UNLISTED_RIGHTS,
     security::PLAIN_CLIENTS,
     security::PLAIN_NODES,
     security::HTTP_TOKEN,

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use zmesh_node::keys::{KeyError, KeyPair, PublicKey, public_key};
-use zmesh_node::settings::{ANY_CLIENT, ClientRule, NodeConfig, Security, Tls};
+use zmesh_node::settings::{ANY_CLIENT, ClientRule, NodeConfig, Right, Security, Tls};
 
 use super::given::{Given, Refusal};
 use super::named::Named;
@@ -221,6 +221,16 @@ impl Named for ClientRule {
     }
 }
 
+pub(super) fn deny_unlisted(rules: &mut [ClientRule]) {
+    for rule in rules {
+        for right in Right::ALL {
+            if rule.prefixes(right).is_none() {
+                rule.set(right.name(), &Given::List(Vec::new()));
+            }
+        }
+    }
+}
+
 /// Parses prefixes from a list, or from one text with spaces between them.
 fn prefixes(given: &Given) -> Result<Vec<String>, Refusal> {
     let wrong = || "must be a list of prefixes without spaces, such as [\"ORDER.\"]".to_string();
@@ -261,7 +271,21 @@ pub(super) fn check_rules(config: &NodeConfig, folder: Option<&Path>) {
 #[cfg(unix)]
 #[cfg(test)]
 mod tests {
-    use super::is_open;
+    use super::{Right, is_open};
+    use crate::settings::Settings;
+
+    #[test]
+    fn unlisted_rights_can_be_denied() {
+        let allowed = |setting: &str| {
+            let text = format!("{setting}\n[[client]]\nname = '*'\npush = ['a']");
+            let mut settings = Settings::of_file(&text, "n").unwrap();
+            settings.read_files().unwrap();
+            let rule = &settings.node.security.rules[0];
+            Vec::from_iter(Right::ALL.into_iter().filter(|it| rule.allows(*it, b"a")))
+        };
+        assert_eq!(allowed(""), Right::ALL);
+        assert_eq!(allowed("unlisted-rights = 'deny'"), [Right::Push]);
+    }
 
     #[test]
     fn a_secret_file_is_for_its_owner_or_from_root_for_a_group() {

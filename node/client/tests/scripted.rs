@@ -232,7 +232,10 @@ async fn closing_a_server_reports_a_reply_that_a_node_has_not_read() {
     node.send(&["id", "question"]).await;
     server.receive().await.unwrap().unwrap().1.send("answer");
     drop(node);
-    assert_eq!(server.close().await.unwrap_err().kind(), ErrorKind::NodeLost);
+    assert_eq!(
+        server.close().await.unwrap_err().kind(),
+        ErrorKind::NodeLost
+    );
 }
 
 #[tokio::test]

@@ -12,6 +12,9 @@ const SECURITY: &str = "Security";
 /// The values of the setting, and whether nodes without the key may join.
 const NODES: [(&str, bool); 2] = [("refuse", false), ("allow", true)];
 
+/// The values of the setting, and whether a rule denies the rights that it does not list.
+const UNLISTED: [(&str, bool); 2] = [("allow", false), ("deny", true)];
+
 pub(super) const KEY: Setting = Setting {
     name: "key",
     value_name: "FILE",
@@ -49,6 +52,16 @@ pub(super) const CLIENT: Setting = Setting {
     repeated: true,
     apply: |s, given| named::read(given).map(|rules| s.node.security.rules = rules),
     show: |s| tables(named::show(&s.node.security.rules)),
+};
+
+pub(super) const UNLISTED_RIGHTS: Setting = Setting {
+    name: "unlisted-rights",
+    value_name: "CHOICE",
+    help: "Rights that the rule of a client does not list: allow or deny",
+    heading: SECURITY,
+    repeated: false,
+    apply: |s, given| given.choice(&UNLISTED).map(|it| s.denies_unlisted = it),
+    show: |s| text(name_of(&UNLISTED, s.denies_unlisted)),
 };
 
 pub(super) const PLAIN_CLIENTS: Setting = Setting {
