@@ -172,8 +172,8 @@ edge-performance: build setup ## Compare an uplink with a NATS leaf node; needs 
 	TEST_ZMESH=$(CURDIR)/target/release/zmesh target/programs/bin/python -B \
 		chaos-tests/clients/edges/rate.py nats-server 3000000
 
-sim-edges: ## Simulate the cores of a hub and its edges with faults, SEEDS=1000 times
-	TEST_SEED=$(NEW_SEED) TEST_SEEDS=$(SEEDS) $(CARGO) test --locked -p zmesh-core --test simulated edges::faults
+sim-edges: ## Simulate hubs and their edges with faults, SEEDS=1000 of them
+	$(CARGO) run --locked --release -p chaos-tests -- sim --edges --first $(NEW_SEED) --seeds $(SEEDS)
 
 SEEDS ?= 1000
 sim: ## Simulate whole meshes with faults, SEEDS=1000 of them, from a first seed nobody has run
