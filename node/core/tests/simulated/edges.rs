@@ -1,6 +1,5 @@
 //! A hub with edges: several meshes of cores with disks, and lines between them that can break.
 
-mod faults;
 mod limits;
 mod losses;
 mod recorded;

@@ -37,7 +37,12 @@ impl Members {
     }
 
     pub(super) fn broadcast(&mut self, core: &mut Core, notice: &Notice) {
-        for peer in BTreeSet::from_iter(core.mesh().live().iter().copied()) {
+        let mut peers = BTreeSet::from_iter(core.mesh().live().iter().copied());
+        // A node that is reported dead may return within its session, and then gets no repeats.
+        if matches!(notice, Notice::Gap(_) | Notice::Fact(_)) {
+            peers.extend(core.router().member_instances());
+        }
+        for peer in peers {
             self.send(core, peer, notice.clone());
         }
     }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::Span;
 
 use super::Router;
-use crate::mesh::{ClientId, Time};
+use crate::mesh::{ClientId, Instance, Time};
 use crate::names::{Prefixes, groups, is_reserved};
 use crate::output::Output;
 use crate::pubsub::system;
@@ -64,6 +64,11 @@ impl Router {
     pub(crate) fn release_ready(&mut self, client: ClientId, prefix: &[u8], now: Time) {
         self.subscriptions
             .release_withheld(self.context.at(now), client, prefix);
+    }
+
+    /// The other nodes that get messages, also those that are reported dead and may return.
+    pub(crate) fn member_instances(&self) -> impl Iterator<Item = Instance> {
+        self.context.peers.members().map(|it| it.instance())
     }
 
     /// This client sends the topics of an edge to its hub.

@@ -212,7 +212,11 @@ impl Keeper {
             self.handle_profile(context, me, Some(stored), rules);
             has_changed = true;
         }
-        if !rules.knows_hub() || context.core.is_restoring() {
+        // During a pause, another keeper may have published later values than those that wait here.
+        let mesh = context.core.mesh();
+        let has_others = !mesh.live().is_empty() || mesh.is_split();
+        let may_be_behind = has_others && mesh.was_paused(context.now);
+        if !rules.knows_hub() || context.core.is_restoring() || may_be_behind {
             return self.stop(context, sessions) || has_changed;
         }
         let profile = self.profile.get_or_insert_with(|| Profile {

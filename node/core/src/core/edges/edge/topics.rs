@@ -70,10 +70,12 @@ impl HeldTopics {
                 .is_some_and(|it| it != context.core.mesh().me())
         {
             sessions.close(self.slot);
-            self.topics
-                .take()
-                .into_iter()
-                .for_each(|it| context.close(it.client()));
+            if let Some(topics) = self.topics.take() {
+                if self.is_open {
+                    context.report_gap(&self.wanted, topics.client());
+                }
+                context.close(topics.client());
+            }
             self.has_unsent = true;
             return std::mem::take(&mut self.is_open);
         }
