@@ -67,6 +67,7 @@ pub(crate) fn made_up(count: u32) -> report::Mesh {
         queues: queues.collect(),
         events: [1, 2, 3].map(event).into(),
         differences: Vec::new(),
+        edges: Default::default(),
     }
 }
 

@@ -287,8 +287,11 @@ impl Core {
 
     pub(super) fn next_notice(&mut self, peer: Instance) -> Option<Carried> {
         let (edges, mesh) = (self.edges.as_mut()?, &self.context.mesh);
-        let notice = (mesh.is_live(peer) && mesh.speaks_13(peer))
+        let mut notice = (mesh.is_live(peer) && mesh.speaks_13(peer))
             .then(|| edges.common.members.take(peer))??;
+        if let Notice::Clock(reading) = &mut notice {
+            *reading = reading.wrapping_add(self.context.now.as_nanos() as u64);
+        }
         Some(Carried::Edge(Body(encode(&notice).into())))
     }
 

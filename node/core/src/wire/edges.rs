@@ -238,8 +238,8 @@ pub(crate) enum Notice {
     Repeat,
     ToHub(u64, Step),
     FromHub(u64, Step),
-    /// How far the hub's clock is ahead, in nanoseconds.
-    Offset(i64),
+    /// The hub's clock. While it waits for its link, it is the reading at the sender's time zero.
+    Clock(u64),
     /// Subscribers of these topics have missed messages.
     Gap(Prefixes),
     Edges(Vec<KnownEdge>),

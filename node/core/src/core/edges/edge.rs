@@ -5,6 +5,7 @@
 //! carries the `topics`. The `keeper` owns the outbox of last values, and carries these.
 
 mod clients;
+mod clock;
 mod facts;
 mod flushes;
 mod keeper;
@@ -28,6 +29,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
+use self::clock::HubClock;
 use self::facts::Facts;
 use self::flushes::Flushes;
 use self::keeper::Keeper;
@@ -38,7 +40,7 @@ use self::rules::EdgeRules;
 use self::sessions::Sessions;
 pub use self::status::UplinkStatus;
 use self::topics::HeldTopics;
-use self::uplink::{HubClock, Uplink};
+use self::uplink::Uplink;
 use self::write::Stamp;
 use super::context::Context;
 use super::{Broken, MAX_ALIASES, Review};
@@ -182,13 +184,13 @@ impl Edge {
                 self.follow_holder(context, is_uplink.then_some(peer));
             }
             Notice::Repeat => {
-                let offset = self.clock.offset().map(Notice::Offset);
+                let clock = self.clock.notice();
                 let facts = self
                     .facts
                     .of(context.core.mesh().me())
                     .cloned()
                     .map(Notice::Fact);
-                for notice in offset.into_iter().chain(facts) {
+                for notice in clock.into_iter().chain(facts) {
                     context.common.members.send(context.core, peer, notice);
                 }
             }
@@ -199,7 +201,10 @@ impl Edge {
             }
             Notice::Flush(number) => self.flushes.handle_question(peer, number),
             Notice::Flushed(number) => self.flushes.handle_answer(number),
-            Notice::Offset(offset) => self.clock.adopt(offset),
+            Notice::Clock(reading) => {
+                let holder = self.sessions.holder().filter(|it| *it == peer);
+                self.clock.adopt(context, holder, reading);
+            }
             _ => {}
         }
         self.wake();
@@ -208,7 +213,7 @@ impl Edge {
     /// Puts the values that programs have written into their outbox.
     pub(super) fn redirect_writes(&self, context: &mut Context<'_>, messages: &mut Vec<Grouped>) {
         let own = context.clock();
-        let stamp = match self.clock.offset() {
+        let stamp = match self.clock.offset(context) {
             Some(offset) => Stamp::Measured(own.saturating_add_signed(offset)),
             None => Stamp::Estimated(own, self.keeper.stored_offset()),
         };

@@ -5,11 +5,11 @@ use std::rc::Rc;
 use bytes::Bytes;
 use zmesh_partition::Partition;
 
+use super::clock::HubClock;
 use super::facts::Facts;
 use super::profile;
 use super::rules::EdgeRules;
 use super::sessions::{Sessions, Slot};
-use super::uplink::HubClock;
 use super::values::Values;
 use super::write::OUTBOX;
 use super::writes::Writes;
@@ -155,7 +155,7 @@ impl Keeper {
     ) -> bool {
         let mut has_changed =
             self.follow_role(context, sessions, rules) | self.watch(context, sessions, rules);
-        if let (Some(profile), Some(offset)) = (&mut self.profile, clock.offset())
+        if let (Some(profile), Some(offset)) = (&mut self.profile, clock.offset(context))
             && profile.note_offset(offset)
         {
             self.store(context);
@@ -170,7 +170,7 @@ impl Keeper {
         }
         if let (Some(terms), Some(offset), Some(stream)) = (
             sessions.terms().cloned(),
-            clock.offset(),
+            clock.offset(context),
             sessions.stream(self.slot),
         ) {
             if values

@@ -1,7 +1,8 @@
-//! The connection to the hub, at the node that holds it, and the hub's clock.
+//! The connection to the hub, at the node that holds it.
 
 use std::collections::BTreeSet;
 
+use super::clock::HubClock;
 use crate::core::edges::context::Context;
 use crate::core::edges::{Broken, SILENCE};
 use crate::mesh::{ClientId, Instance, Time};
@@ -13,9 +14,6 @@ const PING_EVERY: Time = Time::from_millis(4500);
 
 /// A changed backlog is reported this much sooner.
 const HURRY: Time = Time::from_millis(3500);
-
-/// An offset that is wrong by so many nanoseconds has not drifted: a clock has jumped.
-const JUMP: u64 = 1_000_000_000;
 
 /// Invariant: the terms count only once the hub's clock is known.
 #[derive(Debug, Default)]
@@ -105,7 +103,7 @@ impl Uplink {
             _ if self.connection != Some(client) => return Err(Broken),
             Packet::Welcome(terms) => self.terms = Some(terms),
             Packet::Pong(sent, reading) => {
-                self.round_trip = Some(Time::from_nanos(context.clock().saturating_sub(sent)));
+                self.round_trip = Some(context.now.saturating_sub(Time::from_nanos(sent)));
                 clock.measure(context, sent, reading);
             }
             Packet::Session(node, number, step) if node == context.core.mesh().me().0 => {
@@ -151,7 +149,10 @@ impl Uplink {
         let news = (backlog != self.reported).then_some(backlog);
         if self.next_ping <= context.now + news.map_or(Time::ZERO, |_| HURRY) {
             (self.next_ping, self.reported) = (context.now + PING_EVERY, backlog);
-            context.write(connection, &Packet::Ping(context.clock(), news));
+            context.write(
+                connection,
+                &Packet::Ping(context.now.as_nanos() as u64, news),
+            );
         }
         self.nodes.retain(|node| {
             let is_live = context.core.mesh().is_live(*node);
@@ -160,41 +161,5 @@ impl Uplink {
             }
             is_live
         });
-    }
-}
-
-/// How far the hub's clock is ahead of the edge's.
-///
-/// Invariant: the offset changes only if a reading contradicts it, so jitter reorders no writes.
-#[derive(Debug, Default)]
-pub(super) struct HubClock(Option<i64>);
-
-impl HubClock {
-    pub(super) fn offset(&self) -> Option<i64> {
-        self.0
-    }
-
-    pub(super) fn adopt(&mut self, offset: i64) {
-        self.0 = Some(offset);
-    }
-
-    /// The hub has read its clock between `sent` and now.
-    fn measure(&mut self, context: &mut Context<'_>, sent: u64, reading: u64) {
-        let [least, most] = [context.clock(), sent].map(|it| reading.wrapping_sub(it) as i64);
-        let nearest = |offset: i64| offset.min(most).max(least);
-        let known = self.0.filter(|it| it.abs_diff(nearest(*it)) < JUMP);
-        self.set(context, known.map_or(least / 2 + most / 2, nearest));
-    }
-
-    /// The hub has read its clock before now. So a write that follows a value beats it.
-    pub(super) fn observe(&mut self, context: &mut Context<'_>, reading: u64) {
-        let least = reading.wrapping_sub(context.clock()) as i64;
-        self.set(context, self.0.map_or(least, |it| it.max(least)));
-    }
-
-    fn set(&mut self, context: &mut Context<'_>, offset: i64) {
-        if self.0.replace(offset) != Some(offset) {
-            context.broadcast(&Notice::Offset(offset));
-        }
     }
 }

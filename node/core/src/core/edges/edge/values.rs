@@ -5,9 +5,9 @@ use std::rc::Rc;
 use bytes::Bytes;
 use zmesh_zmtp::frames::{Span, WIDEST};
 
+use super::clock::HubClock;
 use super::mirror::Mirror;
 use super::rules::EdgeRules;
-use super::uplink::HubClock;
 use super::write::{self, Stamp};
 use super::writes::Writes;
 use crate::core::edges::Broken;

@@ -1,0 +1,72 @@
+//! The hub's clock at a node of an edge.
+
+use crate::core::edges::context::Context;
+use crate::mesh::Instance;
+use crate::wire::edges::Notice;
+
+/// An estimate that is wrong by so many nanoseconds has not drifted: a clock has jumped.
+const JUMP: u64 = 1_000_000_000;
+
+/// Another node's reading can age by so many nanoseconds on a sound link.
+const TRANSIT: i64 = 100_000_000;
+
+/// Its reading at this node's monotonic time zero. The edge's own clock would be no base, because
+/// it steps when nodes meet.
+///
+/// Invariant: it changes only if a reading contradicts it, so jitter reorders no writes.
+#[derive(Debug, Default)]
+pub(super) struct HubClock(Option<i64>);
+
+impl HubClock {
+    /// How far it is ahead of the edge's clock.
+    pub(super) fn offset(&self, context: &Context<'_>) -> Option<i64> {
+        Some(
+            self.0?
+                .wrapping_sub_unsigned(context.core.kept().clock_start()),
+        )
+    }
+
+    pub(super) fn notice(&self) -> Option<Notice> {
+        self.0.map(|it| Notice::Clock(it as u64))
+    }
+
+    /// Takes another node's reading. Only a prompt one of the holder can set the clock back.
+    pub(super) fn adopt(&mut self, context: &Context<'_>, holder: Option<Instance>, reading: u64) {
+        let (mesh, now, least) = (context.core.mesh(), context.now, start_of(context, reading));
+        let is_prompt = holder.is_some_and(|it| {
+            !mesh.was_paused(now) && !mesh.is_in_doubt(it, now) && !mesh.is_delayed(it, now)
+        });
+        let known = self
+            .0
+            .filter(|it| !is_prompt || it.saturating_sub(least) < TRANSIT);
+        self.0 = known.max(Some(least));
+    }
+
+    /// The hub has read its clock between the monotonic time `sent` and now.
+    pub(super) fn measure(&mut self, context: &mut Context<'_>, sent: u64, reading: u64) {
+        let (least, most) = (
+            start_of(context, reading),
+            reading.wrapping_sub(sent) as i64,
+        );
+        let nearest = |start: i64| start.min(most).max(least);
+        let known = self.0.filter(|it| it.abs_diff(nearest(*it)) < JUMP);
+        self.set(context, known.map_or(least / 2 + most / 2, nearest));
+    }
+
+    /// The hub has read its clock before now. So a write that follows a value beats it.
+    pub(super) fn observe(&mut self, context: &mut Context<'_>, reading: u64) {
+        let least = start_of(context, reading);
+        if self.0 < Some(least) {
+            self.set(context, least);
+        }
+    }
+
+    fn set(&mut self, context: &mut Context<'_>, start: i64) {
+        self.0 = Some(start);
+        context.broadcast(&Notice::Clock(start as u64));
+    }
+}
+
+fn start_of(context: &Context<'_>, reading: u64) -> i64 {
+    reading.wrapping_sub(context.now.as_nanos() as u64) as i64
+}
