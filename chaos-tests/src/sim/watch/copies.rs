@@ -182,6 +182,7 @@ impl Watch {
         let verdict = Violation
             .unless(obstacles.were_apart(), Excuse::TaskOnBothSides)
             .unless(self.health.was_lost(&nodes, finished_at), Excuse::IdLost)
+            .unless(task.has_two_queues, Excuse::IdLost)
             .unless(task.again && self.has_id_expired(task), Excuse::ClockJumped);
         self.judge(Kind::TaskReturned, verdict, |watch| {
             format!("{} the finished {}", place(), watch.name_of(tag))

@@ -87,7 +87,8 @@ pub enum Excuse {
     TaskOnBothSides,
     /// A resend counts as new, or a finished or running task returns, after its nodes have died.
     ///
-    /// Ids have no more copies than the data.
+    /// Ids have no more copies than the data. They belong to a queue, so a resend is also new if
+    /// its group has changed its prefixes.
     IdLost,
     /// Tasks change their order or their member, after a worker or a node has come or gone.
     ///

@@ -196,6 +196,7 @@ impl Watch {
                 self.tasks.pushed.entry(process).or_default().push(tag);
                 let task = &mut self.tasks.tasks[tag as usize];
                 (task.by, task.again, task.uncommitted_at) = (process, true, self.now);
+                task.has_two_queues |= task.queue != QUEUES.len() + share;
                 task.note_client(process);
             } else {
                 let topic = Some(stamp.topic).filter(|_| SHARES[share].sticky);

@@ -61,6 +61,8 @@ pub(super) struct Task {
     is_forgotten: bool,
     /// Whether it was sent more than once, so that it may arrive after later tasks.
     pub(super) again: bool,
+    /// Whether a resend has entered the queue of another prefix of its group, which lacks its id.
+    pub(super) has_two_queues: bool,
     /// Whether a node sent it back undelivered, so that it may arrive after later tasks.
     pub(super) was_returned: bool,
     /// How long its pusher has delayed it.
@@ -153,6 +155,7 @@ impl Watch {
             finished_at: None,
             is_forgotten: false,
             again: false,
+            has_two_queues: false,
             was_returned: false,
             delay: Time::ZERO,
             is_acked: None,
@@ -261,6 +264,7 @@ impl Watch {
         verdict
             .unless(obstacles.were_apart(), Excuse::TaskOnBothSides)
             .unless(is_lost, Excuse::IdLost)
+            .unless(task.has_two_queues && task.unmarked <= 2, Excuse::IdLost)
             .unless(self.has_id_expired(task), Excuse::ClockJumped)
     }
 
