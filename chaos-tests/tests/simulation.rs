@@ -4,6 +4,8 @@
 mod absences;
 #[path = "simulation/disks.rs"]
 mod disks;
+#[path = "simulation/edges.rs"]
+mod edges;
 #[path = "simulation/scripts.rs"]
 mod scripts;
 #[path = "simulation/seeds.rs"]

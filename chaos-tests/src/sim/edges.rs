@@ -108,7 +108,7 @@ impl Run {
         self.converge()?;
         self.pass(SETTLING / 2);
         self.enter(Stage::Verdict);
-        self.pass(Time::from_secs(2));
+        self.pass(SETTLING);
         tasks::check_losses(&self.ledger.borrow(), &mut self.world.watch);
         values::check_views(&self.ledger.borrow(), &mut self.world);
         Some(())

@@ -23,6 +23,9 @@ pub(super) const LONGEST_TURN: Time = Time::from_secs(1);
 pub(super) trait Role {
     const SOCKET: Socket = Socket::Dealer;
 
+    /// Whether a run still recovers if a planted bug hides messages from it.
+    const MAY_MISS: bool = true;
+
     fn begin(&mut self, _: &mut Client<'_, '_, '_>) {}
 
     /// Begins an operation, or in the final round one of each kind.
@@ -223,7 +226,7 @@ impl<R: Role> Program for Running<R> {
             self.call(node, |role, client| {
                 client.trace("receives", &message);
                 let times = 1 + u8::from(client.has_bug(Planted::Duplicate))
-                    - u8::from(client.has_bug(Planted::Loss));
+                    - u8::from(R::MAY_MISS && client.has_bug(Planted::Loss));
                 if (0..times).any(|_| role.take(client, &message).is_none()) {
                     client.judge(Kind::Refused, Violation, &format!("unexpected {message:?}"));
                 }

@@ -70,9 +70,10 @@ impl Role for Requester {
     }
 
     fn tick(&mut self, client: &mut Client<'_, '_, '_>) {
-        for (id, _) in self.open.extract_if(.., |_, age| *age > DEADLINE) {
-            client.judge(Kind::Overdue, Violation, &format!("{:?}", client.find(&id)));
+        for (id, _) in self.open.iter().filter(|it| *it.1 > DEADLINE) {
+            client.judge(Kind::Overdue, Violation, &format!("{:?}", client.find(id)));
         }
+        self.open.retain(|_, age| *age <= DEADLINE);
         let passed = client.now() - std::mem::replace(&mut self.ticked_at, client.now());
         self.open
             .values_mut()
@@ -91,6 +92,14 @@ impl Role for Requester {
         let stays = is_near && client.is_calm_since(request.sent);
         let (kind, verdict) = match *message {
             _ if self.open.remove(id).is_none() => (Kind::Outcomes, Violation),
+            // A circuit breaker stays open after the faults, until a request has succeeded.
+            ["$zmesh.error", "busy", text, _] if text.contains("of this service failed") => {
+                client.counts().failed_requests += 1;
+                (
+                    Kind::Unanswered,
+                    Violation.unless(!stays, Excuse::ServiceBusy),
+                )
+            }
             ["$zmesh.error", code, ..] => {
                 client.counts().failed_requests += 1;
                 let is_true = request.given_as.is_none() || !matches!(code, "no_worker" | "busy");

@@ -92,6 +92,8 @@ impl Worker {
 }
 
 impl Role for Worker {
+    const MAY_MISS: bool = false;
+
     fn begin(&mut self, client: &mut Client<'_, '_, '_>) {
         for queue in &self.queues {
             client.send(&["$zmesh.work", queue, &CREDIT.to_string()]);

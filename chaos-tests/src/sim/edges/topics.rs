@@ -44,8 +44,8 @@ impl Role for Publisher {
 
 #[derive(Default)]
 pub(super) struct Subscriber {
-    /// The ids that it has got from each publisher on each topic, in rising order.
-    streams: BTreeMap<(ProcessId, String), Vec<usize>>,
+    /// The ids that it has got from each publisher on each topic, in rising order, and when.
+    streams: BTreeMap<(ProcessId, String), Vec<(usize, Time)>>,
     /// When it has got reports of gaps.
     reports: Vec<Time>,
 }
@@ -77,20 +77,20 @@ impl Role for Subscriber {
             .streams
             .entry((it.process, it.name.clone()))
             .or_default();
-        let (position, count) = (ids.binary_search(&it.id), ids.len());
+        let (position, count) = (ids.binary_search_by_key(&it.id, |it| it.0), ids.len());
         if let Err(at) = position {
-            ids.insert(at, it.id);
+            ids.insert(at, (it.id, client.now()));
         }
         if position != Err(count) {
             let kind = position.map_or(Kind::Reordered, |_| Kind::Duplicated);
-            // Each part of a split edge has an uplink.
-            let was_split = client
-                .ledger
-                .was_split(&[HUB, it.mesh, client.mesh], it.sent..client.now());
-            let verdict = Violation.unless(
-                was_split && it.mesh != client.mesh,
-                Excuse::OrderOfTwoOwners,
-            );
+            // Each part of a split edge has an uplink, and reaches the other through the hub.
+            let meshes = match it.mesh == client.mesh {
+                true if it.mesh == HUB || it.is_local() => &[][..],
+                true => &[it.mesh],
+                false => &[HUB, it.mesh, client.mesh],
+            };
+            let was_split = client.ledger.was_split(meshes, it.sent..client.now());
+            let verdict = Violation.unless(was_split, Excuse::OrderOfTwoOwners);
             client.judge(kind, verdict, &format!("{it:?}"));
         }
         Some(())
@@ -116,7 +116,7 @@ impl Subscriber {
             .streams
             .get(&(it.process, it.name.clone()))
             .map_or(&[][..], Vec::as_slice);
-        let position = ids.binary_search(&it.id);
+        let position = ids.binary_search_by_key(&it.id, |it| it.0);
         if position == Err(0) && !it.is_final {
             return;
         }
@@ -124,8 +124,8 @@ impl Subscriber {
         let (Err(at), ledger) = (position, &*client.ledger) else {
             return;
         };
-        let sent = |at: usize| ids.get(at).map(|id| ledger.operations[*id].sent);
-        let (before, after) = (at.checked_sub(1).and_then(sent), sent(at));
+        let before = ids[..at].last().map(|it| ledger.operations[it.0].sent);
+        let after = ids.get(at).map(|it| it.1);
         let gap = before.unwrap_or_default()..after.map_or(Time::MAX, |it| it + IN_FLIGHT);
         let may_drop = it.mesh != client.mesh && !ledger.always_resumes;
         let is_reported = may_drop && self.reports.iter().any(|at| gap.contains(at));

@@ -4,7 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use zmesh_core::core::{ClientKind, ClientMessages, Input, UPLINK_LIMITS, UPLINK_RESUMABLE};
+use zmesh_core::core::{
+    ClientKind, ClientMessages, Input, UPLINK_ELECTION as CONTESTED, UPLINK_LIMITS,
+    UPLINK_RESUMABLE,
+};
 use zmesh_core::mesh::ClientId;
 
 use super::clients::STAYS;
@@ -16,7 +19,6 @@ use crate::sim::outside::Outside;
 use crate::sim::patterns::message;
 use crate::sim::stream::{Incoming, Stream};
 
-const CONTESTED: &str = "uplink";
 const ELECTION_EVERY: Time = Time::from_millis(250);
 const CONNECT_TIMEOUT: Time = Time::from_secs(5);
 const FIRST_PAUSE: Time = Time::from_secs(1);

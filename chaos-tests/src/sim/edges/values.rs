@@ -103,7 +103,7 @@ pub(super) struct Getter {
     asked_at: Time,
     /// The answer so far, while a get is open.
     view: Option<View>,
-    /// Whether its mesh keeps the prefix. Until then, the hub answers, without the local values.
+    /// Whether its mesh keeps the prefix. Until then, the hub answers, also for local names.
     is_kept: bool,
 }
 
@@ -116,6 +116,7 @@ impl Role for Getter {
 
     fn take(&mut self, client: &mut Client<'_, '_, '_>, message: &[&str]) -> Option<()> {
         match *message {
+            ["$zmesh.value", topic, _] if !self.is_kept && topic.starts_with(LOCAL[1]) => {}
             ["$zmesh.value", topic, body] => {
                 self.view
                     .as_mut()?
