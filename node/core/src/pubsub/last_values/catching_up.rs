@@ -10,6 +10,7 @@
 //! them again.
 
 mod arrival;
+mod lags;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound::{Included, Unbounded};
@@ -17,6 +18,7 @@ use std::ops::Bound::{Included, Unbounded};
 use foldhash::fast::FixedState;
 
 pub(crate) use self::arrival::handle_page;
+use self::lags::Lags;
 use super::reader::Reader;
 use super::refresh::Topic;
 use crate::mesh::{ClientId, Instance, Standing};
@@ -54,6 +56,7 @@ pub(crate) struct CatchingUp {
     asked: HashMap<u64, (ClientId, Vec<u8>), FixedState>,
     last_id: u64,
     large: LargeValues,
+    lags: Lags,
 }
 
 impl Reading {

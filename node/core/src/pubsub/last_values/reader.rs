@@ -10,7 +10,7 @@ use crate::wire::values::{Fetch, Page};
 pub const READ_TICK: Time = Time::from_millis(250);
 
 /// If no page has arrived for this time, all nodes are asked again.
-const RETRY_AFTER: Time = Time::from_secs(2);
+pub(super) const RETRY_AFTER: Time = Time::from_secs(2);
 
 /// The partitions that are still to be read, and the nodes to read them from.
 #[derive(Debug)]

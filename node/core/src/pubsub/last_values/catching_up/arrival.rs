@@ -18,9 +18,9 @@ use crate::pubsub::subscribers::queue::Segment;
 use crate::pubsub::subscribers::received::{Heard, Received};
 use crate::pubsub::subscribers::receiver::push;
 use crate::pubsub::system;
+use crate::wire::BadMessage;
 use crate::wire::pubsub::Stream;
 use crate::wire::values::{FIRST_GET, KEPT, Page};
-use crate::wire::{BadMessage, PartitionSet};
 
 /// Kept messages have arrived.
 pub(crate) fn handle_page(
@@ -29,10 +29,8 @@ pub(crate) fn handle_page(
     from: Instance,
     page: &Page,
 ) -> Result<(), BadMessage> {
-    let newer = page.heard.iter().filter(|(partition, origin, number)| {
-        received.last_of(*origin, partition | KEPT) > *number
-    });
-    let stale: PartitionSet = newer.map(|(partition, ..)| *partition).collect();
+    let lags = &mut context.catching_up.lags;
+    let stale = lags.find_stale(received, from, page, context.now);
     if page.id >= FIRST_GET {
         let frames = context.limits.frames;
         page.batch
