@@ -349,3 +349,21 @@ fn a_node_that_starts_while_the_mesh_stops_awaits_the_stopped_disks() {
     start(&mut mesh, &[1, 2, 3]);
     assert_eq!(get(&mut mesh), Ok(NAMES));
 }
+
+#[test]
+fn a_new_node_answers_claims_as_soon_as_it_has_merged_its_disk() {
+    let mut mesh = with_values(3, 4);
+    // The new node waits for the status of the second one.
+    mesh.0.net.path(HostId(1), HostId(3)).latency = Duration::from_millis(100);
+    let before = mesh.node(FIRST).core.kept().owned().clone();
+    let new = mesh.0.start(HostId(3), false);
+    await_status(&mut mesh, FIRST, new);
+    mesh.0.leave(ProcessId(3));
+    let end = mesh.0.now + Duration::from_secs(20);
+    while mesh.node(new).core.is_restoring() {
+        assert!(mesh.0.step(end));
+    }
+    assert!(*mesh.node(FIRST).core.kept().owned() == before);
+    mesh.run(0.01);
+    assert!(*mesh.node(FIRST).core.kept().owned() != before);
+}

@@ -2,7 +2,7 @@
 //! messages. So it does not matter whether the former owner has died, left or lost its role.
 //! In a large mesh, a coordinator answers for the nodes that know nothing (`polls`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::Context;
 use super::copies::Copies;
@@ -51,6 +51,8 @@ pub(super) struct Claims {
     refused: PartitionSet,
     /// When refused partitions are claimed again.
     retry_at: Option<Time>,
+    /// The last claim of each other node, while this one cannot answer.
+    deferred: BTreeMap<Instance, (u64, PartitionSet)>,
 }
 
 impl Claims {
@@ -200,6 +202,31 @@ impl Claims {
     /// Whether refused partitions must be claimed again now.
     pub(super) fn take_retry(&mut self, now: Time) -> bool {
         self.retry_at.take_if(|at| *at <= now).is_some()
+    }
+
+    /// Keeps the claim of another node for [`Claims::answer_deferred`].
+    pub(super) fn defer(
+        &mut self,
+        context: &Context,
+        from: Instance,
+        term: u64,
+        claimed: PartitionSet,
+    ) {
+        self.deferred.retain(|node, _| context.live.contains(node));
+        self.deferred.insert(from, (term, claimed));
+    }
+
+    pub(super) fn answer_deferred(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        offers: &mut Offers,
+    ) {
+        for (from, (term, claimed)) in std::mem::take(&mut self.deferred) {
+            if context.live.contains(&from) {
+                self.handle_claim(context, copies, offers, from, term, &claimed);
+            }
+        }
     }
 
     /// Another node claims partitions.

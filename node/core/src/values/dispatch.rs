@@ -42,8 +42,10 @@ impl Kept {
                 owner.handle_incomplete(context, copies, replicas, from, partition);
             }
             Message::Superseded(partitions) => self.handle_superseded(from, partitions),
-            // The claim is repeated, and its answer must include the copies on the disk.
-            Message::Claim { .. } if self.is_restoring => {}
+            // The answer must include the copies on the disk.
+            Message::Claim { term, partitions } if self.is_restoring => {
+                claims.defer(context, from, term, partitions);
+            }
             Message::Claim { term, partitions } => {
                 claims.handle_claim(context, copies, offers, from, term, &partitions);
             }

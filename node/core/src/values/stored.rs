@@ -25,6 +25,8 @@ impl Kept {
 
     pub(crate) fn note_restored(&mut self) {
         self.is_restoring = false;
+        self.claims
+            .answer_deferred(&mut self.context, &mut self.copies, &mut self.offers);
     }
 
     /// The least age of the deletions that were forgotten since the last call, by partition.
