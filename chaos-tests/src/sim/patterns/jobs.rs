@@ -270,6 +270,7 @@ impl LongWorker {
                 .job_reported(node.process, job.tag, self.time, self.time_limit);
             if let Some(limit) = self.time_limit
                 && job.began_at.is_some_and(|at| now > at + limit + GRACE)
+                && now > node.outside.watch.resumed_at(node.process) + GRACE
                 && let Some(began_at) = job.began_at.take()
             {
                 node.outside

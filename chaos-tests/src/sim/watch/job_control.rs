@@ -128,6 +128,12 @@ impl Watch {
         }
     }
 
+    /// When the last pause of a node has ended. It could tell its workers nothing meanwhile.
+    pub fn resumed_at(&self, node: ProcessId) -> Time {
+        let last = self.pauses.get(&node).and_then(|it| it.last());
+        last.map_or(Time::ZERO, |(_, until)| *until)
+    }
+
     /// Reports a job that runs long after its time limit. If its worker has lost the connection
     /// that got the task, and the task is done, no node knows the job.
     pub fn job_overran(&mut self, tag: u32, began_at: Time, is_connected: bool) {
