@@ -345,4 +345,6 @@ fn host_name(kernel: &Path) -> Result<String> {
 }
 
 #[cfg(test)]
+mod rule_tests;
+#[cfg(test)]
 mod tests;

@@ -118,6 +118,16 @@ pub struct Plan {
     pub traces_links: bool,
 }
 
+/// Small meshes are the most common, and the cheapest.
+fn draw_nodes(dice: &mut Dice) -> usize {
+    let (least, most) = match dice.below(10) {
+        0..6 => (2, 5),
+        6..9 => (6, 9),
+        _ => (10, 16),
+    };
+    dice.between(least, most) as usize
+}
+
 impl Plan {
     /// A random run. Without a given number, it has 2 to 16 nodes.
     pub fn of_seed(seed: u64, nodes: Option<usize>) -> Self {
@@ -130,11 +140,7 @@ impl Plan {
     /// The same run without disks, bad nodes, shortages and a trial.
     pub fn in_memory(seed: u64, nodes: Option<usize>) -> Self {
         let dice = &mut Dice::new(seed ^ 0x5eed_0f91);
-        let drawn = match dice.below(10) {
-            0..6 => dice.between(2, 5),
-            6..9 => dice.between(6, 9),
-            _ => dice.between(10, 16),
-        } as usize;
+        let drawn = draw_nodes(dice);
         let nodes = nodes.unwrap_or(drawn);
         let (seconds, ms) = (Duration::from_secs, Duration::from_millis);
         let (faults, small) = (draw_faults(dice), dice.chance(0.3));

@@ -1,15 +1,12 @@
 //! Tests the priority of the sources, and the errors for invalid values.
 
-mod rules;
-
 use std::io::Write;
-use std::time::Duration;
 
 use zmesh_node::keys::KeyPair;
 
 use super::*;
 
-fn load(
+pub(super) fn load(
     file: &str,
     variables: &[(&str, &str)],
     flags: &[(&'static str, &str)],
@@ -30,7 +27,11 @@ fn load(
     })
 }
 
-fn complaint(file: &str, variables: &[(&str, &str)], flags: &[(&'static str, &str)]) -> String {
+pub(super) fn complaint(
+    file: &str,
+    variables: &[(&str, &str)],
+    flags: &[(&'static str, &str)],
+) -> String {
     let error = load(file, variables, flags).expect_err("must be refused");
     let text = format!("{error:#}");
     text.split_once(".toml:")

@@ -1,5 +1,8 @@
 //! Tests the rules for queues, topics and services.
 
+use std::time::Duration;
+
+use super::tests::{complaint, load};
 use super::*;
 
 #[test]
