@@ -172,7 +172,7 @@ impl Watch {
                 Some((it, Excuse::ClockJumped))
             } else {
                 let were_apart = self.contacts.between(&nodes, from, until).were_apart();
-                were_apart.then_some((it, Excuse::ValueRestored))
+                (were_apart || it.is_id_away).then_some((it, Excuse::ValueRestored))
             }
         })
     }

@@ -273,6 +273,12 @@ impl Health {
         nodes.iter().any(|it| self.exposed.get(it) >= Some(&since))
     }
 
+    /// Whether a node could not replace the copies of one of these that has died.
+    pub(super) fn lacks_repair(&self, process: ProcessId, nodes: &[ProcessId]) -> bool {
+        let mut gaps = self.nodes.get(&process).into_iter().flat_map(|it| &it.gaps);
+        gaps.any(|it| it.is_abrupt && nodes.contains(&it.process))
+    }
+
     /// Whether no disk has survived such an end.
     pub(super) fn was_lost(&self, nodes: &[ProcessId], since: Time) -> bool {
         nodes.iter().any(|it| self.lost.get(it) >= Some(&since))

@@ -34,6 +34,8 @@ pub(super) struct Attempt {
     pub(super) sent: Time,
     /// Its node had never met that of the first attempt, so it could not know that they were apart.
     pub(super) is_at_stranger: bool,
+    /// Both nodes that knew its id may have been paused or dead.
+    pub(super) is_id_away: bool,
     is_answered: bool,
     pub(super) acked: Option<Time>,
 }
@@ -100,6 +102,7 @@ impl Writes {
             by,
             sent: now,
             is_at_stranger: false,
+            is_id_away: false,
             is_answered: false,
             acked: None,
         });
