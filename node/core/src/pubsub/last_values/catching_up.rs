@@ -147,6 +147,12 @@ impl CatchingUp {
         }
     }
 
+    /// A session to or from a node begins.
+    pub(crate) fn handle_session(&mut self, node: Instance) {
+        let readings = self.clients.values_mut().flatten();
+        readings.for_each(|(_, it)| it.reader.handle_session(node));
+    }
+
     /// Whether a client may have read the partition at another node.
     fn reads_again(&self, client: ClientId, partition: u16, topic: &[u8]) -> bool {
         let Some(readings) = self.clients.get(&client) else {

@@ -85,6 +85,14 @@ impl Reader {
         self.more = others.copied().collect();
     }
 
+    /// A session to or from a node begins, so a request or its page may be lost.
+    pub(crate) fn handle_session(&mut self, node: Instance) {
+        if self.asked.contains_key(&node) {
+            self.more.insert(node);
+            self.patience = RETRY_AFTER;
+        }
+    }
+
     /// Whether a page answers a request to a node.
     pub(crate) fn has_asked_for(&self, from: Instance, page: &Page) -> bool {
         let asked = self.asked.get(&from);

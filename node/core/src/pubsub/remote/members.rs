@@ -106,6 +106,7 @@ impl Members {
         context.outputs.push_back(Output::Link(instance));
         in_flight.handle_session(instance);
         context.refresh.handle_session(instance, &context.ring);
+        context.catching_up.handle_session(instance);
     }
 
     /// Ends the session to a process that is gone. A reported death may be wrong, so it only counts
@@ -408,6 +409,7 @@ impl Members {
             traffic.due.queue_greeting();
         }
         context.refresh.handle_session(instance, &context.ring);
+        context.catching_up.handle_session(instance);
         context.outputs.push_back(Output::Link(instance));
     }
 }
