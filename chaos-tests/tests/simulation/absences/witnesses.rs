@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chaos_tests::sim::disk::DiskPlan;
-use chaos_tests::sim::network::HostId;
+use chaos_tests::sim::network::{Firewall, HostId};
 use chaos_tests::sim::patterns::Socket;
 use chaos_tests::sim::patterns::state::WritePlan;
 use chaos_tests::sim::plan::{Fault, Plan};
@@ -149,6 +149,34 @@ fn readers_wait_while_returned_values_arrive_over_a_slow_link() {
         .filter(|it| it[0] == "$zmesh.end")
         .map(|it| it[2].clone());
     assert_eq!(Vec::from_iter(BTreeSet::from_iter(counts)), ["100"]);
+}
+
+#[test]
+fn the_wait_does_not_end_between_two_pauses() {
+    let mut mesh = with_values(3, 3);
+    pause(&mut mesh, &[2], 12);
+    mesh.0.kill(ProcessId(3));
+    mesh.run(13.2);
+    pause(&mut mesh, &[2], 12);
+    for _ in 0..100 {
+        mesh.run(0.05);
+        assert_ne!(coverages(&mesh)[0], Coverage::Complete);
+    }
+}
+
+#[test]
+fn a_subscriber_gets_its_values_when_its_node_becomes_reachable() {
+    let (mut mesh, host) = (with_values(2, 0), HostId(2));
+    let world = &mut mesh.0;
+    (world.net).close_port(host, Firewall::Drop, world.now, &mut world.agenda);
+    let new = world.start(host, false);
+    mesh.run(25.0);
+    let client = mesh.0.connect_subscriber(new, &["v."]);
+    mesh.run(65.0);
+    assert_eq!(mesh.0.receive(client).len(), 0);
+    mesh.0.net.open_port(host);
+    mesh.run(20.0);
+    assert_eq!(mesh.0.receive(client).len(), NAMES);
 }
 
 /// Ordinary runs have few gets, so they rarely meet a short gap.

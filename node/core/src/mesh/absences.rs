@@ -309,7 +309,9 @@ impl Absences {
         if awaited.is_empty() && self.awaited.values().any(|until| now < *until) {
             self.merging.begin(now);
         }
-        self.merging.check_links(mesh, now);
+        let mut live = self.processes.values().filter(|it| it.gone_at.is_none());
+        let is_returning = live.any(|it| it.presence.is_returning());
+        self.merging.check_members(mesh, is_returning, now);
         let coverage = match awaited.is_empty() {
             false => Coverage::Partial,
             true if self.merging.is_open(now) => Coverage::Merging,

@@ -1,6 +1,7 @@
 //! For how long readers wait after the awaited members have returned.
 
-use crate::mesh::{DOUBT, Mesh, Time};
+use super::REVIEW_EVERY;
+use crate::mesh::{Coverage, DOUBT, Mesh, Time};
 
 /// The next piece of a copy arrives within this time. Repeated offers are further apart.
 const NEXT_PIECE: Time = Time::from_secs(1);
@@ -20,8 +21,12 @@ impl Merging {
         (self.began_at, self.until) = (now, now + DOUBT);
     }
 
-    /// Gossip can report a return long before the link for the copies is up.
-    pub(super) fn check_links(&mut self, mesh: &Mesh, now: Time) {
+    /// Gossip can report a return long before the link for the copies is up. And a member that
+    /// `is_returning` may have fallen silent again before it has sent them.
+    pub(super) fn check_members(&mut self, mesh: &Mesh, is_returning: bool, now: Time) {
+        if is_returning && mesh.coverage == Coverage::Merging {
+            self.extend(REVIEW_EVERY, now);
+        }
         if self.is_open(now) && mesh.live.iter().any(|it| !mesh.is_answering(*it)) {
             self.extend(DOUBT, now);
         }

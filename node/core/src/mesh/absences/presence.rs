@@ -30,6 +30,11 @@ impl Presence {
         at >= self.merges_until && self.last.replace(at) != Some(at)
     }
 
+    /// Whether it was silent, and does not count as present again yet.
+    pub(super) fn is_returning(&self) -> bool {
+        self.heard_at.is_some_and(|at| at < self.merges_until)
+    }
+
     /// When it was last present.
     pub(super) fn last(&self) -> Option<Time> {
         self.last.or(self.first)
