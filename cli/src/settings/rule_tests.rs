@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use super::tests::{complaint, load};
-use super::*;
 
 #[test]
 fn rules_for_queues_are_tables_of_the_file_and_short_text_elsewhere() {
