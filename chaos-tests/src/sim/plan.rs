@@ -148,10 +148,9 @@ impl Plan {
         let latency = [(0, 1), (1, 2), (5, 20), (30, 50)].map(|(from, to)| (ms(from), ms(to)));
         let connection_budget = dice.pick(&[2000, 30_000, 1 << 22]).unwrap_or(30_000);
         let large = nodes > 20;
-        let tasks = if large || dice.chance(0.4) {
-            TaskPlan::none()
-        } else {
-            TaskPlan::draw(dice)
+        let tasks = match large || dice.chance(0.4) {
+            true => TaskPlan::none(),
+            false => TaskPlan::draw(dice),
         };
         Self {
             seed,
