@@ -191,6 +191,7 @@ impl Run {
         let ends_node = matches!(fault, Fault::Kill | Fault::LoseHost | Fault::Leave);
         let may_end_all =
             fault == Fault::PowerFailure || is_single && ends_node || !is_single && !is_calm;
+        history.outages.extend(may_end_all.then_some(now));
         history.has_lost_time |= history.has_wrong_clocks && may_end_all;
         Some(is_calm)
     }

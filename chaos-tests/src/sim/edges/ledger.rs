@@ -122,6 +122,8 @@ pub(super) struct History {
     wipes: Vec<Range<Time>>,
     /// Whether its data may have only one copy, because a disk was wiped.
     pub(super) lacks_disk: bool,
+    /// When all its nodes may have ended.
+    pub(super) outages: Vec<Time>,
     /// Whether its wall clocks differ or were set.
     pub(super) has_wrong_clocks: bool,
     /// Whether it has had only these to tell how long it was down.

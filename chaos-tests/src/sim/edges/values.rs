@@ -83,9 +83,15 @@ impl Role for Subscriber {
             && let Some((verdict, text)) = judge(ledger, &self.view, before, client.mesh)
         {
             let was_split = ledger.was_split(&[HUB, before.mesh, client.mesh], before.sent..now);
+            // The hub passes a write on before it has stored it. The writer's edge sends it again.
+            let is_resent = ![HUB, client.mesh].contains(&before.mesh)
+                && ledger.meshes[HUB]
+                    .outages
+                    .iter()
+                    .any(|at| before.sent <= *at);
             client.judge(
                 Kind::OldValue,
-                verdict.unless(was_split, Excuse::ValueRestored),
+                verdict.unless(was_split || is_resent, Excuse::ValueRestored),
                 &text,
             );
         }

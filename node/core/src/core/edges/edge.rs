@@ -144,6 +144,10 @@ impl Edge {
             .map(|it| Box::new((self.name.clone(), it.clone())));
         if self.facts.share(context, Fact::Uplink(uplink)) {
             self.follow_holder(context, Some(context.core.mesh().me()));
+            // The others believe this node's clock only now that they know it as the holder.
+            if let Some(clock) = self.uplink.terms().and(self.clock.notice()) {
+                context.broadcast(&clock);
+            }
         }
     }
 
@@ -202,8 +206,8 @@ impl Edge {
             Notice::Flush(number) => self.flushes.handle_question(peer, number),
             Notice::Flushed(number) => self.flushes.handle_answer(number),
             Notice::Clock(reading) => {
-                let holder = self.sessions.holder().filter(|it| *it == peer);
-                self.clock.adopt(context, holder, reading);
+                self.clock
+                    .adopt(context, peer, self.sessions.holder(), reading);
             }
             _ => {}
         }

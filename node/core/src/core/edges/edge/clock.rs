@@ -31,7 +31,17 @@ impl HubClock {
     }
 
     /// Takes another node's reading. Only a prompt one of the holder can set the clock back.
-    pub(super) fn adopt(&mut self, context: &Context<'_>, holder: Option<Instance>, reading: u64) {
+    pub(super) fn adopt(
+        &mut self,
+        context: &Context<'_>,
+        from: Instance,
+        holder: Option<Instance>,
+        reading: u64,
+    ) {
+        // Another node may still have the time from before a restart of the hub.
+        if self.0.is_some() && holder.is_some_and(|it| it != from) {
+            return;
+        }
         let (mesh, now, least) = (context.core.mesh(), context.now, start_of(context, reading));
         let is_prompt = holder.is_some_and(|it| {
             !mesh.was_paused(now) && !mesh.is_in_doubt(it, now) && !mesh.is_delayed(it, now)
