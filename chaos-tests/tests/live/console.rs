@@ -408,6 +408,8 @@ fn a_lost_connection_is_reported_and_returns() {
     assert_eq!(browser.count("#health .good"), 0);
     mesh.nodes[0].restart();
     browser.wait_text("#live", "live, seen from n1");
+    // The first node has no seeds, so the other one must find it.
+    chaos_tests::live::mesh::agree(&[&mesh.nodes[0], &mesh.nodes[1]]);
     mesh.nodes[1].signal("STOP");
     browser.wait_text("#members tbody tr:first-child", "n2");
     browser.wait_text("#health", "n2");

@@ -60,12 +60,7 @@ impl Kept {
                 let syncs = owner.syncs_mut();
                 syncs.handle_replica_synced(context, copies, from, request);
             }
-            // A parked copy may be all that is left of a topic.
-            Message::AskFinished(_) if context.mesh.coverage() == Coverage::Partial => {}
-            Message::AskFinished(partitions) => {
-                let readable = partitions.and(&copies.ownership().readable(context));
-                parked::tell_finished(context, copies.values(), from, &readable);
-            }
+            Message::AskFinished(partitions) => self.handle_ask_finished(from, &partitions),
             Message::FinishedIds(partition, ids) => {
                 let parked = offers.parked();
                 parked.handle_finished(copies.values_mut(), partition, ids, now);
@@ -79,6 +74,15 @@ impl Kept {
             | Message::Located { .. }
             | Message::Poll { .. }
             | Message::Held { .. } => self.handle_polling(from, message),
+        }
+    }
+
+    fn handle_ask_finished(&mut self, from: Instance, partitions: &PartitionSet) {
+        let (context, copies) = (&mut self.context, &mut self.copies);
+        // A parked copy may be all that is left of a topic.
+        if context.mesh.coverage() != Coverage::Partial {
+            let readable = partitions.and(&copies.ownership().readable(context));
+            parked::tell_finished(context, copies.values(), from, &readable);
         }
     }
 
