@@ -3,7 +3,7 @@
 use super::answers::{notify_joined, notify_published, notify_unpublished};
 use super::pushing::notify_pushed;
 use super::{Core, Patterns};
-use crate::output::{Inner, Output};
+use crate::output::{Inner, Output, PublishError, PushError};
 use crate::pubsub::NOBODY;
 
 impl Core {
@@ -56,6 +56,13 @@ impl Core {
             }
             Inner::Unpublished { client, id, .. } if client == NOBODY => {
                 self.deletions.handle_answer(&id, false);
+            }
+            // While a whole mesh stops, each node commits alone. This one cannot keep that promise.
+            Inner::Pushed(client, id, None) if self.context.mesh.stops_without_disk() => {
+                notify_pushed(services, client, &id, Some(PushError::Late));
+            }
+            Inner::Published { client, id, .. } if self.context.mesh.stops_without_disk() => {
+                notify_unpublished(services, client, &id, PublishError::Late);
             }
             Inner::Pushed(client, id, why) => notify_pushed(services, client, &id, why),
             Inner::Published {

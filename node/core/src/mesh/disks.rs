@@ -80,6 +80,11 @@ impl Mesh {
         self.has_own_disk && self.is_leaving && !self.has_successor()
     }
 
+    /// Whether this node's copies end with it, although clients rely on the disks of the mesh.
+    pub(crate) fn stops_without_disk(&self) -> bool {
+        self.is_leaving && self.knows_disks && !self.has_own_disk && !self.has_successor()
+    }
+
     /// Whether this node must wait for one that is still joining, because no other can take over.
     pub(crate) fn awaits_successor(&self) -> bool {
         let is_vacant = !self.ring.members().any(|it| self.is_live(it));

@@ -23,6 +23,8 @@ use crate::support::{plain_rules, wide_limits};
 
 const DAY: Time = Time::from_secs(24 * 3600);
 const CLIENT: ClientId = ClientId(1);
+/// The node with this number has no disk.
+const DISKLESS: u64 = 900;
 
 pub(crate) type Table = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -57,7 +59,9 @@ impl Stored {
             }];
             let rules = plain_rules(&limits);
             core.handle(Input::Rules(Rules { topics, ..rules }), now);
-            core.open_disk(rows, now);
+            if me.0 != DISKLESS {
+                core.open_disk(rows, now);
+            }
             core
         });
         mesh.tick = Time::from_millis(250);
@@ -311,6 +315,22 @@ fn a_drain_waits_for_a_stuck_disk_only_if_no_node_stays() {
         stored.mesh.input(1, Input::Leaving);
         stored.pass(5);
         assert_eq!(stored.mesh.nodes[&1].is_disk_drained(), is_drained);
+    }
+}
+
+#[test]
+fn the_last_node_to_drain_acks_nothing_if_only_the_others_had_disks() {
+    let mut stored = Stored::new(1);
+    stored.mesh.number_from(DISKLESS);
+    stored.start(Table::new());
+    stored.kill(1);
+    stored.pass(3);
+    for (id, expected) in [("1", "$zmesh.pu"), ("2", "$zmesh.error timeout")] {
+        for verb in ["$zmesh.push", "$zmesh.publish"] {
+            let answers = stored.send(DISKLESS, &[verb, id, "v", "body"]);
+            assert!(answers[0].starts_with(expected), "{answers:?}");
+        }
+        stored.mesh.input(DISKLESS, Input::Leaving);
     }
 }
 
