@@ -216,9 +216,14 @@ async fn a_worker_claims_its_task_and_repeats_its_acks_at_the_next_node() {
     drop(ack);
     assert_eq!(node.expect("$zmesh.failed").await[0], "c.1");
     worker.stop();
-    long.done();
     node.expect("$zmesh.unwork").await;
-    assert_eq!(node.expect("$zmesh.done").await, ["b.1"]);
+    // The end of the tasks needs a receipt, which also confirms the failure.
+    let finish = async {
+        assert!(worker.receive().await.unwrap().is_none());
+        long.done();
+    };
+    let ((), done) = tokio::join!(finish, node.expect("$zmesh.done"));
+    assert_eq!(done, ["b.1"]);
     // Acks that a node has got do not wait for another one.
     drop((node, listener));
     worker.close().await.unwrap();
