@@ -128,11 +128,10 @@ fn expect_values(mesh: &mut Mesh<Core>, node: u64, value: &str, within: Time) {
 fn a_change_costs_in_proportion_to_the_members() {
     let [few, many] = [15, 30].map(|count| {
         let mut mesh = joined(0, count - 1);
-        [
-            costs(&mut mesh, join),
-            costs(&mut mesh, |it| drain(it, 5)),
-            costs(&mut mesh, |it| end(it, 1)),
-        ]
+        let [join, drain] = [costs(&mut mesh, join), costs(&mut mesh, |it| drain(it, 5))];
+        // Without gossip, that end looks like a death. A second one now would leave data in doubt.
+        mesh.pass(2 * SECOND);
+        [join, drain, costs(&mut mesh, |it| end(it, 1))]
     });
     let total = |costs: &Costs| costs.values().sum::<usize>();
     for (few, many) in few.iter().zip(&many) {
