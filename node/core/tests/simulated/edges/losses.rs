@@ -171,3 +171,20 @@ fn an_edge_stays_offline_while_a_member_has_no_uplink() {
     world.pass(2);
     assert!(world.core(A).uplink().unwrap().route.is_some());
 }
+
+#[test]
+fn all_nodes_of_an_edge_follow_a_hub_that_returns_with_an_earlier_clock() {
+    let mut world = World::new(&[1, 2]);
+    world.kill(HUB);
+    world.sites[0].wall -= DAY;
+    let hub = world.sites[0].start(Default::default());
+    world.pass(8);
+    world.connect(A, hub);
+    world.pass(3);
+    world.cut(A);
+    write(&mut world, A + 1, "v1 old");
+    write(&mut world, A, "v1 new");
+    world.connect(A, hub);
+    world.pass(3);
+    assert_eq!(world.get(hub, "v"), ["v1 new"]);
+}
