@@ -257,7 +257,8 @@ impl Publishers {
     /// accumulated messages will form.
     pub(crate) fn may_accumulate(&self, id: ClientId) -> bool {
         let Budgets { connection, node } = self.load.budgets;
-        self.of(id).undone > connection / 2 && self.load.undone < node / 2
+        // A value of the hub that waited at an edge could replace a later local write.
+        !id.is_internal() && self.of(id).undone > connection / 2 && self.load.undone < node / 2
     }
 
     /// Whether twice the node's budget is in flight.

@@ -139,10 +139,31 @@ impl Write {
         match (stamp, self.stamp) {
             (_, Stamp::Oldest | Stamp::IfLost) => false,
             _ if id.0 == self.id.0 => id.1 < self.id.1,
-            (Stamp::Measured(before), Stamp::Measured(own)) => {
+            (Stamp::Measured(before), Stamp::Measured(own))
+            | (Stamp::Estimated(before, _), Stamp::Estimated(own, _)) => {
                 before <= own.saturating_add(CLOCK_ERROR)
             }
             _ => true,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_that_a_merge_appends_follows_only_older_ones() {
+        for stamp in [Stamp::Measured, |time| Stamp::Estimated(time, 0)] {
+            let write = Write {
+                position: 2,
+                id: (2, 1),
+                stamp: stamp(5 * CLOCK_ERROR),
+                name: Bytes::new(),
+                message: Bytes::new(),
+            };
+            assert!(write.follows((1, 1), stamp(CLOCK_ERROR)));
+            assert!(!write.follows((1, 1), stamp(9 * CLOCK_ERROR)));
         }
     }
 }
