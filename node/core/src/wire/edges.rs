@@ -42,6 +42,8 @@ pub(crate) enum Packet {
     Session(u64, u64, Step),
     /// See [`KnownEdge::aliases`].
     Aliases(#[serde(deserialize_with = "list")] Vec<String>),
+    /// This node of the edge has held the uplink before. What it has left on its line is outdated.
+    Replaces(u64),
 }
 
 impl Packet {
@@ -78,6 +80,9 @@ pub(crate) enum Step {
         bytes: Bytes,
     },
     Ack(u64),
+    /// Another connection has resumed the session. That may have been late, so the edge resumes it
+    /// again.
+    Moved,
 }
 
 /// What a session carries.
@@ -247,6 +252,8 @@ pub(crate) enum Notice {
     /// The keeper answers with `Flushed` and this number, once the hub has its current writes.
     Flush(u64),
     Flushed(u64),
+    /// Passes on [`Packet::Replaces`], with the name of the edge's rule.
+    Replaced(u64, String),
 }
 
 /// A part of the state of an edge's node.

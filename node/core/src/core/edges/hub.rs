@@ -58,6 +58,8 @@ struct Connection {
     /// Set by its hello.
     edge: Option<KnownEdge>,
     heard_at: Time,
+    /// Whether it has named a former holder. All members learn of that, so it counts only once.
+    has_replaced: bool,
     sessions: BTreeSet<SessionId>,
 }
 
@@ -71,12 +73,13 @@ impl Hub {
         self.roster.forget(context, name)
     }
 
-    pub(super) fn handle_notice(&mut self, context: &Context<'_>, notice: Notice) {
+    pub(super) fn handle_notice(&mut self, context: &mut Context<'_>, notice: Notice) {
         match notice {
             Notice::Edges(edges) => edges
                 .into_iter()
                 .for_each(|it| self.roster.merge(it, context.now)),
             Notice::Forget(name) => _ = self.roster.forget(context, &name),
+            Notice::Replaced(node, rule) => self.end_topics(context, node, &rule),
             _ => {}
         }
     }
@@ -110,6 +113,7 @@ impl Hub {
             rule,
             edge: None,
             heard_at: context.now,
+            has_replaced: false,
             sessions: BTreeSet::new(),
         };
         self.connections.insert(client, connection);
@@ -186,6 +190,7 @@ impl Hub {
                     self.end(context, id);
                 }
             }
+            (Packet::Replaces(node), Some(_)) => self.replace_holder(context, client, node),
             // Its messages would circle for ever.
             (Packet::Session(node, ..), Some(_)) if context.core.mesh().is_live(Instance(node)) => {
                 context.write(client, &Packet::Refused(OWN_MEMBER.into()));
@@ -201,6 +206,28 @@ impl Hub {
         }
         self.check_growth(context);
         Ok(())
+    }
+
+    fn replace_holder(&mut self, context: &mut Context<'_>, client: ClientId, node: u64) {
+        if let Some(connection) = self.connections.get_mut(&client)
+            && !std::mem::replace(&mut connection.has_replaced, true)
+            && let Some(rule) = connection.edge.as_ref().map(|it| it.client.clone())
+        {
+            self.end_topics(context, node, &rule);
+            context.broadcast(&Notice::Replaced(node, rule));
+        }
+    }
+
+    /// Late messages of a former holder would follow newer ones, and return to their edge.
+    fn end_topics(&mut self, context: &mut Context<'_>, node: u64, rule: &str) {
+        let sessions = self.sessions.range((node, 0)..=(node, u64::MAX));
+        let outdated = sessions.filter(|(_, session)| {
+            let own = session.owner().rule.as_ref();
+            session.subscriber().is_some() && own.map_or("", |it| it.name.as_str()) == rule
+        });
+        for id in Vec::from_iter(outdated.map(|it| *it.0)) {
+            self.end(context, id);
+        }
     }
 
     /// Fails if the connection does not get this session.

@@ -19,6 +19,8 @@ const REOPEN_AFTER: Time = Time::from_secs(1);
 pub(super) struct Sessions {
     /// The holder, and the terms of its connection.
     route: Option<(Instance, Rc<Terms>)>,
+    /// The last holder, also while there is none.
+    last_holder: Option<Instance>,
     /// Since when there has been a route, or none.
     since: Time,
     streams: BTreeMap<u64, Stream>,
@@ -119,7 +121,10 @@ impl Sessions {
 
     fn end(&mut self, number: u64, tells_hub: bool) {
         self.streams.remove(&number);
-        self.resuming.remove(&number);
+        if self.resuming.remove(&number) {
+            // Otherwise, the hub would act on what it still has of this session.
+            self.steps.retain(|it| *it != (number, Step::Resume));
+        }
         self.steps
             .extend(tells_hub.then_some((number, Step::Close)));
     }
@@ -131,6 +136,10 @@ impl Sessions {
             (Step::Resume, Some(stream)) => {
                 stream.rewind();
                 self.resuming.remove(&number);
+            }
+            (Step::Moved, Some(_)) => {
+                self.resuming.insert(number);
+                self.steps.push((number, Step::Resume));
             }
             (step, stream) => {
                 if stream.is_none_or(|it| it.handle(step, now).is_err()) {
@@ -144,6 +153,12 @@ impl Sessions {
         let Some(holder) = self.holder() else {
             return;
         };
+        if let Some(former) = self.last_holder.replace(holder)
+            && former != holder
+            && holder == context.core.mesh().me()
+        {
+            uplink.replace(context, former);
+        }
         for number in std::mem::take(&mut self.touched).difference(&self.resuming) {
             if let Some(stream) = self.streams.get_mut(number) {
                 let steps = std::iter::from_fn(|| {

@@ -53,7 +53,9 @@ impl HeldTopics {
         sessions: &mut Sessions,
         rules: &EdgeRules,
     ) -> bool {
+        let me = context.core.mesh().me();
         let holds = match self.is_in_doubt || context.core.mesh().was_paused(context.now) {
+            _ if sessions.holder().is_some_and(|it| it != me) => Some(false),
             true => context
                 .core
                 .endpoints(context.now)
@@ -64,11 +66,7 @@ impl HeldTopics {
         let Some(holds) = holds else {
             return false;
         };
-        if !holds
-            || sessions
-                .holder()
-                .is_some_and(|it| it != context.core.mesh().me())
-        {
+        if !holds {
             sessions.close(self.slot);
             if let Some(topics) = self.topics.take() {
                 if self.is_open {

@@ -120,6 +120,9 @@ impl Session {
     }
 
     pub(super) fn attach(&mut self, context: &mut Context<'_>, connection: ClientId) {
+        if self.connection != Ok(connection) {
+            self.write(context, Step::Moved);
+        }
         self.connection = Ok(connection);
         self.stream.rewind();
         self.write(context, Step::Resume);
