@@ -232,6 +232,8 @@ pub(crate) struct Profile {
     pub(crate) offset: Option<i64>,
     /// Whether the values from before the first contact have entered the outbox.
     pub(crate) has_contributed: bool,
+    /// The edge's clock when `kept` last changed. It rises with each change.
+    pub(crate) kept_at: u64,
 }
 
 /// A message between two members, since version 13 of links.

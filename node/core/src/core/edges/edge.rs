@@ -178,8 +178,9 @@ impl Edge {
     ) {
         match notice {
             Notice::Fact(Fact::Profile(profile)) => {
-                self.keeper
-                    .handle_profile(context, peer, profile, &mut self.rules)
+                self.review.is_needed |=
+                    self.keeper
+                        .handle_profile(context, peer, profile, &mut self.rules);
             }
             Notice::Fact(fact) => {
                 let is_uplink = matches!(fact, Fact::Uplink(_));
@@ -232,12 +233,13 @@ impl Edge {
         self.proxies.wake_all();
         self.outboxes.handle_tick();
         self.flushes.handle_tick();
+        self.clock.handle_tick(context.core.mesh());
         let fetched = self.fetched.len();
         self.fetched.retain(|_, until| context.now < *until);
         self.review.is_needed |= self.fetched.len() < fetched;
         self.review.is_needed |=
             self.keeper
-                .handle_tick(context, &mut self.sessions, &mut self.rules);
+                .handle_tick(context, &mut self.sessions, &mut self.rules, &self.clock);
         self.requests
             .review(context, &mut self.facts, &self.sessions, self.rules.local());
         let backlog = self.own_backlog(context.core);

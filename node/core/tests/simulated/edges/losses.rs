@@ -188,3 +188,65 @@ fn all_nodes_of_an_edge_follow_a_hub_that_returns_with_an_earlier_clock() {
     world.pass(3);
     assert_eq!(world.get(hub, "v"), ["v1 new"]);
 }
+
+#[test]
+fn a_write_follows_one_that_was_stamped_before_the_hubs_clock_went_back() {
+    let mut world = World::new(&[1, 2]);
+    world.kill(HUB);
+    write(&mut world, A + 1, "v1 old");
+    world.sites[0].wall -= DAY;
+    let hub = world.sites[0].start(Default::default());
+    world.pass(8);
+    world.connect(A, hub);
+    while world.core(A).uplink().unwrap().route.is_none() {
+        world.step(STEP);
+    }
+    world.line(A).is_stalled = [true; 2];
+    write(&mut world, A, "v1 new");
+    world.line(A).is_stalled = [false; 2];
+    world.pass(3);
+    assert_eq!(world.get(hub, "v"), ["v1 new"]);
+}
+
+#[test]
+fn an_offline_write_gets_the_hubs_time_after_its_node_has_gone() {
+    let mut world = World::new(&[1, 2]);
+    let disks = [A, A + 1].map(|it| world.kill(it));
+    world.sites[1].wall += DAY;
+    let [writer, other] = disks.map(|it| world.sites[1].start(it));
+    world.pass(8);
+    for (node, message) in [
+        (HUB, "v2 old"),
+        (writer, "v2 new"),
+        (writer, "v1 old"),
+        (HUB, "v1 new"),
+    ] {
+        write(&mut world, node, message);
+    }
+    world.kill(writer);
+    world.pass(3);
+    world.connect(other, HUB);
+    world.pass(5);
+    assert_eq!(world.get(HUB, "v"), ["v1 new", "v2 new"]);
+}
+
+#[test]
+fn a_node_with_an_older_disk_learns_which_prefixes_the_edge_keeps() {
+    for (first, restarts_both) in [(0, false), (0, true), (1, true)] {
+        let mut world = World::new(&[1, 2]);
+        write(&mut world, HUB, "v1 hub");
+        let mut disks = vec![world.kill(A + 1)];
+        world.subscriber(A, &["v"]);
+        world.pass(8);
+        world.cut(A);
+        disks.extend(restarts_both.then(|| world.kill(A)));
+        disks.rotate_left(first);
+        for disk in disks {
+            world.sites[1].start(disk);
+        }
+        world.pass(8);
+        for node in world.mesh(A).ids() {
+            assert_eq!(world.get(node, "v"), ["v1 hub"]);
+        }
+    }
+}

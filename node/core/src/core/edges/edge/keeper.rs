@@ -31,6 +31,8 @@ pub(super) struct Keeper {
     wanted: Rc<Prefixes>,
     /// What the current session has confirmed.
     confirmed: Prefixes,
+    /// Whether a newer profile has arrived since `values` was opened. A new session must check it.
+    has_new_profile: bool,
 }
 
 impl Keeper {
@@ -77,21 +79,27 @@ impl Keeper {
         self.confirmed = self.confirmed.and(&self.wanted);
     }
 
+    /// The newer profile wins, and among equals the keeper's. Returns whether this one is newer.
     pub(super) fn handle_profile(
         &mut self,
         context: &mut Context<'_>,
         from: Instance,
         profile: Option<Profile>,
         rules: &mut EdgeRules,
-    ) {
-        let [new, old] = [&profile, &self.profile].map(|it| Some(it.as_ref()?.has_contributed));
+    ) -> bool {
+        let [new, old] = [&profile, &self.profile].map(|it| Some(it.as_ref()?.version()));
         let is_better = new > old || new == old && is_keeper(context.core, from);
-        if let Some(profile) = profile.filter(|_| is_better) {
+        if let Some(mut profile) = profile.filter(|_| is_better) {
             if !rules.knows_hub() {
                 rules.follow(context, &profile.topics);
             }
+            if let Some(older) = self.profile.as_ref().filter(|_| new > old) {
+                profile.inherit(older);
+                self.has_new_profile = true;
+            }
             self.profile = Some(profile);
         }
+        new > old
     }
 
     pub(super) fn share(&self, context: &mut Context<'_>, facts: &mut Facts) {
@@ -121,16 +129,17 @@ impl Keeper {
         context: &mut Context<'_>,
         sessions: &mut Sessions,
         rules: &mut EdgeRules,
+        clock: &HubClock,
     ) -> bool {
-        let has_changed =
-            self.follow_role(context, sessions, rules) | self.watch(context, sessions, rules);
+        let has_changed = self.follow_role(context, sessions, rules)
+            | self.watch(context, sessions, rules, clock);
         if context.core.queues().waiting_in(&profile::QUEUE) != 1 {
             self.store(context);
         }
         if self
             .values
             .as_ref()
-            .is_some_and(|it| it.is_outdated(context.core))
+            .is_some_and(|it| self.has_new_profile || it.is_outdated(context.core))
         {
             return self.stop(context, sessions);
         }
@@ -153,8 +162,8 @@ impl Keeper {
         rules: &mut EdgeRules,
         clock: &mut HubClock,
     ) -> bool {
-        let mut has_changed =
-            self.follow_role(context, sessions, rules) | self.watch(context, sessions, rules);
+        let mut has_changed = self.follow_role(context, sessions, rules)
+            | self.watch(context, sessions, rules, clock);
         if let (Some(profile), Some(offset)) = (&mut self.profile, clock.offset(context))
             && profile.note_offset(offset)
         {
@@ -165,10 +174,10 @@ impl Keeper {
             return has_changed;
         };
         if let Some(confirmed) = values.take_confirmed(context.core) {
-            profile.note_kept(confirmed);
+            profile.note_kept(confirmed, context.clock());
             (self.confirmed, has_changed) = (confirmed.clone(), true);
         }
-        if let (Some(terms), Some(offset), Some(stream)) = (
+        if let (Some(terms), Some(_), Some(stream)) = (
             sessions.terms().cloned(),
             clock.offset(context),
             sessions.stream(self.slot),
@@ -179,20 +188,26 @@ impl Keeper {
             {
                 return self.stop(context, sessions);
             }
-            values.send(context, stream, &self.wanted, &terms, offset);
+            values.send(context, stream, &self.wanted, &terms, clock);
         }
         has_changed
     }
 
-    fn watch(&mut self, context: &mut Context<'_>, sessions: &Sessions, rules: &EdgeRules) -> bool {
+    fn watch(
+        &mut self,
+        context: &mut Context<'_>,
+        sessions: &Sessions,
+        rules: &EdgeRules,
+        clock: &HubClock,
+    ) -> bool {
         let (Some(values), Some(profile)) = (&mut self.values, &mut self.profile) else {
             return false;
         };
-        let mut names = values.watch(context, rules, sessions.is_open(self.slot));
+        let mut names = values.watch(context, rules, clock, sessions.is_open(self.slot));
         let has_contributed = !profile.has_contributed && values.contribute(context);
         if has_contributed {
             profile.has_contributed = true;
-            names.extend(values.watch(context, rules, true));
+            names.extend(values.watch(context, rules, clock, true));
         }
         profile.note_written(names) || has_contributed
     }
@@ -237,6 +252,7 @@ impl Keeper {
                 .into_iter()
                 .for_each(|it| it.close(context));
             (self.confirmed, has_changed) = (Prefixes::default(), true);
+            self.has_new_profile = false;
         }
         has_changed
     }

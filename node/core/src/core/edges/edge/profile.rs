@@ -30,7 +30,17 @@ impl Profile {
     pub(super) fn load(core: &Core) -> Option<Self> {
         let all = core.queues().outbox(&QUEUE, 0);
         all.filter_map(|it| postcard::from_bytes::<Self>(first_frame(&it.2.body)).ok())
-            .max_by_key(|it| it.has_contributed)
+            .max_by_key(Self::version)
+    }
+
+    /// Orders the profiles of nodes that were apart, or have disks of different ages.
+    pub(super) fn version(&self) -> (bool, u64) {
+        (self.has_contributed, self.kept_at)
+    }
+
+    /// Goes on following the topics that were written under an older profile.
+    pub(super) fn inherit(&mut self, older: &Self) {
+        self.written = self.written.or(&older.written).limited(MAX_WRITTEN);
     }
 
     /// A full disk stores the end of a task, but no new one. So the first task stays until the disk
@@ -74,8 +84,11 @@ impl Profile {
         true
     }
 
-    pub(super) fn note_kept(&mut self, kept: &Prefixes) {
-        self.kept = kept.clone();
+    pub(super) fn note_kept(&mut self, kept: &Prefixes, clock: u64) {
+        if self.kept != *kept {
+            self.kept = kept.clone();
+            self.kept_at = clock.max(self.kept_at.saturating_add(1));
+        }
         self.set_unconfirmed(Vec::new());
     }
 

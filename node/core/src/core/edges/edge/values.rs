@@ -100,6 +100,7 @@ impl Values {
         &mut self,
         context: &mut Context<'_>,
         rules: &EdgeRules,
+        clock: &HubClock,
         is_online: bool,
     ) -> Vec<Bytes> {
         while let Some(frame) = self.watcher.take(context, PIECE_BYTES) {
@@ -117,7 +118,7 @@ impl Values {
         let nodes = context.core.mesh().live().len() + 1;
         self.mirror
             .limit(context.core.rules.kept_size().saturating_mul(2 * nodes));
-        self.writes.read(context, rules, is_online)
+        self.writes.read(context, rules, clock, is_online)
     }
 
     /// Sends the hub the values from before the first contact, as older than all of its own.
@@ -162,7 +163,7 @@ impl Values {
         stream: &mut Stream,
         wanted: &Rc<Prefixes>,
         terms: &Terms,
-        offset: i64,
+        clock: &HubClock,
     ) {
         match self.phase {
             Phase::Reading => return,
@@ -173,7 +174,7 @@ impl Values {
             Phase::Running => self.interest.update(wanted, stream),
             Phase::Storing => {}
         }
-        self.writes.send(context, stream, terms, offset);
+        self.writes.send(context, stream, terms, clock);
     }
 
     pub(super) fn receive(

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use zmesh_zmtp::frames::{WIDEST, frames, put_header};
 
+use super::clock::HubClock;
 use super::rules::EdgeRules;
 use crate::core::edges::context::{Context, spans};
 use crate::core::edges::terms::HubRules;
-use crate::mesh::{Instance, Mesh, Time};
+use crate::mesh::{Instance, Time};
 use crate::names::{VALUES_OUTBOX, groups, name_of};
 use crate::output::Grouped;
 use crate::pubsub::{plain, subject};
@@ -121,24 +122,31 @@ impl Write {
         })
     }
 
-    /// Its stamp in the hub's time. The current offset says nothing about an earlier process.
-    pub(super) fn time(&self, mesh: &Mesh, offset: i64) -> u64 {
+    /// Its stamp in the hub's time.
+    pub(super) fn time(&self, context: &Context<'_>, clock: &HubClock) -> u64 {
         match self.stamp {
             Stamp::Measured(time) => time,
-            Stamp::Estimated(own, _) if mesh.is_live(Instance(self.id.0)) => {
-                own.saturating_add_signed(offset)
+            Stamp::Estimated(own, stored) => {
+                let offset = clock.offset_of(context, Instance(self.id.0));
+                own.saturating_add_signed(offset.unwrap_or(stored))
             }
-            Stamp::Estimated(own, stored) => own.saturating_add_signed(stored),
             Stamp::Oldest => 1,
             Stamp::IfLost => IF_LOST,
         }
     }
 
-    /// Whether it is later than a write that precedes it in the outbox.
-    pub(super) fn follows(&self, id: OutboxId, stamp: Stamp) -> bool {
+    /// Whether it is later than a write that precedes it in the outbox. `present` is the hub's.
+    pub(super) fn follows(&self, id: OutboxId, stamp: Stamp, present: Option<u64>) -> bool {
         match (stamp, self.stamp) {
             (_, Stamp::Oldest | Stamp::IfLost) => false,
             _ if id.0 == self.id.0 => id.1 < self.id.1,
+            // Only the other write lies in the future, so the hub's clock went back between them.
+            (Stamp::Measured(before), Stamp::Measured(own))
+                if present
+                    .is_some_and(|it| it < before && own <= it.saturating_add(CLOCK_ERROR)) =>
+            {
+                true
+            }
             (Stamp::Measured(before), Stamp::Measured(own))
             | (Stamp::Estimated(before, _), Stamp::Estimated(own, _)) => {
                 before <= own.saturating_add(CLOCK_ERROR)
@@ -162,8 +170,8 @@ mod tests {
                 name: Bytes::new(),
                 message: Bytes::new(),
             };
-            assert!(write.follows((1, 1), stamp(CLOCK_ERROR)));
-            assert!(!write.follows((1, 1), stamp(9 * CLOCK_ERROR)));
+            assert!(write.follows((1, 1), stamp(CLOCK_ERROR), None));
+            assert!(!write.follows((1, 1), stamp(9 * CLOCK_ERROR), None));
         }
     }
 }

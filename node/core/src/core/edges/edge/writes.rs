@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
+use super::clock::HubClock;
 use super::rules::EdgeRules;
 use super::write::{OUTBOX, Stamp, Write};
 use crate::core::edges::context::{Context, fits};
@@ -95,9 +96,11 @@ impl Writes {
         &mut self,
         context: &mut Context<'_>,
         rules: &EdgeRules,
+        clock: &HubClock,
         is_online: bool,
     ) -> Vec<Bytes> {
         let (mut names, mut replaced) = (Vec::new(), Vec::new());
+        let present = clock.read(context);
         let queues = &mut context.core.patterns.queues;
         for (position, _, task) in queues.outbox(&OUTBOX, self.after) {
             self.after = position;
@@ -118,14 +121,20 @@ impl Writes {
         }
         for (position, ..) in queues.outbox(&OUTBOX, self.committed).take_while(|it| it.1) {
             self.committed = position;
-            self.compact(position, is_online, &mut replaced);
+            self.compact(position, present, is_online, &mut replaced);
         }
         queues.end_in_outbox(&OUTBOX, &replaced, None, context.now);
         names
     }
 
     /// Removes what a newly committed write replaces, or that write if it is outdated.
-    fn compact(&mut self, position: u64, is_online: bool, replaced: &mut Vec<OutboxId>) {
+    fn compact(
+        &mut self,
+        position: u64,
+        present: Option<u64>,
+        is_online: bool,
+        replaced: &mut Vec<OutboxId>,
+    ) {
         let Some(write) = self.unsent.get(&position) else {
             return;
         };
@@ -133,7 +142,7 @@ impl Writes {
         let at = topic.unsent.partition_point(|it| *it < position);
         let waits = !is_online || topic.is_held || self.unsent.len() >= LONG_BACKLOG;
         let outdated = match at.checked_sub(1).map(|it| &self.unsent[&topic.unsent[it]]) {
-            Some(before) if !write.follows(before.id, before.stamp) => at..at + 1,
+            Some(before) if !write.follows(before.id, before.stamp, present) => at..at + 1,
             _ if waits && topic.keep > 0 => 0..(at + 1).saturating_sub(topic.keep),
             _ => return,
         };
@@ -146,8 +155,9 @@ impl Writes {
         context: &mut Context<'_>,
         stream: &mut Stream,
         terms: &Terms,
-        offset: i64,
+        clock: &HubClock,
     ) {
+        let present = clock.read(context);
         while stream.has_room()
             && self.sent.len() + self.postponed.len() < WINDOW
             && let Some((&position, write)) = self.unsent.range(self.next..).next()
@@ -162,8 +172,11 @@ impl Writes {
             topic
                 .unsent
                 .remove(topic.unsent.partition_point(|it| *it < position));
-            let mut time = write.time(context.core.mesh(), offset);
-            if topic.latest.is_none_or(|it| write.follows(it.0, it.1)) {
+            let mut time = write.time(context, clock);
+            if topic
+                .latest
+                .is_none_or(|it| write.follows(it.0, it.1, present))
+            {
                 time = time.max(topic.latest.map_or(0, |it| it.2.saturating_add(1)));
                 topic.latest = Some((write.id, write.stamp, time));
             }
