@@ -360,6 +360,7 @@ fn the_first_pages_of_a_new_user_are_shorter() {
         ("docs/work-queues.md", 1200),
         ("docs/groups.md", 1200),
         ("docs/failover.md", 1200),
+        ("docs/edges.md", 1200),
     ] {
         let text = fs::read_to_string(root().join(page)).unwrap();
         let words = text.split_whitespace().count();
