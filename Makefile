@@ -118,9 +118,10 @@ test-nightly: ## Run the tests that `make test` skips: the package check, and ol
 live: setup ## Run only the tests with real processes and real ZeroMQ clients
 	$(TESTS) --test program --test chaos --test client --test live
 
-chaos: setup ## Every fault against real nodes in network namespaces, under load (minutes; needs root)
+chaos: setup ## Every fault against real nodes in network namespaces, under load (an hour; needs root)
 	$(CARGO) build --locked --release -p zmesh -p chaos-tests
-	target/release/chaos-tests live
+	target/release/chaos-tests live --messages --out docs
+	target/release/chaos-tests live --state --out docs
 	target/release/chaos-tests live --isolation --out docs
 
 MINUTES ?= 30

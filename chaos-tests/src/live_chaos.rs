@@ -28,6 +28,12 @@ pub struct LiveArgs {
     /// Run the broken links and bad nodes of docs/results-isolation.md instead of the other faults
     #[arg(long, conflicts_with = "faults")]
     pub isolation: bool,
+    /// Run only the faults and measurements of docs/results-messages.md
+    #[arg(long, conflicts_with_all = ["faults", "isolation"])]
+    pub messages: bool,
+    /// Run only the faults of docs/results-state.md
+    #[arg(long, conflicts_with_all = ["faults", "isolation", "messages"])]
+    pub state: bool,
     /// Number of runs of each fault, each with a new mesh
     #[arg(long, default_value_t = 1)]
     pub runs: u32,

@@ -14,7 +14,7 @@ const FORGOTTEN: Duration = Duration::from_secs(12);
 /// Number of lost nodes in one run.
 const TIMES: usize = 20;
 
-/// Measurements that run only if they are named.
+/// Measurements that run only if they are named, or with `--messages`.
 pub const FIGURES: [Case; 6] = [
     kill("detect-kill-3", "one of 3 nodes is killed", |_| idle(3)),
     kill("detect-kill-5", "one of 5 nodes is killed", |_| idle(5)),

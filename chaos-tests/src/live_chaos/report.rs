@@ -29,10 +29,10 @@ struct Sum {
     dropped: BTreeMap<String, u64>,
 }
 
-/// The tables, with their command. `what` returns the description of a fault.
-pub fn report(command: &str, rows: &[Row], what: impl Fn(&str) -> &'static str) -> String {
+/// The tables. `what` returns the description of a fault.
+pub fn report(rows: &[Row], what: impl Fn(&str) -> &'static str) -> String {
     let sums = sums(rows);
-    let mut text = format!("`{command}`\n\n{HEAD}");
+    let mut text = HEAD.to_string();
     for sum in &sums {
         let _ = writeln!(text, "{}", sum.line(what(sum.name)));
     }
@@ -166,9 +166,8 @@ mod tests {
             row("split", 7, ONE_VIEW, 10),
             row("found", 0, REPORTED_DEAD, 8),
         ];
-        let text = report("make it", &rows, |_| "a cut");
+        let text = report(&rows, |_| "a cut");
         for line in [
-            "`make it`",
             "| `split`: a cut | 2 | 2000 | 0 | 0 | 0 | 5 / 7 / 7 | 10 / 30 / 30 | 4 unreachable |",
             "| `found`: a cut | 1 | 1000 | 0 | 0 | 0 | – | – | 2 unreachable |",
             "| `found`: a cut | 8 | 1 |",
@@ -189,7 +188,7 @@ mod tests {
             outcome: Err("why".into()),
         };
         let rows = [broken, row("split", 1, ONE_VIEW, 1), ended];
-        let text = report("make it", &rows, |_| "");
+        let text = report(&rows, |_| "");
         assert!(
             text.ends_with("**Not as promised:** 2 of 3 of `split`.\n"),
             "{text}"

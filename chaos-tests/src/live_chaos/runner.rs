@@ -10,6 +10,7 @@ use super::report::report;
 use super::state;
 use super::table::{Row, figures, table};
 use crate::live::load::{ORDERED, topic};
+use crate::live::options::zmesh;
 use crate::live::site::outcome::Outcome;
 use crate::live::site::{Plan, Site};
 use crate::live::state::Outcome as StateOutcome;
@@ -44,13 +45,11 @@ pub fn run(args: &LiveArgs) -> Result<()> {
     }
     let (cases, state_cases) = asked_for(args)?;
     let rows = run_message_cases(&cases, args);
-    let state_rows = run_state_cases(&state_cases, args);
     if !rows.is_empty() {
         println!("{}{}\n", table(&rows), figures(&rows));
-        let command: Vec<String> = std::env::args().collect();
-        let text = report(&command.join(" "), &rows, what);
-        write(args, Page::MESSAGES, &text)?;
+        write(args, Page::MESSAGES, &report(&rows, what))?;
     }
+    let state_rows = run_state_cases(&state_cases, args);
     if !state_rows.is_empty() {
         let text = state::table::table(&state_rows);
         print!("{text}");
@@ -59,7 +58,7 @@ pub fn run(args: &LiveArgs) -> Result<()> {
     let isolation_cases = isolation_cases(args);
     let isolation_rows = run_isolation_cases(&isolation_cases, args);
     if !isolation_rows.is_empty() {
-        let text = isolation::table::tables(&isolation_rows, args.timed());
+        let text = isolation::table::tables(&isolation_rows);
         print!("{text}");
         write(args, Page::ISOLATION, &(text + isolation::table::METHOD))?;
     }
@@ -143,7 +142,23 @@ fn write(args: &LiveArgs, page: Page, text: &str) -> Result<()> {
     let Some(folder) = &args.out else {
         return Ok(());
     };
-    Ok(page.write(folder, text)?)
+    Ok(page.write(folder, &(origin(args)? + text))?)
+}
+
+/// The command, program and machine of the results.
+fn origin(args: &LiveArgs) -> Result<String> {
+    let command = Vec::from_iter(std::env::args().skip(1)).join(" ");
+    let version = zmesh().arg("--version").output()?.stdout;
+    let version = String::from_utf8_lossy(version.trim_ascii());
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    let limits = if args.timed() {
+        ""
+    } else {
+        ", without time limits"
+    };
+    Ok(format!(
+        "`chaos-tests {command}`, with {version} on {cores} cores{limits}.\n\n"
+    ))
 }
 
 /// The name and description of each fault and measurement.
@@ -159,6 +174,12 @@ fn what(name: &str) -> &'static str {
 
 /// The selected cases with a load of messages, and those with tasks and values.
 fn asked_for(args: &LiveArgs) -> Result<(Vec<&'static Case>, Vec<&'static state::Case>)> {
+    if args.state {
+        return Ok((Vec::new(), state::CASES.iter().collect()));
+    }
+    if args.messages {
+        return Ok((CASES.iter().chain(&FIGURES).collect(), Vec::new()));
+    }
     if args.faults.is_empty() && !args.isolation {
         return Ok((CASES.iter().collect(), state::CASES.iter().collect()));
     }

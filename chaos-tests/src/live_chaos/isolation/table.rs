@@ -3,7 +3,6 @@
 use super::run::Phase;
 use super::{Case, Outcome};
 use std::fmt::Write;
-use std::process::Command;
 
 const LINKS: &str = "## Broken links\n\n| fault | relays | relayed after ";
 const NODES: &str = "## A bad sixth node\n\n| fault | owned, state | detected after ";
@@ -60,9 +59,9 @@ impl Row<'_> {
     }
 }
 
-/// Both tables with their origin, and all violations.
-pub(crate) fn tables(rows: &[Row], is_timed: bool) -> String {
-    let mut text = origin(is_timed);
+/// Both tables, and all violations.
+pub(crate) fn tables(rows: &[Row]) -> String {
+    let mut text = String::new();
     for (head, has_bad_node) in [(LINKS, false), (NODES, true)] {
         let rows = rows
             .iter()
@@ -95,27 +94,4 @@ fn line(fault: &str, phase: &Phase) -> String {
         summary.lost.len(),
         time.as_millis(),
     )
-}
-
-fn origin(is_timed: bool) -> String {
-    let command = Vec::from_iter(std::env::args()).join(" ");
-    let program = std::env::var("ZMESH_PROGRAM").ok().or_else(commit);
-    let program = program.unwrap_or_else(|| "an unknown commit".into());
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let limits = if is_timed {
-        ""
-    } else {
-        ", without time limits"
-    };
-    format!("`{command}`, with {program} on {cores} cores{limits}.\n\n")
-}
-
-fn commit() -> Option<String> {
-    let mut git = Command::new("git");
-    git.args(["describe", "--always", "--dirty", "--exclude=*"]);
-    let output = git.output().ok().filter(|it| it.status.success())?;
-    Some(format!(
-        "commit {}",
-        String::from_utf8_lossy(&output.stdout).trim()
-    ))
 }
