@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-long, test-upgrade]
+        target: [test-long, test-upgrade, test-three-hosts, sim-edges]
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:

@@ -168,7 +168,8 @@ fn next_steps(args: &InitArgs) -> String {
      zmesh check --node {first} --key {out}/{SECRET} --members {count}
 3. Monitor it:
      cp -r dashboards/rules {out}/
-     prometheus --config.file={out}/prometheus.yml --storage.tsdb.path={out}/metrics
+     prometheus --config.file={out}/prometheus.yml --storage.tsdb.path={out}/metrics \\
+       --web.listen-address=127.0.0.1:9091
 
 docs/three-hosts.md has the whole procedure.
 "
