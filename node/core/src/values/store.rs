@@ -7,6 +7,7 @@
 mod backup;
 mod converted;
 mod forgetting;
+mod gaps;
 mod index;
 mod keys;
 mod merging;
@@ -244,6 +245,14 @@ impl Values {
         })
     }
 
+    /// Whether a record has an acked message of which no attempt is known.
+    pub(super) fn lacks_acked(&self, record: &Record) -> bool {
+        let (partition, id) = (record.partition(), (record.origin, record.header.first));
+        let copy = self.copies.get(&partition);
+        key_of(record).is_some_and(|(key, _)| self.keys.get(partition, key).is_none())
+            && !copy.is_some_and(|it| it.seen.contains(id))
+    }
+
     fn topic(&self, name: &[u8]) -> Option<&Topic> {
         let copy = self.copies.get(&Partition::of_topic(name).get())?;
         copy.topics.get(name)
@@ -307,6 +316,13 @@ impl Values {
         copy.is_some_and(|it| it.forgotten > 0 || it.converted > 0)
     }
 
+    /// Whether a partition may lack the ids of messages that it has stored.
+    pub(super) fn has_lost_ids(&self, partition: u16) -> bool {
+        let copy = self.copies.get(&partition).into_iter();
+        let mut topics = copy.flat_map(|it| it.topics.values());
+        self.has_lost_names(partition) || topics.any(|it| it.forgotten > 0)
+    }
+
     /// The highest number of each origin that was stored in a partition.
     pub(super) fn last_seen(&self, partition: u16) -> impl Iterator<Item = Id> {
         let copy = self.copies.get(&partition).into_iter();
@@ -363,9 +379,9 @@ impl PartitionCopy {
         if !keys.admit(record.partition(), key, attempt) {
             return true;
         }
-        if let Some((topic, before)) = topic.zip(before) {
+        if let Some(topic) = topic {
             keys.overwritten
-                .note(record.partition(), &topic.name, before);
+                .note_before(record.partition(), topic, run.stamp);
         }
         let spans = &[span];
         self.store_plain(&Run { spans, ..*run }, &message, rules, index)
@@ -393,6 +409,7 @@ impl PartitionCopy {
             // Expired messages wait for the next search. A new one must not bring them back.
             let silence = run.clock.saturating_sub(topic.touched);
             if keep_for.is_some_and(|most| silence >= most) && run.stamp > topic.stamp() {
+                topic.forgotten = topic.stamp();
                 topic.trim(0);
             }
             for (at, span) in run.spans.iter().enumerate().skip(first) {

@@ -1,6 +1,6 @@
 //! The idempotency keys of acked messages, so that a resent one changes no value.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use foldhash::fast::FixedState;
 
@@ -39,6 +39,15 @@ pub(super) struct Noted {
     pub(super) is_new: bool,
     /// The later one of two attempts for one message.
     pub(super) duplicate: Option<Attempt>,
+}
+
+/// This stamp, or the last one before it that is not that of a resend. `resends` has the stamp that
+/// each of them follows.
+pub(super) fn skip_resends(mut stamp: u64, resends: &BTreeMap<u64, u64>) -> u64 {
+    while let Some(before) = resends.get(&stamp).filter(|it| **it < stamp) {
+        stamp = *before;
+    }
+    stamp
 }
 
 impl Keys {
@@ -104,6 +113,24 @@ impl Keys {
                 self.raise_follows(partition, key, earlier);
                 (later, earlier) = (before.max(earlier), before.min(earlier));
             }
+        }
+    }
+
+    /// Lets no attempt follow these resends, because a later merge would restore them.
+    pub(super) fn unlink(&mut self, partition: u16, resends: &BTreeMap<u64, u64>) {
+        let attempts = self
+            .attempts
+            .get_mut(&partition)
+            .filter(|_| !resends.is_empty());
+        let mut changed = Vec::new();
+        for (key, it) in attempts.into_iter().flatten() {
+            if resends.contains_key(&it.follows) {
+                it.follows = skip_resends(it.follows, resends);
+                changed.push(*key);
+            }
+        }
+        for key in changed {
+            self.note_for_disk(partition, key);
         }
     }
 

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use zmesh_partition::Partition;
 
-use super::keys::Attempt;
-use super::overwritten::Overwritten;
+use super::gaps::Gaps;
+use super::keys::{Attempt, Keys, skip_resends};
 use super::{Values, clock, keep_of};
 use crate::copies::{Id, Ids, STAND_IN};
 use crate::mesh::Time;
@@ -35,7 +35,8 @@ struct Merge<'a> {
     refusers: &'a BTreeMap<Id, (u128, Attempt)>,
     /// The keys whose first attempt continues under a new id.
     renamed: Vec<(u128, Attempt)>,
-    overwritten: &'a mut Overwritten,
+    keys: &'a mut Keys,
+    gaps: Gaps<'a>,
     partition: u16,
     now: Time,
 }
@@ -141,6 +142,8 @@ impl Values {
         let revealed = self.merge_keys(partition, &other.keys, &finished, now);
         let (duplicates, mut is_new) = (revealed.duplicates, revealed.is_new);
         let copy = self.copies.get_or_default(partition);
+        copy.forgotten = copy.forgotten.max(other.forgotten);
+        copy.converted = copy.converted.max(other.converted);
         let mut merge = Merge {
             seen: &mut copy.seen,
             finished: &finished,
@@ -149,7 +152,12 @@ impl Values {
             refusers: &revealed.refusers,
             renamed: Vec::new(),
             last_two: Vec::new(),
-            overwritten: &mut self.keys.overwritten,
+            keys: &mut self.keys,
+            gaps: Gaps::new(
+                partition,
+                copy.forgotten.max(copy.converted),
+                &revealed.follows,
+            ),
             partition,
             now,
         };
@@ -187,8 +195,6 @@ impl Values {
         for (origin, numbers, at) in ids {
             is_new |= copy.seen.insert(origin, numbers, at);
         }
-        copy.forgotten = copy.forgotten.max(other.forgotten);
-        copy.converted = copy.converted.max(other.converted);
         copy.latest = copy.latest.max(copy.converted).max(copy.forgotten);
         self.stamps.observe(copy.latest, now);
         copy.merged_at = now;
@@ -226,6 +232,7 @@ impl Values {
                 revealed.refusers.insert(later.id, (it.key, *first));
             }
         }
+        self.keys.unlink(partition, &revealed.follows);
         revealed
     }
 
@@ -266,13 +273,17 @@ impl Merge<'_> {
             .overwritten_by(both[0])
             .max(self.overwritten_by(both[1]));
         both.iter().all(|it| self.is_duplicate(it))
-            && self.overwritten.get(self.partition, name, stamp).is_some()
+            && self
+                .keys
+                .overwritten
+                .get(self.partition, name, stamp)
+                .is_some()
     }
 
     /// The message with this stamp, which a duplicate has overwritten. If it is gone, the duplicate
     /// takes its place, because the topic must not go back to an even older one.
     fn restored(&self, name: &[u8], stamp: u64, duplicate: &Entry) -> Entry {
-        let (stamp, message) = match self.overwritten.get(self.partition, name, stamp) {
+        let (stamp, message) = match self.keys.overwritten.get(self.partition, name, stamp) {
             Some(message) => (stamp, message),
             None => (stamp + 1, &duplicate.message),
         };
@@ -296,7 +307,7 @@ impl Merge<'_> {
         let beaten = stamps().filter(|it| Some(*it) < latest).max();
         self.last_two.extend(latest.zip(beaten));
         if let Some(entry) = united.iter().find(|it| Some(it.stamp) == beaten) {
-            self.overwritten.note(self.partition, name, entry);
+            self.keys.overwritten.note(self.partition, name, entry);
         }
     }
 
@@ -325,10 +336,7 @@ impl Merge<'_> {
 
     /// The stamp of the message that a duplicate has overwritten, apart from other duplicates.
     fn overwritten_by(&self, duplicate: &Entry) -> u64 {
-        let mut stamp = duplicate.stamp;
-        while let Some(before) = self.follows.get(&stamp).filter(|it| **it < stamp) {
-            stamp = *before;
-        }
+        let stamp = skip_resends(duplicate.stamp, self.follows);
         if stamp < duplicate.stamp { stamp } else { 0 }
     }
 
@@ -379,11 +387,15 @@ impl Merge<'_> {
         let theirs: Vec<Entry> = other.entries.iter().map(Entry::from).collect();
         let united = self.unite(&topic.name, &ours, &theirs);
         // Another member's rule may keep more, and not have arrived yet.
-        topic.set(united, keep.max(ours.len()).max(theirs.len()));
+        let keep = keep.max(ours.len()).max(theirs.len());
+        topic.set(united, keep);
         let is_later = other.forgotten > topic.forgotten;
         topic.forgotten = topic.forgotten.max(other.forgotten);
         if (topic.entries().back()).is_some_and(|it| it.stamp < topic.forgotten) {
             topic.forget(self.seen);
+        }
+        if keep > 1 {
+            self.gaps.close(self.keys, topic, [&ours, &theirs], keep);
         }
         let last = topic.entries().back().map(Entry::id);
         let is_replaced = last != ours.last().map(Entry::id) || last.is_none() && is_later;

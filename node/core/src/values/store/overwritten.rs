@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
-use crate::values::topic::{Entry, MESSAGE_BYTES, TOPIC_BYTES};
+use crate::values::topic::{Entry, MESSAGE_BYTES, TOPIC_BYTES, Topic};
 use crate::wire::values::TopicEntries;
 
 /// This many successive resends on a topic can be undone.
@@ -54,9 +54,25 @@ impl Overwritten {
         }
     }
 
+    /// Notes the entries that a message with this stamp may displace, now or as the topic fills.
+    pub(super) fn note_before(&mut self, partition: u16, topic: &Topic, stamp: u64) {
+        if self.is_recording {
+            let before = topic.entries().iter().rev().filter(|it| it.stamp < stamp);
+            for entry in before.take(MOST_ENTRIES) {
+                self.note(partition, &topic.name, entry);
+            }
+        }
+    }
+
+    /// The entries of a topic.
+    pub(super) fn of(&self, partition: u16, name: &[u8]) -> &[Entry] {
+        let entries = self.partitions.get(&partition).and_then(|it| it.get(name));
+        entries.map_or(&[], Vec::as_slice)
+    }
+
     /// The message of a topic that had this stamp.
     pub(super) fn get(&self, partition: u16, name: &[u8], stamp: u64) -> Option<&Bytes> {
-        let mut entries = self.partitions.get(&partition)?.get(name)?.iter();
+        let mut entries = self.of(partition, name).iter();
         entries.find(|it| it.stamp == stamp).map(|it| &it.message)
     }
 

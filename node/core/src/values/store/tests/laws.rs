@@ -147,7 +147,11 @@ fn with_repeated_keys_two_nodes_agree_and_no_order_of_merges_brings_an_acked_val
 
 /// A node that knows that it is apart from others, after it has merged these.
 fn apart<'a>(others: impl IntoIterator<Item = &'a Values>) -> Values {
-    let mut values = keeping(1);
+    apart_keeping(1, others)
+}
+
+fn apart_keeping<'a>(keep: u32, others: impl IntoIterator<Item = &'a Values>) -> Values {
+    let mut values = keeping(keep);
     values.note_split(NOW);
     for other in others {
         values.merge_overwritten(partition(), &other.overwritten_in(partition()));
@@ -225,4 +229,44 @@ fn attempts_do_not_finish_each_other() {
         }
         assert_eq!(read(&mut all), ["2", "3", "4"], "seed {seed}");
     }
+}
+
+/// Any attempt can arrive after later values, on either side. Some values are deletions.
+#[test]
+fn late_attempts_leave_no_gap_in_a_history() {
+    for seed in 0..1500 {
+        let (mut random, mut sent) = (dice(seed), Vec::new());
+        let mut nodes = [(); 2].map(|()| apart_keeping(3, []));
+        for step in 1..=4 + random(10) {
+            let count = sent.len() as u64;
+            let key = random(2 * count + 1).min(count);
+            if key == count {
+                sent.push(step.to_string().repeat(usize::from(random(8) > 0)));
+            }
+            let (id, value) = ((1 + random(3), step), &sent[key as usize]);
+            let attempt = record(id, Some(key), TOPICS[0], value);
+            nodes[random(2) as usize].store(&attempt, 1_000_003 * step, NOW);
+            if random(6) == 0 {
+                let to = random(2) as usize;
+                nodes[to] = apart_keeping(3, [&nodes[to], &nodes[1 - to]]);
+            }
+        }
+        let last = &sent[sent.len().saturating_sub(3)..];
+        let expected = last.rsplit(String::is_empty).next().unwrap();
+        let [a, b] = &nodes;
+        for mut all in [apart_keeping(3, [a, b]), apart_keeping(3, [b, a, b])] {
+            assert_eq!(read(&mut all), expected, "seed {seed}");
+            assert!(!all.merge(partition(), export(&all), NOW), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_merge_does_not_restore_a_resend_that_an_earlier_merge_has_dropped() {
+    let mut nodes = [(); 3].map(|()| apart([]));
+    for (step, (key, side)) in (1..).zip([(1, 0), (2, 2), (1, 1), (2, 1)]) {
+        let attempt = record((step, 1), Some(key), TOPICS[0], &key.to_string());
+        nodes[side].store(&attempt, 1_000_003 * step, NOW);
+    }
+    assert_eq!(read(&mut apart(&nodes)), ["2"]);
 }
