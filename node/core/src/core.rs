@@ -427,6 +427,8 @@ impl Core {
     fn take_timeout(&mut self) {
         let now = self.context.now;
         self.context.mesh.handle_timeout(now);
+        self.absences
+            .note_offers(self.patterns.kept.awaits_offers());
         self.absences.handle_timeout(&mut self.context.mesh, now);
         self.announce_changes();
         self.patterns.share_mesh(&mut self.context);

@@ -31,6 +31,7 @@ mod polls;
 mod refusals;
 mod replicas;
 mod replication;
+mod roll_call;
 mod room;
 mod stamping;
 mod store;
@@ -54,6 +55,7 @@ use self::pages::Fetches;
 use self::pieces::Incoming;
 use self::polls::Polls;
 use self::replicas::Replicas;
+use self::roll_call::RollCall;
 use self::room::Room;
 use self::stamping::Arrival;
 use crate::mesh::{Coverage, Instance, Mesh, Time};
@@ -81,6 +83,7 @@ pub struct Kept {
     offers: Offers,
     incoming: Incoming,
     fetches: Fetches,
+    roll_call: RollCall,
     room: Room,
     readings: Readings,
     /// Whether the copies on this node's disk have yet to be merged.
@@ -118,6 +121,7 @@ impl Kept {
             offers: Offers::default(),
             incoming: Incoming::default(),
             fetches: Fetches::default(),
+            roll_call: RollCall::default(),
             room: Room::default(),
             readings: Readings::default(),
             is_restoring: false,
@@ -247,6 +251,7 @@ impl Kept {
         if self.context.set_mesh(mesh) {
             self.handle_members(&before);
         }
+        self.roll_call.handle_mesh(&self.context);
         self.copies.check_split(&self.context);
         if self.context.is_unreachable() {
             self.copies.yield_unassigned(&self.context);
@@ -282,6 +287,7 @@ impl Kept {
     pub fn handle_session(&mut self, peer: Instance, now: Time) {
         self.enter(now);
         self.context.forget_messages(peer);
+        self.offers.handle_session(peer);
         if !self.is_active() {
             return;
         }
@@ -369,6 +375,11 @@ impl Kept {
         self.copies.ownership().readable(&self.context)
     }
 
+    /// Whether a node may have yet to offer a copy, after members have returned.
+    pub(crate) fn awaits_offers(&self) -> bool {
+        self.roll_call.is_waiting(&self.context, self.owned())
+    }
+
     /// The deadline has passed.
     pub fn handle_timeout(&mut self, now: Time) {
         self.enter(now);
@@ -394,6 +405,7 @@ impl Kept {
         self.offers.check(context, copies);
         self.owner.syncs_mut().check_acks(context, copies);
         self.owner.syncs_mut().send_requests(context, true);
+        self.roll_call.check(context, copies.ownership().owned());
         self.room.check(context, copies);
         copies.expire(context);
         if self.has_joined {

@@ -257,6 +257,11 @@ impl Absences {
         self.merging.note_piece(now);
     }
 
+    /// Whether a node has yet to confirm that it has offered its copies of values.
+    pub(crate) fn note_offers(&mut self, are_awaited: bool) {
+        self.merging.note_offers(are_awaited);
+    }
+
     /// Stops waiting for the members that are away, and accepts the losses. Returns their names.
     pub(crate) fn give_up(&mut self) -> Vec<String> {
         let mut names = std::mem::take(&mut self.awaited);

@@ -13,6 +13,7 @@ use super::store::{FirstAttempt, Values};
 use crate::memory::PartitionMap;
 use crate::mesh::{Coverage, Instance, Time};
 use crate::output::Inner;
+use crate::pubsub::MISSED;
 use crate::wire::values::{End, LastRecord, Message, Stamped};
 use crate::wire::{PartitionSet, RESENT};
 
@@ -135,10 +136,13 @@ impl Copies {
     pub(super) fn add(&mut self, context: &Context, arrival: Arrival) -> (Added, &Log) {
         let partition = arrival.record.partition();
         let log = self.logs.get_or_default(partition);
+        let has_failed = arrival.has_failed(&self.values, log);
         let (record, stamp) = arrival.place(context, &mut self.values, log);
-        let added = log.add(record, stamp);
-        if added == Added::New {
-            self.busy.insert(partition);
+        let mut added = log.add(record, stamp);
+        match &mut added {
+            Added::New => _ = self.busy.insert(partition),
+            Added::Finished(receivers) if has_failed => *receivers = MISSED,
+            _ => {}
         }
         (added, log)
     }

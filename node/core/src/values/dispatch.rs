@@ -5,7 +5,7 @@ use super::{Kept, claims, older, parked};
 use crate::mesh::{Coverage, Instance, Time};
 use crate::output::Inner;
 use crate::wire::PartitionSet;
-use crate::wire::values::{KEPT, Message, Part, Stamped, State};
+use crate::wire::values::{KEPT, Message, Part, State};
 
 impl Kept {
     /// A message has arrived over the link from a node.
@@ -22,8 +22,7 @@ impl Kept {
                 offers.check_all_at(ended.iter(), now + GRACE);
             }
             Message::Replicate(records) => {
-                let unstamped = |logged| Stamped { stamp: 0, logged };
-                let records = records.into_iter().map(unstamped).collect();
+                let records = records.into_iter().map(older::unstamped).collect();
                 replicas.handle_append(context, copies, offers, from, records);
             }
             Message::Append(records) => {
@@ -69,11 +68,23 @@ impl Kept {
             Message::Overwritten(partition, topics) => {
                 copies.values_mut().merge_overwritten(partition, &topics);
             }
+            Message::AskOffered(number, asked) => self.handle_ask_offered(from, number, &asked),
+            Message::Offered(number) => self.roll_call.handle_answer(from, number),
             Message::Park => offers.require_parking(),
             Message::Locate { .. }
             | Message::Located { .. }
             | Message::Poll { .. }
             | Message::Held { .. } => self.handle_polling(from, message),
+        }
+    }
+
+    fn handle_ask_offered(&mut self, from: Instance, number: u64, asked: &PartitionSet) {
+        if !self.is_restoring
+            && self
+                .offers
+                .are_sent(&self.context, &self.copies, from, asked)
+        {
+            self.context.send(from, Message::Offered(number));
         }
     }
 

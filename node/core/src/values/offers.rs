@@ -12,6 +12,7 @@ use super::context::Context;
 use super::copies::Copies;
 use super::parked::Parked;
 use crate::mesh::{Instance, Time};
+use crate::wire::PartitionSet;
 use crate::wire::values::{Message, Receipt};
 
 /// After a change of the mesh, the owner's claim or copy usually makes an offer unnecessary. It
@@ -38,6 +39,8 @@ pub(super) struct Offers {
     covered: HashMap<u16, Cover, FixedState>,
     /// When each owner last sent a piece for a replica. More of them probably follow.
     pieces_at: BTreeMap<Instance, Time>,
+    /// Partitions whose open offer may have ended with its session.
+    lost: PartitionSet,
     parked: Parked,
 }
 
@@ -113,6 +116,32 @@ impl Offers {
         self.pieces_at.retain(|node, _| context.live.contains(node));
     }
 
+    /// A session to a node begins.
+    pub(super) fn handle_session(&mut self, node: Instance) {
+        let open = self.covered.iter();
+        let open = open.filter(|(_, it)| it.node == node && it.offer.is_some());
+        self.lost.extend(open.map(|it| *it.0));
+    }
+
+    /// Whether a node has this one's copies of these partitions, or gets them before the next
+    /// message. The others become due.
+    pub(super) fn are_sent(
+        &mut self,
+        context: &Context,
+        copies: &Copies,
+        to: Instance,
+        partitions: &PartitionSet,
+    ) -> bool {
+        let is_unsent = |partition: &u16| {
+            let cover = self.covered.get(partition).filter(|it| it.node == to);
+            cover.is_none_or(|it| it.offer.is_some() && self.lost.contains(*partition))
+        };
+        let held = copies.partitions().filter(|it| partitions.contains(*it));
+        let unsent: PartitionSet = held.filter(is_unsent).collect();
+        self.check_all_at(unsent.iter(), context.now + GRACE);
+        unsent.is_empty()
+    }
+
     /// The number for an offer. A repeated one keeps its number, so that a late receipt counts.
     fn number(&mut self, partition: u16, node: Instance) -> u64 {
         let known = self.covered.get(&partition).filter(|it| it.node == node);
@@ -135,6 +164,7 @@ impl Offers {
     ) {
         assert!(!copies.owns(partition), "an owner keeps its copy");
         self.parked.remove(partition);
+        self.lost.remove(partition);
         let number = self.number(partition, to);
         let wait = match context.is_unreachable() {
             true => RETRY_UNREACHABLE_AFTER,

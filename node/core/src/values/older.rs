@@ -29,10 +29,14 @@ pub(super) fn state_of(piece: Part) -> State {
     }
 }
 
+/// A record from an older node.
+pub(super) fn unstamped(logged: Logged) -> Stamped {
+    Stamped { stamp: 0, logged }
+}
+
 /// A piece from an older node. It arrives at the stamp `arrival`, and has this index.
 pub(super) fn piece_of(state: State, index: u32, arrival: u64) -> Part {
     let topics = state.topics.into_iter();
-    let unstamped = |logged: Logged| Stamped { stamp: 0, logged };
     Part {
         partition: state.partition,
         index,

@@ -1,6 +1,6 @@
 //! The owner's answers to requests for kept messages. They are sent in pages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use bytes::{Bytes, BytesMut};
@@ -13,7 +13,7 @@ use super::log::Log;
 use crate::mesh::{Coverage, Instance, Time};
 use crate::names::stem;
 use crate::output::Inner;
-use crate::wire::values::{FIRST_GET, Fetch, KEPT, Page, is_refresh};
+use crate::wire::values::{FIRST_GET, Fetch, KEPT, Page, RETIRED, is_refresh};
 use crate::wire::{Batch, Header, PartitionSet, Trailing};
 
 /// A page is full with this many bytes. It always contains whole partitions.
@@ -46,6 +46,8 @@ pub(super) struct Fetches {
 struct Builder {
     headers: Vec<Header>,
     heard: Vec<(u16, Instance, u64)>,
+    /// The origins that `heard` names as [`RETIRED`].
+    retired: BTreeSet<Instance>,
     pruned: Vec<u16>,
     body: Body,
 }
@@ -105,12 +107,14 @@ impl Fetches {
         read.allow_list(context.mesh.speaks_13(from));
         let Builder {
             headers,
-            heard,
+            mut heard,
             mut pruned,
             body,
+            ..
         } = builder;
         if !context.mesh.speaks_13(from) {
             pruned.clear();
+            heard.retain(|it| it.2 != RETIRED);
         }
         let page = Page {
             id: fetch.id,
@@ -221,21 +225,27 @@ fn read_partition(
     let is_asked = |name: &Bytes| name.starts_with(stem(&fetch.prefix));
     if is_refresh || names.iter().any(is_asked) {
         let heard = heard_in(context, copies, partition).into_iter();
+        let heard = heard.filter(|it| it.1 != RETIRED || builder.retired.insert(it.0));
         let heard = heard.map(|(origin, number)| (partition, origin, number));
         builder.heard.extend(heard);
     }
 }
 
-/// The last number of each origin that the values of a partition include: published by this
-/// node, or by an owner whose copy it has merged.
+/// The last number of each origin that the values of a partition include. The next owner must not
+/// name a lower one, or readers wait for it.
 fn heard_in(context: &mut Context, copies: &Copies, partition: u16) -> BTreeMap<Instance, u64> {
+    let values = copies.values();
+    let mut heard: BTreeMap<Instance, u64> = values.last_seen(partition).collect();
     let log = copies.log(partition).into_iter();
-    let mut heard: BTreeMap<Instance, u64> = log.flat_map(Log::published_of).collect();
-    for (origin, number) in copies.values().last_seen(partition) {
-        if !context.has_gone(origin) {
-            let last = heard.entry(origin).or_default();
-            *last = number.max(*last);
+    for (origin, published) in log.flat_map(Log::published_of) {
+        let last = heard.entry(origin).or_default();
+        // A log also counts failed records, and these end with it.
+        if published > *last && values.has_lost_ids(partition) {
+            *last = published;
         }
+    }
+    for (_, last) in heard.iter_mut().filter(|it| context.has_gone(*it.0)) {
+        *last = RETIRED;
     }
     heard
 }

@@ -37,6 +37,16 @@ pub(super) struct Arrival {
 }
 
 impl Arrival {
+    /// Whether a log has had this record, and its acked message is not stored. Its origin has
+    /// missed the failure, and must not get an ack instead.
+    pub(super) fn has_failed(&self, values: &Values, log: &Log) -> bool {
+        let record = &self.record;
+        log.next_of(record.origin) > Some(record.header.last())
+            && self.stamp.is_some()
+            && !is_of_edge(record)
+            && values.lacks_acked(record)
+    }
+
     /// The record for the end of a log, and its stamp there.
     pub(super) fn place(self, context: &Context, values: &mut Values, log: &Log) -> (Record, u64) {
         let (record, now) = (self.record, context.now);

@@ -7,7 +7,7 @@ use bincode::{Decode, Encode};
 
 pub use self::contents::{Contents, FinishedIds, Key, StoredEntry, TopicEntries};
 pub use self::page::Page;
-pub(crate) use self::page::{FIRST_GET, FIRST_REFRESH, is_refresh};
+pub(crate) use self::page::{FIRST_GET, FIRST_REFRESH, RETIRED, is_refresh};
 use super::batch::Header;
 use super::partitions::PartitionSet;
 use super::{Body, Frame};
@@ -236,6 +236,10 @@ pub enum Message {
     Clock(u64),
     /// Precedes the copy of a partition: values that a resend may have overwritten.
     Overwritten(u16, Vec<TopicEntries>),
+    /// Owner → all nodes: asks whether they have offered their copies of these partitions.
+    AskOffered(u64, PartitionSet),
+    /// The answer, with the same number. It follows the last of these copies.
+    Offered(u64),
 }
 
 /// A request for the kept messages of topics with a prefix.
@@ -263,6 +267,7 @@ impl Message {
             | Self::Held { .. }
             | Self::Elsewhere(_)
             | Self::Clock(_)
+            | Self::AskOffered(..)
             | Self::Fetch(_) => true,
             Self::Begin { .. }
             | Self::Replicate(_)
@@ -279,6 +284,7 @@ impl Message {
             | Self::AskFinished(_)
             | Self::FinishedIds(..)
             | Self::Overwritten(..)
+            | Self::Offered(_)
             | Self::Park => false,
         }
     }
@@ -292,6 +298,7 @@ impl Message {
             | Self::Held { partitions, .. }
             | Self::Fetch(Fetch { partitions, .. })
             | Self::Dismissed(partitions)
+            | Self::AskOffered(_, partitions)
             | Self::AskFinished(partitions) => Some(partitions),
             Self::Claimed { refused, .. } => Some(refused),
             _ => None,

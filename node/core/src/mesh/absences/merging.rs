@@ -3,7 +3,8 @@
 use super::REVIEW_EVERY;
 use crate::mesh::{Coverage, DOUBT, Mesh, Time};
 
-/// The next piece of a copy arrives within this time. Repeated offers are further apart.
+/// Older nodes do not confirm their offers. The next piece of a copy arrives within this time, and
+/// repeated offers are further apart.
 const NEXT_PIECE: Time = Time::from_secs(1);
 
 /// A link may never come up, and an owner without memory gets offers again and again.
@@ -14,17 +15,23 @@ const MAX_WAIT: Time = Time::from_secs(30);
 pub(super) struct Merging {
     began_at: Time,
     until: Time,
+    awaits_offers: bool,
 }
 
 impl Merging {
     pub(super) fn begin(&mut self, now: Time) {
         (self.began_at, self.until) = (now, now + DOUBT);
+        self.awaits_offers = true;
+    }
+
+    pub(super) fn note_offers(&mut self, are_awaited: bool) {
+        self.awaits_offers = are_awaited;
     }
 
     /// Gossip can report a return long before the link for the copies is up. And a member that
     /// `is_returning` may have fallen silent again before it has sent them.
     pub(super) fn check_members(&mut self, mesh: &Mesh, is_returning: bool, now: Time) {
-        if is_returning && mesh.coverage == Coverage::Merging {
+        if (is_returning || self.awaits_offers) && mesh.coverage == Coverage::Merging {
             self.extend(REVIEW_EVERY, now);
         }
         if self.is_open(now) && mesh.live.iter().any(|it| !mesh.is_answering(*it)) {

@@ -12,7 +12,7 @@
 mod arrival;
 mod lags;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound::{Included, Unbounded};
 
 use foldhash::fast::FixedState;
@@ -27,7 +27,7 @@ use crate::output::{Inner, Output};
 use crate::pubsub::context::Context;
 use crate::pubsub::named::progress::Progress;
 use crate::pubsub::subscribers::large::LargeValues;
-use crate::pubsub::subscribers::received::Received;
+use crate::pubsub::subscribers::received::{Heard, Received};
 use crate::wire::PartitionSet;
 use crate::wire::values::{KEPT, Page};
 
@@ -76,14 +76,10 @@ impl Reading {
         if suspect.is_empty() {
             return suspect;
         }
-        let heard = page
-            .heard
-            .iter()
-            .map(|(partition, it, _)| (*partition, *it));
-        let heard: BTreeSet<(u16, Instance)> = heard.collect();
+        let heard = Heard::of(page);
         let is_outdated = |partition: &u16| {
             let mut origins = received.origins_of(*partition | KEPT);
-            origins.any(|origin| !heard.contains(&(*partition, origin)))
+            origins.any(|origin| heard.last_of(origin, *partition).is_none())
         };
         suspect.iter().filter(is_outdated).collect()
     }

@@ -1,12 +1,12 @@
 //! Which records this node has received from each origin, so that it can skip duplicates.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use foldhash::fast::FixedState;
 
 use crate::memory::PartitionMap;
 use crate::mesh::{Instance, Time};
-use crate::wire::values::{KEPT, Page};
+use crate::wire::values::{KEPT, Page, RETIRED};
 
 /// How long a process is remembered after it has gone. If it was considered dead by mistake, or was
 /// cut off with unsent messages, it must not cause duplicates when it returns.
@@ -28,16 +28,25 @@ struct Process {
 
 /// The last message of each origin that the owner of a partition has published.
 #[derive(Debug)]
-pub(crate) struct Heard(BTreeMap<(u16, Instance), u64>);
+pub(crate) struct Heard {
+    numbers: BTreeMap<(u16, Instance), u64>,
+    /// Origins whose numbers the owner no longer names. This node may remember them for longer.
+    retired: BTreeSet<Instance>,
+}
 
 impl Heard {
     pub(crate) fn of(page: &Page) -> Self {
-        let heard = page.heard.iter();
-        Self(
-            heard
-                .map(|(of, origin, last)| ((*of, *origin), *last))
-                .collect(),
-        )
+        let retired = page.heard.iter().filter(|it| it.2 == RETIRED);
+        Self {
+            numbers: page.numbers().map(|it| ((it.0, it.1), it.2)).collect(),
+            retired: retired.map(|it| it.1).collect(),
+        }
+    }
+
+    /// The last number of an origin. That of a retired one is above all others.
+    pub(crate) fn last_of(&self, origin: Instance, partition: u16) -> Option<u64> {
+        let number = self.numbers.get(&(partition, origin)).copied();
+        number.or_else(|| self.retired.contains(&origin).then_some(RETIRED))
     }
 }
 
@@ -46,7 +55,7 @@ impl Received {
     pub(crate) fn is_ahead_of(&self, heard: &Heard, partition: u16) -> bool {
         self.processes.iter().any(|(origin, process)| {
             let last = process.partitions.get(&(partition | KEPT));
-            last.is_some_and(|last| heard.0.get(&(partition, *origin)).unwrap_or(&0) < last)
+            last.is_some_and(|last| heard.last_of(*origin, partition).unwrap_or(0) < *last)
         })
     }
 
@@ -54,7 +63,7 @@ impl Received {
     /// because a new owner may send the last ones again.
     pub(crate) fn include(&mut self, heard: &Heard, partition: u16) {
         let origins = (partition, Instance(0))..=(partition, Instance(u64::MAX));
-        for ((_, origin), last) in heard.0.range(origins) {
+        for ((_, origin), last) in heard.numbers.range(origins) {
             self.is_new_of(*origin, partition | KEPT, *last);
         }
     }

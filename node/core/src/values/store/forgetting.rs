@@ -52,7 +52,8 @@ impl Values {
                 let copy = copy.expect("each topic is in its partition");
                 self.index.change(&mut copy.topics, &name, |topic| {
                     let older = topic.entries().iter().rev().skip(keep);
-                    older.for_each(|it| copy.seen.remove(it.id()));
+                    let older = older.inspect(|it| copy.seen.remove(it.id()));
+                    topic.forgotten = older.fold(topic.forgotten, |most, it| most.max(it.stamp));
                     topic.trim(keep);
                 });
             }

@@ -14,6 +14,10 @@ pub(crate) const FIRST_GET: u64 = 1 << 63;
 /// The lowest id of a request for values that subscribers may have missed.
 pub(crate) const FIRST_REFRESH: u64 = 1 << 62;
 
+/// In place of a number in [`Page::heard`]: the origin has gone so long ago that the page names it
+/// in no other partition.
+pub(crate) const RETIRED: u64 = u64::MAX;
+
 /// Whether a request with this id is for such values. Its page includes deletions.
 pub(crate) fn is_refresh(id: u64) -> bool {
     (FIRST_REFRESH..FIRST_GET).contains(&id)
@@ -49,6 +53,11 @@ impl Page {
             heard: Vec::new(),
             pruned: Default::default(),
         }
+    }
+
+    /// The entries of `heard` that have a number.
+    pub(crate) fn numbers(&self) -> impl Iterator<Item = &(u16, Instance, u64)> {
+        self.heard.iter().filter(|it| it.2 != RETIRED)
     }
 
     pub(crate) fn is_warning(&self) -> bool {

@@ -8,7 +8,7 @@ use rand::{RngExt, SeedableRng};
 use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::output::{Inner, Output};
 use zmesh_core::settings::TopicRule;
-use zmesh_core::wire::values::Message;
+use zmesh_core::wire::values::{Fetch, Message};
 
 use super::returning::{ALL, OTHER, others, pause, resume};
 use super::{ORIGIN, Owners, SECOND, owners, published_by, record, ring};
@@ -354,4 +354,53 @@ fn a_new_message_does_not_bring_expired_ones_back() {
     mesh.now += SECOND;
     mesh.publish(1, ORIGIN, 2, "new");
     assert_eq!(mesh.values(1), ["new"]);
+}
+
+/// An acked message of `OTHER` that has waited since before the first value. Returns the receivers
+/// that its owner reports at once.
+fn publish_late(mesh: &mut Owners, owner: u64) -> Option<u32> {
+    let topic = format!("$zmesh.once {:032x} a", 99);
+    let body = support::message(&[topic.as_bytes(), b"late"]);
+    let record = record(OTHER, b"a", 1, body);
+    mesh.outputs.clear();
+    mesh.at(owner, |it, now| it.handle_record(record, Some(1), now));
+    mesh.carry_all();
+    mesh.outputs.iter().find_map(|it| match it.1 {
+        Output::Inner(Inner::Done(_, (_, _, receivers))) => Some(receivers),
+        _ => None,
+    })
+}
+
+/// A mesh in which that message has failed, and its owner.
+fn with_failed_record() -> (Owners, u64) {
+    let (mut mesh, owner) = (Owners::new(3), owner_in(&ALL));
+    mesh.publish_acked(owner, (ORIGIN, 1), 1, "new");
+    assert_eq!(publish_late(&mut mesh, owner), Some(u32::MAX));
+    (mesh, owner)
+}
+
+#[test]
+fn a_failed_record_gets_no_ack_when_its_origin_sends_it_again() {
+    let (mut mesh, owner) = with_failed_record();
+    assert_eq!(publish_late(&mut mesh, owner), Some(u32::MAX));
+    mesh.pass(SECOND);
+    let next = mesh.kill(owner);
+    assert_eq!(publish_late(&mut mesh, next), Some(u32::MAX));
+}
+
+/// Its reader would wait for each later owner whose log lacks that record.
+#[test]
+fn a_page_does_not_count_a_failed_record() {
+    let (mut mesh, owner) = with_failed_record();
+    let partition = zmesh_partition::Partition::of_topic(b"a").get();
+    let fetch = Fetch {
+        id: 1,
+        prefix: Vec::new(),
+        partitions: [partition].into_iter().collect(),
+    };
+    mesh.at(owner, |it, _| it.handle_fetch(ORIGIN, &fetch));
+    assert_eq!(
+        mesh.pages()[0].heard,
+        [(partition, ORIGIN, 1), (partition, OTHER, 0)]
+    );
 }

@@ -53,7 +53,7 @@ pub(crate) fn handle_page(
     let read = reader.take(from, page, &stale, context.now);
     let is_complete = reader.pending.is_empty();
     let (heard, mut got) = (Heard::of(page), BTreeSet::new());
-    let last = page.heard.iter().filter(|it| read.contains(it.0));
+    let last = page.numbers().filter(|it| read.contains(it.0));
     let last = last.map(|(partition, origin, last)| ((*origin, partition | KEPT), *last));
     let last: Vec<(Stream, u64)> = last.collect();
     context.clients.matcher.trim();

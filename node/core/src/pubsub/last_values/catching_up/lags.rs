@@ -1,7 +1,7 @@
 //! Finds the pages that lack records which this node has received.
 //!
-//! Their sender is usually a former owner. But the records may also be lost, or have been refused
-//! ones in a log that has lost a merge. Then no reader must wait for them again.
+//! Their sender is usually a former owner. But the records may also be lost. Then no reader must
+//! wait for them again.
 
 use std::collections::BTreeMap;
 

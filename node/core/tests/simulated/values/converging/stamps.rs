@@ -5,7 +5,7 @@ use zmesh_core::core::{ClientKind, Core, Input};
 use zmesh_core::mesh::{ClientId, Time};
 
 use super::{ALL, HERE, NOW, Nodes, Settings, Subscriber, TOPICS, state};
-use crate::support::wide_limits;
+use crate::support::{topology, wide_limits};
 
 const WRITER: ClientId = ClientId(7);
 const HOUR: Time = Time::from_secs(3600);
@@ -13,10 +13,14 @@ const HOUR: Time = Time::from_secs(3600);
 impl Nodes {
     /// Three nodes, whose wall clocks show these hours.
     fn with_clocks(hours: [u32; 3]) -> Self {
+        Self::with_writers(hours, 1)
+    }
+
+    fn with_writers(hours: [u32; 3], keep: u32) -> Self {
         let mut mesh = Self::apart(3, NOW, |me| Core::new(me, wide_limits(), NOW));
         for (node, hours) in ALL.into_iter().zip(hours) {
             mesh.input(node, Input::Clock(hours * HOUR));
-            Settings::keeping(1).apply(&mut mesh, node);
+            Settings::keeping(keep).apply(&mut mesh, node);
             mesh.open(node, WRITER, ClientKind::Dealer);
         }
         mesh.heal();
@@ -171,4 +175,59 @@ fn a_new_node_takes_the_clock_of_its_mesh() {
             assert!(error < Time::from_secs(1), "{error:?}");
         }
     }
+}
+
+#[test]
+fn a_message_returns_to_its_history_when_a_merge_drops_the_resend_that_displaced_it() {
+    let mut mesh = Nodes::with_writers([1; 3], 3);
+    mesh.divide(&[&[1, 2], &[3]]);
+    mesh.write(3, "0");
+    for value in ["1", "0", "2", "3"] {
+        mesh.write(1, value);
+    }
+    mesh.divide(&[&ALL]);
+    let mut subscriber = Subscriber::new(&mut mesh, 2);
+    subscriber.run(&mut mesh, 1);
+    for topic in 0..TOPICS {
+        assert_eq!(subscriber.history(&format!("S.{topic}")), ["1", "2", "3"]);
+    }
+}
+
+#[test]
+fn readers_wait_for_a_returned_node_that_offers_its_copies_late() {
+    let mut mesh = Nodes::with_clocks([1; 3]);
+    mesh.divide(&[&[1], &[2, 3]]);
+    mesh.write(2, "new");
+    // The others are heard, but do not know yet that the first node is back.
+    mesh.cuts.clear();
+    mesh.view_of(HERE, &ALL, &ALL);
+    mesh.run(6);
+    assert!(mesh.nodes[&HERE].kept().readable().is_empty());
+    mesh.check_healed("new");
+    assert!(!mesh.nodes[&HERE].kept().readable().is_empty());
+}
+
+#[test]
+fn subscribers_do_not_wait_for_the_numbers_of_an_origin_that_has_gone_long_ago() {
+    let mut mesh = Nodes::with_clocks([1; 3]);
+    mesh.write(3, "old");
+    mesh.crash(3);
+    let own = |mesh: &mut Nodes, live: &[u64], owner: u64| {
+        for node in live {
+            let view = topology(*node, &live.iter().copied().collect(), &[owner].into());
+            mesh.input(*node, Input::Topology(view));
+        }
+    };
+    own(&mut mesh, &[1, 2], 2);
+    mesh.run(100);
+    let mut subscriber = Subscriber::new(&mut mesh, 2);
+    subscriber.run(&mut mesh, 540);
+    mesh.cut_off(1, &[2], Time::MAX);
+    own(&mut mesh, &[2], 2);
+    mesh.run(25);
+    mesh.write(2, "new");
+    mesh.cuts.clear();
+    own(&mut mesh, &[1, 2], 2);
+    subscriber.run(&mut mesh, 6);
+    subscriber.check(&state(0..TOPICS, "new"));
 }

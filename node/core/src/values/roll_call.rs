@@ -1,0 +1,57 @@
+//! After members with last copies have returned, an owner asks each node whether it has offered
+//! them all. Readers wait for the answers.
+
+use std::collections::BTreeSet;
+
+use super::context::Context;
+use crate::mesh::{Coverage, Instance, Time};
+use crate::wire::PartitionSet;
+use crate::wire::values::Message;
+
+/// A node that has more to offer does not answer, so the question is repeated.
+const ASK_EVERY: Time = Time::from_millis(500);
+
+/// Invariant: an answer counts only for the merge in which its question was sent.
+#[derive(Debug, Default)]
+pub(super) struct RollCall {
+    number: u64,
+    is_open: bool,
+    answered: BTreeSet<Instance>,
+    ask_at: Time,
+}
+
+impl RollCall {
+    pub(super) fn handle_mesh(&mut self, context: &Context) {
+        let is_merging = context.mesh.coverage() == Coverage::Merging;
+        self.number += u64::from(is_merging && !self.is_open);
+        self.is_open = is_merging;
+        self.answered
+            .retain(|it| is_merging && context.live.contains(it));
+    }
+
+    pub(super) fn handle_answer(&mut self, from: Instance, number: u64) {
+        if self.is_open && number == self.number {
+            self.answered.insert(from);
+        }
+    }
+
+    /// Whether a node may have yet to offer a copy of these partitions.
+    pub(super) fn is_waiting(&self, context: &Context, owned: &PartitionSet) -> bool {
+        self.is_open && !owned.is_empty() && self.silent(context).next().is_some()
+    }
+
+    /// Asks the nodes that have not answered, if that is due.
+    pub(super) fn check(&mut self, context: &mut Context, owned: &PartitionSet) {
+        if self.ask_at <= context.now && self.is_waiting(context, owned) {
+            self.ask_at = context.now + ASK_EVERY;
+            for node in BTreeSet::from_iter(self.silent(context)) {
+                context.send(node, Message::AskOffered(self.number, owned.clone()));
+            }
+        }
+    }
+
+    fn silent(&self, context: &Context) -> impl Iterator<Item = Instance> {
+        let live = context.live.iter().copied();
+        live.filter(|it| context.mesh.speaks_13(*it) && !self.answered.contains(it))
+    }
+}
