@@ -195,16 +195,28 @@ fn a_message_returns_to_its_history_when_a_merge_drops_the_resend_that_displaced
 
 #[test]
 fn readers_wait_for_a_returned_node_that_offers_its_copies_late() {
-    let mut mesh = Nodes::with_clocks([1; 3]);
-    mesh.divide(&[&[1], &[2, 3]]);
-    mesh.write(2, "new");
-    // The others are heard, but do not know yet that the first node is back.
+    let (mut mesh, all) = (Nodes::with_clocks([1; 3]), [1, 2, 3, 4]);
+    mesh.join();
+    Settings::keeping(1).apply(&mut mesh, 4);
+    mesh.input(4, Input::Joined);
+    mesh.run(5);
+    let side = |node: u64| if node < 3 { &all[..2] } else { &all[2..] };
+    for node in all {
+        mesh.cut_off(node, side(5 - node), Time::MAX);
+        mesh.view_of(node, side(node), side(node));
+    }
+    mesh.run(4);
+    mesh.write(3, "new");
+    // The sides hear each other long before they have one ring.
     mesh.cuts.clear();
-    mesh.view_of(HERE, &ALL, &ALL);
+    all.iter()
+        .for_each(|it| mesh.view_of(*it, &all[..], side(*it)));
     mesh.run(6);
     assert!(mesh.nodes[&HERE].kept().readable().is_empty());
-    mesh.check_healed("new");
+    mesh.update_views();
+    mesh.run(4);
     assert!(!mesh.nodes[&HERE].kept().readable().is_empty());
+    assert_eq!(mesh.current(), state(0..TOPICS, "new"));
 }
 
 #[test]
@@ -219,7 +231,10 @@ fn subscribers_do_not_wait_for_the_numbers_of_an_origin_that_has_gone_long_ago()
         }
     };
     own(&mut mesh, &[1, 2], 2);
+    // The first node learns later that the origin has gone.
+    mesh.view_of(1, &ALL[..], &[2]);
     mesh.run(100);
+    own(&mut mesh, &[1, 2], 2);
     let mut subscriber = Subscriber::new(&mut mesh, 2);
     subscriber.run(&mut mesh, 540);
     mesh.cut_off(1, &[2], Time::MAX);
