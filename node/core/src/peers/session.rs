@@ -101,7 +101,10 @@ impl<OnAck> Session<OnAck> {
             records: Vec::new(),
         }));
         for unacked in &mut self.unacked {
-            if !matches!(*unacked.message, Carried::Core(_) | Carried::Tunnel(_)) {
+            if !matches!(
+                *unacked.message,
+                Carried::Core(_) | Carried::Tunnel(_) | Carried::Edge(_)
+            ) {
                 unacked.message = Rc::clone(&nothing);
             }
         }
