@@ -55,7 +55,8 @@ class Generated:
     def __init__(self, name: bytes, writer: asyncio.StreamWriter) -> None:
         self.writer, self.node, self.sent = writer, random.getrandbits(64), 0
         self.write(HELLO, 1, name, b"generated")
-        for kind in range(4):
+        self.write(SESSION, self.node, 0, OPEN, 0, self.node, 0)
+        for kind in range(1, 4):
             self.write(SESSION, self.node, kind, OPEN, kind)
         self.send(SUBSCRIBE, 2, b"all", b"to." + name + b".", 0)
 

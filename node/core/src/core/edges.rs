@@ -7,6 +7,7 @@
 //! Both ends use the patterns through *internal clients* (`context`). At the hub, these have the
 //! rule of the connection, so an edge can do what its key could do as a client.
 
+mod carriers;
 mod context;
 mod edge;
 mod hub;
@@ -274,7 +275,7 @@ impl Core {
     /// A session to a member begins. Earlier notices may be lost.
     pub(super) fn repeat_notices(&mut self, peer: Instance) {
         self.with_edges(|role, context| match role {
-            Role::Hub(hub) => hub.roster().send_all(context, peer),
+            Role::Hub(hub) => hub.repeat_notices(context, peer),
             Role::Edge(edge) => {
                 edge.handle_notice(context, peer, Notice::Repeat);
                 context
@@ -287,7 +288,8 @@ impl Core {
 
     pub(super) fn next_notice(&mut self, peer: Instance) -> Option<Carried> {
         let (edges, mesh) = (self.edges.as_mut()?, &self.context.mesh);
-        let mut notice = (mesh.is_live(peer) && mesh.speaks_13(peer))
+        let mut notice = mesh
+            .speaks_13(peer)
             .then(|| edges.common.members.take(peer))??;
         if let Notice::Clock(reading) = &mut notice {
             *reading = reading.wrapping_add(self.context.now.as_nanos() as u64);

@@ -128,6 +128,14 @@ impl Queues {
         self.dispatch_local();
     }
 
+    /// A worker is out of reach, or back. Meanwhile, it keeps its tasks and gets no new ones.
+    pub(crate) fn handle_stalled(&mut self, client: ClientId, is_stalled: bool, now: Time) {
+        self.enter(now);
+        self.workers
+            .set_stalled(&mut self.context, client, is_stalled);
+        self.dispatch_local();
+    }
+
     /// A DEALER socket sends a command about queues.
     pub fn handle_command(&mut self, client: ClientId, command: Command, now: Time) {
         self.handle_scoped(client, None, command, now);

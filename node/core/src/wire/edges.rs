@@ -42,8 +42,6 @@ pub(crate) enum Packet {
     Session(u64, u64, Step),
     /// See [`KnownEdge::aliases`].
     Aliases(#[serde(deserialize_with = "list")] Vec<String>),
-    /// This node of the edge has held the uplink before. What it has left on its line is outdated.
-    Replaces(u64),
 }
 
 impl Packet {
@@ -80,15 +78,17 @@ pub(crate) enum Step {
         bytes: Bytes,
     },
     Ack(u64),
-    /// Another connection has resumed the session. That may have been late, so the edge resumes it
-    /// again.
+    /// The session has left this connection, which the edge seems to have given up. If that is
+    /// wrong, the edge resumes it again.
     Moved,
+    /// Closes the node's sessions from this number up to that of the packet.
+    CloseFrom(u64),
 }
 
 /// What a session carries.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Kind {
-    Topics,
+    Topics(Epoch),
     Values,
     Requests,
     Outboxes,
@@ -96,6 +96,24 @@ pub(crate) enum Kind {
     Dealer,
     Req,
     Puller(Bytes),
+}
+
+/// Orders the sessions that carry the topics of one edge, whichever nodes they join.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Epoch {
+    /// A random id, which the nodes of the edge share.
+    pub(crate) edge: u64,
+    pub(crate) number: u64,
+}
+
+/// The internal client that publishes the topics of a session.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Carrier {
+    /// The name of the edge's rule at a hub, so that it cannot fence an edge with other rights.
+    pub(crate) rule: String,
+    pub(crate) epoch: Epoch,
+    pub(crate) node: u64,
+    pub(crate) client: u32,
 }
 
 /// The data of a session is a sequence of these, each after its length.
@@ -254,8 +272,7 @@ pub(crate) enum Notice {
     /// The keeper answers with `Flushed` and this number, once the hub has its current writes.
     Flush(u64),
     Flushed(u64),
-    /// Passes on [`Packet::Replaces`], with the name of the edge's rule.
-    Replaced(u64, String),
+    Carriers(Vec<Carrier>),
 }
 
 /// A part of the state of an edge's node.

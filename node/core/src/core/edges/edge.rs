@@ -188,7 +188,11 @@ impl Edge {
                 self.facts.set(peer, fact);
                 self.follow_holder(context, is_uplink.then_some(peer));
             }
+            Notice::Carriers(all) => self
+                .topics
+                .handle_carriers(context, &mut self.sessions, all),
             Notice::Repeat => {
+                self.topics.carriers().send_all(context, peer);
                 let clock = self.clock.notice();
                 let facts = self
                     .facts
@@ -231,6 +235,7 @@ impl Edge {
         self.follow_holder(context, None);
         self.sessions.handle_tick(context.now);
         self.proxies.wake_all();
+        self.topics.carriers().handle_tick(context);
         self.outboxes.handle_tick();
         self.flushes.handle_tick();
         self.clock.handle_tick(context.core.mesh());
@@ -303,7 +308,7 @@ impl Edge {
         self.requests
             .review(context, &mut self.facts, &self.sessions, local);
         if let Some(terms) = self.sessions.terms() {
-            let wanted = self.facts.wanted(context.core.mesh());
+            let wanted = self.facts.wanted();
             let plain = wanted.iter().filter(|it| !self.rules.hub().keeps_all(it));
             self.topics
                 .set_wanted(permitted(&plain.cloned().collect(), terms));

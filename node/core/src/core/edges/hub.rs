@@ -15,6 +15,7 @@ use std::sync::Arc;
 use self::demand::Demand;
 use self::roster::Roster;
 use self::session::Session;
+use super::carriers::Carriers;
 use super::context::{Context, Owner, SessionId};
 use super::terms::{HubRules, allowed};
 use super::{Broken, MAX_ALIASES, RESUMABLE, Review, SILENCE};
@@ -31,6 +32,9 @@ const MAX_SESSIONS: usize = 4096;
 /// The internal clients of all edges. Beyond half of them, each edge gets only a few.
 const MAX_CLIENTS: usize = 200_000;
 const FEW_CLIENTS: usize = 32;
+
+/// All members learn of a session for topics, so a connection opens at most one in this time.
+const TOPICS_PAUSE: Time = Time::from_millis(500);
 
 /// The longest name or version of an edge.
 const MAX_NAME_BYTES: usize = 160;
@@ -50,6 +54,7 @@ pub(super) struct Hub {
     /// The version of the members' subscriptions at the last review.
     version: u64,
     roster: Roster,
+    carriers: Carriers,
 }
 
 #[derive(Debug)]
@@ -58,14 +63,19 @@ struct Connection {
     /// Set by its hello.
     edge: Option<KnownEdge>,
     heard_at: Time,
-    /// Whether it has named a former holder. All members learn of that, so it counts only once.
-    has_replaced: bool,
+    /// When it may open its next session for topics.
+    next_topics: Time,
     sessions: BTreeSet<SessionId>,
 }
 
 impl Hub {
     pub(super) fn roster(&self) -> &Roster {
         &self.roster
+    }
+
+    pub(super) fn repeat_notices(&self, context: &mut Context<'_>, peer: Instance) {
+        self.carriers.send_all(context, peer);
+        self.roster.send_all(context, peer);
     }
 
     pub(super) fn forget(&mut self, context: &mut Context<'_>, name: &str) -> usize {
@@ -79,7 +89,10 @@ impl Hub {
                 .into_iter()
                 .for_each(|it| self.roster.merge(it, context.now)),
             Notice::Forget(name) => _ = self.roster.forget(context, &name),
-            Notice::Replaced(node, rule) => self.end_topics(context, node, &rule),
+            Notice::Carriers(carriers) => {
+                let fenced = self.carriers.merge(context, carriers);
+                self.end_fenced(context, fenced);
+            }
             _ => {}
         }
     }
@@ -113,7 +126,7 @@ impl Hub {
             rule,
             edge: None,
             heard_at: context.now,
-            has_replaced: false,
+            next_topics: Time::ZERO,
             sessions: BTreeSet::new(),
         };
         self.connections.insert(client, connection);
@@ -190,7 +203,6 @@ impl Hub {
                     self.end(context, id);
                 }
             }
-            (Packet::Replaces(node), Some(_)) => self.replace_holder(context, client, node),
             // Its messages would circle for ever.
             (Packet::Session(node, ..), Some(_)) if context.core.mesh().is_live(Instance(node)) => {
                 context.write(client, &Packet::Refused(OWN_MEMBER.into()));
@@ -208,26 +220,59 @@ impl Hub {
         Ok(())
     }
 
-    fn replace_holder(&mut self, context: &mut Context<'_>, client: ClientId, node: u64) {
-        if let Some(connection) = self.connections.get_mut(&client)
-            && !std::mem::replace(&mut connection.has_replaced, true)
-            && let Some(rule) = connection.edge.as_ref().map(|it| it.client.clone())
-        {
-            self.end_topics(context, node, &rule);
-            context.broadcast(&Notice::Replaced(node, rule));
+    /// The edges of these carriers have moved on. Their former connections may be dead without a
+    /// sign, so the workers there get nothing until an edge resumes them.
+    fn end_fenced(&mut self, context: &mut Context<'_>, carriers: Vec<ClientId>) {
+        for carrier in carriers {
+            let Some(id) = context.common.owner_of(carrier) else {
+                continue;
+            };
+            let client = self.sessions.get(&id).and_then(Session::connection);
+            self.end(context, id);
+            let connection = client.and_then(|it| self.connections.get_mut(&it));
+            for id in connection
+                .map(|it| std::mem::take(&mut it.sessions))
+                .unwrap_or_default()
+            {
+                if let Some(session) = self.sessions.get_mut(&id) {
+                    session.detach(context);
+                }
+            }
         }
     }
 
-    /// Late messages of a former holder would follow newer ones, and return to their edge.
-    fn end_topics(&mut self, context: &mut Context<'_>, node: u64, rule: &str) {
-        let sessions = self.sessions.range((node, 0)..=(node, u64::MAX));
-        let outdated = sessions.filter(|(_, session)| {
-            let own = session.owner().rule.as_ref();
-            session.subscriber().is_some() && own.map_or("", |it| it.name.as_str()) == rule
-        });
-        for id in Vec::from_iter(outdated.map(|it| *it.0)) {
-            self.end(context, id);
+    fn open(
+        &mut self,
+        context: &mut Context<'_>,
+        client: ClientId,
+        owner: Owner,
+        kind: Kind,
+    ) -> Result<(), Broken> {
+        let (connection, id) = (
+            self.connections.get_mut(&client).ok_or(Broken)?,
+            owner.session,
+        );
+        let epoch = match kind {
+            Kind::Topics(_) if context.now < connection.next_topics => return Err(Broken),
+            Kind::Topics(epoch) => Some(epoch),
+            _ => None,
+        };
+        let session = Session::open(context, owner, kind, client)?;
+        let carrier = epoch.zip(session.subscriber());
+        self.sessions.insert(id, session);
+        connection.sessions.insert(id);
+        if let Some((epoch, carrier)) = carrier {
+            connection.next_topics = context.now + TOPICS_PAUSE;
+            let rule = connection
+                .rule
+                .as_ref()
+                .map(|it| it.name.clone())
+                .unwrap_or_default();
+            let fenced = self.carriers.announce(context, rule, epoch, carrier);
+            self.end_fenced(context, fenced);
+            self.note_change();
         }
+        Ok(())
     }
 
     /// Fails if the connection does not get this session.
@@ -242,9 +287,14 @@ impl Hub {
         let (rule, count) = (connection.rule.clone(), connection.sessions.len());
         match (step, self.sessions.get_mut(&id)) {
             (Step::Open(kind), None) if count < MAX_SESSIONS && has_room(context, count) => {
-                self.review.is_needed |= kind == Kind::Topics;
-                let session = Session::open(context, Owner { session: id, rule }, kind, client)?;
-                self.sessions.insert(id, session);
+                self.open(context, client, Owner { session: id, rule }, kind)?;
+            }
+            (Step::CloseFrom(first), _) if first <= id.1 => {
+                let sessions = self.sessions.range((id.0, first)..=id);
+                let own = sessions.filter(|it| it.1.owner().rule == rule);
+                for id in Vec::from_iter(own.map(|it| *it.0)) {
+                    self.end(context, id);
+                }
             }
             (_, Some(session)) if session.owner().rule != rule => return Err(Broken),
             (Step::Resume, Some(session)) if count <= MAX_SESSIONS => {
@@ -255,6 +305,8 @@ impl Hub {
                     former.sessions.remove(&id);
                 }
                 session.attach(context, client);
+                let connection = self.connections.get_mut(&client).ok_or(Broken)?;
+                connection.sessions.insert(id);
             }
             (step, Some(session)) => {
                 let before = session.memory();
@@ -263,16 +315,9 @@ impl Hub {
                 if result.is_err() {
                     self.end(context, id);
                 }
-                self.due.insert(id);
-                return Ok(());
             }
             (_, None) => return Err(Broken),
         }
-        self.connections
-            .get_mut(&client)
-            .ok_or(Broken)?
-            .sessions
-            .insert(id);
         self.due.insert(id);
         Ok(())
     }
@@ -313,6 +358,7 @@ impl Hub {
     /// Advances one session. Returns whether any was due.
     pub(super) fn advance(&mut self, context: &mut Context<'_>) -> bool {
         if self.sessions.is_empty() {
+            self.due.clear();
             return false;
         }
         let version = context.core.router().interest_version();
@@ -347,6 +393,7 @@ impl Hub {
     pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
         let now = context.now;
         self.roster.handle_tick(context);
+        self.carriers.handle_tick(context);
         self.follow_rules(context);
         let silent = self
             .connections

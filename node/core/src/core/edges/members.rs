@@ -3,30 +3,52 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::discriminant;
 
+use bytes::Bytes;
+
 use crate::core::Core;
 use crate::mesh::Instance;
+use crate::names::Prefixes;
 use crate::output::Output;
 use crate::wire::edges::Notice;
 
-/// Beyond so many notices, a link gets only facts and the steps of sessions. Those have limits of
-/// their own.
+/// Beyond so many notices, a link gets only those that nobody repeats. They have limits of their
+/// own.
 const MAX_WAITING: usize = 1024;
 
-/// Invariant: at most one fact of each kind waits for a member.
+/// The carriers in one notice.
+const MAX_CARRIERS: usize = 256;
+
+/// Invariant: at most one fact of each kind waits for a member. Like published messages, notices
+/// reach it as long as its session lasts, also if it is reported dead meanwhile.
 #[derive(Debug, Default)]
 pub(super) struct Members(BTreeMap<Instance, VecDeque<Notice>>);
 
 impl Members {
-    pub(super) fn send(&mut self, core: &mut Core, to: Instance, notice: Notice) {
+    pub(super) fn send(&mut self, core: &mut Core, to: Instance, mut notice: Notice) {
         if core.mesh().is_before_13(to) {
             return;
         }
         let waiting = self.0.entry(to).or_default();
-        match &notice {
+        match &mut notice {
             Notice::Fact(new) => {
                 waiting.retain(
                     |it| !matches!(it, Notice::Fact(old) if discriminant(old) == discriminant(new)),
                 );
+            }
+            Notice::Carriers(new) => {
+                let mut lists = waiting.iter_mut().rev().filter_map(|it| match it {
+                    Notice::Carriers(old) => Some(old),
+                    _ => None,
+                });
+                if let Some(old) = lists.next().filter(|it| it.len() < MAX_CARRIERS) {
+                    return old.append(new);
+                } else if lists.count() >= MAX_WAITING {
+                    return;
+                }
+            }
+            Notice::Gap(topics) if waiting.len() >= MAX_WAITING => {
+                *topics = Prefixes::from_iter([Bytes::new()]);
+                waiting.retain(|it| !matches!(it, Notice::Gap(_)));
             }
             Notice::ToHub(..) | Notice::FromHub(..) | Notice::Repeat => {}
             _ if waiting.len() >= MAX_WAITING => return,
@@ -38,8 +60,11 @@ impl Members {
 
     pub(super) fn broadcast(&mut self, core: &mut Core, notice: &Notice) {
         let mut peers = BTreeSet::from_iter(core.mesh().live().iter().copied());
-        // A node that is reported dead may return within its session, and then gets no repeats.
-        if matches!(notice, Notice::Gap(_) | Notice::Fact(_)) {
+        // A node that is reported dead may return within its session, and gets messages first.
+        if matches!(
+            notice,
+            Notice::Gap(_) | Notice::Fact(_) | Notice::Carriers(_)
+        ) {
             peers.extend(core.router().member_instances());
         }
         for peer in peers {

@@ -15,8 +15,7 @@ use crate::names::Prefixes;
 use crate::pubsub::for_each_message;
 use crate::wire::edges::Frame;
 
-/// A report of a gap goes to all members, so the other side cannot cause more than one in this
-/// time.
+/// A report of a gap goes to all members and their edges, and many edges can return at once.
 const GAP_PAUSE: Time = Time::from_secs(1);
 
 /// Which messages cross in this session.
@@ -73,13 +72,35 @@ impl Filter<'_> {
     }
 }
 
-/// Invariant: one internal client publishes and subscribes, so no message goes back.
+/// Invariant: one internal client publishes and subscribes, so no message goes back. The
+/// subscribers of this side learn of a gap when the first messages can arrive, because no node
+/// knows what was lost before.
 #[derive(Debug)]
 pub(super) struct Topics {
     subscriber: Subscriber,
     interest: Interest,
-    has_gap: bool,
-    next_report: Time,
+    is_new: bool,
+    /// The gaps for this side's subscribers, and for the other side.
+    incoming: Gaps,
+    outgoing: Gaps,
+}
+
+/// Joins the gaps that follow each other within the [`GAP_PAUSE`].
+#[derive(Debug, Default)]
+struct Gaps {
+    is_pending: bool,
+    not_before: Time,
+}
+
+impl Gaps {
+    /// Returns whether one is to be reported now.
+    fn take(&mut self, now: Time) -> bool {
+        let is_due = self.is_pending && self.not_before <= now;
+        if is_due {
+            (self.is_pending, self.not_before) = (false, now + GAP_PAUSE);
+        }
+        is_due
+    }
 }
 
 impl Topics {
@@ -87,8 +108,9 @@ impl Topics {
         Self {
             subscriber: Subscriber::open(context, owner),
             interest: Interest::default(),
-            has_gap: false,
-            next_report: Time::ZERO,
+            is_new: true,
+            incoming: Gaps::default(),
+            outgoing: Gaps::default(),
         }
     }
 
@@ -101,7 +123,7 @@ impl Topics {
     }
 
     pub(super) fn has_gap(&self) -> bool {
-        self.has_gap
+        self.incoming.is_pending || self.outgoing.is_pending
     }
 
     /// Returns whether the subscriptions of either side have changed.
@@ -113,11 +135,16 @@ impl Topics {
         filter: Filter<'_>,
     ) -> Result<bool, Broken> {
         let (client, mut has_changed) = (self.client(), false);
+        self.is_new &= !wanted.is_empty();
         while stream.has_frame()
             && context.core.may_read(client)
             && let Some(frame) = stream.take_part()?
         {
             has_changed |= matches!(frame, Frame::Subscribe { .. } | Frame::Subscribed(_));
+            if self.is_new && matches!(frame, Frame::Messages(_) | Frame::Subscribed(_)) {
+                (self.is_new, self.incoming.is_pending) = (false, true);
+                self.report_gap(context, wanted);
+            }
             match frame {
                 Frame::Messages(chunk) => {
                     let mut all = spans(&chunk, filter.incoming)?;
@@ -131,47 +158,54 @@ impl Topics {
                     self.subscriber.change(context, &added, removed)?
                 }
                 Frame::Subscribed(_) => self.interest.handle_answer(true),
-                Frame::Gap => self.has_gap = true,
+                Frame::Gap => self.incoming.is_pending = true,
                 _ => return Err(Broken),
             }
             self.report_gap(context, wanted);
         }
         self.report_gap(context, wanted);
         self.interest.update(wanted, stream);
+        Ok(self.send(context, stream, filter) || has_changed)
+    }
+
+    /// Returns whether it has confirmed subscriptions.
+    fn send(&mut self, context: &mut Context<'_>, stream: &mut Stream, filter: Filter<'_>) -> bool {
+        let mut has_confirmed = false;
         while stream.has_room()
             && let Some(frame) = self.subscriber.take(context, 2 * PIECE_BYTES)
         {
-            let Frame::Messages(chunk) = frame else {
-                has_changed |= frame != Frame::Gap;
-                stream.send(&frame);
-                continue;
-            };
-            let (chunk, has_dropped) = filter.select(chunk);
-            if !chunk.is_empty() {
-                stream.send(&Frame::Messages(chunk));
-            }
-            if has_dropped {
-                stream.send(&Frame::Gap);
+            match frame {
+                Frame::Messages(chunk) => {
+                    let (chunk, has_dropped) = filter.select(chunk);
+                    if !chunk.is_empty() {
+                        if std::mem::take(&mut self.outgoing.is_pending) {
+                            stream.send(&Frame::Gap);
+                        }
+                        stream.send(&Frame::Messages(chunk));
+                    }
+                    self.outgoing.is_pending |= has_dropped;
+                }
+                Frame::Gap => self.outgoing.is_pending = true,
+                answer => {
+                    has_confirmed = true;
+                    stream.send(&answer);
+                }
             }
         }
-        Ok(has_changed)
+        if self.outgoing.take(context.now) {
+            stream.send(&Frame::Gap);
+        }
+        has_confirmed
+    }
+
+    /// Drops the messages for a session that has ended.
+    pub(super) fn discard(&mut self, context: &mut Context<'_>) {
+        while self.subscriber.take(context, PIECE_BYTES).is_some() {}
     }
 
     fn report_gap(&mut self, context: &mut Context<'_>, wanted: &Prefixes) {
-        if self.has_gap && context.now >= self.next_report {
-            (self.has_gap, self.next_report) = (false, context.now + GAP_PAUSE);
+        if self.incoming.take(context.now) {
             context.report_gap(wanted, self.client());
         }
-    }
-
-    /// Drops the messages for a session that has ended. Returns whether there were any.
-    pub(super) fn discard(&mut self, context: &mut Context<'_>, filter: Filter<'_>) -> bool {
-        let mut has_dropped = false;
-        while let Some(frame) = self.subscriber.take(context, PIECE_BYTES) {
-            if let Frame::Messages(chunk) = frame {
-                has_dropped = has_dropped || !filter.select(chunk).0.is_empty();
-            }
-        }
-        has_dropped
     }
 }

@@ -76,6 +76,15 @@ impl Router {
         self.receiver.uplink = Some(client.0);
     }
 
+    /// Subscribers get no more messages of a node's internal client. Returns whether that is new.
+    pub(crate) fn fence(&mut self, node: Instance, client: ClientId) -> bool {
+        self.receiver.fenced.insert((node, client.0))
+    }
+
+    pub(crate) fn unfence(&mut self, node: Instance, client: ClientId) {
+        self.receiver.fenced.remove(&(node, client.0));
+    }
+
     /// Begins or ends a group that needs no member.
     pub(crate) fn set_group(&mut self, name: &[u8], exists: bool) {
         match exists {

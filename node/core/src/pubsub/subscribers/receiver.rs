@@ -1,5 +1,6 @@
 //! The role of a subscriber's node: it puts messages into its clients' queues.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -48,6 +49,8 @@ pub(crate) struct Receiver {
     /// At an edge, the internal client for the hub's topics. It gets nothing that any node has
     /// published for the hub.
     pub(crate) uplink: Option<u32>,
+    /// The internal clients of all nodes whose uplink has a successor. Their messages are too late.
+    pub(crate) fenced: BTreeSet<(Instance, u32)>,
     next_expiry: Time,
 }
 
@@ -70,6 +73,7 @@ impl Receiver {
             local_run: None,
             muted: None,
             uplink: None,
+            fenced: BTreeSet::new(),
             next_expiry: now,
         }
     }
@@ -142,8 +146,15 @@ impl Receiver {
             return Ok(());
         }
         let publisher = header.publisher & !RESENT;
-        let source = self.uplink.or((origin == context.me).then_some(publisher));
-        let muted = source.filter(|_| ClientId(publisher).is_internal());
+        let muted = match ClientId(publisher).is_internal() {
+            // Subscribers must end with the value that its owner has.
+            true if kept_partition.is_none() && self.fenced.contains(&(origin, publisher)) => {
+                context.stats.duplicate_records += 1;
+                return Ok(());
+            }
+            true => self.uplink.or((origin == context.me).then_some(publisher)),
+            false => None,
+        };
         if muted != self.muted {
             self.end_buffer(context, chunk);
             self.muted = muted;

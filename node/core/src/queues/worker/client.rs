@@ -46,9 +46,15 @@ pub(super) struct Worker {
     siblings: Siblings,
     progress: Progress,
     isolation: Isolation,
+    is_stalled: bool,
 }
 
 impl Worker {
+    /// Returns whether that has changed.
+    pub(super) fn set_stalled(&mut self, is_stalled: bool) -> bool {
+        std::mem::replace(&mut self.is_stalled, is_stalled) != is_stalled
+    }
+
     pub(super) fn credits(&self) -> &Credits {
         &self.credits
     }
@@ -160,10 +166,10 @@ impl Worker {
         holding
     }
 
-    /// Whether it takes no tasks of a queue now, because of its backlog or a suspect.
+    /// Whether it takes no tasks of a queue now, because of a stall, its backlog or a suspect.
     fn is_blocked(&self, queue: &Bytes) -> bool {
         let is_behind = self.backlog.is_full() || self.silent.recalled().contains(queue);
-        is_behind || self.isolation.excludes(queue) && !self.silent.is_of(queue)
+        self.is_stalled || is_behind || self.isolation.excludes(queue) && !self.silent.is_of(queue)
     }
 
     /// An owner has sent tasks up to this sequence number. Returns whether the worker takes them.

@@ -104,6 +104,19 @@ impl Workers {
         has_worked
     }
 
+    pub(in crate::queues) fn set_stalled(
+        &mut self,
+        context: &mut Context,
+        client: ClientId,
+        is_stalled: bool,
+    ) {
+        if let Some(worker) = self.clients.get_mut(&client)
+            && worker.set_stalled(is_stalled)
+        {
+            self.reports.update_all(context, client, worker);
+        }
+    }
+
     /// The node is about to stop.
     pub(in crate::queues) fn handle_leaving(&mut self, context: &mut Context) {
         self.is_leaving = true;

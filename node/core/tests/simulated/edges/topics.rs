@@ -2,7 +2,7 @@
 
 use super::{A, B, HUB, NOTHING, STEP, World};
 
-const GAP: &str = "$zmesh.dropped 0 uplink 0 ";
+pub(super) const GAP: &str = "$zmesh.dropped 0 uplink 0 ";
 
 /// Text that hardly compresses.
 pub(super) fn noise(seed: usize, bytes: usize) -> String {
@@ -131,10 +131,8 @@ fn more_prefixes_than_the_hub_allows_are_shortened() {
 
 #[test]
 fn the_hub_learns_of_a_gap_before_the_first_contact_and_after_a_restart() {
-    let mut world = World::apart(&[1, 1, 1]);
+    let mut world = World::apart(&[1, 1]);
     let subscriber = world.subscriber(HUB, &["up", "$zmesh.dropped"]);
-    world.connect(B, HUB);
-    assert_eq!(world.receive(subscriber), NOTHING);
     world.publish(A, "up 1");
     world.connect(A, HUB);
     assert_eq!(world.receive(subscriber), [GAP]);
@@ -142,6 +140,39 @@ fn the_hub_learns_of_a_gap_before_the_first_contact_and_after_a_restart() {
     world.pass(2);
     world.connect(edge, HUB);
     assert_eq!(world.receive(subscriber), [GAP]);
+    world.kill(edge);
+    let wiped = world.sites[1].start(Default::default());
+    world.pass(4);
+    world.connect(wiped, HUB);
+    assert_eq!(world.receive(subscriber), [GAP]);
+}
+
+#[test]
+fn a_message_during_the_move_to_another_node_arrives_or_is_reported() {
+    for steps in 0..12 {
+        let mut world = World::new(&[2, 1]);
+        let subscriber = world.subscriber(HUB, &["up", "$zmesh.dropped"]);
+        world.pass(2);
+        world.cut(A);
+        world.connect(A, HUB + 1);
+        (0..steps).for_each(|_| world.step(STEP));
+        world.read(subscriber);
+        world.publish(A, "up 1");
+        assert_ne!(world.receive(subscriber), NOTHING, "after {steps} steps");
+    }
+}
+
+#[test]
+fn a_node_that_was_reported_dead_misses_no_message_of_the_hub() {
+    let mut world = World::new(&[1, 2]);
+    let subscriber = world.subscriber(A + 1, &["t"]);
+    world.pass(2);
+    world.mesh(A).view_of(A, &[A], &[A]);
+    world.pass(2);
+    world.publish(HUB, "t 1");
+    world.pass(1);
+    world.mesh(A).update_view(A);
+    assert_eq!(world.receive(subscriber), ["t 1"]);
 }
 
 #[test]

@@ -14,7 +14,7 @@ use crate::wire::edges::{Backlog, Fact, Notice, Terms};
 /// The facts of a new member arrive within this time.
 const ARRIVAL: Time = Time::from_secs(5);
 
-/// Invariant: a node has at most one fact of each kind. Only those of live nodes count.
+/// Invariant: a node has at most one fact of each kind. Only a live node holds or offers anything.
 #[derive(Debug, Default)]
 pub(super) struct Facts {
     nodes: BTreeMap<Instance, Vec<Fact>>,
@@ -46,14 +46,15 @@ impl Facts {
         is_new
     }
 
-    /// Returns whether the live nodes have changed.
+    /// Returns whether the nodes have changed.
     pub(super) fn handle_tick(&mut self, core: &Core) -> bool {
+        let known = self.nodes.len();
         self.nodes
             .retain(|it, _| core.mesh().is_live(*it) || core.router().has_member(*it));
         let since = self.differing_since.unwrap_or(core.context.now);
         self.differing_since = (!self.agree(core.mesh())).then_some(since);
         let live = core.mesh().live().iter().copied().collect();
-        std::mem::replace(&mut self.live, live) != self.live
+        std::mem::replace(&mut self.live, live) != self.live || self.nodes.len() < known
     }
 
     /// Whether all members have an uplink, and the same `local`. The writes at another member would
@@ -95,9 +96,13 @@ impl Facts {
         })
     }
 
-    pub(super) fn wanted(&self, mesh: &Mesh) -> Prefixes {
-        self.all(mesh)
-            .fold(Prefixes::default(), |all, (_, fact)| match fact {
+    /// This includes the nodes that are reported dead, because they get their messages if they
+    /// return.
+    pub(super) fn wanted(&self) -> Prefixes {
+        self.nodes
+            .values()
+            .flatten()
+            .fold(Prefixes::default(), |all, fact| match fact {
                 Fact::Wanted(more) => all.or(more),
                 _ => all,
             })

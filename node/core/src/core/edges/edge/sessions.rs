@@ -14,13 +14,12 @@ use crate::wire::edges::{Kind, Notice, Step, Terms};
 const REOPEN_AFTER: Time = Time::from_secs(1);
 
 /// Invariant: no number is used twice. After a change of the route, a session sends nothing until
-/// the hub has resumed it.
+/// the hub has resumed it. The hub's node on the route has no other sessions of this node, because
+/// their workers would attract requests and tasks.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
     /// The holder, and the terms of its connection.
     route: Option<(Instance, Rc<Terms>)>,
-    /// The last holder, also while there is none.
-    last_holder: Option<Instance>,
     /// Since when there has been a route, or none.
     since: Time,
     streams: BTreeMap<u64, Stream>,
@@ -68,7 +67,13 @@ impl Sessions {
         }
         self.route = route;
         self.resuming = self.streams.keys().copied().collect();
-        self.steps.retain(|it| it.1 == Step::Close);
+        self.steps.clear();
+        let mut first = 1;
+        for open in self.streams.keys().copied().chain([self.last + 1]) {
+            self.steps
+                .extend((first < open).then_some((open - 1, Step::CloseFrom(first))));
+            first = open + 1;
+        }
         self.steps
             .extend(self.resuming.iter().map(|it| (*it, Step::Resume)));
     }
@@ -115,24 +120,25 @@ impl Sessions {
 
     pub(super) fn close(&mut self, slot: Slot) {
         if self.is_open(slot) {
-            self.end(slot.number, true);
+            self.end(slot.number);
         }
     }
 
-    fn end(&mut self, number: u64, tells_hub: bool) {
+    fn end(&mut self, number: u64) {
         self.streams.remove(&number);
         if self.resuming.remove(&number) {
             // Otherwise, the hub would act on what it still has of this session.
             self.steps.retain(|it| *it != (number, Step::Resume));
         }
-        self.steps
-            .extend(tells_hub.then_some((number, Step::Close)));
+        self.steps.push((number, Step::Close));
     }
 
     pub(super) fn handle(&mut self, number: u64, step: Step, now: Time) {
         self.touched.insert(number);
         match (step, self.streams.get_mut(&number)) {
-            (Step::Close, _) => self.end(number, false),
+            (Step::Close, None) => {}
+            // It may come from a former route, so the current one must learn of it.
+            (Step::Close, Some(_)) => self.end(number),
             (Step::Resume, Some(stream)) => {
                 stream.rewind();
                 self.resuming.remove(&number);
@@ -143,7 +149,7 @@ impl Sessions {
             }
             (step, stream) => {
                 if stream.is_none_or(|it| it.handle(step, now).is_err()) {
-                    self.end(number, true);
+                    self.end(number);
                 }
             }
         }
@@ -153,12 +159,6 @@ impl Sessions {
         let Some(holder) = self.holder() else {
             return;
         };
-        if let Some(former) = self.last_holder.replace(holder)
-            && former != holder
-            && holder == context.core.mesh().me()
-        {
-            uplink.replace(context, former);
-        }
         for number in std::mem::take(&mut self.touched).difference(&self.resuming) {
             if let Some(stream) = self.streams.get_mut(number) {
                 let steps = std::iter::from_fn(|| {

@@ -49,7 +49,7 @@ impl Edge {
     }
 
     fn denied(&self, core: &Core, terms: &Terms) -> Vec<(Right, Bytes)> {
-        let (local, wanted) = (self.rules.local(), self.facts.wanted(core.mesh()));
+        let (local, wanted) = (self.rules.local(), self.facts.wanted());
         let queues = core
             .queues()
             .sizes()

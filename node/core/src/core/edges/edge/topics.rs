@@ -8,22 +8,22 @@ use super::rules::EdgeRules;
 use super::sessions::{Sessions, Slot};
 use crate::core::Core;
 use crate::core::edges::UPLINK_ELECTION;
+use crate::core::edges::carriers::Carriers;
 use crate::core::edges::context::{Context, Owner};
 use crate::core::edges::topics::{Filter, Topics};
 use crate::names::Prefixes;
-use crate::wire::edges::{Frame, Kind};
+use crate::wire::edges::{Carrier, Kind};
 
-/// Invariant: the subscribers at the edge learn of each end and each start of a session. Those at
-/// the hub learn of a start if they may have missed a message.
+/// Invariant: each session has a higher epoch than all that this node knows of. The subscribers at
+/// the edge learn of its end, unless the next one follows at once.
 #[derive(Debug, Default)]
 pub(super) struct HeldTopics {
     slot: Slot,
-    /// It outlasts its session, to notice what the hub misses.
+    /// It outlasts its session, so that publishers still count the hub as a receiver.
     topics: Option<Topics>,
+    carriers: Carriers,
     wanted: Rc<Prefixes>,
     is_open: bool,
-    /// Whether the hub lacks messages, should the session end now.
-    has_unsent: bool,
     /// After a pause, another node may have carried the messages that wait here.
     is_in_doubt: bool,
 }
@@ -31,6 +31,26 @@ pub(super) struct HeldTopics {
 impl HeldTopics {
     pub(super) fn set_wanted(&mut self, wanted: Rc<Prefixes>) {
         self.wanted = wanted;
+    }
+
+    pub(super) fn carriers(&mut self) -> &mut Carriers {
+        &mut self.carriers
+    }
+
+    pub(super) fn handle_carriers(
+        &mut self,
+        context: &mut Context<'_>,
+        sessions: &mut Sessions,
+        carriers: Vec<Carrier>,
+    ) {
+        let fenced = self.carriers.merge(context, carriers);
+        if self
+            .topics
+            .as_ref()
+            .is_some_and(|it| fenced.contains(&it.client()))
+        {
+            sessions.close(self.slot);
+        }
     }
 
     pub(super) fn confirmed(&self) -> Prefixes {
@@ -74,14 +94,7 @@ impl HeldTopics {
                 }
                 context.close(topics.client());
             }
-            self.has_unsent = true;
             return std::mem::take(&mut self.is_open);
-        }
-        // Before its first session, a process does not know what the hub wants. If it has the
-        // hub's rules, an earlier one may have lost messages, too.
-        if self.topics.is_none() && !self.has_unsent {
-            self.has_unsent = rules.knows_hub() && sessions.terms().is_none()
-                || context.core.router().stats().taken_messages > 0;
         }
         let outgoing = sessions.terms().map_or(WIDEST, |it| it.limits());
         let filter = Filter {
@@ -90,7 +103,7 @@ impl HeldTopics {
             incoming: WIDEST,
             outgoing,
         };
-        let has_changed = !sessions.is_open(self.slot) && self.reopen(context, sessions, filter);
+        let has_changed = !sessions.is_open(self.slot) && self.reopen(context, sessions);
         let (Some(topics), true, Some(stream)) = (
             &mut self.topics,
             sessions.is_flowing(self.slot),
@@ -98,39 +111,31 @@ impl HeldTopics {
         ) else {
             return has_changed;
         };
-        let result = topics.advance(context, stream, &self.wanted, filter);
-        self.has_unsent = stream.backlog() > 0;
-        result
+        topics
+            .advance(context, stream, &self.wanted, filter)
             .inspect_err(|_| sessions.close(self.slot))
             .unwrap_or(true)
             || has_changed
     }
 
     /// Returns whether a session has ended or begun.
-    fn reopen(
-        &mut self,
-        context: &mut Context<'_>,
-        sessions: &mut Sessions,
-        filter: Filter<'_>,
-    ) -> bool {
-        self.has_unsent |= self
-            .topics
-            .as_mut()
-            .is_some_and(|it| it.discard(context, filter));
-        let is_open = sessions.open(&mut self.slot, &Kind::Topics, context.now);
-        if let Some(stream) = sessions.stream(self.slot) {
+    fn reopen(&mut self, context: &mut Context<'_>, sessions: &mut Sessions) -> bool {
+        let epoch = self.carriers.next_epoch(context);
+        let is_open = sessions.open(&mut self.slot, &Kind::Topics(epoch), context.now);
+        let was_open = std::mem::replace(&mut self.is_open, is_open);
+        if is_open {
             let topics = Topics::open(context, &Owner::default());
             context.core.patterns.router.set_uplink(topics.client());
+            self.carriers
+                .announce(context, String::new(), epoch, topics.client());
             let former = self.topics.replace(topics);
             former.into_iter().for_each(|it| context.close(it.client()));
-            if self.has_unsent {
-                stream.send(&Frame::Gap);
+        } else if let Some(topics) = &mut self.topics {
+            topics.discard(context);
+            if was_open {
+                context.report_gap(&self.wanted, topics.client());
             }
         }
-        let has_changed = std::mem::replace(&mut self.is_open, is_open) || is_open;
-        if let Some(topics) = self.topics.as_ref().filter(|_| has_changed) {
-            context.report_gap(&self.wanted, topics.client());
-        }
-        has_changed
+        was_open || is_open
     }
 }

@@ -81,13 +81,6 @@ impl Uplink {
         }
     }
 
-    /// Tells the hub that this node carries the topics in place of another.
-    pub(super) fn replace(&self, context: &mut Context<'_>, former: Instance) {
-        if let Some(connection) = self.terms().and(self.connection) {
-            context.write(connection, &Packet::Replaces(former.0));
-        }
-    }
-
     pub(super) fn disconnect(&mut self, client: ClientId) {
         if self.connection == Some(client) {
             *self = Self {

@@ -30,6 +30,11 @@ impl Proxy {
         self.is_retiring
     }
 
+    pub(super) fn set_online(&self, context: &mut Context<'_>, is_online: bool) {
+        let queues = &mut context.core.patterns.queues;
+        queues.handle_stalled(self.client, !is_online, context.now);
+    }
+
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,

@@ -51,7 +51,7 @@ impl Session {
         connection: ClientId,
     ) -> Result<Self, Broken> {
         let part = match kind {
-            Kind::Topics => Part::Topics(Topics::open(context, &owner), None),
+            Kind::Topics(_) => Part::Topics(Topics::open(context, &owner), None),
             Kind::Values => Part::Values(Values::open(context, &owner)),
             Kind::Requests => Part::Requests(Requests::open(context, &owner)),
             Kind::Outboxes => Part::Pushes(Pushes::open(context, &owner)),
@@ -126,15 +126,21 @@ impl Session {
         self.connection = Ok(connection);
         self.stream.rewind();
         self.write(context, Step::Resume);
-        if let Part::Requests(requests) = &mut self.part {
-            requests.set_online(context, true);
-        }
+        self.set_online(context, true);
     }
 
     pub(super) fn detach(&mut self, context: &mut Context<'_>) {
+        self.write(context, Step::Moved);
         self.connection = Err(context.now);
-        if let Part::Requests(requests) = &mut self.part {
-            requests.set_online(context, false);
+        self.set_online(context, false);
+    }
+
+    /// Offline, its workers keep what they have, and get nothing new.
+    fn set_online(&mut self, context: &mut Context<'_>, is_online: bool) {
+        match &mut self.part {
+            Part::Requests(requests) => requests.set_online(context, is_online),
+            Part::Proxy(proxy) => proxy.set_online(context, is_online),
+            _ => {}
         }
     }
 

@@ -1,0 +1,130 @@
+//! Fences the topics of a session once its edge has opened the next one.
+//!
+//! The messages of the former session can still wait on a line, in a paused node or on a link. They
+//! would follow newer ones, or return to their edge. So both ends announce the internal client of
+//! each session to their members, ahead of its messages, and every receiver drops those of earlier
+//! epochs. The new session reports the gap.
+
+use std::collections::BTreeMap;
+
+use super::context::Context;
+use crate::mesh::{ClientId, Instance, Time, mix};
+use crate::wire::edges::{Carrier, Epoch, Notice};
+
+/// A node announces its open carriers again after this time.
+const RENEW_EVERY: Time = Time::from_secs(30);
+
+/// A carrier is forgotten after this time without an announcement. No link keeps messages so long.
+const REMEMBERED: Time = Time::from_secs(120);
+
+/// Further sessions are not fenced.
+const MAX_CARRIERS: usize = 200_000;
+
+/// The carriers at all members, each with the time at which it is forgotten.
+///
+/// Invariant: a carrier is fenced if one with the same rule and edge has a higher number. Equal
+/// numbers coexist, so that both sides of a split edge stay online.
+#[derive(Debug, Default)]
+pub(super) struct Carriers {
+    all: BTreeMap<Carrier, Time>,
+    next_renewal: Time,
+}
+
+impl Carriers {
+    /// The epoch of an edge's next session.
+    pub(super) fn next_epoch(&self, context: &Context<'_>) -> Epoch {
+        let last = self
+            .all
+            .keys()
+            .map(|it| it.epoch)
+            .max_by_key(|it| it.number);
+        // The hub may remember an earlier series of this node.
+        let new = || mix(context.core.mesh().me().0) ^ context.now.as_nanos() as u64;
+        Epoch {
+            edge: last.map_or_else(new, |it| it.edge),
+            number: last.map_or(0, |it| it.number.saturating_add(1)),
+        }
+    }
+
+    /// A session of this node begins. Returns the clients of this node that are fenced now.
+    pub(super) fn announce(
+        &mut self,
+        context: &mut Context<'_>,
+        rule: String,
+        epoch: Epoch,
+        client: ClientId,
+    ) -> Vec<ClientId> {
+        let (node, client) = (context.core.mesh().me().0, client.0);
+        let carriers = vec![Carrier {
+            rule,
+            epoch,
+            node,
+            client,
+        }];
+        context.broadcast(&Notice::Carriers(carriers.clone()));
+        self.merge(context, carriers)
+    }
+
+    /// Returns the clients of this node that are fenced now.
+    pub(super) fn merge(&mut self, context: &mut Context<'_>, new: Vec<Carrier>) -> Vec<ClientId> {
+        let mut own = Vec::new();
+        for carrier in new {
+            if (self.all.len() < MAX_CARRIERS || self.all.contains_key(&carrier))
+                && self
+                    .all
+                    .insert(carrier.clone(), context.now + REMEMBERED)
+                    .is_none()
+            {
+                self.fence(context, carrier, &mut own);
+            }
+        }
+        own
+    }
+
+    fn fence(&self, context: &mut Context<'_>, mut end: Carrier, own: &mut Vec<ClientId>) {
+        (end.epoch.number, end.node, end.client) = (u64::MAX, u64::MAX, u32::MAX);
+        let earlier = self.all.range(..=&end).rev().map(|it| it.0);
+        let mut series =
+            earlier.take_while(|it| it.rule == end.rule && it.epoch.edge == end.epoch.edge);
+        let Some(newest) = series.next() else {
+            return;
+        };
+        for former in series.filter(|it| it.epoch < newest.epoch) {
+            let (node, client) = (Instance(former.node), ClientId(former.client));
+            if !context.core.patterns.router.fence(node, client) {
+                continue;
+            }
+            if node == context.core.mesh().me() {
+                own.push(client);
+            } else {
+                // That session must end, even if its node has missed the announcement.
+                let notice = Notice::Carriers(vec![newest.clone()]);
+                context.common.members.send(context.core, node, notice);
+            }
+        }
+    }
+
+    pub(super) fn send_all(&self, context: &mut Context<'_>, peer: Instance) {
+        for carrier in self.all.keys() {
+            let notice = Notice::Carriers(vec![carrier.clone()]);
+            context.common.members.send(context.core, peer, notice);
+        }
+    }
+
+    pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
+        if context.now < self.next_renewal {
+            return;
+        }
+        self.next_renewal = context.now + RENEW_EVERY;
+        self.all.retain(|carrier, until| {
+            let (node, client) = (Instance(carrier.node), ClientId(carrier.client));
+            if node == context.core.mesh().me() && context.common.owner_of(client).is_some() {
+                *until = context.now + REMEMBERED;
+                context.broadcast(&Notice::Carriers(vec![carrier.clone()]));
+            } else if *until <= context.now {
+                context.core.patterns.router.unfence(node, client);
+            }
+            context.now < *until
+        });
+    }
+}
