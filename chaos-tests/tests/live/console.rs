@@ -471,3 +471,18 @@ fn all_text_has_enough_contrast_in_light_and_dark_mode() {
         }
     }
 }
+
+#[test]
+fn an_edge_shows_its_uplink_first() {
+    let mesh = Mesh::start(1);
+    let browser = looking_at(&mesh.nodes[0]);
+    let (mut edge, mut uplink) = (made_up(1), report::Uplink::default());
+    uplink.hub_node = Some("hub1".into());
+    edge.edges.uplink = Some(uplink);
+    edge.nodes[0].overview.as_mut().unwrap().node.version = "9.8.7".into();
+    let data = json!({"mesh": edge, "findings": []});
+    browser.run("render(arguments[0])", &[data]);
+    browser.wait_text("#fact-uplink", "uplink to hub1 online");
+    browser.wait_text("#edges", "9.8.7");
+    assert_eq!(browser.count("#fact-linked"), 0);
+}

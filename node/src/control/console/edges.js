@@ -28,7 +28,8 @@ export class Edges {
 
   show(mesh) {
     const { edges = [], online = 0, offline = 0, uplink } = mesh.edges ?? {};
-    const shown = uplink ? [asEdge(uplink)] : edges;
+    const version = mesh.nodes.find((it) => it.name === mesh.node)?.overview?.node.version;
+    const shown = uplink ? [{ ...asEdge(uplink), version }] : edges;
     byId("edges-section").hidden = !shown.length;
     setText(byId("edges-title"), uplink ? "Uplink" : `Edges (${count(online)} of ${count(online + offline)} online)`);
     rows(this.body, shown, (it) => `${it.client} ${it.name}`, cells);

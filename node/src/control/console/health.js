@@ -28,13 +28,14 @@ function target({ check, subject }, { members }) {
   return TARGETS[check] ?? "#members-title";
 }
 
-function goodNews({ nodes }) {
+function goodNews({ nodes, edges }) {
   const sum = (of) => nodes.reduce((all, it) => all + (it.overview ? of(it.overview) : 0), 0);
   const texts = {
     alive: `${plural(nodes.length, "member", "members")} alive`,
     view: nodes.length > 1 ? `all ${nodes.length} have the same view` : "one view",
-    linked: `${plural(sum((it) => it.links_up), "link", "links")} up`,
   };
+  if (nodes.length > 1) texts.linked = `${plural(sum((it) => it.links_up), "link", "links")} up`;
+  if (edges?.uplink?.hub_node) texts.uplink = `uplink to ${edges.uplink.hub_node} online`;
   return Object.entries(texts).map(([check, text]) => ({ check, status: "good", parts: [{ text }] }));
 }
 
