@@ -1,5 +1,6 @@
 //! Requests to the HTTP API of a node.
 
+use std::fmt;
 use std::io::ErrorKind;
 use std::time::Duration;
 
@@ -35,6 +36,18 @@ pub(crate) enum Answer {
     /// The reason why the node has no answer.
     No(String),
 }
+
+/// The error of a node that refuses the password of this program, or needs one.
+#[derive(Debug)]
+pub(crate) struct Unauthorized(String);
+
+impl fmt::Display for Unauthorized {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Unauthorized {}
 
 /// Sends a GET request for `/api/v1/…` to a node.
 pub(crate) fn get(node: &Address, path: &str, query: &[(&str, &str)]) -> Result<Answer> {
@@ -153,7 +166,7 @@ fn answer(node: &Address, called: Called, may_be_missing: bool) -> Result<Answer
         200 => Ok(Answer::Yes(body)),
         503 if !Missing::of(&body).is_empty() => Ok(Answer::Yes(body)),
         502 | 503 => Ok(Answer::No(first_line(&body))),
-        401 => bail!("{node} {}", access::refused_by_http(node)),
+        401 => Err(Unauthorized(format!("{node} {}", access::refused_by_http(node))).into()),
         400 => bail!("{node} refuses: {}", printable(&first_line(&body))),
         404 if may_be_missing && !body.starts_with("not here;") => {
             Ok(Answer::No(first_line(&body)))

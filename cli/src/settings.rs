@@ -49,6 +49,8 @@ pub(crate) struct Settings {
     pub(crate) endpoints: Vec<EndpointSetting>,
     /// The tunnels, which follow the endpoints in `node`.
     pub(crate) tunnels: Vec<Endpoint>,
+    /// A warning about the sources, which [`Self::read_files`] logs.
+    overridden: Option<String>,
 }
 
 /// The format of log lines.
@@ -109,6 +111,7 @@ impl Settings {
             denies_unlisted: false,
             endpoints: Vec::new(),
             tunnels: Vec::new(),
+            overridden: None,
         }
     }
 
@@ -136,11 +139,18 @@ impl Settings {
             },
             ..origin
         });
+        let from_file = Vec::from_iter(from_file);
+        let overridden = warnings::overridden_folder(&from_file, &variables.settings);
         let given = from_file
+            .into_iter()
             .chain(variables.settings)
             .chain(flags(&sources.flags)?);
         let host_name = || host_name(Path::new("/proc/sys/kernel/hostname"));
-        Self::of(given, sources.memory, host_name)
+        let settings = Self::of(given, sources.memory, host_name)?;
+        Ok(Self {
+            overridden,
+            ..settings
+        })
     }
 
     /// Reads the files with keys and passwords.
@@ -163,7 +173,10 @@ impl Settings {
         }
         security::check_rules(&self.node, self.key_files.clients.as_deref());
         let warnings = warnings::of(&self.node);
-        warnings.iter().for_each(|text| crate::logging::warn(text));
+        warnings
+            .iter()
+            .chain(&self.overridden)
+            .for_each(|text| crate::logging::warn(text));
         Ok(())
     }
 

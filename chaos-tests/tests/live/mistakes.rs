@@ -45,6 +45,7 @@ fn check_and_doctor_name_the_seeds_of_a_node_that_is_alone() {
         let (exit, text) = run(&format!("{command} --node {}", node.client));
         assert_eq!(exit, Some(code), "{text}");
         assert!(text.contains("is alone") && text.contains(&seed), "{text}");
+        assert!(!text.contains("restore a backup"), "{text}");
     }
 }
 
@@ -97,4 +98,42 @@ fn the_plain_hello_of_libzmq_4_3_1_is_accepted() {
     raw.send(&[&bytes[..], b"\x04\x0c\x07WELCOME\x01u\x01p"].concat());
     raw.stream.read_exact(&mut bytes).unwrap();
     assert_eq!(raw.frame().1, b"\x07WELCOME");
+}
+
+#[test]
+fn doctor_tells_a_clone_from_its_original() {
+    let (cluster, host, ports) = (new_cluster(), own_host(), [5555, 5556, 5557]);
+    let _original = Node::start(Options::new("a", &cluster).at(&host, ports));
+    assert_eq!(run(&format!("doctor --node {host} {host}")).0, Some(0));
+    for (name, expected) in [("a", "another process has its name"), ("b", "as a does")] {
+        let other = own_host();
+        let options = Options::new(name, &cluster).at(&other, ports);
+        let _clone = Node::start(options.flags(&["--advertise", &host]));
+        let (code, text) = run(&format!("doctor --node {host} {other}"));
+        assert!(code == Some(1) && text.contains(expected), "{text}");
+    }
+}
+
+#[test]
+fn doctor_blames_no_firewall_for_another_key() {
+    let folder = tempfile::tempdir().unwrap();
+    let [(key, node), (_, other)] = ["a", "b"].map(|name| {
+        let path = folder.path().join(name);
+        assert!(
+            zmesh()
+                .arg("key")
+                .arg(&path)
+                .output()
+                .unwrap()
+                .status
+                .success()
+        );
+        let key = format!("{}.key_secret", path.display());
+        let node = Node::start(Options::new(name, &new_cluster()).flags(&["--key", &key]));
+        (key, node)
+    });
+    let (node, other) = (&node.client, &other.client);
+    let (code, text) = run(&format!("doctor --key {key} --node {node} {other}"));
+    assert!(text.contains("another key or password than a"), "{text}");
+    assert!(code == Some(1) && !text.contains("firewall"), "{text}");
 }

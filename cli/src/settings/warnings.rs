@@ -5,6 +5,8 @@ use zmesh_core::text::wildcard_hint;
 use zmesh_node::settings::NodeConfig;
 use zmesh_node::settings::{ANY_CLIENT, ClientRule, Right, Security};
 
+use super::{DATA_DIR, Origin};
+
 /// The prefix of the subscriptions with which clients name themselves.
 const NAMES: &str = "$zmesh.client.";
 
@@ -38,6 +40,22 @@ pub(super) fn of(config: &NodeConfig) -> Vec<String> {
         )
     });
     hints.chain(patterns).chain(open.flatten()).collect()
+}
+
+/// The package sets this variable, so the author of the file may not know of it.
+pub(super) fn overridden_folder(file: &[Origin], variables: &[Origin]) -> Option<String> {
+    let is_folder = |it: &&Origin| it.setting.name == DATA_DIR;
+    let (written, variable) = (
+        file.iter().find(is_folder)?,
+        variables.iter().find(is_folder)?,
+    );
+    (written.given.optional_path() != variable.given.optional_path()).then(|| {
+        format!(
+            "{} has no effect, because {} overrides it: remove one of them. The Debian package \
+             sets the variable in /etc/default/zmesh",
+            written.location, variable.location
+        )
+    })
 }
 
 fn open_rights(rule: &ClientRule) -> Option<String> {

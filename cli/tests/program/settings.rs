@@ -76,3 +76,13 @@ fn common_mistakes_are_refused_with_the_line_and_the_remedy() {
     let refused = run(&["node", "--bind", "127.0.0.1:5585"]);
     assert!(refused.stderr.contains("--port 5585"), "{}", refused.stderr);
 }
+
+#[test]
+fn a_variable_that_overrides_the_data_folder_is_named() {
+    let folder = tempfile::tempdir().expect("a folder");
+    for (text, is_named) in [("data-dir = 'data'", true), ("", false)] {
+        let (is_accepted, printed) = load(folder.path(), text, &["ZMESH_DATA_DIR"]);
+        assert!(is_accepted, "{printed}");
+        assert_eq!(printed.contains("has no effect"), is_named, "{printed}");
+    }
+}

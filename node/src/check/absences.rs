@@ -28,13 +28,26 @@ pub(super) fn problems_of(mesh: &Mesh) -> impl Iterator<Item = Finding> {
         );
         Finding::new("copies", level, SUBJECT, text)
     });
-    let awaited = names(&awaited)
-        .map(|it| Finding::new("copies", Level::Critical, SUBJECT, missing_data(&it)));
+    let is_seed = |name: &&String| overviews(mesh).any(|it| it.node.silent_seeds.contains(name));
+    let describe = match awaited.iter().all(is_seed) {
+        true => unmet_seeds,
+        false => missing_data,
+    };
+    let awaited =
+        names(&awaited).map(|it| Finding::new("copies", Level::Critical, SUBJECT, describe(&it)));
     let disks = names(&disks).map(|it| {
         let text = format!("the disks of {it} may have data that the mesh lacks");
         Finding::new("copies", Level::Warning, SUBJECT, text)
     });
     awaited.into_iter().chain(lost).chain(disks)
+}
+
+/// A node that has met nobody cannot know whether its mesh has data.
+fn unmet_seeds(seeds: &str) -> String {
+    format!(
+        "data may be missing without {seeds}, unless the mesh is new (start these seeds, or run \
+         `zmesh doctor`)"
+    )
 }
 
 fn names(members: &BTreeSet<&String>) -> Option<String> {

@@ -62,6 +62,7 @@ pub(super) fn now(snapshot: &Snapshot, members: Option<u32>) -> Vec<Finding> {
     let mut found = phases(mesh);
     found.extend(count(mesh, members));
     found.extend(views(mesh));
+    found.extend(unanswered(mesh));
     for node in &mesh.nodes {
         let Some(error) = &node.error else { continue };
         let text = format!("{} does not answer {}: {error}", node.name, mesh.node);
@@ -173,6 +174,15 @@ fn views(mesh: &Mesh) -> Option<Finding> {
     let sides: Vec<String> = views.values().map(|names| some_of(names)).collect();
     let text = format!("views differ: {}", sides.join(" / "));
     Some(Finding::new("views", Level::Critical, "", text))
+}
+
+/// One fault at the asking node is more likely than one at each of the others.
+fn unanswered(mesh: &Mesh) -> Option<Finding> {
+    let silent = mesh.nodes.iter().filter(|it| it.error.is_some()).count();
+    let name = &mesh.node;
+    let text = format!("no member answers {name}: check its own network and load first");
+    (silent > 1 && silent + 1 == mesh.nodes.len())
+        .then(|| Finding::new("answers", Level::Critical, name, text))
 }
 
 fn alone(mesh: &Mesh, node: &Node) -> Option<Finding> {
@@ -464,5 +474,14 @@ mod tests {
         assert!(found(None, drain(3.0)).is_empty());
         assert_eq!(one(None, drain(16.0)).0, Level::Warning);
         assert_eq!(one(None, drain(31.0)).0, Level::Critical);
+    }
+
+    #[test]
+    fn a_node_that_nobody_answers_is_named_first() {
+        let mut snapshot = snapshot(&["a", "b", "c"]);
+        for (silent, first) in [(1, "b does not answer a"), (2, "no member answers a")] {
+            snapshot.mesh.nodes[silent].error = Some("timeout".into());
+            assert!(now(&snapshot, None)[0].text.starts_with(first));
+        }
     }
 }

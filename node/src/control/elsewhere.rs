@@ -141,12 +141,17 @@ async fn ask_for<T: DeserializeOwned>(
 }
 
 impl Other {
-    /// Connects to its HTTP API, by the same route as the link.
-    async fn connect(&self) -> Result<TcpStream, Failure> {
-        let (address, port) = match &self.secret {
+    /// Where requests go. With a key, that is not the client port.
+    fn route(&self) -> (&str, Port) {
+        match &self.secret {
             Some(secret) => (&secret.link, Port::Link),
             None => (&self.client, Port::Client),
-        };
+        }
+    }
+
+    /// Connects to its HTTP API, by the same route as the link.
+    async fn connect(&self) -> Result<TcpStream, Failure> {
+        let (address, port) = self.route();
         let peer = self.instance;
         let relay = move |hub: &Hub| hub.access(hub.read_dialing(|it| it.relay_of(peer))?);
         let mut stream = match self.data.ask(relay).await.flatten() {
@@ -182,7 +187,10 @@ impl Other {
     ) -> Result<T, String> {
         let (address, request) = (&self.client, (method, path, body));
         let answer = exchange(address, Some(self), request, MAX_BYTES);
-        parse(address, within(TRANSFER_TIMEOUT, address, answer).await?)
+        parse(
+            address,
+            within(TRANSFER_TIMEOUT, self.route().0, answer).await?,
+        )
     }
 }
 
@@ -203,7 +211,7 @@ pub(super) async fn ask(
     timeout: Duration,
 ) -> Result<Reply, String> {
     let answer = exchange(address, other, (method, path, Bytes::new()), ANSWER_BYTES);
-    within(timeout, address, answer).await
+    within(timeout, other.map_or(address, |it| it.route().0), answer).await
 }
 
 async fn within(

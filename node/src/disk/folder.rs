@@ -133,7 +133,8 @@ impl Folder {
         if (&found.cluster, &found.name) != (&own.cluster, &own.name) {
             return Err(FolderError(format!(
                 "the folder {folder} belongs to the node {0} of the cluster {1}: start it with \
-                 --name {0} --cluster {1}, or give this node another --data-dir",
+                 --name {0} --cluster {1}, or give this node another --data-dir. To start \
+                 without the data of {0}, move all files out of the folder",
                 found.name, found.cluster
             )));
         }
@@ -459,6 +460,10 @@ fn witnessed(mut lock: &File) -> u64 {
 fn unusable(path: &Path, error: &FileError) -> FolderError {
     let remedy = match error {
         FileError::InUse => "; give each node its own --data-dir",
+        FileError::Io(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => {
+            "; --data-dir must be writable. Under systemd, create the folder, and add it to \
+             ReadWritePaths= with `systemctl edit zmesh`"
+        }
         FileError::Io(_) => {
             "; --data-dir must be a folder with free space that this user may write"
         }

@@ -63,3 +63,17 @@ impl OwnAddress {
         }
     }
 }
+
+/// Warns if the answers of seeds may go to another host. Behind NAT, such an address is correct.
+pub(super) fn warn_if_foreign(advertised: &str) {
+    if advertised
+        .parse()
+        .is_ok_and(|it: SocketAddr| !route::is_assigned(it.ip()))
+    {
+        tracing::warn!(
+            advertised,
+            "seeds answer to an address that this host does not have: unless it is forwarded here, \
+             correct --advertise. A cloned host also needs its own name and an empty data folder"
+        );
+    }
+}

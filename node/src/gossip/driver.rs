@@ -338,6 +338,7 @@ impl Driver {
             self.inputs
                 .address
                 .warn_of_loopback(&self.machine.silent_seeds());
+            super::address::warn_if_foreign(&self.machine.me().gossip);
         }
     }
 
@@ -355,7 +356,8 @@ impl Driver {
         let name = &self.machine.me().name;
         let text = format!(
             "a node named {name} is already running at {client} (gossip {gossip}); stop that \
-             process, or start this one with another --name"
+             process, or start this one with another --name. A data folder keeps its first name, \
+             even if the host is renamed: to start without its data, move all files out of it"
         );
         tracing::error!(
             name,

@@ -20,7 +20,7 @@ pub(super) fn judge(survey: &Survey, diagnosis: &mut Diagnosis) {
                 "{} does not respond to {}: {error}",
                 node.name, survey.mesh.node
             ),
-            "check that its process runs and is not paused, and that its client port is open",
+            "check that its process runs and is not paused, and that this port is open",
         ));
     }
     nodes(survey).for_each(|node| judge_seeds(survey, node, diagnosis));
@@ -91,7 +91,7 @@ fn judge_seeds(
         false => format!(
             "a --seed is the gossip address of a running node, by default its client port + 1. \
              That node must reach {}, and have the same --key and --cluster: check its --bind, \
-             firewalls, port mappings and --advertise",
+             firewalls, port mappings and --advertise. The log of {name} may name the cause",
             node.gossip
         ),
     };
@@ -206,12 +206,17 @@ fn clocks(survey: &Survey) -> Option<Finding> {
         .collect();
     let (last, least) = known.iter().min_by_key(|(_, ahead)| ahead)?;
     let (first, most) = known.iter().max_by_key(|(_, ahead)| ahead)?;
-    (most - least >= APART).then(|| {
+    // The clock that is further from the median is wrong. This machine's breaks a tie.
+    let mut all = Vec::from_iter(known.iter().map(|(_, ahead)| *ahead));
+    all.extend(known.len().is_multiple_of(2).then_some(0));
+    all.sort_unstable();
+    let (median, apart) = (all[all.len() / 2], most - least);
+    (apart >= APART).then(|| {
         Finding::new(
-            format!(
-                "the clock of {first} is {} s ahead of that of {last}",
-                most - least
-            ),
+            match median - least > most - median {
+                true => format!("the clock of {last} is {apart} s behind that of {first}"),
+                false => format!("the clock of {first} is {apart} s ahead of that of {last}"),
+            },
             "the mesh works, but the times of events and traces cannot be compared: use NTP",
         )
     })
@@ -333,5 +338,12 @@ mod tests {
                 "b has refused joins 2 times since it started: another cluster",
             ]
         );
+    }
+
+    #[test]
+    fn the_clock_that_differs_from_most_is_blamed() {
+        let seen = vec![seen("a", 61, ""), seen("b", 0, ""), seen("c", 60, "")];
+        let (_, notes) = texts(&survey(seen, &[]));
+        assert_eq!(notes, ["the clock of b is 61 s behind that of a"]);
     }
 }

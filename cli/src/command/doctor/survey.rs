@@ -6,12 +6,12 @@ use std::sync::Mutex;
 use std::thread;
 
 use anyhow::{Result, bail};
-use zmesh_node::report::current::{Endpoints, Mesh, Node, Reach};
+use zmesh_node::report::current::{Endpoints, Members, Mesh, Node, Reach};
 
 use crate::address::Address;
-use crate::http::Answer;
+use crate::http::{Answer, Unauthorized};
 use crate::output::printable;
-use crate::{date, http};
+use crate::{access, date, http};
 
 /// Maximum number of concurrent queries.
 const AT_A_TIME: usize = 16;
@@ -26,7 +26,7 @@ pub(super) struct Survey {
     /// The living members as seen from this machine.
     pub(super) seen: Vec<Seen>,
     /// The other nodes on the command line, or why they did not answer.
-    pub(super) other_nodes: Vec<(Address, Result<OtherNode, String>)>,
+    pub(super) other_nodes: Vec<(Address, Result<OtherNode, Failure>)>,
 }
 
 /// A member as seen from this machine.
@@ -53,6 +53,27 @@ pub(super) struct Advertised {
 pub(super) struct OtherNode {
     pub(super) node: Node,
     pub(super) unreached: Vec<Advertised>,
+    /// Whether the mesh reaches another process under its name.
+    pub(super) has_namesake: bool,
+}
+
+/// Why a node could not be examined.
+pub(super) enum Failure {
+    NoAnswer(String),
+    /// It needs a password, and this command has none.
+    NoPassword,
+    /// It refuses the password with which this command has examined the mesh.
+    OtherPassword,
+}
+
+impl From<anyhow::Error> for Failure {
+    fn from(error: anyhow::Error) -> Self {
+        match (error.is::<Unauthorized>(), access::token()) {
+            (false, _) => Self::NoAnswer(format!("{error:#}")),
+            (true, None) => Self::NoPassword,
+            (true, Some(_)) => Self::OtherPassword,
+        }
+    }
 }
 
 impl Survey {
@@ -73,7 +94,9 @@ impl Survey {
             ((name.clone(), reach(node, advertised, &seen)), seen)
         });
         let (reaches, seen) = members.into_iter().unzip();
-        let other_nodes = each(others, |address| (address.clone(), other_node(address)));
+        let other_nodes = each(others, |address| {
+            (address.clone(), other_node(node, address))
+        });
         Ok(Self {
             mesh,
             reaches,
@@ -175,15 +198,29 @@ fn unreached(advertised: &Node) -> Vec<Advertised> {
         .collect()
 }
 
-fn other_node(address: &Address) -> Result<OtherNode, String> {
-    let body = match http::get(address, "node", &[]) {
-        Ok(Answer::Yes(body)) => body,
-        Ok(Answer::No(reason)) => return Err(reason),
-        Err(error) => return Err(format!("{error:#}")),
+fn other_node(asked: &Address, address: &Address) -> Result<OtherNode, Failure> {
+    let node: Node = match http::get(address, "node", &[])? {
+        Answer::Yes(body) => http::read(address, &body)?,
+        Answer::No(reason) => return Err(Failure::NoAnswer(reason)),
     };
-    let node: Node = http::read(address, &body).map_err(|error| format!("{error:#}"))?;
-    let unreached = unreached(&node);
-    Ok(OtherNode { node, unreached })
+    let own = epoch(address, &[]);
+    let epochs = own.zip(epoch(asked, &[("node", &node.name)]));
+    let differs = epochs.is_some_and(|(own, member)| own != member);
+    Ok(OtherNode {
+        // A restart between the two questions also changes the epoch.
+        has_namesake: differs && epoch(address, &[]) == own,
+        unreached: unreached(&node),
+        node,
+    })
+}
+
+/// The boot time of the process that answers. A clone has the same name and addresses.
+fn epoch(node: &Address, query: &[(&str, &str)]) -> Option<u64> {
+    let Answer::Yes(body) = http::get(node, "members", query).ok()? else {
+        return None;
+    };
+    let Members { members, .. } = http::read(node, &body).ok()?;
+    Some(members.iter().find(|it| it.me)?.epoch)
 }
 
 /// Calls `ask` for each item, some of them concurrently. The results keep the order of the items.

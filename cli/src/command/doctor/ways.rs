@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::survey::{Advertised, OtherNode, Survey};
+use zmesh_node::check::findings::overviews;
+
+use super::survey::{Advertised, Failure, OtherNode, Survey};
 use super::{Diagnosis, Finding};
 use crate::address::Address;
 use crate::output::counted;
@@ -176,17 +178,11 @@ fn alone(name: &str, advertised: &Advertised) -> Finding {
 fn of_other_node(
     survey: &Survey,
     address: &Address,
-    other: &Result<OtherNode, String>,
+    other: &Result<OtherNode, Failure>,
 ) -> Vec<Finding> {
     let other = match other {
         Ok(other) => other,
-        Err(error) => {
-            let text = format!("{address} does not respond: {error}");
-            return vec![Finding::new(
-                text,
-                "start the node, or open its port in the firewall",
-            )];
-        }
+        Err(failure) => return Vec::from_iter(unexamined(survey, address, failure)),
     };
     let (node, mesh) = (&other.node, &survey.mesh);
     if node.cluster != mesh.cluster {
@@ -197,6 +193,9 @@ fn of_other_node(
             ),
             "start it with the same --cluster",
         )];
+    }
+    if let Some(finding) = duplicate(survey, address, other) {
+        return vec![finding];
     }
     let living = mesh.nodes.iter().any(|it| {
         let advertised = it.overview.as_ref().map(|it| &it.node.gossip);
@@ -226,6 +225,51 @@ fn of_other_node(
             .map(|advertised| alone(&node.name, advertised)),
     );
     found
+}
+
+fn unexamined(survey: &Survey, address: &Address, failure: &Failure) -> Option<Finding> {
+    let is_member = overviews(&survey.mesh).any(|it| it.node.client == address.to_string());
+    Some(match failure {
+        Failure::NoAnswer(error) => Finding::new(
+            format!("{address} does not respond: {error}"),
+            "start the node, or open its port in the firewall. If it does not start, its log names \
+             the cause. For IPv6, it needs --bind ::",
+        ),
+        // It was examined through the mesh.
+        Failure::NoPassword if is_member => return None,
+        Failure::NoPassword => Finding::new(
+            format!("{address} runs, but cannot be examined without a password"),
+            "use --key FILE with the secret key of the mesh, or --http-token FILE",
+        ),
+        Failure::OtherPassword => Finding::new(
+            format!(
+                "{address} runs, but has another key or password than {}",
+                survey.mesh.node
+            ),
+            "give all nodes the same --key, and the same --http-token if they have one",
+        ),
+    })
+}
+
+/// The finding for a node with the name or the address of a member, as on a cloned host.
+fn duplicate(survey: &Survey, address: &Address, other: &OtherNode) -> Option<Finding> {
+    let (name, gossip) = (&other.node.name, &other.node.gossip);
+    if other.has_namesake {
+        return Some(Finding::new(
+            format!("{name} at {address} is not a member: another process has its name"),
+            "stop it, and give it its own --name or host name, its own --advertise, and an empty \
+             data folder, because the old one keeps the name. If clients have used it, first save \
+             their data with `zmesh backup`",
+        ));
+    }
+    let mut members = overviews(&survey.mesh).map(|it| &it.node);
+    let member = &members
+        .find(|it| it.gossip == *gossip && it.name != *name)?
+        .name;
+    Some(Finding::new(
+        format!("{name} at {address} is not a member: it advertises {gossip}, as {member} does"),
+        "set its --advertise and --bind to an address at which the members reach its own host",
+    ))
 }
 
 fn gossip_of(survey: &Survey) -> &str {
@@ -350,11 +394,12 @@ mod tests {
                 ..Node::default()
             },
             unreached: Vec::new(),
+            has_namesake: false,
         };
         let mut survey = survey(Vec::new());
         let address: Address = "127.0.0.1:1".parse().expect("valid");
         for (other, expected) in [
-            (Err("nobody".to_string()), "does not respond"),
+            (Err(Failure::NoAnswer("nobody".into())), "does not respond"),
             (Ok(of("other")), "is in cluster other"),
             (Ok(of("")), "is not a member"),
         ] {
