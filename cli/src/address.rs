@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io::ErrorKind::{TimedOut, WouldBlock};
 use std::io::{Read, Write};
-use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
@@ -47,7 +47,10 @@ impl FromStr for Address {
             Some(false) => 80,
             None => DEFAULT_PORT,
         };
-        let with_port = format!("{bare}:{port}");
+        let with_port = match is_plain_ipv6(bare) {
+            true => format!("[{bare}]:{port}"),
+            false => format!("{bare}:{port}"),
+        };
         // A number alone is meant as a port, but would pass for an IPv4 address.
         let is_host = !bare.bytes().all(|it| it.is_ascii_digit());
         let default = || split_address(&with_port).filter(|_| is_host);
@@ -60,6 +63,13 @@ impl FromStr for Address {
             })
             .ok_or_else(|| "must be HOST or HOST:PORT, such as localhost or [::1]:5555".into())
     }
+}
+
+/// Whether this is an IPv6 address whose end cannot be meant as a port, unlike `::1:5555`.
+fn is_plain_ipv6(text: &str) -> bool {
+    let is_ipv6 = |it: &str| it.parse::<Ipv6Addr>().is_ok();
+    let has_port = |(host, port): (&str, &str)| is_ipv6(host) && port.parse::<u32>().is_ok();
+    is_ipv6(text) && !text.rsplit_once(':').is_some_and(has_port)
 }
 
 impl fmt::Display for Address {
@@ -195,6 +205,7 @@ mod tests {
             ("localhost", "localhost:5555"),
             ("tcp://10.0.0.1", "10.0.0.1:5555"),
             ("[::1]", "[::1]:5555"),
+            ("fd00::5", "[fd00::5]:5555"),
             ("http://a/", "a:80"),
             ("https://a", "a:443"),
         ] {

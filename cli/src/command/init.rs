@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::ErrorKind;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -25,6 +25,7 @@ It writes only to a new folder, and does not connect to the hosts.";
 const SEEDS: usize = 5;
 
 const SECRET: &str = "mesh.key_secret";
+const INSTALLER: &str = "install-zmesh";
 
 /// `zmesh init`
 #[derive(Debug, clap::Args)]
@@ -76,7 +77,9 @@ fn host(text: &str) -> Result<String, String> {
         && text.chars().all(is_allowed);
     match is_name || ip.is_some() {
         true => Ok(text.into()),
-        false => Err("give a host name or an IP address, without a user or a port".into()),
+        false => {
+            Err("give a host name or an IP address, without a user, a port or brackets".into())
+        }
     }
 }
 
@@ -99,6 +102,11 @@ fn write_files(args: &InitArgs) -> Result<()> {
     let password = read_only_password(&http_token(&pair));
     write(&out.join("read-only-password"), &(password + "\n"), true)?;
     write(&out.join("prometheus.yml"), &scrape_config(args), false)?;
+    write(
+        &out.join(INSTALLER),
+        include_str!("init/install-zmesh"),
+        false,
+    )?;
     for host in &args.hosts {
         let path = out.join(format!("{host}.toml"));
         write(&path, &settings(args, host), false)?;
@@ -106,12 +114,14 @@ fn write_files(args: &InitArgs) -> Result<()> {
     Ok(())
 }
 
-/// The node keeps its default name and cluster, because the package has already started it with
-/// these, and its data folder remembers them.
+/// The node keeps its default name and cluster, because the package may already have started it
+/// with these, and its data folder remembers them.
 fn settings(args: &InitArgs, host: &str) -> String {
     let others = args.hosts.iter().filter(|it| *it != host).take(SEEDS);
     let (port, seeds) = (args.port, addresses(others, args.port + 1));
-    let bind = if host.contains(':') { "::" } else { "0.0.0.0" };
+    // A name can have addresses of either kind, and `::` accepts both.
+    let is_ipv4 = host.parse::<Ipv4Addr>().is_ok();
+    let bind = if is_ipv4 { "0.0.0.0" } else { "::" };
     let data_dir = Value::from(args.data_dir.as_str());
     format!(
         r#"# The zmesh node on {host}. `zmesh node --help` lists all settings.
@@ -157,13 +167,14 @@ fn next_steps(args: &InitArgs) -> String {
         "{out}/HOST.toml            the settings of each host
 {out}/{SECRET}      the secret key, for nodes and operators
 {out}/mesh.key             the public key, for clients
+{out}/{INSTALLER}        installs a node as a systemd service
 {out}/prometheus.yml       the scrape configuration, which uses read-only-password
 
-1. On each host, install zmesh, and open the TCP ports {port} to {last_port}.
-   Copy its settings and the secret key there, and run:
-     sudo install -m 644 HOST.toml /etc/zmesh/zmesh.toml
-     sudo install -o zmesh -m 600 {SECRET} /etc/zmesh/
-     sudo systemctl restart zmesh
+1. On each host, open the TCP ports {port} to {last_port}. Copy the package, the script,
+   its settings and the secret key there, and run:
+     sudo sh {INSTALLER} HOST.toml zmesh_*.deb
+     rm {SECRET}
+   If the service is already installed, leave the package out.
 2. Check the mesh:
      zmesh check --node {first} --key {out}/{SECRET} --members {count}
 3. Monitor it:

@@ -16,6 +16,8 @@ fn nodes_accept_the_settings_and_a_second_run_keeps_the_key() {
         let file = format!("{out}/{host}.toml");
         let printed = run(&["node", "--config", &file, "--print-config"]);
         assert_eq!((printed.code, &*printed.stderr), (Some(0), ""));
+        let accepts_ipv6 = printed.stdout.contains(r#"bind = "::""#);
+        assert_eq!(accepts_ipv6, host != hosts[0]);
         let mut lines = printed.stdout.lines();
         let seeds = lines.find(|it| it.starts_with("seed = ")).unwrap();
         assert!(seeds.matches(":6001").count() == 2 && !seeds.contains(host));
