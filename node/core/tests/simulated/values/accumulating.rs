@@ -37,6 +37,7 @@ fn new_core(me: Instance) -> Core {
 /// In each round, the publisher sends the round's number on all topics.
 struct Flood {
     mesh: Nodes,
+    publisher: ClientId,
     rounds: usize,
 }
 
@@ -52,7 +53,11 @@ impl Flood {
         mesh.open(RECEIVER, SUBSCRIBER, ClientKind::Subscriber);
         mesh.subscribe(RECEIVER, SUBSCRIBER, b"S.");
         mesh.pass(4 * TICK);
-        Self { mesh, rounds: 0 }
+        Self {
+            mesh,
+            publisher: PUBLISHER,
+            rounds: 0,
+        }
     }
 
     /// The first round is in flight, and the others are accumulated.
@@ -67,7 +72,7 @@ impl Flood {
         let value = self.rounds.to_string();
         let all = (0..TOPICS).map(|it| message(&[format!("S.{it}").as_bytes(), value.as_bytes()]));
         let chunk = Vec::from_iter(all).concat().into();
-        self.mesh.send_chunk(ORIGIN, PUBLISHER, &chunk);
+        self.mesh.send_chunk(ORIGIN, self.publisher, &chunk);
         self.rounds += 1;
     }
 
@@ -178,7 +183,9 @@ fn acked_and_large_messages_do_not_overtake_accumulated_ones() {
         (PUBLISHER, &[b"S.7", &large]),
     ];
     for (client, frames) in cases {
-        let Flood { mut mesh, rounds } = Flood::throttled();
+        let Flood {
+            mut mesh, rounds, ..
+        } = Flood::throttled();
         mesh.open(ORIGIN, dealer, ClientKind::Dealer);
         mesh.send_frames(ORIGIN, client, frames);
         mesh.carry_all();
@@ -186,4 +193,15 @@ fn acked_and_large_messages_do_not_overtake_accumulated_ones() {
         received.retain(|it| it[0] == b"S.7");
         assert_eq!(received[rounds..], [&frames[frames.len() - 2..]]);
     }
+}
+
+#[test]
+fn values_from_an_uplink_do_not_wait_for_larger_records() {
+    let mut flood = Flood::idle();
+    flood.publisher = ClientId(ClientId::INTERNAL.0 + 1);
+    flood
+        .mesh
+        .open(ORIGIN, flood.publisher, ClientKind::Publisher);
+    (0..3).for_each(|_| flood.publish_round());
+    assert_eq!(flood.accumulated(), 0);
 }
