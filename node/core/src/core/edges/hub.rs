@@ -252,8 +252,13 @@ impl Hub {
             self.connections.get_mut(&client).ok_or(Broken)?,
             owner.session,
         );
+        // The members resend what this node has missed, and the edge may have got that elsewhere.
+        let mesh = context.core.mesh();
+        let is_behind = mesh.was_paused(context.now) && mesh.current().next().is_some();
         let epoch = match kind {
-            Kind::Topics(_) if context.now < connection.next_topics => return Err(Broken),
+            Kind::Topics(_) if is_behind || context.now < connection.next_topics => {
+                return Err(Broken);
+            }
             Kind::Topics(epoch) => Some(epoch),
             _ => None,
         };

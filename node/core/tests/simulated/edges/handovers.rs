@@ -5,7 +5,7 @@ use zmesh_core::mesh::Instance;
 use zmesh_zmtp::frames::{Item, WIDEST, item_at};
 
 use super::topics::GAP;
-use super::{A, HUB, Line, NOTHING, World, site_of};
+use super::{A, HUB, Line, NOTHING, STEP, World, site_of};
 use crate::mesh::Machine;
 
 impl World {
@@ -30,7 +30,9 @@ fn late_messages_of_a_former_line_neither_return_nor_follow_newer_ones() {
     for (edge, hub) in [(A + 1, HUB), (A + 1, HUB + 1), (A, HUB + 1)] {
         let mut world = World::new(&[2, 2]);
         let [here, there] = [A + 1, HUB].map(|it| world.subscriber(it, &["t"]));
-        world.pass(2);
+        // An epoch lasts as long as its session.
+        let steps = if edge == A { 320 } else { 4 };
+        (0..steps).for_each(|_| world.step(4 * STEP));
         world.line(A).is_stalled[0] = true;
         world.publish(A + 1, "t 1");
         world.pass(1);
@@ -177,4 +179,22 @@ fn a_session_ends_at_the_hub_though_its_close_was_lost() {
     world.connect(A, HUB);
     world.pass(3);
     assert_eq!(world.finish(next), ["a"]);
+}
+
+#[test]
+fn a_node_that_catches_up_after_a_pause_sends_an_edge_nothing_again() {
+    let mut world = World::new(&[2, 1]);
+    let [subscriber, _] = [A, HUB + 1].map(|it| world.subscriber(it, &["t"]));
+    world.pass(2);
+    world.mesh(HUB).separated.insert((HUB, HUB + 1));
+    world.publish(HUB, "t 1");
+    assert_eq!(world.receive(subscriber), ["t 1"]);
+    world.cut(A);
+    world.sites[0].step(12 * STEP);
+    world.connect(A, HUB + 1);
+    (0..12).for_each(|_| world.step(STEP));
+    world.mesh(HUB).separated.clear();
+    world.pass(3);
+    world.publish(HUB, "t 2");
+    assert_eq!(world.receive(subscriber), ["t 2"]);
 }

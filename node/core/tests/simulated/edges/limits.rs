@@ -1,7 +1,11 @@
 //! The hub's limits, against packets that no sound edge sends.
 
+use std::sync::Arc;
+
 use serde::Serialize;
-use zmesh_core::core::ClientKind;
+use zmesh_core::core::{ClientKind, Input};
+use zmesh_core::mesh::ClientId;
+use zmesh_core::settings::ClientRule;
 use zmesh_zmtp::frames::last_frame;
 
 use super::{Client, HUB, World};
@@ -15,6 +19,8 @@ const ALIASES: u8 = 7;
 const OPEN: u8 = 0;
 const CLOSE: u8 = 2;
 const DATA: u8 = 3;
+const CLOSE_FROM: u8 = 6;
+const TOPICS: u8 = 0;
 const DEALER: u8 = 4;
 const RETIRE: u8 = 15;
 
@@ -24,6 +30,8 @@ fn send(world: &mut World, edge: Client, packet: impl Serialize) {
 }
 
 fn connect(world: &mut World, name: &str) -> Client {
+    let allowed = Input::ClientAllowed(ClientId(world.last_client + 1), world.rule.clone());
+    world.mesh(HUB).input(HUB, allowed);
     let edge = world.open(HUB, ClientKind::Uplink);
     send(world, edge, (HELLO, 1_u8, name, "1"));
     send(world, edge, (PING, 0_u8, false));
@@ -94,4 +102,48 @@ fn an_edge_that_returns_under_the_name_of_another_node_is_listed_once() {
     send(&mut world, edge, (PING, 0_u8, false));
     world.pass(1);
     assert_eq!(world.core(HUB + 1).known_edges().len(), 1);
+}
+
+#[test]
+fn only_a_later_epoch_of_the_same_edge_and_rule_ends_a_session() {
+    let mut world = World::new(&[1]);
+    let first = connect(&mut world, "a");
+    send(
+        &mut world,
+        first,
+        (SESSION, [7_u8, 1], OPEN, TOPICS, [1_u8, 5]),
+    );
+    let other = Some(Arc::new(ClientRule {
+        name: "other".into(),
+        ..ClientRule::ANY
+    }));
+    for (node, rule, epoch, count) in [
+        (10_u8, None, [1_u8, 4], 0),
+        (11, None, [1, 5], 0),
+        (12, None, [2, 6], 0),
+        (13, other, [1, 6], 0),
+        (14, None, [1, 6], 1),
+    ] {
+        world.rule = rule;
+        let edge = connect(&mut world, "a");
+        send(&mut world, edge, (SESSION, [node, 1], OPEN, TOPICS, epoch));
+        if world.rule.is_some() {
+            send(&mut world, edge, (SESSION, [7_u8, 9], CLOSE_FROM, 0_u8));
+        }
+        assert_eq!(closed(&mut world, first), count, "{node}");
+    }
+}
+
+#[test]
+fn a_connection_opens_one_session_for_topics_at_a_time() {
+    let mut world = World::new(&[1]);
+    let edge = connect(&mut world, "a");
+    for number in 0..10_u8 {
+        send(
+            &mut world,
+            edge,
+            (SESSION, [7, number], OPEN, TOPICS, [number, 0]),
+        );
+    }
+    assert_eq!(closed(&mut world, edge), 9);
 }
