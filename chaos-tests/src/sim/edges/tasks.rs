@@ -147,10 +147,8 @@ fn check_repeat(client: &mut Client<'_, '_, '_>, task: &Operation, first: &str, 
     // The first delivery can wait on a line, and arrive after the second.
     let is_marked = first.split('.').next() == id.split('.').next()
         && (first.contains('.') || id.contains('.'));
-    // The worker of a lost session can get the unmarked delivery, even in the final round.
-    let had_lost_worker = !ledger.always_resumes && first.contains('.') && id.contains('.');
     let had_fault = match task.name.as_str() {
-        FOR_EDGES | GROUPED => !task.is_final || had_lost_worker,
+        FOR_EDGES | GROUPED => !task.is_final,
         FOR_HUB | LOCAL => !ledger.meshes[home].is_calm_since(task.sent),
         _ => false,
     };

@@ -442,3 +442,21 @@ fn unacked_messages_delay_a_drain_only_until_clients_are_disconnected() {
     net.at(leaves, |it, _| it.handle_withdrawal());
     assert!(!net.nodes[&leaves].is_drained());
 }
+
+#[test]
+fn a_late_worker_that_goes_does_not_take_its_task_from_the_next_one() {
+    let mut net = Net::new(1, Limits::default());
+    net.send(1, 7, &["$zmesh.work", "jobs", "1"]);
+    net.push(1, 1, "jobs", b"a");
+    let task = received(&mut net, 7);
+    net.send(1, 8, &["$zmesh.work", "jobs", "1"]);
+    net.pass(ms(31_000));
+    assert_eq!(received(&mut net, 8), task);
+    net.send(1, 9, &["$zmesh.work", "jobs", "1"]);
+    net.at(1, |it, now| it.handle_client_closed(ClientId(7), now));
+    net.pass(ms(1_000));
+    assert_eq!(received(&mut net, 9), [""; 0]);
+    net.at(1, |it, now| it.handle_client_closed(ClientId(8), now));
+    net.pass(ms(1_000));
+    assert_eq!(received(&mut net, 9), task);
+}

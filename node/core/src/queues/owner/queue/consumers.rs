@@ -120,12 +120,12 @@ impl Consumers {
             let is_reported = copy.store().notes().of(id).progress.is_some();
             let since = match task.state() {
                 State::Given(Some(by), since) if by == worker_id => since,
-                // This may be a worker that was too slow. The marks follow, and show that.
-                State::Given(..) if is_reported => continue,
-                State::Given(_, since) => since,
+                // A task with reports belongs to the worker with their mark, and the marks follow.
+                State::Given(None, since) if !is_reported => since,
                 // A worker that has had the task for too long does not get it back.
                 State::Ready | State::Later(_) if !task.tried_by().contains(&worker_id) => now,
-                // Neither does an uncommitted task, a reserved one or a dead letter count as given.
+                // Nor does it take one from another worker, whose attempt its failure would end.
+                // Uncommitted tasks, reserved ones and dead letters stay as they are.
                 _ => continue,
             };
             let by = (credit > 0 || is_owner).then_some(worker_id);
