@@ -367,6 +367,25 @@ fn a_paused_node_holds_messages_until_it_has_the_new_subscriptions() {
 }
 
 #[test]
+fn a_node_that_was_paused_while_it_joined_waits_for_the_new_subscriptions() {
+    let mut world = World::of(&LIVING, false);
+    world.mesh.start(BAD);
+    world.view(&ALL, &LIVING);
+    world.pass(500);
+    world.mesh.cut_off(BAD, &LIVING, Time::MAX);
+    let paused = world.mesh.nodes.remove(&BAD).unwrap();
+    world.pass(3000);
+    world.view(&LIVING, &LIVING);
+    assert_eq!(world.subscribe(2, "P."), (true, 0));
+    world.mesh.nodes.insert(BAD, paused);
+    world.pass(200);
+    world.join(BAD);
+    world.send(BAD, "P.", 1);
+    world.heal();
+    world.expect(2, "P.", &[1]);
+}
+
+#[test]
 fn what_new_subscribers_miss_from_a_node_that_was_cut_off_is_counted() {
     for ms in [0, 25_000] {
         let mut world = World::new();

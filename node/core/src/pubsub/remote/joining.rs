@@ -76,11 +76,9 @@ impl Joining {
     }
 
     /// The node did not run for a while. Other nodes may have declared it dead, and their
-    /// subscriptions may have changed. So it greets all of them before it reads publishers again.
+    /// subscriptions may have changed. So it greets all of them before it joins or reads
+    /// publishers.
     pub(crate) fn greet_again(&mut self, context: &mut Context, own: &mut Subscriptions) {
-        if !context.has_joined {
-            return;
-        }
         self.version = own.renew();
         self.answered_since = None;
         self.paused_since.get_or_insert(context.now);
