@@ -1,6 +1,6 @@
 //! The tasks of one queue, in their order.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -208,14 +208,45 @@ impl Store {
 
     /// Moves a task from another copy before those that were pushed here.
     pub(in crate::queues) fn move_forward(&mut self, id: TaskId) {
-        let pushed = self.get(id).filter(|task| task.order >= PUSHED);
-        let Some(state) = pushed.map(Task::state) else {
+        if self.get(id).is_some_and(|task| task.order >= PUSHED) {
+            self.move_to_end(id, 0);
+        }
+    }
+
+    /// Moves each task behind the earlier ones of its origin. A copy can lack those, and replicas
+    /// and disks have the order of arrival, in which a push can precede a hand-off.
+    ///
+    /// Positions only rise, so a reader with a cursor misses no task.
+    pub(in crate::queues) fn restore_order(&mut self) {
+        let mut last = BTreeMap::new();
+        let is_next = |id: TaskId| last.insert(id.origin, id.number) < Some(id.number);
+        if self.iter().map(|(id, _)| id).all(is_next) {
+            return;
+        }
+        let mut tasks = Vec::from_iter(self.iter().map(|(id, task)| (task.order, id)));
+        tasks.sort_unstable_by_key(|(_, id)| *id);
+        for of_origin in tasks.chunk_by_mut(|a, b| a.1.origin == b.1.origin) {
+            let mut highest = 0;
+            for (order, _) in of_origin {
+                highest = highest.max(*order);
+                *order = highest;
+            }
+        }
+        tasks.sort_unstable();
+        for (_, id) in tasks {
+            self.move_to_end(id, PUSHED);
+        }
+    }
+
+    /// Makes a task the last of the merged ones, or with [`PUSHED`] the last of all.
+    fn move_to_end(&mut self, id: TaskId, part: Order) {
+        let Some(state) = self.state(id) else {
             return;
         };
         self.set(id, State::Uncommitted);
         self.last += 1;
         if let Some(mut task) = self.tasks.remove(id) {
-            task.order = self.last;
+            task.order = part | self.last;
             self.tasks.insert(task);
         }
         self.set(id, state);

@@ -24,6 +24,9 @@ impl QueueOwner {
             piece.mark();
         }
         let owned = self.merge(context, queue, [piece]);
+        if last {
+            owned.end_merge();
+        }
         owned.note_piece(from, seq, last, context.now);
         self.advance(context, queue);
     }
@@ -52,8 +55,9 @@ impl QueueOwner {
         for (queue, replica) in orphans {
             replica.note_dropped(context, &queue);
             let pieces = marked(replica.into_pieces(context.now));
-            self.merge(context, &queue, pieces)
-                .note_promoted(context.now);
+            let owned = self.merge(context, &queue, pieces);
+            owned.end_merge();
+            owned.note_promoted(context.now);
         }
     }
 
@@ -64,7 +68,9 @@ impl QueueOwner {
         queue: &Bytes,
         pieces: Vec<Piece>,
     ) -> &Store {
-        self.merge(context, queue, marked(pieces)).store()
+        let owned = self.merge(context, queue, marked(pieces));
+        owned.end_merge();
+        owned.store()
     }
 
     /// A replica includes all changes up to this one.

@@ -280,6 +280,11 @@ impl OwnedQueue {
         self.activity.attend(context.now);
     }
 
+    /// All pieces of another copy are merged.
+    pub(super) fn end_merge(&mut self) {
+        self.copy.states().restore_order();
+    }
+
     /// Adds tasks of a backup.
     pub(super) fn append(&mut self, context: &mut Context, piece: Piece) {
         merge::append(context, &mut self.copy, piece);

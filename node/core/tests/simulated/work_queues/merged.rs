@@ -301,3 +301,32 @@ fn a_replica_that_its_owner_does_not_list_is_merged() {
     net.send(third, WORKER, &["$zmesh.work", "jobs", "10"]);
     assert_eq!(net.finish_all(third, WORKER).len(), 5);
 }
+
+#[test]
+fn a_task_that_has_overtaken_a_handoff_stays_behind_it_when_the_new_owner_dies() {
+    for has_arrived in [true, false] {
+        let (mut net, [owner, next, other]) = three("jobs");
+        let (all, others) = (nodes(3), without(&net, owner));
+        all.iter().for_each(|it| net.view_of(*it, &all, &others));
+        net.push(other, 1, "jobs", b"a");
+        net.carry_all();
+        net.push(next, 1, "jobs", b"b");
+        net.pass(seconds(5));
+        net.push(other, 1, "jobs", b"c");
+        net.carry_all();
+        all.iter().for_each(|it| net.view(*it, &all));
+        net.push(other, 1, "jobs", b"d");
+        net.carry(other, owner);
+        net.carry(owner, next);
+        if has_arrived {
+            net.pass(seconds(5));
+        }
+        net.kill(owner);
+        net.send(other, WORKER, &["$zmesh.work", "jobs", "1"]);
+        let bodies = net
+            .finish_all(other, WORKER)
+            .into_iter()
+            .map(|[_, body]| body);
+        assert_eq!(String::from_iter(bodies), "abcd", "{has_arrived}");
+    }
+}
