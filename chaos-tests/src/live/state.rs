@@ -36,7 +36,7 @@ const STABLE: Duration = Duration::from_secs(1);
 /// The time between two attempts of a check.
 const RETRY: Duration = Duration::from_millis(250);
 
-/// The time-out of checks after one has failed. They are likely to find the same violation.
+/// The time-out of a check that finds only what earlier ones have reported.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Running clients, with a record of what the mesh must have.
@@ -136,17 +136,13 @@ impl State {
     /// Returns what it waited for last, to explain a long check.
     pub fn check(&mut self, when: &str, nodes: &[&Node]) -> String {
         self.clients().tasks.stop_loading();
-        let timeout = match self.complaints[..] {
-            [] => TIMEOUT,
-            _ => SHORT_TIMEOUT,
-        };
         let began = Instant::now();
         let (mut right_since, mut last) = (None, String::from("nothing"));
         loop {
             let found = self.differences(nodes);
             if !found.is_empty() {
                 (right_since, last) = (None, found.join("; "));
-                if began.elapsed() >= timeout {
+                if began.elapsed() >= self.timeout_for(&found) {
                     let found = found.iter().map(|it| format!("{when}: {it}"));
                     self.complaints.extend(found);
                     return last;
@@ -176,6 +172,18 @@ impl State {
         let mut outcome = self.clients().outcome();
         outcome.complaints.splice(..0, self.complaints);
         outcome
+    }
+
+    fn timeout_for(&self, found: &[String]) -> Duration {
+        let is_known = |new: &String| {
+            self.complaints
+                .iter()
+                .any(|it| it.ends_with(&format!(": {new}")))
+        };
+        match found.iter().all(is_known) {
+            true => SHORT_TIMEOUT,
+            false => TIMEOUT,
+        }
     }
 
     fn differences(&self, nodes: &[&Node]) -> Vec<String> {
