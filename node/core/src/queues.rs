@@ -106,6 +106,11 @@ impl Queues {
         context.outbox.note_in_transit(&context.mesh, unacked);
     }
 
+    /// A message may not have reached a node that has gone. [`Queues::handle_mesh`] follows.
+    pub(crate) fn note_lost(&mut self, to: Instance, message: &Message) {
+        self.workers.note_lost(&self.context, to, message);
+    }
+
     /// The deadline has passed.
     pub fn handle_timeout(&mut self, now: Time) {
         self.enter(now);
@@ -145,6 +150,11 @@ impl Queues {
         let pause = mesh.pause().filter(|it| Some(*it) != context.mesh.pause());
         let gone = context.mesh.live().difference(mesh.live());
         let gone: Vec<Instance> = gone.copied().collect();
+        for node in &gone {
+            for message in context.outbox.take_messages(*node) {
+                self.workers.note_lost(context, *node, &message);
+            }
+        }
         let has_ring_changed = context.set_mesh(mesh);
         if let Some(pause) = pause {
             context.handle_pause(pause);

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use super::Core;
 use crate::mesh::{Instance, LinkEvent, PAUSE, Time, Topology};
+use crate::wire::Carried;
 
 impl Core {
     /// Sets the time of an input. After a pause, the parts learn of it before anything else.
@@ -44,12 +45,18 @@ impl Core {
         let returned = returned.filter(|it| patterns.router.has_member(*it));
         let mut returned: Vec<Instance> = returned.collect();
         returned.sort_unstable();
-        patterns.router.handle_mesh(&context.mesh);
-        patterns.router.handle_topology(topology, context.now);
         // Other nodes get these requests and tasks instead. If the nodes are alive after all, they
         // must not get them late.
-        let gone = before.difference(live);
-        gone.for_each(|it| patterns.router.forget_others(*it));
+        for gone in before.difference(live) {
+            for message in patterns.router.unacked_for(*gone) {
+                if let Carried::Queue(message) = message {
+                    patterns.queues.note_lost(*gone, message);
+                }
+            }
+            patterns.router.forget_others(*gone);
+        }
+        patterns.router.handle_mesh(&context.mesh);
+        patterns.router.handle_topology(topology, context.now);
         patterns.share_mesh(context);
         // They got no requests and tasks while they were considered dead.
         returned.into_iter().for_each(|it| self.begin_session(it));

@@ -128,6 +128,11 @@ impl Workers {
         has_reports || !self.isolating.is_empty()
     }
 
+    /// A message may not have reached a node that has gone.
+    pub(super) fn note_lost(&mut self, context: &Context, to: Instance, message: &Message) {
+        self.reports.take_back(context, to, message);
+    }
+
     /// Nodes have joined or left.
     pub(super) fn handle_nodes(&mut self, context: &mut Context) {
         self.relay.keep_nodes(context.mesh.live());

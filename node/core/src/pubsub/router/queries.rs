@@ -153,6 +153,12 @@ impl Router {
         linked.flat_map(|it| it.unacked())
     }
 
+    /// The unacked messages for one peer.
+    pub(crate) fn unacked_for(&self, peer: Instance) -> impl Iterator<Item = &Carried> {
+        let peer = self.context.peers.by_instance(peer);
+        peer.into_iter().flat_map(|it| it.unacked())
+    }
+
     /// Whether there is a link to a peer, and a session.
     pub fn is_linked(&self, peer: Instance) -> bool {
         let peer = self.context.peers.by_instance(peer);

@@ -36,6 +36,21 @@ impl Reports {
         self.done.entry(key).or_default().push(id);
     }
 
+    /// Keeps the finished tasks of a lost message for the next owner. That would otherwise wait for
+    /// their report until their time is over, and then deliver them again.
+    pub(super) fn take_back(&mut self, context: &Context, owner: Instance, message: &Message) {
+        if let Message::Done {
+            queue,
+            worker,
+            tasks,
+        } = message
+            && worker.0 == context.me
+        {
+            let key = (owner, queue.clone(), worker.1);
+            self.done.entry(key).or_default().extend(tasks);
+        }
+    }
+
     /// Notifies an owner that a registration has changed.
     pub(super) fn update(&mut self, context: &mut Context, client: ClientId, queue: Bytes) {
         let owner = context.owner_of(&queue);
@@ -70,7 +85,9 @@ impl Reports {
     pub(super) fn take_changed(&mut self, to: Instance) -> Option<Key> {
         let first = (to, Bytes::new(), ClientId(0));
         let key = self.changed.range(first..).next();
-        let key = key.filter(|key| key.0 == to)?.clone();
+        let key = key
+            .filter(|key| key.0 == to && !self.done.contains_key(key))?
+            .clone();
         self.changed.remove(&key);
         Some(key)
     }
@@ -113,6 +130,10 @@ impl Reports {
     }
 
     fn done_message(&mut self, context: &Context, key: Key) -> Option<Message> {
+        // A death is known a little before the ring that names the next owner.
+        if !context.mesh.is_live(key.0) {
+            return None;
+        }
         let tasks = self.done.remove(&key)?;
         let (_, queue, client) = key;
         Some(Message::Done {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use zmesh_core::core::{ClientKind, Core, Input, Rules};
+use zmesh_core::core::{ClientKind, Core, Input, Rules, Turn};
 use zmesh_core::mesh::{ClientId, Instance};
 use zmesh_core::settings::WorkQueueRule;
 
@@ -245,4 +245,28 @@ fn a_timeout_behind_a_cut_uses_no_attempt() {
         let stats = mesh.nodes[&owner].queues().queue(b"jobs").unwrap();
         assert_eq!(stats.dead, usize::from(!is_cut));
     }
+}
+
+#[test]
+fn reports_that_a_lost_owner_has_not_received_go_to_the_next_one() {
+    let (mut mesh, all @ [owner, next, other]) = with_tasks();
+    let lose_messages = |mesh: &mut Mesh<Core>| {
+        let mut turn = Turn::default();
+        while mesh.at(other, |it, _| {
+            it.take_message(Instance(owner), &mut turn).is_some()
+        }) {}
+    };
+    work(&mut mesh, other);
+    mesh.pass(Duration::from_secs(1));
+    for task in mesh.read(other, WORKER) {
+        mesh.send_frames(other, WORKER, &[b"$zmesh.done", &task[0]]);
+    }
+    lose_messages(&mut mesh);
+    // The link stays up, and the ring follows the report of the death.
+    mesh.view_of(other, &all[1..], &all[..]);
+    lose_messages(&mut mesh);
+    mesh.end(owner);
+    mesh.pass(Duration::from_secs(3));
+    assert_eq!(marks(&mut mesh, other), [true; 0]);
+    assert_eq!(mesh.nodes[&next].queues().tasks_left(), 0);
 }
