@@ -71,12 +71,32 @@ pub(crate) struct PeerState {
     is_accepted: bool,
     /// Its address has refused a connection since a link last came up.
     is_refused: bool,
+    /// Its last standing, if gossip has known it and has since replaced it by another process.
+    replaced: Option<Standing>,
     health: Health,
 }
 
 impl PeerState {
     pub(super) fn with_standing(self, standing: Standing) -> Self {
         Self { standing, ..self }
+    }
+
+    /// The same, for a peer that was in the `former` state. The mesh forgets a replaced process,
+    /// but its session may last.
+    pub(crate) fn after(self, former: Self) -> Self {
+        let last = former
+            .standing
+            .is_current()
+            .then_some(former.standing)
+            .or(former.replaced);
+        Self {
+            replaced: last.filter(|_| self.standing == Standing::Unknown),
+            ..self
+        }
+    }
+
+    pub(crate) fn is_replaced(self) -> bool {
+        self.replaced.is_some()
     }
 
     pub(super) fn set_health(&mut self, health: Health) {
@@ -122,7 +142,8 @@ impl PeerState {
 
     /// Whether operations wait for it. All other peers count as dead.
     pub(crate) fn is_awaited(self) -> bool {
-        !matches!(self.standing, Standing::Dead | Standing::Unreachable)
+        let standing = self.replaced.unwrap_or(self.standing);
+        !matches!(standing, Standing::Dead | Standing::Unreachable)
     }
 
     /// Whether it counts as dead, and its links do not disprove that.

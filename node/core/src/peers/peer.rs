@@ -149,7 +149,7 @@ impl<T, A> Peer<T, A> {
     }
 
     pub(super) fn set_state(&mut self, state: PeerState) {
-        self.state = state;
+        self.state = state.after(self.state);
         if state.standing() != Standing::Dead {
             self.was_unreachable = state.standing() == Standing::Unreachable;
         }
@@ -158,9 +158,10 @@ impl<T, A> Peer<T, A> {
         }
     }
 
-    /// Describes it to another member, if its record is known.
+    /// Describes it to another member, if its record is known. That member would wait in vain for
+    /// a replaced process.
     pub(super) fn listing(&self, now: Time) -> Option<KnownMember> {
-        (!self.record.is_empty()).then(|| KnownMember {
+        (!self.record.is_empty() && !self.state.is_replaced()).then(|| KnownMember {
             instance: self.instance,
             record: self.record.to_vec(),
             silent_ms: self.liveness.silence(now).as_millis() as u32,

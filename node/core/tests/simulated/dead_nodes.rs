@@ -448,3 +448,17 @@ fn a_node_that_the_subscribers_node_had_not_heard_of_counts_only_what_was_missed
         assert_eq!(world.dropped(BAD, InterestUnknown), missed);
     }
 }
+
+#[test]
+fn nobody_waits_for_a_dead_process_that_gossip_has_replaced() {
+    let mut world = World::of(&[1, 2, BAD], false);
+    world.fail(Fault::CutOff);
+    world.mesh.start(3);
+    for node in LIVING {
+        let view = topology(node, &LIVING.into(), &LIVING.into());
+        world.mesh.input(node, Input::Topology(view));
+    }
+    world.pass(500);
+    assert!(!world.mesh.nodes[&3].router().has_member(Instance(BAD)));
+    assert_eq!(world.subscribe(1, "P."), (true, 0));
+}
