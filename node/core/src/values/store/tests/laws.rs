@@ -252,7 +252,7 @@ fn late_attempts_leave_no_gap_in_a_history() {
             }
         }
         let last = &sent[sent.len().saturating_sub(3)..];
-        let expected = last.rsplit(String::is_empty).next().unwrap();
+        let expected = last.rsplit(String::is_empty).next().unwrap_or_default();
         let [a, b] = &nodes;
         for mut all in [apart_keeping(3, [a, b]), apart_keeping(3, [b, a, b])] {
             assert_eq!(read(&mut all), expected, "seed {seed}");
