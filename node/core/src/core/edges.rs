@@ -14,6 +14,7 @@ mod hub;
 mod inbox;
 mod interest;
 mod members;
+mod steady;
 mod stream;
 mod terms;
 mod topics;
@@ -28,6 +29,7 @@ use super::{ClientKind, ClientMessages, Core, Input, Segment};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::Prefixes;
 use crate::output::Output;
+use crate::wire::edges::clocks::nanos;
 use crate::wire::edges::{KnownEdge, Notice, Packet, encode};
 use crate::wire::{Body, Carried};
 
@@ -211,7 +213,10 @@ impl Core {
     /// Does what is due, once all outputs are drained. Returns whether anything was.
     pub(super) fn advance_edges(&mut self) -> bool {
         self.with_edges(|role, context| match role {
-            Role::Hub(hub) => hub.advance(context),
+            Role::Hub(hub) => {
+                context.common.steady.watch(context.core, context.now);
+                hub.advance(context)
+            }
             Role::Edge(edge) => edge.advance(context),
         })
     }
@@ -291,8 +296,8 @@ impl Core {
         let mut notice = mesh
             .speaks_13(peer)
             .then(|| edges.common.members.take(peer))??;
-        if let Notice::Clock(reading) = &mut notice {
-            *reading = reading.wrapping_add(self.context.now.as_nanos() as u64);
+        if let Notice::Clock(readings) = &mut notice {
+            readings.uptime = nanos(self.context.now);
         }
         Some(Carried::Edge(Body(encode(&notice).into())))
     }

@@ -5,6 +5,8 @@
 //! have been resent and acked elsewhere. It must not replace a value that has entered since. So it
 //! fails instead, and a publisher that still waits for its ack sends it again.
 
+mod guarded;
+
 use zmesh_partition::Partition;
 use zmesh_zmtp::frames::WIDEST;
 
@@ -52,6 +54,11 @@ impl Arrival {
         let (record, now) = (self.record, context.now);
         let present = values.clock().read(now);
         let entered = self.stamp.unwrap_or(present);
+        if is_of_edge(&record)
+            && let Some(placed) = guarded::place(&record, entered, values, log, now)
+        {
+            return placed;
+        }
         if is_of_edge(&record)
             && let Some((key, name)) = key_of(&record)
         {

@@ -1,11 +1,15 @@
 //! The wire format of uplinks, and what the members of a hub or an edge tell each other about them
 //! (docs/protocol.md, "Uplinks"). All of it is encoded with postcard.
 
+pub(crate) mod clocks;
+pub(crate) mod guard;
+
 use bytes::{BufMut, Bytes};
 use postcard::ser_flavors::{Flavor, Size};
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
+use self::clocks::{Epoch, Readings};
 use crate::mesh::Time;
 use crate::names::Prefixes;
 
@@ -34,8 +38,8 @@ pub(crate) enum Packet {
     Welcome(Terms),
     /// The edge's clock, and its backlog if that has changed.
     Ping(u64, Option<Backlog>),
-    /// The clock in the ping, and the hub's.
-    Pong(u64, u64),
+    /// The clock in the ping, the hub's, and for how many milliseconds that has not stepped.
+    Pong(u64, u64, u64),
     /// This node of the edge has gone, with its sessions.
     Gone(u64),
     /// A node of the edge, and the number of its session.
@@ -252,6 +256,8 @@ pub(crate) struct Profile {
     pub(crate) has_contributed: bool,
     /// The edge's clock when `kept` last changed. It rises with each change.
     pub(crate) kept_at: u64,
+    /// They date the writes of its processes. The oldest come first.
+    pub(crate) epochs: Vec<Epoch>,
 }
 
 /// A message between two members, since version 13 of links.
@@ -263,8 +269,7 @@ pub(crate) enum Notice {
     Repeat,
     ToHub(u64, Step),
     FromHub(u64, Step),
-    /// The hub's clock. While it waits for its link, it is the reading at the sender's time zero.
-    Clock(u64),
+    Clock(Box<Readings>),
     /// Subscribers of these topics have missed messages.
     Gap(Prefixes),
     Edges(Vec<KnownEdge>),

@@ -3,6 +3,7 @@
 mod handovers;
 mod limits;
 mod losses;
+mod order;
 mod recorded;
 mod requests;
 mod rights;

@@ -9,6 +9,7 @@ use zmesh_zmtp::frames::{FrameLimits, Span, WIDEST, put_header};
 use zmesh_zmtp::parts::Parts;
 
 use super::members::Members;
+use super::steady::Steady;
 use super::{Broken, EdgeSettings};
 use crate::core::{ClientKind, ClientMessages, Core, Input};
 use crate::mesh::{ClientId, Time};
@@ -26,6 +27,7 @@ pub(super) type SessionId = (u64, u64);
 pub(super) struct Common {
     pub(super) settings: EdgeSettings,
     pub(super) members: Members,
+    pub(super) steady: Steady,
     owners: BTreeMap<ClientId, SessionId>,
     last: u32,
     /// The packets for each connection, and their bytes.
@@ -40,6 +42,7 @@ impl Common {
         Self {
             settings,
             members: Members::default(),
+            steady: Steady::default(),
             owners: BTreeMap::new(),
             last: 0,
             unwritten: BTreeMap::new(),

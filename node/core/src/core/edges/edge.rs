@@ -6,6 +6,7 @@
 
 mod clients;
 mod clock;
+mod due;
 mod facts;
 mod flushes;
 mod keeper;
@@ -20,6 +21,7 @@ mod sessions;
 mod status;
 mod topics;
 mod uplink;
+mod uptimes;
 mod values;
 mod write;
 mod writes;
@@ -41,7 +43,6 @@ use self::sessions::Sessions;
 pub use self::status::UplinkStatus;
 use self::topics::HeldTopics;
 use self::uplink::Uplink;
-use self::write::Stamp;
 use super::context::Context;
 use super::{Broken, MAX_ALIASES, Review};
 use crate::mesh::{ClientId, Instance, Time};
@@ -144,10 +145,6 @@ impl Edge {
             .map(|it| Box::new((self.name.clone(), it.clone())));
         if self.facts.share(context, Fact::Uplink(uplink)) {
             self.follow_holder(context, Some(context.core.mesh().me()));
-            // The others believe this node's clock only now that they know it as the holder.
-            if let Some(clock) = self.uplink.terms().and(self.clock.notice()) {
-                context.broadcast(&clock);
-            }
         }
     }
 
@@ -199,7 +196,7 @@ impl Edge {
                     .of(context.core.mesh().me())
                     .cloned()
                     .map(Notice::Fact);
-                for notice in clock.into_iter().chain(facts) {
+                for notice in [clock].into_iter().chain(facts) {
                     context.common.members.send(context.core, peer, notice);
                 }
             }
@@ -210,23 +207,20 @@ impl Edge {
             }
             Notice::Flush(number) => self.flushes.handle_question(peer, number),
             Notice::Flushed(number) => self.flushes.handle_answer(number),
-            Notice::Clock(reading) => {
-                self.clock
-                    .adopt(context, peer, self.sessions.holder(), reading);
-            }
+            Notice::Clock(readings) => self.clock.adopt(context, peer, &readings),
             _ => {}
         }
         self.wake();
     }
 
     /// Puts the values that programs have written into their outbox.
-    pub(super) fn redirect_writes(&self, context: &mut Context<'_>, messages: &mut Vec<Grouped>) {
-        let own = context.clock();
-        let stamp = match self.clock.offset(context) {
-            Some(offset) => Stamp::Measured(own.saturating_add_signed(offset)),
-            None => Stamp::Estimated(own, self.keeper.stored_offset()),
-        };
-        write::redirect(context, messages, &self.rules, stamp);
+    pub(super) fn redirect_writes(
+        &mut self,
+        context: &mut Context<'_>,
+        messages: &mut Vec<Grouped>,
+    ) {
+        let offset = self.keeper.stored_offset();
+        write::redirect(context, messages, &self.rules, &mut self.clock, offset);
     }
 
     pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
@@ -238,7 +232,7 @@ impl Edge {
         self.topics.carriers().handle_tick(context);
         self.outboxes.handle_tick();
         self.flushes.handle_tick();
-        self.clock.handle_tick(context.core.mesh());
+        self.clock.handle_tick(context);
         let fetched = self.fetched.len();
         self.fetched.retain(|_, until| context.now < *until);
         self.review.is_needed |= self.fetched.len() < fetched;

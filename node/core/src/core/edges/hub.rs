@@ -191,7 +191,8 @@ impl Hub {
             (Packet::Ping(sent, backlog), Some(edge)) => {
                 edge.backlog = backlog.unwrap_or(edge.backlog);
                 self.roster.note(edge.clone(), context.now);
-                context.write(client, &Packet::Pong(sent, context.clock()));
+                let steady = context.common.steady.millis(context.now);
+                context.write(client, &Packet::Pong(sent, context.clock(), steady));
             }
             (Packet::Aliases(mut names), Some(edge)) => {
                 names.retain(|it| it.len() <= MAX_NAME_BYTES);

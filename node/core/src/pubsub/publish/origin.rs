@@ -3,6 +3,7 @@
 
 mod accumulating;
 mod backlog;
+mod guarded;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,6 +11,7 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::Span;
 
 pub(crate) use self::backlog::Waiting;
+pub(crate) use self::guarded::Guarded;
 use super::accumulator::Accumulator;
 use super::acked::Awaited;
 use super::buffered::{Buffered, Messages};

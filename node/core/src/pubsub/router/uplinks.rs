@@ -7,7 +7,7 @@ use super::Router;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::{Prefixes, groups, is_reserved};
 use crate::output::Output;
-use crate::pubsub::system;
+use crate::pubsub::{Guarded, system};
 
 impl Router {
     /// A number that changes with the subscriptions of any member.
@@ -110,6 +110,14 @@ impl Router {
             if let Output::Grouped(messages) = output {
                 messages.retain(|it| !groups::is_nameless(&it.queue));
             }
+        }
+    }
+
+    /// The same, unless the owner has a value that the guard does not expect.
+    pub(crate) fn publish_guarded(&mut self, client: ClientId, run: &Guarded, now: Time) {
+        let (context, origin) = (self.context.at(now), &mut self.origin);
+        if !origin.publish_guarded(context, &mut self.owner, &mut self.receiver, client, run) {
+            self.publish_for_hub(client, &run.chunk, &run.spans, now);
         }
     }
 

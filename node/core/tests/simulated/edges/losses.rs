@@ -7,13 +7,13 @@ use super::site::{DAY, ODD};
 use super::{A, HUB, STEP, World, assert_error};
 use crate::support::{plain_rules, wide_limits};
 
-fn write(world: &mut World, node: u64, message: &str) {
+pub(super) fn write(world: &mut World, node: u64, message: &str) {
     let id = message.replace(' ', "-");
     let answers = world.ask(node, &format!("$zmesh.publish {id} {message}"));
     assert!(answers[0].starts_with("$zmesh.published"), "{answers:?}");
 }
 
-fn restart(world: &mut World, node: u64) -> u64 {
+pub(super) fn restart(world: &mut World, node: u64) -> u64 {
     let node = world.restart(node);
     world.pass(3);
     node

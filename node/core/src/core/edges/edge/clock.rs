@@ -1,111 +1,199 @@
 //! The hub's clock at a node of an edge.
+//!
+//! Its base is the *uptime* of a process, which is its monotonic clock. The clock that the edge's
+//! nodes share would be no base, because it steps when they meet.
 
-use std::collections::VecDeque;
+use std::num::Saturating;
 
+use super::uptimes::Uptimes;
+use super::write::Moment;
 use crate::core::edges::context::Context;
-use crate::mesh::{Instance, Mesh};
+use crate::mesh::{Instance, Time};
 use crate::wire::edges::Notice;
+use crate::wire::edges::clocks::{Epoch, Nanos, Readings, nanos, stamp_of};
 
-/// An estimate that is wrong by so many nanoseconds has not drifted: a clock has jumped.
-const JUMP: u64 = 1_000_000_000;
+/// A larger correction is taken for a step of the hub's clock.
+pub(super) const STEP: Nanos = Saturating(250_000_000);
 
-/// Another node's reading can age by so many nanoseconds on a sound link.
-const TRANSIT: i64 = 100_000_000;
+/// The widest bounds that a first round trip may leave. Each further one may leave so much more,
+/// because the line may just be slow.
+const PRECISION: Nanos = Saturating(500_000_000);
 
-/// How many other processes a node remembers.
-const MAX_MET: usize = 256;
+const SHARE_EVERY: Time = Time::from_secs(1);
 
-/// Its reading at this node's monotonic time zero. The edge's own clock would be no base, because
-/// it steps when nodes meet.
-///
-/// Invariant: it changes only if a reading contradicts it, so jitter reorders no writes.
+/// Invariant: it changes only if a reading contradicts it, so jitter reorders no writes. Of the
+/// measurements of all nodes, the latest counts.
 #[derive(Debug, Default)]
 pub(super) struct HubClock {
-    start: Option<i64>,
-    /// The processes that have shared the edge's clock with this one, oldest first.
-    met: VecDeque<Instance>,
+    /// With the uptime at which its node has measured it.
+    measured: Option<(Epoch, Nanos)>,
+    uptimes: Uptimes,
+    last_write: Nanos,
+    next_share: Time,
+    /// Counts the changes.
+    version: u64,
 }
 
-impl HubClock {
-    pub(super) fn handle_tick(&mut self, mesh: &Mesh) {
-        let new = mesh.live().iter().filter(|it| !self.met.contains(it));
-        let mut new = Vec::from_iter(new.copied());
-        new.sort();
-        self.met.extend(new);
-        while self.met.len() > MAX_MET {
-            self.met.pop_front();
+/// What round trips say about the hub's clock at this node's uptime zero.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Probe {
+    least: Nanos,
+    most: Nanos,
+    trips: u32,
+    /// The uptime when the last one began.
+    sent: Nanos,
+    /// See [`Epoch::since`].
+    since: Nanos,
+}
+
+impl Probe {
+    /// The hub has read its clock between `sent` and `now`, when it had not stepped for `steady`.
+    pub(super) fn new(sent: Time, now: Time, reading: u64, steady: Time) -> Self {
+        let (reading, sent) = (Saturating(reading.into()), nanos(sent.min(now)));
+        Self {
+            least: reading - nanos(now),
+            most: reading - sent,
+            trips: 1,
+            sent,
+            since: reading - nanos(steady),
         }
     }
 
-    pub(super) fn read(&self, context: &Context<'_>) -> Option<u64> {
-        Some(context.clock().saturating_add_signed(self.offset(context)?))
+    pub(super) fn after(mut self, earlier: Self) -> Self {
+        let (least, most) = (self.least.max(earlier.least), self.most.min(earlier.most));
+        if least <= most {
+            (self.least, self.most) = (least, most);
+        }
+        self.trips = earlier.trips.saturating_add(1);
+        self
+    }
+}
+
+impl HubClock {
+    pub(super) fn version(&self) -> u64 {
+        self.version
     }
 
-    /// The offset also holds for a process that has gone, but not for one that this one never met.
-    pub(super) fn offset_of(&self, context: &Context<'_>, node: Instance) -> Option<i64> {
-        let has_met = context.core.mesh().is_live(node) || self.met.contains(&node);
-        self.offset(context).filter(|_| has_met)
+    pub(super) fn uptimes(&self) -> &Uptimes {
+        &self.uptimes
     }
 
     /// How far it is ahead of the edge's clock.
     pub(super) fn offset(&self, context: &Context<'_>) -> Option<i64> {
-        Some(
-            self.start?
-                .wrapping_sub_unsigned(context.core.kept().clock_start()),
-        )
+        let start = Saturating(context.core.kept().clock_start().into());
+        Some((self.own(context)?.0.start - start).0 as i64)
     }
 
-    pub(super) fn notice(&self) -> Option<Notice> {
-        self.start.map(|it| Notice::Clock(it as u64))
-    }
-
-    /// Takes another node's reading. Only a prompt one of the holder can set the clock back.
-    pub(super) fn adopt(
-        &mut self,
-        context: &Context<'_>,
-        from: Instance,
-        holder: Option<Instance>,
-        reading: u64,
-    ) {
-        // Another node may still have the time from before a restart of the hub.
-        if self.start.is_some() && holder.is_some_and(|it| it != from) {
-            return;
-        }
-        let (mesh, now, least) = (context.core.mesh(), context.now, start_of(context, reading));
-        let is_prompt = holder.is_some_and(|it| {
-            !mesh.was_paused(now) && !mesh.is_in_doubt(it, now) && !mesh.is_delayed(it, now)
+    /// The current epoch, for each known process.
+    pub(super) fn epochs(&self, context: &Context<'_>) -> Vec<Epoch> {
+        let Some((own, _)) = self.own(context) else {
+            return Vec::new();
+        };
+        let others = self.uptimes.leads().map(|(node, lead)| Epoch {
+            node,
+            start: own.start - lead,
+            ..own
         });
-        let known = self
-            .start
-            .filter(|it| !is_prompt || it.saturating_sub(least) < TRANSIT);
-        self.start = known.max(Some(least));
+        others.chain([own]).collect()
     }
 
-    /// The hub has read its clock between the monotonic time `sent` and now.
-    pub(super) fn measure(&mut self, context: &mut Context<'_>, sent: u64, reading: u64) {
-        let (least, most) = (
-            start_of(context, reading),
-            reading.wrapping_sub(sent) as i64,
-        );
-        let nearest = |start: i64| start.min(most).max(least);
-        let known = self.start.filter(|it| it.abs_diff(nearest(*it)) < JUMP);
-        self.set(context, known.map_or(least / 2 + most / 2, nearest));
+    /// The moment of a new write. No two are equal.
+    pub(super) fn next_moment(&mut self, context: &Context<'_>, stored_offset: i64) -> Moment {
+        self.last_write = nanos(context.now).max(self.last_write + Saturating(1));
+        let (uptime, own) = (self.last_write, self.own(context));
+        let at_edge = uptime + Saturating(context.core.kept().clock_start().into());
+        let guess = at_edge + Saturating(stored_offset.into());
+        Moment {
+            uptime: stamp_of(uptime),
+            at_edge: stamp_of(at_edge),
+            at_hub: stamp_of(own.map_or(guess, |it| it.0.start + uptime)),
+            measured_ago: own.map(|it| stamp_of(uptime - it.1)),
+        }
+    }
+
+    pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
+        if self.next_share <= context.now {
+            self.next_share = context.now + SHARE_EVERY;
+            context.broadcast(&self.notice());
+        }
+    }
+
+    pub(super) fn notice(&self) -> Notice {
+        Notice::Clock(Box::new(Readings {
+            uptime: Nanos::default(),
+            leads: self.uptimes.leads().collect(),
+            hub: self.measured,
+        }))
+    }
+
+    pub(super) fn adopt(&mut self, context: &Context<'_>, from: Instance, readings: &Readings) {
+        let needed = [self.measured, readings.hub].map(|it| Some(it?.0.node));
+        self.uptimes.learn(context, from, readings, &needed);
+        let at = |it| self.convert(context, it).map(|it| it.1);
+        if at(readings.hub) > at(self.measured) {
+            self.measured = readings.hub;
+        }
+        self.version += 1;
+    }
+
+    /// Whether the clock is known after this probe. A single late packet must not date writes.
+    pub(super) fn is_settled_by(&self, context: &Context<'_>, probe: &Probe) -> bool {
+        let holds = |(epoch, at): (Epoch, Nanos)| {
+            (probe.least..=probe.most).contains(&epoch.start) && probe.since <= probe.least + at
+        };
+        probe.most - probe.least <= PRECISION * Saturating(probe.trips.into())
+            || self.own(context).is_some_and(holds)
+    }
+
+    pub(super) fn measure(&mut self, context: &mut Context<'_>, probe: &Probe) {
+        let (Probe { least, most, .. }, known) = (*probe, self.own(context));
+        let half = (most - least) / Saturating(2);
+        let (start, since) = match known.map(|it| it.0) {
+            Some(it) if (least - STEP..=most + STEP).contains(&it.start) => {
+                (it.start.clamp(least, most), it.since)
+            }
+            Some(it) if it.start < least => (least + half.min(STEP), probe.since),
+            Some(_) => (most - half.min(STEP), probe.since),
+            None => (least + half, probe.since),
+        };
+        let at = known.map_or(probe.sent, |it| probe.sent.max(it.1 + Saturating(1)));
+        self.set(context, start, since, at);
     }
 
     /// The hub has read its clock before now. So a write that follows a value beats it.
     pub(super) fn observe(&mut self, context: &mut Context<'_>, reading: u64) {
-        let least = start_of(context, reading);
-        if self.start < Some(least) {
-            self.set(context, least);
+        let (reading, now) = (Saturating(reading.into()), nanos(context.now));
+        if let Some((epoch, at)) = self.own(context)
+            && epoch.start + now < reading
+        {
+            let has_stepped = epoch.start + now + STEP < reading;
+            let since = if has_stepped { reading } else { epoch.since };
+            // The reading may be old, so it outranks only the measurement that it corrects.
+            let at = now.min(at + STEP).max(at + Saturating(1));
+            self.set(context, reading - now, since, at);
         }
     }
 
-    fn set(&mut self, context: &mut Context<'_>, start: i64) {
-        self.start = Some(start);
-        context.broadcast(&Notice::Clock(start as u64));
+    fn set(&mut self, context: &mut Context<'_>, start: Nanos, since: Nanos, at: Nanos) {
+        let node = context.core.mesh().me().0;
+        self.measured = Some((Epoch { node, start, since }, at));
+        self.version += 1;
+        context.broadcast(&self.notice());
     }
-}
 
-fn start_of(context: &Context<'_>, reading: u64) -> i64 {
-    reading.wrapping_sub(context.now.as_nanos() as u64) as i64
+    fn own(&self, context: &Context<'_>) -> Option<(Epoch, Nanos)> {
+        self.convert(context, self.measured)
+    }
+
+    /// Bases a measurement on this node's uptime.
+    fn convert(
+        &self,
+        context: &Context<'_>,
+        measured: Option<(Epoch, Nanos)>,
+    ) -> Option<(Epoch, Nanos)> {
+        let (mut epoch, at) = measured?;
+        let lead = self.uptimes.lead_of(context, epoch.node)?;
+        (epoch.node, epoch.start) = (context.core.mesh().me().0, epoch.start + lead);
+        Some((epoch, at - lead))
+    }
 }

@@ -33,6 +33,8 @@ pub(super) struct Keeper {
     confirmed: Prefixes,
     /// Whether a newer profile has arrived since `values` was opened. A new session must check it.
     has_new_profile: bool,
+    /// The version of the clock whose epochs the profile has.
+    noted_clock: Option<u64>,
 }
 
 impl Keeper {
@@ -97,7 +99,7 @@ impl Keeper {
                 profile.inherit(older);
                 self.has_new_profile = true;
             }
-            self.profile = Some(profile);
+            (self.profile, self.noted_clock) = (Some(profile), None);
         }
         new > old
     }
@@ -164,12 +166,7 @@ impl Keeper {
     ) -> bool {
         let mut has_changed = self.follow_role(context, sessions, rules)
             | self.watch(context, sessions, rules, clock);
-        if let (Some(profile), Some(offset)) = (&mut self.profile, clock.offset(context))
-            && profile.note_offset(offset)
-        {
-            self.store(context);
-            has_changed = true;
-        }
+        has_changed |= self.note_clock(context, clock);
         let (Some(values), Some(profile)) = (&mut self.values, &mut self.profile) else {
             return has_changed;
         };
@@ -188,7 +185,30 @@ impl Keeper {
             {
                 return self.stop(context, sessions);
             }
-            values.send(context, stream, &self.wanted, &terms, clock);
+            values.send(
+                context,
+                stream,
+                &self.wanted,
+                &terms,
+                clock,
+                &profile.epochs,
+            );
+        }
+        has_changed
+    }
+
+    /// Returns whether the profile has changed.
+    fn note_clock(&mut self, context: &mut Context<'_>, clock: &HubClock) -> bool {
+        let (Some(profile), Some(offset)) = (&mut self.profile, clock.offset(context)) else {
+            return false;
+        };
+        let mut has_changed = profile.note_offset(offset);
+        let version = clock.version();
+        if self.values.is_some() && self.noted_clock.replace(version) != Some(version) {
+            has_changed |= profile.note_epochs(clock.epochs(context));
+        }
+        if has_changed {
+            self.store(context);
         }
         has_changed
     }

@@ -3,15 +3,20 @@
 //!
 //! A value that the hub lacks may be deleted or lost. Only its owner there can tell, so the edge
 //! *offers* it the values of the topics that it has written.
+//!
+//! Other nodes take writes that this one learns of only later. So the hub's values get a *guard*,
+//! and count as published once they are seen.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::{Span, frames, message};
 
+use super::due::Due;
 use super::writes::Writes;
 use crate::mesh::Time;
 use crate::names::{Prefixes, deletes, name_of};
+use crate::wire::edges::guard::Guard;
 
 /// A write reaches the outbox and this mirror on different ways. The slower takes less than this.
 const TRANSIT: Time = Time::from_millis(500);
@@ -26,8 +31,8 @@ pub(super) struct Mirror {
     topics: BTreeMap<Bytes, Topic>,
     unsettled: BTreeSet<Bytes>,
     bytes: usize,
-    /// The messages to publish at the edge.
-    due: Vec<u8>,
+    uses_guards: bool,
+    due: Due,
     /// The topics and values to offer.
     offers: Vec<(Bytes, Bytes)>,
 }
@@ -39,10 +44,37 @@ struct Topic {
     there: Option<Option<Bytes>>,
     /// When `here` has last changed, after the first read.
     changed_at: Option<Time>,
+    /// The value that the hub's next one follows at the edge, unless a program writes first.
+    expected: Option<Bytes>,
+    /// When a value was last published with a guard.
+    tried_at: Option<Time>,
     is_offered: bool,
 }
 
 impl Topic {
+    /// Whether the outbox has got `here`, if a program has written it.
+    fn is_quiet(&self, now: Time) -> bool {
+        self.changed_at.is_none_or(|at| at + TRANSIT <= now)
+    }
+
+    fn guard(&self, now: Time) -> Guard {
+        let known = if self.is_quiet(now) {
+            &self.here
+        } else {
+            &self.expected
+        };
+        Guard::new([self.expected.as_deref(), known.as_deref()])
+    }
+
+    /// The hub's value is on its way to its owner at the edge.
+    fn note_published(&mut self, guard: Option<Guard>, now: Time) {
+        self.expected = self.there.clone().flatten();
+        match guard {
+            Some(_) => self.tried_at = Some(now),
+            None => self.here.clone_from(&self.expected),
+        }
+    }
+
     fn cost(&self) -> usize {
         let there = self.there.iter().flatten().map(Bytes::len);
         TOPIC_BYTES
@@ -63,8 +95,12 @@ impl Mirror {
             .filter_map(|(name, it)| Some((name, it.here.as_ref()?)))
     }
 
-    pub(super) fn take_due(&mut self) -> Bytes {
-        std::mem::take(&mut self.due).into()
+    pub(super) fn set_guarded(&mut self, uses_guards: bool) {
+        self.uses_guards = uses_guards;
+    }
+
+    pub(super) fn take_due(&mut self) -> Due {
+        std::mem::take(&mut self.due)
     }
 
     pub(super) fn take_offers(&mut self) -> Vec<(Bytes, Bytes)> {
@@ -81,12 +117,20 @@ impl Mirror {
     /// The hub has published one of the edge's own writes.
     pub(super) fn note_there(&mut self, chunk: &[u8], span: &Span) {
         self.change(name_of(span, chunk), |topic| {
-            topic.there = Some(value_of(chunk, span))
+            topic.expected = value_of(chunk, span);
+            topic.there = Some(topic.expected.clone());
         });
     }
 
     /// The hub has sent neighbouring messages of one topic.
-    pub(super) fn handle_run(&mut self, chunk: &[u8], run: &[Span], is_written: bool, keep: usize) {
+    pub(super) fn handle_run(
+        &mut self,
+        chunk: &[u8],
+        run: &[Span],
+        is_written: bool,
+        keep: usize,
+        now: Time,
+    ) {
         let (name, last) = (name_of(&run[0], chunk), &run[run.len() - 1]);
         let topic = self.topics.get(name);
         // Subscribers of the hub get a deletion for a lost value, too.
@@ -108,15 +152,18 @@ impl Mirror {
                 .map_or(0, |at| at + 1),
             None => 0,
         };
-        run[first..]
-            .iter()
-            .for_each(|it| self.due.extend_from_slice(&chunk[it.range()]));
+        // A history must not lose a message.
+        let guard = (self.uses_guards && keep == 1)
+            .then(|| topic.map_or(Guard::new([None; 2]), |it| it.guard(now)));
+        if let Some(first) = run.get(first) {
+            self.due
+                .add(&chunk[first.range().start..last.range().end], guard);
+        }
         self.change(name, |topic| {
-            let value = value_of(chunk, last);
+            topic.there = Some(value_of(chunk, last));
             if first < run.len() {
-                topic.here.clone_from(&value);
+                topic.note_published(guard, now);
             }
-            topic.there = Some(value);
         });
     }
 
@@ -131,8 +178,8 @@ impl Mirror {
         if topic.there.as_ref() != Some(&topic.here) {
             self.unsettled.insert(name.clone());
         } else if topic.here.is_some() {
-            // Both share one buffer.
-            topic.there = Some(topic.here.clone());
+            // All share one buffer.
+            (topic.there, topic.expected) = (Some(topic.here.clone()), topic.here.clone());
         } else {
             return;
         }
@@ -170,7 +217,8 @@ impl Mirror {
                 Some(_) => writes.is_moving(&name),
                 None => writes.has(&name),
             };
-            if waits || topic.changed_at.is_some_and(|at| now < at + TRANSIT) {
+            if waits || !topic.is_quiet(now) || topic.tried_at.is_some_and(|at| now < at + TRANSIT)
+            {
                 self.unsettled.insert(name);
                 continue;
             }
@@ -179,6 +227,8 @@ impl Mirror {
                 continue;
             };
             let may_be_lost = topic.there.is_none() && !topic.is_offered && written.covers(&name);
+            let guard = (self.uses_guards && topic.here != there)
+                .then(|| Guard::new([topic.here.as_deref(); 2]));
             match (&topic.here, &there) {
                 (Some(here), None) if may_be_lost => {
                     self.offers.push((name.clone(), here.clone()));
@@ -186,12 +236,13 @@ impl Mirror {
                     self.unsettled.insert(name);
                     continue;
                 }
-                (Some(here), None) => self.due.extend(deletion(&name, here)),
-                (here, Some(value)) if *here != there => self.due.extend_from_slice(value),
+                (Some(here), None) => self.due.add(&deletion(&name, here), guard),
+                (here, Some(value)) if *here != there => self.due.add(value, guard),
                 _ => {}
             }
             self.change(&name, |topic| {
-                (topic.here, topic.there) = (there.clone(), Some(there))
+                topic.there = Some(there);
+                topic.note_published(guard, now);
             });
         }
     }
@@ -200,7 +251,7 @@ impl Mirror {
     pub(super) fn limit(&mut self, bytes: usize) {
         if self.bytes > bytes {
             let mut all = Vec::from_iter(std::mem::take(&mut self.topics));
-            all.sort_by_key(|it| it.1.changed_at);
+            all.sort_by_key(|it| it.1.changed_at.max(it.1.tried_at));
             self.topics = all.split_off(all.len().div_ceil(2)).into_iter().collect();
             self.unsettled.retain(|it| self.topics.contains_key(it));
             self.bytes = self.topics.values().map(Topic::cost).sum();

@@ -4,11 +4,13 @@
 use bytes::Bytes;
 use zmesh_zmtp::frames::last_frame;
 
+use super::clock::STEP;
 use super::write::first_frame;
 use crate::core::Core;
 use crate::core::edges::context::Context;
 use crate::mesh::Time;
 use crate::names::Prefixes;
+use crate::wire::edges::clocks::Epoch;
 use crate::wire::edges::{Profile, encode};
 
 pub(super) const QUEUE: Bytes = Bytes::from_static(b"$zmesh.uplink rules");
@@ -25,11 +27,16 @@ const MAX_UNCONFIRMED: usize = 32 << 10;
 /// A smaller change of the offset, in nanoseconds, is not worth a write to the disk.
 const OFFSET_STEP: u64 = 50_000_000;
 
+/// Enough for several steps of the hub's clock, for each process that a node remembers.
+const MAX_EPOCHS: usize = 256;
+
 impl Profile {
     /// A node may have begun a new one before the older one has reached it.
     pub(super) fn load(core: &Core) -> Option<Self> {
         let all = core.queues().outbox(&QUEUE, 0);
-        all.filter_map(|it| postcard::from_bytes::<Self>(first_frame(&it.2.body)).ok())
+        // A profile that ends before its epochs has none.
+        all.map(|it| [first_frame(&it.2.body), &[0]].concat())
+            .filter_map(|it| postcard::from_bytes::<Self>(&it).ok())
             .max_by_key(Self::version)
     }
 
@@ -38,9 +45,38 @@ impl Profile {
         (self.has_contributed, self.kept_at)
     }
 
-    /// Goes on following the topics that were written under an older profile.
+    /// Goes on following and dating what was written under an older profile.
     pub(super) fn inherit(&mut self, older: &Self) {
         self.written = self.written.or(&older.written).limited(MAX_WRITTEN);
+        let missing = older
+            .epochs
+            .iter()
+            .filter(|it| self.position_of(it).is_none());
+        let missing = Vec::from_iter(missing.copied());
+        self.epochs.splice(..0, missing);
+        self.note_epochs(Vec::new());
+    }
+
+    /// Returns whether it has changed. It ignores small corrections, so that a resent write keeps
+    /// its stamp.
+    pub(super) fn note_epochs(&mut self, epochs: Vec<Epoch>) -> bool {
+        let mut has_changed = false;
+        for epoch in epochs {
+            match self.position_of(&epoch) {
+                Some(at) if (self.epochs[at].start - epoch.start).abs() <= STEP => continue,
+                Some(at) => self.epochs[at] = epoch,
+                None => self.epochs.push(epoch),
+            }
+            has_changed = true;
+        }
+        self.epochs
+            .drain(..self.epochs.len().saturating_sub(MAX_EPOCHS));
+        has_changed
+    }
+
+    fn position_of(&self, epoch: &Epoch) -> Option<usize> {
+        let is_same = |it: &Epoch| (it.node, it.since) == (epoch.node, epoch.since);
+        self.epochs.iter().position(is_same)
     }
 
     /// A full disk stores the end of a task, but no new one. So the first task stays until the disk

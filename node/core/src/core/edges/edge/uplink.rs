@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::clock::HubClock;
+use super::clock::{HubClock, Probe};
 use crate::core::edges::context::Context;
 use crate::core::edges::{Broken, SILENCE};
 use crate::mesh::{ClientId, Instance, Time};
@@ -21,6 +21,8 @@ pub(super) struct Uplink {
     connection: Option<ClientId>,
     terms: Option<Terms>,
     round_trip: Option<Time>,
+    /// The round trips so far, while they do not tell the clock.
+    probe: Option<Probe>,
     heard_at: Time,
     next_ping: Time,
     reported: Backlog,
@@ -102,9 +104,16 @@ impl Uplink {
         match packet {
             _ if self.connection != Some(client) => return Err(Broken),
             Packet::Welcome(terms) => self.terms = Some(terms),
-            Packet::Pong(sent, reading) => {
-                self.round_trip = Some(context.now.saturating_sub(Time::from_nanos(sent)));
-                clock.measure(context, sent, reading);
+            Packet::Pong(sent, reading, steady) => {
+                let (sent, now) = (Time::from_nanos(sent), context.now);
+                let probe = Probe::new(sent, now, reading, Time::from_millis(steady));
+                let probe = self.probe.take().map_or(probe, |it| probe.after(it));
+                if self.round_trip.is_some() || clock.is_settled_by(context, &probe) {
+                    self.round_trip = Some(now.saturating_sub(sent));
+                    clock.measure(context, &probe);
+                } else {
+                    (self.probe, self.next_ping) = (Some(probe), now);
+                }
             }
             Packet::Session(node, number, step) if node == context.core.mesh().me().0 => {
                 return Ok(Some((number, step)));

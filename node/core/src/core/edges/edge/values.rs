@@ -17,6 +17,7 @@ use crate::core::edges::stream::{PIECE_BYTES, Stream};
 use crate::core::{ClientKind, Core};
 use crate::mesh::{ClientId, Time};
 use crate::names::{Prefixes, VALUES_OUTBOX, name_of};
+use crate::wire::edges::clocks::Epoch;
 use crate::wire::edges::{Frame, Terms};
 
 /// How often the hub is asked again for what it could not do.
@@ -28,6 +29,7 @@ const RETRY_EVERY: Time = Time::from_secs(2);
 pub(super) struct Values {
     /// Sees all values of the edge, also those of the `publisher`.
     watcher: Subscriber,
+    is_watching: bool,
     publisher: ClientId,
     phase: Phase,
     mirror: Mirror,
@@ -54,14 +56,15 @@ impl Values {
             .keeping()
             .clone()
             .limited(context.core.router().limits().subscriptions / 3);
-        // Without room for them, it misses only deletions.
-        let _ = watcher.change(
+        // Without room for them, it misses deletions, and can use no guards.
+        let subscribed = watcher.change(
             context,
             &Vec::from_iter(prefixes.iter().cloned()),
             Vec::new(),
         );
         Self {
             watcher,
+            is_watching: subscribed.is_ok(),
             publisher: context.open(ClientKind::Publisher, &Owner::default()),
             phase: Phase::Reading,
             mirror: Mirror::default(),
@@ -116,6 +119,7 @@ impl Values {
             }
         }
         let nodes = context.core.mesh().live().len() + 1;
+        self.mirror.set_guarded(nodes > 1 && self.is_watching);
         self.mirror
             .limit(context.core.rules.kept_size().saturating_mul(2 * nodes));
         self.writes.read(context, rules, clock, is_online)
@@ -164,6 +168,7 @@ impl Values {
         wanted: &Rc<Prefixes>,
         terms: &Terms,
         clock: &HubClock,
+        epochs: &[Epoch],
     ) {
         match self.phase {
             Phase::Reading => return,
@@ -174,7 +179,7 @@ impl Values {
             Phase::Running => self.interest.update(wanted, stream),
             Phase::Storing => {}
         }
-        self.writes.send(context, stream, terms, clock);
+        self.writes.send(context, stream, terms, clock, epochs);
     }
 
     pub(super) fn receive(
@@ -201,6 +206,7 @@ impl Values {
                                 run,
                                 self.writes.is_moving(name(&run[0])),
                                 keep,
+                                context.now,
                             );
                         }
                     }
@@ -243,14 +249,6 @@ impl Values {
         {
             write::append(context, value, Stamp::IfLost);
         }
-        let chunk = self.mirror.take_due();
-        if !chunk.is_empty() {
-            let all = spans(&chunk, WIDEST).unwrap_or_default();
-            context
-                .core
-                .patterns
-                .router
-                .publish_for_hub(self.publisher, &chunk, &all, context.now);
-        }
+        self.mirror.take_due().publish(context, self.publisher);
     }
 }

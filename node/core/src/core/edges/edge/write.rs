@@ -3,37 +3,82 @@
 //! A task has three parts: the mark of an acked message or an empty frame, a stamp, and the
 //! message.
 
+use std::num::Saturating;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use zmesh_zmtp::frames::{WIDEST, frames, put_header};
 
-use super::clock::HubClock;
+use super::clock::{HubClock, STEP};
 use super::rules::EdgeRules;
 use crate::core::edges::context::{Context, spans};
 use crate::core::edges::terms::HubRules;
-use crate::mesh::{Instance, Time};
+use crate::mesh::Time;
 use crate::names::{VALUES_OUTBOX, groups, name_of};
 use crate::output::Grouped;
 use crate::pubsub::{plain, subject};
+use crate::wire::edges::clocks::{Epoch, stamp_of};
 use crate::wire::edges::{IF_LOST, OutboxId, encode};
 
 pub(super) const OUTBOX: Bytes = Bytes::from_static(VALUES_OUTBOX);
 
-/// The nodes of an edge agree on the hub's time within so many nanoseconds. A write that is older
-/// than the one before it by more has come with a merge.
-const CLOCK_ERROR: u64 = 1_000_000_000;
+/// The stamp at the hub of a value from before the first contact.
+const OLDEST: u64 = IF_LOST + 1;
 
 /// When a value was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Stamp {
-    /// In the hub's time.
+    /// Only on older disks: in the hub's time.
     Measured(u64),
-    /// By a process that had not met the hub: its own clock, and the offset on its disk.
+    /// Only on older disks: the edge's clock, and its last known offset.
     Estimated(u64, i64),
     /// Before the first contact.
     Oldest,
     /// The hub has had this value, and may have lost it.
     IfLost,
+    At(Moment),
+}
+
+/// The clocks of a process when it took a write, in nanoseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Moment {
+    pub(super) uptime: u64,
+    pub(super) at_edge: u64,
+    pub(super) at_hub: u64,
+    /// The age of the measurement behind `at_hub`. Without one, that relies on the wall clock.
+    pub(super) measured_ago: Option<u64>,
+}
+
+impl Moment {
+    /// What the hub's clock has shown, given the epochs of this process.
+    fn time(&self, mut epochs: Vec<&Epoch>) -> u64 {
+        epochs.sort_by_key(|it| it.since - it.start);
+        let uptime = Saturating(i128::from(self.uptime));
+        let mut time = Saturating(self.at_hub.into());
+        if let (None, Some(first)) = (self.measured_ago, epochs.first()) {
+            // If the hub has restarted, too, either side may have lost time.
+            let shown = first.start + uptime;
+            time = if shown < first.since {
+                time.max(shown)
+            } else {
+                shown
+            };
+        }
+        let ago = Saturating(self.measured_ago.unwrap_or(u64::MAX).into());
+        for &Epoch { start, since, .. } in epochs {
+            let shown = start + uptime;
+            if since <= shown - ago || (shown - time).abs() <= STEP {
+                continue;
+            }
+            if since <= shown {
+                time = shown;
+            } else if since < time {
+                // It precedes the values of this epoch. The root keeps the order of such writes.
+                time = since + Saturating((time - since).0.isqrt());
+            }
+        }
+        stamp_of(time).max(OLDEST + 1)
+    }
 }
 
 /// Turns the messages for the group without a name into tasks of the outbox.
@@ -41,7 +86,8 @@ pub(super) fn redirect(
     context: &mut Context<'_>,
     messages: &mut Vec<Grouped>,
     rules: &EdgeRules,
-    stamp: Stamp,
+    clock: &mut HubClock,
+    stored_offset: i64,
 ) {
     // A new node learns the group and the rules of the other members before those of the hub.
     let merged = (!rules.knows_hub()).then(|| HubRules::of(context.core));
@@ -53,6 +99,7 @@ pub(super) fn redirect(
         let topic = subject(first_frame(&message.body));
         let crosses = hub.keep_of(topic) > 0 && !rules.local().covers(topic);
         if crosses {
+            let stamp = Stamp::At(clock.next_moment(context, stored_offset));
             *message = Grouped {
                 receipt: message.receipt,
                 ..task(&message.body, stamp)
@@ -98,7 +145,7 @@ pub(super) fn first_frame(message: &[u8]) -> &[u8] {
         .unwrap_or_default()
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Write {
     pub(super) position: u64,
     pub(super) id: OutboxId,
@@ -122,56 +169,39 @@ impl Write {
         })
     }
 
-    /// Its stamp in the hub's time.
-    pub(super) fn time(&self, context: &Context<'_>, clock: &HubClock) -> u64 {
+    /// Its stamp in the hub's time. That depends only on what is stored, so a resend has the same.
+    pub(super) fn time(&self, epochs: &[Epoch]) -> u64 {
         match self.stamp {
+            Stamp::At(at) => at.time(epochs.iter().filter(|it| it.node == self.id.0).collect()),
             Stamp::Measured(time) => time,
-            Stamp::Estimated(own, stored) => {
-                let offset = clock.offset_of(context, Instance(self.id.0));
-                own.saturating_add_signed(offset.unwrap_or(stored))
-            }
-            Stamp::Oldest => 1,
+            Stamp::Estimated(own, offset) => own.saturating_add_signed(offset),
+            Stamp::Oldest => OLDEST,
             Stamp::IfLost => IF_LOST,
         }
     }
 
-    /// Whether it is later than a write that precedes it in the outbox. `present` is the hub's.
-    pub(super) fn follows(&self, id: OutboxId, stamp: Stamp, present: Option<u64>) -> bool {
-        match (stamp, self.stamp) {
-            (_, Stamp::Oldest | Stamp::IfLost) => false,
-            _ if id.0 == self.id.0 => id.1 < self.id.1,
-            // Only the other write lies in the future, so the hub's clock went back between them.
-            (Stamp::Measured(before), Stamp::Measured(own))
-                if present
-                    .is_some_and(|it| it < before && own <= it.saturating_add(CLOCK_ERROR)) =>
-            {
-                true
-            }
-            (Stamp::Measured(before), Stamp::Measured(own))
-            | (Stamp::Estimated(before, _), Stamp::Estimated(own, _)) => {
-                before <= own.saturating_add(CLOCK_ERROR)
-            }
-            _ => true,
-        }
+    /// Whether it only fills a gap at the hub.
+    pub(super) fn is_filler(&self) -> bool {
+        matches!(self.stamp, Stamp::Oldest | Stamp::IfLost)
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_write_that_a_merge_appends_follows_only_older_ones() {
-        for stamp in [Stamp::Measured, |time| Stamp::Estimated(time, 0)] {
-            let write = Write {
-                position: 2,
-                id: (2, 1),
-                stamp: stamp(5 * CLOCK_ERROR),
-                name: Bytes::new(),
-                message: Bytes::new(),
-            };
-            assert!(write.follows((1, 1), stamp(CLOCK_ERROR), None));
-            assert!(!write.follows((1, 1), stamp(9 * CLOCK_ERROR), None));
+    /// Whether it was written after another. Positions do not tell that after a merge, and the
+    /// hub's time does not after a step.
+    pub(super) fn follows(&self, other: &Self, context: &Context<'_>, clock: &HubClock) -> bool {
+        let uptime = |node, at: Moment| {
+            Some(Saturating(i128::from(at.uptime)) - clock.uptimes().lead_of(context, node)?)
+        };
+        match (other.stamp, self.stamp) {
+            _ if self.is_filler() => false,
+            _ if other.id.0 == self.id.0 => other.id.1 < self.id.1,
+            (Stamp::At(before), Stamp::At(own)) => {
+                match (uptime(other.id.0, before), uptime(self.id.0, own)) {
+                    (Some(before), Some(own)) => before <= own,
+                    _ => before.at_edge <= own.at_edge,
+                }
+            }
+            (_, Stamp::At(_)) => true,
+            _ => other.time(&[]) <= self.time(&[]),
         }
     }
 }

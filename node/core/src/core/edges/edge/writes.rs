@@ -1,6 +1,6 @@
 //! Sends the outbox of last values to the hub, and compacts it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
@@ -10,7 +10,9 @@ use super::write::{OUTBOX, Stamp, Write};
 use crate::core::edges::context::{Context, fits};
 use crate::core::edges::stream::Stream;
 use crate::core::edges::terms::TOO_LARGE;
+use crate::mesh::Instance;
 use crate::settings::Right;
+use crate::wire::edges::clocks::Epoch;
 use crate::wire::edges::{Failure, Frame, OutboxId, Terms};
 
 /// How many writes may wait for the hub's answer.
@@ -30,7 +32,8 @@ pub(super) struct Writes {
     /// The positions of the last task that was read, and of the last one that was committed.
     after: u64,
     committed: u64,
-    unsent: BTreeMap<u64, Write>,
+    /// The topic of each unsent write, by its position.
+    unsent: BTreeMap<u64, Bytes>,
     /// The unsent writes before this position are *held*: the hub lacks a right or rule for them.
     next: u64,
     /// Each with its stamp at the hub.
@@ -43,11 +46,12 @@ pub(super) struct Writes {
 #[derive(Debug, Default)]
 struct Topic {
     keep: usize,
-    unsent: VecDeque<u64>,
+    /// In the order of writing.
+    unsent: VecDeque<Write>,
     sent: usize,
     postponed: usize,
     /// The latest write that was sent, with its stamp at the hub.
-    latest: Option<(OutboxId, Stamp, u64)>,
+    latest: Option<(u64, Write)>,
     /// The highest stamp that the hub has taken.
     taken: u64,
     /// Whether it has had more than offers.
@@ -78,13 +82,14 @@ impl Writes {
 
     /// Whether all writes up to a position are answered or held.
     pub(super) fn has_moved(&self, position: u64) -> bool {
-        let open = self.sent.values().chain(&self.postponed).map(|it| &it.1);
-        let next = self.unsent.range(self.next..).take(1).map(|it| it.1);
-        next.chain(open).all(|it| it.position > position)
+        let open = self.sent.values().chain(&self.postponed);
+        let next = self.unsent.range(self.next..).take(1).map(|it| *it.0);
+        next.chain(open.map(|it| it.1.position))
+            .all(|it| it > position)
     }
 
     pub(super) fn held(&self) -> impl Iterator<Item = &Bytes> {
-        self.unsent.range(..self.next).map(|it| &it.1.name)
+        self.unsent.range(..self.next).map(|it| it.1)
     }
 
     pub(super) fn sent(&self, id: OutboxId) -> Option<&Write> {
@@ -100,8 +105,7 @@ impl Writes {
         is_online: bool,
     ) -> Vec<Bytes> {
         let (mut names, mut replaced) = (Vec::new(), Vec::new());
-        let present = clock.read(context);
-        let queues = &mut context.core.patterns.queues;
+        let queues = context.core.queues();
         for (position, _, task) in queues.outbox(&OUTBOX, self.after) {
             self.after = position;
             let Some(write) = Write::parse(position, task.id, &task.body) else {
@@ -115,39 +119,44 @@ impl Writes {
                     ..Topic::default()
                 }
             });
+            if write.is_filler() && !topic.unsent.is_empty() {
+                replaced.push(task.id);
+                continue;
+            }
             topic.is_written |= write.stamp != Stamp::IfLost;
-            topic.unsent.push_back(position);
-            self.unsent.insert(position, write);
+            self.unsent.insert(position, write.name.clone());
+            let at = topic
+                .unsent
+                .partition_point(|it| write.follows(it, context, clock));
+            topic.unsent.insert(at, write);
         }
+        let mut grown = BTreeSet::new();
         for (position, ..) in queues.outbox(&OUTBOX, self.committed).take_while(|it| it.1) {
             self.committed = position;
-            self.compact(position, present, is_online, &mut replaced);
+            grown.extend(self.unsent.get(&position).cloned());
         }
+        for name in grown {
+            self.compact(&name, is_online, &mut replaced);
+        }
+        let queues = &mut context.core.patterns.queues;
         queues.end_in_outbox(&OUTBOX, &replaced, None, context.now);
         names
     }
 
-    /// Removes what a newly committed write replaces, or that write if it is outdated.
-    fn compact(
-        &mut self,
-        position: u64,
-        present: Option<u64>,
-        is_online: bool,
-        replaced: &mut Vec<OutboxId>,
-    ) {
-        let Some(write) = self.unsent.get(&position) else {
-            return;
-        };
-        let topic = self.topics.get_mut(&write.name).expect("it has a write");
-        let at = topic.unsent.partition_point(|it| *it < position);
+    /// Removes what the committed writes of a topic replace, if they have to wait.
+    fn compact(&mut self, name: &Bytes, is_online: bool, replaced: &mut Vec<OutboxId>) {
+        let topic = self.topics.get_mut(name).expect("it has a write");
         let waits = !is_online || topic.is_held || self.unsent.len() >= LONG_BACKLOG;
-        let outdated = match at.checked_sub(1).map(|it| &self.unsent[&topic.unsent[it]]) {
-            Some(before) if !write.follows(before.id, before.stamp, present) => at..at + 1,
-            _ if waits && topic.keep > 0 => 0..(at + 1).saturating_sub(topic.keep),
-            _ => return,
-        };
-        let outdated = topic.unsent.drain(outdated);
-        replaced.extend(outdated.filter_map(|it| Some(self.unsent.remove(&it)?.id)));
+        if !waits || !(1..topic.unsent.len()).contains(&topic.keep) {
+            return;
+        }
+        let all = topic.unsent.iter().enumerate();
+        let mut committed = all.filter(|it| it.1.position <= self.committed);
+        let first = committed.nth_back(topic.keep - 1).map_or(0, |it| it.0);
+        for write in topic.unsent.drain(..first) {
+            self.unsent.remove(&write.position);
+            replaced.push(write.id);
+        }
     }
 
     pub(super) fn send(
@@ -156,29 +165,35 @@ impl Writes {
         stream: &mut Stream,
         terms: &Terms,
         clock: &HubClock,
+        epochs: &[Epoch],
     ) {
-        let present = clock.read(context);
         while stream.has_room()
             && self.sent.len() + self.postponed.len() < WINDOW
-            && let Some((&position, write)) = self.unsent.range(self.next..).next()
+            && let Some((&position, name)) = self.unsent.range(self.next..).next()
         {
-            self.next = position + 1;
-            let topic = self.topics.get_mut(&write.name).expect("it has a write");
-            topic.is_held |= topic.keep == 0 || !terms.allowed(Right::Publish).covers(&write.name);
-            if topic.is_held && write.stamp != Stamp::IfLost {
+            let topic = self.topics.get_mut(name).expect("it has a write");
+            topic.is_held |= topic.keep == 0 || !terms.allowed(Right::Publish).covers(name);
+            let Write { id, stamp, .. } = topic.unsent[0];
+            if topic.is_held && stamp != Stamp::IfLost {
+                self.next = position + 1;
                 continue;
             }
-            let write = self.unsent.remove(&position).expect("it was found");
-            topic
-                .unsent
-                .remove(topic.unsent.partition_point(|it| *it < position));
-            let mut time = write.time(context, clock);
-            if topic
-                .latest
-                .is_none_or(|it| write.follows(it.0, it.1, present))
-            {
-                time = time.max(topic.latest.map_or(0, |it| it.2.saturating_add(1)));
-                topic.latest = Some((write.id, write.stamp, time));
+            // A merge can bring the writes of a member before its clock.
+            let is_known = clock.uptimes().lead_of(context, id.0).is_some();
+            if !is_known && context.core.mesh().is_live(Instance(id.0)) {
+                return;
+            }
+            let write = topic.unsent.pop_front().expect("it was found");
+            self.unsent.remove(&write.position);
+            let mut time = write.time(epochs);
+            match &topic.latest {
+                Some((latest, other)) if !write.follows(other, context, clock) => {
+                    time = time.min(latest.saturating_sub(1));
+                }
+                latest => {
+                    time = time.max(latest.as_ref().map_or(0, |it| it.0.saturating_add(1)));
+                    topic.latest = Some((time, write.clone()));
+                }
             }
             if topic.is_held || !fits(&write.message, terms.limits()) {
                 self.end(context, &write, Some(TOO_LARGE));

@@ -16,6 +16,7 @@ use crate::core::protection::REFUSAL;
 use crate::mesh::ClientId;
 use crate::names::is_reserved;
 use crate::settings::Right;
+use crate::wire::edges::guard::GUARDED;
 use crate::wire::edges::{Frame, IF_LOST, OutboxId, encode, stamped_key};
 
 /// No further write is taken while so many have no answer.
@@ -128,6 +129,7 @@ impl Values {
                 ("busy", REFUSAL.into())
             } else {
                 let id = Address::NONE.join(&encode(&id));
+                let stamp = stamp.min(GUARDED - 1);
                 let key = stamped_key(rights.message_key(self.publisher, b"", &id), stamp);
                 context.core.patterns.router.handle_acked_publish(
                     self.publisher,

@@ -1,0 +1,29 @@
+//! For how long the clock of a hub's node has not stepped. Edges need that to date their writes.
+
+use crate::core::Core;
+use crate::mesh::Time;
+
+/// The readings of other nodes move the clock by fewer nanoseconds.
+const JITTER: u64 = 100_000_000;
+
+/// Invariant: the values that the node has restored have stamps from before `since`.
+#[derive(Debug, Default)]
+pub(super) struct Steady {
+    /// The clock at the monotonic time zero.
+    start: u64,
+    since: Time,
+}
+
+impl Steady {
+    pub(super) fn watch(&mut self, core: &Core, now: Time) {
+        let start = core.kept().clock_start();
+        if start.abs_diff(self.start) > JITTER || core.is_restoring() {
+            self.since = now + Time::from_millis(1);
+        }
+        self.start = start;
+    }
+
+    pub(super) fn millis(&self, now: Time) -> u64 {
+        now.saturating_sub(self.since).as_millis() as u64
+    }
+}

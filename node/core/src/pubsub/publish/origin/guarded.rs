@@ -1,0 +1,57 @@
+//! Sends the values of a hub to their owner at an edge, with a condition.
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::Span;
+
+use super::{Buffered, New, Origin, Owner, Receiver};
+use crate::mesh::ClientId;
+use crate::pubsub::context::Context;
+use crate::pubsub::system;
+use crate::wire::edges::guard::Guard;
+use crate::wire::values::is_kept;
+
+/// All messages of a buffer. They have one topic, and become one record.
+#[derive(Debug)]
+pub(crate) struct Guarded {
+    pub(crate) guard: Guard,
+    pub(crate) chunk: Bytes,
+    pub(crate) spans: Vec<Span>,
+}
+
+impl Origin {
+    /// Returns `false` if the topic is not kept, so that no owner would check the guard.
+    pub(crate) fn publish_guarded(
+        &mut self,
+        context: &mut Context,
+        owner: &mut Owner,
+        receiver: &mut Receiver,
+        client: ClientId,
+        run: &Guarded,
+    ) -> bool {
+        let (chunk, first, count) = (&run.chunk, run.spans[0], run.spans.len() as u32);
+        let partition = Self::stream_of(context, first.topic(chunk));
+        if !is_kept(partition) {
+            return false;
+        }
+        let (message, others) = chunk.split_at(first.end as usize);
+        let rest = &message[first.topic_end as usize..];
+        let marked = system::acked(run.guard.key(), first.topic(chunk), rest).bytes;
+        let body = Bytes::from([&marked, others].concat());
+        owner.count_topics(context.limits.frames, count, chunk, 0..chunk.len());
+        let new = New {
+            partition,
+            client,
+            count,
+            body: body.clone(),
+            taken_at: context.now,
+            acked_on: None,
+        };
+        let assigned = self.in_flight.assign(context, new);
+        if let Some(target) = assigned.to {
+            let record = Buffered::whole(context.me, assigned.header, &body);
+            self.give(context, owner, receiver, target, record, assigned.stamp);
+        }
+        self.end_buffer(context, owner, receiver, &body);
+        true
+    }
+}

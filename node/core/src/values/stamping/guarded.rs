@@ -1,0 +1,84 @@
+//! The values of a hub at an owner of its edge.
+//!
+//! The node that publishes them may not know the latest write of the edge's programs. Only the
+//! owner can tell, so such a record names the value that it replaces. If it fails, that node
+//! compares both sides again.
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::{Item, Span, WIDEST, item_at};
+
+use crate::mesh::Time;
+use crate::names::{deletes, name_of};
+use crate::pubsub::{Mark, for_each_message, marked, plain};
+use crate::values::clock::nanos;
+use crate::values::log::Log;
+use crate::values::store::{Values, is_acked};
+use crate::wire::edges::guard::Guard;
+use crate::wire::values::Record;
+
+/// A value that is younger than the record by more is a new write, even if it looks the same.
+const CLOCK_ERROR: Time = Time::from_millis(10);
+
+/// The publisher has seen a value of this age, and may have forgotten it for lack of memory.
+const KNOWN_AFTER: Time = Time::from_secs(5);
+
+/// If a record has a guard: the record without it, or an empty one, and its stamp.
+pub(super) fn place(
+    record: &Record,
+    entered: u64,
+    values: &mut Values,
+    log: &Log,
+    now: Time,
+) -> Option<(Record, u64)> {
+    let span = first_in(&record.body)?;
+    let (Mark::Acked(key), _) = marked(span.topic(&record.body))? else {
+        return None;
+    };
+    let (guard, first) = (Guard::of_key(key)?, plain(&record.body));
+    let (name, mut record) = (name_of(&first_in(&first)?, &first), record.clone());
+    let stored = values.entries(name, b"", now).last();
+    let stored = stored.map(|it| (it.stamp, it.message.clone()));
+    let last = stored.max(last_unpublished(name, log));
+    if let Some((stamp, message)) = &last {
+        let value = first_in(message).filter(|it| !deletes(it, message));
+        let is_expected = guard.expects(value.map(|_| &message[..]))
+            && *stamp <= entered.saturating_add(nanos(CLOCK_ERROR));
+        if !is_expected && entered < stamp.saturating_add(nanos(KNOWN_AFTER)) {
+            return Some((record.emptied(), entered));
+        }
+    }
+    let body = Bytes::from([&first, &record.body[span.end as usize..]].concat());
+    (record.header.length, record.body) = (body.len() as u32, body.into());
+    let last = values.last_of(name).0.max(last.map_or(0, |it| it.0));
+    let stamp = values.give_stamp(&record, entered.max(last.saturating_add(1)), now);
+    Some((record, stamp))
+}
+
+/// The last message of a topic that only the log has, after its stamp.
+fn last_unpublished(name: &[u8], log: &Log) -> Option<(u64, Bytes)> {
+    let entries = log.unfinished.iter().rev();
+    let mut entries = entries.take_while(|it| it.logged.first > log.stored);
+    entries.find_map(|entry| {
+        let record = &entry.logged.record;
+        let body = match is_acked(record) {
+            true => plain(&record.body),
+            false => record.body.0.clone(),
+        };
+        let (mut stamp, mut last) = (entry.stamp, None);
+        // If another node has sent broken bytes, only the messages before them count.
+        let _ = for_each_message(&body, 0..body.len(), WIDEST, |span| {
+            if name_of(&span, &body) == name {
+                last = Some((stamp, span.range()));
+            }
+            stamp = stamp.saturating_add(1);
+        });
+        last.map(|(stamp, range)| (stamp, body.slice(range)))
+    })
+}
+
+fn first_in(messages: &[u8]) -> Option<Span> {
+    match item_at(messages, 0, WIDEST) {
+        Ok(Item::Message(span)) => Some(span),
+        _ => None,
+    }
+}

@@ -1,0 +1,39 @@
+//! What the nodes of an edge tell each other about clocks, and store.
+
+use std::num::Saturating;
+
+use serde::{Deserialize, Serialize};
+
+use crate::mesh::Time;
+
+/// A reading of any clock, or the difference of two.
+pub(crate) type Nanos = Saturating<i128>;
+
+/// A period in which the hub's clock has not stepped, for one process of an edge.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Epoch {
+    pub(crate) node: u64,
+    /// What to add to the uptime of that process to get the hub's time.
+    pub(crate) start: Nanos,
+    /// The hub's time when the period began.
+    pub(crate) since: Nanos,
+}
+
+/// The clocks that a node knows.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Readings {
+    /// Its monotonic clock. It is read when the link takes the notice.
+    pub(crate) uptime: Nanos,
+    /// Other processes, and how far their uptimes are ahead.
+    pub(crate) leads: Vec<(u64, Nanos)>,
+    /// The latest measurement, and the uptime of its process then.
+    pub(crate) hub: Option<(Epoch, Nanos)>,
+}
+
+pub(crate) fn nanos(time: Time) -> Nanos {
+    Saturating(time.as_nanos() as i128)
+}
+
+pub(crate) fn stamp_of(time: Nanos) -> u64 {
+    time.0.clamp(0, u64::MAX.into()) as u64
+}
