@@ -122,7 +122,9 @@ impl Run {
         let id = self.world.dice.pick(&all)?;
         let host = self.world.processes[&id].host;
         if fault == Fault::WrongClock {
-            self.ledger.borrow_mut().meshes[mesh].has_wrong_clocks = true;
+            let history = &mut self.ledger.borrow_mut().meshes[mesh];
+            history.has_wrong_clocks = true;
+            history.has_lost_time |= history.is_restarting;
             let wall = wrong_wall(&mut self.world.dice);
             self.world.set_clock(host, wall);
             return Some(());
@@ -191,6 +193,8 @@ impl Run {
         let ends_node = matches!(fault, Fault::Kill | Fault::LoseHost | Fault::Leave);
         let may_end_all =
             fault == Fault::PowerFailure || is_single && ends_node || !is_single && !is_calm;
+        history.restarts += usize::from(ends_node || may_end_all);
+        history.is_restarting |= may_end_all;
         history.outages.extend(may_end_all.then_some(now));
         history.has_lost_time |= history.has_wrong_clocks && may_end_all;
         Some(is_calm)

@@ -128,10 +128,15 @@ pub(super) struct History {
     pub(super) has_wrong_clocks: bool,
     /// Whether it has had only these to tell how long it was down.
     pub(super) has_lost_time: bool,
+    /// Whether it has not been whole since its last outage.
+    pub(super) is_restarting: bool,
+    /// How many faults have ended any of its nodes.
+    pub(super) restarts: usize,
 }
 
 impl History {
     pub(super) fn observe(&mut self, is_whole: bool, now: Time) {
+        self.is_restarting &= !is_whole;
         if !is_whole {
             self.disturb(now);
         } else if self.is_calm_since(now) {

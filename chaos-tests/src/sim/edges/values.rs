@@ -206,9 +206,7 @@ fn judge(
         .filter(|it| it.may_reach(mesh))
     {
         let acked = other.acked.filter(|at| *at < write.sent)?;
-        let has_lost_time = [HUB, other.mesh, write.mesh]
-            .iter()
-            .any(|it| ledger.meshes[*it].has_lost_time);
+        let has_lost_time = [other, write].iter().any(|it| may_misdate(ledger, it.mesh));
         let were_apart =
             other.mesh != write.mesh || ledger.was_split(&[write.mesh], other.sent..write.sent);
         verdict = verdict
@@ -222,6 +220,15 @@ fn judge(
         .unless(write.acked.is_none(), Excuse::UnackedValueLost)
         .unless(ledger.was_wiped(write), Excuse::AckedValueLost);
     Some((verdict, format!("{shown:?} after {write:?}")))
+}
+
+/// Whether only wrong wall clocks could tell when a mesh has taken a write. That needs two
+/// restarts, or one beside a split.
+fn may_misdate(ledger: &Ledger, mesh: usize) -> bool {
+    let (hub, own) = (&ledger.meshes[HUB], &ledger.meshes[mesh]);
+    let is_repeated = hub.restarts + own.outages.len() >= 2;
+    (hub.has_lost_time || own.has_lost_time)
+        && (mesh != HUB && is_repeated || ledger.was_split(&[HUB, mesh], Time::ZERO..Time::MAX))
 }
 
 /// Checks the views with which the readers have ended.
