@@ -159,6 +159,8 @@ pub(crate) enum Frame {
     /// The client takes no more tasks of these queues. `Idle` follows when it has finished.
     Retire(#[serde(deserialize_with = "list")] Vec<Bytes>),
     Idle,
+    /// For how many milliseconds the hub's clock has not stepped. Older measurements date no write.
+    Steady(u64),
 }
 
 impl Frame {

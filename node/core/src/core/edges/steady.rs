@@ -23,6 +23,10 @@ impl Steady {
         self.start = start;
     }
 
+    pub(super) fn since(&self) -> Time {
+        self.since
+    }
+
     pub(super) fn millis(&self, now: Time) -> u64 {
         now.saturating_sub(self.since).as_millis() as u64
     }

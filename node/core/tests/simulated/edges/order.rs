@@ -1,5 +1,7 @@
 //! The later write wins, whatever delays, merges and clocks suggest.
 
+use zmesh_core::core::Input;
+
 use super::losses::{restart, write};
 use super::site::DAY;
 use super::{A, HUB, STEP, World};
@@ -48,6 +50,26 @@ fn waiting_writes_keep_their_place_when_the_hub_restarts_with_another_clock() {
         let expected = [1, 2, 3, 4, 5].map(|it| format!("v{it} new"));
         assert_eq!(world.get(hub, "v"), expected, "{days} {writer}");
     }
+}
+
+#[test]
+fn writes_on_the_line_are_redated_when_the_hubs_clock_steps() {
+    let mut world = World::new(&[1, 1]);
+    let hub = world.restart(HUB);
+    while world.core(hub).is_restoring() {
+        world.step(STEP);
+    }
+    world.connect(A, hub);
+    (0..20).for_each(|_| world.step(STEP / 20));
+    world.line(A).is_stalled = [true; 2];
+    // A node follows its wall clock for a second after its start.
+    let before = world.core(hub).kept().clock_start();
+    world.mesh(hub).input(hub, Input::Clock(20_010 * DAY));
+    assert!(world.core(hub).kept().clock_start() > before);
+    write_all(&mut world, &[(hub, "v1 old"), (A, "v1 new")]);
+    world.line(A).is_stalled = [false; 2];
+    world.pass(8);
+    assert_eq!(world.get(hub, "v"), ["v1 new"]);
 }
 
 #[test]

@@ -78,6 +78,10 @@ impl HubClock {
         &self.uptimes
     }
 
+    pub(super) fn measured_at(&self, context: &Context<'_>) -> Option<Nanos> {
+        Some(self.own(context)?.1)
+    }
+
     /// How far it is ahead of the edge's clock.
     pub(super) fn offset(&self, context: &Context<'_>) -> Option<i64> {
         let start = Saturating(context.core.kept().clock_start().into());
@@ -147,14 +151,11 @@ impl HubClock {
 
     pub(super) fn measure(&mut self, context: &mut Context<'_>, probe: &Probe) {
         let (Probe { least, most, .. }, known) = (*probe, self.own(context));
-        let half = (most - least) / Saturating(2);
         let (start, since) = match known.map(|it| it.0) {
             Some(it) if (least - STEP..=most + STEP).contains(&it.start) => {
                 (it.start.clamp(least, most), it.since)
             }
-            Some(it) if it.start < least => (least + half.min(STEP), probe.since),
-            Some(_) => (most - half.min(STEP), probe.since),
-            None => (least + half, probe.since),
+            _ => ((least + most) / Saturating(2), probe.since),
         };
         let at = known.map_or(probe.sent, |it| probe.sent.max(it.1 + Saturating(1)));
         self.set(context, start, since, at);
@@ -166,11 +167,9 @@ impl HubClock {
         if let Some((epoch, at)) = self.own(context)
             && epoch.start + now < reading
         {
-            let has_stepped = epoch.start + now + STEP < reading;
-            let since = if has_stepped { reading } else { epoch.since };
             // The reading may be old, so it outranks only the measurement that it corrects.
             let at = now.min(at + STEP).max(at + Saturating(1));
-            self.set(context, reading - now, since, at);
+            self.set(context, reading - now, epoch.since, at);
         }
     }
 

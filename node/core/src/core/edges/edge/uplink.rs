@@ -108,7 +108,7 @@ impl Uplink {
                 let (sent, now) = (Time::from_nanos(sent), context.now);
                 let probe = Probe::new(sent, now, reading, Time::from_millis(steady));
                 let probe = self.probe.take().map_or(probe, |it| probe.after(it));
-                if self.round_trip.is_some() || clock.is_settled_by(context, &probe) {
+                if clock.is_settled_by(context, &probe) {
                     self.round_trip = Some(now.saturating_sub(sent));
                     clock.measure(context, &probe);
                 } else {

@@ -17,7 +17,7 @@ use crate::core::edges::stream::{PIECE_BYTES, Stream};
 use crate::core::{ClientKind, Core};
 use crate::mesh::{ClientId, Time};
 use crate::names::{Prefixes, VALUES_OUTBOX, name_of};
-use crate::wire::edges::clocks::Epoch;
+use crate::wire::edges::clocks::{Epoch, Nanos, nanos};
 use crate::wire::edges::{Frame, Terms};
 
 /// How often the hub is asked again for what it could not do.
@@ -35,6 +35,8 @@ pub(super) struct Values {
     mirror: Mirror,
     writes: Writes,
     interest: Interest,
+    /// By then, the hub's clock had made its last step.
+    stepped_by: Option<Nanos>,
     next_retry: Time,
 }
 
@@ -70,6 +72,7 @@ impl Values {
             mirror: Mirror::default(),
             writes: Writes::default(),
             interest: Interest::default(),
+            stepped_by: None,
             next_retry: context.now + RETRY_EVERY,
         }
     }
@@ -179,7 +182,13 @@ impl Values {
             Phase::Running => self.interest.update(wanted, stream),
             Phase::Storing => {}
         }
-        self.writes.send(context, stream, terms, clock, epochs);
+        if self.knows_time(context, clock) {
+            self.writes.send(context, stream, terms, clock, epochs);
+        }
+    }
+
+    fn knows_time(&self, context: &Context<'_>, clock: &HubClock) -> bool {
+        self.stepped_by.is_some() && self.stepped_by <= clock.measured_at(context)
     }
 
     pub(super) fn receive(
@@ -196,7 +205,14 @@ impl Values {
             && let Some(frame) = stream.take()?
         {
             match frame {
-                Frame::Clock(reading) => clock.observe(context, reading),
+                Frame::Steady(millis) => {
+                    self.stepped_by = Some(nanos(context.now) - nanos(Time::from_millis(millis)));
+                }
+                Frame::Clock(reading) if self.knows_time(context, clock) => {
+                    clock.observe(context, reading)
+                }
+                // The next measurement must find the whole step.
+                Frame::Clock(_) => {}
                 Frame::Messages(chunk) => {
                     let name = |span: &Span| name_of(span, &chunk);
                     for run in spans(&chunk, WIDEST)?.chunk_by(|a, b| name(a) == name(b)) {

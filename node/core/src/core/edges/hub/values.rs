@@ -13,7 +13,7 @@ use crate::core::edges::interest::Subscriber;
 use crate::core::edges::stream::Stream;
 use crate::core::edges::terms::HubRules;
 use crate::core::protection::REFUSAL;
-use crate::mesh::ClientId;
+use crate::mesh::{ClientId, Time};
 use crate::names::is_reserved;
 use crate::settings::Right;
 use crate::wire::edges::guard::GUARDED;
@@ -36,6 +36,8 @@ pub(super) struct Values {
     /// The writes without an answer, and the last one with each message.
     writes: BTreeMap<OutboxId, Digest>,
     by_message: BTreeMap<Digest, OutboxId>,
+    /// The last step of the clock that the edge was told of.
+    stepped_at: Option<Time>,
 }
 
 impl Values {
@@ -45,6 +47,7 @@ impl Values {
             subscriber: Subscriber::open(context, owner),
             writes: BTreeMap::new(),
             by_message: BTreeMap::new(),
+            stepped_at: None,
         }
     }
 
@@ -54,6 +57,13 @@ impl Values {
         stream: &mut Stream,
         rules: &HubRules,
     ) -> Result<(), Broken> {
+        let steady = &context.common.steady;
+        match self.stepped_at.replace(steady.since()) {
+            None => stream.send(&Frame::Steady(steady.millis(context.now))),
+            // The writes on the line have wrong stamps. The next session brings them again.
+            Some(at) if at != steady.since() => return Err(Broken),
+            Some(_) => {}
+        }
         while stream.has_frame()
             && self.may_write(context)
             && let Some(frame) = stream.take()?
