@@ -9,7 +9,7 @@ use postcard::ser_flavors::{Flavor, Size};
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use self::clocks::{Epoch, Readings};
+use self::clocks::{Era, Readings};
 use crate::mesh::Time;
 use crate::names::Prefixes;
 
@@ -259,7 +259,7 @@ pub(crate) struct Profile {
     /// The edge's clock when `kept` last changed. It rises with each change.
     pub(crate) kept_at: u64,
     /// They date the writes of its processes. The oldest come first.
-    pub(crate) epochs: Vec<Epoch>,
+    pub(crate) eras: Vec<Era>,
 }
 
 /// A message between two members, since version 13 of links.

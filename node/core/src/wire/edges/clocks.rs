@@ -11,7 +11,7 @@ pub(crate) type Nanos = Saturating<i128>;
 
 /// A period in which the hub's clock has not stepped, for one process of an edge.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Epoch {
+pub(crate) struct Era {
     pub(crate) node: u64,
     /// What to add to the uptime of that process to get the hub's time.
     pub(crate) start: Nanos,
@@ -27,7 +27,7 @@ pub(crate) struct Readings {
     /// Other processes, and how far their uptimes are ahead.
     pub(crate) leads: Vec<(u64, Nanos)>,
     /// The latest measurement, and the uptime of its process then.
-    pub(crate) hub: Option<(Epoch, Nanos)>,
+    pub(crate) hub: Option<(Era, Nanos)>,
 }
 
 pub(crate) fn nanos(time: Time) -> Nanos {

@@ -10,7 +10,7 @@ use super::write::Moment;
 use crate::core::edges::context::Context;
 use crate::mesh::{Instance, Time};
 use crate::wire::edges::Notice;
-use crate::wire::edges::clocks::{Epoch, Nanos, Readings, nanos, stamp_of};
+use crate::wire::edges::clocks::{Era, Nanos, Readings, nanos, stamp_of};
 
 /// A larger correction is taken for a step of the hub's clock.
 pub(super) const STEP: Nanos = Saturating(250_000_000);
@@ -26,7 +26,7 @@ const SHARE_EVERY: Time = Time::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct HubClock {
     /// With the uptime at which its node has measured it.
-    measured: Option<(Epoch, Nanos)>,
+    measured: Option<(Era, Nanos)>,
     uptimes: Uptimes,
     last_write: Nanos,
     next_share: Time,
@@ -42,7 +42,7 @@ pub(super) struct Probe {
     trips: u32,
     /// The uptime when the last one began.
     sent: Nanos,
-    /// See [`Epoch::since`].
+    /// See [`Era::since`].
     since: Nanos,
 }
 
@@ -88,12 +88,12 @@ impl HubClock {
         Some((self.own(context)?.0.start - start).0 as i64)
     }
 
-    /// The current epoch, for each known process.
-    pub(super) fn epochs(&self, context: &Context<'_>) -> Vec<Epoch> {
+    /// The current era, for each known process.
+    pub(super) fn eras(&self, context: &Context<'_>) -> Vec<Era> {
         let Some((own, _)) = self.own(context) else {
             return Vec::new();
         };
-        let others = self.uptimes.leads().map(|(node, lead)| Epoch {
+        let others = self.uptimes.leads().map(|(node, lead)| Era {
             node,
             start: own.start - lead,
             ..own
@@ -142,8 +142,8 @@ impl HubClock {
 
     /// Whether the clock is known after this probe. A single late packet must not date writes.
     pub(super) fn is_settled_by(&self, context: &Context<'_>, probe: &Probe) -> bool {
-        let holds = |(epoch, at): (Epoch, Nanos)| {
-            (probe.least..=probe.most).contains(&epoch.start) && probe.since <= probe.least + at
+        let holds = |(era, at): (Era, Nanos)| {
+            (probe.least..=probe.most).contains(&era.start) && probe.since <= probe.least + at
         };
         probe.most - probe.least <= PRECISION * Saturating(probe.trips.into())
             || self.own(context).is_some_and(holds)
@@ -164,23 +164,23 @@ impl HubClock {
     /// The hub has read its clock before now. So a write that follows a value beats it.
     pub(super) fn observe(&mut self, context: &mut Context<'_>, reading: u64) {
         let (reading, now) = (Saturating(reading.into()), nanos(context.now));
-        if let Some((epoch, at)) = self.own(context)
-            && epoch.start + now < reading
+        if let Some((era, at)) = self.own(context)
+            && era.start + now < reading
         {
             // The reading may be old, so it outranks only the measurement that it corrects.
             let at = now.min(at + STEP).max(at + Saturating(1));
-            self.set(context, reading - now, epoch.since, at);
+            self.set(context, reading - now, era.since, at);
         }
     }
 
     fn set(&mut self, context: &mut Context<'_>, start: Nanos, since: Nanos, at: Nanos) {
         let node = context.core.mesh().me().0;
-        self.measured = Some((Epoch { node, start, since }, at));
+        self.measured = Some((Era { node, start, since }, at));
         self.version += 1;
         context.broadcast(&self.notice());
     }
 
-    fn own(&self, context: &Context<'_>) -> Option<(Epoch, Nanos)> {
+    fn own(&self, context: &Context<'_>) -> Option<(Era, Nanos)> {
         self.convert(context, self.measured)
     }
 
@@ -188,11 +188,11 @@ impl HubClock {
     fn convert(
         &self,
         context: &Context<'_>,
-        measured: Option<(Epoch, Nanos)>,
-    ) -> Option<(Epoch, Nanos)> {
-        let (mut epoch, at) = measured?;
-        let lead = self.uptimes.lead_of(context, epoch.node)?;
-        (epoch.node, epoch.start) = (context.core.mesh().me().0, epoch.start + lead);
-        Some((epoch, at - lead))
+        measured: Option<(Era, Nanos)>,
+    ) -> Option<(Era, Nanos)> {
+        let (mut era, at) = measured?;
+        let lead = self.uptimes.lead_of(context, era.node)?;
+        (era.node, era.start) = (context.core.mesh().me().0, era.start + lead);
+        Some((era, at - lead))
     }
 }

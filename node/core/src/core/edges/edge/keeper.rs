@@ -33,7 +33,7 @@ pub(super) struct Keeper {
     confirmed: Prefixes,
     /// Whether a newer profile has arrived since `values` was opened. A new session must check it.
     has_new_profile: bool,
-    /// The version of the clock whose epochs the profile has.
+    /// The version of the clock whose eras the profile has.
     noted_clock: Option<u64>,
 }
 
@@ -185,14 +185,7 @@ impl Keeper {
             {
                 return self.stop(context, sessions);
             }
-            values.send(
-                context,
-                stream,
-                &self.wanted,
-                &terms,
-                clock,
-                &profile.epochs,
-            );
+            values.send(context, stream, &self.wanted, &terms, clock, &profile.eras);
         }
         has_changed
     }
@@ -205,7 +198,7 @@ impl Keeper {
         let mut has_changed = profile.note_offset(offset);
         let version = clock.version();
         if self.values.is_some() && self.noted_clock.replace(version) != Some(version) {
-            has_changed |= profile.note_epochs(clock.epochs(context));
+            has_changed |= profile.note_eras(clock.eras(context));
         }
         if has_changed {
             self.store(context);

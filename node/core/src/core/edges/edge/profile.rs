@@ -10,7 +10,7 @@ use crate::core::Core;
 use crate::core::edges::context::Context;
 use crate::mesh::Time;
 use crate::names::Prefixes;
-use crate::wire::edges::clocks::Epoch;
+use crate::wire::edges::clocks::Era;
 use crate::wire::edges::{Profile, encode};
 
 pub(super) const QUEUE: Bytes = Bytes::from_static(b"$zmesh.uplink rules");
@@ -28,13 +28,13 @@ const MAX_UNCONFIRMED: usize = 32 << 10;
 const OFFSET_STEP: u64 = 50_000_000;
 
 /// Enough for several steps of the hub's clock, for each process that a node remembers.
-const MAX_EPOCHS: usize = 256;
+const MAX_ERAS: usize = 256;
 
 impl Profile {
     /// A node may have begun a new one before the older one has reached it.
     pub(super) fn load(core: &Core) -> Option<Self> {
         let all = core.queues().outbox(&QUEUE, 0);
-        // A profile that ends before its epochs has none.
+        // A profile that ends before its eras has none.
         all.map(|it| [first_frame(&it.2.body), &[0]].concat())
             .filter_map(|it| postcard::from_bytes::<Self>(&it).ok())
             .max_by_key(Self::version)
@@ -49,34 +49,33 @@ impl Profile {
     pub(super) fn inherit(&mut self, older: &Self) {
         self.written = self.written.or(&older.written).limited(MAX_WRITTEN);
         let missing = older
-            .epochs
+            .eras
             .iter()
             .filter(|it| self.position_of(it).is_none());
         let missing = Vec::from_iter(missing.copied());
-        self.epochs.splice(..0, missing);
-        self.note_epochs(Vec::new());
+        self.eras.splice(..0, missing);
+        self.note_eras(Vec::new());
     }
 
     /// Returns whether it has changed. It ignores small corrections, so that a resent write keeps
     /// its stamp.
-    pub(super) fn note_epochs(&mut self, epochs: Vec<Epoch>) -> bool {
+    pub(super) fn note_eras(&mut self, eras: Vec<Era>) -> bool {
         let mut has_changed = false;
-        for epoch in epochs {
-            match self.position_of(&epoch) {
-                Some(at) if (self.epochs[at].start - epoch.start).abs() <= STEP => continue,
-                Some(at) => self.epochs[at] = epoch,
-                None => self.epochs.push(epoch),
+        for era in eras {
+            match self.position_of(&era) {
+                Some(at) if (self.eras[at].start - era.start).abs() <= STEP => continue,
+                Some(at) => self.eras[at] = era,
+                None => self.eras.push(era),
             }
             has_changed = true;
         }
-        self.epochs
-            .drain(..self.epochs.len().saturating_sub(MAX_EPOCHS));
+        self.eras.drain(..self.eras.len().saturating_sub(MAX_ERAS));
         has_changed
     }
 
-    fn position_of(&self, epoch: &Epoch) -> Option<usize> {
-        let is_same = |it: &Epoch| (it.node, it.since) == (epoch.node, epoch.since);
-        self.epochs.iter().position(is_same)
+    fn position_of(&self, era: &Era) -> Option<usize> {
+        let is_same = |it: &Era| (it.node, it.since) == (era.node, era.since);
+        self.eras.iter().position(is_same)
     }
 
     /// A full disk stores the end of a task, but no new one. So the first task stays until the disk

@@ -17,7 +17,7 @@ use crate::core::edges::stream::{PIECE_BYTES, Stream};
 use crate::core::{ClientKind, Core};
 use crate::mesh::{ClientId, Time};
 use crate::names::{Prefixes, VALUES_OUTBOX, name_of};
-use crate::wire::edges::clocks::{Epoch, Nanos, nanos};
+use crate::wire::edges::clocks::{Era, Nanos, nanos};
 use crate::wire::edges::{Frame, Terms};
 
 /// How often the hub is asked again for what it could not do.
@@ -171,7 +171,7 @@ impl Values {
         wanted: &Rc<Prefixes>,
         terms: &Terms,
         clock: &HubClock,
-        epochs: &[Epoch],
+        eras: &[Era],
     ) {
         match self.phase {
             Phase::Reading => return,
@@ -183,7 +183,7 @@ impl Values {
             Phase::Storing => {}
         }
         if self.knows_time(context, clock) {
-            self.writes.send(context, stream, terms, clock, epochs);
+            self.writes.send(context, stream, terms, clock, eras);
         }
     }
 

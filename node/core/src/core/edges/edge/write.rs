@@ -17,7 +17,7 @@ use crate::mesh::Time;
 use crate::names::{VALUES_OUTBOX, groups, name_of};
 use crate::output::Grouped;
 use crate::pubsub::{plain, subject};
-use crate::wire::edges::clocks::{Epoch, stamp_of};
+use crate::wire::edges::clocks::{Era, stamp_of};
 use crate::wire::edges::{IF_LOST, OutboxId, encode};
 
 pub(super) const OUTBOX: Bytes = Bytes::from_static(VALUES_OUTBOX);
@@ -50,12 +50,12 @@ pub(super) struct Moment {
 }
 
 impl Moment {
-    /// What the hub's clock has shown, given the epochs of this process.
-    fn time(&self, mut epochs: Vec<&Epoch>) -> u64 {
-        epochs.sort_by_key(|it| it.since - it.start);
+    /// What the hub's clock has shown, given the eras of this process.
+    fn time(&self, mut eras: Vec<&Era>) -> u64 {
+        eras.sort_by_key(|it| it.since - it.start);
         let uptime = Saturating(i128::from(self.uptime));
         let mut time = Saturating(self.at_hub.into());
-        if let (None, Some(first)) = (self.measured_ago, epochs.first()) {
+        if let (None, Some(first)) = (self.measured_ago, eras.first()) {
             // If the hub has restarted, too, either side may have lost time.
             let shown = first.start + uptime;
             time = if shown < first.since {
@@ -65,7 +65,7 @@ impl Moment {
             };
         }
         let ago = Saturating(self.measured_ago.unwrap_or(u64::MAX).into());
-        for &Epoch { start, since, .. } in epochs {
+        for &Era { start, since, .. } in eras {
             let shown = start + uptime;
             if since <= shown - ago || (shown - time).abs() <= STEP {
                 continue;
@@ -73,7 +73,7 @@ impl Moment {
             if since <= shown {
                 time = shown;
             } else if since < time {
-                // It precedes the values of this epoch. The root keeps the order of such writes.
+                // It precedes the values of this era. The root keeps the order of such writes.
                 time = since + Saturating((time - since).0.isqrt());
             }
         }
@@ -170,9 +170,9 @@ impl Write {
     }
 
     /// Its stamp in the hub's time. That depends only on what is stored, so a resend has the same.
-    pub(super) fn time(&self, epochs: &[Epoch]) -> u64 {
+    pub(super) fn time(&self, eras: &[Era]) -> u64 {
         match self.stamp {
-            Stamp::At(at) => at.time(epochs.iter().filter(|it| it.node == self.id.0).collect()),
+            Stamp::At(at) => at.time(eras.iter().filter(|it| it.node == self.id.0).collect()),
             Stamp::Measured(time) => time,
             Stamp::Estimated(own, offset) => own.saturating_add_signed(offset),
             Stamp::Oldest => OLDEST,

@@ -12,7 +12,7 @@ use crate::core::edges::stream::Stream;
 use crate::core::edges::terms::TOO_LARGE;
 use crate::mesh::Instance;
 use crate::settings::Right;
-use crate::wire::edges::clocks::Epoch;
+use crate::wire::edges::clocks::Era;
 use crate::wire::edges::{Failure, Frame, OutboxId, Terms};
 
 /// How many writes may wait for the hub's answer.
@@ -165,7 +165,7 @@ impl Writes {
         stream: &mut Stream,
         terms: &Terms,
         clock: &HubClock,
-        epochs: &[Epoch],
+        eras: &[Era],
     ) {
         while stream.has_room()
             && self.sent.len() + self.postponed.len() < WINDOW
@@ -185,7 +185,7 @@ impl Writes {
             }
             let write = topic.unsent.pop_front().expect("it was found");
             self.unsent.remove(&write.position);
-            let mut time = write.time(epochs);
+            let mut time = write.time(eras);
             match &topic.latest {
                 Some((latest, other)) if !write.follows(other, context, clock) => {
                     time = time.min(latest.saturating_sub(1));
