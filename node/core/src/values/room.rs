@@ -4,13 +4,13 @@
 //! the only copy. As the owner, it sends no receipt, so that the sender keeps and repeats its
 //! offer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::Context;
 use super::copies::Copies;
 use super::pieces::Whole;
 use super::topic::cost_of;
-use crate::mesh::Time;
+use crate::mesh::{Instance, Time};
 use crate::output::Output;
 use crate::wire::values::{Contents, Message};
 
@@ -29,10 +29,20 @@ pub(super) struct Room {
     has_evicted: bool,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug, Default)]
 struct Skipped {
     bytes: usize,
     at: Time,
+    /// The live nodes whose offers did not fit. Any of them can have the newest values.
+    holders: BTreeSet<Instance>,
+    /// Whether a copy of that size has fitted since.
+    has_fitted: bool,
+}
+
+impl Skipped {
+    fn is_merged(&self) -> bool {
+        self.has_fitted && self.holders.is_empty()
+    }
 }
 
 impl Room {
@@ -62,13 +72,18 @@ impl Room {
         let bytes: usize = topics.map(cost_of).sum();
         let growth = bytes.saturating_sub(copies.values().bytes_in(partition));
         let fits = growth <= self.free(copies, whole.is_replica);
-        // A smaller offer can be that of another node without room.
-        let is_covered = |it: &Skipped| whole.is_replica || bytes >= it.bytes;
         if !fits {
             whole.contents = Contents::default();
-            self.skipped.insert(partition, Skipped { bytes, at: now });
-        } else if self.skipped.get(&partition).is_some_and(is_covered) {
-            self.skipped.remove(&partition);
+            let it = self.skipped.entry(partition).or_default();
+            (it.bytes, it.at, it.has_fitted) = (bytes, now, false);
+            it.holders.extend((!whole.is_replica).then_some(whole.from));
+        } else if let Some(it) = self.skipped.get_mut(&partition) {
+            // A smaller offer can be that of another node without room.
+            it.has_fitted |= whole.is_replica || bytes >= it.bytes;
+            it.holders.remove(&whole.from);
+            if it.is_merged() {
+                self.skipped.remove(&partition);
+            }
         }
         copies.set_lacking(partition, self.skipped.contains_key(&partition));
         !fits
@@ -85,8 +100,15 @@ impl Room {
     pub(super) fn check(&mut self, context: &mut Context, copies: &mut Copies) {
         let (mut free, now) = (self.free(copies, true), context.now);
         self.skipped.retain(|partition, it| {
+            // Only the owner in the ring gets offers.
+            let is_mine = context.mine.contains(*partition);
+            it.holders
+                .retain(|node| is_mine && context.live.contains(node));
             let is_gone = copies.owns(*partition) && now >= it.at + GONE_AFTER;
-            let Some(log) = copies.log(*partition).filter(|_| !is_gone) else {
+            let Some(log) = copies
+                .log(*partition)
+                .filter(|_| !is_gone && !it.is_merged())
+            else {
                 copies.set_lacking(*partition, false);
                 return false;
             };
@@ -97,5 +119,65 @@ impl Room {
             }
             true
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::values::{End, TopicEntries};
+
+    fn offer(from: u64) -> Whole {
+        let topic = TopicEntries {
+            name: b"a".to_vec(),
+            silent_ms: 0,
+            forgotten: 1,
+            entries: Vec::new(),
+        };
+        Whole {
+            from: Instance(from),
+            partition: 7,
+            contents: Contents {
+                topics: vec![topic],
+                ..Contents::default()
+            },
+            records: Vec::new(),
+            end: End {
+                was_owner: false,
+                term: 0,
+                last: 0,
+                stored: 0,
+                last_records: Vec::new(),
+            },
+            is_converted: false,
+            is_replica: false,
+        }
+    }
+
+    #[test]
+    fn readers_wait_for_the_offers_of_all_live_holders() {
+        for does_die in [false, true] {
+            let (mut room, mut copies) = (Room::default(), Copies::default());
+            let mut context = Context::new(Instance(1));
+            context.mine.insert(7);
+            context.live.extend([2, 3].map(Instance));
+            copies.note_merged(7, false);
+            copies.take_over(7, 1);
+            room.set_memory(Some(0));
+            for from in [2, 3] {
+                assert!(room.skip(&mut copies, &mut offer(from), Time::ZERO));
+            }
+            room.set_memory(None);
+            assert!(!room.skip(&mut copies, &mut offer(2), Time::ZERO));
+            room.check(&mut context, &mut copies);
+            assert!(copies.ownership().withheld().contains(7));
+            if does_die {
+                context.live.clear();
+                room.check(&mut context, &mut copies);
+            } else {
+                room.skip(&mut copies, &mut offer(3), Time::ZERO);
+            }
+            assert!(copies.ownership().withheld().is_empty());
+        }
     }
 }
