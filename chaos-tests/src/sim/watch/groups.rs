@@ -33,6 +33,8 @@ pub(super) struct Groups {
     pub(super) expected: BTreeMap<(Stamp, &'static str), (ProcessId, Time)>,
     /// The task of each message, for each group.
     pub(super) tags: HashMap<(Stamp, &'static str), u32, FixedState>,
+    /// Tasks whose group had no member for their message's last attempt, and did not get it.
+    unmatched: BTreeSet<u32>,
     /// The new ids of tasks that have moved to the queue of a shorter prefix.
     pub(super) moved: BTreeMap<TaskId, u32>,
     /// If topics stay together: the tasks in flight at each member, by queue and topic.
@@ -138,10 +140,14 @@ impl Watch {
     pub(super) fn expect_in_groups(&mut self, process: ProcessId, stamp: Stamp) {
         for share in &SHARES {
             let key = (stamp, share.group);
+            let is_wanted = self.is_wanted(process, stamp, share.group);
+            let groups = &mut self.groups;
             // A resent message is the same task.
-            let is_new = !self.groups.tags.contains_key(&key);
-            if is_new && self.is_wanted(process, stamp, share.group) {
-                self.groups.expected.insert(key, (process, self.now));
+            match groups.tags.get(&key) {
+                None if is_wanted => _ = groups.expected.insert(key, (process, self.now)),
+                None => {}
+                Some(tag) if is_wanted => _ = groups.unmatched.remove(tag),
+                Some(tag) => _ = groups.unmatched.insert(*tag),
             }
         }
     }
@@ -193,6 +199,7 @@ impl Watch {
             }
             if let Some(tag) = self.groups.tags.get(&key).copied() {
                 // A message that its publisher resent is still one task.
+                self.groups.unmatched.remove(&tag);
                 self.tasks.pushed.entry(process).or_default().push(tag);
                 let task = &mut self.tasks.tasks[tag as usize];
                 (task.by, task.again, task.uncommitted_at) = (process, true, self.now);
@@ -315,11 +322,12 @@ impl Watch {
         }
     }
 
-    /// Notes that the message is committed for every matching group. The node that reports this may
-    /// know fewer groups than the previous one, because the others have no members now.
+    /// Notes that the message is committed for every matching group. The acked attempt may
+    /// match fewer groups than the previous one, because the others have no members now.
     pub(super) fn note_committed(&mut self, process: ProcessId, stamp: Stamp) {
         for share in &SHARES {
             let tag = self.groups.tags.get(&(stamp, share.group));
+            let tag = tag.filter(|it| !self.groups.unmatched.contains(it));
             let task = tag.map(|tag| &mut self.tasks.tasks[*tag as usize]);
             if let Some(task) = task.filter(|task| task.by == process) {
                 task.acked_at.get_or_insert(self.now);
