@@ -408,7 +408,7 @@ impl Kept {
         self.roll_call.check(context, copies.ownership().owned());
         self.room.check(context, copies);
         copies.expire(context);
-        if self.has_joined {
+        if self.has_joined || !self.is_restoring && clock::hears_all(context) {
             self.readings
                 .check(context, copies.values_mut().clock_mut());
         }

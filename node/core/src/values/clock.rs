@@ -12,7 +12,8 @@ use crate::wire::values::Message;
 /// A reading has aged on its way. So a new node keeps its estimate if that is only so far ahead.
 const TOLERANCE: Time = Time::from_secs(1);
 
-/// After it has joined, a node waits this long for a reading before it sends its own.
+/// A new node waits this long for a reading before it sends its own. Nodes that start together take
+/// longer to join, so they agree on the clock before their first value.
 const LISTEN: Time = Time::from_secs(1);
 
 /// How often readings are repeated. Clocks drift by about a millisecond in this time.
@@ -80,7 +81,7 @@ pub(super) struct Readings {
 }
 
 impl Readings {
-    /// Sends all nodes a reading, if that is due. Call it once the node has joined.
+    /// Sends all nodes a reading, if that is due. Call it once the node has joined, or hears all.
     pub(super) fn check(&mut self, context: &mut Context, clock: &mut StampClock) {
         let next_at = *self.next_at.get_or_insert(context.now + LISTEN);
         let has_stepped = clock.is_set && clock.start() > self.start + nanos(STEP);
@@ -107,6 +108,13 @@ impl Readings {
             .remove(&to)
             .then(|| Message::Clock(clock.read(now)))
     }
+}
+
+/// Whether there are other members, and a reading of any of them would arrive.
+pub(super) fn hears_all(context: &Context) -> bool {
+    let mesh = &context.mesh;
+    let is_heard = |it: &Instance| mesh.speaks_13(*it) && mesh.is_answering(*it);
+    !context.live.is_empty() && context.live.iter().all(is_heard)
 }
 
 fn start_of(stamp: u64, now: Time) -> u64 {

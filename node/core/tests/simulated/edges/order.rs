@@ -73,6 +73,24 @@ fn writes_on_the_line_are_redated_when_the_hubs_clock_steps() {
 }
 
 #[test]
+fn nodes_that_start_together_share_their_clock_before_they_join() {
+    let mut world = World::new(&[2]);
+    let nodes = [HUB, HUB + 1].map(|it| world.kill(it)).map(|disk| {
+        world.sites[0].wall += DAY;
+        world.sites[0].start(disk)
+    });
+    world.sites[0].joining.clear();
+    let may_join = |world: &World, it| {
+        !world.core(it).is_restoring() && world.core(it).router().may_join(world.sites[0].mesh.now)
+    };
+    while !nodes.iter().any(|it| may_join(&world, *it)) {
+        world.step(STEP);
+    }
+    let [one, other] = nodes.map(|it| world.core(it).kept().clock_start());
+    assert_eq!(one, other);
+}
+
+#[test]
 fn an_edge_follows_its_own_write_after_both_sides_have_lost_their_clocks() {
     let mut world = World::new(&[1, 1]);
     write(&mut world, A, "v1 old");
