@@ -6,6 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use zmesh_zmtp::frames::{FrameError, FrameLimits, Span};
 
+use super::shortfall::Shortfall;
 use super::{READ_AHEAD_BYTES, ask, choose, lost};
 use crate::memory::extract;
 use crate::mesh::{ClientId, Instance};
@@ -171,7 +172,7 @@ pub(crate) fn handle_page(
     let unread = request.unsure.iter().filter(|it| !read.contains(*it));
     context.refresh.doubt(unread);
     context.clients.matcher.trim();
-    let (heard, now) = (Heard::of(page), context.now);
+    let heard = Heard::of(page);
     let (mut pass, mut trusted) = (Pass::default(), PartitionSet::default());
     let pruned = BTreeSet::from_iter(page.pruned.iter());
     for partition in read.iter() {
@@ -182,18 +183,8 @@ pub(crate) fn handle_page(
             false => PageTopics::default(),
         };
         let deleted = lost::deletions(context, partition, &kept);
-        let is_behind = received.is_ahead_of(&heard, partition)
-            || lost.iter().any(|it| !it.subscribers(context, 0).is_empty());
-        let is_trusted = context.refresh.trust.trusts(partition, is_behind, now);
-        let topics = [kept, lost, deleted];
-        let is_settled = pass.take_partition(context, partition, &topics, is_trusted);
-        let refresh = &mut context.refresh;
-        refresh.trust.note(partition, is_behind && !is_settled, now);
-        if is_trusted {
+        if pass.compare(context, received, &heard, partition, &[kept, lost, deleted]) {
             trusted.insert(partition);
-            received.include(&heard, partition);
-        } else if !is_settled || !refresh.trust.is_calm() {
-            refresh.deferred.insert(partition);
         }
     }
     context.refresh.read_elsewhere.retain(|_, unknown| {
@@ -211,20 +202,68 @@ pub(crate) fn handle_page(
 }
 
 impl Pass {
+    /// Takes the kept, lost and deleted topics of a partition, as far as they can be trusted.
+    /// Returns whether all can.
+    fn compare(
+        &mut self,
+        context: &mut Context,
+        received: &mut Received,
+        heard: &Heard,
+        partition: u16,
+        topics: &[PageTopics; 3],
+    ) -> bool {
+        let ([kept, lost, _], now) = (topics, context.now);
+        let lacks = Vec::from_iter(received.lacks_of(heard, partition));
+        let is_behind =
+            !lacks.is_empty() || lost.iter().any(|it| !it.subscribers(context, 0).is_empty());
+        let refresh = &mut context.refresh;
+        let is_trusted = refresh.trust.trusts(partition, is_behind, now);
+        let known = refresh
+            .shortfalls
+            .remove(&partition)
+            .filter(|_| !is_trusted);
+        let covering = known
+            .as_ref()
+            .filter(|it| refresh.trust.is_calm() && it.covers(&lacks));
+        let spared = kept
+            .iter()
+            .filter(|topic| covering.is_some_and(|it| it.spares(topic, &refresh.latest)));
+        let spared = BTreeSet::from_iter(spared.map(|it| it.name));
+        let is_settled = self.take_partition(context, partition, topics, is_trusted, &spared);
+        let refresh = &mut context.refresh;
+        refresh.trust.note(partition, is_behind && !is_settled, now);
+        if is_trusted || !spared.is_empty() {
+            received.include(heard, partition);
+        }
+        if !is_trusted && (!is_settled || !refresh.trust.is_calm()) {
+            refresh.deferred.insert(partition);
+        }
+        if is_behind {
+            // An owner that lacks even more is usually cut off, and the other one returns.
+            let is_renewed = covering.is_some();
+            let known = known.filter(|it| !is_renewed && it.overlaps(&lacks));
+            let shortfall = known.unwrap_or_else(|| Shortfall::new(lacks, topics, &refresh.latest));
+            refresh.shortfalls.insert(partition, shortfall);
+        }
+        is_trusted
+    }
+
     /// Compares the topics of a partition. Returns `false` if the page must be trusted for that.
+    /// The `spared` topics are trusted in any case.
     fn take_partition(
         &mut self,
         context: &mut Context,
         partition: u16,
         topics: &[PageTopics],
         is_trusted: bool,
+        spared: &BTreeSet<&[u8]>,
     ) -> bool {
         let waiting = self.take_waiting(context, partition);
         let mut is_settled = true;
         for topic in topics.iter().flat_map(PageTopics::iter) {
             let mut clients = waiting.clone();
             if !topic.is_known(context.refresh.latest.get(topic.name)) {
-                if !is_trusted {
+                if !is_trusted && !spared.contains(topic.name) {
                     is_settled &= topic.subscribers(context, topic.last()).is_empty();
                     self.serve_newcomers(context, &topic);
                     continue;

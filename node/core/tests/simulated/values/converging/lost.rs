@@ -81,3 +81,37 @@ fn an_expired_value_is_not_deleted_when_its_owner_changes() {
     assert!(mesh.current().is_empty());
     subscriber.check(&state(0..TOPICS, "old"));
 }
+
+#[test]
+fn a_missed_value_does_not_wait_for_older_ones_that_are_behind_a_cut() {
+    let (mut mesh, mut subscriber) = start();
+    // The third node has the only copy of these values, and is then cut off for good.
+    mesh.cut_off(2, &[1, 3], Time::MAX);
+    mesh.view_of(2, &[2], &[2]);
+    for node in [1, 3] {
+        mesh.view_of(node, &[1, 3][..], &[3]);
+    }
+    subscriber.run(&mut mesh, 5);
+    mesh.set(3, 0..TOPICS, "away");
+    subscriber.run(&mut mesh, 1);
+    let meet = |mesh: &mut Nodes| {
+        mesh.cuts.clear();
+        mesh.cut_off(3, &[1, 2], Time::MAX);
+        for node in [1, 2] {
+            mesh.view_of(node, &[1, 2][..], &[2]);
+        }
+    };
+    meet(&mut mesh);
+    subscriber.run(&mut mesh, 8);
+    mesh.set(2, 1..TOPICS, "received");
+    subscriber.run(&mut mesh, 1);
+    mesh.cut_off(2, &[1], Time::MAX);
+    mesh.view_of(2, &[2], &[2]);
+    subscriber.run(&mut mesh, 25);
+    mesh.set(2, 1..TOPICS, "missed");
+    meet(&mut mesh);
+    subscriber.run(&mut mesh, 8);
+    let mut expected = state(1..TOPICS, "missed");
+    expected.extend(state(0..1, "away"));
+    subscriber.check(&expected);
+}
