@@ -81,7 +81,7 @@ lint-js: setup ## Check JavaScript with eslint
 	node_modules/.bin/eslint
 
 lint-shell: setup ## Check shell scripts with shellcheck
-	grep -rlIE '^#(!.*sh$$| shellcheck shell=)' .ci packaging chaos-tests/fuzz/run | xargs shellcheck -x
+	grep -rlIE '^#(!.*sh$$| shellcheck shell=)' .ci packaging cli/src chaos-tests/fuzz/run | xargs shellcheck -x
 
 lint-windows: ## Check the code for Windows with clippy (installs cross-compilers from Debian)
 	packaging/windows/lint
