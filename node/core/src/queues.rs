@@ -37,6 +37,7 @@ mod stats;
 mod worker;
 
 use self::context::Context;
+pub(crate) use self::disk::Replaced;
 pub use self::limits::Limits;
 pub use self::operations::{Operated, Operation, RunningTask, WaitingTask};
 pub(crate) use self::owner::Cursor;

@@ -257,13 +257,22 @@ impl Context {
         }
     }
 
-    /// A change is about to be applied to a copy.
-    pub(super) fn note_change(&mut self, queue: &Bytes, change: &Change, copy: &QueueCopy) {
+    /// A change is about to be applied to a copy of an owner's queue.
+    pub(super) fn note_change(
+        &mut self,
+        owner: Instance,
+        queue: &Bytes,
+        change: &Change,
+        copy: &QueueCopy,
+    ) {
         if let Change::HandedOff(tasks) = change {
             self.park(queue, (&copy.store, &copy.deduplication), tasks);
         }
         if let Some(journal) = &mut self.journal {
             journal.note(queue, change, &copy.store, self.now);
+            if let Change::Gone(tasks) = change {
+                journal.note_gone(owner, queue, copy, tasks);
+            }
         }
     }
 

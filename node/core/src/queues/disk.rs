@@ -2,6 +2,7 @@
 
 mod journal;
 mod parked;
+mod replaced;
 mod rows;
 
 use std::collections::BTreeMap;
@@ -11,6 +12,8 @@ use bytes::Bytes;
 use self::journal::Copies;
 pub(super) use self::journal::Journal;
 pub(super) use self::parked::Parked;
+pub(crate) use self::replaced::Replaced;
+pub(super) use self::replaced::origin_of_moved;
 pub(super) use self::rows::{task_pieces, task_row};
 use super::Queues;
 use super::owner::QueueOwner;
@@ -71,6 +74,11 @@ impl Queues {
         let journal = self.context.journal.as_mut();
         let journal = journal.expect("only a node with a disk makes batches");
         journal.take_changes(seq, copies, batch, recent, now);
+    }
+
+    /// The replaced tasks among those changes.
+    pub(crate) fn take_replaced(&mut self) -> Replaced {
+        self.context.journal_mut().take_replaced()
     }
 
     /// The disk takes a batch with all changes so far. It must have synced the one before.

@@ -158,7 +158,7 @@ impl Replicas {
     /// An older owner sends message ids, which have no sequence number.
     pub(super) fn handle_ids(&mut self, context: &mut Context, key: (Instance, Bytes), ids: Piece) {
         let replica = self.queues.entry(key.clone()).or_default();
-        replica.apply(context, &key.1, &Change::Merge(ids));
+        replica.apply(context, &key, &Change::Merge(ids));
         context.start_ticking();
     }
 
@@ -173,15 +173,15 @@ impl Replicas {
     ) {
         let ack = if matches!(change, Change::Forget) {
             let replica = self.queues.remove(&key).unwrap_or_default();
-            context.note_change(&key.1, change, &replica.copy);
+            context.note_change(key.0, &key.1, change, &replica.copy);
             for store in replica.former.iter().chain([&replica.copy.store]) {
-                release(context, &key.1, store, &replica.copy, |_| true);
+                release(context, &key, store, &replica.copy, |_| true);
             }
             FORGOTTEN
         } else {
             let replica = self.queues.entry(key.clone()).or_default();
             if matches!(change, Change::Reset) || after == replica.seq {
-                replica.apply(context, &key.1, change);
+                replica.apply(context, &key, change);
                 replica.seq = seq;
             } else if replica.seq != NO_REPLICA || replica.is_reported {
                 return;
@@ -234,9 +234,10 @@ impl Replica {
         stores.for_each(|store| context.note_dropped(queue, store));
     }
 
-    fn apply(&mut self, context: &mut Context, queue: &Bytes, change: &Change) {
+    fn apply(&mut self, context: &mut Context, key: &(Instance, Bytes), change: &Change) {
+        let (owner, queue) = key;
         self.changed_at = context.now;
-        context.note_change(queue, change, &self.copy);
+        context.note_change(*owner, queue, change, &self.copy);
         match change {
             Change::Reset => {
                 let tasks = std::mem::take(&mut self.copy.store);
@@ -251,7 +252,7 @@ impl Replica {
                     store, finished, ..
                 } = &self.copy;
                 if let Some(former) = self.former.take() {
-                    release(context, queue, &former, &self.copy, |id| {
+                    release(context, key, &former, &self.copy, |id| {
                         !store.contains(id) && !finished.contains(id)
                     });
                 }
@@ -264,14 +265,15 @@ impl Replica {
 /// A replica drops a store at its owner's request. Some tasks may have moved to other nodes.
 fn release(
     context: &mut Context,
-    queue: &Bytes,
+    (owner, queue): &(Instance, Bytes),
     store: &Store,
     replica: &QueueCopy,
     has_moved: impl Fn(TaskId) -> bool,
 ) {
-    if context.journal.is_some() {
+    if let Some(journal) = &mut context.journal {
         let moved = store.iter().map(|(id, _)| id).filter(|id| has_moved(*id));
         let moved = Vec::from_iter(moved);
+        journal.note_gone(*owner, queue, replica, &moved);
         context.park(queue, (store, &replica.deduplication), &moved);
         context.note_dropped(queue, store);
     }

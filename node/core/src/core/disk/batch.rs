@@ -1,6 +1,7 @@
 //! A batch for the disk, and the parts of it that a full disk can still write.
 
 use crate::disk::{Header, PartitionRows, Rows};
+use crate::queues::Replaced;
 use crate::values::Kept;
 
 /// A database copies each page that it changes, so erasing needs space, too. One part erases rows
@@ -18,12 +19,14 @@ pub struct Batch {
     pub stale: Option<Rows>,
     /// Whether other disks may have replicas of the whole disk. `None` says: as before.
     pub is_replicated: Option<bool>,
+    pub(super) replaced: Replaced,
 }
 
 impl Batch {
     /// Adds the changes from [`Core::handle_full`](crate::core::Core::handle_full).
     pub fn absorb(&mut self, later: Self) {
         self.rows.absorb(later.rows);
+        self.replaced.absorb(later.replaced);
         self.is_replicated = later.is_replicated.or(self.is_replicated);
     }
 
@@ -35,6 +38,7 @@ impl Batch {
     /// Takes out the changes that free space. They must be written in order, and before the rest.
     /// The disk is a valid copy after each part.
     pub fn take_erasures(&mut self) -> Vec<Rows> {
+        let waiting = self.replaced.waiting_for(&self.rows);
         let mut parts = Parts {
             header: &self.rows.header,
             all: Vec::new(),
@@ -50,7 +54,9 @@ impl Batch {
                 part.finished = std::mem::take(&mut queue.finished);
                 part.replaces_finished = std::mem::take(&mut queue.replaces_finished);
             }
-            let erased = queue.tasks.extract_if(.., |it| it.1.is_none());
+            let erased = queue
+                .tasks
+                .extract_if(.., |it| it.1.is_none() && !waiting.contains(&it.0));
             let mut erased = Vec::from_iter(erased.map(|it| it.0));
             erased.sort_unstable();
             for run in erased.chunk_by(|a, b| b.1 % RUN != 0 && *a == (b.0, b.1 - 1)) {

@@ -230,6 +230,7 @@ impl Storage {
             rows,
             stale,
             is_replicated,
+            replaced: patterns.queues.take_replaced(),
         }
     }
 

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashSet};
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
-use super::rows;
+use super::{Replaced, rows};
 use crate::copies::SyncBarrier;
 use crate::disk::{QueueRows, RecentIds, Rows};
 use crate::mesh::{Instance, Mesh, Time};
@@ -32,6 +32,7 @@ pub(in crate::queues) struct Journal {
     synced: u64,
     /// How many rows of finished ids each queue has on the disk.
     finished_rows: BTreeMap<Bytes, usize>,
+    replaced: Replaced,
     /// The changes come from the disk.
     is_restoring: bool,
 }
@@ -121,6 +122,21 @@ impl Journal {
         let changed = self.queue(queue);
         changed.note_tasks(store.iter().map(|(id, _)| id));
         changed.has_forgotten = true;
+    }
+
+    /// Notes that unfinished tasks leave a copy of an owner's queue.
+    pub(in crate::queues) fn note_gone(
+        &mut self,
+        owner: Instance,
+        queue: &[u8],
+        copy: &QueueCopy,
+        tasks: &[TaskId],
+    ) {
+        self.replaced.note(owner, queue, copy, tasks);
+    }
+
+    pub(super) fn take_replaced(&mut self) -> Replaced {
+        std::mem::take(&mut self.replaced)
     }
 
     /// Someone waits for this change of a queue, so its batch is urgent.

@@ -8,12 +8,13 @@ use bytes::Bytes;
 use super::admission::Admission;
 use super::queue::OwnedQueue;
 use super::registry::Registry;
-use crate::mesh::{Time, mix};
+use crate::mesh::Time;
 use crate::names::groups::{GROUP, name, parts};
 use crate::output::Output;
 use crate::pubsub::PrefixIndex;
 use crate::queues::context::Context;
 use crate::queues::copy::{QueueCopy, State, topic_of};
+use crate::queues::disk::origin_of_moved;
 use crate::wire::queues::{Entry, Piece, Standing, TaskId, batches};
 
 /// After this time without members, a queue's messages may move to another prefix of its group.
@@ -165,7 +166,7 @@ impl Groups {
             let mut piece = Piece::default();
             for (id, task) in tasks {
                 self.last_moved += 1;
-                let (origin, number) = (mix(context.me.0), self.last_moved);
+                let (origin, number) = (origin_of_moved(context.me), self.last_moved);
                 let new = TaskId { origin, number };
                 let message_id = copy.deduplication.moved(id, new, context.now);
                 piece.message_ids.extend(message_id);

@@ -1,6 +1,8 @@
 //! A full disk writes what ends, and holds back what is new.
 
-use super::Stored;
+use zmesh_core::core::Input;
+
+use super::{CLIENT, Stored};
 
 /// A task and a value end while newer ones do not fit.
 fn filled() -> Stored {
@@ -49,4 +51,52 @@ fn what_has_waited_for_room_is_acked_and_survives() {
         stored.state(node),
         ([2, 0], vec!["$zmesh.value v2 newer".into()])
     );
+}
+
+/// The number of tasks that each disk restores by itself after a power failure.
+fn tasks_on_each_disk(stored: Stored) -> Vec<usize> {
+    let restored = |table| {
+        let mut alone = Stored::new(0);
+        alone.mesh.number_from(10);
+        let node = alone.boot(table);
+        alone.pass(30);
+        alone.mesh.nodes[&node].queues().stats().ready
+    };
+    stored.tables.into_values().map(restored).collect()
+}
+
+#[test]
+fn a_duplicate_stays_on_a_full_disk_until_the_task_that_replaces_it_fits() {
+    let mut stored = Stored::new(2);
+    stored.mesh.separated.extend([(1, 2), (2, 1)]);
+    for node in [1, 2] {
+        stored.mesh.view_of(node, &[node], &[node]);
+        let acks = stored.send(node, &["$zmesh.push", "1", "jobs", "task"]);
+        assert!(acks[0].starts_with("$zmesh.pushed"));
+    }
+    stored.is_full = true;
+    stored.mesh.separated.clear();
+    stored.mesh.update_views();
+    stored.pass(5);
+    assert_eq!(tasks_on_each_disk(stored), [1, 1]);
+}
+
+#[test]
+fn a_message_that_moves_within_its_group_stays_on_full_disks_until_it_is_done() {
+    for is_done in [false, true] {
+        let mut stored = Stored::new(2);
+        stored.send(1, &["$zmesh.subscribe", "news.a", "g", "1"]);
+        stored.send(2, &["$zmesh.subscribe", "news", "g", "1"]);
+        stored.send(2, &["$zmesh.publish", "1", "news.a", "today"]);
+        stored.mesh.input(1, Input::ClientClosed(CLIENT));
+        stored.is_full = true;
+        // After a start, members have ten minutes to return.
+        stored.pass(600);
+        let moved = stored.read(2).remove(0);
+        stored.send(2, &["$zmesh.publish", "2", "news.b", "too much"]);
+        if is_done {
+            stored.send(2, &["$zmesh.done", moved.split(' ').next().unwrap()]);
+        }
+        assert_eq!(tasks_on_each_disk(stored), [usize::from(!is_done); 2]);
+    }
 }

@@ -69,7 +69,7 @@ impl ReplicatedCopy {
 
     /// Applies a change, and sends it to the replica.
     pub(super) fn change(&mut self, context: &mut Context, change: Change) {
-        context.note_change(&self.name, &change, &self.copy);
+        context.note_change(context.me, &self.name, &change, &self.copy);
         self.copy.apply(&change, context.now);
         if matches!(change, Change::Merge(_)) {
             self.merges += 1;

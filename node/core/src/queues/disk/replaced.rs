@@ -1,0 +1,74 @@
+//! Tasks that live on under another id. A full disk writes erasures first, so without this it would
+//! have neither of the two rows.
+
+use std::collections::BTreeSet;
+
+use crate::disk::Rows;
+use crate::mesh::{Instance, mix};
+use crate::names::groups::GROUP;
+use crate::queues::copy::QueueCopy;
+use crate::wire::queues::TaskId;
+
+/// The origin of the messages that an owner moves between the queues of a group.
+pub(in crate::queues) fn origin_of_moved(owner: Instance) -> u64 {
+    mix(owner.0)
+}
+
+/// The erased tasks of a batch, each with what may have taken its place.
+///
+/// **Invariant:** a task stays listed while the batch has yet to add one of its successors.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Replaced(Vec<(TaskId, Successor)>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Successor {
+    /// A task with the same message id.
+    Task(TaskId),
+    /// Any task of this origin, because a replica does not learn the new id of a moved message.
+    Origin(u64),
+}
+
+impl Replaced {
+    /// These unfinished tasks leave a copy of an owner's queue.
+    pub(super) fn note(
+        &mut self,
+        owner: Instance,
+        queue: &[u8],
+        copy: &QueueCopy,
+        tasks: &[TaskId],
+    ) {
+        let moved = Successor::Origin(origin_of_moved(owner));
+        let moved = queue.starts_with(GROUP).then_some(moved);
+        for id in tasks {
+            let keys = copy.keys_of(std::iter::once(*id));
+            let same = keys.flat_map(|key| copy.deduplication.tasks(key));
+            let others = same.filter(|it| *it != id).map(|it| Successor::Task(*it));
+            self.0.extend(others.chain(moved).map(|it| (*id, it)));
+        }
+    }
+
+    pub(crate) fn absorb(&mut self, later: Self) {
+        self.0.extend(later.0);
+    }
+
+    /// The tasks that may only be erased together with the additions of these rows.
+    pub(crate) fn waiting_for(&mut self, rows: &Rows) -> BTreeSet<(u64, u64)> {
+        let forms = |id: TaskId| [Successor::Task(id), Successor::Origin(id.origin)];
+        let tasks = rows.queues.values().flat_map(|it| &it.tasks);
+        let added = tasks.filter(|it| it.1.is_some() && !self.0.is_empty());
+        let added = added.map(|&((origin, number), _)| TaskId { origin, number });
+        let mut unwritten = BTreeSet::from_iter(added.flat_map(forms));
+        // A successor can be replaced in turn, which is noted later.
+        for (id, successor) in self.0.iter().rev() {
+            if unwritten.contains(successor) {
+                unwritten.extend(forms(*id));
+            }
+        }
+        self.0
+            .retain(|(_, successor)| unwritten.contains(successor));
+        self.0
+            .iter()
+            .map(|(id, _)| (id.origin, id.number))
+            .collect()
+    }
+}
