@@ -149,6 +149,9 @@ impl Disk {
         if self.horizon.take_news(now) | absences.take_news() {
             self.announce(context, patterns);
         }
+        if self.horizon.take_clock_due(context.mesh.pause(), now) {
+            self.repeat_status(context);
+        }
         let Some(storage) = &mut self.storage else {
             return;
         };
@@ -177,6 +180,16 @@ impl Disk {
         peers.sort_unstable();
         for peer in peers {
             self.send_status(context, patterns, peer);
+        }
+    }
+
+    /// Sends the status again, without the news, whose size grows with the mesh.
+    fn repeat_status(&mut self, context: &mut Context) {
+        for (peer, told) in &mut self.peers {
+            if told.due == Due::Nothing && context.mesh.is_live(*peer) {
+                told.due = Due::Status;
+                context.outputs.push_back(Output::Link(*peer));
+            }
         }
     }
 

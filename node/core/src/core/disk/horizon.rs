@@ -7,13 +7,13 @@
 use std::collections::BTreeMap;
 
 use crate::disk::{Rows, Scope, millis};
-use crate::mesh::Time;
+use crate::mesh::{Pause, Time};
 
 /// A mesh at its limit of ids forgets them early. After a shorter absence than this, a disk brings
 /// back so few that it stays in use.
 const RESTART: Time = Time::from_secs(120);
 
-/// Members learn of changes at most this often.
+/// Members learn of changes at most this often, and of the clock at least this often.
 const NEWS_EVERY: Time = Time::from_secs(10);
 
 /// How many scopes have a horizon of their own: all partitions, and three times as many queues.
@@ -38,6 +38,7 @@ pub(super) struct Horizon {
     /// The version that the members know, and when they may get the next one.
     announced: u64,
     announce_at: Time,
+    clock_told_at: Time,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -135,6 +136,17 @@ impl Horizon {
         let is_due = self.version > self.announced && now >= self.announce_at;
         if is_due {
             (self.announced, self.announce_at) = (self.version, now + NEWS_EVERY);
+        }
+        is_due
+    }
+
+    /// Whether the members must get the clock now. It drifts, and can jump in a pause. A member
+    /// that restarts would count a lead that it has not adopted as time for which it was down.
+    pub(super) fn take_clock_due(&mut self, pause: Option<Pause>, now: Time) -> bool {
+        let may_have_jumped = pause.is_some_and(|it| it.resumed_at > self.clock_told_at);
+        let is_due = may_have_jumped || now >= self.clock_told_at + NEWS_EVERY;
+        if is_due {
+            self.clock_told_at = now;
         }
         is_due
     }

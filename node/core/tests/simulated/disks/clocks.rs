@@ -1,6 +1,9 @@
 //! Wrong wall clocks end no delay early.
 
-use zmesh_core::core::Input;
+use zmesh_core::core::{Input, Turn};
+use zmesh_core::mesh::{Instance, Time};
+use zmesh_core::wire::Carried;
+use zmesh_core::wire::pubsub::Message;
 
 use super::{DAY, Stored, Table};
 
@@ -67,4 +70,32 @@ fn a_running_node_confirms_a_clock_that_was_set_back() {
     stored.wall += DAY;
     let node = stored.restart(node);
     assert_eq!(stored.state(node).0, DUE);
+}
+
+#[test]
+fn members_learn_the_running_time_regularly_and_after_each_pause() {
+    for (steps, step_ms) in [(100, 100), (1, 2000)] {
+        let mut stored = Stored::new(2);
+        stored.pass(30);
+        for _ in 0..3 {
+            let mut statuses = 0;
+            for _ in 0..steps {
+                stored.mesh.wait(Time::from_millis(step_ms));
+                let mut turn = Turn::default();
+                while let Some(sent) = stored
+                    .mesh
+                    .at(1, |it, _| it.take_message(Instance(2), &mut turn))
+                {
+                    statuses += usize::from(matches!(*sent, Carried::Core(Message::Disk(_))));
+                    let sent = Carried::clone(&sent);
+                    stored
+                        .mesh
+                        .at(2, |it, now| it.handle_message(Instance(1), sent, now))
+                        .unwrap();
+                }
+                stored.mesh.carry_all();
+            }
+            assert_eq!(statuses, 1, "steps of {step_ms} ms");
+        }
+    }
 }
