@@ -292,6 +292,7 @@ impl Kept {
             return;
         }
         self.replicate_all(peer);
+        pages::announce_start(&mut self.context, &self.copies, peer);
         self.claims.ask_one(&mut self.context, peer);
         let clock = self.copies.values().clock();
         self.readings.send(&mut self.context, clock, peer);

@@ -64,6 +64,11 @@ impl Copies {
         self.logs.keys()
     }
 
+    /// The owned partitions with records that the next owner would publish again.
+    pub(super) fn unreported(&self) -> PartitionSet {
+        self.busy.and(self.ownership.owned())
+    }
+
     /// The replica of an owned partition.
     pub(super) fn replica(&self, partition: u16) -> Option<Replica> {
         self.log(partition)?.replica

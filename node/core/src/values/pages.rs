@@ -128,6 +128,34 @@ impl Fetches {
     }
 }
 
+/// A session to a node begins, so it may have missed records that the next owner publishes again.
+/// It must not take them after later ones.
+pub(super) fn announce_start(context: &mut Context, copies: &Copies, to: Instance) {
+    if !context.mesh.speaks_13(to) {
+        return;
+    }
+    let mut heard = Vec::new();
+    for partition in copies.unreported().iter() {
+        let numbers = heard_in(context, copies, partition).into_iter();
+        heard.extend(
+            numbers
+                .filter(|it| it.1 != RETIRED)
+                .map(|it| (partition, it.0, it.1)),
+        );
+        if size_of_val(&heard[..]) >= PAGE_BYTES {
+            send_start(context, to, std::mem::take(&mut heard));
+        }
+    }
+    send_start(context, to, heard);
+}
+
+fn send_start(context: &mut Context, to: Instance, heard: Vec<(u16, Instance, u64)>) {
+    if !heard.is_empty() {
+        let page = Page::session_start(context.me, heard);
+        context.output(Inner::Page(to, Box::new(page)));
+    }
+}
+
 /// See [`Kept::read`](super::Kept::read).
 pub(super) fn read(
     copies: &mut Copies,

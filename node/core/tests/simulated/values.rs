@@ -96,7 +96,7 @@ impl Owners {
     /// The answers to readers since the last call of [`Owners::published`].
     fn pages(&self) -> Vec<Page> {
         let pages = self.outputs.iter().filter_map(|(_, output)| match output {
-            Output::Inner(Inner::Page(_, page)) => Some(Page::clone(page)),
+            Output::Inner(Inner::Page(ORIGIN, page)) => Some(Page::clone(page)),
             _ => None,
         });
         pages.collect()

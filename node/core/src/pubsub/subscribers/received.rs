@@ -1,5 +1,6 @@
 //! Which records this node has received from each origin, so that it can skip duplicates.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::RangeInclusive;
 
@@ -13,10 +14,22 @@ use crate::wire::values::{KEPT, Page, RETIRED};
 /// cut off with unsent messages, it must not cause duplicates when it returns.
 const MEMORY: Time = Time::from_secs(600);
 
+/// A record is finished within this time, because sessions without acks end sooner.
+const FINISHED_AFTER: Time = Time::from_secs(60);
+
 /// The last sequence numbers of other processes.
 #[derive(Debug, Default)]
 pub(crate) struct Received {
     processes: HashMap<Instance, Process, FixedState>,
+    /// Where a session has begun in the log of a partition, if this node lacks earlier records.
+    starts: BTreeMap<u16, Start>,
+}
+
+#[derive(Debug)]
+struct Start {
+    /// The last number of each origin before it.
+    numbers: BTreeMap<Instance, u64>,
+    at: Time,
 }
 
 #[derive(Debug, Default)]
@@ -78,6 +91,18 @@ impl Received {
         }
     }
 
+    /// An owner has published these records before its session began. They may still arrive from
+    /// another owner, and count until a later record has overtaken them.
+    pub(crate) fn note_start(&mut self, page: &Page, at: Time) {
+        for heard in page.heard.chunk_by(|one, other| one.0 == other.0) {
+            let partition = heard[0].0 | KEPT;
+            if heard.iter().any(|it| self.last_of(it.1, partition) < it.2) {
+                let numbers = heard.iter().map(|it| (it.1, it.2)).collect();
+                self.starts.insert(partition, Start { numbers, at });
+            }
+        }
+    }
+
     /// Remembers a process, even if it has published nothing.
     pub(crate) fn remember(&mut self, peer: Instance) {
         self.processes.entry(peer).or_default();
@@ -90,6 +115,15 @@ impl Received {
         let known = process.partitions.get_or_default(partition);
         let new = last > *known;
         *known = last.max(*known);
+        if new
+            && !self.starts.is_empty()
+            && let Entry::Occupied(start) = self.starts.entry(partition)
+            && start.get().numbers.get(&origin) < Some(&last)
+        {
+            for (origin, overtaken) in start.remove().numbers {
+                self.is_new_of(origin, partition, overtaken);
+            }
+        }
         new
     }
 
@@ -109,6 +143,7 @@ impl Received {
 
     /// Forgets processes that have been gone for [`MEMORY`].
     pub(crate) fn expire(&mut self, is_here: impl Fn(Instance) -> bool, now: Time) {
+        self.starts.retain(|_, it| now < it.at + FINISHED_AFTER);
         self.processes.retain(|instance, process| {
             if is_here(*instance) {
                 process.gone_since = None;

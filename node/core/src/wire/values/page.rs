@@ -14,6 +14,9 @@ pub(crate) const FIRST_GET: u64 = 1 << 63;
 /// The lowest id of a request for values that subscribers may have missed.
 pub(crate) const FIRST_REFRESH: u64 = 1 << 62;
 
+/// The id of a page without a request and messages. It says where a session begins in the logs.
+pub(crate) const SESSION_START: u64 = 0;
+
 /// In place of a number in [`Page::heard`]: the origin has gone so long ago that the page names it
 /// in no other partition.
 pub(crate) const RETIRED: u64 = u64::MAX;
@@ -52,6 +55,15 @@ impl Page {
             batch: Batch::received(owner, Vec::new(), Bytes::new()),
             heard: Vec::new(),
             pruned: Default::default(),
+        }
+    }
+
+    /// See [`SESSION_START`].
+    pub(crate) fn session_start(owner: Instance, heard: Vec<(u16, Instance, u64)>) -> Self {
+        Self {
+            more: false,
+            heard,
+            ..Self::warning(owner, SESSION_START)
         }
     }
 

@@ -20,7 +20,7 @@ use crate::pubsub::subscribers::receiver::push;
 use crate::pubsub::system;
 use crate::wire::BadMessage;
 use crate::wire::pubsub::Stream;
-use crate::wire::values::{FIRST_GET, KEPT, Page};
+use crate::wire::values::{FIRST_GET, KEPT, Page, SESSION_START};
 
 /// Kept messages have arrived.
 pub(crate) fn handle_page(
@@ -29,6 +29,10 @@ pub(crate) fn handle_page(
     from: Instance,
     page: &Page,
 ) -> Result<(), BadMessage> {
+    if page.id == SESSION_START {
+        received.note_start(page, context.now);
+        return Ok(());
+    }
     let lags = &mut context.catching_up.lags;
     let stale = lags.find_stale(received, from, page, context.now);
     if page.id >= FIRST_GET {

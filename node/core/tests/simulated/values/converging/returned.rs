@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use zmesh_core::core::{ClientKind, Input};
-use zmesh_core::mesh::{ClientId, Instance};
+use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::wire::pubsub::Message;
 use zmesh_core::wire::{Batch, Carried};
 
@@ -308,4 +308,38 @@ fn a_new_owner_repeats_nothing_that_was_deleted_before_the_subscription() {
     view(&mut mesh, &ALL[..1]);
     subscriber.run(&mut mesh, 3);
     assert_eq!((subscriber.ready, subscriber.received), (1, Vec::new()));
+}
+
+#[test]
+fn a_new_owner_does_not_deliver_a_missed_record_after_a_later_one() {
+    let (mut mesh, all) = (
+        Nodes::with_settings(Settings::keeping(1), 1, false),
+        [1, 2, 3, 4],
+    );
+    mesh.join();
+    Settings::keeping(1).apply(&mut mesh, 4);
+    mesh.input(4, Input::Joined);
+    mesh.open(4, ClientId(10), ClientKind::Subscriber);
+    mesh.subscribe(4, ClientId(10), b"S.");
+    let mut subscriber = Subscriber::new(&mut mesh, 10);
+    let own = |mesh: &mut Nodes, live: &[u64], members: &[u64]| {
+        live.iter().for_each(|it| mesh.view_of(*it, live, members));
+    };
+    own(&mut mesh, &all, &[2, 3]);
+    subscriber.run(&mut mesh, 5);
+    mesh.cut_off(HERE, &all[1..], Time::MAX);
+    own(&mut mesh, &all[1..], &[2, 3]);
+    subscriber.run(&mut mesh, 1);
+    mesh.set(2, 0..TOPICS, "ends the sessions");
+    subscriber.run(&mut mesh, 25);
+    // The fourth node keeps the next records unfinished.
+    mesh.cut_off(4, &ALL, Time::MAX);
+    mesh.set(2, 0..TOPICS, "missed");
+    mesh.cuts.retain(|ends, _| ends.0 == 4 || ends.1 == 4);
+    own(&mut mesh, &all, &[2, 3]);
+    subscriber.run(&mut mesh, 1);
+    mesh.set(3, 0..TOPICS, "later");
+    own(&mut mesh, &ALL, &[3]);
+    subscriber.run(&mut mesh, 8);
+    subscriber.check(&state(0..TOPICS, "later"));
 }
