@@ -39,7 +39,8 @@ impl World {
                 }
             }
         }
-        self.watch.confirm_finished();
+        self.watch
+            .confirm_finished(|time| self.net.backlogged(time));
         self.observe_refusals();
     }
 

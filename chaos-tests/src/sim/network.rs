@@ -225,6 +225,15 @@ impl Network {
         open
     }
 
+    /// The processes that have written bytes to a link which arrive after this time.
+    pub fn backlogged(&self, time: Time) -> BTreeSet<ProcessId> {
+        let is_open = |it: &&Conn| it.ends.iter().all(|end| end.process.is_some());
+        let links = self.conns.values().filter(|it| it.service == Service::Link);
+        let ends = links.filter(is_open).flat_map(|it| &it.ends);
+        let late = ends.filter(|it| it.last_due > time);
+        late.filter_map(|it| it.process).collect()
+    }
+
     /// Closes all connections of a process that has ended. Its host is still up.
     pub fn process_ended(
         &mut self,

@@ -1,6 +1,6 @@
 //! Follows the copies of tasks and values, and checks that a finished task does not return.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use zmesh_core::mesh::Instance;
 use zmesh_core::queues::Queues;
@@ -148,7 +148,18 @@ impl Watch {
     }
 
     /// Notes the tasks that are finished for certain, because no fault was in the way of their ack.
-    pub fn confirm_finished(&mut self) {
+    /// A link can still be `backlogged` with what it got while its path was slow.
+    pub fn confirm_finished(&mut self, backlogged: impl FnOnce(Time) -> BTreeSet<ProcessId>) {
+        let (late, tasks) = (backlogged(self.now + TRANSIT / 2), &self.tasks.tasks);
+        let is_delayed = |tag: u32| {
+            tasks[tag as usize]
+                .nodes()
+                .iter()
+                .any(|it| late.contains(it))
+        };
+        self.tasks
+            .acks
+            .retain(|(.., tag)| late.is_empty() || !is_delayed(*tag));
         while let Some(&(at, process, tag)) = self.tasks.acks.front()
             && at + TRANSIT <= self.now
         {
