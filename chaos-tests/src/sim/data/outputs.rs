@@ -69,6 +69,11 @@ impl Data {
             Output::CloseClient(client) | Output::Replaced(client) => {
                 self.dirty.closing.push(client);
             }
+            Output::SubscriptionReady(_) => {
+                outside
+                    .watch
+                    .note_confirmed(self.process, self.core.router());
+            }
             Output::Learned(record) => {
                 if let Ok(member) = Member::decode(&record) {
                     gossiper.machine.handle_record(member, now);
@@ -94,7 +99,6 @@ impl Data {
             }
             // No client has permissions here.
             Output::Denied(..)
-            | Output::SubscriptionReady(_)
             | Output::Slow(..)
             | Output::SlowLink(_)
             | Output::Hop(..)

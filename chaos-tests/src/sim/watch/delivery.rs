@@ -104,7 +104,7 @@ impl Watch {
                 prefix.escape_ascii()
             )
         });
-        self.note_unawaited(process, prefix);
+        self.note_unawaited(process, client, prefix);
         let reader = self.readers.get_mut(&(process, client));
         if let Some(ready) = reader.and_then(|it| it.prefixes.get_mut(prefix)) {
             *ready = ready

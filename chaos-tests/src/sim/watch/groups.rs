@@ -102,7 +102,7 @@ impl Watch {
 
     /// Notes that all live nodes know the subscription of a member.
     pub fn joined(&mut self, process: ProcessId, client: ClientId, name: &[u8]) {
-        self.note_unawaited(process, name);
+        self.note_unawaited(process, client, name);
         let shares = self.groups.members.get_mut(&(process, client));
         if let Some(share) = share_of(name)
             && let Some(in_force) = shares.and_then(|it| it.get_mut(&share))
