@@ -258,7 +258,7 @@ impl Kept {
         }
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
         self.owner.move_replicas(context, copies, replicas);
-        copies.ownership().remind_owners(context);
+        copies.remind_owners(context);
         self.review();
     }
 
@@ -288,6 +288,7 @@ impl Kept {
         self.enter(now);
         self.context.forget_messages(peer);
         self.offers.handle_session(peer);
+        self.copies.handle_session(peer);
         if !self.is_active() {
             return;
         }
@@ -399,7 +400,7 @@ impl Kept {
         for peer in self.owner.replication().stalled(&self.context) {
             self.replicate_all(peer);
         }
-        self.copies.ownership().remind_owners(&mut self.context);
+        self.copies.remind_owners(&mut self.context);
         self.claims.ask_again(&mut self.context);
         self.review();
         let (context, copies) = (&mut self.context, &mut self.copies);

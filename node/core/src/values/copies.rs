@@ -127,6 +127,16 @@ impl Copies {
         }
     }
 
+    /// A session to a node begins.
+    pub(super) fn handle_session(&mut self, node: Instance) {
+        self.ownership.forget_reminder(node);
+    }
+
+    /// See [`Ownership::remind_owners`].
+    pub(super) fn remind_owners(&mut self, context: &mut Context) {
+        self.ownership.remind_owners(context);
+    }
+
     /// Whether the values of a partition were left at another node.
     pub(super) fn set_lacking(&mut self, partition: u16, is_lacking: bool) {
         self.ownership.set_lacking(partition, is_lacking);

@@ -10,6 +10,9 @@ use crate::mesh::Instance;
 use crate::wire::PartitionSet;
 use crate::wire::values::Message;
 
+/// An unchanged reminder names about this many partitions. Whole ones would fill a slow link.
+const SAMPLE: usize = 64;
+
 /// Invariant: each owned partition has a term, and only owned ones are withheld or unannounced.
 #[derive(Debug, Default)]
 pub(super) struct Ownership {
@@ -23,6 +26,8 @@ pub(super) struct Ownership {
     unannounced: PartitionSet,
     /// Since which term it owns a partition, or else the last term that it knows without a log.
     terms: HashMap<u16, u64, FixedState>,
+    /// The partitions and terms of the last reminder for each node.
+    reminders: BTreeMap<Instance, Vec<(u16, u64)>>,
 }
 
 impl Ownership {
@@ -111,10 +116,15 @@ impl Ownership {
         self.unannounced.remove(partition)
     }
 
+    /// The last reminder for a node may be lost.
+    pub(super) fn forget_reminder(&mut self, node: Instance) {
+        self.reminders.remove(&node);
+    }
+
     /// Reminds other nodes to claim the partitions that the ring assigns to them. Normally they do
     /// so at once. A node that others have considered dead by mistake does not know that it has
-    /// lost them.
-    pub(super) fn remind_owners(&self, context: &mut Context) {
+    /// lost them. Once it claims those of a sample, it is reminded of all others again.
+    pub(super) fn remind_owners(&mut self, context: &mut Context) {
         let mut others = self.owned.clone();
         others.subtract(&context.mine);
         let mut owners: BTreeMap<Instance, Vec<(u16, u64)>> = BTreeMap::new();
@@ -124,8 +134,15 @@ impl Ownership {
                 owners.entry(owner).or_default().push((partition, term));
             }
         }
-        for (owner, partitions) in owners {
-            context.send(owner, Message::Superseded(partitions));
+        for (owner, partitions) in &owners {
+            let step = match self.reminders.get(owner) == Some(partitions) {
+                true => partitions.len().div_ceil(SAMPLE),
+                false => 1,
+            };
+            let named = partitions.iter().copied().step_by(step).collect();
+            context.send(*owner, Message::Superseded(named));
         }
+        owners.retain(|node, _| context.live.contains(node));
+        self.reminders = owners;
     }
 }

@@ -263,3 +263,23 @@ fn a_returning_owner_renews_its_replica_before_others_forget_their_copies() {
     mesh.pass(3 * SECOND);
     assert_eq!(mesh.value(replica).as_deref(), Some("value"));
 }
+
+#[test]
+fn repeated_reminders_are_short_and_replace_a_lost_one() {
+    let mut mesh = Owners::new(3);
+    let owned = mesh.nodes[&1].owned().len();
+    pause(&mut mesh, 2);
+    let taken = mesh.nodes[&1].owned().len() - owned;
+    ALL.iter().for_each(|it| mesh.view(*it, &ALL));
+    mesh.pass(2 * SECOND);
+    let kept = mesh.nodes.get_mut(&1).expect("it lives");
+    let lost = std::iter::from_fn(|| kept.take_message(Instance(2)));
+    let named = lost.map(|it| match it {
+        Message::Superseded(partitions) => partitions.len(),
+        _ => 0,
+    });
+    assert!((taken..2 * taken).contains(&named.sum()));
+    mesh.separated.clear();
+    mesh.pass(SECOND);
+    assert_eq!(mesh.nodes[&1].owned().len(), owned);
+}
