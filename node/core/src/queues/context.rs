@@ -42,6 +42,8 @@ pub(super) struct Context {
     pub(super) former_rings: FormerRings,
     /// No queue delivers a task before this time.
     held_until: Time,
+    /// The pause that has caused this was so long that other nodes have taken over.
+    was_pause_long: bool,
     /// The last queue that was looked up, and its owner.
     last_owner: Option<(Bytes, Instance)>,
     pub(super) outbox: Outbox,
@@ -71,6 +73,7 @@ impl Context {
             shares: Shares::default(),
             former_rings: FormerRings::default(),
             held_until: Time::ZERO,
+            was_pause_long: false,
             last_owner: None,
             outbox: Outbox::default(),
             outputs: VecDeque::new(),
@@ -119,8 +122,13 @@ impl Context {
     /// their copies. A series of short pauses, which nobody notices, must not stop them for ever.
     pub(super) fn handle_pause(&mut self, pause: Pause) {
         let is_first = self.held_until + pause.length <= pause.resumed_at;
-        if (is_first || pause.length >= HANDOFF_TIMEOUT) && self.mesh.current().next().is_some() {
+        let is_long = pause.length >= HANDOFF_TIMEOUT;
+        if (is_first || is_long) && self.mesh.current().next().is_some() {
             self.held_until = self.now + self.mesh.doubt_after_pause(self.now);
+            self.was_pause_long = is_long;
+        } else if self.was_pause_long && !is_first {
+            // No copy arrives while this node does not run.
+            self.held_until += pause.length;
         }
     }
 

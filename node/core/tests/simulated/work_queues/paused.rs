@@ -196,3 +196,28 @@ fn an_owner_delivers_between_short_pauses() {
     }
     assert_eq!(net.receive(owner, 7).len(), 1);
 }
+
+#[test]
+fn a_short_pause_does_not_use_up_the_wait_after_a_long_one() {
+    let mut net = Net::new(3, Limits::default());
+    let [owner, next, _] = roles();
+    net.push(owner, 1, "jobs", b"a");
+    net.pass(Duration::from_secs(3));
+    net.send(next, 7, &["$zmesh.work", "jobs", "1"]);
+    let mut done = 0;
+    pause(&mut net, owner, |net| {
+        done += finish_tasks(net, next, 7).len()
+    });
+    assert_eq!(done, 1);
+    net.send(owner, 7, &["$zmesh.work", "jobs", "1"]);
+    for ms in [0, 1800, 300] {
+        net.wait(Duration::from_millis(ms));
+    }
+    resume(&mut net, owner);
+    net.push(owner, 1, "jobs", b"b");
+    let done = net
+        .finish_all(owner, 7)
+        .into_iter()
+        .chain(net.finish_all(next, 7));
+    assert_eq!(String::from_iter(done.map(|[_, body]| body)), "b");
+}
