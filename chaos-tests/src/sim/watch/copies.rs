@@ -37,6 +37,9 @@ impl Watch {
         if self.traces_links && matches!(message, Carried::Queue(_) | Carried::Kept(_)) {
             self.trace(|| format!("{from:?} to {at:?}: {message:?}"));
         }
+        if let Carried::Kept(message) = message {
+            self.values.note_copies(at, message, self.now);
+        }
         let has_writes = !self.writes.all.is_empty();
         match message {
             Carried::Core(message) => {

@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use zmesh_core::wire::values::Message;
+
 use super::Verdict::Violation;
 use super::tasks::ClientAt;
 use super::{Excuse, Kind, Planted, Verdict, Watch};
@@ -21,6 +23,8 @@ pub(super) struct Values {
     sent: BTreeMap<(usize, Value), (Time, ProcessId)>,
     /// Those whose node could not know the rule.
     ordinary: BTreeSet<(usize, Value)>,
+    /// When each process last received a copy of each topic.
+    copies: BTreeMap<ProcessId, [Time; VALUES.len()]>,
     /// Topics that were published on since the mesh has recovered.
     written: [bool; VALUES.len()],
     /// Messages that the subscribers of each process have received.
@@ -38,6 +42,18 @@ struct Received {
 }
 
 impl Values {
+    /// Notes the topics in a message about kept messages that a process receives.
+    pub(super) fn note_copies(&mut self, at: ProcessId, message: &Message, now: Time) {
+        for body in message.bodies() {
+            for start in (0..body.len()).filter(|it| body[*it] == b'v') {
+                let is_named = |name: &&str| body[start..].starts_with(name.as_bytes());
+                if let Some(topic) = VALUES.iter().position(is_named) {
+                    self.copies.entry(at).or_default()[topic] = now;
+                }
+            }
+        }
+    }
+
     /// Counts a message for a subscriber of this process.
     pub(super) fn note_delivered(&mut self, process: ProcessId) {
         *self.delivered.entry(process).or_default() += 1;
@@ -130,7 +146,17 @@ impl Watch {
         let [(one, first), (other, second)] = both.map(|it| self.values.sent[&(topic, it)]);
         let nodes = self.with_owners(&[reader, first, second], VALUES[topic], one.min(other));
         let since = one.max(other);
-        let were_apart = self.contacts.between(&nodes, since, self.now).were_apart();
+        // A replica can bring a value whose origin and owner have ended.
+        let holders = self
+            .values
+            .copies
+            .iter()
+            .filter(|it| it.1[topic] >= one.min(other));
+        let holders = Vec::from_iter(holders.map(|it| *it.0).chain(nodes.iter().copied()));
+        let were_apart = self
+            .contacts
+            .between(&holders, since, self.now)
+            .were_apart();
         let has_won = were_apart && (is_latest || self.writes.do_clocks_differ());
         let is_lost = self.health.was_exposed(&nodes, since);
         Violation.unless(has_won || is_lost, Excuse::ValueRestored)
