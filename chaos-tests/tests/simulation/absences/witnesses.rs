@@ -205,3 +205,17 @@ fn nightly_frequent_gets_at_every_node_lack_no_value() {
     }
     assert_eq!(broken, []);
 }
+
+#[test]
+fn a_node_that_nobody_could_link_to_awaits_the_last_member() {
+    let mut mesh = with_values(1, 2);
+    let world = &mut mesh.0;
+    (world.net).close_port(HostId(1), Firewall::Reject, world.now, &mut world.agenda);
+    start(&mut mesh, &[1]);
+    mesh.0.kill(FIRST);
+    mesh.0.net.open_port(HostId(1));
+    mesh.run(20.0);
+    assert_eq!(coverages(&mesh), [Coverage::Partial]);
+    start(&mut mesh, &[0]);
+    assert_eq!(get(&mut mesh), Ok(NAMES));
+}

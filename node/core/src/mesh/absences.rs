@@ -85,6 +85,8 @@ struct Process {
     name: String,
     site: Option<Arc<Site>>,
     has_disk: bool,
+    /// It has linked to this node, which is how it reports a disk.
+    has_linked: bool,
     /// It has merged its disk, and joined.
     has_joined: bool,
     entry: Entry,
@@ -331,7 +333,8 @@ impl Absences {
     fn with_last_copies(&self, mesh: &Mesh) -> Vec<&Process> {
         let gone = Vec::from_iter(self.processes.iter().filter(|it| it.1.gone_at.is_some()));
         let has_last_copies = |node: Instance, one: &Process| {
-            let may_return = one.has_disk && !one.is_succeeded || mesh.is_cut_off_from(node);
+            let may_return =
+                one.may_have_disk(mesh) && !one.is_succeeded || mesh.is_cut_off_from(node);
             let mut others = gone
                 .iter()
                 .filter(|it| *it.0 != node && one.went_with(it.1));
@@ -361,6 +364,7 @@ impl Absences {
                     it.witnesses.note_present();
                 }
                 it.has_disk |= contact.has_disk;
+                it.has_linked |= contact.state().is_accepted();
             }
             it.gone_at = (!mesh.is_live(*node)).then(|| it.gone_at.unwrap_or(now));
             it.is_given_up &= it.gone_at.is_some();
@@ -376,7 +380,7 @@ impl Absences {
             if !it.has_left(standing) {
                 return standing.is_current() || it.gone_at.is_some_and(|at| now < at + memory);
             }
-            let is_awaited = it.witnesses.is_empty() && it.has_disk && !it.is_given_up;
+            let is_awaited = it.witnesses.is_empty() && it.may_have_disk(mesh) && !it.is_given_up;
             if is_awaited && self.unmet.len() < MAX_REMEMBERED {
                 self.unmet
                     .insert(it.name.clone(), Unmet::with_disk(true, now));
@@ -428,6 +432,11 @@ impl Entry {
 }
 
 impl Process {
+    /// If it could not tell this node, and no other is left to know, a mesh with disks assumes one.
+    fn may_have_disk(&self, mesh: &Mesh) -> bool {
+        self.has_disk || !self.has_linked && self.witnesses.is_empty() && mesh.knows_disks()
+    }
+
     /// After a quick restart, no view may have shown that.
     fn has_left(&self, standing: Standing) -> bool {
         standing == Standing::Left || standing == Standing::Unknown && self.is_leaving
