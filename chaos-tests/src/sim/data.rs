@@ -348,7 +348,8 @@ impl Data {
         let members = self.view.membership.members.iter().map(|it| &it.member);
         let mut others = members.filter(|it| it.is_live() && it.id != self.id);
         self.has_reported_values = self.core.kept().topics_left() > 0;
-        self.has_left_alone = others.all(|it| self.has_reported_values && !it.in_view());
+        let has_reported = self.has_reported_values || self.core.queues().tasks_left() > 0;
+        self.has_left_alone = others.all(|it| has_reported && !it.in_view());
         self.has_left_alone |= self.core.mesh().stops_on_disk();
         self.has_reported_values |= self.core.kept().topics_abandoned() > 0;
         self.gone = true;
