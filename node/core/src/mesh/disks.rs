@@ -42,11 +42,11 @@ impl Mesh {
     pub(crate) fn parks(&self) -> bool {
         let lacks_disks = || {
             let staying = self.ring.members().filter(|it| self.stays(*it));
-            let mut storing = self
-                .live
-                .iter()
-                .filter(|it| self.sites.standby(**it).is_none());
-            staying.count() < 2 || !storing.all(|it| self.has_disk(*it))
+            // A node that withdraws gets copies until the ring follows.
+            let owners = self.ring.members().filter(|it| self.is_live(*it));
+            let live = self.live.iter().copied();
+            let storing = live.filter(|it| self.sites.standby(*it).is_none());
+            staying.count() < 2 || !storing.chain(owners).all(|it| self.has_disk(it))
         };
         self.has_own_disk && self.all_speak_12() && lacks_disks()
     }

@@ -4,6 +4,7 @@ mod answers;
 mod clocks;
 mod full;
 mod jobs;
+mod parking;
 mod stale;
 
 use std::cell::RefCell;
