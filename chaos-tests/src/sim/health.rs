@@ -39,8 +39,10 @@ impl World {
                 }
             }
         }
+        let slow = self.processes.values().filter(|it| is_slow(it, self.now));
+        let slow = slow.map(|it| it.id);
         self.watch
-            .confirm_finished(|time| self.net.backlogged(time));
+            .confirm_finished(|time| slow.chain(self.net.backlogged(time)).collect());
         self.observe_refusals();
     }
 

@@ -151,7 +151,7 @@ impl Watch {
     }
 
     /// Notes the tasks that are finished for certain, because no fault was in the way of their ack.
-    /// A link can still be `backlogged` with what it got while its path was slow.
+    /// A node is `backlogged` if it or its disk is slow, or a link still has a slow path's bytes.
     pub fn confirm_finished(&mut self, backlogged: impl FnOnce(Time) -> BTreeSet<ProcessId>) {
         let (late, tasks) = (backlogged(self.now + TRANSIT / 2), &self.tasks.tasks);
         let is_delayed = |tag: u32| {
