@@ -189,3 +189,25 @@ fn an_edge_of_several_nodes_gets_each_message_of_a_burst() {
     messages.iter().for_each(|it| world.publish(HUB, it));
     assert_eq!(world.receive(subscriber), messages);
 }
+
+#[test]
+fn a_handoff_that_reorders_the_outbox_erases_no_waiting_write() {
+    let all = [A, A + 1, A + 2];
+    for writer in all {
+        let mut world = World::new(&[1, 3]);
+        world.cut(A);
+        // The outbox is compacted once the session has ended.
+        world.pass(40);
+        write(&mut world, HUB, "v1 old");
+        write(&mut world, writer, "v1 first");
+        // Only the writer takes itself for the owner, so the keeper goes on.
+        world.mesh(A).view_of(writer, &all[..], &[writer]);
+        world.publish(writer, "v2 second");
+        world.pass(2);
+        world.mesh(A).view_of(writer, &all, &all);
+        world.pass(8);
+        world.connect(A, HUB);
+        world.pass(5);
+        assert_eq!(world.get(HUB, "v"), ["v1 first", "v2 second"], "{writer}");
+    }
+}

@@ -98,7 +98,7 @@ impl Values {
 
     /// Whether a merge or an operator has changed the outbox since it was just read.
     pub(super) fn is_outdated(&self, core: &Core) -> bool {
-        core.queues().waiting_in(VALUES_OUTBOX) != self.writes.len()
+        self.writes.is_reordered() || core.queues().waiting_in(VALUES_OUTBOX) != self.writes.len()
     }
 
     /// Reads what is new at the edge. Returns the topics that programs have begun to write.

@@ -200,7 +200,10 @@ impl Write {
                     _ => before.at_edge <= own.at_edge,
                 }
             }
-            (_, Stamp::At(_)) => true,
+            // Stamps of different kinds come from different clocks.
+            (_, Stamp::At(_))
+            | (Stamp::Measured(_), Stamp::Estimated(..))
+            | (Stamp::Estimated(..), Stamp::Measured(_)) => true,
             _ => other.time(&[]) <= self.time(&[]),
         }
     }

@@ -41,6 +41,10 @@ pub(super) struct Writes {
     /// Those that the hub could not take now.
     postponed: Vec<(u64, Write)>,
     topics: BTreeMap<Bytes, Topic>,
+    /// All writes in this index. A merge can move them, so the cursor can meet one again.
+    ids: BTreeSet<OutboxId>,
+    /// Whether that has happened. Positions then no longer tell what is committed.
+    is_reordered: bool,
 }
 
 #[derive(Debug, Default)]
@@ -62,6 +66,10 @@ struct Topic {
 impl Writes {
     pub(super) fn len(&self) -> usize {
         self.unsent.len() + self.sent.len() + self.postponed.len()
+    }
+
+    pub(super) fn is_reordered(&self) -> bool {
+        self.is_reordered
     }
 
     pub(super) fn has(&self, name: &[u8]) -> bool {
@@ -108,6 +116,10 @@ impl Writes {
         let queues = context.core.queues();
         for (position, _, task) in queues.outbox(&OUTBOX, self.after) {
             self.after = position;
+            if self.ids.contains(&task.id) {
+                self.is_reordered = true;
+                continue;
+            }
             let Some(write) = Write::parse(position, task.id, &task.body) else {
                 replaced.push(task.id);
                 continue;
@@ -124,6 +136,7 @@ impl Writes {
                 continue;
             }
             topic.is_written |= write.stamp != Stamp::IfLost;
+            self.ids.insert(write.id);
             self.unsent.insert(position, write.name.clone());
             let at = topic
                 .unsent
@@ -147,7 +160,7 @@ impl Writes {
     fn compact(&mut self, name: &Bytes, is_online: bool, replaced: &mut Vec<OutboxId>) {
         let topic = self.topics.get_mut(name).expect("it has a write");
         let waits = !is_online || topic.is_held || self.unsent.len() >= LONG_BACKLOG;
-        if !waits || !(1..topic.unsent.len()).contains(&topic.keep) {
+        if !waits || self.is_reordered || !(1..topic.unsent.len()).contains(&topic.keep) {
             return;
         }
         let all = topic.unsent.iter().enumerate();
@@ -155,6 +168,7 @@ impl Writes {
         let first = committed.nth_back(topic.keep - 1).map_or(0, |it| it.0);
         for write in topic.unsent.drain(..first) {
             self.unsent.remove(&write.position);
+            self.ids.remove(&write.id);
             replaced.push(write.id);
         }
     }
@@ -256,6 +270,7 @@ impl Writes {
 
     /// A refusal makes it a dead letter, unless it was only an offer.
     fn end(&mut self, context: &mut Context<'_>, write: &Write, refusal: Option<&str>) {
+        self.ids.remove(&write.id);
         let topic = &self.topics[&write.name];
         if topic.sent + topic.postponed + topic.unsent.len() == 0 {
             self.topics.remove(&write.name);
