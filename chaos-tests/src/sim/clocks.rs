@@ -22,25 +22,45 @@ pub const CORRECT: Time = Time::from_millis(EPOCH);
 /// to 1970.
 const ERRORS: [u64; 4] = [5, 600, 86_400, EPOCH / 1000];
 
-/// The lowest and highest setting that the wall clock of each process has had.
+/// What has happened to the clocks of the processes.
 #[derive(Debug, Default)]
-pub struct Walls(BTreeMap<ProcessId, (Time, Time)>);
+pub struct Walls {
+    /// The lowest and highest setting that the wall clock of each process has had.
+    settings: BTreeMap<ProcessId, (Time, Time)>,
+    /// The length of each jump, oldest first. It moves the monotonic clock, too.
+    jumps: Vec<(ProcessId, Time)>,
+}
 
 impl Watch {
     /// Notes what the wall clock of a process would show at the world's time zero.
     pub(super) fn note_wall(&mut self, process: ProcessId, wall: Time) {
-        let (low, high) = self.walls.0.entry(process).or_insert((wall, wall));
+        let (low, high) = self.walls.settings.entry(process).or_insert((wall, wall));
         (*low, *high) = (wall.min(*low), wall.max(*high));
+    }
+
+    /// Notes that both clocks of a process jump ahead.
+    pub(super) fn note_clock_jump(&mut self, process: ProcessId, by: Time, now: Time) {
+        self.trace(|| format!("the clocks of {process:?} jump by {by:?}"));
+        self.walls.jumps.push((process, by));
+        self.contacts.note_jump(process, by, now);
+    }
+
+    /// How many jumps there have been.
+    pub(super) fn jump_count(&self) -> usize {
+        self.walls.jumps.len()
     }
 }
 
 impl Data {
     /// Notes by how much this node may overestimate its downtime, as it merges its disk.
     pub(super) fn note_downtime(&self, now: Time, watch: &mut Watch) {
-        let Some((writer, witnesses)) = self.disk.as_ref().and_then(|it| it.last_writer()) else {
+        let Some(disk) = &self.disk else {
             return;
         };
-        let walls = &watch.walls.0;
+        let Some((writer, witnesses)) = disk.last_writer() else {
+            return;
+        };
+        let walls = &watch.walls.settings;
         let (stored, own) = (walls[writer].0, walls[&self.process].1);
         let live = self.core.mesh().live().iter();
         let met = Vec::from_iter(live.filter(|it| self.links.works(**it, now)));
@@ -57,11 +77,18 @@ impl Data {
             // Another mesh has run for longer, which counts as far as any wall clock supports it.
             others => own.max(others.unwrap_or(own)),
         };
-        let gain = believed.saturating_sub(stored);
+        // The node adopts the time that its members have counted, including their jumps.
+        let members = Vec::from_iter(met.iter().copied().chain(witnesses).filter_map(process));
+        let jumps = watch.walls.jumps.iter().skip(disk.stored_jumps());
+        let jumps = jumps.filter(|it| !met.is_empty() && members.contains(&it.0));
+        let mut gain: Time = jumps.map(|it| it.1).sum();
+        if !met.iter().any(|it| witnesses.contains(it)) {
+            gain += believed.saturating_sub(stored);
+        }
         if own != stored {
             watch.counts.note(Strain::ClockChanged);
         }
-        if !gain.is_zero() && !met.iter().any(|it| witnesses.contains(it)) {
+        if !gain.is_zero() {
             watch.trace(|| format!("{:?} may gain {gain:?}", self.process));
             let at = watch.health.observed_at();
             watch.contacts.note_jump(self.process, gain, at);

@@ -61,6 +61,8 @@ pub struct Disk {
     process: ProcessId,
     /// The members that were alive when the current batch was made.
     witnesses: Vec<Instance>,
+    /// How many clock jumps the world had seen by then.
+    jumps: usize,
     /// Whether the current batch has not fitted.
     is_full: bool,
     sync: Time,
@@ -99,12 +101,18 @@ impl Disk {
         self.volume.last_writer.as_ref()
     }
 
+    /// How many clock jumps came before the last write.
+    pub(super) fn stored_jumps(&self) -> usize {
+        self.volume.jumps
+    }
+
     /// Takes the next batch of the core.
     pub fn begin(&mut self, core: &mut Core, now: Time, outside: &mut Outside<'_>) {
         let Some(batch) = core.take_batch(now) else {
             return;
         };
         self.witnesses = core.mesh().live().iter().copied().collect();
+        self.jumps = outside.watch.jump_count();
         let mut synced_at = now + outside.dice.time(Time::ZERO, self.sync);
         if outside.watch.planted == Some(Planted::EarlySync) {
             if let Some((earlier, at)) = self.writing.take() {
@@ -137,6 +145,7 @@ impl Disk {
         let later = core.handle_full(self.volume.room_bytes(), now);
         batch.absorb(later.expect("the core waits for this batch"));
         self.witnesses = core.mesh().live().iter().copied().collect();
+        self.jumps = watch.jump_count();
         self.writing = Some((batch, now + ERASE_EVERY));
     }
 
@@ -164,6 +173,7 @@ impl Disk {
 
     fn commit(&mut self, rows: &Rows, watch: &mut Watch) {
         self.volume.commit(rows, watch);
+        self.volume.jumps = self.jumps;
         if self
             .last_writer()
             .is_none_or(|it| it.0 != self.process || it.1 != self.witnesses)
@@ -189,6 +199,7 @@ impl World {
             volume,
             process: process.id,
             witnesses: Vec::new(),
+            jumps: 0,
             is_full: false,
             sync: self.plan.disks.sync,
             writing: None,

@@ -354,7 +354,7 @@ impl World {
             }
             _ => {
                 process.jump(time);
-                self.watch.contacts.note_jump(id, time, self.now);
+                self.watch.note_clock_jump(id, time, self.now);
                 // After a clock jump, many time-outs are due at once. They do not count as late.
                 process.freeze(self.now);
                 self.watch.excuse_silence(id, self.now);

@@ -24,6 +24,8 @@ pub struct Volume {
     table: BTreeMap<Vec<u8>, Vec<u8>>,
     limit_bytes: Option<usize>,
     pub(super) last_writer: Option<(ProcessId, Vec<Instance>)>,
+    /// How many clock jumps came before the last write.
+    pub(super) jumps: usize,
 }
 
 impl Volume {
