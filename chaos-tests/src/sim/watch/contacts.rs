@@ -56,8 +56,8 @@ pub struct Contacts {
     hosts: BTreeMap<ProcessId, HostId>,
     periods: BTreeMap<(Pair, Obstacle), Vec<Period>>,
     failing_since: BTreeMap<[ProcessId; 2], Time>,
-    /// Each process with those that it has ever considered alive.
-    acquainted: BTreeSet<[ProcessId; 2]>,
+    /// Each process with those that it has ever considered alive, and since when.
+    acquainted: BTreeMap<[ProcessId; 2], Time>,
     paused_at: BTreeMap<ProcessId, Time>,
     /// Each jump of a clock: its process, its time and its length.
     jumps: Vec<(ProcessId, Time, Time)>,
@@ -103,8 +103,9 @@ impl Contacts {
         self.paused_at.extend(paused.map(|(id, _)| (*id, now)));
         let failing = std::mem::take(&mut self.failing_since);
         for (id, sight) in sights {
-            self.acquainted
-                .extend(sight.peers.keys().map(|it| [*id, *it]));
+            for peer in sight.peers.keys() {
+                self.acquainted.entry([*id, *peer]).or_insert(now);
+            }
             for (other, theirs) in sights.iter().filter(|(other, _)| *other != id) {
                 let (ids, hosts) = ([*id, *other], [sight.host, theirs.host]);
                 let serves = |it: &Sight| it.phase != Phase::Joining && !it.has_left;
@@ -129,11 +130,17 @@ impl Contacts {
         }
     }
 
+    /// Whether neither process had known of the other by this time.
+    pub(super) fn were_strangers(&self, [one, other]: [ProcessId; 2], at: Time) -> bool {
+        let knew = |ids| self.acquainted.get(&ids).is_some_and(|since| *since <= at);
+        one != other && !knew([one, other]) && !knew([other, one])
+    }
+
     /// Notes that one running process does without another.
     pub(super) fn note_estranged(&mut self, ids: [ProcessId; 2], now: Time) {
         let wakes = |id| self.paused_at.get(&id).is_some_and(|at| now < *at + WAKING);
         // If both were paused, each may have served while the other did not.
-        let obstacle = match wakes(ids[0]) == wakes(ids[1]) || !self.acquainted.contains(&ids) {
+        let obstacle = match wakes(ids[0]) == wakes(ids[1]) || !self.acquainted.contains_key(&ids) {
             true => Obstacle::Split,
             false => Obstacle::Pause,
         };

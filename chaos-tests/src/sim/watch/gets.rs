@@ -106,9 +106,15 @@ impl Watch {
         };
         let (first, both) = (until_ack(earlier), until_ack(later));
         let may_differ = self.writes.do_clocks_differ();
+        // Nodes that wait for their mesh have no obstacle between them, but may not have met.
+        let are_strangers = earlier.attempts.iter().all(|one| {
+            let mut pairs = later.attempts.iter().map(|other| [one.by.0, other.by.0]);
+            pairs.all(|it| self.contacts.were_strangers(it, later.sent))
+        });
         let may_win = |stamped: Time| {
             stamped + CLOCK_ERROR >= later.sent
-                || may_differ && !self.share_clock(&nodes, earlier.sent, stamped, later)
+                || may_differ
+                    && (are_strangers || !self.share_clock(&nodes, earlier.sent, stamped, later))
         };
         let is_by_clock = may_win(earlier.acked.unwrap_or(self.now))
             && (both.were_apart() || both.has(Obstacle::Pause))
