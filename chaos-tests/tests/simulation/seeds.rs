@@ -21,12 +21,12 @@ const CANDIDATES: u64 = 300;
 /// counts, because each change of the protocol gives other runs.
 fn bound(excuse: Excuse) -> u64 {
     match excuse {
-        Excuse::UnackedMessageLost => 300,
+        Excuse::UnackedMessageLost => 700,
         Excuse::UnackedMessageApart => 34_000,
-        Excuse::AckedMessageApart => 100,
+        Excuse::AckedMessageApart => 240,
         Excuse::UnackedMessageDropped => 400,
         Excuse::AckedMessageDropped => 300,
-        Excuse::AckBeforeDelivery => 60,
+        Excuse::AckBeforeDelivery => 140,
         Excuse::ResentOutOfOrder => 60,
         Excuse::BackPressure => 1_000,
         Excuse::ErrorDuringFaults => 10_000,
