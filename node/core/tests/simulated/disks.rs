@@ -13,7 +13,7 @@ use std::rc::Rc;
 
 use zmesh_core::core::{Batch, ClientKind, Core, Input, Rules};
 use zmesh_core::disk::{FormatError, Rows, Write};
-use zmesh_core::mesh::{ClientId, Time};
+use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::output::Output;
 use zmesh_core::queues::Operation;
 use zmesh_core::settings::TopicRule;
@@ -99,7 +99,11 @@ impl Stored {
         self.mesh.join();
         let node = *self.mesh.ids().last().unwrap();
         self.tables.insert(node, table);
-        self.mesh.accept_links();
+        for (from, to) in self.mesh.pairs() {
+            if from == node || to == node {
+                self.mesh.input(to, Input::LinkAccepted(Instance(from)));
+            }
+        }
         node
     }
 
