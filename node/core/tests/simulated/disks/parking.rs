@@ -9,19 +9,25 @@ use crate::support::{member, topology};
 #[test]
 fn tasks_stay_parked_while_a_withdrawn_node_without_a_disk_is_in_the_ring() {
     let mut stored = Stored::new(2);
-    stored.send(1, &["$zmesh.push", "1", "jobs", "task"]);
+    for queue in ["a", "b", "c", "d", "e", "f", "g", "h"] {
+        stored.send(1, &["$zmesh.push", queue, queue, "task"]);
+    }
     stored.mesh.number_from(DISKLESS);
     stored.start(Table::new());
-    let mut record = member(DISKLESS);
-    record.set_role(Role::new(false, Some(Standby::Weightless), 0));
+    let record = |node| {
+        let mut member = member(node);
+        if node == DISKLESS {
+            member.set_role(Role::new(false, Some(Standby::Weightless), 0));
+        }
+        member.encode().into()
+    };
     for node in stored.mesh.ids() {
         let mut view = topology(node, &stored.mesh.ids(), &[2, DISKLESS].into());
-        for peer in view
-            .peers
-            .iter_mut()
-            .filter(|it| node == 1 && it.instance.0 == DISKLESS)
-        {
-            peer.record = record.encode().into();
+        if node == 1 {
+            view.record = record(node);
+            for peer in &mut view.peers {
+                peer.record = record(peer.instance.0);
+            }
         }
         stored.mesh.input(node, Input::Topology(view));
     }
@@ -29,5 +35,5 @@ fn tasks_stay_parked_while_a_withdrawn_node_without_a_disk_is_in_the_ring() {
     let [table, ..] = [1, 2, DISKLESS].map(|it| stored.kill(it));
     let node = stored.boot(table);
     stored.pass(30);
-    assert_eq!(stored.mesh.nodes[&node].queues().stats().ready, 1);
+    assert_eq!(stored.mesh.nodes[&node].queues().stats().ready, 8);
 }
