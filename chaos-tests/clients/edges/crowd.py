@@ -22,6 +22,7 @@ from nodes import Lab, Node, until, uplink
 
 GREETING = (b"\xff" + bytes(8) + b"\x7f\x03\x01NULL").ljust(64, b"\0")
 READY = b"\x05READY\x0bSocket-Type\0\0\0\x06DEALER\x08X-Uplink\0\0\0\x011"
+MESSAGE = b"after-the-kill"
 
 # The numbers of the variants in docs/protocol.md.
 HELLO, PING, SESSION = 0, 3, 6
@@ -78,13 +79,14 @@ class Generated:
         stream = b""
         while packet := await read_frame(reader):
             if packet[0] == SESSION and decode(packet, 4)[0][3] == DATA:
-                (*_, offset, _, length), data = decode(packet, 7)
-                self.write(SESSION, self.node, 0, ACK, offset + length)
-                stream += data
+                (_, _, session, _, offset, _, length), data = decode(packet, 7)
+                self.write(SESSION, self.node, session, ACK, offset + length)
+                if session == 0:
+                    stream += data
             while len(stream) >= (end := 4 + int.from_bytes(stream[:4], "little")):
                 if stream[4] == SUBSCRIBE:
                     self.send(SUBSCRIBED, 1)
-                elif stream[4] != SUBSCRIBED:
+                elif MESSAGE in stream[:end]:
                     received()
                 stream = stream[end:]
 
@@ -136,11 +138,12 @@ def trial(
         print(
             f"{numbers.stop} edges: {memory:.0f} KiB and {rate:.0f} B/s each, with the hub's links"
         )
+    assert not reached()
     hub[2].kill()
     start, publisher = time.monotonic(), hub[0].socket(zmq.PUB)
     while len(reached()) < count:
         assert time.monotonic() < start + 60
-        publisher.send("all 1")
+        publisher.send(f"all {MESSAGE.decode()}")
         time.sleep(0.5)
     seconds = time.monotonic() - start
     print(f"{seconds:.1f} s after the kill of a hub's node, all have received a message")
