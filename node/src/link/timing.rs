@@ -29,9 +29,10 @@ pub const HELLO_TIMEOUT: Duration = Duration::from_secs(12);
 /// The round trips of handshake and hello with a key.
 const ROUND_TRIPS: u32 = 4;
 
-/// The maximum time for handshake and hello, if the peer's first byte took this long.
+/// The maximum time for handshake and hello, if the peer's first byte took this long. More than
+/// [`CONNECT_TIMEOUT`] means that this node was paused, which says nothing about the route.
 pub fn open_timeout(first_byte: Duration) -> Duration {
-    OPEN_TIMEOUT + first_byte * ROUND_TRIPS
+    OPEN_TIMEOUT + first_byte.min(CONNECT_TIMEOUT) * ROUND_TRIPS
 }
 
 pub(super) async fn within<T, E: From<io::Error>>(
@@ -40,4 +41,15 @@ pub(super) async fn within<T, E: From<io::Error>>(
 ) -> Result<T, E> {
     let late = |_| Err(io::Error::from(io::ErrorKind::TimedOut).into());
     tokio::time::timeout(limit, step).await.unwrap_or_else(late)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pause_gives_a_handshake_no_more_time_than_the_slowest_route() {
+        let pause = Duration::from_secs(3600);
+        assert_eq!(open_timeout(pause), open_timeout(CONNECT_TIMEOUT));
+    }
 }
