@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use zmesh_core::mesh::Instance;
 use zmesh_core::queues::Queues;
-use zmesh_core::wire::queues::Message;
+use zmesh_core::wire::queues::{Change, Message, Piece};
 use zmesh_core::wire::{self, Carried};
 use zmesh_node::zmtp::frames::frames;
 
@@ -40,6 +40,16 @@ impl Watch {
         if let Carried::Kept(message) = message {
             self.values.note_copies(at, message, self.now);
         }
+        if let Carried::Queue(
+            Message::Handoff { piece, .. }
+            | Message::Replicate {
+                change: Change::Merge(piece),
+                ..
+            },
+        ) = message
+        {
+            self.note_ids(at, piece);
+        }
         let has_writes = !self.writes.all.is_empty();
         match message {
             Carried::Core(message) => {
@@ -59,6 +69,18 @@ impl Watch {
                 self.note_tasks(bytes, |it| &mut it.owners, &[at])
             }
             Carried::Queue(_) => self.note_tasks(bytes, |it| &mut it.holders, &[from, at]),
+        }
+    }
+
+    fn note_ids(&mut self, at: ProcessId, piece: &Piece) {
+        for id in piece.message_ids.iter().flat_map(|it| &it.tasks) {
+            let Some(tag) = self.tag_of(*id) else {
+                continue;
+            };
+            let holders = &mut self.tasks.tasks[tag as usize].id_holders;
+            if !holders.contains(&at) {
+                holders.push(at);
+            }
         }
     }
 
@@ -195,6 +217,7 @@ impl Watch {
         let obstacles = self.contacts.between(&nodes, self.now, self.now);
         let verdict = Violation
             .unless(obstacles.were_apart(), Excuse::TaskOnBothSides)
+            .unless(self.was_resent_apart(task), Excuse::TaskOnBothSides)
             .unless(self.health.was_lost(&nodes, finished_at), Excuse::IdLost)
             .unless(task.has_two_queues, Excuse::IdLost)
             .unless(task.again && self.has_id_expired(task), Excuse::ClockJumped);

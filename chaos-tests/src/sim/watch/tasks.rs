@@ -51,6 +51,8 @@ pub(super) struct Task {
     pub(super) holders: Vec<ProcessId>,
     /// Whether two of these died at about the same time, or one died that had it alone.
     pub(super) is_exposed: bool,
+    /// Processes that have received its message id. That moves on when the task is finished.
+    pub(super) id_holders: Vec<ProcessId>,
     /// Whether its owner ended without a complete replica on a live node.
     was_unreplicated: bool,
     /// Its last delivery.
@@ -150,6 +152,7 @@ impl Watch {
             owners: Vec::new(),
             holders: Vec::new(),
             is_exposed: false,
+            id_holders: Vec::new(),
             was_unreplicated: false,
             last: None,
             finished_at: None,
@@ -263,9 +266,16 @@ impl Watch {
         let is_lost = task.is_forgotten && self.health.was_exposed(&nodes, task.at);
         verdict
             .unless(obstacles.were_apart(), Excuse::TaskOnBothSides)
+            .unless(self.was_resent_apart(task), Excuse::TaskOnBothSides)
             .unless(is_lost, Excuse::IdLost)
             .unless(task.has_two_queues && task.unmarked <= 2, Excuse::IdLost)
             .unless(self.has_id_expired(task), Excuse::ClockJumped)
+    }
+
+    /// Whether a task was resent to a node that is apart from one with its id.
+    pub(super) fn was_resent_apart(&self, task: &Task) -> bool {
+        let obstacles = |node| self.contacts.between(&[task.by, node], self.now, self.now);
+        task.again && task.id_holders.iter().any(|it| obstacles(*it).were_apart())
     }
 
     /// Whether the nodes of a task may have forgotten its id, because their clocks have jumped.
