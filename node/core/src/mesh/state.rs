@@ -156,7 +156,7 @@ impl PeerState {
         self.standing == Standing::Alive && !self.health.is_broken
     }
 
-    pub(super) fn is_linked(self) -> bool {
+    pub(crate) fn is_linked(self) -> bool {
         let is_there = self.standing.is_current() || self.is_any_up();
         is_there && self.is_awaited() && !self.health.is_unlinked
     }

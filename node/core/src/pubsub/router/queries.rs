@@ -147,9 +147,11 @@ impl Router {
         self.context.publishers.wide_read()
     }
 
-    /// The unacked messages on the links that are up.
+    /// The unacked messages on the links that are up, or down too briefly for the peer to doubt
+    /// what arrives next.
     pub(crate) fn in_transit(&self) -> impl Iterator<Item = &Carried> {
-        let linked = self.context.peers.iter().filter(|it| it.state().is_up());
+        let peers = self.context.peers.iter();
+        let linked = peers.filter(|it| it.state().is_up() || it.state().is_linked());
         linked.flat_map(|it| it.unacked())
     }
 

@@ -51,6 +51,13 @@ fn cut(mesh: &mut Mesh<Core>, ends: (u64, u64)) {
     }
 }
 
+fn lose_messages(mesh: &mut Mesh<Core>, (from, to): (u64, u64)) {
+    let mut turn = Turn::default();
+    while mesh.at(from, |it, _| {
+        it.take_message(Instance(to), &mut turn).is_some()
+    }) {}
+}
+
 /// Lets a link carry pings until no earlier silence counts.
 fn receive_pings(mesh: &mut Mesh<Core>, (from, to): (u64, u64)) {
     for _ in 0..10 {
@@ -222,6 +229,30 @@ fn a_task_does_not_time_out_before_it_has_reached_the_node_of_its_worker() {
 }
 
 #[test]
+fn a_sent_task_does_not_time_out_while_its_link_is_briefly_down() {
+    let (mut mesh, [owner, _, other]) = with_tasks();
+    let rule = WorkQueueRule {
+        time: Duration::from_millis(300),
+        ..WorkQueueRule::named("jobs")
+    };
+    let rules = Rules {
+        queues: &[rule],
+        ..plain_rules(&wide_limits())
+    };
+    mesh.input(owner, Input::Rules(rules));
+    mesh.separated.insert((owner, other));
+    work(&mut mesh, other);
+    mesh.pass(Duration::from_millis(100));
+    lose_messages(&mut mesh, (owner, other));
+    mesh.input(owner, Input::LinkDown(Instance(other)));
+    work(&mut mesh, owner);
+    mesh.pass(Duration::from_millis(1500));
+    assert_eq!(marks(&mut mesh, owner), [true; 0]);
+    mesh.pass(Duration::from_millis(1500));
+    assert_eq!(marks(&mut mesh, owner)[..3], [true; 3]);
+}
+
+#[test]
 fn a_timeout_behind_a_cut_uses_no_attempt() {
     for is_cut in [true, false] {
         let (mut mesh, [owner, _, other]) = with_tasks();
@@ -250,21 +281,15 @@ fn a_timeout_behind_a_cut_uses_no_attempt() {
 #[test]
 fn reports_that_a_lost_owner_has_not_received_go_to_the_next_one() {
     let (mut mesh, all @ [owner, next, other]) = with_tasks();
-    let lose_messages = |mesh: &mut Mesh<Core>| {
-        let mut turn = Turn::default();
-        while mesh.at(other, |it, _| {
-            it.take_message(Instance(owner), &mut turn).is_some()
-        }) {}
-    };
     work(&mut mesh, other);
     mesh.pass(Duration::from_secs(1));
     for task in mesh.read(other, WORKER) {
         mesh.send_frames(other, WORKER, &[b"$zmesh.done", &task[0]]);
     }
-    lose_messages(&mut mesh);
+    lose_messages(&mut mesh, (other, owner));
     // The link stays up, and the ring follows the report of the death.
     mesh.view_of(other, &all[1..], &all[..]);
-    lose_messages(&mut mesh);
+    lose_messages(&mut mesh, (other, owner));
     mesh.end(owner);
     mesh.pass(Duration::from_secs(3));
     assert_eq!(marks(&mut mesh, other), [true; 0]);
