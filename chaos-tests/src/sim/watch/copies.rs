@@ -48,7 +48,7 @@ impl Watch {
             },
         ) = message
         {
-            self.note_ids(at, piece);
+            self.note_ids([from, at], piece);
         }
         let has_writes = !self.writes.all.is_empty();
         match message {
@@ -72,14 +72,16 @@ impl Watch {
         }
     }
 
-    fn note_ids(&mut self, at: ProcessId, piece: &Piece) {
+    fn note_ids(&mut self, ends: [ProcessId; 2], piece: &Piece) {
         for id in piece.message_ids.iter().flat_map(|it| &it.tasks) {
             let Some(tag) = self.tag_of(*id) else {
                 continue;
             };
             let holders = &mut self.tasks.tasks[tag as usize].id_holders;
-            if !holders.contains(&at) {
-                holders.push(at);
+            for process in ends {
+                if !holders.contains(&process) {
+                    holders.push(process);
+                }
             }
         }
     }
@@ -217,10 +219,10 @@ impl Watch {
         let obstacles = self.contacts.between(&nodes, self.now, self.now);
         let verdict = Violation
             .unless(obstacles.were_apart(), Excuse::TaskOnBothSides)
-            .unless(self.was_resent_apart(task), Excuse::TaskOnBothSides)
             .unless(self.health.was_lost(&nodes, finished_at), Excuse::IdLost)
             .unless(task.has_two_queues, Excuse::IdLost)
-            .unless(task.again && self.has_id_expired(task), Excuse::ClockJumped);
+            .unless(task.again && self.has_id_expired(task), Excuse::ClockJumped)
+            .unless(self.was_resent_apart(task), Excuse::TaskOnBothSides);
         self.judge(Kind::TaskReturned, verdict, |watch| {
             format!("{} the finished {}", place(), watch.name_of(tag))
         });

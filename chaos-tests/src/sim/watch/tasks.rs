@@ -16,6 +16,7 @@ use zmesh_core::wire::queues::TaskId;
 use super::Verdict::Violation;
 use super::copies::Acks;
 use super::groups::{is_shared, may_move};
+use super::health::REPAIR;
 use super::job_control::JobControl;
 use super::jobs::Jobs;
 use super::task_order::TaskOrder;
@@ -23,6 +24,9 @@ use super::{Excuse, Kind, Planted, Verdict, Watch};
 use crate::sim::Time;
 use crate::sim::patterns::queue_names;
 use crate::sim::process::ProcessId;
+
+/// No node is reported dead in a shorter pause.
+const HANG: Time = Time::from_secs(1);
 
 /// A client of a node.
 pub type ClientAt = (ProcessId, ClientId);
@@ -51,7 +55,7 @@ pub(super) struct Task {
     pub(super) holders: Vec<ProcessId>,
     /// Whether two of these died at about the same time, or one died that had it alone.
     pub(super) is_exposed: bool,
-    /// Processes that have received its message id. That moves on when the task is finished.
+    /// Processes that have sent or received its message id, which outlasts the task.
     pub(super) id_holders: Vec<ProcessId>,
     /// Whether its owner ended without a complete replica on a live node.
     was_unreplicated: bool,
@@ -266,16 +270,27 @@ impl Watch {
         let is_lost = task.is_forgotten && self.health.was_exposed(&nodes, task.at);
         verdict
             .unless(obstacles.were_apart(), Excuse::TaskOnBothSides)
-            .unless(self.was_resent_apart(task), Excuse::TaskOnBothSides)
             .unless(is_lost, Excuse::IdLost)
             .unless(task.has_two_queues && task.unmarked <= 2, Excuse::IdLost)
             .unless(self.has_id_expired(task), Excuse::ClockJumped)
+            .unless(self.was_resent_apart(task), Excuse::TaskOnBothSides)
     }
 
-    /// Whether a task was resent to a node that is apart from one with its id.
+    /// Whether a task was resent to a node that is apart from one with its id, or while both
+    /// copies of the id are away: one node hangs, and the other hangs or has died.
     pub(super) fn was_resent_apart(&self, task: &Task) -> bool {
         let obstacles = |node| self.contacts.between(&[task.by, node], self.now, self.now);
-        task.again && task.id_holders.iter().any(|it| obstacles(*it).were_apart())
+        let holders = &task.id_holders;
+        let hangs = |id: &&ProcessId| {
+            let last = self.pauses.get(*id).and_then(|it| it.last());
+            last.is_some_and(|it| it.0 + HANG <= it.1 && self.now < it.1 + REPAIR)
+        };
+        let are_both_away = || match Vec::from_iter(holders.iter().filter(hangs))[..] {
+            [] => false,
+            [one] => self.health.lacks_repair(*one, holders),
+            _ => true,
+        };
+        task.again && (holders.iter().any(|it| obstacles(*it).were_apart()) || are_both_away())
     }
 
     /// Whether the nodes of a task may have forgotten its id, because their clocks have jumped.
