@@ -149,7 +149,7 @@ impl Receiver {
         let muted = match ClientId(publisher).is_internal() {
             // Subscribers must end with the value that its owner has.
             true if kept_partition.is_none() && self.fenced.contains(&(origin, publisher)) => {
-                context.stats.duplicate_records += 1;
+                // The next session of the uplink reports this gap.
                 return Ok(());
             }
             true => self.uplink.or((origin == context.me).then_some(publisher)),

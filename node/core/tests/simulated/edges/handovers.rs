@@ -120,6 +120,7 @@ fn messages_that_wait_between_members_neither_return_nor_follow_newer_ones() {
         let mut all = world.read(there);
         all.retain(|it| it != GAP);
         assert_eq!(all, ["t 2"]);
+        assert_eq!(world.core(far + 1).router().stats().duplicate_records, 0);
     }
 }
 
