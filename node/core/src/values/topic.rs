@@ -92,7 +92,7 @@ pub(super) struct Topic {
 /// Enough of a topic to see whether it has changed, and how.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Outline {
-    entries: usize,
+    pub(super) entries: usize,
     /// The stamp of the last entry.
     pub(super) last: Option<u64>,
     pub(super) forgotten: u64,

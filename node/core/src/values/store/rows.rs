@@ -41,7 +41,11 @@ impl Changed {
         if was_void && !self.topics.contains_key(&topic.name) {
             self.new.insert(topic.name.clone());
         }
-        let is_appended = (after.edits, after.forgotten) == (before.edits, before.forgotten);
+        // A lower `keep` must only erase, so that it frees a full disk. The entries that stay are
+        // later than the forgotten stamp, so that can wait for the next row.
+        let is_trimmed = after.last == before.last && after.entries < before.entries;
+        let is_appended =
+            after.edits == before.edits && (after.forgotten == before.forgotten || is_trimmed);
         match self.topics.get_mut(&topic.name) {
             Some(written) => *written = written.filter(|_| is_appended),
             None => drop(

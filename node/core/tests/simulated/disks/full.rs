@@ -1,8 +1,10 @@
 //! A full disk writes what ends, and holds back what is new.
 
-use zmesh_core::core::Input;
+use zmesh_core::core::{Input, Rules};
+use zmesh_core::settings::TopicRule;
 
 use super::{CLIENT, Stored};
+use crate::support::{plain_rules, wide_limits};
 
 /// A task and a value end while newer ones do not fit.
 fn filled() -> Stored {
@@ -99,4 +101,29 @@ fn a_message_that_moves_within_its_group_stays_on_full_disks_until_it_is_done() 
         }
         assert_eq!(tasks_on_each_disk(stored), [usize::from(!is_done); 2]);
     }
+}
+
+#[test]
+fn a_lower_keep_frees_a_full_disk() {
+    let mut stored = Stored::new(1);
+    let set_keep = |stored: &mut Stored, keep| {
+        let topics = &[TopicRule {
+            keep,
+            ..TopicRule::new("v")
+        }];
+        let rules = plain_rules(&wide_limits());
+        stored
+            .mesh
+            .input(1, Input::Rules(Rules { topics, ..rules }));
+        stored.pass(3);
+    };
+    set_keep(&mut stored, 3);
+    for value in ["1", "2", "3"] {
+        stored.send(1, &["$zmesh.publish", value, "v", value]);
+    }
+    stored.is_full = true;
+    set_keep(&mut stored, 1);
+    let node = stored.restart(1);
+    assert_eq!(stored.mesh.nodes[&node].kept().stats().messages, 1);
+    assert_eq!(stored.state(node).1, ["$zmesh.value v 3"]);
 }
