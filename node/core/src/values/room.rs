@@ -32,10 +32,12 @@ pub(super) struct Room {
 #[derive(Debug, Default)]
 struct Skipped {
     bytes: usize,
+    /// The sender of the copy with that size.
+    from: Option<Instance>,
     at: Time,
     /// The live nodes whose offers did not fit. Any of them can have the newest values.
     holders: BTreeSet<Instance>,
-    /// Whether a copy of that size has fitted since.
+    /// Whether a copy of that size, or a later one of that sender, has fitted since.
     has_fitted: bool,
 }
 
@@ -76,10 +78,11 @@ impl Room {
             whole.contents = Contents::default();
             let it = self.skipped.entry(partition).or_default();
             (it.bytes, it.at, it.has_fitted) = (bytes, now, false);
+            it.from = Some(whole.from);
             it.holders.extend((!whole.is_replica).then_some(whole.from));
         } else if let Some(it) = self.skipped.get_mut(&partition) {
             // A smaller offer can be that of another node without room.
-            it.has_fitted |= whole.is_replica || bytes >= it.bytes;
+            it.has_fitted |= whole.is_replica || bytes >= it.bytes || it.from == Some(whole.from);
             it.holders.remove(&whole.from);
             if it.is_merged() {
                 self.skipped.remove(&partition);

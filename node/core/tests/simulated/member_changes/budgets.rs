@@ -147,3 +147,35 @@ fn the_rule_of_an_absent_member_protects_values_also_at_a_new_node() {
     assert!(mesh.nodes[&3].kept().stats().evicted > 0);
     assert_eq!(get(&mut mesh, 3), Some(TOPICS));
 }
+
+#[test]
+fn an_offer_that_has_shrunk_to_fit_makes_its_partition_readable() {
+    let mut mesh = joined(0, 1);
+    let set_keep = |mesh: &mut Mesh<Core>, node, keep, values: usize| {
+        let rules = Rules {
+            topics: &[TopicRule {
+                keep,
+                ..TopicRule::new("v")
+            }],
+            kept_size: values * SIZE,
+            ..plain_rules(&wide_limits())
+        };
+        mesh.input(node, Input::Rules(rules));
+    };
+    set_keep(&mut mesh, 1, 2, 1000);
+    for value in [value().repeat(5), value()] {
+        (0..TOPICS).for_each(|it| write(&mut mesh, &format!("v{it}"), &value));
+        mesh.pass(2 * SECOND);
+        expect_acks(&mut mesh, 1);
+    }
+    mesh.separated.extend([(1, 2), (2, 1)]);
+    join(&mut mesh);
+    set_keep(&mut mesh, 2, 2, 70);
+    mesh.input(2, Input::Memory(Some(SIZE)));
+    mesh.separated.clear();
+    mesh.pass(5 * SECOND);
+    assert_eq!(get(&mut mesh, 1), None);
+    (1..=2).for_each(|node| set_keep(&mut mesh, node, 1, 70));
+    mesh.pass(10 * SECOND);
+    assert_eq!(get(&mut mesh, 1), Some(TOPICS));
+}
