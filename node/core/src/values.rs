@@ -382,6 +382,11 @@ impl Kept {
         self.roll_call.is_waiting(&self.context, self.owned())
     }
 
+    /// The same for one node.
+    pub(crate) fn awaits_offers_of(&self, node: Instance) -> bool {
+        self.awaits_offers() && self.roll_call.silent(&self.context).any(|it| it == node)
+    }
+
     /// The deadline has passed.
     pub fn handle_timeout(&mut self, now: Time) {
         self.enter(now);

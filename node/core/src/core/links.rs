@@ -66,7 +66,10 @@ impl Core {
             Some(Carried::Queue(message)) => patterns.queues.handle_message(peer, message, now),
             Some(Carried::Kept(message)) => {
                 if matches!(message, values::Message::Merge(_)) {
-                    self.absences.note_piece(now);
+                    // A peer that no receipt can reach repeats its offers for ever.
+                    let is_awaited =
+                        patterns.kept.awaits_offers_of(peer) && context.mesh.state_of(peer).is_up();
+                    self.absences.note_piece(is_awaited, now);
                 }
                 patterns.kept.handle_message(peer, message, now)
             }

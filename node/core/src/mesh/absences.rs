@@ -254,9 +254,10 @@ impl Absences {
         }
     }
 
-    /// A piece of a copy of values has arrived. Last copies may wait behind it.
-    pub(crate) fn note_piece(&mut self, now: Time) {
-        self.merging.note_piece(now);
+    /// A piece of a copy of values has arrived. Last copies may wait behind it. `is_awaited`
+    /// says that its sender has yet to confirm its offers.
+    pub(crate) fn note_piece(&mut self, is_awaited: bool, now: Time) {
+        self.merging.note_piece(is_awaited, now);
     }
 
     /// Whether a node has yet to confirm that it has offered its copies of values.

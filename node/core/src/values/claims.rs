@@ -47,6 +47,8 @@ pub(super) struct Claims {
     asked_at: Time,
     /// When the last piece of an answer arrived.
     received_at: Time,
+    /// When a node whose answer is missing last sent a piece for a replica.
+    busy_at: Time,
     patience: Time,
     refused: PartitionSet,
     /// When refused partitions are claimed again.
@@ -143,10 +145,13 @@ impl Claims {
         }
     }
 
-    /// A node has sent a piece of its copy.
-    pub(super) fn note_piece(&mut self, from: Instance, now: Time) {
+    /// A node has sent a piece of its copy. Its answer also waits behind those for a replica.
+    pub(super) fn note_piece(&mut self, from: Instance, is_offer: bool, now: Time) {
         if self.coordinator.is_none() && self.waiting.contains(&from) {
-            self.received_at = now;
+            match is_offer {
+                true => self.received_at = now,
+                false => self.busy_at = now,
+            }
         }
     }
 
@@ -184,7 +189,7 @@ impl Claims {
 
     /// The partitions that no node has refused, once all living nodes have answered.
     fn take_granted(&mut self, context: &Context) -> Option<PartitionSet> {
-        let is_silent = context.now.saturating_sub(self.received_at) >= CUT_OFF;
+        let is_silent = context.now >= self.received_at.max(self.busy_at) + CUT_OFF;
         self.waiting
             .retain(|node| context.live.contains(node) && !is_silent);
         if self.partitions.is_empty() || !self.waiting.is_empty() {

@@ -140,9 +140,9 @@ impl Kept {
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
         let (owner, offers, incoming) = (&mut self.owner, &mut self.offers, &mut self.incoming);
         let (partition, offer, end) = (piece.partition, piece.offer, piece.end.take());
-        match offer {
-            Some(_) => self.claims.note_piece(from, context.now),
-            None => offers.note_piece(from, context.now),
+        self.claims.note_piece(from, offer.is_some(), context.now);
+        if offer.is_none() {
+            offers.note_piece(from, context.now);
         }
         incoming.add(from, piece);
         let Some(end) = end else { return };

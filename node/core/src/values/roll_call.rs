@@ -50,7 +50,8 @@ impl RollCall {
         }
     }
 
-    fn silent(&self, context: &Context) -> impl Iterator<Item = Instance> {
+    /// The nodes that have yet to answer.
+    pub(super) fn silent(&self, context: &Context) -> impl Iterator<Item = Instance> {
         let live = context.live.iter().copied();
         live.filter(|it| context.mesh.speaks_13(*it) && !self.answered.contains(it))
     }

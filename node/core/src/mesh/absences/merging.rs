@@ -1,6 +1,6 @@
 //! For how long readers wait after the awaited members have returned.
 
-use super::REVIEW_EVERY;
+use super::{LOST_AFTER, REVIEW_EVERY};
 use crate::mesh::{Coverage, DOUBT, Mesh, Time};
 
 /// Older nodes do not confirm their offers. The next piece of a copy arrives within this time, and
@@ -10,17 +10,19 @@ const NEXT_PIECE: Time = Time::from_secs(1);
 /// A link may never come up, and an owner without memory gets offers again and again.
 const MAX_WAIT: Time = Time::from_secs(30);
 
-/// Invariant: only a return begins a wait, and it ends within [`MAX_WAIT`].
+/// Invariant: only a return begins a wait. It ends within [`MAX_WAIT`] after the last progress,
+/// and within [`LOST_AFTER`] in any case.
 #[derive(Debug, Default)]
 pub(super) struct Merging {
     began_at: Time,
+    progress_at: Time,
     until: Time,
     awaits_offers: bool,
 }
 
 impl Merging {
     pub(super) fn begin(&mut self, now: Time) {
-        (self.began_at, self.until) = (now, now + DOUBT);
+        (self.began_at, self.progress_at, self.until) = (now, now, now + DOUBT);
         self.awaits_offers = true;
     }
 
@@ -39,7 +41,10 @@ impl Merging {
         }
     }
 
-    pub(super) fn note_piece(&mut self, now: Time) {
+    pub(super) fn note_piece(&mut self, is_awaited: bool, now: Time) {
+        if is_awaited {
+            self.progress_at = now;
+        }
         if self.is_open(now) {
             self.extend(NEXT_PIECE, now);
         }
@@ -50,6 +55,7 @@ impl Merging {
     }
 
     fn extend(&mut self, time: Time, now: Time) {
-        self.until = self.until.max(now + time).min(self.began_at + MAX_WAIT);
+        let limit = (self.progress_at + MAX_WAIT).min(self.began_at + LOST_AFTER);
+        self.until = self.until.max(now + time).min(limit);
     }
 }
